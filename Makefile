@@ -1,16 +1,23 @@
-# What a developer does here. Only Go is needed; Java and Maven add the tests
-# against Apache RocketMQ, and the comparison in `make bench`.
+# What a developer does here. Only Go is needed, except where a target says that it
+# needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build test race lint bench failover compare-java soak fuzz-short images clean
+.PHONY: build test test-java race lint bench failover compare-java soak fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
 
-test: ## everything once; tests that need Java are skipped where there is none
-	$(GO) test -timeout 20m ./...
+test: ## all tests that need only Go
+	$(GO) test ./...
 
-race: ## everything under the race detector, Java left out
+# The tests in files with the build tag "java", one package at a time: Java's clients have fixed
+# timeouts, which expire when too many JVMs start at once.
+JAVA_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build java' .)
+JAVA_TESTS = $(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(JAVA_FILES) | cut -d ' ' -f 2 | paste -sd '|' -)
+test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
+	@$(GO) test -tags java -p 1 -timeout 20m -run '^($(JAVA_TESTS))$$' $(sort $(dir $(JAVA_FILES)))
+
+race: ## the short tests under the race detector
 	$(GO) test -race -short -timeout 15m ./...
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
@@ -33,8 +40,8 @@ FOR ?= 0s
 compare-java: build ## the page docs/java.md: workloads and bench on Go and on Java; goes on where it was; ONLY=flashsale REPEAT=4 FOR=50m make less of it
 	$(GO) run ./test/bench page -only '$(ONLY)' -repeat $(REPEAT) -scale $(SCALE) -for $(FOR)
 
-soak: ## the long tests, which print what they counted
-	$(GO) test -tags soak -timeout 120m -v -run Soak ./...
+soak: ## the long tests, which print what they counted; needs Java
+	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 import (
@@ -10,28 +12,16 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
-// guarded starts a broker with access control.
-func guarded(t *testing.T, profile string) profiles.Cluster {
-	t.Helper()
-	p, err := profiles.Load(profile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const java = "org.apache.rocketmq.auth."
-	for key, value := range map[string]string{
-		"authenticationEnabled": "true", "authorizationEnabled": "true",
-		"authenticationMetadataProvider": java + "authentication.provider.LocalAuthenticationMetadataProvider",
-		"authorizationMetadataProvider":  java + "authorization.provider.LocalAuthorizationMetadataProvider",
-		"initAuthenticationUser":         `{"username":"root","password":"root-secret"}`,
-	} {
-		p.Settings[key] = value
-	}
-	return startProfile(t, p)
+// accessSettings turn access control on, with the super user "root".
+var accessSettings = map[string]string{
+	"authenticationEnabled": "true", "authorizationEnabled": "true",
+	"authenticationMetadataProvider": "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
+	"authorizationMetadataProvider":  "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider",
+	"initAuthenticationUser":         `{"username":"root","password":"root-secret"}`,
 }
 
 // TestAccessAlike has Java's mqadmin create users and rules on a Go broker, and copy
@@ -40,8 +30,8 @@ func guarded(t *testing.T, profile string) profiles.Cluster {
 func TestAccessAlike(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
-	ours := guarded(t, "go-single")
-	brokers := []string{broker(t, ours), broker(t, guarded(t, "java-single"))}
+	ours := goClusterWith(t, accessSettings)
+	brokers := []string{broker(t, ours), broker(t, javaCluster(t, accessSettings))}
 	home := t.TempDir()
 	if err := os.Mkdir(filepath.Join(home, "conf"), 0o755); err != nil {
 		t.Fatal(err)

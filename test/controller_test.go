@@ -1,19 +1,15 @@
+//go:build java
+
 package test
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -25,67 +21,6 @@ func TestMqadminOnGoController(t *testing.T) {
 	conf, addrs := controllerConf(t, 1)
 	goController(t, conf[0])
 	controllerTranscript(t, startAdmin(t, peer), addrs[0])
-}
-
-// controllerConf writes the config files of a group of n controllers, with the keys of
-// conf/controller in the distribution. It returns the addresses for brokers.
-func controllerConf(t *testing.T, n int) (files, addrs []string) {
-	t.Helper()
-	dir := t.TempDir()
-	var peers []string
-	for i := range n {
-		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(brokerPort(t))))
-		peers = append(peers, fmt.Sprintf("n%d-%s", i, addrs[i]))
-	}
-	for i := range n {
-		file := filepath.Join(dir, fmt.Sprintf("controller-n%d.conf", i))
-		text := fmt.Sprintf("controllerDLegerGroup = group1\ncontrollerDLegerPeers = %s\ncontrollerDLegerSelfId = n%d\n"+
-			"controllerStorePath=%s\nconfigStorePath=%s/changed.properties\nmappedFileSize=1048576\n", strings.Join(peers, ";"), i, dir, dir)
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, file)
-	}
-	return files, addrs
-}
-
-// goNode is a Go node that runs in the test's process.
-type goNode struct {
-	said *transcript // on both outputs
-	stop func()
-}
-
-// goController runs a Go controller until the test ends or stop is called.
-func goController(t *testing.T, conf string) *goNode {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	n := &goNode{said: &transcript{ready: make(chan struct{})}}
-	code := make(chan int, 1)
-	go func() { code <- cli.Run(ctx, []string{"controller", "-c", conf}, n.said, n.said) }()
-	stopped := false
-	n.stop = func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		cancel()
-		if c := <-code; c != 0 {
-			t.Errorf("controller's exit code %d: %s", c, n.said)
-		}
-	}
-	t.Cleanup(n.stop)
-	n.said.await(t)
-	return n
-}
-
-// await waits until the node is ready.
-func (o *transcript) await(t *testing.T) {
-	t.Helper()
-	select {
-	case <-o.ready:
-	case <-time.After(patience):
-		t.Fatalf("the node did not start:\n%s", o)
-	}
 }
 
 // replica talks to a controller like a broker, but stores nothing.

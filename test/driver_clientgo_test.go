@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads"
@@ -41,9 +39,18 @@ type cgo struct {
 // client shares state between instances of the same name in a process.
 var cgoNames atomic.Int64
 
-// TestClientGoDriver tests each feature of the driver, on both brokers.
+// TestClientGoDriver tests each feature of the driver on refbroker.
 func TestClientGoDriver(t *testing.T) {
 	t.Parallel()
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(cgoSettings)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Stop() })
+	cgoAll(t, newCgo(t, c.NameServer(), c.Brokers()[0].Addr, false))
+}
+
+func cgoAll(t *testing.T, g *cgo) {
 	features := map[string]func(*testing.T, *cgo){
 		"batches": cgoBatches, "delay level": cgoDelayLevel, "timer": cgoTimer, "transactions": cgoTransactions,
 		"check after the producer": cgoCheckByAnother, "requests": cgoRequests, "orderly": cgoOrderly,
@@ -51,10 +58,7 @@ func TestClientGoDriver(t *testing.T) {
 		"no queue left": cgoNoQueueLeft, "rewind": cgoRewind,
 		"leaving push": cgoLeaving(driver.Push), "leaving pull": cgoLeaving(driver.Pull), "leaving orderly": cgoLeaving(driver.Orderly),
 	}
-	atOnce(t, 2, map[string]func(*testing.T) *cgo{"go": cgoOnGo, "java": cgoOnJava}, func(t *testing.T, start func(*testing.T) *cgo) {
-		g := start(t)
-		atOnce(t, 6, features, func(t *testing.T, feature func(*testing.T, *cgo)) { feature(t, g) })
-	})
+	atOnce(t, 6, features, func(t *testing.T, feature func(*testing.T, *cgo)) { feature(t, g) })
 }
 
 // TestClientGoOffers checks that the features that the driver lacks have the names that
@@ -82,29 +86,6 @@ var cgoSettings = map[string]string{
 	"enablePropertyFilter": "true", "transactionCheckMax": "1000",
 	"transactionTimeOut": "1000", "transactionCheckInterval": "500", "transactionOpBatchInterval": "50",
 	"useServerSideResetOffset": "false",
-}
-
-func cgoOnGo(t *testing.T) *cgo {
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(cgoSettings)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Stop() })
-	return newCgo(t, c.NameServer(), c.Brokers()[0].Addr, false)
-}
-
-func cgoOnJava(t *testing.T) *cgo {
-	RequireJava(t)
-	p, err := profiles.Load("java-single")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Java.SetHeap("512m"); err != nil {
-		t.Fatal(err)
-	}
-	maps.Copy(p.Settings, secured(cgoSettings))
-	c := startProfile(t, p)
-	return newCgo(t, c.NameServers()[0], broker(t, c), true)
 }
 
 func newCgo(t *testing.T, names, broker string, java bool) *cgo {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
@@ -60,29 +59,15 @@ var wireFeatures = map[string]func(*wireTarget){
 	"group settings": (*wireTarget).groupSettings,
 }
 
-// TestWireDriver runs everything that the wire driver can do against a Go
-// broker and against one in Java.
+// TestWireDriver runs everything that the wire driver can do against refbroker.
 func TestWireDriver(t *testing.T) {
 	t.Parallel()
-	atOnce(t, 2, map[string]func(*testing.T){"go": func(t *testing.T) {
-		c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(wireSettings)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Stop() })
-		wireAll(t, false, []string{c.NameServer()})
-	}, "java": func(t *testing.T) {
-		RequireJava(t)
-		p, err := profiles.Load("java-single")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := p.Java.SetHeap("512m"); err != nil {
-			t.Fatal(err)
-		}
-		maps.Copy(p.Settings, secured(wireSettings))
-		wireAll(t, true, startProfile(t, p).NameServers())
-	}}, func(t *testing.T, run func(*testing.T)) { run(t) })
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(wireSettings)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Stop() })
+	wireAll(t, false, []string{c.NameServer()})
 }
 
 func wireAll(t *testing.T, java bool, names []string) {
@@ -104,7 +89,7 @@ func wireAll(t *testing.T, java bool, names []string) {
 
 // name returns a name for topics and groups of this test.
 func (w *wireTarget) name(what string) string {
-	_, feature, _ := strings.Cut(strings.TrimPrefix(w.Name(), "TestWireDriver/"), "/")
+	_, feature, _ := strings.Cut(w.Name(), "/")
 	return strings.ReplaceAll(feature, "_", "-") + "-" + what
 }
 

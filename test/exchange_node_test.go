@@ -1,14 +1,17 @@
 package test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +21,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -222,4 +226,59 @@ func fieldsOf(kv ...string) (f protocol.Fields) {
 		f = append(f, protocol.Field{Key: kv[i], Value: kv[i+1]})
 	}
 	return f
+}
+
+// goNameServer runs a name server in the test's process and returns its address.
+func goNameServer(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "namesrv.conf")
+	settings := "bindAddress=127.0.0.1\nlistenPort=0\nkvConfigPath=" + filepath.Join(dir, "kv.json") + "\n"
+	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	out, in := io.Pipe()
+	code := make(chan int, 1)
+	go func() {
+		code <- cli.Run(ctx, []string{"namesrv", "-c", file}, in, io.Discard)
+		in.Close()
+	}()
+	t.Cleanup(func() {
+		cancel()
+		if c := <-code; c != 0 {
+			t.Errorf("name server's exit code %d", c)
+		}
+	})
+	ready := regexp.MustCompile(`boot success.*:(\d+)$`)
+	for s := bufio.NewScanner(out); s.Scan(); {
+		if m := ready.FindStringSubmatch(s.Text()); m != nil {
+			go io.Copy(io.Discard, out) //nolint:errcheck // until the pipe is closed
+			return "127.0.0.1:" + m[1]
+		}
+	}
+	t.Fatal("the name server did not start")
+	return ""
+}
+
+// brokerPort reserves a port for a broker, with those beside it, that no
+// outgoing connection is given meanwhile.
+func brokerPort(t *testing.T) int {
+	t.Helper()
+	port, err := profiles.ReservePort(profiles.RoleBroker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleBroker, port) })
+	return port
+}
+
+// await waits until the node is ready.
+func (o *transcript) await(t *testing.T) {
+	t.Helper()
+	select {
+	case <-o.ready:
+	case <-time.After(patience):
+		t.Fatalf("the node did not start:\n%s", o)
+	}
 }

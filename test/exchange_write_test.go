@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 import (
@@ -7,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -112,37 +113,6 @@ func (l *ledger) create(n *node) {
 		Fields: fieldsOf("group", g.GroupName, "topic", plainTopic, "readable", "false")})
 	mode := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: g.GroupName, Mode: "POP", PopShareQueueNum: 2}
 	n.ok(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&mode)})
-}
-
-// message is what a test sends.
-type message struct {
-	topic         string
-	queue         int32
-	body          string
-	props         map[string]string
-	sysFlag, flag int32
-}
-
-func (m *message) header() *protocol.SendMessageHeader {
-	var props []byte
-	for k, v := range m.props {
-		props = protocol.AppendProperty(props, k, v)
-	}
-	return &protocol.SendMessageHeader{ProducerGroup: "P", Topic: m.topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
-		QueueID: m.queue, BornTimestamp: time.Now().UnixMilli(), Properties: string(props), SysFlag: m.sysFlag, Flag: m.flag}
-}
-
-// send sends a message to addr and returns the answer.
-func (n *node) send(addr string, m message) protocol.SendMessageResponse {
-	n.t.Helper()
-	here := *n
-	here.addr = addr
-	resp := here.ok(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
-	var h protocol.SendMessageResponse
-	if err := h.Decode(resp.Fields); err != nil {
-		n.t.Fatalf("%s broker, answer to a send: %v", n, err)
-	}
-	return h
 }
 
 // say names a message of this generation; bodies and keys are made of it.

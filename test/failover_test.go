@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -11,6 +15,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver/wire"
@@ -271,4 +276,55 @@ func (s *siege) check(n *node) {
 		}
 	}
 	s.t.Logf("%d messages acknowledged, %d of them not there once, %d stored", acked, lost, len(stored))
+}
+
+// controllerConf writes the config files of a group of n controllers, with the keys of
+// conf/controller in the distribution. It returns the addresses for brokers.
+func controllerConf(t *testing.T, n int) (files, addrs []string) {
+	t.Helper()
+	dir := t.TempDir()
+	var peers []string
+	for i := range n {
+		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(brokerPort(t))))
+		peers = append(peers, fmt.Sprintf("n%d-%s", i, addrs[i]))
+	}
+	for i := range n {
+		file := filepath.Join(dir, fmt.Sprintf("controller-n%d.conf", i))
+		text := fmt.Sprintf("controllerDLegerGroup = group1\ncontrollerDLegerPeers = %s\ncontrollerDLegerSelfId = n%d\n"+
+			"controllerStorePath=%s\nconfigStorePath=%s/changed.properties\nmappedFileSize=1048576\n", strings.Join(peers, ";"), i, dir, dir)
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	return files, addrs
+}
+
+// goNode is a Go node that runs in the test's process.
+type goNode struct {
+	said *transcript // on both outputs
+	stop func()
+}
+
+// goController runs a Go controller until the test ends or stop is called.
+func goController(t *testing.T, conf string) *goNode {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	n := &goNode{said: &transcript{ready: make(chan struct{})}}
+	code := make(chan int, 1)
+	go func() { code <- cli.Run(ctx, []string{"controller", "-c", conf}, n.said, n.said) }()
+	stopped := false
+	n.stop = func() {
+		if stopped {
+			return
+		}
+		stopped = true
+		cancel()
+		if c := <-code; c != 0 {
+			t.Errorf("controller's exit code %d: %s", c, n.said)
+		}
+	}
+	t.Cleanup(n.stop)
+	n.said.await(t)
+	return n
 }

@@ -20,30 +20,18 @@ import (
 // same address, and the cluster does not report a node that died by itself.
 func TestNodeFaults(t *testing.T) {
 	t.Parallel()
-	for name, actions := range map[string][]faults.Action{
-		"go-single":   {faults.Restart, faults.Kill, faults.Freeze},
-		"java-single": {faults.Kill, faults.Freeze}, // an orderly stop of Java's takes half a minute
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p, err := profiles.Load(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if p.Kind == profiles.Java {
-				RequireJava(t)
-				p.Java.Heap = "256m"
-			}
-			c := startProfile(t, p)
-			for _, action := range actions {
-				faultBroker(t, c, action)
-			}
-			select {
-			case exit := <-c.Exits():
-				t.Errorf("a death was reported: %+v", exit)
-			default:
-			}
-		})
+	injectNodeFaults(t, goCluster(t), faults.Restart, faults.Kill, faults.Freeze)
+}
+
+func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action) {
+	t.Helper()
+	for _, action := range actions {
+		faultBroker(t, c, action)
+	}
+	select {
+	case exit := <-c.Exits():
+		t.Errorf("a death was reported: %+v", exit)
+	default:
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 import (
@@ -11,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -244,11 +245,6 @@ func (s *filterScript) file() {
 func TestJavaFiltersOnGo(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
-	p, err := profiles.Load("go-single")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Settings["enablePropertyFilter"] = "true"
-	c := startProfile(t, p)
+	c := goClusterWith(t, map[string]string{"enablePropertyFilter": "true"})
 	runClient(t, javaClient(t, peer, "Filters", c.NameServers()[0]))
 }

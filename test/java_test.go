@@ -1,8 +1,11 @@
+//go:build java
+
 package test
 
 import (
 	"bufio"
 	"io"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -10,17 +13,32 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
 	"rmqbench/profiles/profilestest"
 	"rmqbench/results"
 )
 
-// RequireJava returns the Java peer. With -short Java is left out.
+// RequireJava returns the Java peer. Only tests with the build tag "java" can call it.
 func RequireJava(t *testing.T) *profiles.Peer {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("tests against Apache RocketMQ in Java are left out with -short")
-	}
 	return profilestest.JavaPeer(t)
+}
+
+// javaCluster starts a Java name server and a broker with the given settings.
+func javaCluster(t *testing.T, settings map[string]string) profiles.Cluster {
+	t.Helper()
+	p, err := profiles.Load("java-single")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Java.SetHeap("512m"); err != nil {
+		t.Fatal(err)
+	}
+	p.Java.Options = append(p.Java.Options, javaOptions(partsOf(t, RequireJava(t)))...)
+	maps.Copy(p.Settings, javaSettings)
+	maps.Copy(p.Settings, settings)
+	defer takeTurn(t)()
+	return startProfile(t, p)
 }
 
 // mqadmin is a Java machine that runs commands of mqadmin.
@@ -126,6 +144,28 @@ func (a *mqadmin) want(words []string, args ...string) string {
 		a.t.Errorf("mqadmin %s:\n%s", strings.Join(args, " "), out)
 	}
 	return out
+}
+
+// These tests expect of Java's broker what their namesakes expect of refbroker.
+
+func TestWireDriverOnJava(t *testing.T) {
+	t.Parallel()
+	wireAll(t, true, javaCluster(t, secured(wireSettings)).NameServers())
+}
+
+func TestNodeFaultsOnJava(t *testing.T) {
+	t.Parallel()
+	injectNodeFaults(t, javaCluster(t, nil), faults.Kill, faults.Freeze) // a clean stop would take half a minute
+}
+
+func TestRefusalsOnJava(t *testing.T) {
+	t.Parallel()
+	checkRefusals(t, RequireJava(t), 15)
+}
+
+func TestRepliesOnJava(t *testing.T) {
+	t.Parallel()
+	checkReplies(newFolder(t, RequireJava(t), nil).start(true))
 }
 
 // The same command as on the Go broker, with one flag more; and with access control and TLS.

@@ -303,22 +303,22 @@ func atOnce[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T,
 // goCluster starts a Go cluster of processes for a test.
 func goCluster(t *testing.T) profiles.Cluster {
 	t.Helper()
+	return goClusterWith(t, nil)
+}
+
+// goClusterWith is goCluster with settings for the broker.
+func goClusterWith(t *testing.T, settings map[string]string) profiles.Cluster {
+	t.Helper()
 	p, err := profiles.Load("go-single")
 	if err != nil {
 		t.Fatal(err)
 	}
+	maps.Copy(p.Settings, settings)
 	return startProfile(t, p)
 }
 
 func startProfile(t *testing.T, p *profiles.Profile) profiles.Cluster {
 	t.Helper()
-	if p.Kind == profiles.Java {
-		defer takeTurn(t)()
-		p.Java.Options = append(p.Java.Options, javaOptions(partsOf(t, RequireJava(t)))...)
-		settings := maps.Clone(javaSettings)
-		maps.Copy(settings, p.Settings)
-		p.Settings = settings
-	}
 	c, err := p.Start(t.Context(), profiles.Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{program, "node"}})
 	if err != nil {
 		t.Fatal(err)

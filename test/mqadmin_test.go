@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 import (
@@ -28,14 +30,7 @@ func TestMqadminOnGo(t *testing.T) {
 func TestMqadminOnJava(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
-	p, err := profiles.Load("java-single")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Java.SetHeap("512m"); err != nil {
-		t.Fatal(err)
-	}
-	c := startProfile(t, p)
+	c := javaCluster(t, nil)
 	mqadminTranscript(t, c, peer)
 	if got := c.Settings()["broker-a.heap"]; got != "512m" {
 		t.Errorf("heap is recorded as %q", got)

@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 // Left out is what never ends (clusterRT), and what cannot be done twice: electMaster and

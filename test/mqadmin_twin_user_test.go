@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 // userTwins are about users, and what they may do.

@@ -1,19 +1,12 @@
+//go:build java
+
 package test
 
 import (
-	"bufio"
-	"context"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
-
-	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
 )
 
 // A Java broker that registers with the Go name server, seen through Java's
@@ -58,49 +51,4 @@ func namesrvTranscript(a *mqadmin, ns, addr string) {
 	if out := a.run("topicList", "-n", ns); strings.Contains(out, topic) {
 		a.t.Errorf("the deleted topic is listed:\n%s", out)
 	}
-}
-
-// goNameServer runs a name server in the test's process and returns its address.
-func goNameServer(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	file := filepath.Join(dir, "namesrv.conf")
-	settings := "bindAddress=127.0.0.1\nlistenPort=0\nkvConfigPath=" + filepath.Join(dir, "kv.json") + "\n"
-	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	out, in := io.Pipe()
-	code := make(chan int, 1)
-	go func() {
-		code <- cli.Run(ctx, []string{"namesrv", "-c", file}, in, io.Discard)
-		in.Close()
-	}()
-	t.Cleanup(func() {
-		cancel()
-		if c := <-code; c != 0 {
-			t.Errorf("name server's exit code %d", c)
-		}
-	})
-	ready := regexp.MustCompile(`boot success.*:(\d+)$`)
-	for s := bufio.NewScanner(out); s.Scan(); {
-		if m := ready.FindStringSubmatch(s.Text()); m != nil {
-			go io.Copy(io.Discard, out) //nolint:errcheck // until the pipe is closed
-			return "127.0.0.1:" + m[1]
-		}
-	}
-	t.Fatal("the name server did not start")
-	return ""
-}
-
-// brokerPort reserves a port for a broker, with those beside it, that no
-// outgoing connection is given meanwhile.
-func brokerPort(t *testing.T) int {
-	t.Helper()
-	port, err := profiles.ReservePort(profiles.RoleBroker)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleBroker, port) })
-	return port
 }

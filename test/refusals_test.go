@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/profiles"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -19,28 +20,23 @@ const refusalFile = "../workloads/load/testdata/refusals.tsv"
 // those that the load explains.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
-	known := knownRefusals(t)
+	checkRefusals(t, nil, 13)
+}
+
+// checkRefusals expects at least want different refusals of Java's broker, or of refbroker if peer is nil.
+func checkRefusals(t *testing.T, peer *profiles.Peer, want int) {
 	settings := map[string]string{
 		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",
 		"autoCreateSubscriptionGroup": "false",
 	}
-	for _, java := range []bool{true, false} {
-		t.Run(map[bool]string{true: "Java", false: "Go"}[java], func(t *testing.T) {
-			t.Parallel()
-			f := newFolder(t, nil, settings)
-			if java {
-				f.peer = RequireJava(t)
-			}
-			r := &refuser{node: f.start(java), known: known, seen: map[string]bool{}}
-			r.sends()
-			r.configured()
-			r.floods()
-			r.slave()
-			if least := map[bool]int{true: 15, false: 13}[java]; len(r.seen) < least {
-				t.Errorf("only %d different refusals were seen, want %d", len(r.seen), least)
-			}
-		})
+	r := &refuser{node: newFolder(t, peer, settings).start(peer != nil), known: knownRefusals(t), seen: map[string]bool{}}
+	r.sends()
+	r.configured()
+	r.floods()
+	r.slave()
+	if len(r.seen) < want {
+		t.Errorf("only %d different refusals were seen, want %d", len(r.seen), want)
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build java
+
 package test
 
 import (

@@ -1,20 +1,16 @@
 package test
 
 import (
-	"bufio"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/wire"
 )
 
 const replyTopic = "DefaultCluster_REPLY_TOPIC"
@@ -26,29 +22,24 @@ type replier struct {
 	verdict chan int32 // how the client answers the next push
 }
 
-// TestReplies sends replies to both brokers, byte by byte the same, and wants
-// the same answers, the same pushes and the same in the log.
+// TestReplies sends replies to refbroker and checks the responses, the pushes and the
+// commit log. TestRepliesOnJava expects the same of Java's broker.
 func TestReplies(t *testing.T) {
 	t.Parallel()
-	for _, java := range []bool{false, true} {
-		t.Run(map[bool]string{true: "Java", false: "Go"}[java], func(t *testing.T) {
-			t.Parallel()
-			f := newFolder(t, nil, nil)
-			if java {
-				f.peer = RequireJava(t)
-			}
-			r := &replier{node: f.start(java), pushes: make(chan *protocol.Command, 100), verdict: make(chan int32, 1)}
-			r.client.Handle(protocol.CodePushReplyMessageToClient, func(q *remoting.Request) {
-				r.pushes <- &protocol.Command{Fields: slices.Clone(q.Fields), Body: slices.Clone(q.Body)}
-				q.Error(<-r.verdict, "of the test")
-			})
-			beat := protocol.HeartbeatData{ClientID: "asks", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}
-			r.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Fields: fieldsOf(), Body: protocol.Marshal(&beat)})
-			r.answers()
-			r.pushed()
-			r.unstored()
-		})
-	}
+	checkReplies(newFolder(t, nil, nil).start(false))
+}
+
+func checkReplies(n *node) {
+	r := &replier{node: n, pushes: make(chan *protocol.Command, 100), verdict: make(chan int32, 1)}
+	r.client.Handle(protocol.CodePushReplyMessageToClient, func(q *remoting.Request) {
+		r.pushes <- &protocol.Command{Fields: slices.Clone(q.Fields), Body: slices.Clone(q.Body)}
+		q.Error(<-r.verdict, "of the test")
+	})
+	beat := protocol.HeartbeatData{ClientID: "asks", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}
+	r.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Fields: fieldsOf(), Body: protocol.Marshal(&beat)})
+	r.answers()
+	r.pushed()
+	r.unstored()
 }
 
 // reply sends a reply with properties, of names and values, and returns the answer.
@@ -174,71 +165,4 @@ func offsetOf(t *testing.T, id string) string {
 		t.Fatal(err)
 	}
 	return strconv.FormatInt(at, 10)
-}
-
-// TestJavaRepliesOnGo has the Java client ask and reply on the Go broker: itself,
-// and to and from a client in Go.
-func TestJavaRepliesOnGo(t *testing.T) {
-	t.Parallel()
-	peer := RequireJava(t)
-	names := goCluster(t).NameServers()
-	w := goReplies(t, names)
-	cmd := javaClient(t, peer, "Replies", names[0])
-	stuck := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
-	defer stuck.Stop()
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stderr = cmd.Stdout
-	if err := startChild(cmd); err != nil {
-		t.Fatal(err)
-	}
-	said := ""
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		said += lines.Text() + "\n"
-		if lines.Text() == "ready" { // what Java asks for was answered
-			w.ask("JavaReplies", 5)
-			in.Close()
-		}
-	}
-	if err := cmd.Wait(); err != nil || !strings.HasSuffix(said, "ready\nok\n") {
-		t.Errorf("%v\n%s", err, said)
-	}
-}
-
-// goReplies has a client in Go reply on the topic GoReplies.
-func goReplies(t *testing.T, names []string) *wireTarget {
-	t.Helper()
-	w := &wireTarget{T: t, names: names}
-	var err error
-	if w.admin, err = wire.NewAdmin(wire.Options{NameServers: names}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { w.admin.Close() })
-	if w.drive, err = wire.New(wire.Options{NameServers: names}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { w.drive.Close() })
-	for _, topic := range []string{"GoReplies", "JavaReplies"} {
-		if _, err := w.admin.CreateTopic(t.Context(), topic, 1); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.consumer("GoReplies", "go-repliers", &wireInbox{}, func(c *driver.ConsumerConfig) {
-		c.Reply = func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
-	})
-	return w
-}
-
-// ask asks n times on a topic; each request has to be answered.
-func (w *wireTarget) ask(topic string, n int) {
-	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
-	for range n {
-		p.send(&driver.Message{Topic: topic, Body: []byte("of Go"), Queue: -1, Request: true})
-	}
 }

@@ -47,12 +47,7 @@ limits: {lateness: 1m, drops: 100%}
 // still: a machine with other tests to run is busy.
 func patientCluster(t *testing.T) profiles.Cluster {
 	t.Helper()
-	p, err := profiles.Load("go-single")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Settings = map[string]string{"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000"}
-	return startProfile(t, p)
+	return goClusterWith(t, map[string]string{"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000"})
 }
 
 // sharedRun runs the shared load, or the given part of it, on a cluster.

@@ -1,26 +1,21 @@
-// Package profilestest helps tests that run Apache RocketMQ in Java.
+// Package profilestest helps tests that run Apache RocketMQ in Java. Such tests have the
+// build tag "java", and `make test-java` runs them.
 package profilestest
 
 import (
 	"context"
-	"errors"
-	"os"
 	"testing"
 	"time"
 
 	"rmqbench/profiles"
 )
 
-// JavaPeer returns the Java peer. If this machine cannot run it, the test is skipped.
-// With RMQBENCH_REQUIRE_JAVA, as in .ci/run, the test fails instead.
+// JavaPeer returns the Java peer. It fails the test if this machine cannot run Java.
 func JavaPeer(t testing.TB) *profiles.Peer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // Maven may have to download the jars
 	defer cancel()
 	peer, err := profiles.JavaPeer(ctx)
-	if errors.Is(err, profiles.ErrNoJava) && os.Getenv("RMQBENCH_REQUIRE_JAVA") == "" {
-		t.Skipf("Apache RocketMQ in Java cannot be run here: %v", err)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

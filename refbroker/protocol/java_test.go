@@ -1,3 +1,5 @@
+//go:build java
+
 package protocol_test
 
 import (
@@ -115,19 +117,11 @@ var notCompressed = cmpopts.IgnoreMapEntries(func(name string, _ any) bool {
 	return name == "order" || name == "topicSysFlag" || name == "mappingDataVersion"
 })
 
-func requireJava(t *testing.T) *profiles.Peer {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("starts Java")
-	}
-	return profilestest.JavaPeer(t)
-}
-
 // TestJavaReadsWhatWeWrite has Java's own classes read every golden frame that
 // was decoded and encoded here, its body, its messages, and registrations.
 func TestJavaReadsWhatWeWrite(t *testing.T) {
 	t.Parallel()
-	o := &oracle{t: t, peer: requireJava(t), dir: t.TempDir()}
+	o := &oracle{t: t, peer: profilestest.JavaPeer(t), dir: t.TempDir()}
 	frames, pairs := map[string]any{}, map[string]string{}
 	for _, g := range protocol.Goldens(t) {
 		c := g.Command(t)

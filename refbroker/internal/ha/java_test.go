@@ -1,3 +1,5 @@
+//go:build java
+
 package ha
 
 import (
@@ -33,9 +35,6 @@ const javaHeartbeat = "200" // ms; a Java slave is silent for that long at first
 
 func startJava(t testing.TB, id int64) *oracle {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("tests against Apache RocketMQ in Java are left out with -short")
-	}
 	peer := profilestest.JavaPeer(t)
 	o := &oracle{t: t, dir: storetest.TempDir(t)}
 	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"}, peer.ModuleFlags()...)

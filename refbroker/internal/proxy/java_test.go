@@ -1,3 +1,5 @@
+//go:build java
+
 package proxy
 
 import (
@@ -20,9 +22,6 @@ import (
 // addresses.
 func javaCluster(t *testing.T) (peer *profiles.Peer, names, broker string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("tests against Apache RocketMQ in Java are left out with -short")
-	}
 	peer = profilestest.JavaPeer(t)
 	p, err := profiles.Load("java-single")
 	if err != nil {

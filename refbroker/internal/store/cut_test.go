@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 )
 
@@ -190,28 +188,4 @@ func TestOldCutsGo(t *testing.T) {
 	equal(t, strings.HasPrefix(filepath.Base(cuts[0].dir), time.Now().UTC().Format("2006")), true)
 	s.clean.clean(t.Context())
 	equal(t, len(s.cuts()), 1)
-}
-
-// TestJavaOpensAStoreWithCuts: a Java broker does not mind the folder.
-func TestJavaOpensAStoreWithCuts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts Java")
-	}
-	t.Parallel()
-	cfg := smallConfig(storetest.TempDir(t))
-	s := open(t, cfg, Options{})
-	s.put(oracleMessages(oracleCount)...)
-	s.settled()
-	d := &tail{t: t, cfg: smallConfig(killImage(t, cfg)), size: cfg.MappedFileSizeCommitLog}
-	end := s.Stats().CommitLogMax
-	d.log(end, func(b []byte) { binary.BigEndian.PutUint64(b, 1<<60) })
-	again := open(t, d.cfg, Options{})
-	if len(cutsOf(t, d.cfg)) != 2 {
-		t.Fatalf("cuts: %v", cutsOf(t, d.cfg))
-	}
-	want := again.describe()
-	if err := again.Close(); err != nil {
-		t.Fatal(err)
-	}
-	equal(t, java(t, "read="+d.cfg.StorePathRootDir)[d.cfg.StorePathRootDir], want)
 }

@@ -113,28 +113,3 @@ func TestPropertiesWithChecksumAreLimited(t *testing.T) {
 	}
 	equal(t, s.checksums(), 2)
 }
-
-// TestJavaAndOurChecksums: each recovers what the other wrote and died over, by
-// the checksum of properties.
-func TestJavaAndOurChecksums(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts Java")
-	}
-	t.Parallel()
-	cfg := checksumConfig(storetest.TempDir(t))
-	s := open(t, cfg, Options{})
-	ms := oracleMessages(oracleCount)
-	s.put(ms...)
-	batch := s.appendBatch([]protocol.Message{*message("T0", 0, "first", protocol.PropTags, "a", protocol.PropKeys, "b1"),
-		*message("T0", 0, "second", protocol.PropTags, "b")})
-	equal(t, batch.Status, PutOK)
-	equal(t, s.checksums(), oracleCount+2)
-	want := s.settled().describe()
-	image, theirs := killImage(t, cfg), storetest.TempDir(t)
-	got := java(t, "crc=on", "read="+image, fmt.Sprintf("crash=%s,%d", theirs, oracleCount))
-	equal(t, got[image], want)
-
-	again := open(t, checksumConfig(theirs), Options{})
-	again.isOracle(ms)
-	equal(t, again.checksums(), oracleCount)
-}

@@ -1,0 +1,140 @@
+package test
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/protocol"
+)
+
+// message is what a test sends.
+type message struct {
+	topic         string
+	queue         int32
+	body          string
+	props         map[string]string
+	sysFlag, flag int32
+}
+
+func (m *message) header() *protocol.SendMessageHeader {
+	var props []byte
+	for k, v := range m.props {
+		props = protocol.AppendProperty(props, k, v)
+	}
+	return &protocol.SendMessageHeader{ProducerGroup: "P", Topic: m.topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
+		QueueID: m.queue, BornTimestamp: time.Now().UnixMilli(), Properties: string(props), SysFlag: m.sysFlag, Flag: m.flag}
+}
+
+// send sends a message to addr and returns the answer.
+func (n *node) send(addr string, m message) protocol.SendMessageResponse {
+	n.t.Helper()
+	here := *n
+	here.addr = addr
+	resp := here.ok(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
+	var h protocol.SendMessageResponse
+	if err := h.Decode(resp.Fields); err != nil {
+		n.t.Fatalf("%s broker, answer to a send: %v", n, err)
+	}
+	return h
+}
+
+// record is one message as it is stored, with its unit of the consume queue.
+type record struct {
+	protocol.Message
+	Bytes uint32 // checksum of all bytes of the record
+	Tags  int64  // tags code of the unit
+	Ext   string // its extension with the bits of filters that match
+}
+
+func (r *record) String() string {
+	return fmt.Sprintf("%s/%d@%d (log %d)", r.Topic, r.QueueID, r.QueueOffset, r.PhysicalOffset)
+}
+
+// queueName is the key of contents.Queues.
+func queueName(topic string, queue int32) string { return fmt.Sprintf("%s/%d", topic, queue) }
+
+// readQueue pulls all messages of a queue.
+func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset) (all []record) {
+	n.t.Helper()
+	n.pull(topic, queue, extent, "*", func(m *protocol.Message, b []byte) {
+		if present, ok := protocol.VerifyMessageCRC(b); present != n.all || n.all && !ok {
+			n.t.Errorf("%s broker: %s/%d@%d: property checksum: present=%v, right=%v", n, topic, queue, m.QueueOffset, present, ok)
+		}
+		all = append(all, record{Message: *m, Bytes: crc32.ChecksumIEEE(b)})
+	})
+	n.readUnits(all, topic, queue, extent)
+	return all
+}
+
+// pull pulls the messages of a queue that have one of the tags, and calls f
+// with each and its record.
+func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags string, f func(*protocol.Message, []byte)) {
+	n.t.Helper()
+	for at := extent.MinOffset; at < extent.MaxOffset; {
+		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+			ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: at, MaxMsgNums: 32,
+			SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag,
+		}})
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		var h protocol.PullMessageResponse
+		if err := h.Decode(resp.Fields); err != nil || resp.Code != protocol.RespSuccess && resp.Code != protocol.RespPullRetryImmediately {
+			n.t.Fatalf("%s broker, pull of %s/%d from %d: code %d, %s %v", n, topic, queue, at, resp.Code, resp.Remark, err)
+		}
+		for b := resp.Body; len(b) > 0; {
+			var m protocol.Message
+			size, err := protocol.DecodeMessage(b, &m)
+			if err != nil {
+				n.t.Fatalf("%s broker, pull of %s/%d from %d: %v", n, topic, queue, at, err)
+			}
+			f(&m, b[:size])
+			b = b[size:]
+		}
+		if h.NextBeginOffset <= at {
+			n.t.Fatalf("%s broker, pull of %s/%d from %d: next is %d", n, topic, queue, at, h.NextBeginOffset)
+		}
+		at = h.NextBeginOffset
+	}
+}
+
+// readUnits notes the tags codes of a queue's units.
+func (n *node) readUnits(all []record, topic string, queue int32, extent protocol.TopicOffset) {
+	n.t.Helper()
+	units := map[int64]protocol.ConsumeQueueData{}
+	// A unit of a batch consume queue stands for several offsets: one at a time.
+	if slices.ContainsFunc(all, func(r record) bool { return r.SysFlag&protocol.SysFlagInnerBatch != 0 }) {
+		for i := range all {
+			n.unitsFrom(units, topic, queue, all[i].QueueOffset, 1)
+		}
+	} else {
+		for at := extent.MinOffset; at < extent.MaxOffset; {
+			step := n.unitsFrom(units, topic, queue, at, 16)
+			if step == 0 {
+				n.t.Errorf("%s broker: no units of %s/%d from %d on", n, topic, queue, at)
+				return
+			}
+			at += step
+		}
+	}
+	for i := range all {
+		u, ok := units[all[i].PhysicalOffset]
+		if !ok || u.PhysicSize != all[i].StoreSize {
+			n.t.Errorf("%s broker: unit of %v is %+v", n, &all[i], u)
+		}
+		all[i].Tags, all[i].Ext = u.TagsCode, u.ExtendDataJSON+u.BitMap+u.Msg
+	}
+}
+
+// unitsFrom reads units of a consume queue and returns how many there were.
+func (n *node) unitsFrom(units map[int64]protocol.ConsumeQueueData, topic string, queue int32, at, count int64) int64 {
+	n.t.Helper()
+	data := ask[protocol.ConsumeQueueBody](n, protocol.CodeQueryConsumeQueue, "topic", topic,
+		"queueId", fmt.Sprint(queue), "index", fmt.Sprint(at), "count", fmt.Sprint(count)).QueueData
+	for _, u := range data {
+		units[u.PhysicOffset] = u
+	}
+	return int64(len(data))
+}

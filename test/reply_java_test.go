@@ -1,0 +1,80 @@
+//go:build java
+
+package test
+
+import (
+	"bufio"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+)
+
+// TestJavaRepliesOnGo has the Java client ask and reply on the Go broker: itself,
+// and to and from a client in Go.
+func TestJavaRepliesOnGo(t *testing.T) {
+	t.Parallel()
+	peer := RequireJava(t)
+	names := goCluster(t).NameServers()
+	w := goReplies(t, names)
+	cmd := javaClient(t, peer, "Replies", names[0])
+	stuck := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+	defer stuck.Stop()
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Stderr = cmd.Stdout
+	if err := startChild(cmd); err != nil {
+		t.Fatal(err)
+	}
+	said := ""
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		said += lines.Text() + "\n"
+		if lines.Text() == "ready" { // what Java asks for was answered
+			w.ask("JavaReplies", 5)
+			in.Close()
+		}
+	}
+	if err := cmd.Wait(); err != nil || !strings.HasSuffix(said, "ready\nok\n") {
+		t.Errorf("%v\n%s", err, said)
+	}
+}
+
+// goReplies has a client in Go reply on the topic GoReplies.
+func goReplies(t *testing.T, names []string) *wireTarget {
+	t.Helper()
+	w := &wireTarget{T: t, names: names}
+	var err error
+	if w.admin, err = wire.NewAdmin(wire.Options{NameServers: names}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { w.admin.Close() })
+	if w.drive, err = wire.New(wire.Options{NameServers: names}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { w.drive.Close() })
+	for _, topic := range []string{"GoReplies", "JavaReplies"} {
+		if _, err := w.admin.CreateTopic(t.Context(), topic, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.consumer("GoReplies", "go-repliers", &wireInbox{}, func(c *driver.ConsumerConfig) {
+		c.Reply = func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
+	})
+	return w
+}
+
+// ask asks n times on a topic; each request has to be answered.
+func (w *wireTarget) ask(topic string, n int) {
+	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
+	for range n {
+		p.send(&driver.Message{Topic: topic, Body: []byte("of Go"), Queue: -1, Request: true})
+	}
+}
