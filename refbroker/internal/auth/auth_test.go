@@ -99,8 +99,8 @@ func TestPrecedence(t *testing.T) {
 		{[]string{"Allow Pub *", "Deny Pub Topic:*", "Allow Pub Topic:test*", "Deny Pub Topic:test-1"}, "test-2 test", "test-1 other"},
 		{[]string{"Deny Pub *", "Allow Pub Topic:a"}, "a", "b"},
 		{[]string{"Deny Pub Topic:a", "Allow All Topic:a*"}, "ab", "a b"},
-		{[]string{"Allow Pub Topic:order*", "Deny Pub Topic:order-secret*"}, "order-secret-1 order", "other"}, // Java's way: the shorter one
-		{[]string{"Deny Pub Topic:order*", "Allow Pub Topic:order-open*"}, "", "order-open order"},
+		{[]string{"Allow Pub Topic:order*", "Deny Pub Topic:order-secret*"}, "order order-1", "order-secret order-secret-1 other"},
+		{[]string{"Deny Pub Topic:order*", "Allow Pub Topic:order-open*"}, "order-open", "order"},
 		{[]string{"Allow Sub Topic:a", "Allow Pub Topic:b", "Allow Get,Pub Topic:c"}, "b c", "a"},
 		{[]string{"Allow Pub Topic:a", "default", "Deny Pub Topic:a", "Allow Pub Topic:*"}, "a b", ""},
 		{[]string{"Deny Pub Topic:*", "default", "Allow Pub Topic:a"}, "", "a"},

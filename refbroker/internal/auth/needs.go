@@ -80,6 +80,7 @@ const (
 	required form = iota
 	answered      // it names the topic of a reply; the reply topics of clusters need no permission
 	optional      // it may be missing
+	ofHalf        // like optional, and it may be the half topic, which a producer copies from a Java broker's check
 	commas        // it may be missing, and names several with commas between them
 	semicolons
 )
@@ -110,7 +111,7 @@ var requests = map[int32]asked{
 	protocol.CodeSendReplyMessage:                {actPub, []field{{"topic", topicKind, answered}}}, // Java forgets both
 	protocol.CodeSendReplyMessageV2:              {actPub, []field{{"b", topicKind, answered}}},
 	protocol.CodeRecallMessage:                   {actPub, []field{ofTopic}},
-	protocol.CodeEndTransaction:                  {actPub, []field{anyOf}},
+	protocol.CodeEndTransaction:                  {actPub, []field{{"topic", topicKind, ofHalf}}},
 	protocol.CodeGetRouteInfoByTopic:             {actPub | actSub | actGet, []field{ofTopic}},
 	protocol.CodePullMessage:                     {actSub, []field{inGroup, ofTopic}},
 	protocol.CodeLitePullMessage:                 {actSub, []field{inGroup, ofTopic}}, // Java forgets it
@@ -203,6 +204,7 @@ func appendNeeds(all []Need, cmd *protocol.Command, cluster string) ([]Need, err
 		switch {
 		case f.form == answered && strings.HasSuffix(value, protocol.SuffixReplyTopic):
 		case !there && f.form >= optional || isBlank(value) && f.form == optional:
+		case f.form == ofHalf && (isBlank(value) || value == protocol.TopicHalf):
 		case f.form == commas:
 			all = appendList(all, f.kind, value, is.actions, ",")
 		case f.form == semicolons:

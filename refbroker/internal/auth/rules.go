@@ -178,13 +178,13 @@ func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 }
 
 // compareRules sorts the rule that takes precedence first: whole names, then prefixes,
-// then all names of a kind, then everything. Of two prefixes the shorter one takes
-// precedence, as in Java.
+// then all names of a kind, then everything. Of two prefixes the longer one takes
+// precedence, as in Java 5.5.0.
 func compareRules(a, b rule) int {
 	if (a.kind == anyKind) != (b.kind == anyKind) {
 		return cmp.Compare(b.kind, a.kind)
 	}
-	if order := cmp.Or(cmp.Compare(a.pattern, b.pattern), cmp.Compare(len(a.name), len(b.name))); order != 0 || a.deny == b.deny {
+	if order := cmp.Or(cmp.Compare(a.pattern, b.pattern), cmp.Compare(len(b.name), len(a.name))); order != 0 || a.deny == b.deny {
 		return order
 	}
 	if a.deny {

@@ -434,7 +434,7 @@ func (b *Broker) askProducer(half *protocol.Message) {
 	err := conn.Oneway(&protocol.Command{
 		Code: protocol.CodeCheckTransactionState, Body: record,
 		Fields: protocol.Fields{
-			{Key: "topic", Value: protocol.TopicHalf},
+			{Key: "topic", Value: m.Topic}, // producers copy it into END_TRANSACTION, where it is authorized
 			{Key: "tranStateTableOffset", Value: number(half.QueueOffset)},
 			{Key: "commitLogOffset", Value: number(half.PhysicalOffset)},
 			{Key: "msgId", Value: uniq},
