@@ -32,7 +32,7 @@ var chineseCompare = map[string]string{
 	"%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.": "%s 的 %s 是 %s，而 %s 是 %s，但运行次数太少，无法区分差异与偶然。",
 	"%s's %s is %s, and that of %s is %s.":                                                 "%s 的 %s 是 %s，而 %s 是 %s。",
 	"%s has no %s, because %s; that of %s is %s.":                                          "%s 没有 %s，因为%s；%s 是 %s。",
-	"too many messages failed":                                                             "失败的消息太多", "clients were not served again": "客户端没有恢复服务",
+	"too many messages had errors":                                                         "出错的消息太多", "clients were not served again": "客户端没有恢复服务",
 	"No difference between %s and %s was shown in %s%s.":                    "%s 与 %s 在 %s 上未显示差异%s。",
 	"; a change of %s would have been":                                      "；若变化达到 %s，则会显示出来",
 	"; with so much noise, only a change by a factor of %s would have been": "；噪声如此之大，只有 %s 倍的变化才会显示出来",
@@ -89,14 +89,14 @@ var chineseCompare = map[string]string{
 
 	// Figures.
 	"Messages duplicated": "重复的消息", "Messages out of order": "乱序的消息", "Messages corrupt": "损坏的消息",
-	"Sends refused": "被拒绝的发送", "Sends without an answer": "没有应答的发送", "Sends acknowledged": "已确认的发送",
+	"Sends failed": "失败的发送", "Sends without an answer": "没有应答的发送", "Sends acknowledged": "已确认的发送",
 	"CPU of the nodes per message": "节点每条消息的 CPU", "Own memory of the nodes, peak": "节点自有内存峰值",
 	"Slaves behind, p50": "Slave 落后量 p50", "Slaves behind, p99": "Slave 落后量 p99", "Slaves behind, at most": "Slave 落后量最大值", "Time to catch up of a slave that was away": "离线 Slave 追平所需时间",
 	"Highest lag": "最大消息积压", "Lateness of the generator, p99": "压测端发送滞后 p99",
 	"new producers wait": "新建生产者中断时长", "new consumers wait": "新建消费者中断时长", "producers wait": "生产者中断时长", "consumers wait": "消费者中断时长",
 	"send %s": "发送 %s", "receive %s": "接收 %s", "reply %s": "应答 %s", "delayed messages late, %s": "延时消息延后 %s", "%s from the call": "%s（从实际调用起计）",
-	"time to catch up": "追平用时", "drained per second": "每秒消化", "acknowledged per second": "发送吞吐量", "share that failed": "失败比例",
-	"share not received": "未收到比例", "share that failed, %s": "失败比例，%s", "per second, %s": "每秒，%s", "received per second": "消费吞吐量",
+	"time to catch up": "追平用时", "drained per second": "每秒消化", "acknowledged per second": "发送吞吐量", "error rate": "错误率",
+	"share not received": "未收到比例", "error rate, %s": "错误率，%s", "per second, %s": "每秒，%s", "received per second": "消费吞吐量",
 
 	// Plots.
 	"not valid as a measurement":                            "作为测量无效",

@@ -23,7 +23,7 @@ var chineseRun = map[string]string{
 	"Go nodes": "Go 节点", "Java nodes": "Java 节点", "external cluster": "外部集群",
 	"p99 send latency": "发送延迟 p99", "Acknowledged rate": "发送吞吐量", "Messages lost": "丢失消息",
 	"no message was sent": "没有发送任何消息", "busiest phase, %s, from the intended time": "最繁忙阶段 %s，从计划发送时刻起计",
-	"no answer": "无应答", "busiest phase, %s: %s of the messages failed": "最繁忙阶段 %s：%s 的消息失败",
+	"no answer": "无应答", "busiest phase, %s: %s of the messages had errors": "最繁忙阶段 %s：%s 的消息出错",
 	"busiest phase, %s: %s, p99 needs 100": "最繁忙阶段 %s：只有 %s，p99 至少需要 100 个", "; from the call %s": "；从实际调用起计 %s",
 	"of %s planned in %s": "%[2]s 阶段计划 %[1]s", " (%s)": "（%s）",
 	"not known": "未知", "not checked": "未检查", "not measured": "未测量", "never": "始终没有", "all": "全部", "yes": "是", "no": "否",
@@ -55,8 +55,8 @@ var chineseRun = map[string]string{
 
 	// Phases, groups, end to end.
 	"%s (warm-up)": "%s（预热）", "%s (closed loop)": "%s（闭环）", "%d (retry)": "%d（重试）", "%s (%s)": "%s（%s）",
-	"Failures": "发送失败", "Send latency, from the intended time": "发送延迟（从计划发送时刻起计）",
-	"Send latency, from the call (service time)": "发送延迟（从实际调用起计，即服务时间）", "Latency of failed sends": "失败请求的延迟",
+	"Errors": "错误", "Outcome": "结局", "Dropped": "已丢弃", "Send latency, from the intended time": "发送延迟（从计划发送时刻起计）",
+	"Send latency, from the call (service time)": "发送延迟（从实际调用起计，即服务时间）", "Latency of sends with an error": "出错请求的延迟",
 	"No phase sent anything.": "没有任何阶段发送过消息。",
 	"End to end":              "端到端", "From the intended send time to the consumer": "从计划发送时刻到消费者收到",
 	"Latency by percentile": "延迟分布", "By group": "按组统计", "Sent, by producer group": "发送（按生产组）",
@@ -144,4 +144,12 @@ var chineseRun = map[string]string{
 	" The highest, %s, was in phase %s at %s s.": "最高值 %s 出现在 %s 阶段第 %s 秒。",
 	"Over time": "随时间变化", " (from zero to the top of each row)": "（每行从零到该行最高值）", "  top %s": "  最高 %s",
 	"rate planned": "计划吞吐量", "rate achieved": "实际吞吐量", "send max": "发送延迟最大值", "send p99": "发送延迟 p99", "lag %s": "积压 %s",
+
+	"no acknowledged message was meant for a consumer group":  "没有任何已确认消息属于某个消费组",
+	", at least %s not checked (no group subscribes to them)": "，至少 %s 条未检查（没有消费组订阅）",
+	"Acked or rolled back": "已确认或已回滚",
+	"Not received":         "未收到",
+	"Did not come":         "未再投递",
+	"To receive":           "应收（已确认）",
+	"%s: no wait of the producers was measured.": "%s：未测得生产者的等待。",
 }

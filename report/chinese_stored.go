@@ -88,7 +88,8 @@ var chineseStored = map[string]string{
 
 	// What was measured for a threshold.
 	"no samples": "没有样本", "not known": "不得而知", "not judged": "未判定", "no backlog": "没有积压", "not within the phase": "阶段内未追平", "it did not end": "没有恢复",
-	"not answered: %s of the messages failed": "没有应答：%s 的消息失败", "never received: %s of the messages": "始终没有收到：%s 的消息", "too few answers": "应答太少", "%s in the %s until %s": "%s（到 %[3]s 为止的 %[2]s 内）", "by shard: %s": "各压测端：%s",
+	"not answered: %s of the messages had errors": "没有应答：%s 的消息出错",
+	"not answered: %s of the messages failed":     "没有应答：%s 的消息失败", "never received: %s of the messages": "始终没有收到：%s 的消息", "too few answers": "应答太少", "%s in the %s until %s": "%s（到 %[3]s 为止的 %[2]s 内）", "by shard: %s": "各压测端：%s",
 	"%s, but %s had not been consumed when the run ended": "%s，但结束时尚有 %s 条未消费",
 	"%s, but %s had not come again when the run ended":    "%s，但结束时尚有 %s 条未重新投递",
 

@@ -368,7 +368,7 @@ func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
 	for english, want := range map[string]string{
 		"12ms": "12ms", "no samples": "没有样本", "1.2s in the 10s until 40s": "1.2s（到 40s 为止的 10s 内）", "too few answers in the 1s until 5s": "应答太少（到 5s 为止的 1s 内）",
-		"not answered: 5% of the messages failed": "没有应答：5% 的消息失败", "not answered: 5% of the messages failed in the 1s until 5s": "没有应答：5% 的消息失败（到 5s 为止的 1s 内）",
+		"not answered: 5% of the messages had errors": "没有应答：5% 的消息出错", "not answered: 5% of the messages had errors in the 1s until 5s": "没有应答：5% 的消息出错（到 5s 为止的 1s 内）",
 		"never received: 12% of the messages":                "始终没有收到：12% 的消息",
 		"0, but 12 had not been consumed when the run ended": "0，但结束时尚有 12 条未消费", "no backlog": "没有积压",
 	} {

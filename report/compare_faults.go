@@ -62,15 +62,17 @@ func (g *gathered) faults(kind string) (all []*results.Fault) {
 }
 
 // gaps returns the microseconds of a gap, one value for each run with faults of the
-// kind: their median, +Inf if it had not ended. A part that a fault did not have took no
-// time.
+// kind: their median, +Inf if it had not ended. A part of a known gap that a fault did not
+// have took no time. A run in which the gap was not observed has no value.
 func (s *side) gaps(kind, gap string) []float64 {
 	var all []float64
 	for _, r := range s.counted() {
 		var own []float64
 		for _, f := range r.faults(kind) {
-			us, _ := f.Length(gap)
-			own = append(own, us)
+			_, whole := f.Length(results.GapClient)
+			if us, ok := f.Length(gap); ok || whole && slices.Contains(results.GapParts, gap) {
+				own = append(own, us)
+			}
 		}
 		if len(own) > 0 {
 			all = append(all, stats.Median(own))
@@ -113,7 +115,7 @@ func (c *Comparison) faultTable(kind string) table {
 			gone, unread = gone+f.MissingCount, unread || f.Unread
 		}
 		number, missing = append(number, strconv.Itoa(len(all))), append(missing, Count(gone))
-		if unread && gone == 0 {
+		if gone == 0 && (unread || len(all) == 0) {
 			missing[len(missing)-1] = none
 		}
 		if i > 0 {

@@ -44,7 +44,7 @@ func CheckMetric(name string, metrics []results.Metric) error {
 func wholeRun(l Language) map[string]string {
 	return map[string]string{
 		"lost": l.say("Messages lost"), "duplicated": l.say("Messages duplicated"), "outOfOrder": l.say("Messages out of order"), "corrupt": l.say("Messages corrupt"),
-		"failed": l.say("Sends refused"), "unknown": l.say("Sends without an answer"), "acked": l.say("Sends acknowledged"),
+		"failed": l.say("Sends failed"), "unknown": l.say("Sends without an answer"), "acked": l.say("Sends acknowledged"),
 		"nodes.cpuPerMessage": l.say("CPU of the nodes per message"), "nodes.peakAnonBytes": l.say("Own memory of the nodes, peak"),
 		"replication.p50": l.say("Slaves behind, p50"), "replication.p99": l.say("Slaves behind, p99"), "replication.max": l.say("Slaves behind, at most"),
 		"replication.catchUp": l.say("Time to catch up of a slave that was away"),
@@ -113,11 +113,11 @@ func operationLabel(l Language, op, figure string) string {
 	case figure == "rate" && op == results.OpReceive:
 		return l.say("received per second")
 	case figure == "errorRate" && op == results.OpSend:
-		return l.say("share that failed")
+		return l.say("error rate")
 	case figure == "errorRate" && op == results.OpReceive:
 		return l.say("share not received")
 	case figure == "errorRate":
-		return l.say("share that failed, %s", op)
+		return l.say("error rate, %s", op)
 	case figure == "rate":
 		return l.say("per second, %s", op)
 	case op == results.OpSend:
@@ -145,7 +145,7 @@ func whyNoAnswer(l Language, m results.Metric) string {
 	if _, gap, _ := strings.Cut(m.Name, "."); gapLabels(l)[gap] != "" {
 		return l.say("clients were not served again")
 	}
-	return l.say("too many messages failed")
+	return l.say("too many messages had errors")
 }
 
 // metricValue writes a finite value of a metric with its unit.

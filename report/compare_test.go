@@ -61,7 +61,7 @@ func refusing(r *results.Run) {
 	l.Failed, l.P90, l.P99, l.P999, l.P9999 = l.Count, nil, nil, nil, nil
 }
 
-// TestNoAnswer: a side that lacks a percentile because too many of its messages failed is
+// TestNoAnswer: a side that lacks a percentile because too many of its messages had errors is
 // worse than one that has it, and a comparison says so first.
 func TestNoAnswer(t *testing.T) {
 	t.Parallel()
@@ -76,7 +76,7 @@ func TestNoAnswer(t *testing.T) {
 		if found := row.FindStringSubmatch(c.Markdown()); found == nil || (found[1] != "") != (i == 4) {
 			t.Errorf("%d runs of each: %q in %s", i+1, found, c.Markdown())
 		}
-		if !strings.HasPrefix(c.Answer(), "b has no rush.send.p99, because too many messages failed; that of a is ") {
+		if !strings.HasPrefix(c.Answer(), "b has no rush.send.p99, because too many messages had errors; that of a is ") {
 			t.Errorf("%d runs of each: %s", i+1, c.Answer())
 		}
 	}

@@ -126,7 +126,10 @@ func faultSentences(l Language, f *results.Fault) []string {
 	}
 	cluster, own := sum(results.GapParts[:clusterParts]), sum(results.GapParts[clusterParts:])
 	var text []string
+	_, observed := f.Gap[results.GapClient]
 	switch {
+	case !observed:
+		text = append(text, l.say("%s: no wait of the producers was measured.", what))
 	case slices.Contains(f.Open, results.GapClient):
 		text = append(text, l.say("%s: the producers were still not served after %s, when they last tried.", what, Micros(f.Gap[results.GapClient]*1000)))
 	case !waited(f):

@@ -155,7 +155,7 @@ func TestGateDecides(t *testing.T) {
 		{"two runs without a backlog", seriesOfRuns(t, 6, 1, behind(2)), drained, GateOptions{}, GatePassed, nil, "No regression was found."},
 		{"no backlog any more", seriesOfRuns(t, 6, 1, nil), drained, GateOptions{}, GatePassed, nil, "Better than the baseline"},
 		{"no answer any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { refusing(r) }), base, GateOptions{}, GateFailed, nil,
-			"rush.send.p99 is worse than the baseline: it has no answer, because too many messages failed; it was 2.72 ms."},
+			"rush.send.p99 is worse than the baseline: it has no answer, because too many messages had errors; it was 2.72 ms."},
 		{"errors where there were none", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
 			o := &r.Phases[2].Operations[0]
 			o.Errors = map[string]int64{"SYSTEM_BUSY": o.Planned / 50}

@@ -46,7 +46,7 @@ func baselineTable(l Language, old, now *results.Baseline) table {
 		}
 		m := &b.Metrics[i]
 		v = stats.Median(m.Numbers())
-		return medianOf(l, results.Metric{Name: m.Name, Unit: m.Unit}, m.Numbers()), v, true
+		return medianOf(l, results.Metric{Name: m.Name, Unit: m.Unit}, m.Numbers()), v, measured(m.Numbers())
 	}
 	for _, m := range now.Metrics {
 		was, before, known := middle(old, m.Name)
@@ -63,7 +63,7 @@ func baselineTable(l Language, old, now *results.Baseline) table {
 		t.add(c.cells...)
 	}
 	for _, m := range old.Metrics {
-		if _, _, ok := middle(now, m.Name); !ok {
+		if !slices.ContainsFunc(now.Metrics, func(n results.BaselineMetric) bool { return n.Name == m.Name }) {
 			was, _, _ := middle(old, m.Name)
 			t.add(clean(m.Name), was, none, l.say("removed"))
 		}

@@ -276,5 +276,5 @@ func quantile(h *hdrhistogram.Histogram, q float64) float64 {
 	if n := h.TotalCount(); n == 0 || n < results.MinSamples(q) {
 		return gap
 	}
-	return max(1, float64(h.ValueAtPercentile(q)))
+	return max(1, float64(results.ValueAtPercentile(h, q)))
 }

@@ -199,6 +199,9 @@ func rateLine(s results.Snapshot, o Options) string {
 	if planned > 0 && got < 0.95*planned {
 		line += o.paint(warn, " (behind)")
 	}
+	if !s.HasConsumers() {
+		return line
+	}
 	return line + ", received " + Rate(perSecond(s.Point.Ops[results.OpReceive].Count, span))
 }
 
@@ -208,7 +211,7 @@ func sendLine(s results.Snapshot, _ Options) string {
 		return label("send") + "no answers in this interval"
 	}
 	line := label("send") + "p50 " + pad(sampled(p.P50, 50, p.Count), 8) + "  p99 " + pad(sampled(p.P99, 99, p.Count), 8) +
-		"  p99.9 " + pad(sampled(p.P999, 99.9, p.Count), 8) + "  max " + Micros(p.Max)
+		"  p99.9 " + pad(sampled(p.P999, 99.9, p.Count), 8) + "  max " + sampled(p.Max, 100, p.Count)
 	if s.Point.LateMicros > 0 {
 		line += "  late " + Micros(s.Point.LateMicros)
 	}
@@ -272,30 +275,35 @@ func ledgerLine(s results.Snapshot, o Options) string {
 	if len(wrong) > 0 { // first, where a narrow terminal does not cut it off
 		line += o.paint(warn, strings.Join(wrong, ", ")) + "; "
 	}
-	return line + fmt.Sprintf("sent %s, acked %s, received %s, on the way %s",
-		Count(l.Sent), Count(l.Acked), Count(l.Received), Count(l.Lost))
+	line += fmt.Sprintf("sent %s, acked %s", Count(l.Sent), Count(l.Acked))
+	if !s.HasConsumers() {
+		return line
+	}
+	return line + fmt.Sprintf(", received %s, on the way %s", Count(l.Received), Count(l.Lost))
 }
 
 // plainLine is one line for logs; its order never changes.
 func plainLine(s results.Snapshot) string {
 	send, span := s.Point.Ops[results.OpSend], s.Point.SpanMillis
 	lag := int64(-1) // unknown
-	if len(s.Point.Lag) == 0 {
-		lag = 0
-	}
 	for _, n := range s.Point.Lag {
 		lag = max(lag, n)
+	}
+	behind, received := none, none
+	if s.HasConsumers() {
+		behind, received = lagText(lag), Count(s.Ledger.Received)
 	}
 	return fmt.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		clock(s.Elapsed), clean(s.Phase), s.PhaseIndex+1, s.Phases,
 		Rate(perSecond(send.Planned, span)), Rate(perSecond(send.Count, span)),
 		sampled(send.P50, 50, send.Count), sampled(send.P99, 99, send.Count), sampled(send.P999, 99.9, send.Count),
-		Count(s.Total.Errors), lagText(lag), Count(s.Ledger.Sent), Count(s.Ledger.Acked), Count(s.Ledger.Received))
+		Count(s.Total.Errors), behind, Count(s.Ledger.Sent), Count(s.Ledger.Acked), received)
 }
 
-// sampled writes percentile q of an interval, a dash when its sample is too small.
+// sampled writes percentile q of an interval, a dash when its sample is too small. That
+// is also so if us is 0: requests count as sends, but have no send latency.
 func sampled(us int64, q float64, samples int64) string {
-	if samples < results.MinSamples(q) {
+	if us == 0 || samples < results.MinSamples(q) {
 		return none
 	}
 	return Micros(us)
@@ -303,7 +311,7 @@ func sampled(us int64, q float64, samples int64) string {
 
 // enough is sampled for a line: a gap when the sample is too small.
 func enough(us int64, q float64, samples int64) float64 {
-	if samples < results.MinSamples(q) {
+	if us == 0 || samples < results.MinSamples(q) {
 		return gap
 	}
 	return float64(us)
@@ -324,15 +332,15 @@ type event struct {
 }
 
 func liveEvent(s results.Snapshot) event {
-	l := s.Ledger
+	l, ledger := s.Ledger, s.Anomalies()
+	ledger["sent"], ledger["acked"], ledger["failed"], ledger["unknown"] = l.Sent, l.Acked, l.Failed, l.Unknown
+	if s.HasConsumers() {
+		ledger["received"], ledger["outstanding"] = l.Received, l.Lost
+	}
 	return event{
 		Event: "interval", Phase: s.Phase, PhaseIndex: s.PhaseIndex, Phases: s.Phases,
 		ElapsedMillis: s.Elapsed.Milliseconds(), TotalMillis: s.Duration.Milliseconds(),
-		Draining: s.Draining, Point: carried(s.Point), Errors: s.Outcomes,
-		Ledger: map[string]int64{
-			"sent": l.Sent, "acked": l.Acked, "failed": l.Failed, "unknown": l.Unknown, "received": l.Received,
-			"outstanding": l.Lost, "duplicated": l.Duplicated, "outOfOrder": l.OutOfOrder, "corrupt": l.Corrupt, "foreign": l.Foreign,
-		},
+		Draining: s.Draining, Point: carried(s.Point), Errors: s.Outcomes, Ledger: ledger,
 	}
 }
 

@@ -219,7 +219,7 @@ func percentileCurve(h *hdrhistogram.Histogram, failed int64) plotter.XYs {
 	for i := 0; float64(i)/steps < end; i++ {
 		x := float64(i) / steps
 		share := (1 - math.Pow(10, -x)) * all / float64(h.TotalCount())
-		pts = append(pts, plotter.XY{X: x, Y: max(1, float64(h.ValueAtPercentile(100*share)))})
+		pts = append(pts, plotter.XY{X: x, Y: max(1, float64(results.ValueAtPercentile(h, 100*share)))})
 	}
 	return append(pts, plotter.XY{X: end, Y: max(1, float64(h.Max()))})
 }

@@ -23,7 +23,7 @@ func TestShardKnowsItsShareOnly(t *testing.T) {
 		}
 	}
 	flat := strings.Join(strings.Fields(Text(rec, Options{})), " ")
-	for _, want := range []string{"`rmqbench merge` judges them", "Messages lost not known", "look lost here", "1/4 load-1 12 µs ± 3 µs"} {
+	for _, want := range []string{"`rmqbench merge` judges them", "Messages lost not known", "Lost not known", "1/4 load-1 12 µs ± 3 µs"} {
 		if !strings.Contains(flat, want) {
 			t.Errorf("no %q in %s", want, flat)
 		}

@@ -287,7 +287,7 @@ func numbers(l Language, rec *results.Record) []number {
 	switch {
 	case o.Latency.NoAnswer("p99"):
 		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
-		latency.Note, latency.Bad = l.say("busiest phase, %s: %s of the messages failed", clean(p.Name), Percent(share)), true
+		latency.Note, latency.Bad = l.say("busiest phase, %s: %s of the messages had errors", clean(p.Name), Percent(share)), true
 	case o.Latency.P99 == nil:
 		latency.Note = l.say("busiest phase, %s: %s, p99 needs 100", clean(p.Name), l.plural(o.Latency.Count, "sample"))
 	case o.ServiceTime.P99 != nil:
@@ -312,11 +312,12 @@ func lostNumber(l Language, rec *results.Record) number {
 		return number{Label: label, Value: unknown, Note: l.say("the ledger was last saved some time before the generator was killed")}
 	case rec.Run.Shard != nil:
 		return number{Label: label, Value: unknown, Note: l.say("one generator of several: `rmqbench merge` joins their ledgers")}
-	case !consumed(&rec.Run):
+	case !rec.Run.HasConsumers():
 		return number{Label: label, Value: l.say("not checked"), Note: l.say("no consumer group: nothing was received back")}
 	case sum.Sent == 0:
-		n.Note = l.say("nothing was sent")
-		return n
+		return number{Label: label, Value: l.say("not checked"), Note: l.say("nothing was sent")}
+	case rec.Run.Coverage("", "lost") == results.NotChecked:
+		return number{Label: label, Value: l.say("not checked"), Note: l.say("no acknowledged message was meant for a consumer group")}
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
 		return number{Label: label, Value: unknown, Note: l.say("only the broker can tell what the SQL expressions of its groups let through")}
 	case sum.Left > 0 && sum.Lost == 0:
@@ -327,6 +328,9 @@ func lostNumber(l Language, rec *results.Record) number {
 		}
 	}
 	n.Note += l.say("of %s acknowledged", Count(sum.Acked))
+	if unread := unsubscribed(&sum); unread > 0 {
+		n.Note += l.say(", at least %s not checked (no group subscribes to them)", Count(unread))
+	}
 	for _, c := range []struct {
 		text string
 		n    int64
@@ -339,11 +343,16 @@ func lostNumber(l Language, rec *results.Record) number {
 	return n
 }
 
-// consumed reports whether the run had consumers.
-func consumed(run *results.Run) bool {
-	return run.Ledger.Received > 0 || slices.ContainsFunc(run.Phases, func(p results.Phase) bool {
-		return operation(p, results.OpReceive) != nil
-	})
+// unsubscribed returns a lower bound of the acknowledged messages that no group was to receive.
+func unsubscribed(sum *results.Ledger) int64 {
+	if len(sum.Groups) == 0 || len(sum.Untold()) > 0 {
+		return 0
+	}
+	n := sum.Acked
+	for _, g := range sum.Groups {
+		n -= g.Expected
+	}
+	return max(0, n)
 }
 
 func phaseName(l Language, p results.Phase) string {
@@ -360,11 +369,14 @@ func phaseName(l Language, p results.Phase) string {
 func phasesSection(l Language, rec *results.Record) *section {
 	run := &rec.Run
 	s := &section{ID: "phases", Title: l.say("Phases"), Brief: true, Figures: []string{"rate"}}
-	sent := table{Caption: l.say("Sent"), Left: 1, Head: l.heads("Phase", "Planned", "Acked", "Failed", "Plan/s", "Acked/s")}
+	sent := table{Caption: l.say("Sent"), Left: 1, Head: l.heads("Phase", "Planned", "Acked", "Errors", "Plan/s", "Acked/s")}
 	intended := latencyTable(l, l.say("Send latency, from the intended time"))
 	service := latencyTable(l, l.say("Send latency, from the call (service time)"))
-	failed := latencyTable(l, l.say("Latency of failed sends"))
-	kind := table{Caption: l.say("Failures"), Left: 2, Head: l.heads("Phase", "Kind", "Count", "Share")}
+	failed := latencyTable(l, l.say("Latency of sends with an error"))
+	kind := table{Caption: l.say("Errors"), Left: 3, Head: l.heads("Phase", "Outcome", "Kind", "Count", "Share")}
+	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
+		sent.Head[slices.Index(sent.Head, l.say("Acked"))] = l.say("Acked or rolled back")
+	}
 	var negative, failures int64
 	for _, p := range run.Phases {
 		o := operation(p, results.OpSend)
@@ -392,7 +404,7 @@ func phasesSection(l Language, rec *results.Record) *section {
 	}
 	s.Lead = append(s.Lead, l.paragraph(belongs, l.say("A dash stands for a percentile whose sample is too small to carry it.")))
 	if failures > 0 {
-		s.Lead = append(s.Lead, l.say("Messages that failed rank slower than all others: a percentile that falls among them has no answer."))
+		s.Lead = append(s.Lead, l.say("Messages with an error rank slower than all others: a percentile that falls among them has no answer."))
 	}
 	s.Mind = closedLoops(l, run.Phases)
 	if negative > 0 {
@@ -418,9 +430,12 @@ func sumOf(m map[string]int64) int64 {
 }
 
 func addKinds(l Language, t *table, p results.Phase, o *results.Operation) {
+	outcomes := map[results.Outcome]string{
+		results.OutcomeFailed: l.say("Failed"), results.OutcomeUnknown: l.say("Unknown"), results.OutcomeDropped: l.say("Dropped"), "": none,
+	}
 	for _, k := range sortedKeys(o.Errors) {
 		if n := o.Errors[k]; n > 0 {
-			t.add(phaseName(l, p), l.stored(clean(k)), Count(n), Percent(float64(n)/float64(max(o.Planned, n))))
+			t.add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.stored(clean(k)), Count(n), Percent(float64(n)/float64(max(o.Planned, n))))
 		}
 	}
 }
@@ -439,7 +454,7 @@ func addLatency(l Language, t *table, p results.Phase, of results.Latency) {
 
 func endToEndSection(l Language, run *results.Run) *section {
 	s := &section{ID: "end-to-end", Title: l.say("End to end"), Brief: true, Figures: []string{"end-to-end", "lag"}}
-	got := table{Caption: l.say("Received"), Left: 1, Head: l.heads("Phase", "Expected", "Received", "Missing", "Per s")}
+	got := table{Caption: l.say("Received"), Left: 1, Head: l.heads("Phase", "Expected", "Received", "Not received", "Per s")}
 	lat := latencyTable(l, l.say("From the intended send time to the consumer"))
 	for _, p := range run.Phases {
 		if o := operation(p, results.OpReceive); o != nil {
@@ -458,7 +473,7 @@ func endToEndSection(l Language, run *results.Run) *section {
 	if len(got.Rows) == 0 {
 		return nil
 	}
-	s.Lead = []string{l.say("Expected are the acknowledged messages, once for each consumer group.")}
+	s.Lead = []string{l.say("Expected are the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}
 	s.Tables = []table{got, lat}
 	return s
 }

@@ -30,7 +30,7 @@ func eventsSection(l Language, run *results.Run) *section {
 	s := &section{ID: "events", Title: l.say("Events"), Tables: []table{t}, Brief: true}
 	if r := rewinds(l, shown); len(r.Rows) > 0 {
 		s.Tables = append(s.Tables, r)
-		s.Lead = []string{l.say("A rewind is exact when every queue was set to the offset that was asked for. History is what the group had already received after that offset; what did not come again is missing.")}
+		s.Lead = []string{l.say("A rewind is exact when every queue was set to the offset that was asked for. History is what the group had already received after that offset.")}
 	}
 	return s
 }
@@ -57,7 +57,7 @@ func eventSubject(l Language, e results.Event) string {
 func atMillis(ms int64) string { return micros(float64(ms) * 1000) }
 
 func rewinds(l Language, events []results.Event) table {
-	t := table{Caption: l.say("Rewinds"), Left: 1, Head: l.heads("Group", "At", "Queues", "Exact", "History", "Came again", "Missing", "First after")}
+	t := table{Caption: l.say("Rewinds"), Left: 1, Head: l.heads("Group", "At", "Queues", "Exact", "History", "Came again", "Did not come", "First after")}
 	for _, e := range events {
 		r := e.Rewind
 		if r == nil {

@@ -19,16 +19,16 @@ func ledgerSection(l Language, rec *results.Record) *section {
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
 	if rec.Run.Shard != nil {
-		s.Mind = append(s.Mind, l.say("Messages of this generator may have gone to consumers of another one, and then look lost here: `rmqbench merge` joins all ledgers."))
+		s.Mind = append(s.Mind, l.say("Messages of this generator may have gone to consumers of another one: `rmqbench merge` joins all ledgers."))
 	}
 	t := table{Caption: l.say("Every message, warm-up included"), Left: 1, Head: l.heads("", "Messages", "Meaning")}
-	for _, r := range ledgerRows(l, &sum) {
-		if r.always || r.n > 0 {
-			t.addIf(r.wrong && r.n > 0, r.name, Count(r.n), r.meaning)
+	for _, r := range ledgerRows(l) {
+		if n, _ := sum.Figure("", r.metric); r.always || n > 0 {
+			t.addIf(r.wrong && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name, ledgerCell(l, rec, "", r.metric), r.meaning)
 		}
 	}
 	s.Tables = []table{t}
-	if g := groupLedgers(l, sum.Groups); len(g.Rows) > 1 {
+	if g := groupLedgers(l, rec); len(g.Rows) > 1 {
 		s.Tables = append(s.Tables, g)
 	}
 	if len(sum.Violations) > 0 {
@@ -37,82 +37,95 @@ func ledgerSection(l Language, rec *results.Record) *section {
 	return s
 }
 
+// coverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
+func coverage(rec *results.Record, group, metric string) results.Coverage {
+	if rec.Recovered && metric == "lost" && rec.Run.HasConsumers() {
+		return results.NotKnown
+	}
+	return rec.Run.Coverage(group, metric)
+}
+
+// ledgerCell formats a count of the ledger, or says why there is none.
+func ledgerCell(l Language, rec *results.Record, group, metric string) string {
+	switch coverage(rec, group, metric) {
+	case results.NotChecked:
+		return l.say("not checked")
+	case results.NotKnown:
+		return l.say("not known")
+	}
+	n, _ := rec.Run.Ledger.Figure(group, metric)
+	return Count(n)
+}
+
 // ledgerRow is one line of the ledger. Some lines are left out if they are zero.
 type ledgerRow struct {
 	name    string
-	n       int64
+	metric  string // in results.Ledger.Figure
 	always  bool
 	wrong   bool
 	meaning string
 }
 
-func ledgerRows(l Language, sum *results.Ledger) []ledgerRow {
+func ledgerRows(l Language) []ledgerRow {
 	return []ledgerRow{
-		{l.say("Sent"), sum.Sent, true, false, l.say("given to the driver")},
-		{l.say("Acknowledged"), sum.Acked, true, false, l.say("stored as asked")},
-		{l.say("Failed"), sum.Failed, true, false, l.say("answered with an error, or never left")},
-		{l.say("Failed, received"), sum.FailedReceived, false, false, l.say("stored in spite of the error: a group received them")},
-		{l.say("Unknown"), sum.Unknown, true, false, l.say("no answer: stored or not, nobody knows")},
-		{l.say("Unknown, received"), sum.UnknownReceived, false, false, l.say("stored after all: a group received them")},
-		{l.say("Received"), sum.Received, true, false, l.say("by all consumer groups together")},
-		{l.say("Retried"), sum.Retried, false, false, l.say("came again: the consumer had failed them")},
-		{l.say("Replayed"), sum.Replayed, false, false, l.say("came again: the group had been rewound")},
-		{l.say("Redelivered"), sum.Redelivered, false, false, l.say("came again: not yet committed when members or a broker came or went")},
-		{l.say("Dead letters"), sum.Dead, false, false, l.say("failed until they were put into the dead letter queue")},
-		{l.say("Rolled back"), sum.RolledBack, false, false, l.say("half messages, which nobody may see; the phases count them as acked")},
-		{l.say("Not reached"), sum.Left, false, false, l.say("acknowledged, and not consumed when the run ended: lost or not, nobody knows")},
-		{l.say("Lost"), sum.Lost, true, true, l.say("acknowledged, never received by a group")},
-		{l.say("Duplicated"), sum.Duplicated, true, true, l.say("received again by the same group, without a cause")},
-		{l.say("Out of order"), sum.OutOfOrder, true, true, l.say("per key, where the workload asks for order")},
-		{l.say("Not replayed"), sum.NotReplayed, false, true, l.say("did not come again after the group was rewound")},
-		{l.say("Early"), sum.Early, false, true, l.say("delivered before they were due")},
-		{l.say("Visible"), sum.Visible, false, true, l.say("rolled back, and received nevertheless")},
-		{l.say("Corrupt"), sum.Corrupt, true, true, l.say("the body is not what was sent")},
-		{l.say("Foreign"), sum.Foreign, true, true, l.say("not of this run")},
+		{l.say("Sent"), "sent", true, false, l.say("given to the driver")},
+		{l.say("Acknowledged"), "acked", true, false, l.say("stored as asked")},
+		{l.say("Failed"), "failed", true, false, l.say("answered with an error, or never left")},
+		{l.say("Failed, received"), "failedReceived", false, false, l.say("stored in spite of the error: a group received them")},
+		{l.say("Unknown"), "unknown", true, false, l.say("no answer: stored or not, nobody knows")},
+		{l.say("Unknown, received"), "unknownReceived", false, false, l.say("stored after all: a group received them")},
+		{l.say("Received"), "received", true, false, l.say("by all consumer groups together")},
+		{l.say("Retried"), "retried", false, false, l.say("came again: the consumer had failed them")},
+		{l.say("Replayed"), "replayed", false, false, l.say("came again: the group had been rewound")},
+		{l.say("Redelivered"), "redelivered", false, false, l.say("came again: not yet committed when members or a broker came or went")},
+		{l.say("Dead letters"), "dead", false, false, l.say("failed until they were put into the dead letter queue")},
+		{l.say("Rolled back"), "rolledBack", false, false, l.say("half messages, which nobody may see; the phases count them as acked")},
+		{l.say("Not reached"), "left", false, false, l.say("acknowledged, and not consumed when the run ended: lost or not, nobody knows")},
+		{l.say("Lost"), "lost", true, true, l.say("acknowledged, never received by a group")},
+		{l.say("Duplicated"), "duplicated", true, true, l.say("received again by the same group, without a cause")},
+		{l.say("Out of order"), "outOfOrder", true, true, l.say("per key, where the workload asks for order")},
+		{l.say("Not replayed"), "notReplayed", false, true, l.say("did not come again after the group was rewound")},
+		{l.say("Early"), "early", false, true, l.say("delivered before they were due")},
+		{l.say("Visible"), "visible", false, true, l.say("rolled back, and received nevertheless")},
+		{l.say("Corrupt"), "corrupt", true, true, l.say("the body is not what was sent")},
+		{l.say("Foreign"), "foreign", true, true, l.say("not of this run")},
 	}
 }
 
 // groupLedgers is the ledger by consumer group. Columns in which no group has
 // anything are left out.
-func groupLedgers(l Language, all []results.GroupLedger) table {
-	t := table{Caption: l.say("By consumer group"), Left: 1, Head: l.heads("Group")}
-	lost := func(g results.GroupLedger) int64 {
-		if g.Expected < 0 {
-			return g.Expected
+func groupLedgers(l Language, rec *results.Record) table {
+	sum := &rec.Run.Ledger
+	t := table{Caption: l.say("By consumer group"), Left: 1, Head: l.heads("Group", "To receive")}
+	for _, g := range sum.Groups {
+		acked := none // only the broker knows what its expression lets through
+		if g.Expected >= 0 {
+			acked = Count(g.Expected)
 		}
-		return g.Lost
+		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
+		t.addIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed > 0, clean(g.Name), acked)
 	}
-	columns := []struct {
-		name   string
-		always bool
-		of     func(results.GroupLedger) int64 // below 0: nobody knows what an expression of the broker lets through
+	for _, c := range []struct {
+		name, metric string
+		always       bool
 	}{
-		{l.say("Expected"), true, func(g results.GroupLedger) int64 { return g.Expected }},
-		{l.say("Received"), true, func(g results.GroupLedger) int64 { return g.Received }},
-		{l.say("Lost"), true, lost},
-		{l.say("Not reached"), false, func(g results.GroupLedger) int64 { return g.Left }},
-		{l.say("Duplicated"), true, func(g results.GroupLedger) int64 { return g.Duplicated }},
-		{l.say("Out of order"), true, func(g results.GroupLedger) int64 { return g.OutOfOrder }},
-		{l.say("Retried"), false, func(g results.GroupLedger) int64 { return g.Retried }},
-		{l.say("Replayed"), false, func(g results.GroupLedger) int64 { return g.Replayed }},
-		{l.say("Redelivered"), false, func(g results.GroupLedger) int64 { return g.Redelivered }},
-		{l.say("Not replayed"), false, func(g results.GroupLedger) int64 { return g.NotReplayed }},
-		{l.say("Dead"), false, func(g results.GroupLedger) int64 { return g.Dead }},
-	}
-	for _, g := range all {
-		t.addIf(g.Lost+g.Duplicated+g.OutOfOrder+g.NotReplayed > 0, clean(g.Name))
-	}
-	for _, c := range columns {
-		if !c.always && !slices.ContainsFunc(all, func(g results.GroupLedger) bool { return c.of(g) > 0 }) {
+		{l.say("Received"), "received", true},
+		{l.say("Lost"), "lost", true},
+		{l.say("Not reached"), "left", false},
+		{l.say("Duplicated"), "duplicated", true},
+		{l.say("Out of order"), "outOfOrder", rec.Run.Coverage("", "outOfOrder") == results.Checked},
+		{l.say("Retried"), "retried", false},
+		{l.say("Replayed"), "replayed", false},
+		{l.say("Redelivered"), "redelivered", false},
+		{l.say("Not replayed"), "notReplayed", false},
+		{l.say("Dead"), "dead", false},
+	} {
+		if !c.always && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Figure(g.Name, c.metric); return n > 0 }) {
 			continue
 		}
 		t.Head = append(t.Head, c.name)
-		for i, g := range all {
-			cell := none
-			if n := c.of(g); n >= 0 {
-				cell = Count(n)
-			}
-			t.Rows[i].Cells = append(t.Rows[i].Cells, cell)
+		for i, g := range sum.Groups {
+			t.Rows[i].Cells = append(t.Rows[i].Cells, ledgerCell(l, rec, g.Name, c.metric))
 		}
 	}
 	return t

@@ -112,7 +112,11 @@ func replicationTable(l Language, brokers []results.Replication) table {
 		if c := b.CaughtUp; c != nil {
 			back = l.say("%s in %s", Bytes(c.Bytes), micros(float64(c.Millis)*1000))
 		}
-		t.add(clean(b.Broker), Count(b.Samples), size(b.P50), size(b.P99), Bytes(b.Max), back)
+		most := none
+		if b.Samples > 0 {
+			most = Bytes(b.Max)
+		}
+		t.add(clean(b.Broker), Count(b.Samples), size(b.P50), size(b.P99), most, back)
 	}
 	return t
 }

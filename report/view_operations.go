@@ -68,7 +68,7 @@ func groupsSection(l Language, run *results.Run) *section {
 }
 
 func groupTable(l Language, run *results.Run, op, caption, planned string) table {
-	t := table{Caption: caption, Left: 2, Head: l.heads("Phase", "Group", "", "Done", "Failed", "Per s", "p50", "p99", "p99.9")}
+	t := table{Caption: caption, Left: 2, Head: l.heads("Phase", "Group", "", "Done", "Errors", "Per s", "p50", "p99", "p99.9")}
 	t.Head[2] = planned
 	for _, p := range run.Phases {
 		for _, o := range ofGroups(p, op) {
@@ -79,6 +79,12 @@ func groupTable(l Language, run *results.Run, op, caption, planned string) table
 			}
 			t.addIf(bad > 0, phaseName(l, p), clean(o.Group), want, Count(o.Count), Count(bad), perSec(o.Rate),
 				latencyAt(l, &o.Latency, "p50"), latencyAt(l, &o.Latency, "p99"), latencyAt(l, &o.Latency, "p99.9"))
+		}
+	}
+	if op == results.OpReceive { // deliveries have no errors
+		t.Head = slices.Delete(t.Head, 4, 5)
+		for i := range t.Rows {
+			t.Rows[i].Cells = slices.Delete(t.Rows[i].Cells, 4, 5)
 		}
 	}
 	return t

@@ -5,55 +5,16 @@ import "slices"
 // The figures of a target do not include the warm-up: the functions of this file leave
 // it out.
 
-// Kinds of errors in Operation.Errors that are not refusals: nobody answered, or the
-// message was never sent.
-var (
-	unanswered = []string{"timeout", "connection lost", "no reply"}
-	neverSent  = "dropped"
-)
-
-// Figure returns a count of the whole run, or of one consumer group, by its name in
-// thresholds. It is the count of the ledger, without sends that failed in a warm-up.
-func (r *Run) Figure(group, metric string) (n int64, ok bool) {
-	if group != "" || metric != "failed" && metric != "unknown" {
-		return r.Ledger.Figure(group, metric)
-	}
-	_, failed, unknown := r.sends()
-	if metric == "failed" {
-		return failed, true
-	}
-	return unknown, true
-}
-
-// checksLoss reports whether consumers could tell that a message was lost: there were some,
-// it is known what they were to get, and they had reached all of it when the run ended.
-func (r *Run) checksLoss() bool {
-	l := &r.Ledger
-	consumed := l.Received > 0 || slices.ContainsFunc(r.Phases, func(p Phase) bool {
-		return slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == OpReceive })
-	})
-	return consumed && l.Left == 0 && (len(l.Groups) == 0 || len(l.Untold()) < len(l.Groups))
-}
-
-// sends counts the outcomes of the sends of all phases but warm-ups.
-func (r *Run) sends() (acked, failed, unknown int64) {
+// acked counts the acknowledged sends of all phases but warm-ups.
+func (r *Run) acked() (n int64) {
 	for i := range r.Phases {
 		for _, o := range r.Phases[i].Operations {
-			if r.Phases[i].Warmup || o.Name != OpSend || o.Group != "" {
-				continue
-			}
-			acked += o.Count
-			for kind, n := range o.Errors {
-				switch {
-				case slices.Contains(unanswered, kind):
-					unknown += n
-				case kind != neverSent:
-					failed += n
-				}
+			if !r.Phases[i].Warmup && o.Name == OpSend && o.Group == "" {
+				n += o.Count
 			}
 		}
 	}
-	return acked, failed, unknown
+	return n
 }
 
 // MissingShare returns the share of the expected deliveries that a group did not get;
@@ -118,7 +79,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 		}
 		seconds, last = seconds+max(0, use.CPU)*float64(span)/1000, p.EndMillis
 	}
-	acked, _, _ := r.Run.sends()
+	acked := r.Run.acked()
 	return seconds * 1e6 / float64(max(1, acked)), seconds > 0 && acked > 0
 }
 

@@ -16,6 +16,7 @@
 //	latency.go      percentiles; samples.go: all samples, names.go: the logs that have them
 //	fault.go        faults and their effects
 //	metrics.go      every figure by its name; counted.go: those that leave out the warm-up
+//	coverage.go     which counts of the ledger were checked; the outcomes of errors
 //
 //	writer.go       the folder of a run while it goes on; hlog.go, encode.go: its histograms
 //	record.go       the folder of a run as it is read; timeline.go: its intervals

@@ -77,7 +77,7 @@ func LatencyOfDue(h *hdrhistogram.Histogram, failed int64) Latency {
 	l.Count, l.Min, l.Mean, l.Max = h.TotalCount(), h.Min(), h.Mean(), h.Max()
 	for _, p := range l.quantiles() {
 		if rank, ok := l.rank(p.q); ok && rank <= l.Count {
-			v := h.ValueAtPercentile(100 * float64(rank) / float64(l.Count))
+			v := valueAtRank(h, rank)
 			*p.us = &v
 		}
 	}
@@ -89,10 +89,32 @@ func LatencyOfDue(h *hdrhistogram.Histogram, failed int64) Latency {
 // there are too few messages for q.
 func (l *Latency) rank(q float64) (place int64, ok bool) {
 	all := l.Count + l.Failed
-	return min(all, int64(q/100*float64(all)+0.5)), all >= MinSamples(q)
+	return nearestRank(q, all), all >= MinSamples(q)
 }
 
-// NoAnswer reports whether l lacks a time because too many messages failed. The time is a
+// ValueAtPercentile returns percentile q (0…100) of h, or 0 if h is empty. The result equals
+// that of getValueAtPercentile in Java's HdrHistogram 2.2.2. Use it instead of the method of
+// h, which rounds the rank to the nearest integer and so often returns the sample below.
+func ValueAtPercentile(h *hdrhistogram.Histogram, q float64) int64 {
+	if h.TotalCount() == 0 {
+		return 0
+	}
+	return valueAtRank(h, nearestRank(q, h.TotalCount()))
+}
+
+// nearestRank returns the rank of percentile q among n samples, ceil(q/100 × n), from 1. q is
+// lowered by one ulp, so that a rounding error cannot raise a whole rank to the next one.
+func nearestRank(q float64, n int64) int64 {
+	return min(n, max(1, int64(math.Ceil(math.Nextafter(q, math.Inf(-1))*float64(n)/100))))
+}
+
+// valueAtRank returns the rank-th smallest sample of h. The library's rounding maps the
+// percentile back to exactly that rank.
+func valueAtRank(h *hdrhistogram.Histogram, rank int64) int64 {
+	return h.ValueAtPercentile(100 * float64(rank) / float64(h.TotalCount()))
+}
+
+// NoAnswer reports whether l lacks a time because too many messages had errors. The time is a
 // percentile, by its name, or "max" or "mean", which a single failed message takes away.
 func (l *Latency) NoAnswer(name string) bool {
 	if name == "max" || name == "mean" {

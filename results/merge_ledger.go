@@ -37,6 +37,13 @@ func joinLedgers(recs []*Record) (whole Ledger, notes []string, err error) {
 		return whole, nil, fmt.Errorf("%w: %w", ErrNotTogether, err)
 	}
 	whole, _ = state.Settled()
+	for i := range whole.Groups { // the ledger's file does not have this
+		for _, r := range recs {
+			if slices.ContainsFunc(r.Run.Ledger.Groups, func(g GroupLedger) bool { return g.Name == whole.Groups[i].Name && g.Unordered }) {
+				whole.Groups[i].Unordered = true
+			}
+		}
+	}
 	if known < recs[0].Run.Shard.Of {
 		whole.doubt()
 	}

@@ -168,7 +168,7 @@ func (m *merger) writeSlot(w *Writer, name string, slot int, sums map[string]*hd
 	}
 	if all.TotalCount() > 0 {
 		out.points[name][slot] = OpPoint{
-			P50: all.ValueAtPercentile(50), P99: all.ValueAtPercentile(99), P999: all.ValueAtPercentile(99.9), Max: all.Max(),
+			P50: ValueAtPercentile(all, 50), P99: ValueAtPercentile(all, 99), P999: ValueAtPercentile(all, 99.9), Max: all.Max(),
 		}
 	}
 	return nil

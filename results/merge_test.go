@@ -174,8 +174,8 @@ func checkTimeline(t *rapid.T, r *Record, sent *hdrhistogram.Histogram) {
 		if op.Count != totalOf(h) {
 			t.Fatalf("at %d: %d sends, %d in the log", p.EndMillis, op.Count, totalOf(h))
 		}
-		if op.Count >= MinSamples(99) && op.P99 != h.ValueAtPercentile(99) {
-			t.Fatalf("at %d: p99 %d, %d in the log", p.EndMillis, op.P99, h.ValueAtPercentile(99))
+		if op.Count >= MinSamples(99) && op.P99 != ValueAtPercentile(h, 99) {
+			t.Fatalf("at %d: p99 %d, %d in the log", p.EndMillis, op.P99, ValueAtPercentile(h, 99))
 		}
 	}
 	if n != sent.TotalCount() {

@@ -34,7 +34,7 @@ type Metric struct {
 // those of the whole run. Figures without a sample are missing, and so are percentiles with
 // too few samples. A latency that falls among failed messages is +Inf, because these rank
 // slower than all others, and so is the gap of a fault that had not ended.
-// What was lost is missing if other generators may have received it.
+// Counts of the ledger are missing unless they were checked (see Coverage).
 func (r *Record) Metrics() []Metric {
 	var all []Metric
 	for i := range r.Run.Phases {
@@ -69,11 +69,16 @@ func (p *Phase) metrics() []Metric {
 }
 
 // KeptUp reports whether a run lacks the named time to catch up because there was nothing
-// to catch up with. Compared with runs that have one, its time is 0.
+// to catch up with. Compared with runs that have one, its time is 0. A run in which nothing
+// was received has not kept up, and one of several generators does not know its backlog.
 func (r *Run) KeptUp(name string) bool {
 	phase, ok := strings.CutSuffix(name, ".catchUp")
-	return ok && slices.ContainsFunc(r.Phases, func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
+	return ok && r.KnowsBacklog() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases, func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
 }
+
+// KnowsBacklog reports whether the run measured a backlog. That takes consumers, and a single
+// generator: the messages of a shard go to the consumers of all shards.
+func (r *Run) KnowsBacklog() bool { return r.HasConsumers() && r.Shard == nil && len(r.Merged) == 0 }
 
 func (o *Operation) metrics(p *Phase) (all []Metric) {
 	name := p.Name + "." + o.Name + "."
@@ -124,11 +129,9 @@ func (r *Record) ledgerMetrics() (all []Metric) {
 		return nil
 	}
 	for _, name := range []string{"lost", "duplicated", "outOfOrder", "corrupt", "failed", "unknown"} {
-		n, _ := r.Run.Figure("", name)
-		if name == "lost" && (r.Run.Shared() || n == 0 && !r.Run.checksLoss()) {
-			continue
+		if n, _ := l.Figure("", name); r.Run.Coverage("", name) == Checked {
+			all = append(all, Metric{Name: name, Value: float64(n), Better: Lower})
 		}
-		all = append(all, Metric{Name: name, Value: float64(n), Better: Lower})
 	}
 	return append(all, Metric{Name: "acked", Value: float64(l.Acked)})
 }
@@ -186,7 +189,9 @@ func replicationMetrics(brokers []Replication) (all []Metric) {
 		if b.P99 != nil {
 			worst["p99"] = max(worst["p99"], *b.P99)
 		}
-		worst["max"] = max(worst["max"], b.Max)
+		if b.Samples > 0 {
+			worst["max"] = max(worst["max"], b.Max)
+		}
 		if c := b.CaughtUp; c != nil {
 			away = max(away, c.Millis)
 		}

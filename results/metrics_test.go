@@ -22,7 +22,7 @@ func TestMetrics(t *testing.T) {
 				{Name: OpDelivery, Planned: 20, Count: 15, Rate: 1.5},
 			}, CatchUp: &CatchUp{Millis: 1500, Rate: 400}},
 		},
-		Ledger: Ledger{Sent: 205, Acked: 193, Failed: 5, Unknown: 7, Lost: 2},
+		Ledger: Ledger{Sent: 205, Acked: 193, Failed: 5, Unknown: 7, Received: 180, Lost: 2},
 		Faults: []Fault{
 			{Action: "kill", Gap: map[string]int64{GapServer: 60, GapClient: 90}}, {Action: "kill", Gap: map[string]int64{GapServer: 80, GapClient: 70}, Open: []string{GapClient}},
 		},
@@ -46,7 +46,7 @@ func TestMetrics(t *testing.T) {
 		"rush.send.p50": 300, "rush.send.p99": 900, "rush.send.max": 950, "rush.send.rate": 19, "rush.send.errorRate": 0.05,
 		"rush.readers.receive.rate": 17.1, "rush.readers.receive.errorRate": 0.1, "rush.receive.rate": 18, "rush.receive.errorRate": 0.1,
 		"rush.delivery.rate": 1.5, "rush.delivery.errorRate": 0.25, "rush.told by the broker.receive.rate": 0, "rush.catchUp": 1.5e6, "rush.drainRate": 400,
-		"lost": 2, "duplicated": 0, "outOfOrder": 0, "corrupt": 0, "failed": 1, "unknown": 5, "acked": 193,
+		"lost": 2, "duplicated": 0, "outOfOrder": 0, "corrupt": 0, "failed": 5, "unknown": 7, "acked": 193,
 		"kill.server": 70_000, "kill.client": math.Inf(1), "nodes.cpuPerMessage": 5000, "nodes.peakAnonBytes": 12, "lag.max": 12,
 		"replication.p50": 3, "replication.p99": 70, "replication.max": 900, "replication.catchUp": 2e6,
 	}

@@ -40,7 +40,7 @@ func normal(run Run) Run {
 	run.Environment.CPULimit = finite(run.Environment.CPULimit)
 	run.Generator = normalGenerator(run.Generator)
 	run.Events, run.Refusals = list(run.Events), list(run.Refusals)
-	run.Ledger.Groups = list(run.Ledger.Groups)
+	run.Ledger.Groups, run.Ledger.NotChecked = list(run.Ledger.Groups), run.uncheckedCounts()
 	run.Calibration = normalCalibration(run.Calibration)
 	if run.Shard != nil {
 		own := normalShard(*run.Shard)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
 // TestDecodeOlderRun reads a run.json of the first release of v1, which has none
@@ -83,7 +84,8 @@ func TestOpenOlderRuns(t *testing.T) {
 		for _, p := range r.Run.Phases { // its log of whole phases has what the summary was made of
 			for _, o := range p.Operations {
 				got := LatencyOf(r.Samples(o.Name, o.Group, func(phase string) bool { return phase == p.Name }))
-				if diff := cmp.Diff(o.Latency, got); diff != "" {
+				// That version rounded ranks to the nearest integer, so its percentiles may be lower.
+				if diff := cmp.Diff(o.Latency, got, cmpopts.IgnoreTypes(new(int64))); diff != "" {
 					t.Errorf("%s %s %s: %s", p.Name, o.Name, o.Group, diff)
 				}
 			}

@@ -210,7 +210,7 @@ type Latency struct {
 	P9999 *int64  `json:"p99.99"`
 	Max   int64   `json:"max"`
 
-	// Failed messages were refused, had no answer in time, or were never sent.
+	// Failed counts errors of every Outcome: messages that were refused, had no answer in time, or were never sent.
 	Failed int64 `json:"failed,omitempty"`
 }
 
@@ -249,6 +249,10 @@ type Ledger struct {
 	NotReached int64 `json:"notReached"`
 
 	Groups []GroupLedger `json:"groups"` // by consumer group
+
+	// NotChecked names the counts that are no result (see Coverage), for other programs that
+	// read run.json. Encode derives it; this program uses Run.Coverage.
+	NotChecked []string `json:"notChecked,omitempty"`
 }
 
 // GroupLedger is the part of the ledger about one consumer group.
@@ -266,18 +270,13 @@ type GroupLedger struct {
 	Dead        int64  `json:"dead"`
 	Left        int64  `json:"left"`
 	NotReached  int64  `json:"notReached"`
+	Unordered   bool   `json:"unordered,omitempty"` // the order of its messages was not checked
 }
 
 // Figure returns a count by its name in JSON, for one group or for all messages (""). ok is
 // false if there is no such count.
 func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
-	all := map[string]int64{
-		"sent": l.Sent, "acked": l.Acked, "failed": l.Failed, "unknown": l.Unknown, "received": l.Received,
-		"lost": l.Lost, "duplicated": l.Duplicated, "outOfOrder": l.OutOfOrder, "corrupt": l.Corrupt, "foreign": l.Foreign,
-		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
-		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
-		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
-	}
+	all := l.counts()
 	if group != "" {
 		i := slices.IndexFunc(l.Groups, func(g GroupLedger) bool { return g.Name == group })
 		if i < 0 {
@@ -291,6 +290,17 @@ func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
 	}
 	n, ok = all[metric]
 	return n, ok
+}
+
+// counts returns the counts of the whole run by their names in JSON.
+func (l *Ledger) counts() map[string]int64 {
+	return map[string]int64{
+		"sent": l.Sent, "acked": l.Acked, "failed": l.Failed, "unknown": l.Unknown, "received": l.Received,
+		"lost": l.Lost, "duplicated": l.Duplicated, "outOfOrder": l.OutOfOrder, "corrupt": l.Corrupt, "foreign": l.Foreign,
+		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
+		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
+		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
+	}
 }
 
 // Untold lists the consumer groups of which only the broker knows what they should have

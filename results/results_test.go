@@ -180,7 +180,7 @@ func TestSchemaRefuses(t *testing.T) {
 func TestRunSurvivesEncoding(t *testing.T) {
 	t.Parallel()
 	want := fullRun()
-	want.Schema = Schema
+	want.Schema, want.Ledger.NotChecked = Schema, want.uncheckedCounts()
 	body, err := Encode(want)
 	if err != nil {
 		t.Fatal(err)
@@ -264,7 +264,7 @@ func TestFailedRankLast(t *testing.T) {
 		{400, 600, "none none none none", "max mean"},
 		{0, 100, "none none none –", "max mean"},
 		{0, 5, "none – – –", "max mean"},
-		{98, 1, "50 89 – –", "max mean"},
+		{98, 1, "50 90 – –", "max mean"},
 	} {
 		h := NewHistogram()
 		for i := range c.count {

@@ -149,6 +149,7 @@ type Snapshot struct {
 	Elapsed       time.Duration
 	Duration      time.Duration // planned, the drain phase included
 	Draining      bool
+	Ordered       bool // the ledger checks the order of messages
 
 	Point  Point  // of the last interval, rates over Point.SpanMillis
 	Ledger Ledger // so far, without violations; Lost counts what is acked and not yet received
@@ -157,3 +158,26 @@ type Snapshot struct {
 	}
 	Outcomes map[string]int64 // errors so far, by name
 }
+
+// HasConsumers reports whether the run has a consumer group. Without one, nothing is known
+// of deliveries, and messages that were not received are not outstanding.
+func (s *Snapshot) HasConsumers() bool {
+	_, ok := s.Point.Ops[OpReceive]
+	return ok
+}
+
+// Anomalies returns the counts of wrong deliveries so far, by their names in Ledger.Figure,
+// without those that the run does not check.
+func (s *Snapshot) Anomalies() map[string]int64 {
+	all := map[string]int64{}
+	if l := &s.Ledger; s.HasConsumers() {
+		all["duplicated"], all["corrupt"], all["foreign"] = l.Duplicated, l.Corrupt, l.Foreign
+		if s.Ordered {
+			all["outOfOrder"] = l.OutOfOrder
+		}
+	}
+	return all
+}
+
+// HasLateness reports whether LateMicros is a measurement: some send was due in the interval.
+func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }

@@ -95,7 +95,7 @@ func TestMergeCommand(t *testing.T) {
 		}
 		got = append(got, th.Expression+" "+word+" "+th.Actual)
 	}
-	want := "calm.send.p99 <= 2ms failed 9.007ms; send.p99.9 <= 1s failed no samples; send.count >= 400 passed 400; lost == 0 passed 0; send.max <= 5ms failed 9.007ms; calm.web.send.p99 <= 1s passed 9.007ms; calm.send.rate >= 390/s per 1s passed 400.0/s in the 1s until 1s"
+	want := "calm.send.p99 <= 2ms failed 9.007ms; send.p99.9 <= 1s failed no samples; send.count >= 400 passed 400; lost == 0 failed not checked; send.max <= 5ms failed 9.007ms; calm.web.send.p99 <= 1s passed 9.007ms; calm.send.rate >= 390/s per 1s passed 400.0/s in the 1s until 1s"
 	if s := strings.Join(got, "; "); s != want {
 		t.Errorf("got  %s\nwant %s", s, want)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,13 +102,15 @@ var (
 	descPlanned  = desc("messages_planned_total", "Arrivals of the schedule that came due.")
 	descSent     = desc("messages_sent_total", "Messages given to the driver.")
 	descAcked    = desc("messages_acked_total", "Messages acknowledged as stored.")
-	descErrors   = desc("messages_failed_total", "Messages that were not acknowledged, by outcome.", "outcome")
+	descFailed   = desc("messages_failed_total", "Messages that were answered with an error or could not be sent, by outcome.", "outcome")
+	descUnknown  = desc("messages_unknown_total", "Messages without a response, which may have been stored, by outcome.", "outcome")
+	descDropped  = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
 	descRefused  = desc("messages_refused_total", "Sends that brokers turned away, by response code and kind of remark.", "code", "kind")
 	descReceived = desc("messages_received_total", "First deliveries, over all consumer groups.")
 	descWrong    = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
 	descAwaited  = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
 	descLag      = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
-	descBacklog  = desc("backlog_messages", "Acknowledged and not yet received at the end of the last interval.")
+	descBacklog  = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the last interval.")
 	descRate     = desc("rate_per_second", "Completed in the last interval.", "operation")
 	descTarget   = desc("planned_rate_per_second", "Planned in the last interval.", "operation")
 	descLatency  = desc("latency_seconds", "Percentile of the last interval, from the intended time; absent when its sample is too small.",
@@ -138,7 +141,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	out.progress(m.last)
 	out.messages(m.last)
 	out.interval(&m.last.Point)
-	if m.run["shard"] == "" { // whose messages go to the consumers of all shards
+	if m.last.HasConsumers() && m.run["shard"] == "" { // whose messages go to the consumers of all shards
 		out.gauge(descBacklog, float64(m.last.Point.Backlog))
 	}
 	for key, n := range m.refusals {
@@ -181,15 +184,16 @@ func (c sink) messages(s *results.Snapshot) {
 	c.counter(descPlanned, s.Total.Planned)
 	c.counter(descSent, s.Ledger.Sent)
 	c.counter(descAcked, s.Ledger.Acked)
-	c.counter(descReceived, s.Ledger.Received)
-	c.gauge(descAwaited, float64(s.Ledger.Lost))
-	for outcome, n := range s.Outcomes {
-		c.counter(descErrors, n, outcome)
+	byOutcome := map[results.Outcome]*prometheus.Desc{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
+	for kind, n := range s.Outcomes {
+		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
 	}
-	for kind, n := range map[string]int64{
-		"duplicated": s.Ledger.Duplicated, "out of order": s.Ledger.OutOfOrder, "corrupt": s.Ledger.Corrupt, "foreign": s.Ledger.Foreign,
-	} {
-		c.counter(descWrong, n, kind)
+	if s.HasConsumers() {
+		c.counter(descReceived, s.Ledger.Received)
+		c.gauge(descAwaited, float64(s.Ledger.Lost))
+	}
+	for kind, n := range s.Anomalies() {
+		c.counter(descWrong, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
 	}
 }
 
@@ -214,5 +218,7 @@ func (c sink) interval(p *results.Point) {
 		c.gauge(descCPU, n.CPU, name)
 		c.gauge(descRAM, float64(n.AnonBytes), name)
 	}
-	c.gauge(descLate, float64(p.LateMicros)/1e6)
+	if p.HasLateness() {
+		c.gauge(descLate, float64(p.LateMicros)/1e6)
+	}
 }

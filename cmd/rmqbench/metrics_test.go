@@ -52,7 +52,7 @@ func TestMetrics(t *testing.T) {
 		`rmqbench_run_info{driver="wire",profile="p",run="r1",shard="1/4",workload="w"} 1`,
 		`rmqbench_phase{phase="rush"} 1`, "rmqbench_phase_index 3", "rmqbench_elapsed_seconds 3", "rmqbench_duration_seconds 60",
 		"rmqbench_messages_sent_total 100", "rmqbench_messages_acked_total 90", "rmqbench_messages_received_total 80", "rmqbench_messages_outstanding 10",
-		`rmqbench_messages_failed_total{outcome="timeout"} 6`, `rmqbench_messages_wrong_total{kind="duplicated"} 1`,
+		`rmqbench_messages_unknown_total{outcome="timeout"} 6`, `rmqbench_messages_wrong_total{kind="duplicated"} 1`,
 		`rmqbench_messages_refused_total{code="2",kind="[TIMEOUT_CLEAN_QUEUE]"} 10`, `rmqbench_consumer_lag_messages{group="g"} 7`,
 		`rmqbench_rate_per_second{operation="send"} 400`, `rmqbench_planned_rate_per_second{operation="send"} 220`,
 		`rmqbench_latency_seconds{operation="send",quantile="0.99"} 0.009`, `rmqbench_latency_seconds{operation="receive",quantile="0.5"} 1e-05`,

@@ -206,7 +206,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 		lag:     gauge("consumer_lag_messages", "messages", "Messages that a consumer group is behind; absent while unknown."),
 		cpu:     gauge("process_cpu_cores", "cores", "Cores that a process used in an interval."),
 		memory:  gauge("process_memory_bytes", "bytes", "Anonymous memory of a process."),
-		backlog: gauge("backlog_messages", "messages", "Acknowledged and not yet received at the end of an interval."),
+		backlog: gauge("backlog_messages", "messages", "Acknowledged, due and not yet received at the end of an interval."),
 		late:    gauge("lateness_seconds", "seconds", "Greatest lateness of the generator in an interval."),
 	}
 	names := runNames(recs)
@@ -214,7 +214,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 		if err := r.EachPoint(func(p results.Point) error {
 			at := r.Run.Started.Add(time.Duration(p.EndMillis) * time.Millisecond)
 			t.point(names[i], at, &p)
-			if knowsBacklog(&r.Run) {
+			if r.Run.KnowsBacklog() {
 				t.backlog.gauge(at, float64(p.Backlog), "run", names[i])
 			}
 			return nil
@@ -252,5 +252,7 @@ func (t *timeline) point(run string, at time.Time, p *results.Point) {
 		t.cpu.gauge(at, p.Nodes[name].CPU, "run", run, "process", name)
 		t.memory.gauge(at, float64(p.Nodes[name].AnonBytes), "run", run, "process", name)
 	}
-	t.late.gauge(at, float64(p.LateMicros)/1e6, "run", run)
+	if p.HasLateness() {
+		t.late.gauge(at, float64(p.LateMicros)/1e6, "run", run)
+	}
 }

@@ -37,7 +37,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 		err = r.EachPoint(func(p results.Point) error {
 			at := time.Duration(p.EndMillis) * time.Millisecond
 			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), number(at.Seconds()), number(float64(p.SpanMillis) / 1000), p.Phase}
-			for _, s := range readings(&p, knowsBacklog(&r.Run)) {
+			for _, s := range readings(&p, r.Run.KnowsBacklog()) {
 				if err := out.Write(results.Cells(append(head[:5:5], s.operation, s.about, s.metric, number(s.value), s.unit)...)); err != nil {
 					return err
 				}
@@ -51,10 +51,6 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 	}
 	return nil
 }
-
-// knowsBacklog reports whether a run could tell its backlog. One of several generators
-// cannot: its messages go to the consumers of all.
-func knowsBacklog(r *results.Run) bool { return r.Shard == nil && len(r.Merged) == 0 }
 
 // readings returns what is known of an interval: a percentile of too few samples,
 // or a lag that nobody could tell, is not there.
@@ -93,5 +89,8 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 	if backlog {
 		all = append(all, reading{"", "", "backlog", float64(p.Backlog), "count"})
 	}
-	return append(all, reading{"", "", "lateness", float64(p.LateMicros), "us"}, reading{"", "", "steal", p.Steal, "ratio"})
+	if p.HasLateness() {
+		all = append(all, reading{"", "", "lateness", float64(p.LateMicros), "us"})
+	}
+	return append(all, reading{"", "", "steal", p.Steal, "ratio"})
 }

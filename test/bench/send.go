@@ -11,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
 
@@ -164,8 +165,8 @@ func collect(workers []*worker, l load, took time.Duration, err error) (sample, 
 }
 
 func (s *sample) setLatency(h *hdrhistogram.Histogram) {
-	s.p50 = time.Duration(h.ValueAtPercentile(50)).Round(time.Microsecond)
-	s.p99 = time.Duration(h.ValueAtPercentile(99)).Round(time.Microsecond)
+	s.p50 = time.Duration(results.ValueAtPercentile(h, 50)).Round(time.Microsecond)
+	s.p99 = time.Duration(results.ValueAtPercentile(h, 99)).Round(time.Microsecond)
 }
 
 // warmSends starts the broker and has it warm: Java's JIT needs it.

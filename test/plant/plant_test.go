@@ -219,7 +219,7 @@ func TestRefusedRankLast(t *testing.T) {
 				t.Errorf("one in twenty was refused: %+v", *l)
 			}
 		}
-		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "not answered: 5% of the messages failed" {
+		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "not answered: 5% of the messages had errors" {
 			t.Errorf("thresholds on p90 and p99: %+v", got)
 		}
 	})

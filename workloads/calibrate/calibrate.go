@@ -106,5 +106,5 @@ func measure(ctx context.Context, o Options, how effort) (*results.Calibration, 
 
 func timer(how effort, c *results.Calibration) {
 	late := load.SleepLateness(how.sleeps, sleep)
-	c.TimerP50, c.TimerP999 = late.ValueAtPercentile(50), late.ValueAtPercentile(99.9)
+	c.TimerP50, c.TimerP999 = results.ValueAtPercentile(late, 50), results.ValueAtPercentile(late, 99.9)
 }

@@ -100,7 +100,7 @@ func syncs(ctx context.Context, f *os.File, length time.Duration, c *results.Cal
 		return fmt.Errorf("interrupted: %w", context.Cause(ctx))
 	}
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()
-	c.SyncP50, c.SyncP99 = hist.ValueAtPercentile(50), hist.ValueAtPercentile(99)
+	c.SyncP50, c.SyncP99 = results.ValueAtPercentile(hist, 50), results.ValueAtPercentile(hist, 99)
 	return nil
 }
 

@@ -48,7 +48,7 @@ func loopback(ctx context.Context, command []string, how effort, c *results.Cali
 		return err
 	}
 	c.LoopbackPerSec = one.rate
-	c.LoopbackP50, c.LoopbackP99 = one.hist.ValueAtPercentile(50), one.hist.ValueAtPercentile(99)
+	c.LoopbackP50, c.LoopbackP99 = results.ValueAtPercentile(one.hist, 50), results.ValueAtPercentile(one.hist, 99)
 	for _, s := range together {
 		t, err := drive(ctx, d, s, how)
 		if err != nil {

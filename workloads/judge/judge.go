@@ -50,7 +50,7 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
 	case t.Op == "":
 		var n int64
-		n, ok = c.Run.Figure(t.Group, t.Metric)
+		n, ok = c.Run.Ledger.Figure(t.Group, t.Metric)
 		v = float64(n)
 	case t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
 		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
@@ -64,10 +64,10 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 
 // backlog returns a metric of the backlog at the start of a phase: catchUp in microseconds,
 // +Inf if the phase was too short for it, or drainRate. A phase that began without a backlog
-// caught up at once, and meets any rate.
+// caught up at once, and meets any rate, unless the run had no delivery at all.
 func (c *Case) backlog(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
-	if i < 0 {
+	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
 		return 0, false
 	}
 	after := c.Run.Phases[i].CatchUp
@@ -124,8 +124,8 @@ func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
 		}
 		n += max(0, missing)
 	}
-	lost, _ := c.Run.Figure(t.Group, "lost")
-	left, _ := c.Run.Figure(t.Group, "left")
+	lost, _ := c.Run.Ledger.Figure(t.Group, "lost")
+	left, _ := c.Run.Ledger.Figure(t.Group, "left")
 	return min(n, lost+left)
 }
 
@@ -159,8 +159,9 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 
 // proven marks a threshold as open if the run cannot prove it.
 //
-// That concerns thresholds on lost messages and on messages that were not replayed.
-// They are open if they would fail once the messages count that no consumer had reached
+// A count of the ledger that had no message to check proves nothing (see results.Coverage).
+// Thresholds on lost messages and on messages that were not replayed
+// are open if they would fail once the messages count that no consumer had reached
 // when the run ended, or if it is not known which messages a group should receive.
 // Thresholds on a backlog are open when several generators shared the load, because none
 // of them knows what the consumers of the others have received. Those on the share that was
@@ -174,6 +175,8 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 		return unknown
 	case t.Op != "" || !out.Passed:
 		return out
+	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
+		return results.Threshold{Expression: out.Expression, Open: true, Actual: "not checked"}
 	case t.Metric == "notReplayed":
 		return c.unreached(out, t, "notReached", "had not come again")
 	case t.Metric != "lost":

@@ -64,7 +64,7 @@ func TestFewFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	v, ok := s.Figure("max")
-	if got := s.Shown(workloads.Threshold{Unit: "us"}, v); !ok || got != "not answered: 0.00005% of the messages failed" {
+	if got := s.Shown(workloads.Threshold{Unit: "us"}, v); !ok || got != "not answered: 0.00005% of the messages had errors" {
 		t.Errorf("max is %s", got)
 	}
 }
@@ -109,7 +109,7 @@ func TestBacklog(t *testing.T) {
 		{"drain", never, "not within the phase", "50.0/s"},
 		{"not begun", slow, "no samples", "no samples"},
 	} {
-		c := Case{Plan: &workloads.Plan{}, Run: &results.Run{Phases: []results.Phase{{Name: "drain", CatchUp: tt.after}}}}
+		c := Case{Plan: &workloads.Plan{}, Run: &results.Run{Ledger: results.Ledger{Received: 1}, Phases: []results.Phase{{Name: "drain", CatchUp: tt.after}}}}
 		took := c.Threshold(workloads.Threshold{Phase: tt.phase, Metric: "catchUp", Unit: "us"})
 		rate := c.Threshold(workloads.Threshold{Phase: tt.phase, Metric: "drainRate", Unit: "/s"})
 		if took.Actual != tt.time || rate.Actual != tt.rate {
@@ -122,7 +122,7 @@ func TestBacklog(t *testing.T) {
 // claim that nothing was lost.
 func TestUnknown(t *testing.T) {
 	t.Parallel()
-	open, known := results.GroupLedger{Name: "open", Expected: -1}, results.GroupLedger{Name: "known"}
+	open, known := results.GroupLedger{Name: "open", Expected: -1}, results.GroupLedger{Name: "known", Received: 1}
 	for _, tt := range []struct {
 		group  string
 		groups []results.GroupLedger
@@ -134,7 +134,7 @@ func TestUnknown(t *testing.T) {
 		{"open", []results.GroupLedger{open, known}, false},
 		{"known", []results.GroupLedger{open, known}, true},
 	} {
-		c := Case{Run: &results.Run{Ledger: results.Ledger{Groups: tt.groups}}}
+		c := Case{Run: &results.Run{Ledger: results.Ledger{Received: 1, Groups: tt.groups}}}
 		if got := c.Threshold(workloads.Threshold{Metric: "lost", Group: tt.group, Cmp: "=="}); got.Passed != tt.passed || got.Open == tt.passed {
 			t.Errorf("lost of %q with %v: %+v", tt.group, tt.groups, got)
 		}
@@ -146,7 +146,7 @@ func TestUnknown(t *testing.T) {
 func TestUnreached(t *testing.T) {
 	t.Parallel()
 	c := Case{Run: &results.Run{Ledger: results.Ledger{
-		Lost: 1, Left: 5, Groups: []results.GroupLedger{{Name: "g", Left: 2, NotReached: 3}, {Name: "h"}},
+		Received: 1, Lost: 1, Left: 5, Groups: []results.GroupLedger{{Name: "g", Left: 2, NotReached: 3}, {Name: "h", Received: 1, Replayed: 1}},
 	}}}
 	for _, tt := range []struct {
 		threshold workloads.Threshold
@@ -175,7 +175,7 @@ func TestSharedBacklog(t *testing.T) {
 	t.Parallel()
 	phases := []results.Phase{{Name: "drain"}}
 	for name, run := range map[string]*results.Run{
-		"the only one": {Phases: phases},
+		"the only one": {Phases: phases, Ledger: results.Ledger{Received: 1}},
 		"one of them":  {Phases: phases, Shard: &results.Shard{Of: 2}},
 		"all of them":  {Phases: phases, Merged: make([]results.Shard, 2)},
 	} {

@@ -55,7 +55,7 @@ func (s *Sum) Shown(t workloads.Threshold, v float64) string {
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
 			return fmt.Sprintf("never received: %s of the messages", share)
 		}
-		return fmt.Sprintf("not answered: %s of the messages failed", share)
+		return fmt.Sprintf("not answered: %s of the messages had errors", share)
 	}
 	return t.Shown(v)
 }

@@ -143,8 +143,8 @@ func TestClocksOfGenerators(t *testing.T) {
 		id, err := ReadIdentity(m.Body)
 		newMember(to.groups[0], 0).record(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
 		to.rec.collect(func(_, _ int, got *tally) {
-			if late := got.hist[deliveryError]; err != nil || late.count() != 1 || late.max() != 0 {
-				t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.count(), late.max(), got.negative[deliveryError])
+			if late := got.hist[deliveryError]; err != nil || late.count() != 1 || opPoint(late).Max != 0 {
+				t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.count(), opPoint(late).Max, got.negative[deliveryError])
 			}
 		})
 	}

@@ -160,7 +160,7 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
 		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.sample(c.e.measured((c.last + end) / 2)),
-		LateMicros: t.hist[lateness].max(), Refusals: c.e.refusals.take(), Behind: c.slaves.take(),
+		LateMicros: opPoint(t.hist[lateness]).Max, Refusals: c.e.refusals.take(), Behind: c.slaves.take(),
 	}
 	send, reply := opPoint(t.hist[sendLatency]), opPoint(t.hist[replyLatency])
 	send.Count, send.Errors, reply.Errors = t.outcomes[driver.Acked], t.errors(), c.refused
@@ -197,9 +197,8 @@ func opPoint(h *histogram) results.OpPoint {
 		return results.OpPoint{}
 	}
 	all := h.export()
-	return results.OpPoint{
-		Count: h.count(), P50: all.ValueAtQuantile(50), P99: all.ValueAtQuantile(99), P999: all.ValueAtQuantile(99.9), Max: all.Max(),
-	}
+	at := func(q float64) int64 { return results.ValueAtPercentile(all, q) }
+	return results.OpPoint{Count: h.count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
 }
 
 // write hands the interval to the sink. The first error ends the run.
@@ -267,6 +266,7 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 		}
 	})
 	s.Ledger, _ = c.e.ledger.counts()
+	s.Ordered = c.e.ledger.ordered
 	op := p.Ops[results.OpSend]
 	c.total.Planned += op.Planned
 	c.total.Acked += op.Count

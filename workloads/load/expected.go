@@ -13,9 +13,9 @@ func Figures(plan *workloads.Plan) []results.Metric {
 	all := results.Latency{Count: 1, P50: &one, P90: &one, P99: &one, P999: &one, P9999: &one}
 	rec := results.Record{
 		Run: results.Run{
-			Phases: Planned(plan), Ledger: results.Ledger{Sent: 1, Acked: 1},
+			Phases: Planned(plan), Ledger: results.Ledger{Sent: 1, Acked: 1, Received: 1},
 			Nodes:       []results.Node{{CPUSeconds: 1, PeakAnonBytes: 1}},
-			Replication: []results.Replication{{P50: &one, P99: &one, CaughtUp: &results.CaughtUp{Millis: 1}}},
+			Replication: []results.Replication{{Samples: 1, P50: &one, P99: &one, CaughtUp: &results.CaughtUp{Millis: 1}}},
 			Generator:   results.Generator{Lateness: all},
 		},
 	}

@@ -40,14 +40,14 @@ func TestHistogramIsTheSame(t *testing.T) {
 	if diff := cmp.Diff(want.Export(), sum.export().Export()); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if max := want.ValueAtQuantile(100); sum.max() > max || sum.max() < max-max/1000 || sum.count() != want.TotalCount() {
-		t.Errorf("maximum %d of %d, want %d of %d", sum.max(), sum.count(), max, want.TotalCount())
+	if max := want.ValueAtQuantile(100); opPoint(sum).Max > max || opPoint(sum).Max < max-max/1000 || sum.count() != want.TotalCount() {
+		t.Errorf("maximum %d of %d, want %d of %d", opPoint(sum).Max, sum.count(), max, want.TotalCount())
 	}
 	sum.record(2*longest, 1)
 	if got := sum.export(); got == nil || got.TotalCount() != want.TotalCount()+1 {
 		t.Error("a time beyond the longest was lost")
 	}
-	if sum.reset(); sum.count() != 0 || sum.max() != 0 || sum.export() != nil {
+	if sum.reset(); sum.count() != 0 || opPoint(sum).Max != 0 || sum.export() != nil {
 		t.Error("a reset histogram is not empty")
 	}
 	for _, p := range sum.pages {
@@ -91,14 +91,14 @@ func TestRequestsAndDelays(t *testing.T) {
 	in.receive(0, 10, 7*time.Millisecond)
 	f := collected(r, 1, 2)
 	sent, got := f.at(0, 0), f.at(0, 1)
-	if sent.hist[replyLatency].max() != 5000 && sent.hist[replyLatency].max() != 4998 || sent.hist[replyService].count() != 1 || sent.hist[sendLatency] != nil || sent.hist[sendError].count() != 1 {
-		t.Errorf("requests: %d replies up to %d µs", sent.hist[replyLatency].count(), sent.hist[replyLatency].max())
+	if opPoint(sent.hist[replyLatency]).Max != 5003 || sent.hist[replyService].count() != 1 || sent.hist[sendLatency] != nil || sent.hist[sendError].count() != 1 {
+		t.Errorf("requests: %d replies up to %d µs", sent.hist[replyLatency].count(), opPoint(sent.hist[replyLatency]).Max)
 	}
 	counts := []int64{got.received, got.payload, got.hist[deliveryError].count(), got.hist[deliveryEarly].count(), got.negative[deliveryError], got.hist[receiveLatency].count()}
 	if diff := cmp.Diff([]int64{3, 30, 1, 1, 1, 1}, counts); diff != "" {
 		t.Errorf("deliveries (-want +got):\n%s", diff)
 	}
-	if early := got.hist[deliveryEarly].max(); early < 2990 || early > 3000 {
+	if early := opPoint(got.hist[deliveryEarly]).Max; early < 2990 || early > 3001 {
 		t.Errorf("early by %d µs", early)
 	}
 }
@@ -227,9 +227,11 @@ func TestFailedSends(t *testing.T) {
 		if o == driver.Rejected {
 			one.reject(13, 1)
 		}
-		run := results.Run{Phases: []results.Phase{{Operations: []results.Operation{sentBy("", 1, one, 0, time.Second)}}}}
-		failed, _ := run.Figure("", "failed")
-		unknown, _ := run.Figure("", "unknown")
+		byOutcome := map[results.Outcome]int64{}
+		for kind, n := range one.failures() {
+			byOutcome[results.OutcomeOf(kind)] += n
+		}
+		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]
 		l := oneLedger("*")
 		if m := (driver.Message{}); o != driver.Dropped { // never sent
 			l.send(&m)

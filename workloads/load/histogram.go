@@ -109,21 +109,3 @@ func valueOf(page int, slot int64) int64 {
 	}
 	return (pageCounts + slot) << (page - 1)
 }
-
-// max returns the greatest time, or rather the least time of its bucket.
-func (h *histogram) max() int64 {
-	if h.count() == 0 {
-		return 0
-	}
-	for i := numPages - 1; i >= 0; i-- {
-		if h.pages[i] == nil {
-			continue
-		}
-		for k := int64(pageCounts - 1); k >= 0; k-- {
-			if h.pages[i][k] > 0 {
-				return valueOf(i, k)
-			}
-		}
-	}
-	return 0
-}

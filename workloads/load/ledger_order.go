@@ -3,6 +3,7 @@ package load
 import (
 	"hash/maphash"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
 
@@ -62,5 +63,20 @@ func (o *keyOrder) check(seq int64, r *driver.Received) bool {
 func (o *keyOrder) grow() {
 	if o.life == 0 && len(o.young) >= o.limit {
 		o.old, o.young = o.young, map[uint64]lastOfKey{}
+	}
+}
+
+// markUnordered marks the groups for which the order of no producer's messages is checked.
+func (l *ledger) markUnordered(groups []results.GroupLedger) {
+	checked := map[string]bool{}
+	for _, a := range l.accounts {
+		for k := range a.views {
+			if v := &a.views[k]; v.order != nil {
+				checked[v.view.Group] = true
+			}
+		}
+	}
+	for i := range groups {
+		groups[i].Unordered = !checked[groups[i].Name]
 	}
 }

@@ -22,6 +22,7 @@ func (e *engine) summary() *results.Run {
 		}
 	}
 	run.Ledger, _ = e.ledger.close(func(view int) bool { return e.end.consumedAll[e.ledger.groupOf(view)] })
+	e.ledger.markUnordered(run.Ledger.Groups)
 	e.collector.keepLedger(true)
 	e.keepPhases()
 	run.Events, run.Faults = e.diary.happened()

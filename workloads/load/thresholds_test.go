@@ -139,8 +139,8 @@ func TestWindowsWithoutAnswers(t *testing.T) {
 		acked, refused int // in the second stretch
 		want           results.Threshold
 	}{
-		{0, 100, results.Threshold{Actual: "not answered: 100% of the messages failed in the 4s until 13s"}},
-		{9, 91, results.Threshold{Actual: "not answered: 91% of the messages failed in the 4s until 13s"}},
+		{0, 100, results.Threshold{Actual: "not answered: 100% of the messages had errors in the 4s until 13s"}},
+		{9, 91, results.Threshold{Actual: "not answered: 91% of the messages had errors in the 4s until 13s"}},
 		{9, 1, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}}, // which p90 leaves out of account
 		{0, 9, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}},
 		{0, 0, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}},

@@ -84,8 +84,8 @@ func tooLate(h *hdrhistogram.Histogram, limit time.Duration) string {
 	rounded := func(us int64) time.Duration {
 		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)
 	}
-	at := func(q float64) time.Duration { return rounded(h.ValueAtQuantile(q)) }
-	if time.Duration(h.ValueAtQuantile(99))*time.Microsecond <= limit {
+	at := func(q float64) time.Duration { return rounded(results.ValueAtPercentile(h, q)) }
+	if time.Duration(results.ValueAtPercentile(h, 99))*time.Microsecond <= limit {
 		return ""
 	}
 	beyond := ""
@@ -154,7 +154,7 @@ func (e *engine) notesOnPhase(i int) []string {
 	}
 	if late := t.hist[lateness].export(); tooLate(late, e.limits.LatenessP99) != "" && late.TotalCount() >= results.MinSamples(99) {
 		out = append(out, fmt.Sprintf("phase %s has the lateness of the generator in its latencies: 1%% of its messages left more than %s late (limit %s)",
-			p.Name, (time.Duration(late.ValueAtQuantile(99))*time.Microsecond).Round(100*time.Microsecond), e.limits.LatenessP99))
+			p.Name, (time.Duration(results.ValueAtPercentile(late, 99))*time.Microsecond).Round(100*time.Microsecond), e.limits.LatenessP99))
 	}
 	if hasClosedLoop(&p.Phase, "") {
 		out = append(out, fmt.Sprintf("phase %s is a closed loop: its senders wait while the target stands still, so its latencies do not have what others would have waited; use arrivals with a rate to know that", p.Name))
