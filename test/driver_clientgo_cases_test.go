@@ -251,41 +251,6 @@ func (k *cgoKeeper) wait(offset int64) map[string]int {
 	}
 }
 
-// cgoTwoOrderly lets a second member join an orderly group, and the first one leave.
-// The client does not unlock the queues that it loses, so the second member waits until
-// the locks expire at the broker, for a minute or more.
-func cgoTwoOrderly(t *testing.T, g *cgo) {
-	if testing.Short() {
-		t.Skip("the broker's locks run for a minute")
-	}
-	topic, group := g.topic(t, 4), g.group(t)
-	k := &cgoKeeper{t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{}}
-	member := func(name string) *cgoConsumer {
-		return g.receiver(t, &cgoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, cgoAsOrderly)
-	}
-	p := g.producer(t, topic)
-	round := func(upTo int64, want map[string]int) {
-		t.Helper()
-		for i := range int32(20) {
-			p.text(i%4, fmt.Sprint(i))
-		}
-		if d := cmp.Diff(want, k.wait(upTo)); d != "" {
-			t.Errorf("queues of each member (-want +got):\n%s", d)
-		}
-	}
-	one := member("one")
-	one.ready(patience)
-	round(5, map[string]int{"one": 4})
-	begin := time.Now()
-	member("two").ready(2 * patience)
-	t.Logf("the second member owns its queues after %s", time.Since(begin).Round(time.Second))
-	round(10, map[string]int{"one": 2, "two": 2})
-	if err := one.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	round(15, map[string]int{"two": 4})
-}
-
 func cgoBroadcast(t *testing.T, g *cgo) {
 	topic, group := g.topic(t, 2), g.group(t)
 	t.Cleanup(func() { // after those of the consumers

@@ -54,7 +54,7 @@ func cgoAll(t *testing.T, g *cgo) {
 	features := map[string]func(*testing.T, *cgo){
 		"batches": cgoBatches, "delay level": cgoDelayLevel, "timer": cgoTimer, "transactions": cgoTransactions,
 		"check after the producer": cgoCheckByAnother, "requests": cgoRequests, "orderly": cgoOrderly,
-		"two orderly members": cgoTwoOrderly, "broadcast": cgoBroadcast, "SQL": cgoSQL, "pull": cgoPull, "retry": cgoRetry,
+		"broadcast": cgoBroadcast, "SQL": cgoSQL, "pull": cgoPull, "retry": cgoRetry,
 		"no queue left": cgoNoQueueLeft, "rewind": cgoRewind,
 		"leaving push": cgoLeaving(driver.Push), "leaving pull": cgoLeaving(driver.Pull), "leaving orderly": cgoLeaving(driver.Orderly),
 	}

@@ -159,19 +159,20 @@ func (n *node) configFile(name string, into any) {
 	}
 }
 
-// harmless is what brokers log of a store in good order. That the last record is
-// where the log ends is among it: Java says so when it stops reading there.
+// harmless is what brokers log about a sound store. For example, Java reports the end
+// of the commit log as an illegal magic code.
 var harmless = regexp.MustCompile(strings.Join([]string{
 	"Load default HA Service", "Maybe try to build consume queue repeatedly", "Build batch consume queue repeatedly", "found a illegal magic code 0x0",
 	"Over index file capacity", "is full, trying to create another one", "The commitlog files are deleted, and delete",
-	"take flush disk commit request, but interrupted", "AllocateMappedFileService interrupted, possibly by shutdown",
-	"message store has shutdown, so getMessage is forbidden", "AllocateMappedFileService - Use default implementation",
-	"cache is not working on BCQ", // of any compacted queue: it lacks the file that is written to
-	`compactionSchedule_\d+ - destroy mapped file\[REF:1\] .* Failed. cleanupOver: false`,                    // a reader has it open: it stays
+	"cache is not working on BCQ",                                                                            // of any compacted queue: it lacks the file that is written to
 	"files of a compacted queue do not belong together",                                                      // Java left them so, see package compact
-	`compactionSchedule_\d+ - move file`,                                                                     // began a file while it replaced others: it knows that file twice
 	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`, // slow disks and machines
 }, "|"))
+
+// warning matches refbroker's warnings and errors. javaWarning matches those of Java's main
+// thread, which loads and recovers the store. What Java's other threads log depends on how
+// they were scheduled, and says nothing about the files.
+var warning, javaWarning = regexp.MustCompile(`WARN|ERROR`), regexp.MustCompile(`(WARN|ERROR) main - `)
 
 // equalOffsets is harmless too when the offsets are equal: queues are cut where
 // they end, and dispatch is at the start of a file that is only being made.
@@ -182,11 +183,17 @@ var equalOffsets = regexp.MustCompile(`maxPhyOffsetOfConsumeQueue\((\d+)\) >= pr
 // recovery above all.
 func (n *node) checkLog() {
 	n.t.Helper()
-	for line := range strings.Lines(n.storeLog()) {
+	suspect, log := warning, n.storeLog()
+	if n.java {
+		if suspect = javaWarning; !strings.Contains(log, "INFO main - ") {
+			n.t.Errorf("Java's store.log has no line of the main thread:\n%s", shorten(log))
+		}
+	}
+	for line := range strings.Lines(log) {
 		if m := equalOffsets.FindStringSubmatch(line); m != nil && m[1]+m[3] == m[2]+m[4] {
 			continue
 		}
-		if (strings.Contains(line, "WARN") || strings.Contains(line, "ERROR")) && !harmless.MatchString(line) {
+		if suspect.MatchString(line) && !harmless.MatchString(line) {
 			n.t.Errorf("%s broker logged: %s", n, line)
 		}
 	}

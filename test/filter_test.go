@@ -140,7 +140,11 @@ func (s *filterScript) beats(version int64) {
 		data.ConsumerDataSet = append(data.ConsumerDataSet, protocol.ConsumerData{GroupName: group, ConsumeType: "CONSUME_PASSIVELY",
 			MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET", SubscriptionDataSet: subs})
 	}
-	s.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&data)})
+	// Twice, because Java's broker can lose a topic's first filter: the ConsumerFilterManager
+	// is persisted every 10 s, and then drops the entry of a topic whose filter is still compiling.
+	for range 2 {
+		s.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&data)})
+	}
 }
 
 // dispatched waits until all messages can be pulled.

@@ -58,7 +58,11 @@ func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []strin
 // tests get of it, and only one of them speaks TLS to Java, for which each node looks
 // for a key of its own first: seconds of a processor.
 func javaOptions(p javaParts) []string {
-	all := []string{"-XX:TieredStopAtLevel=1", "-Dtls.server.mode=disabled"}
+	all := []string{
+		"-XX:TieredStopAtLevel=1", "-Dtls.server.mode=disabled",
+		// By default one slow request closes its connection, which fails all other requests on it.
+		"-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false", "-Dcom.rocketmq.remoting.client.connect.timeout=60000",
+	}
 	if p.archive != "" {
 		all = append(all, "-XX:SharedArchiveFile="+p.archive)
 	}

@@ -38,7 +38,7 @@ func TestLibrary(t *testing.T) {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
-	atOnce(t, 2, all, libraryRun) // two, on a machine that has other tests to run
+	atOnce(t, 6, all, libraryRun) // the runs mostly wait
 }
 
 func libraryRun(t *testing.T, name string) {

@@ -4,7 +4,6 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -28,7 +27,6 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.client.producer.TransactionListener;
 import org.apache.rocketmq.client.producer.TransactionMQProducer;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
@@ -37,25 +35,18 @@ import org.apache.rocketmq.remoting.protocol.route.BrokerData;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /** Works with the Java clients on the cluster of the name server args[0]; prints "ok" at the end. */
-public class Clients {
+public class Clients extends Harness {
     static final String TOPIC = "JavaClients";
     static final Set<String> tagged = ConcurrentHashMap.newKeySet(); // bodies that were sent with TagA or TagB
-    static String ns;
     static DefaultMQProducer producer;
     static DefaultMQAdminExt admin;
 
     public static void main(String[] args) throws Throwable {
-        Thread.currentThread().setUncaughtExceptionHandler(Clients::end);
-        ns = args[0];
-        admin = new DefaultMQAdminExt();
-        admin.setNamesrvAddr(ns);
-        admin.setInstanceName("admin");
+        init(args);
+        admin = configure(new DefaultMQAdminExt(TIMEOUT_MILLIS), "admin");
         admin.start();
-        admin.getDefaultMQAdminExtImpl().getMqClientInstance().getMQAdminImpl().setTimeoutMillis(60_000); // others start beside it
-        producer = new DefaultMQProducer("java-producer");
-        producer.setNamesrvAddr(ns);
-        producer.setSendMsgTimeout(20_000);
-        producer.start();
+        admin.getDefaultMQAdminExtImpl().getMqClientInstance().getMQAdminImpl().setTimeoutMillis(TIMEOUT_MILLIS);
+        producer = start(new DefaultMQProducer("java-producer"));
         topic(TOPIC, 4);
         send();
         transactions();
@@ -67,14 +58,7 @@ public class Clients {
         pull();
         litePull();
         queries();
-        System.out.println("ok");
-        System.exit(0);
-    }
-
-    /** Ends the machine with an exception: the threads of clients would keep it alive. */
-    static void end(Thread main, Throwable e) {
-        e.printStackTrace();
-        System.exit(1);
+        finish();
     }
 
     static void topic(String name, int queues) throws Exception {
@@ -110,7 +94,7 @@ public class Clients {
                 }
             });
         }
-        check(acked.await(20, TimeUnit.SECONDS), "not all asynchronous sends were acknowledged");
+        check(acked.await(TIMEOUT_MILLIS, TimeUnit.MILLISECONDS), "not all asynchronous sends were acknowledged");
         producer.sendOneway(message(TOPIC, "TagA", "", "oneway"));
         r = producer.send(message(TOPIC, "TagA", "", "selected"), (queues, m, arg) -> queues.get((int) arg), 3);
         check(r.getMessageQueue().getQueueId() == 3, r);
@@ -133,7 +117,6 @@ public class Clients {
     static void transactions() throws Exception {
         topic("JavaTransactions", 1);
         TransactionMQProducer both = new TransactionMQProducer("java-transactions");
-        both.setNamesrvAddr(ns);
         both.setTransactionListener(new TransactionListener() {
             public LocalTransactionState executeLocalTransaction(Message m, Object outcome) {
                 return (LocalTransactionState) outcome;
@@ -143,7 +126,7 @@ public class Clients {
                 return LocalTransactionState.ROLLBACK_MESSAGE;
             }
         });
-        both.start();
+        start(both);
         for (LocalTransactionState end : new LocalTransactionState[] {LocalTransactionState.ROLLBACK_MESSAGE, LocalTransactionState.COMMIT_MESSAGE}) {
             SendResult r = both.sendMessageInTransaction(message("JavaTransactions", "", "tx", end.name()), end);
             check(r.getSendStatus() == SendStatus.SEND_OK, r);
@@ -168,7 +151,7 @@ public class Clients {
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
         code("too large", 13, () -> producer.send(new Message(TOPIC, new byte[(4 << 20) + 1]), queue));
         producer.setCompressMsgBodyOverHowmuch(4096);
-        DefaultMQPushConsumer sql = consumer("java-sql");
+        DefaultMQPushConsumer sql = pushConsumer("java-sql");
         sql.subscribe(TOPIC, MessageSelector.bySql("a > 1"));
         sql.registerMessageListener((MessageListenerConcurrently) (ms, x) -> ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
         try {
@@ -180,24 +163,13 @@ public class Clients {
         sql.shutdown();
     }
 
-    static DefaultMQPushConsumer consumer(String group) {
-        DefaultMQPushConsumer c = new DefaultMQPushConsumer(group);
-        c.setNamesrvAddr(ns);
-        c.setInstanceName(group);
-        c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        // The client may skip the heartbeat with its latest subscription when two
-        // are due at once; until the next it is refused, on the Java broker too.
-        c.setHeartbeatBrokerInterval(2000);
-        return c;
-    }
-
     /** With a group that is to pop the consumer does, if it leaves the choice to the broker. */
     static void pushByTag(String group) throws Exception {
         Set<String> got = ConcurrentHashMap.newKeySet();
-        DefaultMQPushConsumer c = consumer(group);
+        DefaultMQPushConsumer c = pushConsumer(group);
         if (group.endsWith("pop")) {
             for (BrokerData broker : admin.examineBrokerClusterInfo().getBrokerAddrTable().values()) {
-                admin.setMessageRequestMode(broker.selectBrokerAddr(), TOPIC, group, MessageRequestMode.POP, 8, 20_000);
+                admin.setMessageRequestMode(broker.selectBrokerAddr(), TOPIC, group, MessageRequestMode.POP, 8, TIMEOUT_MILLIS);
             }
             c.setClientRebalance(false);
         }
@@ -218,7 +190,7 @@ public class Clients {
         for (int i = 0; i < 20; i++) {
             producer.send(message("JavaOrdered", "", "", "" + i), (queues, m, n) -> queues.get((int) n % 2), i);
         }
-        DefaultMQPushConsumer c = consumer("java-orderly");
+        DefaultMQPushConsumer c = pushConsumer("java-orderly");
         c.subscribe("JavaOrdered", "*");
         c.registerMessageListener((MessageListenerOrderly) (ms, x) -> {
             ms.forEach(m -> got.get(m.getQueueId()).add(Integer.parseInt(body(m))));
@@ -238,7 +210,7 @@ public class Clients {
         topic("JavaRetried", 1);
         List<String> got = Collections.synchronizedList(new ArrayList<>());
         producer.send(message("JavaRetried", "", "", "fails"));
-        DefaultMQPushConsumer c = consumer("java-retry");
+        DefaultMQPushConsumer c = pushConsumer("java-retry");
         c.setMaxReconsumeTimes(1);
         c.subscribe("JavaRetried", "*");
         c.registerMessageListener((MessageListenerConcurrently) (ms, x) -> {
@@ -259,9 +231,8 @@ public class Clients {
     }
 
     static void pull() throws Exception {
-        DefaultMQPullConsumer c = new DefaultMQPullConsumer("java-pull");
-        c.setNamesrvAddr(ns);
-        c.setInstanceName("java-pull");
+        DefaultMQPullConsumer c = configure(new DefaultMQPullConsumer("java-pull"), "java-pull");
+        c.setConsumerPullTimeoutMillis(TIMEOUT_MILLIS);
         c.start();
         int found = 0;
         for (MessageQueue q : c.fetchSubscribeMessageQueues(TOPIC)) {
@@ -280,9 +251,7 @@ public class Clients {
     }
 
     static void litePull() throws Exception {
-        DefaultLitePullConsumer c = new DefaultLitePullConsumer("java-lite");
-        c.setNamesrvAddr(ns);
-        c.setInstanceName("java-lite");
+        DefaultLitePullConsumer c = configure(new DefaultLitePullConsumer("java-lite"), "java-lite");
         // A seek interrupts the thread that pulls. If that is about to send, the client takes it for a
         // broken connection and closes it, under all other requests. So nothing is pulled until then.
         List<MessageQueue> queues = producer.fetchPublishMessageQueues(TOPIC);
@@ -315,14 +284,10 @@ public class Clients {
         check(body(producer.viewMessage(TOPIC, r.getOffsetMsgId())).equals("look me up"), r);
         String broker = admin.examineTopicRouteInfo(TOPIC).getBrokerDatas().get(0).selectBrokerAddr();
         check(admin.fetchBrokerRuntimeStats(broker).getTable().containsKey("putMessageTimesTotal"), broker);
-        check(admin.getAllTopicConfig(broker, 20_000).getTopicConfigTable().containsKey(TOPIC), broker);
-        check(admin.getAllSubscriptionGroup(broker, 20_000).getSubscriptionGroupTable().containsKey("java-push"), broker);
+        check(admin.getAllTopicConfig(broker, TIMEOUT_MILLIS).getTopicConfigTable().containsKey(TOPIC), broker);
+        check(admin.getAllSubscriptionGroup(broker, TIMEOUT_MILLIS).getSubscriptionGroupTable().containsKey("java-push"), broker);
         check(admin.examineConsumeStats("java-push", TOPIC).getOffsetTable().size() == 4, "consume stats");
         check(admin.queryTopicConsumeByWho(TOPIC).getGroupList().contains("java-push"), "who consumes");
-    }
-
-    static String body(MessageExt m) {
-        return new String(m.getBody(), StandardCharsets.UTF_8);
     }
 
     interface Call {
@@ -335,20 +300,6 @@ public class Clients {
             check(false, what, "was accepted");
         } catch (MQBrokerException e) {
             check(e.getResponseCode() == want, what, e);
-        }
-    }
-
-    static void await(String what, Callable<Boolean> ready) throws Exception {
-        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(40);
-        while (!ready.call()) {
-            check(System.nanoTime() < deadline, "waited in vain for", what);
-            Thread.sleep(20);
-        }
-    }
-
-    static void check(boolean holds, Object... what) {
-        if (!holds) {
-            throw new AssertionError(Arrays.toString(what));
         }
     }
 }

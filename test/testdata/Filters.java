@@ -2,9 +2,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 import java.util.Set;
 import java.util.TreeSet;
-import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentSkipListSet;
-import java.util.concurrent.TimeUnit;
 
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
@@ -16,34 +14,17 @@ import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
-import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /** Filters by SQL92 with the Java clients on the cluster of the name server args[0]; prints "ok" at the end. */
-public class Filters {
+public class Filters extends Harness {
     static final String TOPIC = "JavaFilters";
     static final String EXPRESSION = "n BETWEEN 5 AND 9 AND TAGS = 'odd'";
     static final Set<String> WANTED = new TreeSet<>(Arrays.asList("m5", "m7", "m9"));
-    static String ns;
 
-    public static void main(String[] args) {
-        try {
-            run(args[0]);
-            System.out.println("ok");
-            System.exit(0);
-        } catch (Throwable e) {
-            e.printStackTrace();
-            System.exit(1);
-        }
-    }
-
-    static void run(String nameServer) throws Exception {
-        ns = nameServer;
-        DefaultMQProducer producer = new DefaultMQProducer("filter-producer");
-        producer.setNamesrvAddr(ns);
-        producer.setSendMsgTimeout(20_000);
-        producer.start();
-        producer.getDefaultMQProducerImpl().getMqClientFactory().getMQAdminImpl().setTimeoutMillis(60_000); // others start beside it
+    public static void main(String[] args) throws Exception {
+        init(args);
+        DefaultMQProducer producer = start(new DefaultMQProducer("filter-producer"));
         producer.createTopic("TBW102", TOPIC, 4, null);
         for (int i = 0; i < 20; i++) {
             Message m = new Message(TOPIC, i % 2 == 0 ? "even" : "odd", ("m" + i).getBytes(StandardCharsets.UTF_8));
@@ -54,10 +35,10 @@ public class Filters {
         push();
         pull();
         litePull();
-        producer.shutdown();
+        finish();
     }
 
-    static void refused() {
+    static void refused() throws Exception {
         DefaultMQPushConsumer c = pushConsumer("filter-refused", "n > 'x'");
         c.registerMessageListener((MessageListenerConcurrently) (ms, x) -> ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
         try {
@@ -69,17 +50,9 @@ public class Filters {
         c.shutdown();
     }
 
-    static DefaultMQPushConsumer pushConsumer(String group, String expression) {
-        DefaultMQPushConsumer c = new DefaultMQPushConsumer(group);
-        c.setNamesrvAddr(ns);
-        c.setInstanceName(group);
-        c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        c.setHeartbeatBrokerInterval(2000); // see Clients.java
-        try {
-            c.subscribe(TOPIC, MessageSelector.bySql(expression));
-        } catch (MQClientException e) {
-            throw new AssertionError(e);
-        }
+    static DefaultMQPushConsumer pushConsumer(String group, String expression) throws Exception {
+        DefaultMQPushConsumer c = pushConsumer(group);
+        c.subscribe(TOPIC, MessageSelector.bySql(expression));
         return c;
     }
 
@@ -97,10 +70,8 @@ public class Filters {
     }
 
     static void pull() throws Exception {
-        DefaultMQPullConsumer c = new DefaultMQPullConsumer("filter-pull");
-        c.setNamesrvAddr(ns);
-        c.setInstanceName("filter-pull");
-        c.setHeartbeatBrokerInterval(1000);
+        DefaultMQPullConsumer c = configure(new DefaultMQPullConsumer("filter-pull"), "filter-pull");
+        c.setConsumerPullTimeoutMillis(TIMEOUT_MILLIS);
         c.start();
         Set<String> got = new TreeSet<>();
         MessageQueue first = c.fetchSubscribeMessageQueues(TOPIC).iterator().next();
@@ -127,9 +98,7 @@ public class Filters {
     }
 
     static void litePull() throws Exception {
-        DefaultLitePullConsumer c = new DefaultLitePullConsumer("filter-lite");
-        c.setNamesrvAddr(ns);
-        c.setInstanceName("filter-lite");
+        DefaultLitePullConsumer c = configure(new DefaultLitePullConsumer("filter-lite"), "filter-lite");
         c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         c.subscribe(TOPIC, MessageSelector.bySql(EXPRESSION));
         c.start();
@@ -140,23 +109,5 @@ public class Filters {
         });
         check(got.equals(WANTED), "polled", got);
         c.shutdown();
-    }
-
-    static String body(MessageExt m) {
-        return new String(m.getBody(), StandardCharsets.UTF_8);
-    }
-
-    static void await(String what, Callable<Boolean> ready) throws Exception {
-        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(40);
-        while (!ready.call()) {
-            check(System.nanoTime() < deadline, "waited in vain for", what);
-            Thread.sleep(20);
-        }
-    }
-
-    static void check(boolean holds, Object... what) {
-        if (!holds) {
-            throw new AssertionError(Arrays.toString(what));
-        }
     }
 }

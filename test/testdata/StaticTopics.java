@@ -10,7 +10,6 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.exception.MQBrokerException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
@@ -21,22 +20,18 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  * Creates a static topic on broker-a and moves it to broker-b with Java's mqadmin,
  * while Java's clients use it; prints "ok" at the end. args[0] is the name server.
  */
-public class StaticTopics {
+public class StaticTopics extends Harness {
     static final String TOPIC = "JavaStatic";
     static final int QUEUES = 2;
     static final int EACH = 5; // messages for each queue at a time
-    static final int PATIENCE = 60_000;
-    static String ns;
 
     public static void main(String[] args) throws Exception {
-        Thread.currentThread().setUncaughtExceptionHandler(Clients::end);
-        ns = args[0];
+        init(args);
         System.setProperty("rocketmq.client.rebalance.waitInterval", "500"); // before the first consumer
         MQAdminStartup.main0(new String[] {"updateStaticTopic", "-n", ns, "-b", "broker-a", "-t", TOPIC, "-qn", "" + QUEUES}, null);
         DefaultMQProducer producer = new DefaultMQProducer("static-producer");
-        producer.setNamesrvAddr(ns);
         producer.setPollNameServerInterval(100);
-        producer.start();
+        start(producer);
         send(producer, 0);
         Map<String, Integer> follows = consume("static-follows");
         await(follows, EACH);
@@ -44,8 +39,7 @@ public class StaticTopics {
         send(producer, 10_000);
         await(follows, 2 * EACH);
         await(consume("static-comes-late"), 2 * EACH); // it gets the first messages from broker-a by way of broker-b
-        System.out.println("ok");
-        System.exit(0);
+        finish();
     }
 
     /** Sends to all queues. While a queue moves, its old broker refuses messages. */
@@ -70,16 +64,12 @@ public class StaticTopics {
     /** Starts a consumer. How often it gets each message is in the result, by queue and offset. */
     static Map<String, Integer> consume(String group) throws Exception {
         Map<String, Integer> got = new ConcurrentHashMap<>();
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
-        consumer.setNamesrvAddr(ns);
-        consumer.setInstanceName(group);
+        DefaultMQPushConsumer consumer = pushConsumer(group);
         consumer.setPollNameServerInterval(100);
-        consumer.setHeartbeatBrokerInterval(500); // a first heartbeat that is lost must not cost half a minute
-        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             for (MessageExt m : messages) {
-                String body = new String(m.getBody(), StandardCharsets.UTF_8);
+                String body = body(m);
                 check(body.equals(m.getQueueId() + " " + m.getQueueOffset()), m);
                 got.merge(body, 1, Integer::sum);
             }
@@ -91,16 +81,7 @@ public class StaticTopics {
 
     /** Waits until a consumer has so many messages of each queue, each once. */
     static void await(Map<String, Integer> got, int each) throws Exception {
-        for (long end = System.currentTimeMillis() + PATIENCE; got.size() < QUEUES * each; Thread.sleep(20)) {
-            check(System.currentTimeMillis() < end, "only " + got);
-        }
+        await(each + " messages of each queue", () -> got.size() >= QUEUES * each);
         check(got.size() == QUEUES * each && got.values().stream().allMatch(n -> n == 1), got);
-    }
-
-    static void check(boolean ok, Object what) {
-        if (!ok) {
-            new AssertionError(what).printStackTrace();
-            System.exit(1);
-        }
     }
 }
