@@ -152,6 +152,6 @@ var importantKeys = []string{
 	"commitIntervalCommitLog", "deleteWhen", "fileReservedTime", "deleteFileBatchMax", "cleanFileForciblyEnable",
 	"maxTransferBytesOnMessageInMemory", "maxTransferCountOnMessageInMemory",
 	"maxTransferBytesOnMessageInDisk", "maxTransferCountOnMessageInDisk", "accessMessageInMemoryMaxRatio",
-	"messageIndexEnable", "messageIndexSafe", "haMasterAddress", "transientStorePoolEnable", "wakeFlushWhenPutMessage",
+	"messageIndexEnable", "haMasterAddress", "transientStorePoolEnable", "wakeFlushWhenPutMessage",
 	"totalReplicas", "inSyncReplicas", "minInSyncReplicas", "allAckInSyncStateSet", "enableAutoInSyncReplicas",
 }

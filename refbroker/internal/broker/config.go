@@ -126,7 +126,6 @@ type Config struct {
 	DelayOffsetVersionStep        int64 `conf:"delayOffsetUpdateVersionStep"`
 	RegisterNameServerPeriod      int64 `conf:"registerNameServerPeriod"` // clamped to 10…60 s
 	RegisterBrokerTimeoutMills    int64 `conf:"registerBrokerTimeoutMills"`
-	ForceRegister                 bool  `conf:"forceRegister"`
 	CompressedRegister            bool  `conf:"compressedRegister"`
 	ServerChannelMaxIdleSeconds   int   `conf:"serverChannelMaxIdleTimeSeconds"`
 	BrokerFastFailureEnable       bool  `conf:"brokerFastFailureEnable"`
@@ -204,7 +203,7 @@ func DefaultConfig() Config {
 		PopSettings: defaultPopSettings(), ColdReadSettings: defaultColdReadSettings(), ConsumerFallBehindThreshold: 16 << 30,
 		LoadBalancePollInterval: 30_000, ChannelExpiredTimeout: 120_000, FlushConsumerOffsetInterval: 5000,
 		FlushDelayOffsetInterval: 10_000, ConsumerOffsetVersionStep: 500, DelayOffsetVersionStep: 200,
-		RegisterNameServerPeriod: 30_000, RegisterBrokerTimeoutMills: 24_000, ForceRegister: true,
+		RegisterNameServerPeriod: 30_000, RegisterBrokerTimeoutMills: 24_000,
 		TransactionTimeOut: 6000, TransactionCheckMax: 15, TransactionCheckInterval: 30_000, TransactionOpMsgMaxSize: 4096,
 		TransactionOpBatchInterval: 3000, TransactionMetricInterval: 3000, WaitTimeMillsInTransaction: 3000,
 		EndTransactionThreads: max(8+2*cpus, 4*min(cpus, 4)), EndTransactionQueueCapacity: 100_000,
@@ -231,6 +230,10 @@ func (c *Config) check() error {
 	}
 	return c.checkLive()
 }
+
+// Validate returns the error with which New would refuse c. It also changes c to the values
+// that a broker would use.
+func (c *Config) Validate() error { return c.check() }
 
 // checkLive is check for a running broker, which has a role.
 func (c *Config) checkLive() error {

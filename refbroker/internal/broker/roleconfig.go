@@ -24,7 +24,6 @@ type RoleSettings struct {
 	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after which controllers take a broker for dead
 	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // between heartbeats to controllers, and with acting masters to name servers
 	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // how often the controller is asked who is master
-	SyncControllerMetadata     int64  `conf:"syncControllerMetadataPeriod"`    // accepted, but without effect: each heartbeat finds the leading controller
 	BrokerElectionPriority     int32  `conf:"brokerElectionPriority"`          // among equal candidates the lowest wins
 	StorePathBrokerIdentity    string `conf:"storePathBrokerIdentity"`         // default <root>/brokerIdentity
 
@@ -54,7 +53,7 @@ type RoleSettings struct {
 
 func defaultRoleSettings() RoleSettings {
 	return RoleSettings{
-		ControllerHeartbeatTimeout: 10_000, BrokerHeartbeatInterval: 1000, SyncBrokerMetadataPeriod: 5000, SyncControllerMetadata: 10_000,
+		ControllerHeartbeatTimeout: 10_000, BrokerHeartbeatInterval: 1000, SyncBrokerMetadataPeriod: 5000,
 		BrokerElectionPriority: math.MaxInt32,
 		BrokerNotActiveTimeout: 10_000, SyncBrokerMemberGroupPeriod: 1000, CompatibleWithOldNameSrv: true, TotalReplicas: 1,
 		SlaveSyncInterval: 3000, AskMasterForHaAddress: true, HandOverOnShutdown: true, FenceWithoutControllers: true,

@@ -81,11 +81,21 @@ func Format(extra map[string]string, targets ...any) string {
 	if values == nil {
 		values = map[string]string{}
 	}
+	maps.Copy(values, Values(targets...))
+	return shown(values)
+}
+
+// Values returns all settings of targets by key, including passwords.
+func Values(targets ...any) map[string]string {
+	values := map[string]string{}
 	for key, fields := range index(targets) {
 		values[key] = fields[0].String()
 	}
-	return shown(values)
+	return values
 }
+
+// Keys returns the sorted keys of targets.
+func Keys(targets ...any) []string { return slices.Sorted(maps.Keys(index(targets))) }
 
 // FormatOnly is Format for the given keys, as far as a target has them.
 func FormatOnly(keys []string, targets ...any) string {

@@ -67,6 +67,14 @@ func DefaultConfig() Config {
 	}
 }
 
+// Validate returns an error if a controller cannot start with c. It opens no files.
+func (c *Config) Validate() error {
+	if _, err := c.group(); err != nil {
+		return err
+	}
+	return c.Metrics.Check()
+}
+
 // The values of controllerType.
 const (
 	typeDLedger = "DLedger"

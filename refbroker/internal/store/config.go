@@ -71,9 +71,6 @@ type Config struct {
 	ForceVerifyPropCRC          bool  `conf:"forceVerifyPropCRC"`   // recovery checks that one, where there is one
 	OSPageCacheBusyTimeOutMills int64 `conf:"osPageCacheBusyTimeOutMills"`
 
-	// Without messageIndexSafe Java loses index entries in a crash; here the index
-	// is always made again as far as needed, and this changes nothing.
-	MessageIndexSafe   bool `conf:"messageIndexSafe"`
 	MessageIndexEnable bool `conf:"messageIndexEnable"`
 	MaxHashSlotNum     int  `conf:"maxHashSlotNum"`
 	MaxIndexNum        int  `conf:"maxIndexNum"`

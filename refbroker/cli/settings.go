@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"rmqbench/refbroker/internal/broker"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/internal/namesrv"
+)
+
+// Schema tells which settings a node accepts, without starting one. It is derived from the
+// configuration structs that the nodes use. A role is the name of a command: "broker",
+// "namesrv" or "controller".
+type Schema struct{}
+
+// Keys returns the sorted keys of a role, or nil if there is no such role.
+func (Schema) Keys(role string) []string {
+	cfg, _ := defaultConfig(role)
+	if cfg == nil {
+		return nil
+	}
+	return conf.Keys(cfg)
+}
+
+// CheckValue returns an error if a node would ignore value because it cannot parse it.
+func (Schema) CheckValue(role, key, value string) error {
+	cfg, _ := defaultConfig(role)
+	if cfg == nil {
+		return fmt.Errorf("there is no role %q", role)
+	}
+	if problems := conf.Apply(&conf.Properties{Entries: []conf.Entry{{Key: key, Value: value}}}, cfg); len(problems) > 0 {
+		return errors.New(problems[0].Reason)
+	}
+	return nil
+}
+
+// Effective returns the values that a node uses if its configuration file has settings. They
+// differ from the given ones where the node overrides a value. Unknown keys are left out. The
+// error is the one with which the node would refuse to start.
+func (Schema) Effective(role string, settings map[string]string) (map[string]string, error) {
+	cfg, check := defaultConfig(role)
+	if cfg == nil {
+		return nil, fmt.Errorf("there is no role %q", role)
+	}
+	var file conf.Properties
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		file.Set(key, settings[key])
+	}
+	conf.Apply(&file, cfg) // CheckValue reports the problems
+	if err := check(); err != nil {
+		return nil, err
+	}
+	return conf.Values(cfg), nil
+}
+
+// defaultConfig returns a pointer to the default configuration of a role, and the function that
+// validates and normalizes it. cfg is nil for an unknown role.
+func defaultConfig(role string) (cfg any, check func() error) {
+	switch role {
+	case "broker":
+		c := broker.DefaultConfig()
+		return &c, c.Validate
+	case "controller":
+		c := controller.DefaultConfig()
+		return &c, c.Validate
+	case "namesrv":
+		c := namesrv.DefaultConfig()
+		return &c, func() error { return nil }
+	}
+	return nil, nil
+}
