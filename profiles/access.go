@@ -1,6 +1,9 @@
 package profiles
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"strings"
+)
 
 // Access has what clients need for a secured target: credentials and TLS. The zero
 // value is for a target without access control, over plain connections.
@@ -30,14 +33,14 @@ func (p *Profile) Authenticates(overrides map[string]string) bool {
 	if !given {
 		value = p.Settings[authenticates]
 	}
-	return p.Kind != External && value == "true"
+	return p.Kind != External && strings.EqualFold(value, "true")
 }
 
 // introduce configures the user of a, with all permissions, in a broker with
 // authentication, unless its settings have other users. Brokers use the same user among
 // themselves.
 func (a *Access) introduce(conf map[string]string) {
-	if a.AccessKey == "" || conf[authenticates] != "true" {
+	if a.AccessKey == "" || !strings.EqualFold(conf[authenticates], "true") {
 		return
 	}
 	for key, value := range map[string]string{

@@ -119,14 +119,19 @@ func launchOnce(ctx context.Context, p *Profile, opt Options, runs map[Kind]runn
 
 func checkOverrides(p *Profile, overrides map[string]string) error {
 	for key := range overrides {
-		if err := CheckSetting(key); err != nil {
+		if err := checkOverride(p, key); err != nil {
 			return fmt.Errorf("--set broker.%s: %w", key, err)
-		}
-		if p.Controllers() > 0 && slices.Contains(elected, key) {
-			return fmt.Errorf("--set broker.%s: the controllers of %s decide on it: leave it out", key, p.Name)
 		}
 	}
 	return nil
+}
+
+// checkOverride returns an error if a key cannot be set for all brokers of p.
+func checkOverride(p *Profile, key string) error {
+	if p.Controllers() > 0 && slices.Contains(elected, key) {
+		return fmt.Errorf("the controllers of %s decide on %s: leave it out", p.Name, key)
+	}
+	return CheckSetting(key)
 }
 
 // newRunners returns a runner for each kind of node in the profile.

@@ -1,11 +1,14 @@
 package profiles
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf16"
 )
 
 // roleSlave is the brokerRole of a replica that is not the master.
@@ -108,5 +111,13 @@ func escapeProperty(s string) string {
 	if strings.HasPrefix(s, " ") {
 		s = `\` + s
 	}
-	return s
+	var ascii strings.Builder // Java reads the file as ISO 8859-1
+	for _, unit := range utf16.Encode([]rune(s)) {
+		if unit > unicode.MaxASCII {
+			fmt.Fprintf(&ascii, `\u%04x`, unit)
+		} else {
+			ascii.WriteByte(byte(unit))
+		}
+	}
+	return ascii.String()
 }

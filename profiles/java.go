@@ -22,6 +22,8 @@ type javaRunner struct {
 	java  JavaSettings
 	nodes []NodeSpec
 	procs int // number of processors that each Java machine uses; 0: all
+
+	schema javaSchema // nil if the jars cannot be read
 }
 
 func newJavaRunner(ctx context.Context, p *Profile, opt Options) (*javaRunner, error) {
@@ -34,6 +36,7 @@ func newJavaRunner(ctx context.Context, p *Profile, opt Options) (*javaRunner, e
 	}
 	opt.Notice("starting Java nodes, which takes a few seconds")
 	r := &javaRunner{peer: peer, java: p.Java, procs: p.MaxProcs}
+	r.schema, _ = peer.readSchema() // CheckSettings reports the error
 	for i := range p.Nodes {
 		if p.kindOf(&p.Nodes[i]) == Java {
 			r.nodes = append(r.nodes, p.Nodes[i])
@@ -76,6 +79,13 @@ func (r *javaRunner) argv(spec *NodeSpec, at place) (argv, env []string) {
 		argv = append(argv, "-n", at.namesrv)
 	}
 	return append(argv, "-c", at.conf), []string{"ROCKETMQ_HOME=" + r.peer.Home}
+}
+
+// uses reports whether nodes of a role use a key. Older versions lack some that Start sets,
+// such as bindAddress.
+func (r *javaRunner) uses(role, key string) bool {
+	_, known := r.schema[role][key]
+	return known || len(r.schema[role]) == 0
 }
 
 // heap returns the heap size of a node, which is fixed.

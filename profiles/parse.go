@@ -122,6 +122,9 @@ func (d *decoder) check(p *Profile, root ast.Node) {
 		return
 	}
 	if p.Kind == External {
+		if len(p.Settings) > 0 || p.MaxProcs != 0 || p.Java.isSet() {
+			d.fail(root, "settings, maxProcs and java belong to nodes that are started: they have no effect on an external cluster")
+		}
 		d.checkCommands(p, root)
 		return
 	}
@@ -137,7 +140,7 @@ func (d *decoder) check(p *Profile, root ast.Node) {
 	if p.runs(Java) && (p.Java.Version == "" || p.Java.Heap == "") {
 		d.fail(root, "a profile with Java nodes states java.version and java.heap (for example 5.3.3 and 2g)")
 	}
-	if !p.runs(Java) && p.Java.Version+p.Java.Heap != "" {
+	if !p.runs(Java) && p.Java.isSet() {
 		d.fail(root, "java: belongs to kind java, and no node is of that kind")
 	}
 	d.checkNodes(p, root)
@@ -373,7 +376,7 @@ func (d *decoder) settings(n ast.Node, check func(key string) error) map[string]
 }
 
 // CheckSetting returns an error if a user cannot set a key for all brokers. It does not
-// check whether nodes know the key: see Java's BrokerConfig and MessageStoreConfig.
+// check whether nodes know the key: see Profile.CheckSettings.
 func CheckSetting(key string) error {
 	if key == "brokerName" {
 		return errors.New("brokerName belongs to a single broker: write it into the settings of that node, in a profile")
@@ -396,7 +399,7 @@ func checkOwn(key string) error {
 var ours = map[string]bool{
 	"namesrvAddr": true, "brokerIP1": true, "brokerIP2": true, "bindAddress": true,
 	"storePathRootDir": true, "storePathCommitLog": true, "rocketmqHome": true,
-	"kvConfigPath": true, "configStorePath": true, "haListenPort": true,
+	"kvConfigPath": true, "configStorePath": true, "haListenPort": true, "brokerConfigPath": true,
 	"enableControllerMode": true, "controllerAddr": true, "controllerStorePath": true,
 	"controllerDLegerGroup": true, "controllerDLegerPeers": true, "controllerDLegerSelfId": true,
 }

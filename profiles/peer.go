@@ -47,20 +47,26 @@ func resolvePeer(ctx context.Context, version string, notice func(string)) (*Pee
 	if err := p.findJava(ctx); err != nil {
 		return nil, err
 	}
-	if home := os.Getenv("ROCKETMQ_HOME"); home != "" {
-		home, err := filepath.Abs(home) // for the same reason as the path of java
-		if err != nil {
-			return nil, fmt.Errorf("ROCKETMQ_HOME: %w", err)
-		}
-		if err := p.useDistribution(home); err != nil {
-			return nil, err
-		}
-		if p.Version != version {
-			notice(fmt.Sprintf("ROCKETMQ_HOME has Apache RocketMQ %s, which is run instead of %s; unset it to run that one", p.Version, version))
-		}
-		return p, nil
+	if err := p.findJars(ctx, true, notice); err != nil {
+		return nil, err
 	}
-	return p, p.useCache(ctx, notice)
+	if p.Version != version {
+		notice(fmt.Sprintf("ROCKETMQ_HOME has Apache RocketMQ %s, which is run instead of %s; unset it to run that one", p.Version, version))
+	}
+	return p, nil
+}
+
+// findJars sets Home and Classpath, and Version if ROCKETMQ_HOME has another one.
+func (p *Peer) findJars(ctx context.Context, download bool, notice func(string)) error {
+	home := os.Getenv("ROCKETMQ_HOME")
+	if home == "" {
+		return p.useCache(ctx, download, notice)
+	}
+	home, err := filepath.Abs(home) // for the same reason as the path of java
+	if err != nil {
+		return fmt.Errorf("ROCKETMQ_HOME: %w", err)
+	}
+	return p.useDistribution(home)
 }
 
 func (p *Peer) findJava(ctx context.Context) error {
@@ -130,7 +136,7 @@ func (p *Peer) useDistribution(home string) error {
 // useCache uses the jars in the user's cache. If there are none, Maven downloads them
 // first, in one process at a time. The folder has another name until it is complete, so
 // a folder named lib is always complete.
-func (p *Peer) useCache(ctx context.Context, notice func(string)) error {
+func (p *Peer) useCache(ctx context.Context, download bool, notice func(string)) error {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return fmt.Errorf("finding the folder for cached jars: %w; set XDG_CACHE_HOME or HOME", err)
@@ -140,6 +146,9 @@ func (p *Peer) useCache(ctx context.Context, notice func(string)) error {
 	p.Classpath = filepath.Join(lib, "*")
 	if isFolder(lib) {
 		return nil
+	}
+	if !download {
+		return fmt.Errorf("%w: the jars of Apache RocketMQ %s are not in the cache", ErrNoJava, p.Version)
 	}
 	if err := os.MkdirAll(p.Home, 0o755); err != nil {
 		return fmt.Errorf("creating the folder for cached jars: %w", err)

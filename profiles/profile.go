@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 
@@ -41,6 +42,12 @@ type JavaSettings struct {
 	Heap    string   // -Xms and -Xmx of each broker, "2g"
 	Options []string // further JVM options
 	Cold    bool     // the nodes are measured as they start, and not warmed up before a run
+
+	versionRequired bool // the user asked for Version, so ROCKETMQ_HOME must not replace it
+}
+
+func (j *JavaSettings) isSet() bool {
+	return j.Version != "" || j.Heap != "" || len(j.Options) > 0 || j.Cold
 }
 
 // NodeSpec is one node of the topology.
@@ -238,11 +245,16 @@ func (j *JavaSettings) SetHeap(s string) error {
 	return nil
 }
 
+// UsesHeap reports whether any Java node takes its heap from JavaSettings, not from its own entry.
+func (p *Profile) UsesHeap() bool {
+	return slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return p.kindOf(&n) == Java && n.Heap == "" })
+}
+
 // SetVersion changes the version of RocketMQ, "5.3.3".
 func (j *JavaSettings) SetVersion(s string) error {
 	if !versionForm.MatchString(s) {
 		return fmt.Errorf("%q is not a version such as 5.3.3", s)
 	}
-	j.Version = s
+	j.Version, j.versionRequired = s, true
 	return nil
 }

@@ -16,6 +16,8 @@
 //
 //	profile.go      what a profile says; parse.go reads the file, nearest.go guesses what was meant
 //	access.go       users and TLS; features.go: what a target does not offer
+//	settings.go     whether settings will be in force
+//	javaschema.go   the settings of a Java version, from the class files that classfile.go reads
 //
 // A cluster that this process starts, and one that was there before:
 //
@@ -88,7 +90,7 @@ type Cluster interface {
 	// Nodes returns the nodes as they are now. A node that is down has PID 0, and a
 	// restarted node has a new PID.
 	Nodes() []Node
-	// Settings returns the settings of all nodes: every key in their config files, for
+	// Settings returns the settings of all nodes: the keys in their config files, for
 	// example "broker-a.flushDiskType", and how their processes were started, for
 	// example "broker-a.heap". It is empty for an external target.
 	Settings() map[string]string

@@ -196,7 +196,9 @@ func (c *cluster) configure(s *seat) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, value := range conf {
-		c.written[name+"."+key] = value
+		if java, ok := s.run.(*javaRunner); !ok || java.uses(s.spec.Role, key) {
+			c.written[name+"."+key] = value
+		}
 	}
 	return nil
 }

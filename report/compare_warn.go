@@ -279,7 +279,8 @@ func (c *Comparison) settings(all []*gathered) []string {
 	return out
 }
 
-// notTaken finds what a run notes beside the value of a setting.
+// notTaken finds what runs of earlier versions noted beside a setting that was not in force.
+// Such a run no longer starts.
 var notTaken = regexp.MustCompile(` \((asked for: .*|not known to the broker)\)$`)
 
 // ignored names the settings that brokers did not take. Java's say nothing of a value that they

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -82,7 +81,7 @@ func (a *attempt) finish(problem error) error {
 	}
 	if problem != nil && len(a.run.Phases) == 0 {
 		ending := failed
-		if errors.Is(problem, driver.ErrStranger) { // no other run would fare better
+		if errors.Is(problem, driver.ErrStranger) || errors.Is(problem, errNotInForce) { // no other run would fare better
 			ending = wrong
 		}
 		return ending(fmt.Errorf("%w\nNothing was measured; logs are in %s", problem, a.dir))
@@ -224,22 +223,12 @@ func (a *attempt) calibration(folder string) *results.Calibration {
 	return limits
 }
 
-// brokerSettings returns the settings that the workload needs, overridden by those of
-// the user. An external cluster is used as it is, and refuses settings of the user.
+// brokerSettings returns the settings for the brokers that the run starts.
 func (a *attempt) brokerSettings() map[string]string {
 	if a.profile.Kind == profiles.External {
-		if len(a.plan.Broker) > 0 {
-			a.view.note("The workload asks for broker settings, which cannot be changed on an external cluster: " +
-				strings.Join(slices.Sorted(maps.Keys(a.plan.Broker)), ", "))
-		}
-		return a.sets.broker
+		return nil
 	}
-	all := maps.Clone(a.plan.Broker)
-	if all == nil {
-		all = map[string]string{}
-	}
-	maps.Copy(all, a.sets.broker)
-	return all
+	return brokerOverrides(a.plan, a.sets)
 }
 
 // dataFolder is where the nodes keep their data, fallback for nodes elsewhere.
@@ -265,6 +254,9 @@ func (a *attempt) load(cluster profiles.Cluster) error {
 	go a.watchDisks(ctx, cluster, cancel)
 	deaths := watchNodes(ctx, cluster)
 	a.run.Nodes = a.identify(cluster)
+	if err := a.verifySettings(cluster.Settings(), a.run.Nodes); err != nil {
+		return err
+	}
 	a.run.Profile.Settings = a.settings(cluster.Settings(), a.run.Nodes)
 	if err := a.writer.Save(a.begun()); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads"
 )
 
 // upFlags are those of `cluster up`.
@@ -81,6 +82,9 @@ func (s *state) clusterUp(ctx context.Context, name, dir string, f *upFlags) err
 	}
 	if p.Kind == profiles.External {
 		return wrong(errors.New("an external cluster is up already: name a profile whose nodes are to be started"))
+	}
+	if err := s.checkSettings(p, new(workloads.Plan), sets); err != nil {
+		return err
 	}
 	dir, err = s.clusterDir(dir)
 	if err != nil {

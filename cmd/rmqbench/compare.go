@@ -211,7 +211,7 @@ func (s *state) comparison(workload string, f *compareFlags, opt report.CompareO
 	}
 	t, err := s.newTurns(workload, &f.runFlags, vary)
 	if err != nil {
-		return nil, neitherNor(workload, err)
+		return nil, neitherNor(workload, explainUnknown(vary, err))
 	}
 	switch {
 	case f.itself && len(t.sides) > 1:

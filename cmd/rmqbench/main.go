@@ -69,7 +69,7 @@ func processState() *state {
 			signal.Notify(c, endings()...)
 			return c, func() { signal.Stop(c) }
 		},
-		exit: os.Exit,
+		exit: os.Exit, mayDownload: true,
 	}
 }
 

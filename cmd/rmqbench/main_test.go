@@ -201,7 +201,8 @@ func TestProfileSets(t *testing.T) {
 		{"java-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
 		{"external", "maxProcs", "1", "belongs to a target that is started", nil},
 		{"go-single", "java.heap", "1g", "belongs to a target with Java nodes", nil},
-		{"mixed-controller", "java.heap", "3g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "3g" }},
+		{"mixed-go-controllers", "java.heap", "3g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "3g" }},
+		{"mixed-controller", "java.heap", "3g", "has a heap of its own", nil},
 		{"go-controller", "replicas", "3", "", func(p *profiles.Profile) bool { return p.Groups()["broker-a"] == 3 }},
 		{"go-2m-2s-sync", "replicas", "3", "take a profile with controllers", nil},
 		{"go-controller", "replicas", "99", "want 1 to 9 replicas", nil},
@@ -359,33 +360,6 @@ func TestFold(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
-	}
-}
-
-// What a broker does not know, or has otherwise, is not claimed by the report.
-func TestCheckSettings(t *testing.T) {
-	t.Parallel()
-	var stderr bytes.Buffer
-	s := &state{stdout: &stderr, stderr: &stderr, getenv: func(string) string { return "" }}
-	a := &attempt{s: s, view: s.newView("t", &runFlags{})}
-	chosen := map[string]string{"a.brokerRole": "SLAVE", "a.enableControllerMode": "true"}
-	a.checkSettings("a", chosen, map[string]string{"brokerRole": "SYNC_MASTER", "enableControllerMode": "true"})
-	if chosen["a.brokerRole"] != "SYNC_MASTER" || stderr.Len() > 0 {
-		t.Errorf("an elected master: %v, %s", chosen, &stderr)
-	}
-	all := map[string]string{"a.flushDiskTyp": "SYNC_FLUSH", "a.brokerRole": "SLAVE", "a.brokerName": "a", "b.brokerRole": "SLAVE", "a.heap": "1g"}
-	a.checkSettings("a", all, map[string]string{"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "brokerName": "a"})
-	want := map[string]string{
-		"a.flushDiskTyp": "SYNC_FLUSH (not known to the broker)", "a.brokerRole": "ASYNC_MASTER (asked for: SLAVE)",
-		"a.brokerName": "a", "b.brokerRole": "SLAVE", "a.heap": "1g",
-	}
-	if diff := cmp.Diff(want, all); diff != "" {
-		t.Error(diff)
-	}
-	for _, want := range []string{"a does not know the setting flushDiskTyp", "SLAVE was asked for, but ASYNC_MASTER is in force"} {
-		if !strings.Contains(stderr.String(), want) {
-			t.Errorf("lacks %q: %s", want, &stderr)
-		}
 	}
 }
 

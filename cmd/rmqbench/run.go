@@ -154,13 +154,20 @@ func (s *state) job(workload string, f *runFlags) (*job, error) {
 	if profile.Access.CA != "" && f.driver == clientgo.Name {
 		return nil, wrong(errors.New("tlsCA: the driver client-go does not verify certificates; leave tlsCA out, or use --driver wire"))
 	}
-	access, err := s.access(profile, sets.broker)
+	unchecked := s.checkSettings(profile, plan, sets)
+	if unchecked != nil && !errors.Is(unchecked, profiles.ErrNoJava) { // without jars no Java node starts either
+		return nil, unchecked
+	}
+	access, err := s.access(profile, brokerOverrides(plan, sets))
 	if err != nil {
 		return nil, wrong(err)
 	}
 	left, err := serves(plan, profile, f.driver)
 	if err != nil {
 		return nil, err
+	}
+	if unchecked != nil && f.dryRun {
+		left = append(left, unchecked.Error())
 	}
 	mine, err := f.shard.part(s.getenv, time.Now(), plan, profile)
 	if err != nil {

@@ -118,7 +118,12 @@ var targetSettings = []struct {
 		}
 		return p.SetReplicas(n)
 	}},
-	{"java.heap", ofJava, func(p *profiles.Profile, value string) error { return p.Java.SetHeap(value) }},
+	{"java.heap", ofJava, func(p *profiles.Profile, value string) error {
+		if !p.UsesHeap() {
+			return fmt.Errorf("every Java node of profile %s has a heap of its own: change it in a copy of the profile", p.Name)
+		}
+		return p.Java.SetHeap(value)
+	}},
 	{"java.version", ofJava, func(p *profiles.Profile, value string) error { return p.Java.SetVersion(value) }},
 	{"java.warmUp", ofJava, func(p *profiles.Profile, value string) error {
 		warm, err := truth(value)

@@ -1,14 +1,17 @@
 package main
 
 import (
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"rmqbench/profiles"
+	"rmqbench/refbroker/cli"
 	"rmqbench/results"
+	"rmqbench/workloads"
 )
 
 // reported are the settings of a foreign broker that belong in a report.
@@ -18,31 +21,122 @@ var reported = []string{
 	"pullMessageThreadPoolNums", "diskMaxUsedSpaceRatio", "maxMessageSize", "inSyncReplicas", "allAckInSyncStateSet",
 }
 
-// settings returns the settings that the nodes were given, corrected by what the nodes
-// report. A broker ignores a key that it does not know, and the report must not show
-// such a setting. nodes have their settings in force.
+// brokerOverrides returns the broker settings of the workload, overridden by those of --set.
+func brokerOverrides(plan *workloads.Plan, sets sets) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, plan.Broker)
+	maps.Copy(all, sets.broker)
+	return all
+}
+
+// checkSettings checks the settings of a profile, a workload and the command line against the
+// nodes that will run them. Its error has the exit code; it wraps profiles.ErrNoJava if the
+// jars that Java nodes are checked against are not available.
+func (s *state) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets sets) error {
+	err := p.CheckSettings(context.Background(), profiles.CheckOptions{
+		Overrides: []profiles.Overrides{{Source: "workload " + plan.Name, Values: plan.Broker}, {Source: "command line", Values: sets.broker}},
+		Go:        cli.Schema{}, Download: s.mayDownload, Notice: func(text string) { s.say("%s\n", text) },
+	})
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, new(*profiles.SettingError)):
+		return wrong(err)
+	}
+	return failed(fmt.Errorf("the settings of the Java nodes cannot be checked: %w", err))
+}
+
+// errNotInForce means that a running node reports another value than was asked for.
+var errNotInForce = errors.New("a setting is not in force")
+
+// verifySettings compares what was asked for with what the running nodes report. It finds the
+// values that a Java node overrides, and is the only check that an external cluster allows.
+// written are the settings of the nodes that were started.
+func (a *attempt) verifySettings(written map[string]string, nodes []results.Node) error {
+	if a.profile.Kind == profiles.External {
+		return verifyExternal(requiredOfExternal(a.plan), nodes)
+	}
+	var problems []error
+	written = results.ConcealSettings(written)
+	for _, n := range nodes {
+		inForce := results.ConcealSettings(n.Settings)
+		for _, key := range slices.Sorted(maps.Keys(inForce)) {
+			want, set := written[n.Name+"."+key]
+			usersKey := set && profiles.CheckSetting(key) == nil // not an address or a path that rmqbench chose
+			if usersKey && !dependsOnRole(key, inForce) && !profiles.SameValue(want, inForce[key]) {
+				problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotInForce, n.Name, key, inForce[key], want))
+			}
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// dependsOnRole reports whether a broker with these settings derives the value of key from its
+// role. Java lowers accessMessageInMemoryMaxRatio by 10 in a broker that starts as a slave.
+func dependsOnRole(key string, settings map[string]string) bool {
+	elected := settings["enableControllerMode"] == "true" || settings["enableDLegerCommitLog"] == "true"
+	slave := settings["brokerRole"] == "SLAVE"
+	return (elected || slave) && (slices.Contains(results.Elected, key) || key == "accessMessageInMemoryMaxRatio")
+}
+
+// requiredOfExternal returns the settings that the brokers of an external cluster must have.
+// Whether they allow SQL filters is left to the consumers, which get the broker's own reason.
+func requiredOfExternal(plan *workloads.Plan) map[string]string {
+	required := maps.Clone(plan.Broker)
+	if slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.SQL != "" }) {
+		delete(required, "enablePropertyFilter")
+	}
+	return required
+}
+
+func verifyExternal(required map[string]string, nodes []results.Node) error {
+	const advice = "rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')"
+	if len(required) > 0 && brokersSay(nodes) == nil {
+		return fmt.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
+	}
+	var problems []error
+	required = results.ConcealSettings(required)
+	for _, n := range nodes {
+		if n.Role != profiles.RoleBroker || n.Settings == nil {
+			continue
+		}
+		inForce := results.ConcealSettings(n.Settings)
+		for _, key := range slices.Sorted(maps.Keys(required)) {
+			got, known := inForce[key]
+			switch {
+			case !known:
+				problems = append(problems, fmt.Errorf("%w: broker %q reports no setting %s", errNotInForce, n.Name, key))
+			case !dependsOnRole(key, inForce) && !profiles.SameValue(required[key], got):
+				problems = append(problems, fmt.Errorf("%w: broker %q uses %s=%q instead of %q", errNotInForce, n.Name, key, got, required[key]))
+			}
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w\n%s", errors.Join(problems...), advice)
+}
+
+// settings returns the settings for the record of a run: those that the nodes were given, with
+// the roles that were elected, or the main ones that the brokers of an external cluster report.
 func (a *attempt) settings(written map[string]string, nodes []results.Node) map[string]string {
 	all := results.ConcealSettings(written)
 	var brokers []string
 	for _, n := range nodes {
-		name := n.Name
+		name, keys := n.Name, results.Elected
 		if a.profile.Kind == profiles.External {
 			name, _, _ = strings.Cut(name, "/")
+			keys = reported
 		}
 		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
 			continue
 		}
 		brokers = append(brokers, name)
-		switch {
-		case n.Settings == nil: // it did not answer
-		case a.profile.Kind == profiles.External:
-			for _, key := range reported {
-				if value, ok := n.Settings[key]; ok {
-					all[name+"."+key] = value
-				}
+		for _, key := range keys {
+			_, set := all[name+"."+key]
+			if value, ok := n.Settings[key]; ok && (set || a.profile.Kind == profiles.External) {
+				all[name+"."+key] = value
 			}
-		default:
-			a.checkSettings(name, all, results.ConcealSettings(n.Settings))
 		}
 	}
 	slices.Sort(brokers)
@@ -87,37 +181,4 @@ func fold(all map[string]string, brokers []string) map[string]string {
 		}
 	}
 	return out
-}
-
-// untold are the settings of access control, which brokers in Java obey but do not report.
-var untold = []string{
-	"authenticationEnabled", "authenticationProvider", "authenticationMetadataProvider", "authenticationStrategy", "authenticationWhitelist",
-	"authorizationEnabled", "authorizationProvider", "authorizationMetadataProvider", "authorizationStrategy", "authorizationWhitelist",
-	"initAuthenticationUser", "innerClientAuthenticationCredentials", "migrateAuthFromV1Enabled",
-	"userCacheMaxNum", "userCacheExpiredSecond", "userCacheRefreshSecond", "aclCacheMaxNum", "aclCacheExpiredSecond", "aclCacheRefreshSecond",
-	"statefulAuthenticationCacheMaxNum", "statefulAuthenticationCacheExpiredSecond",
-	"statefulAuthorizationCacheMaxNum", "statefulAuthorizationCacheExpiredSecond",
-}
-
-// checkSettings replaces requested settings by those in force, and tells the user.
-func (a *attempt) checkSettings(name string, all, inForce map[string]string) {
-	for _, key := range slices.Sorted(maps.Keys(all)) {
-		plain, of := strings.CutPrefix(key, name+".")
-		if !of {
-			continue
-		}
-		got, known := inForce[plain]
-		switch {
-		case plain == "heap": // of the process, no setting of the broker
-		case slices.Contains(results.Elected, plain) && all[name+".enableControllerMode"] == "true":
-			all[key] = cmp.Or(got, all[key]) // what it was when the load began
-		case !known && slices.Contains(untold, plain): // in force as it was asked for
-		case !known:
-			all[key] += " (not known to the broker)"
-			a.view.note(fmt.Sprintf("%s does not know the setting %s; check its spelling", name, plain))
-		case got != all[key]:
-			a.view.note(fmt.Sprintf("%s: %s was asked for, but %s is in force for %s", name, all[key], got, plain))
-			all[key] = got + " (asked for: " + all[key] + ")"
-		}
-	}
 }

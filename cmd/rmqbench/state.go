@@ -24,6 +24,8 @@ type state struct {
 	signals func() (<-chan os.Signal, func())
 	// exit ends the process at once, when it hangs after a second interrupt.
 	exit func(code int)
+	// mayDownload allows a check of settings to download the jars of a Java version.
+	mayDownload bool
 
 	noColor bool // --no-color
 	lang    language

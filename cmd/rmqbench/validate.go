@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,7 +30,8 @@ func newValidate(s *state) *cobra.Command {
 		Short: "Check a workload file and show what a run of it would do",
 		Long: "Check a workload file and show what a run of it would do. All mistakes are listed at once, each\n" +
 			"with its line and column. With --profile or --driver, also check that the target and the driver\n" +
-			"support what the workload needs. Nothing is started.",
+			"support what the workload needs. Settings of nodes are checked against the target, by default\n" +
+			profiles.DefaultName + "; that may download the jars of a Java version. Nothing is started.",
 		Example: "  rmqbench validate my.yaml\n  rmqbench validate flashsale.yaml --set phases.rush.arrivals.rate=5000/s\n" +
 			"  rmqbench validate my.yaml --profile java-single --driver wire",
 		Args:              oneArgument("WORKLOAD, for example flashsale.yaml"),
@@ -57,6 +59,11 @@ func (s *state) validate(workload string, f *validateFlags) error {
 	if err != nil {
 		return err
 	}
+	unchecked, err := s.validateSettings(f.profile, plan, sets)
+	if err != nil {
+		return err
+	}
+	left = append(left, unchecked...)
 	if f.json {
 		return json.NewEncoder(s.stdout).Encode(struct {
 			Valid bool            `json:"valid"`
@@ -65,6 +72,23 @@ func (s *state) validate(workload string, f *validateFlags) error {
 	}
 	_, err = fmt.Fprint(s.stdout, plan.Summary()+asLines(left)+f.byDefault(plan))
 	return err
+}
+
+// validateSettings checks the settings against a profile, or against the default one if name is
+// empty. It returns a sentence if some can only be checked by a run.
+func (s *state) validateSettings(name string, plan *workloads.Plan, sets sets) (unchecked []string, err error) {
+	profile, err := sets.named(cmp.Or(name, profiles.DefaultName))
+	if err != nil {
+		return nil, wrong(err)
+	}
+	if profile.Kind == profiles.External && len(requiredOfExternal(plan)) > 0 {
+		return []string{"The broker settings were not checked: a run compares them with those of the external cluster before it begins."}, nil
+	}
+	err = s.checkSettings(profile, plan, sets)
+	if err != nil && name == "" {
+		return nil, wrong(fmt.Errorf("%w\nThe settings were checked against %s; name another target with --profile", err, profiles.DefaultName))
+	}
+	return nil, err
 }
 
 // byDefault says which parts of the workload the default target and driver do not

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
 	"rmqbench/workloads"
 )
 
@@ -17,6 +14,9 @@ import (
 type axis struct {
 	key    string // as --set takes it
 	values []string
+	// notInWorkload is set for a plain name that is taken for a broker setting because the
+	// workload does not have it. It is the workload's error, which may suggest another name.
+	notInWorkload error
 }
 
 // maxSides bounds a matrix: a slip of the pen is not to run for a week.
@@ -54,17 +54,17 @@ func axes(workload string, set, vary []string) ([]axis, error) {
 				return nil, fmt.Errorf("--vary %s: %s is there twice", text, v)
 			}
 		}
-		key, err := settable(workload, set, key, values[0])
+		next, err := newAxis(workload, set, key, values)
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(all, func(a axis) bool { return a.key == key }) {
-			return nil, fmt.Errorf("--vary %s is given twice: put all its values into one", key)
+		if slices.ContainsFunc(all, func(a axis) bool { return a.key == next.key }) {
+			return nil, fmt.Errorf("--vary %s is given twice: put all its values into one", next.key)
 		}
 		if sides *= len(values); sides > maxSides {
 			return nil, fmt.Errorf("--vary asks for more than %d combinations: vary less at once", maxSides)
 		}
-		all = append(all, axis{key, values})
+		all = append(all, next)
 	}
 	return all, nil
 }
@@ -92,51 +92,43 @@ func splitValues(list string) []string {
 	return append(out, strings.TrimSpace(list[from:]))
 }
 
-// settable returns the key as --set takes it: a value of the workload, a setting
-// of the target, or a broker's setting by its plain name.
-func settable(workload string, set []string, key, value string) (string, error) {
-	own, err := splitSets([]string{key + "=" + value}, true) // which of the sides are, is not known yet
+// newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else
+// a broker setting by its plain name. Each side checks the latter against its own brokers.
+func newAxis(workload string, set []string, key string, values []string) (axis, error) {
+	own, err := splitSets([]string{key + "=" + values[0]}, true) // which of the sides are, is not known yet
 	if err != nil {
-		return "", errors.New(strings.Replace(err.Error(), "--set", "--vary", 1))
+		return axis{}, errors.New(strings.Replace(err.Error(), "--set", "--vary", 1))
 	}
 	if len(own.workload) == 0 {
-		return key, nil
+		return axis{key: key, values: values}, nil
 	}
 	rest, err := splitSets(set, true)
 	if err != nil {
-		return "", err
+		return axis{}, err
 	}
 	if _, err := workloads.Load(workload, workloads.Options{Set: rest.workload, CheckSQL: checkSQL}); err != nil {
-		return "", err
+		return axis{}, err
 	}
 	_, unknown := workloads.Load(workload, workloads.Options{Set: append(rest.workload, own.workload...), CheckSQL: checkSQL})
-	if unknown == nil {
-		return key, nil
+	if unknown == nil || strings.Contains(key, ".") || !strings.Contains(unknown.Error(), "unknown key") {
+		return axis{key: key, values: values}, unknown
 	}
-	if !strings.Contains(unknown.Error(), "unknown key") { // the workload has it, and not this value
-		return "", unknown
-	}
-	brokers := brokerSettings()
-	if slices.Contains(brokers, key) {
-		return settable(workload, set, "broker."+key, value)
-	}
-	if near := profiles.Nearest(key, brokers); near != "" && !strings.Contains(key, ".") {
-		return "", fmt.Errorf("--vary %s: neither the workload nor a broker has such a setting; did you mean %s?", key, near)
-	}
-	return "", unknown
+	a, err := newAxis(workload, set, "broker."+key, values)
+	a.notInWorkload = unknown
+	return a, err
 }
 
-// brokerSettings are the names of the settings that a broker in Go has, which are Java's.
-func brokerSettings() []string {
-	var text bytes.Buffer
-	if cli.Run(context.Background(), []string{"broker", "-p"}, &text, &text) != 0 {
-		return nil
+// explainUnknown adds the workload's suggestion to the error for a plain name that is neither a
+// broker setting nor similar to one.
+func explainUnknown(all []axis, err error) error {
+	var setting *profiles.SettingError
+	if !errors.As(err, &setting) || !setting.Unknown || setting.Similar != "" {
+		return err
 	}
-	var all []string
-	for line := range strings.Lines(text.String()) {
-		if key, _, found := strings.Cut(line, "="); found {
-			all = append(all, key)
+	for _, a := range all {
+		if a.key == "broker."+setting.Key && a.notInWorkload != nil {
+			return wrong(fmt.Errorf("%w\nThe workload does not have it either: %w", err, a.notInWorkload))
 		}
 	}
-	return all
+	return err
 }
