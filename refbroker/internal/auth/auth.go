@@ -104,6 +104,15 @@ func (g *Gate) CheckFound(ctx context.Context, cmd *protocol.Command, from netip
 	return g.said(name, from, err)
 }
 
+// MayEnd reports whether a user at an address may end transactions of a topic. It logs no refusal.
+func (g *Gate) MayEnd(ctx context.Context, name string, from netip.Addr, topic string) bool {
+	if !g.asks(&protocol.Command{Code: protocol.CodeEndTransaction}) {
+		return true
+	}
+	user, err := g.user(ctx, name)
+	return err == nil && user.mayAll(name, []Need{Publish(topic)}, from) == nil
+}
+
 // asks reports whether a request needs permissions.
 func (g *Gate) asks(cmd *protocol.Command) bool {
 	return g.settings.Authorization && !has(g.unasked, cmd.Code)
@@ -184,6 +193,8 @@ func (u *User) mayAll(name string, needs []Need, from netip.Addr) error {
 			return forbidden(name, needs[i], from, "no matched policies.")
 		} else if rule.deny {
 			return forbidden(name, needs[i], from, "the decision is deny.")
+		} else if rule.pattern != literal && needs[i].needsLiteral() {
+			return forbidden(name, needs[i], from, "internal resources need an entry with their whole name.")
 		}
 	}
 	return nil

@@ -163,12 +163,15 @@ func TestFound(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ topic, real, group, want string }{
 		{"T", "", "", "Topic:T"}, {"T", "other", "g", "Topic:T"}, {"%DLQ%g", "", "g", "Topic:%DLQ%g"}, {"%RETRY%h", "", "g", "Group:h"},
-		{"%RETRY%g_T", "", "g", "Topic:T"}, {protocol.TopicSchedule, "T", "", "Topic:T"}, {protocol.TopicSchedule, "%RETRY%g", "", "Group:g"},
+		{"%RETRY%g_T", "", "g", "Topic:T"}, {"%RETRY%h_T", "", "h", "Group:h_T"}, {protocol.TopicSchedule, "T", "", "Topic:T"}, {protocol.TopicSchedule, "%RETRY%g", "", "Group:g"},
 		{protocol.TopicHalf, "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "", "", "Topic:rmq_sys_wheel_timer"},
 	} {
 		m := protocol.Message{Topic: tt.topic}
 		if tt.real != "" {
 			m.Properties = protocol.SetProperty("", protocol.PropRealTopic, tt.real)
+		}
+		if tt.group == "g" {
+			m.Properties = protocol.SetProperty(m.Properties, protocol.PropFirstPopTime, "1")
 		}
 		if n := Found(&m, tt.group); n.resource() != tt.want {
 			t.Errorf("%+v: %s", tt, n.resource())
@@ -272,7 +275,15 @@ func TestNeeds(t *testing.T) {
 		{protocol.CodeSendReplyMessage, fields("topic", "T", "b", "C_REPLY_TOPIC"), nil, "Pub Topic:T"},
 		{protocol.CodeSendReplyMessageV2, fields("b", "C_REPLY_TOPIC"), nil, ""},
 		{protocol.CodeSendReplyMessageV2, fields("topic", "C_REPLY_TOPIC"), nil, "Pub Topic:"},
+		{protocol.CodeSendReplyMessageV2, fields("b", "tenant_REPLY_TOPIC"), nil, "Pub Topic:tenant_REPLY_TOPIC"},
+		{protocol.CodeSendMessageV2, fields("b", "T", "i", "INNER_MULTI_DISPATCH\x01%LMQ%a,%LMQ%b"), nil, "Pub Topic:T; Pub Topic:%LMQ%a; Pub Topic:%LMQ%b"},
+		{protocol.CodeSendMessage, fields("topic", "%RETRY%g", "properties", "INNER_MULTI_DISPATCH\x01%LMQ%a"), nil, "Sub Group:g"},
 		{protocol.CodeEndTransaction, nil, nil, ""},
+		{protocol.CodePullMessage, fields("consumerGroup", "g", "topic", "%RETRY%g_h"), nil, "Sub Group:g; Sub Group:g_h"},
+		{protocol.CodePopMessage, fields("consumerGroup", "g", "topic", "%RETRY%h+T"), nil, "Sub Group:g; Sub Group:h"},
+		{protocol.CodeGetRouteInfoByTopic, fields("topic", "C_REPLY_TOPIC"), nil, ""},
+		{protocol.CodeGetRouteInfoByTopic, fields("topic", protocol.TopicAutoCreate), nil, ""},
+		{protocol.CodeQueryAssignment, nil, body(&protocol.QueryAssignmentBody{ConsumerGroup: "g", Topic: "T"}), "Sub Group:g; Sub Topic:T"},
 		{protocol.CodePullMessage, fields("consumerGroup", "g", "topic", "T"), nil, "Sub Group:g; Sub Topic:T"},
 		{protocol.CodeLitePullMessage, fields("consumerGroup", "g", "topic", "%RETRY%other"), nil, "Sub Group:g; Sub Group:other"},
 		{protocol.CodeAckMessage, fields("consumerGroup", "g", "topic", "%RETRY%g_T"), nil, "Sub Group:g; Sub Topic:T"},

@@ -3,12 +3,15 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -92,30 +95,60 @@ func (a *accessControl) allowed(r *remoting.Request) error {
 	return a.gate.Check(context.Background(), &r.Command, r.Conn.Remote().Addr())
 }
 
-// mayHave returns an error if a client must not read the message that it has named by its
-// offset in the log.
-func (a *accessControl) mayHave(r *remoting.Request, group string, record []byte) error {
+// authorize returns an auth.Refusal if the sender of a request lacks a permission that depends on
+// the message that the request refers to.
+func (a *accessControl) authorize(r *remoting.Request, need auth.Need) error {
 	if !a.on() {
 		return nil
 	}
-	var m protocol.Message
-	if _, err := protocol.DecodeMessage(record, &m); err != nil {
+	return a.gate.CheckFound(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
+}
+
+// resolve returns a copy of the record at a physical offset that a client supplied, and the
+// message in it. Every handler that takes such an offset goes through resolve: it proves that a
+// record was stored there (else store.ErrNotFound), and that the sender has the permission that
+// need returns for it (else an auth.Refusal).
+func (a *accessControl) resolve(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Need) ([]byte, *protocol.Message, error) {
+	var record []byte
+	m := new(protocol.Message)
+	err := s.LookupUntrusted(phys, func(found []byte) (err error) {
+		record = slices.Clone(found)
+		_, err = protocol.DecodeMessage(record, m)
 		return err
+	})
+	if err == nil {
+		err = a.authorize(r, need(m))
 	}
-	return a.gate.CheckFound(context.Background(), &r.Command, r.Conn.Remote().Addr(), auth.Found(&m, group))
+	if err != nil {
+		return nil, nil, err
+	}
+	return record, m, nil
 }
 
-// mayEnd returns an error if a client must not end the transaction of a half message, which it
-// has named by its offsets: it must be allowed to send to the topic. Java does not ask that.
-func (a *accessControl) mayEnd(r *remoting.Request, half *protocol.Message) error {
-	if !a.on() {
-		return nil
+// resolveID is resolve for an offset message id.
+func (a *accessControl) resolveID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Need) (record []byte, m *protocol.Message, err error) {
+	_, phys, err := protocol.ParseOffsetMsgID(id)
+	if err == nil {
+		record, m, err = a.resolve(s, r, phys, need)
 	}
-	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
-	return a.gate.CheckFound(context.Background(), &r.Command, r.Conn.Remote().Addr(), auth.Publish(topic))
+	if err != nil {
+		return nil, nil, fmt.Errorf("msgId %q: %w", id, err)
+	}
+	return record, m, nil
 }
 
-// withheld refuses a request if err is a refusal of mayHave, and reports whether it is.
+// readBy returns the permission for reading a message, for resolve. group may be empty.
+func readBy(group string) func(*protocol.Message) auth.Need {
+	return func(m *protocol.Message) auth.Need { return auth.Found(m, group) }
+}
+
+// mayCheck reports whether a producer may be asked about a half message of a topic. Any user can
+// join a producer group, and a check carries the message.
+func (a *accessControl) mayCheck(c *client, topic string) bool {
+	return !a.on() || a.gate.MayEnd(context.Background(), c.user, c.conn.Remote().Addr(), topic)
+}
+
+// withheld refuses a request if err is a refusal of resolve, and reports whether it is.
 func withheld(r *remoting.Request, err error) bool {
 	no := auth.Refusal("")
 	if !errors.As(err, &no) {

@@ -205,7 +205,7 @@ func BenchmarkProducer(b *testing.B) {
 		c.registerProducer("group", client{id: fmt.Sprint("client-", i), conn: &remoting.Conn{}})
 	}
 	for b.Loop() {
-		if c.producer("group") == nil {
+		if c.producer("group", anyClient) == nil {
 			b.Fatal("nobody")
 		}
 	}

@@ -21,6 +21,7 @@ const (
 // client is a connected client, as a member of one group.
 type client struct {
 	id       string
+	user     string // access key of its heartbeat; empty if that is not signed
 	conn     *remoting.Conn
 	language protocol.Language
 	version  int32
@@ -51,7 +52,7 @@ type clients struct {
 	mu        sync.RWMutex
 	consumers map[string]*consumerGroup
 	producers map[string]map[*remoting.Conn]*client
-	replies   map[string]*remoting.Conn              // by client id of a producer: the connection for replies to it
+	replies   map[string]*client                     // by client id of a producer: who gets the replies to it
 	watched   map[*remoting.Conn]time.Time           // the last heartbeat on each; gone is called when one of these ends
 	joined    map[*remoting.Conn]map[joined]struct{} // the groups of each connection
 	inline    map[offsetKey]*subscription            // subscriptions from pull requests, not from heartbeats
@@ -67,7 +68,7 @@ type joined struct {
 func newClients(now func() time.Time, notify func(string, []*remoting.Conn)) *clients {
 	return &clients{
 		now: now, notify: notify, consumers: map[string]*consumerGroup{},
-		producers: map[string]map[*remoting.Conn]*client{}, replies: map[string]*remoting.Conn{},
+		producers: map[string]map[*remoting.Conn]*client{}, replies: map[string]*client{},
 		watched: map[*remoting.Conn]time.Time{}, joined: map[*remoting.Conn]map[joined]struct{}{},
 		inline: map[offsetKey]*subscription{},
 	}
@@ -174,7 +175,9 @@ func (t *clients) registerProducer(group string, c client) {
 	}
 	t.producers[group], members[c.conn] = members, &c
 	t.join(c.conn, joined{group, true})
-	t.replies[c.id] = c.conn
+	if owner := t.replies[c.id]; owner == nil || owner.user == c.user { // another user must not take over the id
+		t.replies[c.id] = &c
+	}
 	watch := t.watch(&c)
 	t.mu.Unlock()
 	if watch {
@@ -187,7 +190,10 @@ func (t *clients) registerProducer(group string, c client) {
 func (t *clients) replyTo(id string) *remoting.Conn {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.replies[id]
+	if c := t.replies[id]; c != nil {
+		return c.conn
+	}
+	return nil
 }
 
 // leaveProducers removes a connection from a producer group. A client that is in no group any
@@ -203,7 +209,7 @@ func (t *clients) leaveProducers(group string, conn *remoting.Conn) {
 	if len(members) == 0 {
 		delete(t.producers, group)
 	}
-	if t.replies[c.id] == conn && !t.produces(conn, c.id) {
+	if owner := t.replies[c.id]; owner != nil && owner.conn == conn && !t.produces(conn, c.id) {
 		delete(t.replies, c.id)
 	}
 }

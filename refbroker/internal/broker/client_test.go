@@ -450,7 +450,7 @@ func TestClientsForgotten(t *testing.T) {
 		}
 	}
 	for range 1000 {
-		asked[c.producer("g")] = true
+		asked[c.producer("g", anyClient)] = true
 	}
 	for conn, was := range asked {
 		if !was {
@@ -458,7 +458,7 @@ func TestClientsForgotten(t *testing.T) {
 		}
 		c.unregister("h", conn, true)
 		c.unregisterProducer("g", conn)
-		if c.producer("h") == nil || len(c.ids("g")) == 0 {
+		if c.producer("h", anyClient) == nil || len(c.ids("g")) == 0 {
 			t.Error("a client has left more than it said")
 		}
 		c.gone(conn)
@@ -467,3 +467,5 @@ func TestClientsForgotten(t *testing.T) {
 		t.Errorf("%d entries are left", n)
 	}
 }
+
+func anyClient(*client) bool { return true }

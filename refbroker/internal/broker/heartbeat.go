@@ -2,6 +2,7 @@ package broker
 
 import (
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +27,8 @@ func (m *membership) heartbeat(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	member := client{id: data.ClientID, conn: r.Conn, language: r.Language, version: r.Version, seen: m.now()}
+	user, _ := r.Fields.Get(protocol.FieldAccessKey)
+	member := client{id: data.ClientID, user: strings.Clone(user), conn: r.Conn, language: r.Language, version: r.Version, seen: m.now()}
 	changed, created := data.HeartbeatFingerprint == 0, false
 	for i := range data.ConsumerDataSet {
 		other, isNew := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])

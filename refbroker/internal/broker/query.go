@@ -2,8 +2,8 @@ package broker
 
 import (
 	"fmt"
-	"slices"
 
+	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -35,7 +35,9 @@ func (b *Broker) queryMessage(r *remoting.Request) {
 	var records []byte
 	resp := r.Response()
 	last, phys := b.store.QueryKeys(topic, key, limit, begin, end, func(record []byte) {
-		if len(records)+len(record) <= maxQueryBytes && b.access.mayHave(r, "", record) == nil { // it may be of a topic with the same hash
+		var m protocol.Message
+		_, err := protocol.DecodeMessage(record, &m)
+		if err == nil && len(records)+len(record) <= maxQueryBytes && b.access.authorize(r, auth.Found(&m, "")) == nil { // it may be of a topic with the same hash
 			records = append(records, record...)
 		}
 	})
@@ -55,16 +57,14 @@ func (b *Broker) viewMessage(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	resp := r.Response()
-	err := b.store.Lookup(at, func(record []byte) error {
-		resp.Body = slices.Clone(record)
-		return b.access.mayHave(r, "", record)
-	})
+	record, _, err := b.access.resolve(b.store, r, at, readBy(""))
 	switch {
 	case withheld(r, err):
 	case err != nil:
 		r.Error(protocol.RespSystemError, fmt.Sprintf("can not find message by the offset, %d", at))
 	default:
+		resp := r.Response()
+		resp.Body = record
 		r.Reply(resp)
 	}
 }

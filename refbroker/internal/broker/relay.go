@@ -39,11 +39,8 @@ func (ad *administration) consumeDirectly(r *remoting.Request) {
 		}
 	}
 	id, _ := fields.Get("msgId")
-	record, err := ad.recordOf(id)
-	if err == nil {
-		group, _ := fields.Get("consumerGroup")
-		err = ad.access.mayHave(r, group, record)
-	}
+	group, _ := fields.Get("consumerGroup")
+	record, _, err := ad.access.resolveID(ad.store, r, id, readBy(group))
 	switch {
 	case withheld(r, err):
 	case err != nil:
@@ -51,21 +48,6 @@ func (ad *administration) consumeDirectly(r *remoting.Request) {
 	default:
 		ad.relay(r, fields, record)
 	}
-}
-
-// recordOf returns a copy of the record that an offset message id names.
-func (c *core) recordOf(id string) (record []byte, err error) {
-	_, at, err := protocol.ParseOffsetMsgID(id)
-	if err == nil {
-		err = c.store.Lookup(at, func(found []byte) error {
-			record = slices.Clone(found)
-			return nil
-		})
-	}
-	if err != nil {
-		return nil, fmt.Errorf("msgId %q: %w", id, err)
-	}
-	return record, nil
 }
 
 // relay passes a request to a consumer, and the consumer's answer back.

@@ -112,19 +112,7 @@ func (c *backCall) run() (res *store.PutResult, code int32, remark string) {
 	if t.Perm&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
 	}
-	var put store.PutResult
-	var m protocol.Message
-	err := b.store.Lookup(c.offset, func(record []byte) error {
-		if err := b.access.mayHave(c.r, c.group, record); err != nil {
-			return err
-		}
-		if _, err := protocol.DecodeMessage(record, &m); err != nil {
-			return err
-		}
-		c.rewrite(&m, t, g)
-		put = b.store.Append(&m)
-		return nil
-	})
+	_, m, err := b.access.resolve(b.store, c.r, c.offset, readBy(c.group))
 	if no := auth.Refusal(""); errors.As(err, &no) {
 		return nil, protocol.RespNoPermission, string(no)
 	}
@@ -134,6 +122,8 @@ func (c *backCall) run() (res *store.PutResult, code int32, remark string) {
 	if err != nil {
 		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d: %v", c.offset, err)
 	}
+	c.rewrite(m, t, g)
+	put := b.store.Append(m)
 	if put.Status != store.PutOK {
 		return nil, protocol.RespSystemError, put.Status.String()
 	}

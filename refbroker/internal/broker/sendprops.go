@@ -47,7 +47,7 @@ func (p *sendProps) read(properties string) {
 			p.when.read(name, value)
 		case protocol.PropShardingKey:
 			p.sharded = true
-		case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster:
+		case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster, protocol.PropPreparedQueueOffset:
 			p.dirty = true
 		}
 		return true
@@ -79,7 +79,7 @@ func (p *sendProps) transaction() bool { return strings.EqualFold(p.tran, "true"
 // stored reports whether a property from the client is stored.
 func (p *sendProps) stored(name string) bool {
 	switch name {
-	case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster:
+	case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster, protocol.PropPreparedQueueOffset:
 		return false
 	case protocol.PropTimerDelaySec, protocol.PropTimerDelayMs, protocol.PropTimerDeliverMs:
 		return p.delay <= 0

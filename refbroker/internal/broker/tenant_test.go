@@ -3,6 +3,7 @@ package broker
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -65,4 +66,135 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	commit(first, topic)
 	commit(second, protocol.TopicHalf)
 	p.as("root").until("pay", 2)
+}
+
+// forge sends a message to the peer's own topic whose body is the given record, with the physical
+// offset at which that body is stored. extra enlarges the record's body beyond the carrier's, over what follows in the log.
+func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) {
+	p.t.Helper()
+	m.Body = make([]byte, 1+extra)
+	record := protocol.AppendMessage(nil, m)
+	const bodyAt = 88 // in a record with IPv4 hosts
+	phys = p.b.store.MaxPhysical() + bodyAt
+	protocol.PatchMessage(record, m.QueueOffset, phys, m.BornTimestamp)
+	if extra == 0 {
+		p.send(topic, 0, string(record), "")
+		return phys
+	}
+	p.send(topic, 0, string(record[:bodyAt+1]), "")
+	p.as("root").send("secret", 0, "confidential", "")
+	gap := phys + bodyAt + int64(len(m.Body)) - (p.b.store.MaxPhysical() + bodyAt)
+	p.send(topic, 0, string(make([]byte, gap))+string(record[bodyAt+len(m.Body):]), "")
+	return phys
+}
+
+// byOffset returns the requests that name a message by its physical offset, by code.
+func (p *peer) byOffset(queueOffset, phys int64) map[int32]protocol.Fields {
+	id := protocol.OffsetMsgID(p.b.storeHost, phys)
+	return map[int32]protocol.Fields{
+		protocol.CodeEndTransaction:         endFields("P", queueOffset, phys, protocol.SysFlagRollback, false),
+		protocol.CodeViewMessageByID:        fields("offset", number(phys)),
+		protocol.CodeConsumerSendMsgBack:    fields("group", "g", "offset", number(phys), "delayLevel", "1"),
+		protocol.CodeConsumeMessageDirectly: fields("consumerGroup", "g", "clientId", "c", "msgId", id),
+		protocol.CodeResumeCheckHalfMessage: fields("msgId", id),
+	}
+}
+
+// TestForgedRecord: a body that is laid out as a record is no record, whatever it claims to be.
+func TestForgedRecord(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded)
+	eve, bob := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g"), p.tenant("bob", "Allow Pub Topic:pay")
+	pending := bob.half("pay", "payment")
+	for name, extra := range map[string]int{"within its carrier": 0, "over later messages": 1000} {
+		for _, topic := range []string{protocol.TopicHalf, "own"} {
+			phys := eve.forge("own", &protocol.Message{
+				Topic: topic, QueueOffset: pending.QueueOffset, BornHost: p.b.storeHost, StoreHost: p.b.storeHost,
+				Properties: props(protocol.PropRealTopic, "own", protocol.PropRealQueueID, "0", protocol.PropProducerGroup, "P"),
+			}, extra)
+			if err := p.b.store.Lookup(phys, func([]byte) error { return nil }); err != nil {
+				t.Fatalf("%s: the forgery does not look like a record: %v", name, err)
+			}
+			for code, f := range p.byOffset(pending.QueueOffset, phys) {
+				if got := eve.call(code, f, nil); got.Code != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
+					t.Errorf("%s of a forged record of %s %s: code %d %s", protocol.RequestName(code), topic, name, got.Code, got.Remark)
+				}
+			}
+		}
+	}
+	bob.end(pending, protocol.SysFlagCommit)
+	bob.send("pay", 0, "next", "")
+	if got := string(p.as("root").until("pay", 1)[0].Body); got != "payment" {
+		t.Errorf("the first message is %q: the transaction was not committed", got)
+	}
+}
+
+// TestRecordOfOtherTenant: a real record is authorized on its real topic, also while it waits in an internal one.
+func TestRecordOfOtherTenant(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded)
+	eve, root := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*"), p.as("root")
+	half := root.half("pay", "m")
+	for code, f := range p.byOffset(half.QueueOffset, p.place(half)) {
+		if got := eve.call(code, f, nil); got.Code != protocol.RespNoPermission {
+			t.Errorf("%s: code %d %s", protocol.RequestName(code), got.Code, got.Remark)
+		}
+	}
+	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, topicTimer} {
+		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", topic, 0, 0, 0, "*")}
+		if got := eve.invoke(pull); got.Code != protocol.RespNoPermission {
+			t.Errorf("pull from %s: code %d %s", topic, got.Code, got.Remark)
+		}
+	}
+	skip := fields("topic", protocol.TopicHalf, "consumerGroup", groupTransactions, "queueId", "0", "commitOffset", "1")
+	if got := eve.call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Code != protocol.RespNoPermission {
+		t.Errorf("moving the offset of the transaction check: code %d %s", got.Code, got.Remark)
+	}
+}
+
+// TestProducerGroupOfOtherTenant: whoever joins another tenant's producer group under its client id
+// gets neither its transaction checks nor its replies.
+func TestProducerGroupOfOtherTenant(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded)
+	bob, eve := p.tenant("bob", "Allow Pub Topic:pay"), p.tenant("eve", "Allow Pub Topic:own")
+	own := bob.joinProducers("bob")
+	conn := p.b.clients.replyTo("bob")
+	stolen := eve.joinProducers("bob")
+	if p.b.clients.replyTo("bob") != conn {
+		t.Error("replies go to the other tenant")
+	}
+	half := bob.half("pay", "m")
+	for range 30 { // the producer is chosen at random
+		p.askAbout(half)
+		select {
+		case <-own:
+		case <-stolen:
+			t.Fatal("the other tenant is asked")
+		}
+	}
+}
+
+// TestPropertiesThatNameOtherMessages: a producer cannot refer to another tenant's message in the properties of its own.
+func TestPropertiesThatNameOtherMessages(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, fine)
+	p.half("own", "m", protocol.PropPreparedQueueOffset, "7")
+	if origin, ok := protocol.Property(p.until(protocol.TopicHalf, 1)[0].Properties, protocol.PropPreparedQueueOffset); ok {
+		t.Errorf("the half message passes for a copy of the one at offset %s", origin)
+	}
+	for {
+		at := time.Now().Add(300 * time.Millisecond).UnixMilli()
+		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
+		topic := "pay" + number(at)
+		p.send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
+		if p.trySend(sendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Code != protocol.RespSuccess {
+			continue // the time has passed on a busy machine
+		}
+		p.send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))
+		if got := string(p.until(topic, 1)[0].Body); got != "payment" {
+			p.until(topic, 2) // on a busy machine the second message may have skipped the timer
+		}
+		return
+	}
 }

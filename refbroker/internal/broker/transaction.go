@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/timer"
 	"rmqbench/refbroker/protocol"
@@ -156,17 +157,20 @@ func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 func (c *endCall) end() (res *store.PutResult, code int32, remark string) {
 	c.t.ending.RLock()
 	defer c.t.ending.RUnlock()
-	var half protocol.Message
-	if c.t.lookHalf(c.phys, &half) != nil {
+	_, half, err := c.t.b.access.resolve(c.t.b.store, c.r, c.phys, auth.EndTransaction)
+	if no := auth.Refusal(""); errors.As(err, &no) {
+		return nil, protocol.RespNoPermission, string(no)
+	}
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		c.t.b.log.Warn("half message cannot be read", "physical", c.phys, "err", err)
+	}
+	if err != nil || half.Topic != protocol.TopicHalf {
 		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
 	}
-	if code, remark := c.check(&half); code != protocol.RespSuccess {
+	if code, remark := c.check(half); code != protocol.RespSuccess {
 		return nil, code, remark
 	}
-	if err := c.t.b.access.mayEnd(c.r, &half); err != nil {
-		return nil, protocol.RespNoPermission, err.Error()
-	}
-	return c.once(&half)
+	return c.once(half)
 }
 
 // once ends the transaction of a half message, unless it has already ended. A client that
@@ -194,9 +198,9 @@ func (c *endCall) once(half *protocol.Message) (res *store.PutResult, code int32
 	return res, protocol.RespSuccess, ""
 }
 
-// lookHalf reads the half message at a physical offset, even if the replicas do not have it
-// yet: its producer may already have been asked. errNoHalf means that there is none. After
-// another error there may be one.
+// lookHalf reads the half message at a physical offset from its consume queue, even if the
+// replicas do not have it yet. errNoHalf means that there is none. After another error there
+// may be one.
 func (t *transactions) lookHalf(phys int64, m *protocol.Message) error {
 	err := t.b.store.LookupOwn(phys, func(record []byte) error {
 		if _, err := protocol.DecodeMessage(slices.Clone(record), m); err != nil {
@@ -228,8 +232,6 @@ func (c *endCall) check(half *protocol.Message) (int32, string) {
 		return protocol.RespSystemError, "The producer group wrong"
 	case half.QueueOffset != c.offset:
 		return protocol.RespSystemError, "The transaction state table offset wrong"
-	case half.PhysicalOffset != c.phys:
-		return protocol.RespSystemError, "The commit log offset wrong"
 	}
 	return protocol.RespSuccess, ""
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -423,9 +424,10 @@ func (c *checkRun) ask(at int64, m *protocol.Message, checks int) error {
 func (b *Broker) askProducer(half *protocol.Message) {
 	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
-	conn := b.clients.producer(group)
 	m := *half
-	if conn == nil || !restoreTopic(&m) {
+	restored := restoreTopic(&m)
+	conn := b.clients.producer(group, func(c *client) bool { return b.access.mayCheck(c, m.Topic) })
+	if conn == nil || !restored {
 		b.log.Warn("no producer is connected that could be asked about a transaction", "group", group, "uniqKey", uniq)
 		return
 	}
@@ -448,17 +450,14 @@ func (b *Broker) askProducer(half *protocol.Message) {
 	}
 }
 
-// producer returns the connection of any member of a producer group, or nil if there is none.
-func (t *clients) producer(group string) *remoting.Conn {
+// producer returns the connection of a random member of a producer group for which allowed is
+// true, or nil if there is none.
+func (t *clients) producer(group string, allowed func(*client) bool) *remoting.Conn {
 	t.mu.RLock()
-	defer t.mu.RUnlock()
-	members := t.producers[group]
-	skip := rand.IntN(max(len(members), 1))
-	for conn := range members {
-		if skip == 0 {
-			return conn
-		}
-		skip--
+	members := slices.Collect(maps.Values(t.producers[group]))
+	t.mu.RUnlock()
+	if members = slices.DeleteFunc(members, func(c *client) bool { return !allowed(c) }); len(members) == 0 {
+		return nil
 	}
-	return nil
+	return members[rand.IntN(len(members))].conn
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 
+	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -29,10 +30,9 @@ func (c *checkRun) discard(m *protocol.Message) error {
 // up, with no checks counted.
 func (b *Broker) resumeCheck(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
-	record, err := b.recordOf(f.String("msgId"))
-	var m protocol.Message
-	if err == nil {
-		_, err = protocol.DecodeMessage(record, &m)
+	_, m, err := b.access.resolveID(b.store, r, f.String("msgId"), auth.ResumeCheck)
+	if withheld(r, err) {
+		return
 	}
 	if err == nil && m.Topic != protocol.TopicHalf && m.Topic != protocol.TopicMaxChecks {
 		err = errNoHalf
@@ -43,7 +43,7 @@ func (b *Broker) resumeCheck(r *remoting.Request) {
 	}
 	m.Topic, m.QueueID = protocol.TopicHalf, 0
 	m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionChecks) // counts as 0
-	res := b.store.Append(&m)
+	res := b.store.Append(m)
 	if _, ok := storedCode(res.Status); !ok {
 		r.Error(protocol.RespSystemError, "Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed. "+res.Status.String())
 		return

@@ -153,7 +153,7 @@ func (p *Proxy) admitFor(ctx context.Context, request any, needs []auth.Need) er
 		return nil
 	}
 	fields, _ := metadata.FromIncomingContext(ctx)
-	proof, err := proofOf(strings.Join(fields.Get("authorization"), ""), strings.Join(fields.Get("x-mq-date-time"), ""))
+	proof, err := proofIn(fields)
 	if err != nil {
 		return refusedCall(err)
 	}
@@ -174,6 +174,11 @@ func refusedCall(err error) error {
 		return refuse(v2.Code_UNAUTHORIZED, "%s", no)
 	}
 	return err
+}
+
+// proofIn is proofOf for the metadata of a call.
+func proofIn(fields metadata.MD) (*auth.Proof, error) {
+	return proofOf(strings.Join(fields.Get("authorization"), ""), strings.Join(fields.Get("x-mq-date-time"), ""))
 }
 
 // proofOf reads the headers with which a client identifies itself:
@@ -224,7 +229,8 @@ func needsOf(request any) []auth.Need {
 	switch r := request.(type) {
 	case *v2.SendMessageRequest:
 		if all := r.GetMessages(); len(all) > 0 { // they have one topic
-			return []auth.Need{auth.Publish(all[0].GetTopic().GetName())}
+			needs := []auth.Need{auth.Publish(all[0].GetTopic().GetName())}
+			return auth.AppendLightQueues(needs, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch]) // batches are not dispatched
 		}
 	case *v2.RecallMessageRequest:
 		return []auth.Need{auth.Publish(r.GetTopic().GetName())}
@@ -274,8 +280,8 @@ func (p *Proxy) admitRemoting(ctx context.Context, r *remoting.Request) error {
 }
 
 // A message that a consumer gives up or sends back is named by its offset in the log, and the broker
-// copies it to a topic of the consumer's group. So the proxy looks the message up, and checks that the
-// client may read it.
+// copies it to a topic of the consumer's group. A producer names the half message whose transaction it
+// ends in the same way. So the proxy looks the message up, and authorizes the client on its real topic.
 
 // mayGiveUp returns an error if a gRPC client must not have the message of a receipt handle.
 func (p *Proxy) mayGiveUp(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest, h *handle) error {
@@ -289,23 +295,51 @@ func (p *Proxy) mayGiveUp(ctx context.Context, r *v2.ForwardMessageToDeadLetterQ
 	return p.admitFor(ctx, r, []auth.Need{auth.Found(m, r.GetGroup().GetName())})
 }
 
-// refusesSendBack reports whether it has refused r, because that names a message which a remoting
-// client must not have, or which is not found.
-func (p *Proxy) refusesSendBack(ctx context.Context, r *remoting.Request, broker string) bool {
-	if !p.config.Access.Authorization || r.Code != protocol.CodeConsumerSendMsgBack {
+// refusesReference reports whether it has refused r, because that names a message by its physical
+// offset on which a remoting client lacks the permission, or which is not found.
+func (p *Proxy) refusesReference(ctx context.Context, r *remoting.Request, broker string) bool {
+	if !p.config.Access.Authorization {
 		return false
 	}
 	f := protocol.FieldReader{Fields: r.Fields}
-	m, err := p.lookUp(ctx, &handle{PopInfo: protocol.PopInfo{BrokerName: broker}, log: f.Int64("offset")})
+	var phys int64
+	var need func(*protocol.Message) auth.Need
+	switch r.Code {
+	case protocol.CodeConsumerSendMsgBack:
+		phys, need = f.Int64("offset"), func(m *protocol.Message) auth.Need { return auth.Found(m, f.String("group")) }
+	case protocol.CodeEndTransaction:
+		phys, need = f.Int64("commitLogOffset"), auth.EndTransaction
+	default:
+		return false
+	}
+	m, err := p.lookUp(ctx, &handle{PopInfo: protocol.PopInfo{BrokerName: broker}, log: phys})
 	if err != nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the message: %v", err))
 		return true
 	}
-	if err := p.gate.CheckFound(ctx, &r.Command, r.Conn.Remote().Addr(), auth.Found(m, f.String("group"))); err != nil {
+	if err := p.gate.CheckFound(ctx, &r.Command, r.Conn.Remote().Addr(), need(m)); err != nil {
 		r.Error(protocol.RespNoPermission, err.Error())
 		return true
 	}
 	return false
+}
+
+// mayCheck reports whether the client may get a broker's transaction check, which carries the message.
+// Any user can join a producer group.
+func (s *session) mayCheck(check *remoting.Request) bool {
+	if !s.p.config.Access.Authorization {
+		return true
+	}
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(check.Body, &m); err != nil {
+		return false
+	}
+	s.mu.Lock()
+	user := s.user
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), s.p.patience)
+	defer cancel()
+	return s.p.gate.MayEnd(ctx, user, s.down.Remote().Addr(), m.Topic)
 }
 
 // lookUp returns the message at a place in a broker's log.

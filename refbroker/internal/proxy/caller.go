@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,7 +14,8 @@ import (
 
 // caller is the client that makes a request, from the metadata.
 type caller struct {
-	id       string // x-mq-client-id
+	id       string // identifies the client in the proxy: its user, if any, and clientID, so that users cannot act as each other's clients
+	clientID string // x-mq-client-id
 	version  string // x-mq-client-version
 	language string // x-mq-language
 	remote   string // host:port
@@ -32,12 +34,16 @@ func callerOf(ctx context.Context) (caller, error) {
 		}
 		return ""
 	}
-	c := caller{id: first("x-mq-client-id"), version: first("x-mq-client-version"), language: first("x-mq-language")}
+	c := caller{clientID: first("x-mq-client-id"), version: first("x-mq-client-version"), language: first("x-mq-language")}
 	if from, ok := peer.FromContext(ctx); ok {
 		c.remote = from.Addr.String()
 	}
-	if strings.TrimSpace(c.id) == "" {
+	if strings.TrimSpace(c.clientID) == "" {
 		return c, refuse(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
+	}
+	c.id = c.clientID
+	if proof, err := proofIn(fields); err == nil && proof.User != "" {
+		c.id = strconv.Quote(proof.User) + c.clientID
 	}
 	return c, nil
 }

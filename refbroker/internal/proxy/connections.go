@@ -54,7 +54,7 @@ func (c *clients) consuming(group string) protocol.ConsumerConnection {
 // connection describes the caller to tools. RocketMQ has no numbers for the versions of gRPC
 // clients, and Java's proxy gives its own instead.
 func (c *caller) connection() protocol.Connection {
-	one := protocol.Connection{ClientID: c.id, ClientAddr: c.remote, Version: protocol.Version}
+	one := protocol.Connection{ClientID: c.clientID, ClientAddr: c.remote, Version: protocol.Version}
 	_ = one.Language.UnmarshalText([]byte(c.language)) // never fails
 	return one
 }

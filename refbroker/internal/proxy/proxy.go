@@ -174,7 +174,7 @@ func (p *Proxy) every(period time.Duration, f func()) {
 func (p *Proxy) clean() {
 	silent := p.clients.removeSilent(time.Now().Add(-ms(p.config.ChannelExpired)))
 	for _, m := range silent {
-		p.log.Info("a client has fallen silent", "client", m.id)
+		p.log.Info("a client has fallen silent", "client", m.from.clientID)
 	}
 	p.releaseHeld(releaseWithin, silent...)
 	p.halfMessages.clean()

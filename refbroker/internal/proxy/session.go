@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +26,7 @@ type session struct {
 	mu      sync.Mutex
 	up      map[string]*upstream // by address
 	brokers map[string]bool      // names that the client knows
+	user    string               // access key of its last heartbeat
 	beat    *protocol.Command    // its last heartbeat; nil: none, or it has unregistered something since
 }
 
@@ -178,7 +180,7 @@ func (s *session) forward(ctx context.Context, r *remoting.Request) {
 	case name == "":
 		r.Error(protocol.RespVersionNotSupported, "Request doesn't have field bname")
 	default:
-		if !s.p.refusesSendBack(ctx, r, name) {
+		if !s.p.refusesReference(ctx, r, name) {
 			s.forwardTo(ctx, name, r)
 		}
 	}
@@ -285,6 +287,11 @@ func (s *session) learn(where *route) {
 // toAll sends a request to all brokers that the client knows. The answer is the first
 // success, if there is one.
 func (s *session) toAll(ctx context.Context, r *remoting.Request) {
+	if r.Code == protocol.CodeHeartBeat { // first: a broker may send a check as soon as it has the heartbeat
+		s.mu.Lock()
+		s.user = strings.Clone(firstOf(r.Fields, protocol.FieldAccessKey))
+		s.mu.Unlock()
+	}
 	s.learnSubscriptions(ctx, r)
 	answers, err := s.askAll(ctx, r)
 	s.remember(r)
@@ -441,7 +448,12 @@ func (s *session) access() string {
 
 // back sends a broker's request to the client, and the answer back to the broker.
 func (s *session) back(r *remoting.Request) {
-	if r.Code == protocol.CodeCheckTransactionState { // client-go does not name the broker when it answers with END_TRANSACTION
+	if r.Code == protocol.CodeCheckTransactionState {
+		if !s.mayCheck(r) {
+			r.Error(protocol.RespNoPermission, "the client of the proxy may not send to the topic of the message")
+			return
+		}
+		// client-go does not name the broker when it answers with END_TRANSACTION.
 		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, half{broker: firstOf(r.Fields, "bname")})
 	}
 	if r.IsOneway() {

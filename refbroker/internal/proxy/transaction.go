@@ -119,7 +119,6 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 		return
 	}
 	f := protocol.FieldReader{Fields: r.Fields}
-	group, _ := protocol.Property(m.Properties, protocol.PropProducerGroup)
 	id := f.StringOr("transactionId", "")
 	h := half{broker: f.String("bname"), queueOffset: f.Int64("tranStateTableOffset"), logOffset: f.Int64("commitLogOffset")}
 	if err := f.Err(); err != nil {
@@ -130,7 +129,7 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 	command := &v2.TelemetryCommand{Command: &v2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{Message: toMessage(&m, m.Topic, ""), TransactionId: id},
 	}}
-	if !p.clients.command(group, command) {
+	if !p.clients.command(m.Topic, command) { // not by group: any producer can name its group after a topic
 		p.log.Warn("nobody can be asked about a transaction: it has no producer here", "topic", m.Topic, "transaction", id)
 	}
 }

@@ -90,7 +90,8 @@ func (s *Store) contradicts(m *protocol.Message) bool {
 
 // dispatched returns the queues of INNER_MULTI_DISPATCH that m goes to besides its own.
 func (s *Store) dispatched(m *protocol.Message) []string {
-	if !s.cfg.EnableLmq || !allowsLMQ(m.Topic) {
+	// A dead letter has been there already, and its sender is authorized on the group only.
+	if !s.cfg.EnableLmq || !allowsLMQ(m.Topic) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		return nil
 	}
 	names, _ := protocol.Property(m.Properties, protocol.PropInnerMultiDispatch)

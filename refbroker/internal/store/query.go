@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -147,7 +148,8 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 }
 
 // Lookup calls f with the record at an offset of the log, a view that is valid
-// during the call. ErrNotFound means that no record begins there.
+// during the call. ErrNotFound means that the bytes there are not a record. The offset
+// must come from the store itself; use LookupUntrusted for one from a client.
 func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.confirmed(), f)
 }
@@ -156,6 +158,81 @@ func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 // records that are not confirmed yet, which consumers do not see.
 func (s *Store) LookupOwn(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.log.wrote.Load(), f)
+}
+
+// LookupUntrusted is Lookup for an offset that a client supplied. A message body can be laid
+// out as a record, with valid checksums, so the bytes at the offset prove nothing: it returns
+// ErrNotFound unless a record was appended there. It finds half messages before they are
+// confirmed, because their producers may already end them and consumers never see them.
+func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
+	return s.LookupOwn(phys, func(record []byte) error {
+		var m protocol.Message
+		if _, err := protocol.DecodeMessage(record, &m); err != nil {
+			return err
+		}
+		if m.Topic != protocol.TopicHalf && phys+int64(len(record)) > s.confirmed() {
+			return ErrNotFound
+		}
+		verify := s.verifyQueued
+		if phys >= s.dispatch.at.Load() {
+			verify = s.verifyUndispatched
+		}
+		if err := verify(&m); err != nil {
+			return err
+		}
+		return f(record)
+	})
+}
+
+// verifyQueued returns ErrNotFound unless the consume queue that m names points at m.
+func (s *Store) verifyQueued(m *protocol.Message) error {
+	pointsAt := func(phys int64, size int32) bool { return phys == m.PhysicalOffset && size == m.StoreSize }
+	if phys, size, _, ok := s.ConsumeQueueUnit(m.Topic, m.QueueID, m.QueueOffset); ok && pointsAt(phys, size) {
+		return nil
+	}
+	// The unit may be at another queue offset than the record says, see queue.misplaced.
+	q := s.queues.find(m.Topic, m.QueueID)
+	if q == nil {
+		return ErrNotFound
+	}
+	n, found, err := q.search(func(u unit) bool { return u.valid() && u.phys >= m.PhysicalOffset })
+	if err != nil || !found {
+		return cmp.Or(err, ErrNotFound)
+	}
+	u, err := q.unit(n)
+	if err != nil || !pointsAt(u.phys, u.size) {
+		return cmp.Or(err, ErrNotFound)
+	}
+	return nil
+}
+
+// verifyUndispatched is verifyQueued for a record that may have no unit yet. It follows the record
+// sizes from the nearest known record boundary: the dispatch position or the start of the file.
+func (s *Store) verifyUndispatched(m *protocol.Message) error {
+	at, phys := s.dispatch.at.Load(), m.PhysicalOffset
+	if at > phys {
+		return s.verifyQueued(m)
+	}
+	f := s.log.find(phys)
+	if f == nil {
+		return ErrNotFound
+	}
+	defer f.release()
+	at = max(at, f.base)
+	if err := f.touch(at, phys+4); err != nil {
+		return err
+	}
+	for at < phys {
+		size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
+		if size == 0 { // the log was truncated meanwhile
+			break
+		}
+		at += size
+	}
+	if at != phys {
+		return ErrNotFound
+	}
+	return nil
 }
 
 func (s *Store) lookup(phys, end int64, found func(record []byte) error) error {

@@ -76,6 +76,42 @@ func TestLookup(t *testing.T) {
 	}
 }
 
+// TestLookupUntrusted: a body that is a record with the right physical offset is not found, before
+// and after it is dispatched, whichever queue position it claims.
+func TestLookupUntrusted(t *testing.T) {
+	t.Parallel()
+	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
+	s.Confirm(0) // holds dispatch back
+	var stored, forged []int64
+	for offset := range int64(3) {
+		const bodyAt = 88
+		at := s.MaxPhysical() + bodyAt
+		inner := protocol.AppendMessage(nil, message(protocol.TopicHalf, 0, "forged"))
+		protocol.PatchMessage(inner, offset, at, 1)
+		stored, forged = append(stored, s.append(message(protocol.TopicHalf, 0, string(inner))).PhysicalOffset), append(forged, at)
+	}
+	plain := s.append(message("T", 0, "plain")).PhysicalOffset
+	ignore := func([]byte) error { return nil }
+	check := func(when string, wantPlain error) {
+		t.Helper()
+		for i := range stored {
+			if err := errors.Join(s.LookupUntrusted(stored[i], ignore), s.LookupOwn(forged[i], ignore)); err != nil {
+				t.Errorf("%s: %v", when, err)
+			}
+			if err := s.LookupUntrusted(forged[i], ignore); !errors.Is(err, ErrNotFound) {
+				t.Errorf("%s: forged record %d: %v", when, i, err)
+			}
+		}
+		if err := s.LookupUntrusted(plain, ignore); !errors.Is(err, wantPlain) {
+			t.Errorf("%s: plain message: %v, want %v", when, err, wantPlain)
+		}
+	}
+	check("unconfirmed", ErrNotFound)
+	s.Confirm(Everything)
+	s.settled()
+	check("dispatched", nil)
+}
+
 func TestKeysShareASlotAndAHash(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))

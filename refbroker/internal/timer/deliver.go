@@ -59,7 +59,7 @@ func (c *call) parse() error {
 		return fmt.Errorf("%w: it goes to %q, queue %q", errNoTimer, c.realTopic, queue)
 	}
 	c.out, c.slot, c.realQueue = ms, ms, int32(id)
-	if c.deleteKey != "" && !strings.Contains(c.deleteKey, "+") {
+	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) { // its sender is authorized on that topic only
 		c.deleteKey = deleteKey(c.realTopic, c.deleteKey)
 	}
 	return nil
