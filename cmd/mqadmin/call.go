@@ -32,6 +32,7 @@ type call struct {
 	names  []string          // name servers; see namesKnown
 	first  int               // the one of them that is asked first
 	client *remoting.Client
+	who    *protocol.Credentials // nil: requests are not signed
 }
 
 // askTimeout is how long a node may take to answer.
@@ -51,7 +52,7 @@ func newCall(ctx context.Context, g given, out *bufio.Writer, errOut io.Writer) 
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
 	names := strings.FieldsFunc(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), func(r rune) bool { return r == ';' || r == ',' || r == ' ' })
-	return &call{given: g, ctx: ctx, out: out, errOut: errOut, java: java, names: names, client: remoting.NewClient(remoting.ClientOptions{
+	return &call{given: g, ctx: ctx, out: out, errOut: errOut, java: java, names: names, who: who, client: remoting.NewClient(remoting.ClientOptions{
 		Log: slog.New(slog.DiscardHandler), Timeout: askTimeout, TLS: encrypted, Credentials: who,
 	})}, nil
 }
@@ -80,7 +81,7 @@ func credentials(home string) (*protocol.Credentials, error) {
 	if file.AccessKey == "" || file.SecretKey == "" {
 		return nil, nil
 	}
-	return &protocol.Credentials{AccessKey: file.AccessKey, SecretKey: file.SecretKey}, nil
+	return &protocol.Credentials{AccessKey: file.AccessKey, SecretKey: file.SecretKey, Bound: true}, nil
 }
 
 // printf writes to standard output.

@@ -116,7 +116,7 @@ func found[T any](c *call, addr string, code int32, f ...string) (v T, err error
 	if err != nil || len(resp.Body) == 0 {
 		return v, err
 	}
-	return read[T](resp, nil)
+	return read[T](resp, c.who.Unseal(resp))
 }
 
 const userFormat = "%-16s  %-22s  %-22s  %-22s\n"

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Credentials prove to brokers who a client is. The access key is the name of a user. The
@@ -18,6 +19,9 @@ type Credentials struct {
 	AccessKey     string
 	SecretKey     string
 	SecurityToken string // sent along, unless it is empty
+	// Bound makes each signature valid for its own request only, for a limited time, at nodes of
+	// refbroker. Java's nodes accept it like a plain one. Responses may need Unseal.
+	Bound bool
 
 	once   sync.Once // makes secret
 	secret *Secret
@@ -39,7 +43,14 @@ func (c *Credentials) Sign(cmd Command) Command {
 	if c.SecurityToken != "" {
 		fields.Set(fieldSecurityToken, c.SecurityToken)
 	}
-	signature := c.secret.signature(fields, cmd.Body)
+	w := c.secret.signers.Get().(*signer)
+	if c.Bound {
+		fields = w.bind(cmd.Code, fields, time.Now())
+	}
+	w.sort(fields)
+	signature := w.signature(cmd.Body)
+	w.release()
+	c.secret.signers.Put(w)
 	fields.Set(fieldSignature, string(signature[:]))
 	cmd.Fields, cmd.Header = fields, nil
 	return cmd
@@ -66,14 +77,26 @@ func (c *Command) allFields() Fields {
 const lastWithUniqueKeyFlag = 399
 
 // SignedWith reports whether c, which was decoded from a frame, is signed with the secret key s.
+// A bound signature must be that of this very request; its age is not checked, see BoundAt.
 func (c *Command) SignedWith(s *Secret) bool {
 	fields := c.Fields
 	if _, flagged := fields.Get(FieldUniqueKeyQuery); flagged && c.Version <= lastWithUniqueKeyFlag {
 		fields = slices.DeleteFunc(slices.Clone(fields), func(f Field) bool { return f.Key == FieldUniqueKeyQuery })
 	}
 	given, _ := c.Fields.Get(fieldSignature)
-	right := s.signature(fields, c.Body)
-	return subtle.ConstantTimeCompare(right[:], []byte(given)) == 1
+	w := s.signers.Get().(*signer)
+	defer s.signers.Put(w)
+	w.sort(fields)
+	defer w.release()
+	if right := w.signature(c.Body); subtle.ConstantTimeCompare(right[:], []byte(given)) != 1 {
+		return false
+	}
+	at, bound := c.BoundAt()
+	if !bound {
+		return !strings.HasPrefix(alias(w.text), bindingMark)
+	}
+	binding, _ := c.Fields.Get(fieldBinding)
+	return binding == alias(w.binding(c.Code, at.Unix()))
 }
 
 // Secret is a secret key, ready to sign with. Any number of goroutines may use it.
@@ -104,20 +127,30 @@ func (s *Secret) Signed(text string, sum []byte) bool {
 	return subtle.ConstantTimeCompare(w.sum[:], sum) == 1
 }
 
-// signature returns the signature of RocketMQ's AclClientRPCHook in base64: the HMAC-SHA1
-// of the values of all other fields, in the order of their keys, followed by the body.
-func (s *Secret) signature(fields Fields, body []byte) (text [28]byte) {
-	w := s.signers.Get().(*signer)
-	defer s.signers.Put(w)
-	w.sorted, w.text = append(w.sorted[:0], fields...), w.text[:0]
-	slices.SortStableFunc(w.sorted, func(a, b Field) int { return strings.Compare(a.Key, b.Key) })
-	for i, f := range w.sorted {
-		again := i+1 < len(w.sorted) && w.sorted[i+1].Key == f.Key // the last one counts, as in Fields.Get
+// sort sets w.sorted to the fields that are signed, in the order of their keys. Call release afterwards.
+func (w *signer) sort(fields Fields) {
+	all := append(w.sorted[:0], fields...)
+	slices.SortStableFunc(all, func(a, b Field) int { return strings.Compare(a.Key, b.Key) })
+	w.sorted = all[:0]
+	for i, f := range all {
+		again := i+1 < len(all) && all[i+1].Key == f.Key // the last one counts, as in Fields.Get
 		if f.Key != fieldSignature && !again {
-			w.text = append(w.text, f.Value...)
+			w.sorted = append(w.sorted, f)
 		}
 	}
-	clear(w.sorted) // it would keep frames in memory
+	clear(all[len(w.sorted):])
+}
+
+// release forgets the fields, which would keep their frame in memory.
+func (w *signer) release() { clear(w.sorted) }
+
+// signature returns the signature of RocketMQ's AclClientRPCHook in base64: the HMAC-SHA1
+// of the values of w.sorted, which it leaves in w.text, followed by the body.
+func (w *signer) signature(body []byte) (text [28]byte) {
+	w.text = w.text[:0]
+	for _, f := range w.sorted {
+		w.text = append(w.text, f.Value...)
+	}
 	w.seal(body)
 	base64.StdEncoding.Encode(text[:], w.sum[:])
 	return text

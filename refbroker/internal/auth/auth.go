@@ -20,6 +20,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"strconv"
+	"strings"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -67,17 +68,24 @@ type Proof struct {
 // CheckCall returns why a call of the gRPC protocol is refused, or nil if it is allowed.
 // name is the name of the request.
 func (g *Gate) CheckCall(ctx context.Context, name string, p *Proof, from netip.Addr, needs []Need) error {
-	user, err := g.prove(ctx, p.User, g.unproven[name], func(s *protocol.Secret) bool { return s.Signed(p.Text, p.Sum) })
+	user, err := g.prove(ctx, p.User, g.unproven[name], func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) })
 	if err == nil && g.settings.Authorization && !g.unasked[name] {
 		err = user.mayAll(p.User, needs, from)
 	}
 	return g.said(p.User, from, err)
 }
 
+// isDateTime reports whether a text has only the characters of a timestamp. Both protocols sign with the
+// same key, so with any text allowed, the signature of a remoting request would be a valid Proof.
+func isDateTime(text string) bool { return strings.Trim(text, "0123456789TZ:.+-") == "" }
+
 // Check returns why a request of the remoting protocol is refused, or nil if it is allowed.
 func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr) error {
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.prove(ctx, name, has(g.unproven, cmd.Code), cmd.SignedWith)
+	if err == nil && g.settings.Authentication && !has(g.unproven, cmd.Code) {
+		err = g.checkBinding(user, cmd)
+	}
 	if err == nil && !user.super() && g.asks(cmd) {
 		var room [4]Need
 		if needs, bad := appendNeeds(room[:0], cmd, g.cluster); bad != nil {
@@ -87,6 +95,32 @@ func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr
 		}
 	}
 	return g.said(name, from, err)
+}
+
+// maxClockSkew is how far the time in a bound signature may be from this node's.
+const maxClockSkew = 15 * time.Minute
+
+// checkBinding returns why a request with a valid signature is refused as a possible replay, or nil.
+func (g *Gate) checkBinding(user *User, cmd *protocol.Command) error {
+	at, bound := cmd.BoundAt()
+	switch {
+	case bound && time.Since(at).Abs() > maxClockSkew:
+		return refuse("the signature has expired, or the clocks of sender and receiver differ by more than %s.", maxClockSkew)
+	case !bound && g.settings.RequireBinding && user.IsSuper():
+		return refuse("authenticationRequireBinding is true: super users have to use refbroker's mqadmin, brokers and proxies.")
+	}
+	return nil
+}
+
+// ProvenSuper returns the superuser who has signed a request, or nil if none has. Unlike Check,
+// it makes no exception for the whitelists.
+func (g *Gate) ProvenSuper(ctx context.Context, cmd *protocol.Command) *User {
+	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
+	user, err := g.user(ctx, name)
+	if err != nil || !user.super() || !cmd.SignedWith(user.secret) || g.checkBinding(user, cmd) != nil {
+		return nil
+	}
+	return user
 }
 
 // CheckFound is for requests that name a message by its offset in the log, after Check has

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,9 @@ type Settings struct {
 	AuthenticationMetadata  string `conf:"authenticationMetadataProvider"`
 	AuthenticationStrategy  string `conf:"authenticationStrategy"`
 	AuthenticationWhitelist string `conf:"authenticationWhitelist"` // codes of requests, or names of gRPC's, separated by commas
+	// RequireBinding refuses superusers' requests with a plain signature, which can be replayed as other
+	// requests. Java does not have this setting, and its nodes and tools cannot sign in the other way.
+	RequireBinding bool `conf:"authenticationRequireBinding"`
 
 	Authorization          bool   `conf:"authorizationEnabled"` // requests need rights
 	AuthorizationProvider  string `conf:"authorizationProvider"`
@@ -51,6 +55,9 @@ func (s *Settings) Check() error {
 			return fmt.Errorf("%s is %s, want %s%s or nothing: there are no classes of others here", class.key, class.value, java, strings.Join(class.known, " or "+java))
 		}
 	}
+	if s.RequireBinding && !s.Authentication {
+		return errors.New("authenticationRequireBinding is true, but has no effect without authenticationEnabled=true")
+	}
 	if _, err := s.initUser(); err != nil {
 		return err
 	}
@@ -85,7 +92,7 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 	if err := protocol.Unmarshal([]byte(s.InnerClient), &inner); err != nil || isBlank(inner.AccessKey) || isBlank(inner.SecretKey) {
 		return nil, fmt.Errorf(`innerClientAuthenticationCredentials cannot be used, want {"accessKey":"…","secretKey":"…"}`)
 	}
-	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken}, nil
+	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil
 }
 
 // listed reads a whitelist.

@@ -158,9 +158,12 @@ func withheld(r *remoting.Request, err error) bool {
 	return true
 }
 
-// bySuperuser reports whether a request comes from a superuser, or names no user at all. The
-// latter reaches a handler only if authentication is off.
+// bySuperuser reports whether a request comes from a superuser. Without authentication, a request
+// that names no user counts as one.
 func (a *accessControl) bySuperuser(r *remoting.Request) bool {
+	if a.proven {
+		return a.gate.ProvenSuper(context.Background(), &r.Command) != nil
+	}
 	name, _ := r.Fields.Get(protocol.FieldAccessKey)
 	by := a.users.Find(name)
 	return name == "" || by != nil && by.IsSuper()
@@ -235,15 +238,27 @@ func (a *accessControl) changed(r *remoting.Request, err error) {
 	}
 }
 
-// shown returns a user for the answer to a request. Only superusers, such as proxies, see
-// the password. Without authentication everybody does: anybody could leave out the own name, and
-// a proxy that checks clients in the broker's place may have a name that the broker does not know.
-func (a *accessControl) shown(r *remoting.Request, u *auth.User) protocol.UserInfo {
-	info := u.UserInfo
-	if a.proven && !a.bySuperuser(r) {
-		info.Password = ""
+// replyUsers responds with body, which points to users. Only superusers, such as proxies, see the
+// passwords, and encrypted if the request is bound. Without authentication everybody sees them: anybody
+// could create a superuser, and a proxy that checks clients in the broker's place may be unknown here.
+func (a *accessControl) replyUsers(r *remoting.Request, users []protocol.UserInfo, body any) {
+	var reader *auth.User
+	if a.proven {
+		if reader = a.gate.ProvenSuper(context.Background(), &r.Command); reader == nil {
+			for i := range users {
+				users[i].Password = ""
+			}
+		}
 	}
-	return info
+	resp := r.Response()
+	resp.Body = protocol.Marshal(body)
+	if _, bound := r.BoundAt(); bound && reader != nil {
+		if err := resp.Seal(reader.Password); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
+	}
+	r.Reply(resp)
 }
 
 // oneUser handles AUTH_GET_USER. The answer for a user who does not exist is empty.
@@ -257,8 +272,8 @@ func (a *accessControl) oneUser(r *remoting.Request) {
 	case user == nil:
 		r.Reply(r.Response())
 	default:
-		info := a.shown(r, user)
-		replyJSON(r, &info)
+		one := []protocol.UserInfo{user.UserInfo}
+		a.replyUsers(r, one, &one[0])
 	}
 }
 
@@ -267,9 +282,13 @@ func (a *accessControl) listUsers(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
 	var all []protocol.UserInfo
 	for _, user := range a.users.List(f.StringOr("filter", "")) {
-		all = append(all, a.shown(r, user))
+		all = append(all, user.UserInfo)
 	}
-	replyList(r, all)
+	if len(all) == 0 {
+		r.Reply(r.Response())
+		return
+	}
+	a.replyUsers(r, all, all)
 }
 
 // replyList answers with a list, and with nothing instead of an empty one, as Java does.

@@ -66,7 +66,7 @@ func (ad *administration) relay(r *remoting.Request, fields protocol.Fields, bod
 	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 	defer cancel()
 	answer, err := c.conn.Invoke(ctx, &protocol.Command{
-		Code: r.Code, Fields: fields, Body: body,
+		Code: r.Code, Fields: fields.Unsigned(), Body: body,
 	})
 	switch {
 	case errors.Is(err, remoting.ErrTimeout):

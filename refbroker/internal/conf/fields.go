@@ -111,8 +111,12 @@ func FormatOnly(keys []string, targets ...any) string {
 
 // shown returns the lines that anybody may see.
 func shown(values map[string]string) string {
-	maps.DeleteFunc(values, func(key, _ string) bool {
-		return strings.HasSuffix(key, "Password") || slices.Contains(withPasswords, key)
+	maps.DeleteFunc(values, func(key, value string) bool {
+		name := strings.ToLower(key)
+		if strings.HasPrefix(value, "{") { // credentials in JSON, perhaps under a misspelled key
+			name += strings.ToLower(value)
+		}
+		return strings.Contains(name, "password") || strings.Contains(name, "secretkey") || slices.Contains(withPasswords, key)
 	})
 	return lines(values)
 }

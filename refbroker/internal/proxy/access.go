@@ -82,7 +82,8 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 // withList returns the user in a broker's answer, with the access control list that
 // this broker has.
 func (p *Proxy) withList(ctx context.Context, addr, name string, answer *protocol.Command) (*auth.User, error) {
-	info, err := decoded[protocol.UserInfo](answer, nil)
+	node, _ := p.config.Access.Credentials() // checked
+	info, err := decoded[protocol.UserInfo](answer, node.Unseal(answer))
 	if err != nil {
 		return nil, err
 	}

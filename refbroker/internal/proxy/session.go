@@ -456,6 +456,7 @@ func (s *session) back(r *remoting.Request) {
 		// client-go does not name the broker when it answers with END_TRANSACTION.
 		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, half{broker: firstOf(r.Fields, "bname")})
 	}
+	r.Fields = r.Fields.Unsigned() // Java's brokers pass the administrator's signature on
 	if r.IsOneway() {
 		_ = s.down.Oneway(&r.Command) // fails only if the client is gone, which the broker learns too
 		r.Ignore()

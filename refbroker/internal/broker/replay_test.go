@@ -1,0 +1,106 @@
+package broker
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// capture returns a request of the broker to another node, as an impostor at that address receives it.
+func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
+	p.t.Helper()
+	impostor, got := remoting.NewServer(remoting.ServerOptions{}), make(chan *protocol.Command, 1)
+	defer impostor.Close()
+	impostor.HandleRest(func(r *remoting.Request) {
+		got <- &protocol.Command{Code: r.Code, Fields: r.Fields, Body: r.Body}
+		r.Reply(r.Response())
+	})
+	addr, err := impostor.Listen("127.0.0.1:0")
+	if err == nil {
+		_, err = p.b.client.Invoke(p.t.Context(), addr.String(), cmd)
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return <-got
+}
+
+// TestReplayedNodeRequest: what a node sends to a false master is good for no other request, and
+// yields no password even if it asks for one.
+func TestReplayedNodeRequest(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded)
+	captured := p.capture(&protocol.Command{Code: protocol.CodeGetAllTopicConfig})
+	if got := p.invoke(captured); got.Code != protocol.RespSuccess {
+		t.Fatalf("the request itself: code %d %s", got.Code, got.Remark)
+	}
+	renamed := slices.Clone(captured.Fields) // keys are not signed
+	for i := range renamed {
+		if renamed[i].Key < protocol.FieldAccessKey {
+			renamed[i].Key = "A"
+		}
+	}
+	for _, f := range []protocol.Fields{captured.Fields, renamed} {
+		if got := p.call(protocol.CodeAuthListUser, f, nil); got.Code != protocol.RespNoPermission {
+			t.Errorf("replayed as listUser with %q: code %d %s", f, got.Code, got.Body)
+		}
+	}
+	got := p.invoke(p.capture(&protocol.Command{Code: protocol.CodeAuthGetUser, Fields: fields("username", "root")}))
+	if strings.Contains(string(got.Body), "root-secret") {
+		t.Errorf("a replayed getUser shows the password: %s", got.Body)
+	}
+	node, _ := p.b.config().Access.Credentials()
+	if err := node.Unseal(got); err != nil || !strings.Contains(string(got.Body), "root-secret") {
+		t.Errorf("the node cannot read the password: %q, %v", got.Body, err)
+	}
+}
+
+// TestPasswordsNeedProof: a request on the whitelist is not authenticated, so it is not a superuser's, whatever it says.
+func TestPasswordsNeedProof(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded, func(c *Config) {
+		c.Access.Authorization, c.Access.AuthenticationWhitelist = false, number(protocol.CodeAuthListUser)+","+number(protocol.CodeAuthCreateUser)
+	})
+	for _, f := range []protocol.Fields{nil, fields(protocol.FieldAccessKey, "root")} {
+		if got := string(p.ok(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {
+			t.Errorf("listUser with %v: %s", f, got)
+		}
+		if p.call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Code == protocol.RespSuccess {
+			t.Errorf("createUser with %v creates a superuser", f)
+		}
+	}
+}
+
+// TestSignatureIsNotRelayed: a consumer does not get the signature of the administrator who asks about it.
+func TestSignatureIsNotRelayed(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded)
+	eve := p.tenant("eve", "Allow Sub Group:g")
+	seen := make(chan protocol.Fields, 1)
+	eve.c.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
+		seen <- r.Fields
+		r.Reply(r.Response())
+	})
+	eve.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
+	p.as("root").ok(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "c"), nil)
+	if got := p.call(protocol.CodeAuthListUser, <-seen, nil); got.Code != protocol.RespNoPermission {
+		t.Errorf("replayed as listUser: code %d %s", got.Code, got.Body)
+	}
+}
+
+// TestRequireBinding: with the setting, a plain signature of a superuser, which Java's nodes make, is worthless.
+func TestRequireBinding(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, guarded, func(c *Config) { c.Access.RequireBinding = true })
+	if got := p.as("node").call(protocol.CodeAuthListUser, nil, nil); got.Code != protocol.RespNoPermission {
+		t.Errorf("a plain signature: code %d %s", got.Code, got.Body)
+	}
+	create := &protocol.Command{Code: protocol.CodeAuthCreateUser, Fields: fields("username", "alice", "empty", ""), Body: []byte(`{"password":"alice-secret"}`)}
+	if got := p.invoke(p.capture(create)); got.Code != protocol.RespSuccess {
+		t.Errorf("a bound signature: code %d %s", got.Code, got.Remark)
+	}
+	p.as("alice").ok(protocol.CodeGetBrokerRuntimeInfo, nil, nil)
+}
