@@ -97,6 +97,8 @@ var chineseCompare = map[string]string{
 	"send %s": "发送 %s", "receive %s": "接收 %s", "reply %s": "应答 %s", "delayed messages late, %s": "延时消息延后 %s", "%s from the call": "%s（从实际调用起计）",
 	"time to catch up": "追平用时", "drained per second": "每秒消化", "acknowledged per second": "发送吞吐量", "error rate": "错误率",
 	"share not received": "未收到比例", "error rate, %s": "错误率，%s", "per second, %s": "每秒，%s", "received per second": "消费吞吐量",
+	"offered per second": "施加速率", "offered per second, %s": "施加速率（%s）",
+	"An older rmqbench counted the rates of %s by due time, so they are left out: repeat those runs to compare throughput.": "%s 的速率由旧版 rmqbench 按计划发送时刻统计，因此不参与比较：如需比较吞吐量，请重新运行。",
 
 	// Plots.
 	"not valid as a measurement":                            "作为测量无效",

@@ -25,7 +25,7 @@ var chineseRun = map[string]string{
 	"no message was sent": "没有发送任何消息", "busiest phase, %s, from the intended time": "最繁忙阶段 %s，从计划发送时刻起计",
 	"no answer": "无应答", "busiest phase, %s: %s of the messages had errors": "最繁忙阶段 %s：%s 的消息出错",
 	"busiest phase, %s: %s, p99 needs 100": "最繁忙阶段 %s：只有 %s，p99 至少需要 100 个", "; from the call %s": "；从实际调用起计 %s",
-	"of %s planned in %s": "%[2]s 阶段计划 %[1]s", " (%s)": "（%s）",
+	"of %s offered in %s": "%[2]s 阶段施加 %[1]s", " (%s)": "（%s）",
 	"not known": "未知", "not checked": "未检查", "not measured": "未测量", "never": "始终没有", "all": "全部", "yes": "是", "no": "否",
 	"the ledger was lost with the generator":                              "对账数据随压测端一起中断",
 	"the ledger was last saved some time before the generator was killed": "对账数据停留在压测端被终止之前",
@@ -46,7 +46,7 @@ var chineseRun = map[string]string{
 
 	// Heads of columns and the like.
 	"Name": "名称", "Sections": "目录", "Phase": "阶段", "Phases": "各阶段", "Planned": "计划", "Acked": "已确认", "Failed": "失败",
-	"Plan/s": "计划/秒", "Acked/s": "确认/秒", "Per s": "每秒", "Max": "最大", "Kind": "类型", "Count": "数量", "Share": "占比", "Sent": "发送",
+	"Offered/s": "施加/秒", "Acked/s": "确认/秒", "Received/s": "收到/秒", "Done/s": "完成/秒", "%s: latency": "%s：延迟", "Answered/s": "应答/秒", "Max": "最大", "Kind": "类型", "Count": "数量", "Share": "占比", "Sent": "发送",
 	"Expected": "应消费", "Received": "已消费", "Missing": "缺失", "Done": "完成", "Asked": "请求", "Answered": "已应答", "Not answered": "未应答",
 	"Group": "组", "Messages": "消息数", "Meaning": "含义", "Broker": "Broker", "Queue": "队列", "Queues": "队列数", "Offset": "位点",
 	"Producer": "生产者", "Sequence": "序号", "Samples": "样本数", "Node": "节点", "Role": "角色", "Address": "地址", "Version": "版本",

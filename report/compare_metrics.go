@@ -112,6 +112,10 @@ func operationLabel(l Language, op, figure string) string {
 		return l.say("acknowledged per second")
 	case figure == "rate" && op == results.OpReceive:
 		return l.say("received per second")
+	case figure == "offeredRate" && op == results.OpSend:
+		return l.say("offered per second")
+	case figure == "offeredRate":
+		return l.say("offered per second, %s", op)
 	case figure == "errorRate" && op == results.OpSend:
 		return l.say("error rate")
 	case figure == "errorRate" && op == results.OpReceive:
@@ -180,7 +184,7 @@ func arrow(l Language, label string, better results.Direction) string {
 // principalFigures are those of a phase that every form of the report has; the
 // others are on the page, and in the CSV.
 var principalFigures = []string{
-	"send.p50", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.errorRate",
+	"send.p50", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.offeredRate", "send.errorRate",
 	"receive.p50", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
 }
 

@@ -16,12 +16,26 @@ func (c *Comparison) warn(all []*gathered) {
 	for _, note := range c.opt.Notes {
 		c.soft = append(c.soft, c.l.stored(note))
 	}
-	c.soft = slices.Concat(c.soft, c.unsound(), c.crowded(), c.few(len(all)), c.settings(all), c.ignored(all))
+	c.soft = slices.Concat(c.soft, c.unsound(), withoutThroughput(c.l, all), c.crowded(), c.few(len(all)), c.settings(all), c.ignored(all))
 	var whole []*gathered
 	for _, s := range c.sides {
 		whole = append(whole, s.counted()...)
 	}
 	c.aside = slices.Concat(unreadable(c.l, all), differences(c.l, whole), missingPhases(c.l, whole))
+}
+
+// withoutThroughput names the runs whose rates are left out, because they are not throughput.
+func withoutThroughput(l Language, all []*gathered) []string {
+	var ids []string
+	for _, g := range all {
+		if g.rec.Run.RatesByDueTime {
+			ids = append(ids, clean(g.rec.Run.ID))
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{l.say("An older rmqbench counted the rates of %s by due time, so they are left out: repeat those runs to compare throughput.", l.list(ids))}
 }
 
 // unreadable says what could not be read, and of which runs. Often it is the same of all: only

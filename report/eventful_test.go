@@ -160,7 +160,7 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 	t.Parallel()
 	rec := eventful().open(t, "eventful")
 	for _, l := range strings.Split(Text(rec, Options{Width: 200}), "\n") {
-		if strings.Contains(l, "newsletter") && strings.HasPrefix(strings.TrimSpace(l), "rush") && !strings.HasSuffix(l, none) {
+		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") && !strings.HasSuffix(l, none) {
 			t.Errorf("p99.9 of 200 messages: %s", l)
 		}
 		if strings.Contains(l, "expiry") && strings.Fields(l)[len(strings.Fields(l))-3] != none {

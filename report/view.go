@@ -228,9 +228,6 @@ func headFacts(l Language, run *results.Run) []fact {
 	}
 }
 
-// phaseSeconds is the length of a phase.
-func phaseSeconds(p results.Phase) float64 { return float64(p.EndMillis-p.StartMillis) / 1000 }
-
 // operation returns an operation of a phase for all groups together. If only one group
 // was recorded, it returns that.
 func operation(p results.Phase, name string) *results.Operation {
@@ -252,10 +249,16 @@ func operation(p results.Phase, name string) *results.Operation {
 
 // plannedRate is what the schedule asked for, per second of the phase.
 func plannedRate(p results.Phase, o *results.Operation) float64 {
-	if s := phaseSeconds(p); s > 0 {
-		return float64(o.Planned) / s
+	return results.PerSecond(o.Planned, p.Length())
+}
+
+// offered writes the offered rate for a column whose head names the unit. It is unknown for
+// a group whose messages only the broker's filter selects.
+func offered(p results.Phase, o *results.Operation) string {
+	if o.Planned == 0 && o.Count > 0 {
+		return none
 	}
-	return 0
+	return perSec(plannedRate(p, o))
 }
 
 // busiest returns the phase with the highest planned send rate. It returns a warm-up
@@ -295,7 +298,7 @@ func numbers(l Language, rec *results.Record) []number {
 	}
 	want := plannedRate(p, o)
 	rate := number{Label: l.say("Acknowledged rate"), Value: Rate(o.Rate), Bad: o.Rate < 0.95*want,
-		Note: l.say("of %s planned in %s", Rate(want), clean(p.Name))}
+		Note: l.say("of %s offered in %s", Rate(want), clean(p.Name))}
 	if want > 0 {
 		rate.Note += l.say(" (%s)", Percent(o.Rate/want))
 	}
@@ -369,7 +372,7 @@ func phaseName(l Language, p results.Phase) string {
 func phasesSection(l Language, rec *results.Record) *section {
 	run := &rec.Run
 	s := &section{ID: "phases", Title: l.say("Phases"), Brief: true, Figures: []string{"rate"}}
-	sent := table{Caption: l.say("Sent"), Left: 1, Head: l.heads("Phase", "Planned", "Acked", "Errors", "Plan/s", "Acked/s")}
+	sent := table{Caption: l.say("Sent"), Left: 1, Head: l.heads("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s")}
 	intended := latencyTable(l, l.say("Send latency, from the intended time"))
 	service := latencyTable(l, l.say("Send latency, from the call (service time)"))
 	failed := latencyTable(l, l.say("Latency of sends with an error"))
@@ -398,7 +401,10 @@ func phasesSection(l Language, rec *results.Record) *section {
 		s.Lead = []string{l.say("No phase sent anything.")}
 		return s
 	}
-	belongs := l.say("A message belongs to the phase of its intended time, no matter when it was answered.")
+	belongs := l.say("Counts and latencies are of the messages that were due in a phase. Acked/s is the throughput: the acknowledgements that came during the phase, divided by its length.")
+	if run.RatesByDueTime {
+		belongs = l.say("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late it was answered: they are not throughput.")
+	}
 	if rec.Recovered {
 		belongs = l.say("The summary was lost with the generator. These figures are from the timeline and the histogram logs, where a message counts in the phase in which it was answered.")
 	}
@@ -454,7 +460,7 @@ func addLatency(l Language, t *table, p results.Phase, of results.Latency) {
 
 func endToEndSection(l Language, run *results.Run) *section {
 	s := &section{ID: "end-to-end", Title: l.say("End to end"), Brief: true, Figures: []string{"end-to-end", "lag"}}
-	got := table{Caption: l.say("Received"), Left: 1, Head: l.heads("Phase", "Expected", "Received", "Not received", "Per s")}
+	got := table{Caption: l.say("Received"), Left: 1, Head: l.heads("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s")}
 	lat := latencyTable(l, l.say("From the intended send time to the consumer"))
 	for _, p := range run.Phases {
 		if o := operation(p, results.OpReceive); o != nil {
@@ -466,7 +472,7 @@ func endToEndSection(l Language, run *results.Run) *section {
 			case n == 0 && o.Count > o.Planned: // more came than was known to be expected
 				missing = none
 			}
-			got.addIf(n > 0, phaseName(l, p), Count(o.Planned), Count(o.Count), missing, perSec(o.Rate))
+			got.addIf(n > 0, phaseName(l, p), Count(o.Planned), Count(o.Count), missing, offered(p, o), perSec(o.Rate))
 			addLatency(l, &lat, p, o.Latency)
 		}
 	}

@@ -71,7 +71,7 @@ func limitRates(l Language, t *table, run *results.Run, p results.Phase, o *resu
 	if sends := sendRate(run, o); c.LoopbackPerSec > 0 && sends > 0 {
 		t.add(l.say("Sends over loopback (this run: %s)", where), Rate(c.LoopbackPerSec), Rate(sends), Percent(sends/c.LoopbackPerSec))
 	}
-	if bytes := byteRate(p, o); c.AppendBytesSec > 0 && bytes > 0 {
+	if bytes := o.ByteRate(); c.AppendBytesSec > 0 && bytes > 0 {
 		t.add(l.say("Appended to the disk (this run: %s)", where), Bytes(int64(c.AppendBytesSec))+"/s", Bytes(int64(bytes))+"/s", Percent(bytes/c.AppendBytesSec))
 	}
 	if c.RecordNanos > 0 {
@@ -85,19 +85,11 @@ func limitRates(l Language, t *table, run *results.Run, p results.Phase, o *resu
 func sendRate(run *results.Run, o *results.Operation) float64 {
 	switch {
 	case o.Sends > 0:
-		return o.Rate * float64(o.Sends) / float64(max(1, o.Count))
+		return o.SendRate()
 	case strings.Contains(run.Workload.Text, "batch:"):
 		return 0
 	}
 	return o.Rate
-}
-
-// byteRate is the payload that was acknowledged, per second.
-func byteRate(p results.Phase, o *results.Operation) float64 {
-	if s := phaseSeconds(p); s > 0 {
-		return float64(o.Bytes) / s
-	}
-	return 0
 }
 
 // limitTimes compares the latency from the call with a bare round trip and, if an

@@ -58,7 +58,7 @@ func groupsSection(l Language, run *results.Run) *section {
 		{results.OpReply, l.say("Replies, by producer group"), l.say("Asked")},
 	} {
 		if len(groupNames(run, kind.op)) > 1 {
-			s.Tables = append(s.Tables, groupTable(l, run, kind.op, kind.caption, kind.planned))
+			s.Tables = append(s.Tables, groupTables(l, run, kind.op, kind.caption, kind.planned)...)
 		}
 	}
 	if len(s.Tables) == 0 {
@@ -67,8 +67,10 @@ func groupsSection(l Language, run *results.Run) *section {
 	return s
 }
 
-func groupTable(l Language, run *results.Run, op, caption, planned string) table {
-	t := table{Caption: caption, Left: 2, Head: l.heads("Phase", "Group", "", "Done", "Errors", "Per s", "p50", "p99", "p99.9")}
+// groupTables returns the counts and rates of an operation by group, and its latencies.
+func groupTables(l Language, run *results.Run, op, caption, planned string) []table {
+	t := table{Caption: caption, Left: 2, Head: l.heads("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s")}
+	times := table{Caption: l.say("%s: latency", caption), Left: 2, Head: l.heads("Phase", "Group", "p50", "p99", "p99.9")}
 	t.Head[2] = planned
 	for _, p := range run.Phases {
 		for _, o := range ofGroups(p, op) {
@@ -77,8 +79,8 @@ func groupTable(l Language, run *results.Run, op, caption, planned string) table
 			if o.Planned == 0 && o.Count > 0 {
 				want = none // an expression of the broker decides
 			}
-			t.addIf(bad > 0, phaseName(l, p), clean(o.Group), want, Count(o.Count), Count(bad), perSec(o.Rate),
-				latencyAt(l, &o.Latency, "p50"), latencyAt(l, &o.Latency, "p99"), latencyAt(l, &o.Latency, "p99.9"))
+			t.addIf(bad > 0, phaseName(l, p), clean(o.Group), want, Count(o.Count), Count(bad), offered(p, &o), perSec(o.Rate))
+			times.add(phaseName(l, p), clean(o.Group), latencyAt(l, &o.Latency, "p50"), latencyAt(l, &o.Latency, "p99"), latencyAt(l, &o.Latency, "p99.9"))
 		}
 	}
 	if op == results.OpReceive { // deliveries have no errors
@@ -87,18 +89,18 @@ func groupTable(l Language, run *results.Run, op, caption, planned string) table
 			t.Rows[i].Cells = slices.Delete(t.Rows[i].Cells, 4, 5)
 		}
 	}
-	return t
+	return []table{t, times}
 }
 
 func replySection(l Language, run *results.Run) *section {
 	s := &section{ID: "replies", Title: l.say("Requests and replies"), Brief: true, Figures: []string{"reply"}, Lead: []string{
 		l.say("From the intended time of a request until its reply came: the way through the broker and back, and the work of the consumer that answered.")}}
-	got := table{Caption: l.say("Requests"), Left: 1, Head: l.heads("Phase", "Asked", "Answered", "Not answered", "Per s")}
+	got := table{Caption: l.say("Requests"), Left: 1, Head: l.heads("Phase", "Asked", "Answered", "Not answered", "Offered/s", "Answered/s")}
 	lat := latencyTable(l, l.say("Reply latency, from the intended time of the request"))
 	for _, p := range run.Phases {
 		if o := operation(p, results.OpReply); o != nil {
 			missing := max(0, o.Planned-o.Count)
-			got.addIf(missing > 0, phaseName(l, p), Count(o.Planned), Count(o.Count), Count(missing), perSec(o.Rate))
+			got.addIf(missing > 0, phaseName(l, p), Count(o.Planned), Count(o.Count), Count(missing), offered(p, o), perSec(o.Rate))
 			addLatency(l, &lat, p, o.Latency)
 		}
 	}

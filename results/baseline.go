@@ -17,11 +17,15 @@ import (
 )
 
 // BaselineSchema names the format of a baseline file.
-const BaselineSchema = "rmqbench.baseline/v2"
+const BaselineSchema = "rmqbench.baseline/v3"
 
 // olderBaseline is that of baselines with the same names for other figures: warm-ups
 // were part of them, and delayed messages a backlog.
 const olderBaseline = "rmqbench.baseline/v1"
+
+// dueTimeBaseline is the schema of baselines whose rates are by due time (see
+// Run.RatesByDueTime). They have rates only of closed loops; one without rates is still valid.
+const dueTimeBaseline = "rmqbench.baseline/v2"
 
 // Baseline is what later runs are compared with: the values of several runs, one
 // for each metric and run, in a file that people read, edit and review. To exclude
@@ -251,16 +255,17 @@ func gated(m Metric) bool {
 	return m.Better != Neither && !tail && !strings.Contains(m.Name, ".serviceTime.") && !strings.HasPrefix(m.Name, "generator.")
 }
 
-// says reports whether a metric of a phase adds information. The rate of an open loop
-// is only that of its schedule, and the figures of groups are part of their sum.
+// says reports whether a metric of a phase adds information. The figures of groups are
+// part of their sum. Throughput is kept for closed loops and for the phase with the highest
+// offered rate: in a calmer phase it falls when a faster target carries less backlog into it.
 func (r *Run) says(m Metric) bool {
 	i := slices.IndexFunc(r.Phases, func(p Phase) bool { return p.Name == m.Phase })
 	if i < 0 {
 		return true
 	}
 	name := strings.TrimPrefix(m.Name, m.Phase+".")
-	if strings.HasSuffix(name, ".rate") {
-		return r.Phases[i].Closed
+	if m.Figure == "rate" && !r.Phases[i].Closed && m.Phase != r.highestOffered() {
+		return false
 	}
 	for _, o := range r.Phases[i].Operations {
 		if o.Group != "" && strings.HasPrefix(name, o.Group+"."+o.Name+".") {
@@ -269,6 +274,23 @@ func (r *Run) says(m Metric) bool {
 	}
 	return true
 }
+
+// highestOffered returns the name of the open-loop phase with the highest offered rate of sends.
+// Warm-ups do not count.
+func (r *Run) highestOffered() (name string) {
+	top := 0.
+	for _, p := range r.Phases {
+		for _, o := range p.Operations {
+			if rate := PerSecond(o.Planned, p.Length()); o.Name == OpSend && !p.Warmup && !p.Closed && rate > top {
+				name, top = p.Name, rate
+			}
+		}
+	}
+	return name
+}
+
+// isRate reports whether the metric is the throughput of an operation.
+func (m BaselineMetric) isRate() bool { return strings.HasSuffix(m.Name, ".rate") }
 
 // readable rounds to five digits: no run is repeated better than that.
 func readable(v float64) float64 {
@@ -398,7 +420,7 @@ func ReadBaseline(path string) (*Baseline, error) {
 	if err := b.check(); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrBaseline, err)
 	}
-	if b.Schema == olderBaseline {
+	if b.Schema == olderBaseline || b.Schema == dueTimeBaseline && slices.ContainsFunc(b.Metrics, BaselineMetric.isRate) {
 		return b, fmt.Errorf("%s: %w", path, ErrOlderBaseline)
 	}
 	b.forgetFailed()
@@ -427,7 +449,7 @@ func (b *Baseline) forgetFailed() {
 }
 
 func (b *Baseline) check() error {
-	if b.Schema != BaselineSchema && b.Schema != olderBaseline {
+	if !slices.Contains([]string{BaselineSchema, dueTimeBaseline, olderBaseline}, b.Schema) {
 		return fmt.Errorf("its schema is %q, wanted %q", b.Schema, BaselineSchema)
 	}
 	if len(b.Metrics) == 0 {
@@ -472,10 +494,12 @@ func (m *BaselineMetric) Numbers() []float64 {
 
 // Keep makes the new baseline b a successor of old: b keeps only the metrics that old
 // has, with their MinEffect. It returns the names of the others. If the text of the workload has
-// changed, b keeps all its metrics, because they may be new.
+// changed, b keeps all its metrics, because they may be new. It also keeps its rates if old is
+// of an earlier schema, which had none of open loops.
 func (b *Baseline) Keep(old *Baseline) (left []string) {
 	b.Metrics = slices.DeleteFunc(b.Metrics, func(m BaselineMetric) bool {
-		known := b.Workload.SHA256 != old.Workload.SHA256 || slices.ContainsFunc(old.Metrics, func(o BaselineMetric) bool { return o.Name == m.Name })
+		known := b.Workload.SHA256 != old.Workload.SHA256 || m.isRate() && old.Schema != b.Schema ||
+			slices.ContainsFunc(old.Metrics, func(o BaselineMetric) bool { return o.Name == m.Name })
 		if !known {
 			left = append(left, m.Name)
 		}

@@ -107,7 +107,7 @@ func TestDamagedBaselines(t *testing.T) {
 	const whole = `{"schema":"rmqbench.baseline/v2","runs":[{},{}],"metrics":[{"name":"a","better":"lower","values":[1,2]}]}`
 	for name, c := range map[string][2]string{
 		"torn":         {whole, `{"schema"`},
-		"other schema": {"baseline/v2", "baseline/v3"},
+		"other schema": {"baseline/v2", "baseline/v9"},
 		"no metrics":   {`{"name":"a","better":"lower","values":[1,2]}`, ""},
 		"a value less": {"[1,2]", "[1]"},
 		"no direction": {"lower", "neither"},

@@ -5,18 +5,6 @@ import "slices"
 // The figures of a target do not include the warm-up: the functions of this file leave
 // it out.
 
-// acked counts the acknowledged sends of all phases but warm-ups.
-func (r *Run) acked() (n int64) {
-	for i := range r.Phases {
-		for _, o := range r.Phases[i].Operations {
-			if !r.Phases[i].Warmup && o.Name == OpSend && o.Group == "" {
-				n += o.Count
-			}
-		}
-	}
-	return n
-}
-
 // MissingShare returns the share of the expected deliveries that a group did not get;
 // the group "" stands for all groups. The operation is OpReceive, or OpDelivery for
 // delayed messages. The phase "" stands for all phases but warm-ups. ok is false if the
@@ -68,7 +56,9 @@ func (r *Record) counted(yield func(*Point) bool) {
 // microseconds and without warm-ups. ok is false if it is unknown.
 func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 	seconds, last := 0.0, int64(0) // last: the end of the last point that has the node
+	var acked int64                // in the same intervals as the CPU time, so including late answers to the warm-up
 	for p := range r.counted {
+		acked += p.Ops[OpSend].Count
 		use, seen := p.Nodes[node]
 		if !seen {
 			continue
@@ -79,7 +69,6 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 		}
 		seconds, last = seconds+max(0, use.CPU)*float64(span)/1000, p.EndMillis
 	}
-	acked := r.Run.acked()
 	return seconds * 1e6 / float64(max(1, acked)), seconds > 0 && acked > 0
 }
 

@@ -14,6 +14,7 @@
 //	schema.go       the JSON Schema of run.json; normal.go makes a run fit it
 //	environment.go  the machine; disk.go: its disk and its limits
 //	latency.go      percentiles; samples.go: all samples, names.go: the logs that have them
+//	throughput.go   the definition of throughput and offered rate
 //	fault.go        faults and their effects
 //	metrics.go      every figure by its name; counted.go: those that leave out the warm-up
 //	coverage.go     which counts of the ledger were checked; the outcomes of errors

@@ -88,6 +88,8 @@ func differs(a, b *Run) string {
 		return fmt.Sprintf("their target (%s, %s)", a.Profile.Name, b.Profile.Name)
 	case a.Driver != b.Driver:
 		return fmt.Sprintf("their driver (%s, %s)", a.Driver, b.Driver)
+	case a.RatesByDueTime != b.RatesByDueTime:
+		return "the version of rmqbench, and so in how they count rates"
 	}
 	return ""
 }
@@ -106,6 +108,7 @@ func newMerger(recs []*Record) *merger {
 	first := recs[0].Run
 	m := &merger{recs: recs, grid: commonSpan(recs), run: &Run{
 		Tool: first.Tool, Workload: first.Workload, Profile: first.Profile, Driver: first.Driver, Environment: first.Environment,
+		RatesByDueTime: first.RatesByDueTime,
 	}}
 	for i, r := range recs {
 		began := r.Run.Started.Add(time.Duration(r.Run.Shard.ClockAheadUs) * time.Microsecond)

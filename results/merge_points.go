@@ -116,7 +116,7 @@ func addPhase(sum *Phase, p Phase) {
 		}
 		s := &sum.Operations[at]
 		s.Planned, s.Count, s.Bytes = s.Planned+o.Planned, s.Count+o.Count, s.Bytes+o.Bytes
-		s.Sends += o.Sends
+		s.Sends, s.Completed = s.Sends+o.Sends, s.Completed+o.Completed
 		s.NegativeTime += o.NegativeTime
 		for kind, n := range o.Errors {
 			s.Errors[kind] += n
@@ -174,7 +174,7 @@ func addCatchUp(a, b *CatchUp) *CatchUp {
 	if a.Millis < 0 || b.Millis < 0 {
 		sum.Millis = -1
 	} else if sum.Millis > 0 {
-		sum.Rate = float64(sum.Received) * 1000 / float64(sum.Millis)
+		sum.Rate = PerSecond(sum.Received, millis(sum.Millis))
 	}
 	return sum
 }

@@ -35,6 +35,7 @@ type Metric struct {
 // too few samples. A latency that falls among failed messages is +Inf, because these rank
 // slower than all others, and so is the gap of a fault that had not ended.
 // Counts of the ledger are missing unless they were checked (see Coverage).
+// Throughput is missing if the run has RatesByDueTime.
 func (r *Record) Metrics() []Metric {
 	var all []Metric
 	for i := range r.Run.Phases {
@@ -46,6 +47,9 @@ func (r *Record) Metrics() []Metric {
 		all = slices.DeleteFunc(all, func(m Metric) bool {
 			return m.Figure == "errorRate" && (m.Operation == OpReceive || m.Operation == OpDelivery)
 		})
+	}
+	if r.Run.RatesByDueTime {
+		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Figure == "rate" })
 	}
 	whole := slices.Concat(r.ledgerMetrics(), faultMetrics(r.Run.Faults), r.resourceMetrics())
 	for i := range whole {
@@ -90,8 +94,11 @@ func (o *Operation) metrics(p *Phase) (all []Metric) {
 	}
 	o.Latency.metrics(func(q string, v float64) { add(q, v, "us", Lower) })
 	o.ServiceTime.metrics(func(q string, v float64) { add("serviceTime."+q, v, "us", Lower) })
-	if o.Planned > 0 || o.Count > 0 {
+	if o.Planned > 0 || o.Count > 0 || o.Completed > 0 {
 		add("rate", o.Rate, "/s", Higher)
+	}
+	if o.Planned > 0 {
+		add("offeredRate", PerSecond(o.Planned, p.Length()), "/s", Neither)
 	}
 	failed, of := int64(0), o.Planned
 	if o.Name == OpReceive || o.Name == OpDelivery {

@@ -14,7 +14,7 @@ func TestMetrics(t *testing.T) {
 	rec := &Record{Run: Run{
 		Phases: []Phase{
 			{Name: "warm-up", Warmup: true, Operations: []Operation{{Name: OpSend, Planned: 9, Count: 3, Errors: map[string]int64{"SYSTEM_BUSY": 4, "timeout": 2}, Latency: Latency{Count: 3, P50: us(9)}}}},
-			{Name: "rush", Operations: []Operation{
+			{Name: "rush", EndMillis: 10_000, Operations: []Operation{
 				{Name: OpSend, Planned: 200, Count: 190, Rate: 19, Errors: map[string]int64{"timeout": 3, "connection lost": 2, "SYSTEM_BUSY": 1, "dropped": 4}, Latency: Latency{Count: 190, P50: us(300), P99: us(900), Max: 950}},
 				{Name: OpReceive, Planned: 190, Count: 180, Rate: 18},
 				{Name: OpReceive, Group: "readers", Planned: 190, Count: 171, Rate: 17.1},
@@ -31,7 +31,7 @@ func TestMetrics(t *testing.T) {
 	}, Points: []Point{
 		{EndMillis: 1000, SpanMillis: 1000, Phase: "warm-up", Lag: map[string]int64{"readers": 99}, Nodes: map[string]NodePoint{"a": {CPU: 80}}},
 		{EndMillis: 2000, SpanMillis: 1000, Phase: "rush", Lag: map[string]int64{"readers": 12}, Nodes: map[string]NodePoint{"a": {CPU: 0.1}, "b": {CPU: 0.05}}},
-		{EndMillis: 3000, SpanMillis: 1000, Phase: "rush", Lag: map[string]int64{"readers": -1}, Nodes: map[string]NodePoint{"b": {CPU: 0.05}}},
+		{EndMillis: 3000, SpanMillis: 1000, Phase: "rush", Ops: map[string]OpPoint{OpSend: {Count: 190}}, Lag: map[string]int64{"readers": -1}, Nodes: map[string]NodePoint{"b": {CPU: 0.05}}},
 		{EndMillis: 4000, SpanMillis: 1000, Phase: "rush", Nodes: map[string]NodePoint{"a": {CPU: 0.35}, "b": {CPU: 0.05}, "generator": {CPU: 9}}}, // a was away
 	}}
 
@@ -46,6 +46,7 @@ func TestMetrics(t *testing.T) {
 		"rush.send.p50": 300, "rush.send.p99": 900, "rush.send.max": 950, "rush.send.rate": 19, "rush.send.errorRate": 0.05,
 		"rush.readers.receive.rate": 17.1, "rush.readers.receive.errorRate": 0.1, "rush.receive.rate": 18, "rush.receive.errorRate": 0.1,
 		"rush.delivery.rate": 1.5, "rush.delivery.errorRate": 0.25, "rush.told by the broker.receive.rate": 0, "rush.catchUp": 1.5e6, "rush.drainRate": 400,
+		"rush.send.offeredRate": 20, "rush.receive.offeredRate": 19, "rush.readers.receive.offeredRate": 19, "rush.delivery.offeredRate": 2,
 		"lost": 2, "duplicated": 0, "outOfOrder": 0, "corrupt": 0, "failed": 5, "unknown": 7, "acked": 193,
 		"kill.server": 70_000, "kill.client": math.Inf(1), "nodes.cpuPerMessage": 5000, "nodes.peakAnonBytes": 12, "lag.max": 12,
 		"replication.p50": 3, "replication.p99": 70, "replication.max": 900, "replication.catchUp": 2e6,

@@ -78,7 +78,7 @@ func normalShard(s Shard) Shard {
 
 func normalPhase(p Phase) Phase {
 	p.Operations = mapped(list(p.Operations), func(o Operation) Operation {
-		o.Errors, o.Rate = dict(o.Errors), finite(o.Rate)
+		o.Errors, o.Rate, o.OfferedRate = dict(o.Errors), finite(o.Rate), finite(o.OfferedRate)
 		o.Latency.Mean = finite(o.Latency.Mean)
 		o.ServiceTime.Mean = finite(o.ServiceTime.Mean)
 		o.ErrorLatency.Mean = finite(o.ErrorLatency.Mean)

@@ -3,6 +3,8 @@ package results
 import (
 	"errors"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -96,8 +98,8 @@ func TestOpenOlderRuns(t *testing.T) {
 func TestDecodeNewerRun(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
-		`{"schema":"rmqbench.run/v2","tool":{"version":"v1.9.0","commit":"abc"},"phases":"other"}`: "its schema is rmqbench.run/v2, and this one knows up to rmqbench.run/v1; read it with rmqbench v1.9.0 abc or a later one",
-		`{"schema":"rmqbench.run/v2"}`: "read it with rmqbench of the version that made it or a later one",
+		`{"schema":"rmqbench.run/v3","tool":{"version":"v1.9.0","commit":"abc"},"phases":"other"}`: "its schema is rmqbench.run/v3, and this one knows up to rmqbench.run/v2; read it with rmqbench v1.9.0 abc or a later one",
+		`{"schema":"rmqbench.run/v3"}`: "read it with rmqbench of the version that made it or a later one",
 		`{"schema":"rmqbench.run/v1`:   "it is damaged or cut off",
 		`{"schema":"rmqbench.run/vx"}`: `its schema is "rmqbench.run/vx"`,
 	} {
@@ -149,5 +151,63 @@ func TestLongTimeline(t *testing.T) {
 	}
 	if p := r.Run.Phases; len(p) != 2 || p[0].EndMillis != n/3*1000 || p[1].EndMillis != n*1000 {
 		t.Errorf("%+v", p)
+	}
+}
+
+// The rates of schema v1 are by due time. They must not be taken for throughput, even after the
+// run was written again.
+func TestRatesOfV1AreNotThroughput(t *testing.T) {
+	t.Parallel()
+	old, err := Open("testdata/runs/before-identity")
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, err := Encode(&old.Run)
+	if err != nil {
+		t.Fatal(err)
+	}
+	again := &Record{}
+	if err := Decode(body, &again.Run); err != nil {
+		t.Fatal(err)
+	}
+	current := *old
+	current.Run.RatesByDueTime, current.Run.ID = false, "current"
+	for rec, want := range map[*Record]bool{old: false, again: false, &current: true} {
+		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Figure == "rate" }); got != want {
+			t.Errorf("%s has rates: %v, want %v", rec.Run.ID, got, want)
+		}
+	}
+	if _, err := Pool([]*Record{old, &current}); !errors.Is(err, ErrNoPool) {
+		t.Errorf("pooled with a current run: %v", err)
+	}
+}
+
+// A baseline has the throughput of the busiest phase. One of v2 is refused if it has rates, and
+// its successor gains them.
+func TestThroughputInBaselines(t *testing.T) {
+	t.Parallel()
+	phase := func(name string, from, planned int64) Phase {
+		p := Phase{Name: name, StartMillis: from, EndMillis: from + 1000, Operations: []Operation{{Name: OpSend, Planned: planned, Count: planned, Completed: 400}}}
+		p.SetRates()
+		return p
+	}
+	b := NewBaseline([]*Record{{Run: Run{Phases: []Phase{phase("rush", 0, 600), phase("calm", 1000, 200)}}}})
+	for name, want := range map[string]error{"rush.send.rate": ErrOlderBaseline, "rush.send.errorRate": nil} {
+		path := filepath.Join(t.TempDir(), "old.json")
+		text := `{"schema":"rmqbench.baseline/v2","runs":[{}],"metrics":[{"name":"` + name + `","better":"higher","values":[600]}]}`
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		old, err := ReadBaseline(path)
+		if !errors.Is(err, want) {
+			t.Fatalf("v2 with %s: %v, want %v", name, err, want)
+		}
+		next := *b
+		next.Metrics = slices.Clone(b.Metrics)
+		next.Keep(old)
+		rates := slices.DeleteFunc(next.Metrics, func(m BaselineMetric) bool { return !m.isRate() })
+		if len(rates) != 1 || rates[0].Name != "rush.send.rate" || *rates[0].Values[0] != 400 {
+			t.Errorf("the successor of v2 with %s has the rates %+v", name, rates)
+		}
 	}
 }

@@ -119,6 +119,9 @@ func Decode(body []byte, run *Run) error {
 		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
 	}
 	*run = normal(*run)
+	if version < 2 {
+		markRatesByDueTime(run)
+	}
 	forgetMistaken(run)
 	forgetFailed(run)
 	return nil

@@ -92,6 +92,7 @@ func addPoint(p *Phase, name string, op OpPoint) {
 	o := &p.Operations[i]
 	o.Planned += op.Planned
 	o.Count += op.Count
+	o.Completed += op.Count
 	if op.Errors > 0 {
 		o.Errors[errorUnnamed] += op.Errors
 	}
@@ -99,11 +100,7 @@ func addPoint(p *Phase, name string, op OpPoint) {
 
 func finishPhase(p *Phase) {
 	slices.SortFunc(p.Operations, compareOperations)
-	if span := p.EndMillis - p.StartMillis; span > 0 {
-		for i := range p.Operations {
-			p.Operations[i].Rate = float64(p.Operations[i].Count) * 1000 / float64(span)
-		}
-	}
+	p.SetRates()
 }
 
 // opOrder puts sending before receiving.

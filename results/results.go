@@ -10,11 +10,11 @@ import (
 // Schema names the format of run.json that this package writes. Within a version, fields
 // are only added; in older runs they are zero. To remove a field or change its meaning
 // takes a new version, and Decode must still read the old one.
-const Schema = schemaName + "1"
+const Schema = schemaName + "2"
 
 const (
 	schemaName    = "rmqbench.run/v"
-	schemaVersion = 1
+	schemaVersion = 2
 )
 
 // Run is the content of run.json.
@@ -42,6 +42,10 @@ type Run struct {
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
 	Shard       *Shard       `json:"shard,omitempty"`       // set for one of several generators
 	Merged      []Shard      `json:"merged,omitempty"`      // the shards that this run was put together from
+
+	// RatesByDueTime marks a run of schema v1. Its Operation.Rate and Completed count a message in
+	// the phase in which it was due, however late it completed, so they are not throughput.
+	RatesByDueTime bool `json:"ratesByDueTime,omitempty"`
 }
 
 // Same reports whether both are records of the same run, whose folder may have been copied
@@ -179,14 +183,17 @@ const (
 )
 
 // Operation is the summary of one kind of work in a phase. A message belongs to the phase
-// of its intended time, no matter when it is answered or received.
+// of its intended time, no matter when it is answered or received. Only Completed and Rate go
+// by the time of completion.
 type Operation struct {
 	Name         string           `json:"name"`
 	Group        string           `json:"group"`           // producer or consumer group; empty: all together
 	Planned      int64            `json:"planned"`         // arrivals of the schedule; for receive: acknowledged messages expected
-	Count        int64            `json:"count"`           // completed successfully
+	Count        int64            `json:"count"`           // of Planned, those that succeeded, however late
 	Errors       map[string]int64 `json:"errors"`          // outcome → count, "FLUSH_DISK_TIMEOUT", "timeout", …
-	Rate         float64          `json:"rate"`            // Count per second of the phase
+	Rate         float64          `json:"rate"`            // throughput: Completed per second of the phase
+	OfferedRate  float64          `json:"offeredRate"`     // Planned per second of the phase
+	Completed    int64            `json:"completed"`       // succeeded during the phase, whenever they were due
 	Bytes        int64            `json:"bytes"`           // payload of Count
 	Sends        int64            `json:"sends,omitempty"` // that Count messages took, fewer where they were in batches; 0: not known
 	Latency      Latency          `json:"latency"`         // from the intended time

@@ -149,7 +149,7 @@ func TestSchemaRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ path, value string }{
-		{"schema", `"rmqbench.run/v2"`},
+		{"schema", `"rmqbench.run/v9"`},
 		{"verdict", `{"status":"fine","reasons":[]}`},
 		{"verdict", `{"status":"invalid","reasons":[]}`},
 		{"started", `"yesterday"`},

@@ -129,6 +129,8 @@ func unlike(a, b *Run) string {
 		return "the settings of their target"
 	case BaselineOf(a).Machine != BaselineOf(b).Machine:
 		return "their machine"
+	case a.RatesByDueTime != b.RatesByDueTime:
+		return "the version of rmqbench, and so in how they count rates"
 	}
 	return ""
 }

@@ -43,7 +43,7 @@ func TestPool(t *testing.T) {
 			t.Fatal(err)
 		}
 		run.Phases = []Phase{{Name: "rush", StartMillis: 1000, EndMillis: 3000, Operations: []Operation{
-			{Name: OpSend, Planned: n, Count: n, Rate: float64(n) / 2, Latency: LatencyOf(h)},
+			{Name: OpSend, Planned: n, Count: n, Completed: n, Rate: float64(n) / 2, Latency: LatencyOf(h)},
 		}}}
 		run.Finished = t0.Add(3 * time.Second)
 		w, err := Create(t.TempDir(), run)

@@ -243,6 +243,10 @@ func (d *decoder) silent(t Threshold) (message, hint string) {
 // known is false if a closed loop decides the number.
 func (d *decoder) samples(t Threshold) (planned float64, length time.Duration, known bool) {
 	known = true
+	drains := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Name == t.Phase && p.Drain })
+	if t.Metric == "rate" && (t.Op == "receive" || t.Op == "delivery") && !drains {
+		t.Phase = "" // consumers also receive the messages of earlier phases
+	}
 	for _, p := range d.plan.Phases {
 		if t.Phase != p.Name && (t.Phase != "" || p.Warmup) {
 			continue

@@ -131,7 +131,7 @@ type Fail struct {
 }
 
 // Every is something that happens every Period and lasts for For. The first time is one
-// Period after the warm-up. Period 0 means never.
+// Period after the warm-up, or earlier to keep several groups out of step. Period 0 means never.
 type Every struct {
 	Period, For time.Duration
 }

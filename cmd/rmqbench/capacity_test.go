@@ -296,7 +296,7 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 func TestBusyConsumers(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "desk", Members: 1, Threads: 4, Processing: workloads.Dist{A: 20_000}}}}
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpReceive, Count: 190}}}}}
+	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpReceive, Count: 400, Rate: 190}}}}}
 	var u results.StepUse
 	(&hunt{job: &job{plan: plan}, record: &results.Capacity{Phase: "rush"}}).consumers(run, &u)
 	if u.Consumer != "desk" || u.ConsumerBusy != 0.95 {
@@ -333,7 +333,7 @@ func TestCapacityDryRun(t *testing.T) {
 // What is held against the loopback are sends, of which a batch is one.
 func TestSendsOfAStep(t *testing.T) {
 	t.Parallel()
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Sends: 120}}}}}
+	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}}}}
 	var u results.StepUse
 	(&hunt{job: &job{plan: &workloads.Plan{}}, record: &results.Capacity{Phase: "rush"}}).messages(run, new(witness), &u)
 	if u.SendsSec != 60 {

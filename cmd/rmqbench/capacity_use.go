@@ -51,20 +51,19 @@ func syncs(settings map[string]string) bool {
 // messages tells how many there were, and how large.
 func (h *hunt) messages(run *results.Run, seen *witness, u *results.StepUse) {
 	for _, p := range run.Phases {
-		span := float64(p.EndMillis-p.StartMillis) / 1e3
 		for _, o := range p.Operations {
 			if o.Name == results.OpSend && o.Group == "" {
 				u.Planned += o.Planned
 			}
-			if p.Name != h.record.Phase || o.Group != "" || span <= 0 {
+			if p.Name != h.record.Phase || o.Group != "" {
 				continue
 			}
 			switch {
 			case o.Name == results.OpReceive:
-				u.DeliveredSec = float64(o.Count) / span
+				u.DeliveredSec = o.Rate
 			case o.Name == results.OpSend && o.Count > 0:
 				u.BodyBytes = float64(o.Bytes) / float64(o.Count)
-				u.SendsSec = float64(o.Sends) / span
+				u.SendsSec = o.SendRate()
 			}
 		}
 	}
@@ -133,14 +132,13 @@ func (h *hunt) consumers(run *results.Run, u *results.StepUse) {
 		if p.Name != h.record.Phase {
 			continue
 		}
-		span := float64(p.EndMillis-p.StartMillis) * 1e3
 		for _, c := range h.job.plan.Consumers {
 			for _, o := range p.Operations {
 				threads := float64(c.Members * max(1, c.Threads))
-				if o.Name != results.OpReceive || o.Group != judge.GroupName(h.job.plan, o.Name, c.Name) || threads == 0 || span <= 0 {
+				if o.Name != results.OpReceive || o.Group != judge.GroupName(h.job.plan, o.Name, c.Name) || threads == 0 {
 					continue
 				}
-				if busy := float64(o.Count) * c.Processing.Mean() / (threads * span); busy > u.ConsumerBusy {
+				if busy := o.Rate * c.Processing.Mean() / (threads * 1e6); busy > u.ConsumerBusy {
 					u.ConsumerBusy, u.Consumer = busy, c.Name
 				}
 			}

@@ -31,7 +31,7 @@ func TestGate(t *testing.T) {
 	}
 	base := filepath.Join(dir, "new", "base.json")
 	stdout, stderr, code := execute(t, "gate", before, "--baseline", base, "--update")
-	if code != 0 || !strings.Contains(stdout, "3 metrics of 5 runs") || !strings.Contains(stdout, base) {
+	if code != 0 || !strings.Contains(stdout, "4 metrics of 5 runs") || !strings.Contains(stdout, base) {
 		t.Fatalf("exit code %d\n%s%s", code, stdout, stderr)
 	}
 	kept, err := os.ReadFile(base)
@@ -41,7 +41,7 @@ func TestGate(t *testing.T) {
 	foreign := file("mine.md", "my notes\n")
 	readme := file("README.md", "# How we use rmqbench\n")
 	orders := file("orders.json", strings.Replace(string(kept), `"name":"w"`, `"name":"orders"`, 1))
-	older := file("older.json", strings.Replace(string(kept), "baseline/v2", "baseline/v1", 1))
+	older := file("older.json", strings.Replace(string(kept), "baseline/v3", "baseline/v1", 1))
 	fewer := file("fewer.json", regexp.MustCompile(`(?m)^ *{"name":"rush.send.p50".*\n`).ReplaceAllString(string(kept), ""))
 	gone := file("gone.json", strings.ReplaceAll(string(kept), `"name":"rush.`, `"name":"pause.`))
 	damaged := filepath.Join(dir, "damaged")
@@ -64,7 +64,7 @@ func TestGate(t *testing.T) {
 		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with --repeat", "can prove no regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "make it of these runs with --update"},
-		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v2", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
+		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
 		{[]string{before, "--baseline", older}, 2, "", "older.json: made by an older rmqbench"},
 		{[]string{before, "--baseline", older, "--update"}, 0, "older.json", ""},
 		{[]string{before, "--baseline", older}, 0, "No regression was found.", ""},

@@ -28,6 +28,7 @@ thresholds:
   - send.max <= 5ms
   - calm.web.send.p99 <= 1s
   - calm.send.rate >= 390/s per 1s
+  - calm.send.rate >= 39/s
 `
 
 // shards writes the runs of two generators with 200 sends each; those of the
@@ -45,7 +46,7 @@ func shards(t *testing.T, edit func(i int, r *results.Run)) []string {
 			Started: shardNow, Finished: shardNow.Add(10 * time.Second), Driver: "wire", Verdict: results.Verdict{Status: results.Valid},
 			Workload: results.Workload{Name: "sale", File: "sale.yaml", Text: mergedWorkload}, Profile: results.Profile{Name: "external", Kind: "external"},
 			Shard: &results.Shard{Index: i, Of: 2, Run: "r", Start: shardNow}, Ledger: results.Ledger{Sent: 200, Acked: 200},
-			Phases: []results.Phase{{Name: "calm", EndMillis: 10_000, Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Latency: results.LatencyOf(h)}}}},
+			Phases: []results.Phase{{Name: "calm", EndMillis: 10_000, Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Completed: 150, Latency: results.LatencyOf(h)}}}},
 		}
 		if edit != nil {
 			edit(i, run)
@@ -95,7 +96,7 @@ func TestMergeCommand(t *testing.T) {
 		}
 		got = append(got, th.Expression+" "+word+" "+th.Actual)
 	}
-	want := "calm.send.p99 <= 2ms failed 9.007ms; send.p99.9 <= 1s failed no samples; send.count >= 400 passed 400; lost == 0 failed not checked; send.max <= 5ms failed 9.007ms; calm.web.send.p99 <= 1s passed 9.007ms; calm.send.rate >= 390/s per 1s passed 400.0/s in the 1s until 1s"
+	want := "calm.send.p99 <= 2ms failed 9.007ms; send.p99.9 <= 1s failed no samples; send.count >= 400 passed 400; lost == 0 failed not checked; send.max <= 5ms failed 9.007ms; calm.web.send.p99 <= 1s passed 9.007ms; calm.send.rate >= 390/s per 1s passed 400.0/s in the 1s until 1s; calm.send.rate >= 39/s failed 30.0/s of 40.0/s offered"
 	if s := strings.Join(got, "; "); s != want {
 		t.Errorf("got  %s\nwant %s", s, want)
 	}

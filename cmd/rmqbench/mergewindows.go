@@ -32,7 +32,7 @@ func inWindows(t workloads.Threshold, plan *workloads.Plan, rec *results.Record)
 		}
 		v := float64(count)
 		if t.Metric == "rate" {
-			v = v * 1000 / float64(span)
+			v = results.PerSecond(count, time.Duration(span)*time.Millisecond)
 		}
 		if out.Actual == "no samples" || t.Worse(v, worst) {
 			until := (time.Duration(p.EndMillis) * time.Millisecond).Round(100 * time.Millisecond)

@@ -82,6 +82,8 @@ func otherSeries(own, kept *results.Run) string {
 		return "its workload"
 	case own.Workload.LongWarmUp != kept.Workload.LongWarmUp:
 		return "its warm-up, which nodes in Java get before the run now"
+	case own.RatesByDueTime != kept.RatesByDueTime:
+		return "its rates, which an older rmqbench counted by due time"
 	case own.Profile.Name != kept.Profile.Name || own.Profile.Kind != kept.Profile.Kind:
 		return fmt.Sprintf("its target (%s, asked for %s)", kept.Profile.Name, own.Profile.Name)
 	case own.Driver != kept.Driver:

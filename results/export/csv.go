@@ -86,6 +86,9 @@ func counts(r *results.Record) (all []results.Metric) {
 			}
 			add("planned", o.Planned, "")
 			add("count", o.Count, "")
+			if !r.Run.RatesByDueTime {
+				add("completed", o.Completed, "")
+			}
 			add("bytes", o.Bytes, "bytes")
 			for _, kind := range sorted(o.Errors) {
 				add("errors."+kind, o.Errors[kind], "")

@@ -125,6 +125,10 @@ type ProducerConfig struct {
 	Timeout     time.Duration
 	Transaction bool // messages will have a Transaction
 	Request     bool // messages will be requests
+	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of
+	// the topic's queues that the round robin skips at first, and the share of a period by which
+	// the driver's own periodic requests come early.
+	Stagger float64
 	// Done is called exactly once for every Send, from any goroutine. It must not block.
 	Done func(*Message, Result)
 }
@@ -192,6 +196,9 @@ type ConsumerConfig struct {
 	PullBatch    int  // messages asked for at once; 0: 32
 	MaxReconsume int  // retries before a message goes to the dead letter queue; 0: 16
 	Invisible    time.Duration
+	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a
+	// period by which the driver's own periodic requests, such as offset commits, come early.
+	Stagger float64
 	// Handle is called for every message, from up to Threads goroutines. It returns
 	// when the message has been processed. After an error the message is delivered
 	// again.

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -92,7 +91,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 			continue
 		}
 		if t.Phase != "" || !c.drains(p.Name) {
-			s.Span += time.Duration(p.EndMillis-p.StartMillis) * time.Millisecond
+			s.Span += p.Length()
 		}
 		for k := range p.Operations {
 			if o := &p.Operations[k]; o.Name == t.Op && o.Group == group {

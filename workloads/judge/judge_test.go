@@ -20,7 +20,7 @@ func TestFigures(t *testing.T) {
 		Phases: []results.Phase{
 			{Name: "warm", Warmup: true, EndMillis: 1000, Operations: []results.Operation{{Name: "send", Planned: 50, Count: 50}}},
 			{Name: "rush", StartMillis: 1000, EndMillis: 3000, Operations: []results.Operation{
-				{Name: "send", Planned: 10, Count: 8, Errors: map[string]int64{"a": 1, "b": 1}}, {Name: "receive", Planned: 8, Count: 6},
+				{Name: "send", Planned: 10, Count: 8, Completed: 6, Errors: map[string]int64{"a": 1, "b": 1}}, {Name: "receive", Planned: 8, Count: 6},
 				{Name: "send", Group: "web", Planned: 4, Count: 4}, {Name: "reply", Latency: results.Latency{Failed: 3}}}},
 			{Name: "rest", StartMillis: 3000, EndMillis: 9000},
 			{Name: "drain", StartMillis: 9000, EndMillis: 19_000}, // which the plan did not ask for
@@ -41,7 +41,7 @@ func TestFigures(t *testing.T) {
 		{workloads.Threshold{Op: "send", Metric: "count"}, 8, true},
 		{workloads.Threshold{Op: "send", Metric: "count", Phase: "warm"}, 50, true},
 		{workloads.Threshold{Op: "send", Metric: "count", Group: "web"}, 4, true},
-		{workloads.Threshold{Op: "send", Metric: "rate"}, 4, true},
+		{workloads.Threshold{Op: "send", Metric: "rate"}, 3, true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate"}, 0.2, true},
 		{workloads.Threshold{Op: "receive", Metric: "errorRate"}, 0.25, true},
 		{workloads.Threshold{Op: "reply", Metric: "errorRate"}, 0, false},

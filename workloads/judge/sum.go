@@ -18,6 +18,12 @@ type Sum struct {
 	Count   int64 // good answers
 	Failed  int64
 	Span    time.Duration
+
+	// Completed is the number of good answers that came within Span, whenever their messages
+	// were due. The other counts are of the messages that were due within Span.
+	Completed int64
+	// Offered is Planned if that is known from the schedule, and otherwise 0.
+	Offered int64
 }
 
 // Figure returns a metric by its name in thresholds. A latency that falls among failed
@@ -28,7 +34,7 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 	case "count":
 		return float64(s.Count), true
 	case "rate":
-		return float64(s.Count) / max(s.Span.Seconds(), 1e-9), s.Span > 0
+		return results.PerSecond(s.Completed, s.Span), s.Span > 0
 	case "errorRate":
 		return float64(s.Failed) / float64(max(1, s.Planned)), s.Planned > 0
 	}
@@ -57,6 +63,9 @@ func (s *Sum) Shown(t workloads.Threshold, v float64) string {
 		}
 		return fmt.Sprintf("not answered: %s of the messages had errors", share)
 	}
+	if t.Metric == "rate" && s.Offered > 0 {
+		return fmt.Sprintf("%s of %s offered", t.Shown(v), t.Shown(results.PerSecond(s.Offered, s.Span)))
+	}
 	return t.Shown(v)
 }
 
@@ -72,7 +81,9 @@ func (s *Sum) Samples() int64 {
 // misses: requests that failed are among the errors of sends, but not in their latencies.
 func (s *Sum) add(o *results.Operation, metric string) {
 	s.Planned += o.Planned
+	s.Offered += o.Planned
 	s.Count += o.Count
+	s.Completed += o.Completed
 	if metric != "errorRate" {
 		s.Failed += o.Latency.Failed
 		return

@@ -142,11 +142,11 @@ func TestClocksOfGenerators(t *testing.T) {
 		stamp(&m, from.runID, from.levels, from.targetClock.shared)
 		id, err := ReadIdentity(m.Body)
 		newMember(to.groups[0], 0).record(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
-		to.rec.collect(func(_, _ int, got *tally) {
-			if late := got.hist[deliveryError]; err != nil || late.count() != 1 || opPoint(late).Max != 0 {
-				t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.count(), opPoint(late).Max, got.negative[deliveryError])
-			}
-		})
+		var got tally
+		to.rec.collect(func(_, _ int, part *tally) { got.add(part) })
+		if late := got.hist[deliveryError]; err != nil || late.count() != 1 || opPoint(late).Max != 0 {
+			t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.count(), opPoint(late).Max, got.negative[deliveryError])
+		}
 	}
 }
 

@@ -22,7 +22,8 @@ type user struct {
 	p        *pacer
 	phase    int
 	m        driver.Message
-	think    *Sampler // nil: does not think
+	think    *Sampler      // nil: does not think
+	delay    time.Duration // of its first send: a part of a think time, so that users are out of step
 	answered chan driver.Outcome
 }
 
@@ -36,7 +37,9 @@ func (p *pacer) closedLoops(loops *sync.WaitGroup) {
 			for n := range p.e.share(a.Concurrency) {
 				u := &user{p: p, phase: k, answered: make(chan driver.Outcome, 1)}
 				if a.Think.Kind != "" {
-					u.think = NewSampler(a.Think, p.e.plan.Seed^uint64(n)<<20^uint64(k)<<40)
+					own := p.e.own(n)
+					u.think = NewSampler(a.Think, uint64(newStream(p.e.plan.Seed, purposeThink, uint64(p.group), uint64(k), uint64(own))))
+					u.delay = time.Duration(stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
 				}
 				loops.Go(u.run)
 			}
@@ -47,7 +50,7 @@ func (p *pacer) closedLoops(loops *sync.WaitGroup) {
 // run sends from the start of the phase to its end, and waits for its last answer.
 func (u *user) run() {
 	e := u.p.e
-	if !u.sleep(e.phases[u.phase].From - e.elapsed()) {
+	if !u.sleep(e.phases[u.phase].From + u.delay - e.elapsed()) {
 		return
 	}
 	for e.elapsed() < e.phases[u.phase].To && u.calls() {

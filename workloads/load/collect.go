@@ -180,8 +180,10 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 		receive.Count, receive.Planned = t.received, t.expected
 		p.Ops[results.OpReceive] = receive
 	}
-	if late := t.hist[deliveryError]; late.count() > 0 {
-		p.Ops[results.OpDelivery] = opPoint(late)
+	if n := t.hist[deliveryError].count() + t.negative[deliveryError]; n > 0 { // early messages have no latency
+		delivery := opPoint(t.hist[deliveryError])
+		delivery.Count = n
+		p.Ops[results.OpDelivery] = delivery
 	}
 	p.Steal = c.e.usage.machine.steal()
 	if len(c.e.plan.Consumers) > 0 && !c.e.sharded() {

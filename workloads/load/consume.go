@@ -48,15 +48,16 @@ func (m *member) record(id Identity, r *driver.Received, now time.Time) {
 	e := m.g.e
 	at := time.Duration(id.Intended - e.start.UnixNano())
 	phase := e.phaseAt(at)
+	completedIn := e.completionPhase(phase, now)
 	if id.Due == 0 {
-		m.lane.receive(phase, len(r.Body), now.Sub(e.start)-at)
+		m.lane.receive(phase, completedIn, len(r.Body), now.Sub(e.start)-at)
 		return
 	}
 	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano()) + e.targetClock.shared
 	if late < -e.targetClock.blur {
 		e.ledger.early(m.view, id, r)
 	}
-	m.lane.deliver(phase, len(r.Body), late)
+	m.lane.deliver(phase, completedIn, len(r.Body), late)
 }
 
 // worker simulates the processing of messages by sleeping. Sleeps end late, so each one
@@ -108,8 +109,8 @@ func (g *group) pause(now time.Time) time.Duration {
 	if every.Period <= 0 {
 		return d
 	}
-	at := now.Sub(g.e.start) - g.e.measuredFrom()
-	if at >= every.Period && at%every.Period < every.For && now.Sub(g.e.start) < g.e.loadEnd() {
+	at := now.Sub(g.e.start) - g.e.measuredFrom() - g.firstPause
+	if at >= 0 && at%every.Period < every.For && now.Sub(g.e.start) < g.e.loadEnd() {
 		d = max(d, every.For-at%every.Period)
 	}
 	return d

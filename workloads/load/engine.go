@@ -424,6 +424,24 @@ func (e *engine) phaseAt(at time.Duration) int {
 	return max(0, len(e.phases)-1)
 }
 
+// afterRun stands for the phase of an operation that completed when all phases were over.
+const afterRun = -1
+
+// completionPhase returns the phase that is running at now, or afterRun. The search begins at
+// due, the phase in which the operation was due, because it mostly completes there.
+func (e *engine) completionPhase(due int, now time.Time) int {
+	if isClosed(e.stopLoad) { // the last phase ended early
+		return afterRun
+	}
+	at := now.Sub(e.start)
+	for i := due; i < len(e.phases); i++ {
+		if at < e.phases[i].To {
+			return i
+		}
+	}
+	return afterRun
+}
+
 func (e *engine) longestTimeout() time.Duration {
 	var d time.Duration
 	for _, p := range e.plan.Producers {

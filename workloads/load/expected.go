@@ -35,6 +35,7 @@ func Figures(plan *workloads.Plan) []results.Metric {
 		p.CatchUp = &results.CatchUp{}
 		rec.Points = append(rec.Points, results.Point{
 			SpanMillis: 1, Phase: p.Name, Lag: map[string]int64{"": 0}, Nodes: map[string]results.NodePoint{"": {CPU: 1}},
+			Ops: map[string]results.OpPoint{results.OpSend: {Count: 1}},
 		})
 		add := func(name string, groups []string) {
 			for _, group := range groups {
@@ -43,6 +44,10 @@ func Figures(plan *workloads.Plan) []results.Metric {
 		}
 		if len(plan.Phases[i].Arrivals) > 0 {
 			add(results.OpSend, producers)
+		} else if !plan.Phases[i].Drain { // sends of earlier phases may complete in it
+			for _, group := range producers {
+				p.Operations = append(p.Operations, results.Operation{Name: results.OpSend, Group: group, Completed: 1})
+			}
 		}
 		add(results.OpReply, producers)
 		add(results.OpReceive, consumers)

@@ -66,8 +66,8 @@ func TestBatchesCountMessages(t *testing.T) {
 	m.Batch[2].Body = make([]byte, 100)
 	r.pacer(0).late(0, time.Millisecond, 5)
 	r.pacer(0).drop(0, 5)
-	s.done(m, &driver.Result{}, time.UnixMilli(3))
-	s.done(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"}, time.UnixMilli(7))
+	s.done(m, &driver.Result{}, time.UnixMilli(3), m.Phase)
+	s.done(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"}, time.UnixMilli(7), m.Phase)
 	got := collected(r, 1, 1).at(0, 0)
 	counts := []int64{
 		got.outcomes[driver.Acked], got.outcomes[driver.Busy], got.outcomes[driver.Dropped], got.errors(), got.acked,
@@ -83,12 +83,12 @@ func TestRequestsAndDelays(t *testing.T) {
 	t.Parallel()
 	r := newRecorder(1, 1, 0, 2)
 	m := &driver.Message{Intended: time.UnixMilli(0), Called: time.UnixMilli(1), Request: true}
-	r.lane(0, 0).done(m, &driver.Result{}, time.UnixMilli(5))
-	r.lane(0, 0).done(m, &driver.Result{Outcome: driver.NoReply}, time.UnixMilli(900))
+	r.lane(0, 0).done(m, &driver.Result{}, time.UnixMilli(5), 0)
+	r.lane(0, 0).done(m, &driver.Result{Outcome: driver.NoReply}, time.UnixMilli(900), 0)
 	in := r.lane(0, 1)
-	in.deliver(0, 10, 4*time.Millisecond)
-	in.deliver(0, 10, -3*time.Millisecond)
-	in.receive(0, 10, 7*time.Millisecond)
+	in.deliver(0, 0, 10, 4*time.Millisecond)
+	in.deliver(0, 0, 10, -3*time.Millisecond)
+	in.receive(0, 0, 10, 7*time.Millisecond)
 	f := collected(r, 1, 2)
 	sent, got := f.at(0, 0), f.at(0, 1)
 	if opPoint(sent.hist[replyLatency]).Max != 5003 || sent.hist[replyService].count() != 1 || sent.hist[sendLatency] != nil || sent.hist[sendError].count() != 1 {
@@ -110,10 +110,10 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 	acked, busy := &driver.Result{}, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
 	one := func() {
 		r.pacer(0).late(1, time.Millisecond, 1)
-		r.lane(0, 0).done(m, acked, now)
-		r.lane(0, 0).done(m, busy, now)
-		r.lane(0, 1).receive(1, 10, time.Millisecond)
-		r.lane(0, 1).deliver(1, 10, time.Millisecond)
+		r.lane(0, 0).done(m, acked, now, 1)
+		r.lane(0, 0).done(m, busy, now, 1)
+		r.lane(0, 1).receive(1, 1, 10, time.Millisecond)
+		r.lane(0, 1).deliver(1, 1, 10, time.Millisecond)
 	}
 	one()
 	if n := testing.AllocsPerRun(1000, one); n != 0 {
@@ -143,7 +143,7 @@ func TestRecorderGivesBack(t *testing.T) {
 	for phase := range phases {
 		for interval := range 4 {
 			for i := range 8 {
-				r.lane(i, 0).receive(phase, 1, time.Duration(interval+i)*time.Millisecond)
+				r.lane(i, 0).receive(phase, phase, 1, time.Duration(interval+i)*time.Millisecond)
 			}
 			r.collect(take)
 			most = max(most, alive())

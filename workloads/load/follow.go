@@ -47,7 +47,7 @@ func (f *follower) look(i int, now time.Duration, l *results.Ledger, outstanding
 	}
 	c.Received = l.Received - f.before
 	if d := now - f.from; d > 0 {
-		c.Rate = perSecond(c.Received, d)
+		c.Rate = results.PerSecond(c.Received, d)
 	}
 	if outstanding <= onTheWay {
 		c.Millis = (now - f.from).Milliseconds()

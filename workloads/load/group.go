@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,8 @@ type group struct {
 	index int // of the plan
 	c     *workloads.Consumer
 
+	firstPause, firstChurn time.Duration // after the warm-up
+
 	paused atomic.Int64 // no message is taken before this time, ns since 1970
 	replay atomic.Int64 // when a rewind first brought a message again, ns since 1970; 0: not yet
 
@@ -36,7 +37,23 @@ type group struct {
 }
 
 func newGroup(e *engine, index int) *group {
-	return &group{e: e, index: index, c: &e.plan.Consumers[index]}
+	c := &e.plan.Consumers[index]
+	pausing, churning := 0, 0 // groups before this one
+	for _, other := range e.plan.Consumers[:index] {
+		if other.Pause.Period > 0 {
+			pausing++
+		}
+		if other.Churn.Period > 0 {
+			churning++
+		}
+	}
+	return &group{e: e, index: index, c: c, firstPause: firstTime(c.Pause, pausing), firstChurn: firstTime(c.Churn, churning)}
+}
+
+// firstTime returns when the i-th of the groups with a periodic action first takes it: after
+// one period for the first group, and staggered within that period for the others.
+func firstTime(every workloads.Every, i int) time.Duration {
+	return every.Period - time.Duration(stagger(i)*float64(every.Period))
 }
 
 // atFirst is how many members the group has before anything is sent. An event at the very
@@ -189,6 +206,7 @@ func (g *group) config(m *member) driver.ConsumerConfig {
 		Group: g.e.names.of(c.Name), Instance: m.name, Topic: g.e.names.of(c.Topic), Tags: c.Tags, SQL: c.SQL,
 		Mode: modes[c.Mode], Together: g.together, Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
 		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible, Handle: m.handle,
+		Stagger: m.stagger,
 	}
 	if c.Reply.Kind != "" {
 		cfg.Reply = m.reply
@@ -247,7 +265,7 @@ func (g *group) churn(ctx context.Context) {
 	var doing sync.WaitGroup
 	defer doing.Wait()
 	every := g.c.Churn
-	for k, at := 0, g.e.measuredFrom()+every.Period; at < g.e.loadEnd() && g.e.wait(at); k, at = k+1, at+every.Period {
+	for k, at := 0, g.e.measuredFrom()+g.firstChurn; at < g.e.loadEnd() && g.e.wait(at); k, at = k+1, at+every.Period {
 		if k%g.e.shards() == g.e.cfg.Shard.Index {
 			doing.Go(func() {
 				g.e.recorded(at, results.Event{What: "churn", Group: g.c.Name}, func() (string, error) { return g.replace(ctx, every.For) })
@@ -338,6 +356,7 @@ type member struct {
 	view     int // of the ledger
 	name     string
 	slow     float64 // factor of its processing time
+	stagger  float64 // see driver.ConsumerConfig
 	lane     lane
 	workers  chan *worker
 	consumer driver.Consumer
@@ -353,12 +372,13 @@ func newMember(g *group, n int) *member {
 	m := &member{
 		g: g, view: e.ledger.view(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
 		lane: e.rec.lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
+		stagger: stagger(g.index*c.Members + e.own(n)),
 	}
 	if c.Reply.Kind != "" {
-		m.replies = NewSampler(c.Reply, e.plan.Seed^uint64(n))
+		m.replies = NewSampler(c.Reply, uint64(newStream(e.plan.Seed, purposeReplies, uint64(g.index), uint64(e.own(n)))))
 	}
 	for t := range threads {
-		seed := rand.New(rand.NewPCG(e.plan.Seed, uint64(g.index)<<32|uint64(n)<<16|uint64(t))).Uint64()
+		seed := uint64(newStream(e.plan.Seed, purposeProcessing, uint64(g.index), uint64(e.own(n)), uint64(t)))
 		w := &worker{sampler: NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w

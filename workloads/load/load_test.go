@@ -384,7 +384,7 @@ func TestThresholds(t *testing.T) {
 		{workloads.Threshold{Phase: "rush", Op: "send", Metric: "p99", Cmp: "<=", Value: 1000, Unit: "us"}, "1ms", true},
 		{workloads.Threshold{Op: "send", Metric: "p99", Cmp: "<", Value: 900, Unit: "us"}, "1ms", false},
 		{workloads.Threshold{Op: "send", Metric: "count", Cmp: "==", Value: 1980}, "1980", true},
-		{workloads.Threshold{Op: "send", Metric: "rate", Cmp: ">=", Value: 495, Unit: "/s"}, "495.0/s", true},
+		{workloads.Threshold{Op: "send", Metric: "rate", Cmp: ">=", Value: 495, Unit: "/s"}, "495.0/s of 500.0/s offered", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<=", Value: 0.01, Unit: "ratio"}, "1%", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<", Value: 0.01, Unit: "ratio"}, "1%", false},
 		{workloads.Threshold{Op: "send", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us"}, "not answered: 1% of the messages had errors", false},

@@ -92,7 +92,7 @@ func (i *instance) done(m *driver.Message, r driver.Result) {
 	if n := i.e.ledger.resolve(m, &r); n > 0 {
 		i.e.keep(m, n, now)
 	}
-	i.lane.done(m, &r, now)
+	i.lane.done(m, &r, now, i.e.completionPhase(m.Phase, now))
 	if r.Code != 0 && r.Outcome != driver.Acked {
 		i.e.refusals.add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
 	}

@@ -28,6 +28,16 @@ func (s *stripe) tally(phase, stream int) *tally {
 	return *at
 }
 
+// complete counts operations for the throughput of the phase in which they completed.
+func (s *stripe) complete(phase, stream int, c completions) {
+	if phase == afterRun {
+		return
+	}
+	t := s.tally(phase, stream)
+	t.used = true
+	t.completed.add(c)
+}
+
 // take returns what was measured since the last take. The collector calls it, and returns
 // the tallies clean before it calls take again.
 func (s *stripe) take() *grid[*tally] {
@@ -94,9 +104,9 @@ func (l lane) drop(phase, n int) {
 	l.stripe.mu.Unlock()
 }
 
-// done records the outcome of a send, which became known at now. It counts for each message
-// of a batch.
-func (l lane) done(m *driver.Message, r *driver.Result, now time.Time) {
+// done records the outcome of a send, which became known at now, in phase completedIn. It
+// counts for each message of a batch.
+func (l lane) done(m *driver.Message, r *driver.Result, now time.Time, completedIn int) {
 	latency, service, n := now.Sub(m.Intended), now.Sub(m.Called), int64(m.Messages())
 	l.stripe.mu.Lock()
 	defer l.stripe.mu.Unlock()
@@ -109,8 +119,10 @@ func (l lane) done(m *driver.Message, r *driver.Result, now time.Time) {
 		}
 		return
 	}
-	t.acked += payload(m)
+	bytes := payload(m)
+	t.acked += bytes
 	t.sends++
+	l.stripe.complete(completedIn, l.stream, completions{acked: n, sends: 1, bytes: bytes})
 	if m.Request {
 		t.record(replyLatency, latency, n)
 		t.record(replyService, service, n)
@@ -120,19 +132,24 @@ func (l lane) done(m *driver.Message, r *driver.Result, now time.Time) {
 	t.record(sendService, service, n)
 }
 
-// receive records a first delivery, d after the intended time.
-func (l lane) receive(phase, payload int, d time.Duration) {
-	l.arrived(phase, payload, receiveLatency, d)
+// receive records a first delivery in phase completedIn, d after the intended time.
+func (l lane) receive(phase, completedIn, payload int, d time.Duration) {
+	l.arrived(phase, completedIn, payload, receiveLatency, d)
 }
 
 // deliver records the first delivery of a delayed message, d after it was due. With a
 // negative d the message came too early, which is recorded separately.
-func (l lane) deliver(phase, payload int, d time.Duration) {
-	l.arrived(phase, payload, deliveryError, d)
+func (l lane) deliver(phase, completedIn, payload int, d time.Duration) {
+	l.arrived(phase, completedIn, payload, deliveryError, d)
 }
 
-func (l lane) arrived(phase, payload int, m measure, d time.Duration) {
+func (l lane) arrived(phase, completedIn, payload int, m measure, d time.Duration) {
+	one := completions{received: 1}
+	if m == deliveryError {
+		one.delayed = 1
+	}
 	l.stripe.mu.Lock()
+	l.stripe.complete(completedIn, l.stream, one)
 	t := l.stripe.tally(phase, l.stream)
 	t.received++
 	t.payload += int64(payload)

@@ -18,12 +18,12 @@ func TestNegativeTimesAreCounted(t *testing.T) {
 	t.Parallel()
 	r := newRecorder(1, 1, 0, 1)
 	s := r.lane(0, 0)
-	s.receive(0, 100, -time.Millisecond)
-	s.receive(0, 100, 3*time.Millisecond)
-	s.receive(0, 100, 20*time.Hour) // by a group that was away
+	s.receive(0, 0, 100, -time.Millisecond)
+	s.receive(0, 0, 100, 3*time.Millisecond)
+	s.receive(0, 0, 100, 20*time.Hour) // by a group that was away
 	var all tally
 	r.collect(func(_, _ int, t *tally) { all.add(t) })
-	op := receivedBy("", 0, &all, time.Second)[0]
+	op := receivedBy("", 0, &all)[0]
 	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
 		t.Errorf("operation %+v", op)
 	}
@@ -45,11 +45,11 @@ func TestCollectLosesNothing(t *testing.T) {
 				m := &driver.Message{Phase: i * phases / each, Intended: time.UnixMicro(0), Called: time.UnixMicro(1), Body: make([]byte, 10)}
 				switch i % 5 {
 				case 0:
-					s.done(m, &driver.Result{Outcome: driver.Rejected, Code: 14}, time.UnixMicro(9))
+					s.done(m, &driver.Result{Outcome: driver.Rejected, Code: 14}, time.UnixMicro(9), m.Phase)
 				case 1:
 					s.drop(m.Phase, 1)
 				default:
-					s.done(m, &driver.Result{}, time.UnixMicro(int64(i%100)+1))
+					s.done(m, &driver.Result{}, time.UnixMicro(int64(i%100)+1), m.Phase)
 				}
 			}
 		})
@@ -113,9 +113,9 @@ func BenchmarkRecord(b *testing.B) {
 	m := &driver.Message{Intended: now.Add(-3 * time.Millisecond), Called: now.Add(-2 * time.Millisecond), Body: make([]byte, 1024)}
 	acked, refused := &driver.Result{}, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
 	for name, f := range map[string]func(i int64){
-		"send":    func(i int64) { pacer.late(0, time.Duration(i%5000)*1000, 1); sender.done(m, acked, now) },
-		"refusal": func(int64) { sender.done(m, refused, now) },
-		"receive": func(i int64) { receiver.receive(0, 1024, time.Duration(i%9000)*1000) },
+		"send":    func(i int64) { pacer.late(0, time.Duration(i%5000)*1000, 1); sender.done(m, acked, now, 0) },
+		"refusal": func(int64) { sender.done(m, refused, now, 0) },
+		"receive": func(i int64) { receiver.receive(0, 0, 1024, time.Duration(i%9000)*1000) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

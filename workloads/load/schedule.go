@@ -28,7 +28,7 @@ type Arrival struct {
 //
 // Constant arrivals lie where Λ is c, c+1, c+2 …, so that each stretch of time has as
 // many arrivals as the rate says; c, below 1, is left over from the previous constant
-// phase. Poisson arrivals lie where Λ is E₁, E₁+E₂, …, with independent exponential Eᵢ
+// phase, and is at first the group's offset (see stagger). Poisson arrivals lie where Λ is E₁, E₁+E₂, …, with independent exponential Eᵢ
 // of mean 1: a unit process stretched in time is the process of rate r (time rescaling
 // theorem). It has no memory, so it starts anew in each phase. With batches of n
 // messages Λ counts messages, so all steps in Λ are n times as long; if a constant
@@ -47,6 +47,7 @@ type Schedule struct {
 	phase  int     // current
 	piece  int     // current, within the phase
 	sum    float64 // Λ of the next arrival within the phase
+	offset float64 // Λ of the first constant arrival; keeps the groups of a plan out of step
 	gaps   stream  // random numbers for the current Poisson phase
 	number int64
 	last   time.Duration
@@ -80,10 +81,12 @@ const hair = 1e-6
 func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedule(plan, g, 0, 1) }
 
 // NewShardSchedule returns what one of several generators sends: every of-th arrival of
-// producer group g, beginning with number shard. Times and indices are those of the whole
-// schedule, which all shards together make up.
+// producer group g, beginning with number (shard+g) mod of, so that a generator does not send
+// for all groups at once and then for none. Times and indices are those of the whole schedule,
+// which all shards together make up.
 func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
-	s := &Schedule{batch: batchOf(plan, g), share: int64(shard), shares: int64(max(1, of))}
+	s := &Schedule{batch: batchOf(plan, g), share: int64((shard + g) % max(1, of)), shares: int64(max(1, of))}
+	s.offset = stagger(g) * float64(s.batch)
 	start := time.Duration(0)
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
@@ -94,7 +97,7 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 		}
 		s.phases = append(s.phases, d)
 	}
-	s.enter(0, 0)
+	s.enter(0, s.offset)
 	return s
 }
 
@@ -184,9 +187,13 @@ func (d *demandPhase) add(a, b, limit time.Duration, p, q float64) {
 // arrival.
 func (s *Schedule) enter(i int, carry float64) {
 	s.phase, s.piece, s.sum = i, 0, carry
-	if i < len(s.phases) && s.phases[i].poisson {
+	switch {
+	case i == len(s.phases):
+	case s.phases[i].poisson:
 		s.gaps = s.phases[i].seed
 		s.sum = s.gap()
+	case len(s.phases[i].trace) > 0: // recorded times have no offset
+		s.sum = max(0, carry-s.offset)
 	}
 }
 
@@ -222,6 +229,9 @@ func (s *Schedule) step() (a Arrival, ok bool) {
 		carry := 0.
 		if !p.poisson && s.sum-p.total > hair {
 			carry = s.sum - p.total
+		}
+		if p.poisson || len(p.trace) > 0 {
+			carry = max(carry, s.offset)
 		}
 		s.enter(s.phase+1, carry)
 	}

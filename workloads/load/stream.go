@@ -21,7 +21,16 @@ const (
 	purposePadding
 	purposeFates
 	purposeFailing
+	purposeThink
+	purposeReplies
+	purposeProcessing
 )
+
+// stagger returns the phase offset of the i-th of several periodic generators, as a share of
+// their period in [0, 1). Independent clients do not act in step, but simulated ones that start
+// together would. The multiples of the golden ratio are spread evenly over the period for any
+// run of consecutive i, so the number of generators need not be known. The first has offset 0.
+func stagger(i int) float64 { return float64((uint64(i)*golden)>>11) / (1 << 53) }
 
 func newStream(coordinates ...uint64) stream {
 	s := stream(0)

@@ -92,35 +92,36 @@ func (e *engine) phaseResult(i int) (results.Phase, bool) {
 		Closed: hasClosedLoop(&p.Phase, ""), Operations: []results.Operation{}, CatchUp: e.follower.phases[i],
 	}
 	if planned := sumCounters(e.planned.phase(i)); planned > 0 || !p.Drain {
-		out.Operations = append(out.Operations, e.sendOperations(i, planned, total, to-from)...)
+		out.Operations = append(out.Operations, e.sendOperations(i, planned, total)...)
 	}
 	if len(e.plan.Consumers) > 0 && (!p.Drain || total.received > 0) {
-		out.Operations = append(out.Operations, e.receiveOperations(i, total, to-from)...)
+		out.Operations = append(out.Operations, e.receiveOperations(i, total)...)
 	}
+	out.SetRates()
 	return out, true
 }
 
 // sendOperations returns the sends and requests of a phase: in total and, if there are
 // several producer groups, for each.
-func (e *engine) sendOperations(i int, planned int64, total *tally, d time.Duration) []results.Operation {
+func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Operation {
 	asked, requests := new(tally), int64(0)
 	var groups []results.Operation
 	for g := range e.plan.Producers {
 		p, t, n := &e.plan.Producers[g], e.totals.at(i, g), e.planned.at(i, g).Load()
-		if n == 0 {
+		if n == 0 && t.completed.acked == 0 {
 			continue
 		}
 		if !p.Request {
-			groups = append(groups, sentBy(p.Name, n, t, t.errors(), d))
+			groups = append(groups, sentBy(p.Name, n, t, t.errors()))
 			continue
 		}
 		asked.add(t)
 		requests += n
-		groups = append(groups, sentBy(p.Name, n, t, 0, d), repliedTo(p.Name, n, t, d))
+		groups = append(groups, sentBy(p.Name, n, t, 0), repliedTo(p.Name, n, t))
 	}
-	out := []results.Operation{sentBy("", planned, total, total.errors()-asked.errors(), d)}
-	if requests > 0 {
-		out = append(out, repliedTo("", requests, asked, d))
+	out := []results.Operation{sentBy("", planned, total, total.errors()-asked.errors())}
+	if requests > 0 || asked.completed.acked > 0 {
+		out = append(out, repliedTo("", requests, asked))
 	}
 	if len(e.plan.Producers) > 1 {
 		out = append(out, groups...)
@@ -130,10 +131,10 @@ func (e *engine) sendOperations(i int, planned int64, total *tally, d time.Durat
 
 // sentBy returns the sends of a group. failed is how many of them have no latency because
 // they failed: requests have none in any case, but that of their replies.
-func sentBy(group string, planned int64, t *tally, failed int64, d time.Duration) results.Operation {
+func sentBy(group string, planned int64, t *tally, failed int64) results.Operation {
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.outcomes[driver.Acked], Errors: t.failures(),
-		Rate: perSecond(t.outcomes[driver.Acked], d), Bytes: t.acked, Sends: t.sends,
+		Completed: t.completed.acked, Bytes: t.acked, Sends: t.sends,
 		Latency: results.LatencyOfDue(t.hist[sendLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[sendService].export(), failed),
 		ErrorLatency: results.LatencyOf(t.hist[sendError].export()),
 		NegativeTime: t.negative[sendLatency] + t.negative[sendService] + t.negative[sendError],
@@ -141,10 +142,10 @@ func sentBy(group string, planned int64, t *tally, failed int64, d time.Duration
 }
 
 // repliedTo returns the replies to requests.
-func repliedTo(group string, planned int64, t *tally, d time.Duration) results.Operation {
+func repliedTo(group string, planned int64, t *tally) results.Operation {
 	n, failed := t.hist[replyLatency].count(), t.errors()
 	return results.Operation{
-		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.failures(), Rate: perSecond(n, d),
+		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.failures(), Completed: t.completed.acked,
 		Latency: results.LatencyOfDue(t.hist[replyLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[replyService].export(), failed),
 		NegativeTime: t.negative[replyLatency] + t.negative[replyService],
 	}
@@ -152,12 +153,12 @@ func repliedTo(group string, planned int64, t *tally, d time.Duration) results.O
 
 // receiveOperations returns what consumers received of the messages of a phase: in total
 // and, if there are several consumer groups, for each.
-func (e *engine) receiveOperations(i int, total *tally, d time.Duration) []results.Operation {
-	out := receivedBy("", total.expected, total, d)
+func (e *engine) receiveOperations(i int, total *tally) []results.Operation {
+	out := receivedBy("", total.expected, total)
 	for g := range e.plan.Consumers {
 		t := e.totals.at(i, len(e.plan.Producers)+g)
-		if len(e.plan.Consumers) > 1 && (t.expected > 0 || t.received > 0) {
-			out = append(out, receivedBy(e.plan.Consumers[g].Name, t.expected, t, d)...)
+		if len(e.plan.Consumers) > 1 && (t.expected > 0 || t.received > 0 || t.completed.received > 0) {
+			out = append(out, receivedBy(e.plan.Consumers[g].Name, t.expected, t)...)
 		}
 	}
 	return out
@@ -165,27 +166,20 @@ func (e *engine) receiveOperations(i int, total *tally, d time.Duration) []resul
 
 // receivedBy returns a receive operation and, if messages were delayed, a delivery
 // operation.
-func receivedBy(group string, expected int64, t *tally, d time.Duration) []results.Operation {
+func receivedBy(group string, expected int64, t *tally) []results.Operation {
 	receive := results.Operation{
 		Name: results.OpReceive, Group: group, Planned: expected, Count: t.received, Errors: map[string]int64{},
-		Rate: perSecond(t.received, d), Bytes: t.payload, Latency: results.LatencyOf(t.hist[receiveLatency].export()),
+		Completed: t.completed.received, Bytes: t.payload, Latency: results.LatencyOf(t.hist[receiveLatency].export()),
 		NegativeTime: t.negative[receiveLatency],
 	}
 	n, early := t.hist[deliveryError].count(), t.negative[deliveryError]
-	if t.delayed+n+early == 0 {
+	if t.delayed+n+early+t.completed.delayed == 0 {
 		return []results.Operation{receive}
 	}
 	return []results.Operation{receive, {
 		Name: results.OpDelivery, Group: group, Planned: t.delayed, Count: n + early, Errors: map[string]int64{},
-		Rate: perSecond(n+early, d), Latency: results.LatencyOf(t.hist[deliveryError].export()),
+		Completed: t.completed.delayed, Latency: results.LatencyOf(t.hist[deliveryError].export()),
 	}}
-}
-
-func perSecond(n int64, d time.Duration) float64 {
-	if d <= 0 {
-		return 0
-	}
-	return float64(n) / d.Seconds()
 }
 
 // merged adds up all phases, and separately those that count, without warm-up.

@@ -28,7 +28,26 @@ var logNames = [numMeasures]string{
 	results.LogReceive, results.LogDelivery, results.LogEarly, results.LogLateness,
 }
 
-// tally is what was measured of the messages of one stream in one phase.
+// completions counts the operations that succeeded during a phase or window, whichever phase
+// they were due in. All throughput is computed from it.
+type completions struct {
+	acked    int64 // messages
+	sends    int64 // that the acknowledged messages took; a batch is one
+	bytes    int64 // acknowledged payload
+	received int64 // first deliveries
+	delayed  int64 // those of delayed messages among them
+}
+
+func (c *completions) add(o completions) {
+	c.acked += o.acked
+	c.sends += o.sends
+	c.bytes += o.bytes
+	c.received += o.received
+	c.delayed += o.delayed
+}
+
+// tally is what was measured of one stream in one phase. Every field but completed is about
+// the messages that were due in the phase, whenever they completed.
 type tally struct {
 	hist     [numMeasures]*histogram // nil until there is a sample
 	negative [numMeasures]int64      // number of times below zero; for deliveryError, of early messages
@@ -41,6 +60,8 @@ type tally struct {
 	sends    int64           // acknowledged sends, each of a message or a batch
 	payload  int64           // payload bytes received
 	used     bool
+
+	completed completions
 }
 
 // record records the time of n messages.
@@ -86,6 +107,7 @@ func (t *tally) add(from *tally) {
 	t.acked += from.acked
 	t.sends += from.sends
 	t.payload += from.payload
+	t.completed.add(from.completed)
 }
 
 // reset forgets what was measured and keeps the memory.

@@ -56,22 +56,23 @@ func (e *engine) samples(op, group string, keep func(phase string) bool) *hdrhis
 func summed(op string, t *tally) *judge.Sum {
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{Times: t.hist[sendLatency].export(), Count: t.outcomes[driver.Acked], Failed: t.errors()}
+		return &judge.Sum{Times: t.hist[sendLatency].export(), Count: t.outcomes[driver.Acked], Completed: t.completed.acked, Failed: t.errors()}
 	case results.OpReply:
-		return &judge.Sum{Times: t.hist[replyLatency].export(), Count: t.hist[replyLatency].count(), Failed: t.errors()}
+		return &judge.Sum{Times: t.hist[replyLatency].export(), Count: t.hist[replyLatency].count(), Completed: t.completed.acked, Failed: t.errors()}
 	case results.OpReceive:
-		return &judge.Sum{Times: t.hist[receiveLatency].export(), Count: t.received}
+		return &judge.Sum{Times: t.hist[receiveLatency].export(), Count: t.received, Completed: t.completed.received}
 	}
 	n := t.hist[deliveryError].count() + t.negative[deliveryError] // early messages are counted there, without a time
-	return &judge.Sum{Times: t.hist[deliveryError].export(), Count: n}
+	return &judge.Sum{Times: t.hist[deliveryError].export(), Count: n, Completed: t.completed.delayed}
 }
 
 // window checks a threshold in each stretch of a given length. A stretch has the
 // messages that were completed in it, even if they were due earlier. The first stretch
 // begins with the phase or, without one, with the first phase after the warm-up. The
 // last stretch, in which the phase ends, also has all results that come after it: alone
-// they would be a stretch of nothing but slow and failed messages. Counts and rates are
-// checked only in stretches that are over by the end of the phase.
+// they would be a stretch of nothing but slow and failed messages. Counts and rates include
+// the messages of earlier phases, and are checked only in stretches that are over by the end
+// of the phase.
 type window struct {
 	workloads.Threshold
 	streams  []bool
@@ -162,7 +163,10 @@ func (w *window) end(at time.Duration, last bool) {
 
 func (w *window) judge(at time.Duration) {
 	s := summed(w.Op, &w.tally)
-	s.Planned, s.Span = completed(&w.tally), at-w.began
+	s.Planned, s.Span = completed(&w.tally), min(at, w.to)-w.began
+	if w.Metric == "count" {
+		s.Count = s.Completed
+	}
 	v, ok := s.Figure(w.Metric)
 	if ok && !w.Holds(v) && !w.missed {
 		w.blamed = w.blame()

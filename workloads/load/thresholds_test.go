@@ -81,6 +81,7 @@ func TestWindowBounds(t *testing.T) {
 		for range n {
 			s.record(sendLatency, d, 1)
 			s.outcomes[0]++
+			s.completed.acked++
 		}
 		for _, w := range windows {
 			w.add(phase, stream, &s)

@@ -97,8 +97,8 @@ func (e *engine) limitsReached() []string {
 			continue
 		}
 		t := sumTallies(e.totals.phase(i))
-		sends.see(p.Name, perSecond(t.sends, to-from))
-		bytes.see(p.Name, perSecond(t.acked, to-from))
+		sends.see(p.Name, results.PerSecond(t.completed.sends, to-from))
+		bytes.see(p.Name, results.PerSecond(t.completed.bytes, to-from))
 	}
 	return atLimits(e.cfg.Calibration, sends, bytes)
 }

@@ -171,7 +171,7 @@ func judgedEngine(t *testing.T, change func(*workloads.Plan, *Config)) *engine {
 }
 
 func acked(n int64, bytes int64) *tally {
-	t := &tally{used: true, acked: bytes, sends: n}
+	t := &tally{used: true, completed: completions{acked: n, sends: n, bytes: bytes}}
 	t.outcomes[driver.Acked] = n
 	t.hist[sendLatency] = recorded(n-1, 1000, 1000)
 	return t
@@ -213,7 +213,7 @@ func TestVerdict(t *testing.T) {
 		{"below the limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
 			func(e *engine) { *e.totals.at(1, 0) = *acked(1798, 0) }, results.Valid, ""},
 		{"batches are one send", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(1800, 0); e.totals.at(1, 0).sends = 180 }, results.Valid, ""},
+			func(e *engine) { *e.totals.at(1, 0) = *acked(1800, 0); e.totals.at(1, 0).completed.sends = 180 }, results.Valid, ""},
 		{"warm-up at the limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
 			func(e *engine) { *e.totals.at(0, 0) = *acked(18_000, 0) }, results.Valid, ""},
 		{"disk limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },

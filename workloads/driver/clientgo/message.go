@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 
 	"github.com/apache/rocketmq-client-go/v2/primitive"
-	client "github.com/apache/rocketmq-client-go/v2/producer"
 
 	"rmqbench/workloads/driver"
 )
@@ -74,22 +73,24 @@ func (out *outgoing) where(r driver.Result) driver.Result {
 
 // selector chooses queues in turn as the client does, unless the message names its queue.
 type selector struct {
-	client.QueueSelector
-	asked *atomic.Bool // set once the client has a route
+	stagger float64 // see driver.ProducerConfig
+	turns   *atomic.Int64
+	asked   *atomic.Bool // set once the client has a route
 }
 
-func newSelector() selector {
-	return selector{client.NewRoundRobinQueueSelector(), new(atomic.Bool)}
+func newSelector(stagger float64) selector {
+	return selector{stagger, new(atomic.Int64), new(atomic.Bool)}
 }
 
-func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue, lastBroker string) *primitive.MessageQueue {
+func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue, _ string) *primitive.MessageQueue {
 	s.asked.Store(true)
 	var chosen *primitive.MessageQueue
 	switch want := m.Queue.QueueId; want {
 	case noQueue:
 		return nil
 	case anyQueue:
-		chosen = s.QueueSelector.Select(m, queues, lastBroker)
+		n := s.turns.Add(1) + int64(s.stagger*float64(len(queues)))
+		chosen = queues[n%int64(len(queues))]
 	default:
 		chosen = queues[want%len(queues)]
 	}

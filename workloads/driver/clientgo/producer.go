@@ -45,7 +45,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = defaultTimeout
 	}
-	queues := newSelector()
+	queues := newSelector(cfg.Stagger)
 	s, err := newSender(&cfg,
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstanceName(cfg.Instance),
 		client.WithRetry(0), client.WithSendMsgTimeout(cfg.Timeout), client.WithCompressMsgBodyOverHowmuch(neverCompress),

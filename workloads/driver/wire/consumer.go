@@ -178,7 +178,8 @@ func signal(c chan struct{}) {
 }
 
 func (c *consumer) upkeep() {
-	beat, balance, commit, lock := time.NewTicker(heartbeatEvery), time.NewTicker(rebalanceEvery), time.NewTicker(commitEvery), time.NewTicker(lockEvery)
+	beat, balance := newTicker(heartbeatEvery, c.cfg.Stagger), newTicker(rebalanceEvery, c.cfg.Stagger)
+	commit, lock := newTicker(commitEvery, c.cfg.Stagger), newTicker(lockEvery, c.cfg.Stagger)
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
 	for _, t := range []interface{ Stop() }{beat, balance, commit, lock} {
 		defer t.Stop()

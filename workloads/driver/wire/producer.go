@@ -88,6 +88,7 @@ func (p *producer) send(m *driver.Message, gather bool) {
 		p.askRoute()
 		return
 	}
+	n += int64(p.cfg.Stagger * float64(len(queues)))
 	if m.Queue >= 0 {
 		n = int64(m.Queue)
 	}
@@ -118,7 +119,7 @@ func (p *producer) askRoute() { signal(p.stale) }
 
 // maintain keeps the route up to date.
 func (p *producer) maintain() {
-	look := time.NewTicker(routeEvery)
+	look := newTicker(routeEvery, p.cfg.Stagger)
 	defer look.Stop()
 	retry := time.NewTimer(0)
 	defer retry.Stop()
@@ -159,7 +160,7 @@ func (p *producer) quietly(f func(context.Context) error) error {
 // pass replies to it. A master that stands still takes a heartbeat for seconds without an
 // answer, and must not delay the look for its successor.
 func (p *producer) appear() {
-	beat := time.NewTicker(heartbeatEvery)
+	beat := newTicker(heartbeatEvery, p.cfg.Stagger)
 	defer beat.Stop()
 	for {
 		select {
