@@ -206,7 +206,9 @@ func (p *puller) askCommitted() (int64, error) {
 	if p.c.cfg.FromLast && p.q.Topic == p.c.topics[0] {
 		return askOffset(ctx, p.c.client, q, protocol.CodeGetMaxOffset)
 	}
-	return askOffset(ctx, p.c.client, q, protocol.CodeGetMinOffset)
+	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull.
+	// Asking for the first offset needs the permission Get, which a consumer need not have.
+	return 0, nil
 }
 
 func (c *consumer) remembered(q protocol.MessageQueue) (int64, bool) {
