@@ -62,11 +62,10 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 	}
 	err = errors.New("no broker has an address")
 	for _, broker := range slices.Sorted(slices.Values(where.brokers())) {
-		addr := where.anyAddr(broker)
-		if addr == "" {
+		if where.anyAddr(broker) == "" {
 			continue
 		}
-		resp, failed := p.ask(ctx, addr, &protocol.Command{Code: protocol.CodeAuthGetUser, Fields: protocol.Fields{{Key: "username", Value: name}}})
+		resp, addr, failed := p.askBroker(ctx, where, broker, &protocol.Command{Code: protocol.CodeAuthGetUser, Fields: protocol.Fields{{Key: "username", Value: name}}})
 		switch {
 		case failed == nil && len(resp.Body) > 0:
 			return p.withList(ctx, addr, name, resp)

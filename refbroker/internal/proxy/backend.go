@@ -51,11 +51,26 @@ func checked(resp *protocol.Command, err error, fine ...int32) (*protocol.Comman
 // suspect asks for routes again after an error that may come from an old route: the broker
 // may have died, is no longer the master, or has lost the queue of a static topic.
 func (p *Proxy) suspect(err error, names ...string) {
-	if isSilence(err) || protocol.Refused(err, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue) {
+	if isSilence(err) || protocol.Refused(err, staleRouteCodes...) {
 		for _, name := range names {
 			p.routes.doubt(name)
 		}
 	}
+}
+
+// staleRouteCodes are the response codes that may mean that a request belongs on another broker.
+// A master that has become a slave rejects sends with SYSTEM_BUSY.
+var staleRouteCodes = []int32{protocol.RespSystemBusy, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue}
+
+// relayRoute returns the route of a topic for a remoting client. If a broker has no master in it,
+// one may be elected at any moment, so the route is refreshed for the next request. No error would
+// cause that: slaves serve pulls, and clients do not send without a master.
+func (p *Proxy) relayRoute(ctx context.Context, topic string) (*route, error) {
+	r, err := p.routes.get(ctx, topic)
+	if err == nil && slices.ContainsFunc(r.data.BrokerDatas, func(b protocol.BrokerData) bool { return b.BrokerAddrs[0] == "" }) {
+		p.routes.doubt(topic)
+	}
+	return r, err
 }
 
 // isSilence reports whether err means that a node did not answer.
@@ -82,16 +97,32 @@ func (p *Proxy) askAny(ctx context.Context, r *route, cmd *protocol.Command) (*p
 		names[0], names[own] = names[own], names[0]
 	}
 	for _, name := range names {
-		addr := r.anyAddr(name)
-		if addr == "" {
+		if r.anyAddr(name) == "" {
 			continue
 		}
 		var resp *protocol.Command
-		if resp, err = p.ask(ctx, addr, cmd); err == nil || isGone(err) {
+		if resp, _, err = p.askBroker(ctx, r, name, cmd); err == nil || isGone(err) {
 			return resp, err
 		}
 	}
 	return nil, err
+}
+
+// askBroker sends a read-only request to a broker of a cached route, and returns the response and
+// the address that it used. If the broker does not respond, the route may predate a failover:
+// askBroker then refreshes it, and repeats the request if the broker has another address now.
+func (p *Proxy) askBroker(ctx context.Context, r *route, name string, cmd *protocol.Command) (resp *protocol.Command, addr string, err error) {
+	addr = r.anyAddr(name)
+	if resp, err = p.ask(ctx, addr, cmd); !isSilence(err) {
+		return resp, addr, err
+	}
+	fresh, noRoute := p.routes.reload(ctx, r.topic)
+	if noRoute != nil || fresh.anyAddr(name) == "" || fresh.anyAddr(name) == addr {
+		return nil, addr, err
+	}
+	addr = fresh.anyAddr(name)
+	resp, err = p.ask(ctx, addr, cmd)
+	return resp, addr, err
 }
 
 // The types of messages that a topic accepts: the values of its attribute message.type.

@@ -177,6 +177,22 @@ func (c *cache[V]) forget(name string, err error) {
 	})
 }
 
+// reload asks for the value of a name again and waits for the response. Like get, it returns the
+// old value if there is no response.
+func (c *cache[V]) reload(ctx context.Context, name string) (V, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entry(name, time.Now())
+	if e.err == nil {
+		c.ask(name, e)
+		if err := c.wait(ctx, e.answer); err != nil {
+			var none V
+			return none, err
+		}
+	}
+	return e.value, e.err
+}
+
 // doubt asks for the value of a name again at once. Until there is an answer, the old value stays.
 func (c *cache[V]) doubt(name string) {
 	c.mu.Lock()

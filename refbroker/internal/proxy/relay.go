@@ -76,6 +76,7 @@ func (p *Proxy) startRelay(encrypted *tls.Config, who *protocol.Credentials) err
 	r.handle(all, (*session).forward, relayed...)
 	r.handle(all, (*session).send, protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage)
 	r.handle(all, (*session).lock, protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ)
+	r.handle(all, (*session).queryAssignment, protocol.CodeQueryAssignment)
 	r.handle(all, (*session).toAny, protocol.CodeCheckClientConfig)
 	r.handle(all, (*session).connections, protocol.CodeGetConsumerConnectionList)
 	r.handle(all, (*session).route, protocol.CodeGetRouteInfoByTopic)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
@@ -210,7 +211,7 @@ func (s *session) reply(name string, r *remoting.Request, answer *protocol.Comma
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no answer of %s: %v", name, err))
 		return
 	}
-	if answer.Code == protocol.RespServiceNotAvailable { // it may be no master any more
+	if slices.Contains(staleRouteCodes, answer.Code) {
 		s.p.routes.doubt(name)
 	}
 	r.Reply(answer)
@@ -219,7 +220,7 @@ func (s *session) reply(name string, r *remoting.Request, answer *protocol.Comma
 // broker returns the client's connection to a broker: to the master or, if there is
 // none, to a slave.
 func (s *session) broker(ctx context.Context, name string) (*remoting.Conn, error) {
-	where, err := s.p.routes.get(ctx, name)
+	where, err := s.p.relayRoute(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -257,6 +258,26 @@ func (s *session) lock(ctx context.Context, r *remoting.Request) {
 		return
 	}
 	s.forwardTo(ctx, body.MQSet[0].BrokerName, r)
+}
+
+// queryAssignment forwards QUERY_ASSIGNMENT, which Java's push consumer needs before it pops, to
+// a broker of the topic in its body. The broker is chosen at random, as the client would choose it.
+func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
+	var body protocol.QueryAssignmentBody
+	if err := protocol.Unmarshal(r.Body, &body); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	where, err := s.p.routes.get(ctx, body.Topic)
+	if err == nil && len(where.data.BrokerDatas) == 0 {
+		err = fmt.Errorf("no broker has %s", body.Topic)
+	}
+	if err != nil {
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
+		return
+	}
+	names := where.brokers()
+	s.forwardTo(ctx, names[rand.IntN(len(names))], r)
 }
 
 // known returns the names of the brokers that the client knows. If the client has asked for
@@ -398,22 +419,19 @@ func (s *session) askAny(ctx context.Context, r *remoting.Request) (answer *prot
 	return answer, err
 }
 
-func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (*protocol.Command, error) {
+func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (answer *protocol.Command, err error) {
 	c, err := s.broker(ctx, name)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		answer, err = c.Invoke(ctx, &r.Command)
 	}
-	answer, err := c.Invoke(ctx, &r.Command)
-	if err != nil {
-		s.p.suspect(err, name)
-	}
+	s.p.suspect(err, name)
 	return answer, err
 }
 
 // route answers with the route of a topic, in which all brokers have the proxy's address.
 func (s *session) route(ctx context.Context, r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
-	where, err := s.p.routes.get(ctx, f.String("topic"))
+	where, err := s.p.relayRoute(ctx, f.String("topic"))
 	var said *protocol.Refusal
 	switch {
 	case errors.As(err, &said):
