@@ -40,7 +40,7 @@ type Config struct {
 	// Controllers is the number of controllers. If there are any, they elect a master
 	// among the brokers of each name, and another one when the master dies.
 	Controllers int
-	// Proxy adds a proxy, for the gRPC clients of RocketMQ 5.
+	// Proxy adds a proxy, for the gRPC clients of RocketMQ 5 and for remoting clients.
 	Proxy bool
 	// Dir is the folder for the data, with a subfolder for each node. Stop keeps
 	// it: the next Start with the same Dir has its topics, offsets and messages.
@@ -138,7 +138,7 @@ func (c *Cluster) start(ctx context.Context, cfg *Config) error {
 
 func (c *Cluster) startProxy(cfg *Config) (err error) {
 	own := proxy.DefaultConfig()
-	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, -1
+	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, 0
 	own.ClusterName = cmp.Or(cfg.Broker["brokerClusterName"], own.ClusterName)
 	own.TLSMode = cmp.Or(cfg.Broker["tls.server.mode"], own.TLSMode)
 	own.Patience = patience * time.Millisecond
@@ -214,13 +214,22 @@ func apply(what string, settings map[string]string, target any) error {
 // NameServer returns the address of the name server, host:port.
 func (c *Cluster) NameServer() string { return dialable(c.names.Addr()) }
 
-// Proxy returns the address of the proxy, host:port, or "" if the cluster has none.
+// Proxy returns the proxy's gRPC address, host:port, or "" if the cluster has none.
 // Clients may connect with or without TLS; the certificate is self-signed.
 func (c *Cluster) Proxy() string {
 	if c.proxy == nil {
 		return ""
 	}
 	return c.proxy.Addr()
+}
+
+// RemotingProxy returns the address of the proxy's port for remoting clients, host:port, or ""
+// if the cluster has no proxy. Clients use it in place of the name server's address.
+func (c *Cluster) RemotingProxy() string {
+	if c.proxy == nil {
+		return ""
+	}
+	return c.proxy.RemotingAddr()
 }
 
 // dialable turns the address of a listener into one to connect to.
