@@ -30,6 +30,8 @@ type LiveOptions struct {
 	Width func() int    // columns of the terminal now; nil means 80
 	Color bool          // ANSI colours, see ColorWanted
 	Every time.Duration // at most one plain line in this time (phase changes apart); 0 means 1 s
+
+	ControlTag string // see Options
 }
 
 // Live is the live view of one run. It is not safe for concurrent use.
@@ -90,7 +92,7 @@ func (l *Live) Note(text string) error {
 	}
 	up := ""
 	if l.drawn > 0 {
-		up = fmt.Sprintf("\x1b[%dA\r\x1b[J", l.drawn)
+		up = l.toBlockStart() + l.options().csi("J")
 	}
 	l.drawn = 0
 	_, err := fmt.Fprintln(l.w, up+clean(text))
@@ -103,17 +105,27 @@ func (l *Live) Done() error {
 	return nil
 }
 
+func (l *Live) options() Options {
+	return Options{Width: l.o.Width(), Color: l.o.Color, ControlTag: l.o.ControlTag}
+}
+
+// toBlockStart moves the cursor to where the last block begins.
+func (l *Live) toBlockStart() string {
+	return l.options().csi(fmt.Sprintf("%dA", l.drawn)) + "\r" + l.o.ControlTag
+}
+
 // redraw puts lines where the last block was.
 func (l *Live) redraw(lines []string) error {
+	o := l.options()
 	var b strings.Builder
 	if l.drawn > 0 {
-		fmt.Fprintf(&b, "\x1b[%dA\r", l.drawn)
+		b.WriteString(l.toBlockStart())
 	}
 	for _, line := range lines {
-		b.WriteString(line + "\x1b[K\n")
+		b.WriteString(line + o.csi("K") + "\n")
 	}
 	if l.drawn > len(lines) {
-		b.WriteString("\x1b[J")
+		b.WriteString(o.csi("J"))
 	}
 	l.drawn = len(lines)
 	_, err := io.WriteString(l.w, b.String())
@@ -122,7 +134,7 @@ func (l *Live) redraw(lines []string) error {
 
 // Block returns the lines of the terminal view, none wider than the terminal.
 func (l *Live) Block(s results.Snapshot) []string {
-	o := Options{Width: l.o.Width(), Color: l.o.Color}
+	o := l.options()
 	lines := []string{
 		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), sendLine(s, o),
 		lagLine(s, o), errorLine(s, o), ledgerLine(s, o),

@@ -56,6 +56,10 @@ type Options struct {
 	Width int      // columns; 0 means 80
 	Color bool     // ANSI colours; they never carry a meaning alone
 	Lang  Language // of the text; a Comparison, a Gate and a History have their own
+
+	// ControlTag is written after each control character of the report itself. It lets a
+	// writer that escapes untrusted text recognise them. It must not contain "m" or "[".
+	ControlTag string
 }
 
 // ColorWanted reports whether the environment allows colours (see
@@ -84,8 +88,11 @@ func (o Options) paint(style, s string) string {
 	if !o.Color || s == "" {
 		return s
 	}
-	return "\x1b[" + style + "m" + s + "\x1b[0m"
+	return o.csi(style+"m") + s + o.csi("0m")
 }
+
+// csi returns an ANSI control sequence.
+func (o Options) csi(command string) string { return "\x1b" + o.ControlTag + "[" + command }
 
 // clean removes what a name must not do to a terminal: control characters,
 // escape sequences, newlines.
@@ -140,8 +147,9 @@ func cut(s string, n int) string {
 		b.WriteRune(r)
 	}
 	b.WriteString("…")
-	if strings.Contains(s, "\x1b[") {
-		b.WriteString("\x1b[0m")
+	if _, sequence, ok := strings.Cut(s, "\x1b"); ok {
+		tag, _, _ := strings.Cut(sequence, "[")
+		b.WriteString(Options{ControlTag: tag}.csi("0m"))
 	}
 	return b.String()
 }

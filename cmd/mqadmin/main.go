@@ -39,6 +39,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"rmqbench/cmd/internal/terminal"
 )
 
 // command is one of mqadmin's.
@@ -66,7 +68,7 @@ func usagef(format string, args ...any) error {
 
 // run runs one command and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	out := bufio.NewWriter(stdout)
+	out, stderr := bufio.NewWriter(terminal.NewWriter(stdout)), terminal.NewWriter(stderr)
 	err := dispatch(ctx, args, out, stderr)
 	if flushed := out.Flush(); err == nil {
 		err = flushed

@@ -162,7 +162,7 @@ func (h *hunt) run(sets ...[]string) (*results.Record, *witness, error) {
 	own := h.f.run
 	own.set = slices.Concat(append([][]string{own.set}, sets...)...)
 	own.out, own.resume = h.freeFolder(), false
-	if _, terminal := h.s.screen(h.s.stdout); !terminal {
+	if _, isTerminal := h.s.screen(h.s.stdout); !isTerminal {
 		own.brief = true // the search has its own progress
 	}
 	own.quiet, own.json = own.quiet || own.json, false

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/cmd/internal/terminal"
 	"rmqbench/results"
 	"rmqbench/results/export"
 )
@@ -113,7 +114,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 	if f.timeline {
 		write = exporters[f.format][1]
 	}
-	err := s.writeNew(f.out, func(w io.Writer) error { return write(w, recs) })
+	err := s.writeNew(f.out, func(w io.Writer) error { return write(terminal.NewWriter(w), recs) })
 	for _, r := range given {
 		for _, problem := range r.Problems {
 			s.say("%s: %s\n", r.Source(), problem)
@@ -134,6 +135,9 @@ func (s *state) archive(rec *results.Record, out string) error {
 		}
 		out = filepath.Base(dir) + results.ArchiveSuffix
 	}
+	if _, isTerminal := s.screen(s.stdout); isTerminal && out == "/dev/stdout" {
+		return wrong(errors.New("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out"))
+	}
 	if err := s.writeNew(out, func(w io.Writer) error { return results.Archive(w, rec.Dir) }); err != nil {
 		return err
 	}
@@ -142,10 +146,11 @@ func (s *state) archive(rec *results.Record, out string) error {
 }
 
 // writeNew writes a file that is not there yet, a pipe, or standard output. The file gets its
-// name once it is whole: nobody could tell the half of a table from all of it.
+// name once it is whole: nobody could tell the half of a table from all of it. The bytes are
+// written as they are, so write has to escape text.
 func (s *state) writeNew(path string, write func(io.Writer) error) error {
 	if path == "" || path == "/dev/stdout" { // which may be a file that is there
-		w := bufio.NewWriter(s.stdout)
+		w := bufio.NewWriter(terminal.Unwrap(s.stdout))
 		err := write(w)
 		if err == nil {
 			err = w.Flush()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
 	"rmqbench/results"
 )
@@ -215,7 +216,7 @@ func replaceOurs(path string, body []byte) error {
 		path = target // or the new file would take the place of the link
 	}
 	if isStream(path) {
-		return writeStream(path, func(w io.Writer) error { _, err := w.Write(body); return err })
+		return writeStream(path, func(w io.Writer) error { _, err := terminal.NewWriter(w).Write(body); return err })
 	}
 	old, err := os.ReadFile(path)
 	switch {

@@ -45,15 +45,19 @@ package main
 
 import (
 	"context"
+	"log"
 	"os"
 	"os/signal"
 	"syscall"
+
+	"rmqbench/cmd/internal/terminal"
 )
 
 func main() {
 	// A reader that goes away (| head) is an error of the write that finds out, not
 	// the end of the process in the middle of a run. Not ignored: nodes would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	log.SetOutput(terminal.NewWriter(os.Stderr)) // of libraries, and of slog's default logger
 	code := processState().main(context.Background())
 	removeUnpacked()
 	os.Exit(code)

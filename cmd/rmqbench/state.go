@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/term"
 
+	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
 )
 
@@ -79,6 +80,7 @@ func isBroken(err error) bool { return codeOf(err) == exitFailed || codeOf(err) 
 
 // main runs the command line and returns the exit code.
 func (s *state) main(ctx context.Context) int {
+	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
 	root := newRoot(s)
 	root.SetArgs(s.args)
 	err := root.ExecuteContext(ctx)
@@ -123,11 +125,11 @@ func (s *state) say(format string, args ...any) {
 
 // screen describes the terminal that w is, if it is one.
 func (s *state) screen(w io.Writer) (opt report.Options, isTerminal bool) {
-	f, ok := w.(*os.File)
+	f, ok := terminal.Unwrap(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return report.Options{Width: 100, Lang: s.language()}, false
 	}
-	return report.Options{Width: terminalWidth(f), Color: !s.noColor && report.ColorWanted(s.getenv), Lang: s.language()}, true
+	return report.Options{Width: terminalWidth(f), Color: !s.noColor && report.ColorWanted(s.getenv), ControlTag: terminal.ControlTag, Lang: s.language()}, true
 }
 
 func terminalWidth(f *os.File) int {

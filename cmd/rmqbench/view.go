@@ -5,6 +5,7 @@ import (
 	"os"
 	"sync"
 
+	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
 	"rmqbench/results"
 )
@@ -32,14 +33,14 @@ func (s *state) newView(title string, f *runFlags) *view {
 		opt.Mode, w = report.LiveJSON, s.stdout
 	case isTerminal:
 		opt.Mode, opt.Color, w = report.LiveTerminal, screen.Color, s.stdout
-		opt.Width = widthNow(w)
+		opt.Width, opt.ControlTag = widthNow(w), screen.ControlTag
 	}
 	return &view{live: report.NewLive(w, opt), brief: f.brief}
 }
 
 // widthNow asks for the width at each redraw: windows are resized.
 func widthNow(w io.Writer) func() int {
-	f := w.(*os.File)
+	f := terminal.Unwrap(w).(*os.File)
 	return func() int { return terminalWidth(f) }
 }
 

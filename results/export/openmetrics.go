@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	dto "github.com/prometheus/client_model/go"
@@ -43,7 +44,7 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 		s = &series{}
 		for i := 0; i+1 < len(labels); i += 2 {
 			if labels[i+1] != "" { // as if it were not there, says OpenMetrics
-				name, value := labels[i], strings.ToValidUTF8(labels[i+1], "�")
+				name, value := labels[i], printable(labels[i+1])
 				s.labels = append(s.labels, &dto.LabelPair{Name: &name, Value: &value})
 			}
 		}
@@ -54,6 +55,17 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 	}
 	p.millis = at.UnixMilli()
 	s.points = append(s.points, p)
+}
+
+// printable replaces invalid UTF-8 and the characters that a terminal would act on with
+// U+FFFD. OpenMetrics has no escape for them, except for the newline.
+func printable(label string) string {
+	return strings.Map(func(r rune) rune {
+		if r != '\n' && unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, label)
 }
 
 func (f *family) gauge(at time.Time, v float64, labels ...string) {
