@@ -33,11 +33,9 @@ var chineseCompare = map[string]string{
 	"%s's %s is %s, and that of %s is %s.":                                                 "%s 的 %s 是 %s，而 %s 是 %s。",
 	"%s has no %s, because %s; that of %s is %s.":                                          "%s 没有 %s，因为%s；%s 是 %s。",
 	"too many messages had errors":                                                         "出错的消息太多", "clients were not served again": "客户端没有恢复服务",
-	"No difference between %s and %s was shown in %s%s.":                    "%s 与 %s 在 %s 上未显示差异%s。",
-	"; a change of %s would have been":                                      "；若变化达到 %s，则会显示出来",
-	"; with so much noise, only a change by a factor of %s would have been": "；噪声如此之大，只有 %s 倍的变化才会显示出来",
-	"Of %d sides, %s does best. %s":                                         "%d 个对象中，%s 最好。%s",
-	"Best %s":                                                               "最好的 %s", "Middle %s": "居中的 %s", "Worst %s": "最差的 %s",
+	"No difference between %s and %s was shown in %s%s.": "%s 与 %s 在 %s 上未显示差异%s。",
+	"Of %d sides, %s does best. %s":                      "%d 个对象中，%s 最好。%s",
+	"Best %s":                                            "最好的 %s", "Middle %s": "居中的 %s", "Worst %s": "最差的 %s",
 	"equal": "相等", "as it is": "默认", "from 0": "从 0 起",
 	"%s %s, %s %s": "%s %s，%s %s", "%s: %s": "%s：%s", "%s, %s": "%s，%s",
 	"%s; lower is better": "%s；越低越好", "%s; higher is better": "%s；越高越好",
@@ -80,8 +78,6 @@ var chineseCompare = map[string]string{
 	"Each against %s": "各方与 %s 对比", "Figure": "指标",
 	"Whole run": "整个运行", "Resources and ledger": "资源与消息对账", "Every other figure": "其他所有指标", "%s, more": "%s，更多", "%s, medians": "%s，中位数",
 	"Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower is better, ↑ higher is better.": "各次运行的中位数。除非名称另有说明，延迟从计划发送时刻起计。↓ 越低越好，↑ 越高越好。",
-	"Ratios are to %s, with the interval in which they lie (95%%, by drawing the runs anew); better and worse need " +
-		"the interval, the rank test and the smallest effect worth naming; otherwise no difference was shown, which does not prove that there is none.": "比值相对于 %s，并附其所在区间（95%%，对运行重新抽样得出）；要称为更好或更差，区间、秩检验和值得一提的最小变化必须都成立；否则即为未显示差异，但这并不证明没有差异。",
 	"The runs have no phase in common.": "这些运行没有共同的阶段。",
 	"%s were compared on this page. Up to one in twenty would differ by chance where there is no difference at all: " +
 		"believe a pattern, or a figure that you had chosen before, rather than a single surprise.": "本页比较了 %s。即使毫无差异，也会有至多二十分之一的指标偶然不同：请相信整体规律或事先选定的指标，而不是个别意外。",
@@ -115,8 +111,8 @@ var chineseCompare = map[string]string{
 
 	// The matrix.
 	"Matrix": "矩阵", "Matrix of the other phases": "其他阶段的矩阵", "%s (%s), by %s": "%s（%s），按 %s",
-	"Medians over the runs of each cell. No cell is marked as better or worse: a side has too few runs to tell that from chance.":                                                          "每格为其各次运行的中位数。有一方运行次数过少，无法与偶然波动区分，因此不标出好坏。",
-	"Medians over the runs of each cell. The stronger the colour of a cell, the worse it does in its table; the best has a ▲, the worst a ▼. A table without colours shows no difference.": "每格为其各次运行的中位数。颜色越深，在该表中越差；最好的标 ▲，最差的标 ▼。没有颜色的表未显示出差异。",
+	"Medians over the runs of each cell. No cell is marked as better or worse: a side has too few runs to tell that from chance.":                                                                                                          "每格为其各次运行的中位数。有一方运行次数过少，无法与偶然波动区分，因此不标出好坏。",
+	"Medians over the runs of each cell. The stronger the colour of a cell, the worse it does in its table; the best has a ▲, the worst a ▼. In a table without colours no difference was shown, which does not prove that there is none.": "每格为其各次运行的中位数。颜色越深，在该表中越差；最好的标 ▲，最差的标 ▼。没有颜色的表未显示出差异，但这不能证明没有差异。",
 
 	// Faults.
 	"Missing messages": "缺失的消息",
@@ -131,4 +127,10 @@ var chineseCompare = map[string]string{
 	"Processor use of all nodes together, in cores":                         "全部节点的 CPU 占用（核）",
 	"Own memory of all nodes together":                                      "全部节点的自有内存",
 	"Send latency by percentile, from the intended time, without warm-up":   "发送延迟百分位分布（从计划发送时刻起计，不含预热）",
+
+	"inconclusive":                    "无法定论",
+	"; minimum detectable change: %s": "；最小可检出变化：%s",
+	"; minimum detectable change: %s (add runs to lower it)":                                 "；最小可检出变化：%s（增加运行次数可降低）",
+	"%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.": "%[1]s 的 %[2]s 是 %[4]s 的 %[3]s 倍：这些运行既不能证明有差异，也不能排除差异%[5]s。",
+	"Ratios are to %s, with their 95%% confidence interval, which takes four runs a side. Better and worse need the interval, the rank test and a change of at least %s. = means that the interval rules out such a change, inconclusive that it does not.": "比值相对于 %s，并附 95%% 置信区间（每侧至少需要四次运行）。判定更好或更差需要区间、秩检验一致，且变化至少达到 %s。= 表示区间排除了这一幅度的变化，“无法定论”表示未能排除。",
 }

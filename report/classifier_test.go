@@ -96,7 +96,7 @@ func (s *simulation) fill(b *results.Baseline, run int, spread, drift float64) {
 func (s *simulation) found(trials, n int, spread, slower float64) (failed int) {
 	for range trials {
 		base, now := s.runs(n, spread, slower)
-		g := &Gate{opt: GateOptions{MinEffect: 0.1}, base: base, now: now, resamples: 200}
+		g := &Gate{opt: GateOptions{MinEffect: 0.1}, base: base, now: now}
 		g.judgeMetrics()
 		if g.decide(); g.Status == GateFailed {
 			failed++

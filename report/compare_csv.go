@@ -47,7 +47,7 @@ func (c *Comparison) csvLine(m results.Metric, s *side) []string {
 		switch {
 		case math.IsInf(max(d.Base, d.Other), 1): // no answer
 			ratio, low, high = "", "", ""
-		case min(len(d.BaseRuns), len(d.Runs)) < 2:
+		case !d.HasInterval():
 			low, high = "", ""
 		}
 		line = append(line, ratio, low, high, plain(d.P), d.Word.String(), plain(d.Detectable))

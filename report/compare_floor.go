@@ -17,7 +17,7 @@ func (c *Comparison) floorAnswer(m results.Metric) (mark, word, sentence string)
 	switch {
 	case math.IsInf(d.Detectable, 1) || d.Word == stats.TooFew:
 		return "?", c.l.say("Too few runs"), c.l.say("From %s of each side, no difference in %s could be shown, however large.", c.l.plural(int64(runs), "run"), clean(m.Name))
-	case d.Word == stats.NoDifference:
+	case !d.Word.Differs():
 		return "=", c.l.say("Noise floor"), c.l.say("With %d runs of each side, this machine shows a difference in %s from %s on.", runs, clean(m.Name), Percent(d.Detectable))
 	}
 	return "≠", c.l.say("Not steady"), c.l.say("The same target differs from itself in %s (%s times): this machine changed while it measured. Make it quieter, or the runs longer.",
@@ -43,7 +43,7 @@ func (c *Comparison) floorSection() []section {
 		if !math.IsInf(d.Detectable, 1) {
 			from = Percent(d.Detectable)
 		}
-		alarm := d.Word != stats.NoDifference && d.Word != stats.TooFew
+		alarm := d.Word.Differs()
 		word := c.l.say("= as it must be")
 		if alarm {
 			alarms++

@@ -19,14 +19,11 @@ const manySides = 5
 func (c *Comparison) extremes(m results.Metric) (mark, word, sentence string) {
 	best, worst, e := c.furthest(m)
 	sentence = sentenceOf(c.l, best.label, Difference{Metric: m, Side: worst.label, Effect: e})
-	if told(e.Word) {
+	if e.Word.Differs() {
 		return "≠", c.l.say("They differ"), c.l.say("Of %d sides, %s does best. %s", len(c.sides), best.label, sentence)
 	}
 	return wordMarks[e.Word], capital(resultWord(c.l, e.Word)), sentence
 }
-
-// told reports whether a result is a difference.
-func told(w stats.Word) bool { return w != stats.NoDifference && w != stats.TooFew }
 
 // furthest returns the best and the worst side, and whether that is more than chance
 // makes of so many.

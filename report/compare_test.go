@@ -210,7 +210,7 @@ func TestCompareFindsWhatIsThere(t *testing.T) {
 		{"twice", turnsOf("go-single", "java-single", steady, slow), stats.Worse,
 			[]string{"java-single's rush.send.p99 is 1.9", "times that of go-single.", "▼ Worse", "2×"}},
 		{"half", turnsOf("java-single", "go-single", slow, steady), stats.Better, []string{"go-single's rush.send.p99 is 0.4", "▲ Better"}},
-		{"none", turnsOf("go-single", "other", steady, same), stats.NoDifference, []string{"No difference between other and go-single was shown in rush.send.p99; a change of"}},
+		{"none", turnsOf("go-single", "other", steady, same), stats.NoDifference, []string{"No difference between other and go-single was shown in rush.send.p99; minimum detectable change"}},
 		{"one of each", turnsOf("go-single", "java-single", steady[:1], slow[:1]), stats.TooFew, []string{"one run of each", "too few runs"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -111,14 +111,14 @@ func (c *Comparison) started() string {
 
 // wordMarks stand beside the results, so that they can be told apart without colours.
 var wordMarks = map[stats.Word]string{
-	stats.Better: "▲", stats.Worse: "▼", stats.Differs: "≠", stats.NoDifference: "=", stats.TooFew: "?",
+	stats.Better: "▲", stats.Worse: "▼", stats.Differs: "≠", stats.NoDifference: "=", stats.Inconclusive: "?", stats.TooFew: "?",
 }
 
 // resultWord is a result as people read it.
 func resultWord(l Language, w stats.Word) string {
 	return map[stats.Word]string{
 		stats.Better: l.say("better"), stats.Worse: l.say("worse"), stats.Differs: l.say("different"),
-		stats.NoDifference: l.say("no difference shown"), stats.TooFew: l.say("too few runs"),
+		stats.NoDifference: l.say("no difference shown"), stats.Inconclusive: l.say("inconclusive"), stats.TooFew: l.say("too few runs"),
 	}[w]
 }
 
@@ -168,6 +168,8 @@ func sentenceOf(l Language, base string, d Difference) string {
 	case d.Word == stats.TooFew:
 		return l.say("%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.",
 			d.Side, name, metricValue(d.Metric, d.Other), base, metricValue(d.Metric, d.Base))
+	case d.Word == stats.Inconclusive:
+		return l.say("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Side, name, between(d.Effect), base, seen(l, d.Detectable))
 	case d.Word == stats.NoDifference:
 		return l.say("No difference between %s and %s was shown in %s%s.", d.Side, base, name, seen(l, d.Detectable))
 	case d.Base == 0 || d.Other == 0:
@@ -182,9 +184,9 @@ func seen(l Language, detectable float64) string {
 	case math.IsInf(detectable, 1):
 		return ""
 	case detectable > 1:
-		return l.say("; with so much noise, only a change by a factor of %s would have been", times(1+detectable))
+		return l.say("; minimum detectable change: %s (add runs to lower it)", Ratio(1+detectable))
 	}
-	return l.say("; a change of %s would have been", Percent(detectable))
+	return l.say("; minimum detectable change: %s", Percent(detectable))
 }
 
 // times writes a factor without its sign: "2.31".
@@ -215,11 +217,11 @@ func ratioText(l Language, e stats.Effect, base, other int) string {
 	switch {
 	case base == 0 || other == 0 || math.IsInf(max(e.Base, e.Other), 1):
 		return none
-	case e.Base == e.Other:
+	case e.Base == e.Other && e.Word != stats.Inconclusive:
 		return same
 	case e.Base == 0:
 		return l.say("from 0")
-	case base < 2 || other < 2 || !strings.Contains(between(e), "–"):
+	case base < 2 || other < 2 || !e.HasInterval() || !strings.Contains(between(e), "–"):
 		return Ratio(e.Ratio)
 	}
 	return Ratio(e.Ratio) + " (" + between(e) + ")"
@@ -380,8 +382,8 @@ func labelInPhase(l Language, m results.Metric) string {
 
 // aboutRatios explains the ratios and the results.
 func (c *Comparison) aboutRatios() string {
-	return c.l.say("Ratios are to %s, with the interval in which they lie (95%%, by drawing the runs anew); better and worse need "+
-		"the interval, the rank test and the smallest effect worth naming; otherwise no difference was shown, which does not prove that there is none.", c.sides[0].label)
+	return c.l.say("Ratios are to %s, with their 95%% confidence interval, which takes four runs a side. Better and worse need the interval, the rank test and a change of at least %s. "+
+		"= means that the interval rules out such a change, inconclusive that it does not.", c.sides[0].label, Percent(c.opt.MinEffect))
 }
 
 func (c *Comparison) phaseSections() []section {

@@ -29,9 +29,10 @@ type GateStatus int
 
 // The decisions.
 const (
-	GatePassed  GateStatus = iota
-	GateFailed             // a threshold failed, or something is worse than the baseline
-	GateRefused            // these runs cannot be judged
+	GatePassed       GateStatus = iota
+	GateFailed                  // a threshold failed, or something is worse than the baseline
+	GateRefused                 // these runs cannot be judged
+	GateInconclusive            // no regression was shown, but one cannot be ruled out
 )
 
 // Gate is a decision on runs of one workload, by its thresholds and, if there is one, by a
@@ -50,7 +51,6 @@ type Gate struct {
 	notes       []string          // sentences about the baseline, such as what was in force for it and is another now
 	thresholds  []gateThreshold
 	metrics     []gateMetric
-	resamples   int // of the intervals; 0 for as many as usual
 }
 
 // gateThreshold is one demand of the workload over all runs.
@@ -241,7 +241,7 @@ func (g *Gate) judgeMetrics() {
 		return
 	}
 	var all []stats.Metric
-	silent := g.silent()
+	silent := unanswered(g.recs)
 	for _, m := range g.base.Metrics {
 		now := make([]float64, len(g.now.Runs))
 		if i := slices.IndexFunc(g.now.Metrics, func(o results.BaselineMetric) bool { return o.Name == m.Name }); i >= 0 {
@@ -259,7 +259,7 @@ func (g *Gate) judgeMetrics() {
 		g.metrics = append(g.metrics, gateMetric{BaselineMetric: m, now: now})
 		all = append(all, stats.Metric{Base: m.Numbers(), Other: now, Better: m.Direction(), MinEffect: m.MinEffect})
 	}
-	effects := stats.Judge(all, stats.Options{MinEffect: g.opt.MinEffect, Confidence: gateConfidence, Seed: g.base.Workload.Seed, Resamples: g.resamples})
+	effects := stats.Judge(all, stats.Options{MinEffect: g.opt.MinEffect, Confidence: gateConfidence, Seed: g.base.Workload.Seed})
 	for i, e := range effects {
 		g.metrics[i].effect = e
 	}
@@ -282,10 +282,11 @@ func (g *Gate) nothingMeasured() bool {
 	return !slices.ContainsFunc(g.metrics, func(m gateMetric) bool { return measured(m.now) })
 }
 
-// silent returns, by metric, the places of the judged runs that have no answer.
-func (g *Gate) silent() map[string][]int {
+// unanswered returns, by metric, the indexes of the runs in which it is +Inf. A Baseline has no
+// value for these.
+func unanswered(recs []*results.Record) map[string][]int {
 	all := map[string][]int{}
-	for i, r := range g.recs {
+	for i, r := range recs {
 		for _, m := range r.Metrics() {
 			if math.IsInf(m.Value, 1) {
 				all[m.Name] = append(all[m.Name], i)
@@ -319,16 +320,66 @@ func (g *Gate) decide() {
 		g.Status = GateFailed
 	case len(g.refusals) > 0:
 		g.Status = GateRefused
+	case g.checksNothing(), slices.ContainsFunc(g.metrics, g.isInconclusive):
+		g.Status = GateInconclusive
 	}
+}
+
+// checksNothing reports whether there is neither a threshold nor a baseline to judge by.
+func (g *Gate) checksNothing() bool { return g.base == nil && len(g.thresholds) == 0 }
+
+// minEffect returns the smallest change of a metric that counts, as a share.
+func (g *Gate) minEffect(m gateMetric) float64 { return cmp.Or(m.MinEffect, g.opt.MinEffect) }
+
+// isInconclusive reports whether a regression of a metric was neither shown nor ruled out. A
+// gate passes on evidence that nothing became worse, not for lack of evidence. Metrics that
+// one side lacks are left to missing, and the drain rate is absent when consumers kept up.
+func (g *Gate) isInconclusive(m gateMetric) bool {
+	switch {
+	case m.effect.Word.Differs(), !measured(m.now), !measured(m.Numbers()):
+		return false
+	case m.effect.Word == stats.TooFew && strings.HasSuffix(m.Name, ".drainRate"):
+		return false
+	}
+	return !m.effect.RulesOutWorse(m.Direction(), g.minEffect(m))
+}
+
+// inconclusive returns the metrics for which isInconclusive holds, the largest change first.
+func (g *Gate) inconclusive() []gateMetric { return g.filter(g.isInconclusive) }
+
+// inconclusiveReason says why the gate is inconclusive, and what to do.
+func (g *Gate) inconclusiveReason(l Language) string {
+	if g.checksNothing() {
+		return l.say("Nothing was checked: the workload sets no thresholds, and no --baseline was given.")
+	}
+	var names []string
+	for _, m := range g.inconclusive() {
+		names = append(names, clean(m.Name))
+	}
+	return l.say("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.", abridged(l, names))
+}
+
+// abridged lists the first few names, and counts the others.
+func abridged(l Language, names []string) string {
+	const shown = 3
+	if len(names) > shown+1 {
+		names = append(names[:shown:shown], l.say("%d more", len(names)-shown))
+	}
+	return l.list(names)
 }
 
 // worse are the regressions, the largest first.
 func (g *Gate) worse() []gateMetric { return g.with(stats.Worse) }
 
 func (g *Gate) with(word stats.Word) []gateMetric {
+	return g.filter(func(m gateMetric) bool { return m.effect.Word == word })
+}
+
+// filter returns the metrics that keep accepts, the largest change first.
+func (g *Gate) filter(keep func(gateMetric) bool) []gateMetric {
 	var all []gateMetric
 	for _, m := range g.metrics {
-		if m.effect.Word == word {
+		if keep(m) {
 			all = append(all, m)
 		}
 	}
@@ -360,7 +411,7 @@ func (g *Gate) missing() (names []string) {
 	return names
 }
 
-// problems returns the reasons why the gate fails or refuses, as sentences, the most
+// problems returns the reasons why the gate does not pass, as sentences, the most
 // serious first.
 func (g *Gate) problems(l Language) []string {
 	var all []string
@@ -371,6 +422,9 @@ func (g *Gate) problems(l Language) []string {
 	}
 	for _, m := range g.worse() {
 		all = append(all, m.sentence(l))
+	}
+	if g.Status == GateInconclusive {
+		all = append(all, g.inconclusiveReason(l))
 	}
 	return append(all, l.each(g.refusals)...)
 }

@@ -68,6 +68,8 @@ func (g *Gate) verdict() (status results.Status, mark, word, sentence string) {
 		return results.Invalid, "✗", g.l.say("Failed"), g.l.say("Look at the problems below before you go on.")
 	case g.Status == GateRefused:
 		return results.Incomplete, "…", g.l.say("Not judged"), g.l.say("These runs cannot tell whether anything became worse.")
+	case g.Status == GateInconclusive:
+		return results.Incomplete, "?", g.l.say("Inconclusive"), g.l.say("These runs cannot tell whether anything became worse.")
 	case g.base == nil:
 		return results.Valid, "✓", g.l.say("Passed"), g.l.say("The thresholds hold. There was no baseline to compare with.")
 	}
@@ -134,21 +136,29 @@ func (g *Gate) numbers() []number {
 		switch {
 		case worst.effect.Word == stats.TooFew:
 			top.Note = g.l.say("%s; from too few runs to tell it from noise", top.Note)
+		case g.isInconclusive(worst):
+			top.Note = g.l.say("%s; inconclusive", top.Note)
 		case !top.Bad:
-			top.Note = g.l.say("%s; that is within the noise, or too little to count", top.Note)
+			top.Note = g.l.say("%s; that is too little to count", top.Note)
 		}
 	}
-	bad := len(g.worse())
-	return []number{
-		top,
-		{Label: g.l.say("Regressions"), Value: count(bad), Note: g.l.say("of %s", g.l.plural(int64(len(g.metrics)), "metric")), Bad: bad > 0},
-		g.sharpness(),
+	if g.nothingMeasured() {
+		top.Value = none
 	}
+	bad := len(g.worse())
+	regressions := number{Label: g.l.say("Regressions"), Value: count(bad), Note: g.l.say("of %s", g.l.plural(int64(len(g.metrics)), "metric")), Bad: bad > 0}
+	if open := len(g.inconclusive()); open > 0 {
+		regressions.Note = g.l.say("%s; %d inconclusive", regressions.Note, open)
+	}
+	if bad == 0 && (g.Status == GateInconclusive || len(g.refusals) > 0) {
+		regressions.Value = g.l.say("not known")
+	}
+	return []number{top, regressions, g.sharpness()}
 }
 
 // sharpness says how large a regression has to be to be found.
 func (g *Gate) sharpness() number {
-	n := number{Label: g.l.say("Would have been found"), Value: g.l.say("none")}
+	n := number{Label: g.l.say("Minimum detectable change"), Value: none}
 	all, _ := g.moving()
 	all = slices.DeleteFunc(all, func(m gateMetric) bool { return m.effect.Base == 0 || math.IsInf(m.effect.Other, 1) }) // no change of those is a share
 	if len(all) == 0 {
@@ -183,10 +193,13 @@ func (g *Gate) sections(everything bool) []section {
 	}
 	add := func(id, title string, metrics []gateMetric, mind ...string) {
 		if len(metrics) > 0 {
-			all = append(all, section{ID: id, Title: title, Brief: true, Mind: mind, Tables: []table{g.table(g.l.say("Before and now, medians over the runs; = stands for no difference shown"), metrics)}})
+			all = append(all, section{ID: id, Title: title, Brief: true, Mind: mind, Tables: []table{g.table(g.l.say("Before and now, medians over the runs; = stands for a change that is too small to count"), metrics)}})
 		}
 	}
 	add("worse", g.l.say("Worse than the baseline"), g.worse())
+	if len(g.refusals) == 0 {
+		add("inconclusive", g.l.say("Inconclusive"), g.inconclusive())
+	}
 	add("better", g.l.say("Better than the baseline"), g.with(stats.Better), g.l.say("If this is to stay, `rmqbench gate --update` makes these runs the new baseline."))
 	if everything {
 		moving, still := g.moving()
@@ -194,7 +207,8 @@ func (g *Gate) sections(everything bool) []section {
 	}
 	all = append(all, section{ID: "how", Title: g.l.say("How this is decided"), Lead: []string{g.l.say(
 		"A change counts when it is at least %s, its interval excludes “no change”, and chance does not explain it: if the runs are dealt out at random to before and now, any metric stands out as much in fewer than %s of the ways.",
-		Percent(g.opt.MinEffect), Percent(1-gateConfidence))}})
+		Percent(g.opt.MinEffect), Percent(1-gateConfidence)),
+		g.l.say("The gate passes only if the 95%% interval of every metric rules out a regression of that size.")}})
 	return all
 }
 
@@ -215,11 +229,15 @@ func (g *Gate) moving() (metrics []gateMetric, still []string) {
 	return metrics, still
 }
 
-// gateWord is short, for a column of them.
-func gateWord(l Language, w stats.Word) string {
+// result is the verdict on a metric, short enough for a column.
+func (g *Gate) result(m gateMetric) string {
+	if m.effect.Word == stats.Inconclusive && !g.isInconclusive(m) { // it may have become better
+		return g.l.say("✓ not worse")
+	}
 	return map[stats.Word]string{
-		stats.Worse: l.say("▼ worse"), stats.Better: l.say("▲ better"), stats.NoDifference: "=", stats.TooFew: l.say("? too few runs"),
-	}[w]
+		stats.Worse: g.l.say("▼ worse"), stats.Better: g.l.say("▲ better"), stats.NoDifference: "=",
+		stats.Inconclusive: marked(g.l, stats.Inconclusive), stats.TooFew: g.l.say("? too few runs"),
+	}[m.effect.Word]
 }
 
 func (g *Gate) table(caption string, metrics []gateMetric) table {
@@ -228,9 +246,9 @@ func (g *Gate) table(caption string, metrics []gateMetric) table {
 		e, of := m.effect, m.metric()
 		change, interval, word := none, none, "? "+g.l.say("not measured")
 		if measured(m.Numbers()) && measured(m.now) {
-			change, interval, word = m.change(g.l), g.l.say("%s to %s", changeOf(g.l, e.Low), changeOf(g.l, e.High)), gateWord(g.l, e.Word)
+			change, interval, word = m.change(g.l), g.l.say("%s to %s", changeOf(g.l, e.Low), changeOf(g.l, e.High)), g.result(m)
 		}
-		if math.IsInf(e.High, 1) { // no answer, or a change from nothing
+		if math.IsInf(e.High, 1) { // no answer, a change from nothing, or too few runs
 			interval = none
 		}
 		t.addIf(e.Word == stats.Worse, clean(m.Name), medianOf(g.l, of, m.Numbers()), medianOf(g.l, of, m.now), change, interval, m.spark(), word)

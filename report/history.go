@@ -45,6 +45,8 @@ type historySeries struct {
 	phase   string          // the busiest one
 	least   int             // runs that can show a change
 	changes []historyChange // the newest first
+	// inconclusive names the metrics without a change whose runs cannot rule one out either.
+	inconclusive []string
 }
 
 // historyChange is one break of one metric. At counts runs, not values.
@@ -160,17 +162,25 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	// rare.
 	opt := stats.Options{MinEffect: o.MinEffect, Confidence: 1 - 0.05/float64(max(1, len(s.Metrics)))}
 	s.least = stats.LeastRuns(opt)
+	silent := unanswered(recs)
 	for i := range s.Metrics {
 		m := &s.Metrics[i]
 		var values []float64
 		var runs []int
 		for run, v := range m.Numbers() {
+			if slices.Contains(silent[m.Name], run) {
+				v = math.Inf(1)
+			}
 			if !math.IsNaN(v) {
 				values, runs = append(values, v), append(runs, run)
 			}
 		}
 		opt.Better = m.Direction()
-		for _, b := range stats.Breaks(values, opt) {
+		breaks, half := stats.Breaks(values, opt), len(values)/2
+		if len(breaks) == 0 && stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Word != stats.NoDifference {
+			s.inconclusive = append(s.inconclusive, m.Name)
+		}
+		for _, b := range breaks {
 			b.At = runs[b.At]
 			s.changes = append(s.changes, historyChange{m, b})
 		}
@@ -184,6 +194,14 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 // worse reports whether the change is one for the worse.
 func (c *historyChange) worse() bool { return (c.Ratio > 1) == (c.metric.Direction() == results.Lower) }
 
+// size formats the change of the median.
+func (c *historyChange) size(l Language) string {
+	if math.IsInf(c.Other, 1) {
+		return l.say("no answer")
+	}
+	return changeOf(l, c.Ratio)
+}
+
 func (c *historyChange) of() results.Metric {
 	return results.Metric{Name: c.metric.Name, Unit: c.metric.Unit, Better: c.metric.Direction()}
 }
@@ -191,26 +209,33 @@ func (c *historyChange) of() results.Metric {
 // JSON writes every value and every change.
 func (h *History) JSON(w io.Writer) error {
 	type change struct {
-		Metric string  `json:"metric"`
-		Run    string  `json:"run"` // the first that is different
-		Index  int     `json:"index"`
-		Before float64 `json:"before"` // median
-		After  float64 `json:"after"`
-		Worse  bool    `json:"worse"`
+		Metric string   `json:"metric"`
+		Run    string   `json:"run"` // the first that is different
+		Index  int      `json:"index"`
+		Before *float64 `json:"before"` // median; null: no answer
+		After  *float64 `json:"after"`
+		Worse  bool     `json:"worse"`
 	}
 	type series struct {
 		*results.Baseline
-		Changes []change `json:"changes"`
+		Changes      []change `json:"changes"`
+		Inconclusive []string `json:"inconclusive"`
 	}
 	out := struct {
 		Schema string   `json:"schema"`
 		Series []series `json:"series"`
 		Left   []string `json:"leftOut"`
 	}{HistorySchema, []series{}, []string{}}
+	finite := func(v float64) *float64 {
+		if math.IsInf(v, 0) {
+			return nil
+		}
+		return &v
+	}
 	for _, s := range h.series {
-		one := series{s.Baseline, []change{}}
+		one := series{s.Baseline, []change{}, append([]string{}, s.inconclusive...)}
 		for _, c := range s.changes {
-			one.Changes = append(one.Changes, change{c.metric.Name, s.Runs[c.At].ID, c.At, c.Base, c.Other, c.worse()})
+			one.Changes = append(one.Changes, change{c.metric.Name, s.Runs[c.At].ID, c.At, finite(c.Base), finite(c.Other), c.worse()})
 		}
 		out.Series = append(out.Series, one)
 	}

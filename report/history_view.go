@@ -52,6 +52,9 @@ func (h *History) view() *view {
 	}
 	v := &view{Lang: h.l, Brand: h.l.say("rmqbench history"), Title: h.title(), Facts: h.facts(runs), Figure: figureName(0, 0), Reasons: h.l.each(h.left)}
 	v.Status, v.Mark, v.Word, v.Sentence = plainStatus, "=", h.l.say("No change"), h.l.say("No metric changed permanently, as far as these runs can tell.")
+	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
+		v.Mark, v.Word, v.Sentence = "?", h.l.say("Inconclusive"), h.l.say("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
+	}
 	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.least }) {
 		v.Mark, v.Word, v.Sentence = "?", h.l.say("Too few runs"), h.l.say("No series is long enough to show a change.")
 	}
@@ -61,7 +64,7 @@ func (h *History) view() *view {
 	}
 	last := number{Label: h.l.say("Newest change"), Value: h.l.say("none")}
 	if newest != nil {
-		last = number{h.l.say("Newest change"), changeOf(h.l, newest.Ratio), clean(newest.metric.Name), newest.worse()}
+		last = number{h.l.say("Newest change"), newest.size(h.l), clean(newest.metric.Name), newest.worse()}
 	}
 	v.Numbers = []number{
 		{Label: h.l.say("Runs"), Value: count(runs), Note: h.l.say("in %s", series(h.l, len(h.series)))},
@@ -115,7 +118,7 @@ func (h *History) facts(runs int) []fact {
 }
 
 func (c *historyChange) sentence(s *historySeries) string {
-	return s.l.say("Since %s, %s is %s; it was %s.", since(s.Runs[c.At]), clean(c.metric.Name), metricValue(c.of(), c.Other), metricValue(c.of(), c.Base))
+	return s.l.say("Since %s, %s is %s; it was %s.", since(s.Runs[c.At]), clean(c.metric.Name), answered(s.l, c.of(), c.Other), answered(s.l, c.of(), c.Base))
 }
 
 // since names a run by its time and, where it is known, its commit.
@@ -131,6 +134,8 @@ func (s *historySeries) section(i int) section {
 	out := section{ID: fmt.Sprintf("series-%d", i+1), Title: s.name(), Brief: true}
 	if len(s.Runs) < s.least {
 		out.Mind = append(out.Mind, s.l.say("%s can show no change: with %s it takes %s.", s.l.plural(int64(len(s.Runs)), "run"), s.l.plural(int64(len(s.Metrics)), "metric"), count(s.least)))
+	} else if len(s.inconclusive) > 0 {
+		out.Mind = append(out.Mind, s.l.say("Inconclusive, because a change cannot be ruled out: %s.", clean(s.l.list(s.inconclusive))))
 	}
 	changes := table{Caption: s.l.say("Changes, newest first"), Left: 2, Head: s.l.heads("Since", "Metric", "Before", "Afterwards", "Change", "Result")}
 	for _, c := range s.changes {
@@ -138,7 +143,7 @@ func (s *historySeries) section(i int) section {
 		if c.worse() {
 			word = stats.Worse
 		}
-		changes.addIf(c.worse(), since(s.Runs[c.At]), clean(c.metric.Name), metricValue(c.of(), c.Base), metricValue(c.of(), c.Other), changeOf(s.l, c.Ratio), resultWord(s.l, word))
+		changes.addIf(c.worse(), since(s.Runs[c.At]), clean(c.metric.Name), answered(s.l, c.of(), c.Base), answered(s.l, c.of(), c.Other), c.size(s.l), resultWord(s.l, word))
 	}
 	if len(changes.Rows) > 0 {
 		out.Tables = append(out.Tables, changes)
@@ -205,7 +210,7 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart {
 	}
 	for _, ch := range s.changes {
 		if ch.metric == m {
-			c.marks = append(c.marks, mark{label: changeOf(s.l, ch.Ratio), at: float64(ch.At) + 0.5})
+			c.marks = append(c.marks, mark{label: ch.size(s.l), at: float64(ch.At) + 0.5})
 		}
 	}
 	return c

@@ -50,7 +50,7 @@ type (
 
 // JUnit writes the decision as a JUnit file, with one suite for the thresholds and one
 // for the metrics of the baseline. If the gate could not judge the runs, the reason is
-// an error.
+// an error. So is an inconclusive metric, unless the gate has failed or refused anyway.
 func (g *Gate) JUnit(w io.Writer) error {
 	class := clean(g.now.Workload.Name) + "." + clean(g.now.Target.Profile)
 	all := junitSuites{Name: "rmqbench gate"}
@@ -81,7 +81,7 @@ func (g *Gate) JUnit(w io.Writer) error {
 	add("thresholds", g.thresholdCases())
 	add("baseline", g.metricCases())
 	if len(all.Suites) == 0 { // a workload without thresholds, and no baseline
-		add("runs", []junitCase{{Name: "runs are valid"}})
+		add("runs", []junitCase{{Name: "something is checked", Error: &junitOutcome{Message: g.inconclusiveReason(English), Type: "inconclusive"}}})
 	}
 	if _, err := io.WriteString(w, xml.Header); err != nil {
 		return fmt.Errorf("write the JUnit file: %w", err)
@@ -126,10 +126,15 @@ func (g *Gate) metricCases() (cases []junitCase) {
 	for _, m := range g.metrics {
 		c := junitCase{Name: clean(m.Name)}
 		values := m.values()
-		switch m.effect.Word {
-		case stats.Worse:
+		open := &junitOutcome{Message: "inconclusive: a regression of " + Percent(g.minEffect(m)) + " cannot be ruled out", Text: values}
+		switch {
+		case m.effect.Word == stats.Worse:
 			c.Failure = &junitOutcome{Message: m.sentence(English), Type: "regression", Text: values}
-		case stats.TooFew:
+		case g.isInconclusive(m) && g.Status == GateInconclusive:
+			c.Error, open.Type = open, "inconclusive"
+		case g.isInconclusive(m):
+			c.Skipped = open
+		case m.effect.Word == stats.TooFew:
 			c.Skipped = &junitOutcome{Message: "too few runs to tell"}
 		default:
 			c.Output = values
@@ -162,9 +167,12 @@ const maxAnnotations = 10
 // change, one a line. There are none if the gate passed. See "Workflow commands for
 // GitHub Actions" in its documentation.
 func (g *Gate) Annotations() string {
-	title := "Regression of " + g.now.Workload.Name
-	if g.Status == GateRefused {
+	level, title := "error", "Regression of "+g.now.Workload.Name
+	switch g.Status {
+	case GateRefused:
 		title = g.now.Workload.Name + " was not judged"
+	case GateInconclusive:
+		level, title = "warning", g.now.Workload.Name+" is inconclusive"
 	}
 	problems := g.problems(English)
 	if more := len(problems) - maxAnnotations + 1; more > 1 {
@@ -172,7 +180,7 @@ func (g *Gate) Annotations() string {
 	}
 	var b strings.Builder
 	for _, p := range problems {
-		fmt.Fprintf(&b, "::error title=%s::%s\n", escapeProperty(title), escapeCommand(p))
+		fmt.Fprintf(&b, "::%s title=%s::%s\n", level, escapeProperty(title), escapeCommand(p))
 	}
 	return b.String()
 }

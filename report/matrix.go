@@ -32,7 +32,7 @@ func (c *Comparison) matrixSections() []section {
 	if !ok {
 		return nil
 	}
-	lead := c.l.say("Medians over the runs of each cell. The stronger the colour of a cell, the worse it does in its table; the best has a ▲, the worst a ▼. A table without colours shows no difference.")
+	lead := c.l.say("Medians over the runs of each cell. The stronger the colour of a cell, the worse it does in its table; the best has a ▲, the worst a ▼. In a table without colours no difference was shown, which does not prove that there is none.")
 	if !c.enough {
 		lead = c.l.say("Medians over the runs of each cell. No cell is marked as better or worse: a side has too few runs to tell that from chance.")
 	}
@@ -90,7 +90,7 @@ func (c *Comparison) matrix(m results.Metric, rows []facet, column facet) table 
 		}
 		r := &t.Rows[known[key]]
 		r.Cells[at] = c.median(s, m)
-		if !told(span.Word) {
+		if !span.Word.Differs() {
 			continue
 		}
 		r.Heat[at] = heat(stats.Median(of), stats.Median(best), stats.Median(worst))

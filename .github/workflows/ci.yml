@@ -60,8 +60,8 @@ jobs:
           if git cat-file -e "$BASE^{commit}" 2>/dev/null; then echo "known=true" >> "$GITHUB_OUTPUT"
           else echo "::notice title=rmqbench gate::the first commit of a branch has nothing to be held against"; fi
       - if: steps.base.outputs.known == 'true'
-        run: | # 98: this machine was too busy to tell, which is shown and is nobody's fault
-          .ci/gate "$BASE" || { code=$?; [ $code = 98 ] || exit $code; }
+        run: | # 97, 98: this machine was too noisy or too busy to tell, which is shown and is nobody's fault
+          .ci/gate "$BASE" || { code=$?; [ $code = 97 ] || [ $code = 98 ] || exit $code; }
       - if: always() && steps.base.outputs.known == 'true'
         uses: actions/upload-artifact@v6
         with:

@@ -64,7 +64,8 @@ func newGate(s *state) *cobra.Command {
 			"it, and prints what changes. A single run cannot prove a regression, ten can.\n\n" +
 			"In GitHub Actions, problems are shown beside the change and in the summary of the job.\n\n" +
 			"Exit codes: 0 passed, 99 a threshold failed or something became worse, 98 these runs cannot\n" +
-			"decide it, 2 wrong usage or input.",
+			"be judged, 97 inconclusive (too noisy to rule out a regression of --min-effect, or nothing to\n" +
+			"check), 2 wrong usage or input.",
 		Example: "  rmqbench gate results/runs/flashsale\n" +
 			"  rmqbench run flashsale.yaml --repeat 10 --out runs\n" +
 			"  rmqbench gate runs --baseline results/baselines/flashsale.json --update\n" +
@@ -152,6 +153,8 @@ func (s *state) gate(args []string, f *gateFlags) error {
 		return &exitError{exitThreshold, errors.New(g.Short())}
 	case report.GateRefused:
 		return &exitError{exitInvalid, errors.New(g.Short())}
+	case report.GateInconclusive:
+		return &exitError{exitInconclusive, errors.New("inconclusive: " + g.Short())}
 	}
 	return nil
 }

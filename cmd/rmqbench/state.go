@@ -34,11 +34,12 @@ type state struct {
 
 // The exit codes, see docs/design.md.
 const (
-	exitFine      = 0
-	exitFailed    = 1  // the target or the run failed
-	exitUsage     = 2  // wrong usage or input
-	exitInvalid   = 98 // the run is not valid as a measurement
-	exitThreshold = 99
+	exitFine         = 0
+	exitFailed       = 1  // the target or the run failed
+	exitUsage        = 2  // wrong usage or input
+	exitInconclusive = 97 // gate: a regression was neither shown nor ruled out
+	exitInvalid      = 98 // the run is not valid as a measurement
+	exitThreshold    = 99
 )
 
 // exitError ends the program with a code. Without an error, all has been said.

@@ -20,9 +20,9 @@ func Among(sides [][]float64, base, other int, o Options) Effect {
 	}
 	pairs := float64(len(sides)*(len(sides)-1)) / 2
 	e.Detectable = detectable(e, o.MinEffect, o.Confidence, stats.StdNormal.InvCDF(1-o.alpha()/2/pairs))
-	if e.Word != NoDifference {
+	if e.Word.Differs() {
 		if e.P = furthestByChance(sides, o); e.P > o.alpha() {
-			e.Word = NoDifference
+			e.Word = Inconclusive
 		}
 	}
 	return e

@@ -32,7 +32,7 @@ func TestAmongAsClassifier(t *testing.T) {
 						all[1][i] *= slower
 					}
 					slices.SortFunc(all, func(a, b []float64) int { return int(1e6 * (Median(a) - Median(b))) })
-					if Among(all, 0, c.sides-1, Options{Better: results.Lower, MinEffect: 0.001, Resamples: 200}).Word == Worse {
+					if Among(all, 0, c.sides-1, Options{Better: results.Lower, MinEffect: 0.001}).Word == Worse {
 						n++
 					}
 				}

@@ -36,12 +36,16 @@ func LeastRuns(o Options) int {
 // place as clear. Then each part is searched by itself (Matteson and James, A
 // Nonparametric Approach for Multiple Change Point Analysis of Multivariate Data, 2014;
 // used on benchmarks by Daly and others, The Use of Change Point Detection to Identify
-// Software Performance Regressions, 2020). Values are in the order of time and finite.
+// Software Performance Regressions, 2020). Values are in the order of time; they may be +Inf.
 // Changes below MinEffect are left out.
 func Breaks(values []float64, o Options) []Break {
 	o = o.filled()
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(values))))
-	places := split(values, 0, o, random)
+	finite, limit := make([]float64, len(values)), beyond(Metric{Base: values})
+	for i, v := range values {
+		finite[i] = min(v, limit)
+	}
+	places := split(finite, 0, o, random)
 	slices.Sort(places)
 	for { // take out the smallest change until all count
 		breaks, weakest := effects(values, places, o), -1

@@ -20,13 +20,17 @@ type Word int
 // The words. Differs replaces Better and Worse for a metric that has no better direction.
 const (
 	TooFew       Word = iota // no difference, however large, could have been shown
-	NoDifference             // none was shown, which does not prove that there is none
+	Inconclusive             // none was shown, but the interval allows for one that counts
+	NoDifference             // none was shown, and the interval rules out one that counts
 	Better
 	Worse
 	Differs
 )
 
-var words = [...]string{"too few runs", "no difference shown", "better", "worse", "different"}
+var words = [...]string{"too few runs", "inconclusive", "no difference shown", "better", "worse", "different"}
+
+// Differs reports whether a difference was shown.
+func (w Word) Differs() bool { return w == Better || w == Worse || w == Differs }
 
 // String returns the word as people read it.
 func (w Word) String() string { return words[w] }
@@ -59,13 +63,24 @@ type Effect struct {
 	Detectable float64
 }
 
+// HasInterval reports whether Low or High bounds the ratio. Neither does with too few runs.
+func (e Effect) HasInterval() bool { return e.Low > 0 || !math.IsInf(e.High, 1) }
+
+// RulesOutWorse reports whether the interval excludes a change for the worse of minEffect
+// (a share) or more: a test of non-inferiority.
+func (e Effect) RulesOutWorse(better results.Direction, minEffect float64) bool {
+	if better == results.Higher {
+		return e.Low > 1/(1+minEffect)
+	}
+	return e.High < 1+minEffect
+}
+
 // Options say what counts as a difference. The zero value has usable defaults.
 type Options struct {
 	Better     results.Direction
 	MinEffect  float64 // smallest change that counts, as a share; 0 stands for 0.05
 	Confidence float64 // of the interval and the test, between 0 and 1; 0 is 0.95
-	Seed       uint64  // of the resampling: the same seed gives the same interval
-	Resamples  int     // that the interval is taken from; 0 is 2000
+	Seed       uint64  // of permutation tests: the same seed gives the same result
 }
 
 func (o Options) filled() Options {
@@ -74,9 +89,6 @@ func (o Options) filled() Options {
 	}
 	if !(o.Confidence > 0 && o.Confidence < 1) {
 		o.Confidence = 0.95
-	}
-	if o.Resamples <= 0 {
-		o.Resamples = 2000
 	}
 	return o
 }
@@ -110,8 +122,10 @@ func (e Effect) word(leastP float64, o Options) Word {
 	switch {
 	case leastP > alpha:
 		return TooFew
-	case e.P > alpha || e.Low <= 1 && e.High >= 1 || Change(e.Ratio) < o.MinEffect:
+	case max(Change(e.Low), Change(e.High)) < o.MinEffect:
 		return NoDifference
+	case e.P > alpha || e.Low <= 1 && e.High >= 1 || Change(e.Ratio) < o.MinEffect:
+		return Inconclusive
 	case o.Better == results.Neither:
 		return Differs
 	case (e.Ratio > 1) == (o.Better == results.Higher):

@@ -32,11 +32,12 @@ func TestCompare(t *testing.T) {
 		{"less", base, times(0.8), results.Higher, Worse, 0.8},
 		{"no way is better", base, times(1.2), results.Neither, Differs, 1.2},
 		{"the same", base, base, results.Lower, NoDifference, 1},
-		{"real but too small to name", base, times(1.045), results.Lower, NoDifference, 1.045},
+		{"real but too small to name", base, times(1.045), results.Lower, Inconclusive, 1.045},
+		{"surely too small to name", base, times(1.01), results.Lower, NoDifference, 1.01},
 		{"nothing on either side", make([]float64, 5), make([]float64, 5), results.Lower, NoDifference, 1},
 		{"from nothing", make([]float64, 5), []float64{1, 2, 3, 4, 5}, results.Lower, Worse, inf},
 		{"to nothing", []float64{1, 2, 3, 4, 5}, make([]float64, 5), results.Lower, Better, 0},
-		{"once something", make([]float64, 5), []float64{0, 0, 0, 0, 9}, results.Lower, NoDifference, 1},
+		{"once something", make([]float64, 5), []float64{0, 0, 0, 0, 9}, results.Lower, Inconclusive, 1},
 		{"all equal, and others all equal", []float64{5, 5, 5, 5, 5}, []float64{6, 6, 6, 6, 6}, results.Lower, Worse, 1.2},
 		{"one run a side", []float64{1}, []float64{900}, results.Lower, TooFew, 900},
 		{"three runs a side", []float64{1, 1, 1}, []float64{9, 9, 9}, results.Lower, TooFew, 9},
@@ -49,7 +50,7 @@ func TestCompare(t *testing.T) {
 		{"an answer at last", []float64{150, inf, inf, 160, inf}, base, results.Lower, Better, 0},
 		{"no answer on either side", []float64{inf, inf, inf, inf}, []float64{inf, inf, inf, inf}, results.Lower, NoDifference, 1},
 		{"a number among others", append(times(1), math.NaN()), times(1.2), results.Lower, Worse, 1.2},
-		{"huge spread", []float64{1e-300, 1, 1e300, 5, 1e9}, []float64{1e-200, 3, 1e301, 2, 1e5}, results.Lower, NoDifference, 0.6},
+		{"huge spread", []float64{1e-300, 1, 1e300, 5, 1e9}, []float64{1e-200, 3, 1e301, 2, 1e5}, results.Lower, Inconclusive, 0.6},
 		{"the largest", []float64{math.MaxFloat64, math.MaxFloat64}, []float64{math.MaxFloat64, 1}, results.Lower, TooFew, 0.5},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -33,7 +33,7 @@ func (e entry) who() string {
 		return "Go"
 	case stats.Worse:
 		return "**Java**"
-	case stats.NoDifference:
+	case stats.NoDifference, stats.Inconclusive:
 		return "no difference shown"
 	case stats.Differs:
 		return "they differ"
@@ -293,7 +293,7 @@ func (d *document) summary(b *strings.Builder) {
 		}
 	}
 	fmt.Fprintf(b, "**Of %d figures, Go is better in %d and Java in %d; in %d no difference was shown, and %d have too few runs to tell.**\n\n",
-		all, counts[stats.Better], counts[stats.Worse], counts[stats.NoDifference], counts[stats.TooFew])
+		all, counts[stats.Better], counts[stats.Worse], counts[stats.NoDifference]+counts[stats.Inconclusive], counts[stats.TooFew])
 	b.WriteString("- Figures are medians over the runs. Waiting times after a fault are medians over all faults of that kind. The ratio is Go's figure divided by Java's, with its 95% interval. A broker is ahead when the interval, the " +
 		"rank test and a change of at least 5% agree ([how to read it](compare.md)).\n" +
 		"- Brokers that have started serve several workloads in a row. Before each run, Java's get its load until their JIT compilers are at rest. Java has a heap of 2 GiB for a single broker, and of 1 GiB for each of several. " +

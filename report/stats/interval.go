@@ -1,0 +1,95 @@
+package stats
+
+import (
+	"math"
+	"slices"
+
+	"github.com/aclements/go-moremath/stats"
+)
+
+// interval returns the confidence interval of the ratio between two sorted sides. It is the
+// union of two standard intervals, so it keeps its confidence if either one does: the rank
+// interval is exact for any distribution, provided that the sides differ only by a factor, and
+// Yuen's allows for sides with different spreads. The bootstrap is no alternative: with four
+// runs a side, its 95% interval covers the true ratio in 92% of the cases.
+//
+// If there are too few runs for the confidence (three a side for 95%), it is 0 to +Inf.
+func interval(base, other []float64, o Options) (low, high float64) {
+	if leastP(len(base), len(other)) > o.alpha() {
+		return 0, math.Inf(1)
+	}
+	low, high = rankInterval(base, other, o.Confidence)
+	if yuenLow, yuenHigh, ok := yuenInterval(base, other, o.Confidence); ok {
+		low, high = min(low, yuenLow), max(high, yuenHigh)
+	}
+	ratio := Ratio(middle(base), middle(other))
+	return min(low, ratio), max(high, ratio)
+}
+
+// rankInterval inverts the Mann-Whitney test: of the ratios of all pairs of runs, it leaves out
+// the criticalU lowest and highest (Hollander and Wolfe, Nonparametric Statistical Methods,
+// section 4.3). It also works for values of 0 and +Inf.
+func rankInterval(base, other []float64, confidence float64) (low, high float64) {
+	ratios := make([]float64, 0, len(base)*len(other))
+	for _, b := range base {
+		for _, v := range other {
+			ratios = append(ratios, Ratio(b, v))
+		}
+	}
+	slices.Sort(ratios)
+	u := criticalU(len(base), len(other), confidence)
+	return ratios[u], ratios[len(ratios)-1-u]
+}
+
+// criticalU returns the two-sided critical value of the Mann-Whitney statistic, by the normal
+// approximation with continuity correction.
+func criticalU(n, m int, confidence float64) int {
+	pairs := float64(n * m)
+	deviation := math.Sqrt(pairs * float64(n+m+1) / 12)
+	return int(max(0, pairs/2-0.5-stats.StdNormal.InvCDF(0.5+confidence/2)*deviation))
+}
+
+// yuenInterval is Welch's t interval for the 20% trimmed means of the logarithms (Yuen, The
+// two-sample trimmed t for unequal population variances, 1974). ok is false if values that are
+// not trimmed have no finite logarithm, or no spread.
+func yuenInterval(base, other []float64, confidence float64) (low, high float64, ok bool) {
+	mean1, variance1, df1 := trimmedLogMean(base)
+	mean2, variance2, df2 := trimmedLogMean(other)
+	variance := variance1 + variance2
+	if !(variance > 1e-24) || math.IsInf(variance, 0) { // or NaN
+		return 0, 0, false
+	}
+	df := variance * variance / (variance1*variance1/df1 + variance2*variance2/df2)
+	half := stats.InvCDF(stats.TDist{V: df})(0.5+confidence/2) * math.Sqrt(variance)
+	return math.Exp(mean2 - mean1 - half), math.Exp(mean2 - mean1 + half), true
+}
+
+// trimmedLogMean returns the 20% trimmed mean of the logarithms of sorted values, its squared
+// standard error and the degrees of freedom.
+func trimmedLogMean(sorted []float64) (mean, variance, df float64) {
+	n, trim := len(sorted), len(sorted)/5
+	if n == 5 { // three values would be left, which makes the interval needlessly wide
+		trim = 0
+	}
+	winsorized := make([]float64, n)
+	for i := range winsorized {
+		winsorized[i] = math.Log(sorted[min(max(i, trim), n-1-trim)])
+	}
+	kept := float64(n - 2*trim)
+	return stats.Mean(winsorized[trim : n-trim]), stats.Variance(winsorized) * float64(n-1) / (kept * (kept - 1)), kept - 1
+}
+
+// detectable takes the width of the interval for the noise: a change is seen
+// four times in five when it is as far from none as is needed to be sure (reach,
+// in standard errors) and to count (minEffect), and as much again as a normal value
+// falls below its mean less than one time in five. confidence is that of the interval.
+func detectable(e Effect, minEffect, confidence, reach float64) float64 {
+	switch {
+	case e.Base == 0 && e.Other == 0 && e.High == 1:
+		return minEffect
+	case e.Low <= 0 || math.IsInf(e.High, 1):
+		return math.Inf(1)
+	}
+	deviation := math.Log(e.High/e.Low) / 2 / stats.StdNormal.InvCDF(0.5+confidence/2)
+	return math.Expm1(max(math.Log1p(minEffect), reach*deviation) + stats.StdNormal.InvCDF(0.8)*deviation)
+}
