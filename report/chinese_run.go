@@ -96,6 +96,22 @@ var chineseRun = map[string]string{
 	"delivered before they were due":                                               "到期之前就被投递",
 	"rolled back, and received nevertheless":                                       "事务已回滚，却仍被消费",
 	"the body is not what was sent":                                                "消息体与发送时不一致", "not of this run": "不属于本次压测",
+
+	"Consistency checks": "一致性检查", "Contradicts": "矛盾之处", "%s; not checked for %s": "%s；未检查：%s",
+	"Offset mismatches": "位点不符", "Offset conflicts": "位点冲突", "Skipped offsets": "跳过的位点", "Backward steps": "位点回退", "Disappeared": "读后消失",
+	"received from another offset than was acknowledged; %s deliveries compared": "收到时的位点与确认时的不同；共比对 %s 次投递",
+	"offsets that held two different messages":                                   "同一位点上出现了两条不同的消息",
+	"passed over by a consumer without a cause":                                  "消费者无故跳过",
+	"a consumer went back in a queue without a cause":                            "消费者在队列中无故回退",
+	"received, and in no queue after the run":                                    "曾被收到，压测结束后却不在任何队列中",
+	"needs consumers, and acknowledgements with an offset":                       "需要消费者，且发送确认带有位点",
+	"needs consumers, or acknowledgements with an offset":                        "需要消费者，或发送确认带有位点",
+	"needs a group that reads every offset: no filter, no POP":                   "需要读取全部位点的消费组：无过滤，非 POP",
+	"needs the wire driver, and a group that does not use POP":                   "需要 wire 驱动，以及非 POP 的消费组",
+	"needs a read-back: after faults, or with a threshold on `disappeared`":      "需要回读：注入故障之后，或设置了 `disappeared` 阈值",
+	"acknowledged at %s/%d, offset %s":                                           "确认于 %s/%d，位点 %s", "producer %d, sequence %s": "生产者 %d，序号 %s", "fetched after offset %s": "在位点 %s 之后取得",
+	"Consistency checks failed: %s.": "一致性检查未通过：%s。",
+
 	"Violations": "异常明细", "The first %d violations; run.json has %d": "前 %d 条异常，run.json 中共有 %d 条",
 
 	// Faults.

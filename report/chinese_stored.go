@@ -94,6 +94,11 @@ var chineseStored = map[string]string{
 	"%s, but %s had not been consumed when the run ended": "%s，但结束时尚有 %s 条未消费",
 	"%s, but %s had not come again when the run ended":    "%s，但结束时尚有 %s 条未重新投递",
 
+	// Consistency checks of the ledger.
+	"consistency check failed: %s is %s; the ledger's violations have examples": "一致性检查未通过：%s %s 处，示例见消息对账的异常明细",
+	"retention has deleted messages of this run":                                "本次压测的部分消息已过期删除",
+	"offsetMismatches": "位点不符", "offsetConflicts": "位点冲突", "skippedOffsets": "跳过的位点", "backwardSteps": "位点回退", "disappeared": "读后消失",
+
 	// Words.
 	"invalid": "无效", "incomplete": "未完成",
 	"silent": "停止服务", "detected": "发现故障", "elected": "选出新主", "switched": "角色切换", "published": "路由更新", "served": "恢复写入",

@@ -9,8 +9,8 @@ import (
 // What went wrong in single runs of a comparison. Medians would hide it: one run of five that
 // has lost messages leaves the median at 0, and a side may be faster just because it is careless.
 
-// harm returns a sentence each if any run has lost messages, or has damaged some. Runs that are
-// not valid or not complete count too.
+// harm returns a sentence each if any run has lost messages, damaged some, or failed a
+// consistency check. Runs that are not valid or not complete count too.
 func (c *Comparison) harm() (out []string) {
 	if where := c.sums(lostOf); where != "" {
 		out = append(out, c.l.say("Acknowledged messages were lost: %s.", where))
@@ -18,10 +18,20 @@ func (c *Comparison) harm() (out []string) {
 	if where := c.sums(func(l *results.Ledger) int64 { return l.Corrupt }); where != "" {
 		out = append(out, c.l.say("Messages arrived damaged: %s.", where))
 	}
+	if where := c.sums(anomaliesOf); where != "" {
+		out = append(out, c.l.say("Consistency checks failed: %s.", where))
+	}
 	return out
 }
 
 func lostOf(l *results.Ledger) int64 { return l.Lost }
+
+func anomaliesOf(l *results.Ledger) (n int64) {
+	for _, check := range results.ConsistencyChecks {
+		n += orZero(l.Count(check))
+	}
+	return n
+}
 
 // sums lists a count of the ledger for the sides that have any: "526 in 1 of 4 runs of a".
 func (c *Comparison) sums(count func(*results.Ledger) int64) string {

@@ -31,6 +31,10 @@ func ledgerSection(l Language, rec *results.Record) *section {
 	if g := groupLedgers(l, rec); len(g.Rows) > 1 {
 		s.Tables = append(s.Tables, g)
 	}
+	// A run that has deliveries, but no check for conflicts, was made before there were checks.
+	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
+		s.Tables = append(s.Tables, consistencyChecks(l, &sum))
+	}
 	if len(sum.Violations) > 0 {
 		s.Tables = append(s.Tables, violations(l, sum.Violations))
 	}
@@ -92,6 +96,49 @@ func ledgerRows(l Language) []ledgerRow {
 	}
 }
 
+// consistencyChecks lists the checks of results.Consistency. For one that was not made, it
+// says what the check needs.
+func consistencyChecks(l Language, sum *results.Ledger) table {
+	t := table{Caption: l.say("Consistency checks"), Left: 1, Head: l.heads("", "Count", "Meaning")}
+	for _, c := range []struct{ check, name, meaning, needs string }{
+		{results.KindOffsetMismatch, l.say("Offset mismatches"),
+			l.say("received from another offset than was acknowledged; %s deliveries compared", Count(sum.OffsetsCompared)),
+			l.say("needs consumers, and acknowledgements with an offset")},
+		{results.KindOffsetConflict, l.say("Offset conflicts"), l.say("offsets that held two different messages"),
+			l.say("needs consumers, or acknowledgements with an offset")},
+		{results.KindSkippedOffset, l.say("Skipped offsets"), l.say("passed over by a consumer without a cause"),
+			l.say("needs a group that reads every offset: no filter, no POP")},
+		{results.KindBackwardStep, l.say("Backward steps"), l.say("a consumer went back in a queue without a cause"),
+			l.say("needs the wire driver, and a group that does not use POP")},
+		{results.KindDisappeared, l.say("Disappeared"), l.say("received, and in no queue after the run"),
+			l.say("needs a read-back: after faults, or with a threshold on `disappeared`")},
+	} {
+		n := sum.Count(c.check)
+		if n == nil {
+			t.add(c.name, l.say("not checked"), c.needs)
+			continue
+		}
+		if groups := uncheckedGroups(sum.Groups, c.check); len(groups) > 0 {
+			c.meaning = l.say("%s; not checked for %s", c.meaning, l.list(groups))
+		}
+		t.addIf(*n > 0, c.name, Count(*n), c.meaning)
+	}
+	return t
+}
+
+// uncheckedGroups names the groups without a check that other groups had.
+func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
+	for i := range all {
+		if all[i].Count(check) == nil {
+			names = append(names, clean(all[i].Name))
+		}
+	}
+	if len(names) == len(all) { // the check is not made by group
+		return nil
+	}
+	return names
+}
+
 // groupLedgers is the ledger by consumer group. Columns in which no group has
 // anything are left out.
 func groupLedgers(l Language, rec *results.Record) table {
@@ -103,7 +150,7 @@ func groupLedgers(l Language, rec *results.Record) table {
 			acked = Count(g.Expected)
 		}
 		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
-		t.addIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed > 0, clean(g.Name), acked)
+		t.addIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+orZero(g.SkippedOffsets)+orZero(g.BackwardSteps) > 0, clean(g.Name), acked)
 	}
 	for _, c := range []struct {
 		name, metric string
@@ -119,6 +166,8 @@ func groupLedgers(l Language, rec *results.Record) table {
 		{l.say("Redelivered"), "redelivered", false},
 		{l.say("Not replayed"), "notReplayed", false},
 		{l.say("Dead"), "dead", false},
+		{l.say("Skipped offsets"), results.KindSkippedOffset, false},
+		{l.say("Backward steps"), results.KindBackwardStep, false},
 	} {
 		if !c.always && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Figure(g.Name, c.metric); return n > 0 }) {
 			continue
@@ -131,6 +180,14 @@ func groupLedgers(l Language, rec *results.Record) table {
 	return t
 }
 
+// orZero returns a count, or 0 if it was not checked.
+func orZero(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}
+
 // maxViolationRows is how many violations a report lists; run.json has more.
 const maxViolationRows = 20
 
@@ -138,14 +195,52 @@ func violations(l Language, all []results.Violation) table {
 	caption := l.say("Violations")
 	if len(all) > maxViolationRows {
 		caption = l.say("The first %d violations; run.json has %d", maxViolationRows, len(all))
-		all = all[:maxViolationRows]
+		all = firstOfEachKind(all, maxViolationRows)
 	}
 	t := table{Caption: caption, Left: 3,
 		Head: l.heads("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence")}
+	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
+	if withEarlier {
+		t.Head = append(t.Head, l.say("Contradicts"))
+	}
 	for _, v := range all {
-		t.add(l.stored(clean(v.Kind)), clean(v.Group), clean(v.Broker), queueName(l, v), Count(v.Offset), strconv.Itoa(v.Producer), Count(v.Sequence))
+		cells := []string{l.stored(clean(v.Kind)), clean(v.Group), clean(v.Broker), queueName(l, v), Count(v.Offset), strconv.Itoa(v.Producer), Count(v.Sequence)}
+		if withEarlier {
+			cells = append(cells, contradicted(l, v))
+		}
+		t.add(cells...)
 	}
 	return t
+}
+
+// firstOfEachKind returns n violations: the first of each kind, then the second of each, and
+// so on, in their original order.
+func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
+	seen, ranks := map[string]int{}, make([]int, len(all))
+	for i := range all {
+		ranks[i] = seen[all[i].Kind]*len(all) + i
+		seen[all[i].Kind]++
+	}
+	last := slices.Sorted(slices.Values(ranks))[n-1]
+	for i := range all {
+		if ranks[i] <= last {
+			out = append(out, all[i])
+		}
+	}
+	return out
+}
+
+// contradicted describes the earlier observation of a violation.
+func contradicted(l Language, v results.Violation) string {
+	switch e := v.Earlier; {
+	case e == results.Observation{}:
+		return none
+	case v.Kind == results.KindOffsetMismatch:
+		return l.say("acknowledged at %s/%d, offset %s", clean(e.Broker), e.Queue, Count(e.Offset))
+	case v.Kind == results.KindOffsetConflict:
+		return l.say("producer %d, sequence %s", e.Producer, Count(e.Sequence))
+	}
+	return l.say("fetched after offset %s", Count(v.Earlier.Offset))
 }
 
 // queueName tells a queue of the group's retry topic from one of the topic.

@@ -25,6 +25,11 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	switch {
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack"}, metric):
 		return Checked
+	case slices.Contains(ConsistencyChecks, metric):
+		if _, ok := l.Figure(group, metric); !ok {
+			return NotChecked
+		}
+		return Checked
 	case metric == "lost" && r.Shared() && r.HasConsumers():
 		return NotKnown // the consumers of another generator may have received them
 	case count(metric) > 0:
@@ -71,7 +76,7 @@ func (r *Run) hasOperation(f func(Operation) bool) bool {
 
 // uncheckedCounts returns the value of Ledger.NotChecked.
 func (r *Run) uncheckedCounts() []string {
-	return slices.DeleteFunc(sortedKeys(r.Ledger.counts()), func(name string) bool { return r.Coverage("", name) == Checked })
+	return slices.DeleteFunc(append(sortedKeys(r.Ledger.counts()), ConsistencyChecks...), func(name string) bool { return r.Coverage("", name) == Checked })
 }
 
 // Outcome classifies a send that was not acknowledged. Reports call the three together

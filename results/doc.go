@@ -31,6 +31,7 @@
 //
 //	ledgerstate.go    its accounts; ledgerfile.go writes them, ledgermerge.go joins those of several generators
 //	ledgerfigures.go  what was lost; ledgercause.go: why a message came again
+//	ledgerconsistency.go  offsets that contradict each other, skips, messages that disappeared
 //	sequences.go      sets of numbers; sequences_ops.go joins them, sequences_file.go writes them
 //	places.go         where messages are stored
 package results

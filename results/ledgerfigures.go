@@ -38,6 +38,12 @@ type figures struct {
 	queueOf  []map[queueKey]*LedgerQueue
 	out      Ledger
 	rest     LedgerRest
+	named    kindCounts // of out.Violations
+
+	conflicts                 map[TopicQueue]*SequenceSet
+	mismatches, disappeared   int64
+	offsetsObserved, readBack bool
+	allShards                 bool // the state has the final ledger of every generator
 }
 
 type queueKey struct {
@@ -47,10 +53,15 @@ type queueKey struct {
 }
 
 func newFigures(s *LedgerState, consumed func(view int) bool) *figures {
-	f := &figures{s: s}
+	f := &figures{s: s, conflicts: map[TopicQueue]*SequenceSet{}, allShards: true}
 	s.Lock()
 	f.out.Foreign, f.out.Corrupt = s.Foreign, s.Corrupt
 	f.out.Violations = append([]Violation{}, s.Violations...)
+	f.offsetsObserved, f.readBack = s.OffsetsObserved, s.ReadBack
+	for _, c := range s.Conflicts {
+		f.conflicts[c.TopicQueue] = new(SequenceSet)
+		f.conflicts[c.TopicQueue].Union(&c.Offsets)
+	}
 	s.Unlock()
 	for i, v := range s.Views {
 		f.consumed = append(f.consumed, consumed(i))
@@ -110,6 +121,10 @@ func (f *figures) account(a *LedgerAccount) {
 	o.Visible += a.Visible
 	o.Corrupt += a.Corrupt
 	o.Early += a.Early
+	o.OffsetsCompared += a.OffsetsCompared
+	f.mismatches += a.Mismatched.Len()
+	f.disappeared += a.Disappeared.Len()
+	f.allShards = f.allShards && a.Own
 	f.rest.InFlight += a.InFlight()
 	for k := range a.Views {
 		f.view(a, &a.Views[k])
@@ -165,6 +180,9 @@ func (f *figures) lost(a *LedgerAccount, v *LedgerAccountView, g *GroupLedger, s
 	if p, ok := a.Places.Get(sequence); ok && int(p.Broker) < len(f.s.Brokers) {
 		out.Broker, out.Queue, out.Offset = f.s.Brokers[p.Broker], int(p.Queue), p.Offset
 		if q := f.queueOf[v.View][queueKey{broker: out.Broker, queue: int64(p.Queue)}]; q != nil {
+			if f.offsetsObserved && q.Got.Has(p.Offset) && !v.Seen.Has(sequence) {
+				f.noteReplaced(f.s.Views[v.View], out)
+			}
 			if q.Skipped.Has(p.Offset) {
 				f.rest.Skipped++
 				return
@@ -182,11 +200,7 @@ func (f *figures) lost(a *LedgerAccount, v *LedgerAccountView, g *GroupLedger, s
 	f.note(out)
 }
 
-func (f *figures) note(v Violation) {
-	if len(f.out.Violations) < MaxViolations {
-		f.out.Violations = append(f.out.Violations, v)
-	}
-}
+func (f *figures) note(v Violation) { f.out.Violations = f.named.appendTo(f.out.Violations, v) }
 
 func (f *figures) queues(view int, v *LedgerView) {
 	g := &f.out.Groups[f.group[view]]
@@ -206,6 +220,7 @@ func (f *figures) queues(view int, v *LedgerView) {
 		if f.queueOf[view][queueKey{q.Broker, q.Queue, q.Retry}] != q {
 			continue // came since the others were locked
 		}
+		g.ConsumerOrder.add(new(f.consumerOrder(view, q)))
 		for i := range q.Rewinds {
 			missed := q.NotReplayedBy(i, f.consumed[view], func(offset int64) {
 				f.note(Violation{Kind: KindNotReplayed, Group: v.Name(), Producer: -1, Sequence: -1, Broker: q.Broker, Queue: int(q.Queue), Offset: offset, Retry: q.Retry})
@@ -265,6 +280,7 @@ func (r *LedgerRewind) reached() int64 {
 
 func (f *figures) finish() {
 	f.out.Unknown += f.rest.InFlight
+	f.countConsistency()
 	for i := range f.out.Groups {
 		g := &f.out.Groups[i]
 		f.out.Received += g.Received

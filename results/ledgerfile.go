@@ -14,7 +14,7 @@ import (
 // LedgerFile is the name of the ledger in a run's folder. It is written as the
 // run goes on, so that the accounts survive the death of the generator.
 //
-//	8 bytes   "RMQBLDG2"
+//	8 bytes   "RMQBLDG3"
 //	…         the state, in the order of the code methods below
 //	4 bytes   CRC-32C of all before, big-endian
 //
@@ -23,13 +23,14 @@ import (
 // Its size is bounded by what is missing, as that of the ledger is.
 //
 // The last byte of the first eight is the version of the layout. Version 1 has no
-// set Twice and no truth Retry; it is read, and not written any more.
+// set Twice and no truth Retry, and version 2 has nothing of the consistency checks. Both
+// are read, and not written any more.
 const LedgerFile = "ledger.bin"
 
 const (
 	ledgerName    = "RMQBLDG"
-	ledgerVersion = 2
-	ledgerMagic   = ledgerName + "2"
+	ledgerVersion = 3
+	ledgerMagic   = ledgerName + "3"
 )
 
 // maxLedgerFile bounds what is read.
@@ -133,6 +134,16 @@ func (s *LedgerState) code(c coder) {
 	numbersOf(c, &s.Foreign, &s.Corrupt)
 	items(c, &s.Brokers, c.text)
 	items(c, &s.Violations, func(v *Violation) { v.code(c) })
+	if c.has(3) {
+		truth(c, &s.OffsetsObserved)
+		truth(c, &s.ReadBack)
+		pointers(c, &s.Conflicts, func(q *QueueConflicts) {
+			c.text(&q.Topic)
+			c.text(&q.Broker)
+			c.number(&q.Queue)
+			c.set(&q.Offsets)
+		})
+	}
 }
 
 func (v *LedgerView) code(c coder) {
@@ -142,6 +153,10 @@ func (v *LedgerView) code(c coder) {
 	c.number(&v.Member)
 	truth(c, &v.Open)
 	truth(c, &v.Consumed)
+	if c.has(3) {
+		c.text(&v.Topic)
+		truth(c, &v.Contiguous)
+	}
 	numbersOf(c, &v.Replayed, &v.Redelivered, &v.Duplicated, &v.Explained)
 	pointers(c, &v.Queues, func(q *LedgerQueue) { q.code(c) })
 }
@@ -153,6 +168,11 @@ func (q *LedgerQueue) code(c coder) {
 	truth(c, &q.Retry)
 	numbersOf(c, &q.Queue, &q.Highest, &q.Replayed, &q.Redelivered, &q.Duplicated, &q.NotReplayed)
 	setsOf(c, &q.Got, &q.Skipped)
+	if c.has(3) {
+		setsOf(c, &q.Strangers, &q.Jumped)
+		numbersOf(c, &q.MinOffset, &q.MaxOffset, &q.BackwardSteps)
+		truth(c, &q.FetchOrderKnown)
+	}
 	items(c, &q.Windows, func(w *LedgerWindow) {
 		numbersOf(c, &w.Event, &w.Lo, &w.Hi, &w.Until)
 		setsOf(c, &w.Came, &w.Before)
@@ -172,6 +192,10 @@ func (a *LedgerAccount) code(c coder, views int) {
 	numbersOf(c, &a.Number, &next, &a.Gaps, &a.FailedReceived, &a.UnknownReceived, &a.Visible, &a.Corrupt, &a.Early)
 	a.Next.CompareAndSwap(0, next) // of a writer it is that, or has grown since
 	setsOf(c, &a.Acked, &a.Failed, &a.Unknown, &a.RolledBack, &a.Stored)
+	if c.has(3) {
+		c.number(&a.OffsetsCompared)
+		setsOf(c, &a.Mismatched, &a.Disappeared)
+	}
 	a.Places.code(c)
 	items(c, &a.Views, func(v *LedgerAccountView) {
 		numbersOf(c, &v.View, &v.Expected, &v.Received, &v.Duplicated, &v.OutOfOrder, &v.Retried, &v.Deferred)
@@ -217,6 +241,16 @@ func (v *Violation) code(c coder) {
 		truth(c, &v.Retry)
 	}
 	v.Producer, v.Queue = int(producer), int(queue)
+	if c.has(3) {
+		v.Earlier.code(c)
+	}
+}
+
+func (o *Observation) code(c coder) {
+	producer, queue := int64(o.Producer), int64(o.Queue)
+	c.text(&o.Broker)
+	numbersOf(c, &producer, &o.Sequence, &queue, &o.Offset)
+	o.Producer, o.Queue = int(producer), int(queue)
 }
 
 // Save writes the state to path in one step: a reader sees the old file or the new one.

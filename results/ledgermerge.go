@@ -52,8 +52,11 @@ func (s *LedgerState) merge(t *LedgerState) error {
 	}
 	s.Foreign += t.Foreign
 	s.Corrupt += t.Corrupt
+	s.mergeConsistency(t)
 	for _, v := range t.Violations {
-		s.Note(v)
+		if !slices.ContainsFunc(s.Violations, func(w Violation) bool { return sameAnomaly(&v, &w) }) {
+			s.Note(v)
+		}
 	}
 	return nil
 }
@@ -129,6 +132,11 @@ func (m *merged) queue(p, q *LedgerQueue) {
 	p.uniteWindows(q)
 	p.Got.Union(&q.Got)
 	p.Skipped.Union(&q.Skipped)
+	p.Strangers.Union(&q.Strangers)
+	p.Jumped.Union(&q.Jumped)
+	p.MinOffset, p.MaxOffset = max(p.MinOffset, q.MinOffset), max(p.MaxOffset, q.MaxOffset)
+	p.FetchOrderKnown = p.FetchOrderKnown || q.FetchOrderKnown
+	p.BackwardSteps += q.BackwardSteps
 	p.Highest = max(p.Highest, q.Highest)
 	p.Replayed += q.Replayed
 	p.Redelivered += q.Redelivered
@@ -259,6 +267,9 @@ func (a *LedgerAccount) merge(s *LedgerState, b *LedgerAccount, m []merged, brok
 	a.Visible += b.Visible
 	a.Corrupt += b.Corrupt
 	a.Early += b.Early
+	a.OffsetsCompared += b.OffsetsCompared
+	a.Mismatched.Union(&b.Mismatched)
+	a.Disappeared.Union(&b.Disappeared)
 	a.Acked.Union(&b.Acked)
 	a.Failed.Union(&b.Failed)
 	a.Unknown.Union(&b.Unknown)

@@ -2,12 +2,13 @@ package results
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// MaxViolations is how many violations a ledger names. It counts all of them.
+// MaxViolations is how many violations of each kind a ledger names. It counts all of them.
 const MaxViolations = 100
 
 // Kinds of violations.
@@ -41,6 +42,11 @@ type LedgerState struct {
 	Foreign    int64 // not of this run
 	Corrupt    int64 // those whose producer nobody can tell
 	Violations []Violation
+	named      kindCounts // of Violations
+
+	OffsetsObserved bool              // some acknowledgement or delivery had an offset
+	Conflicts       []*QueueConflicts // of the queues that have any
+	ReadBack        bool              // the topics were searched for every received message
 }
 
 // Popping is the Member of a group that pops. What one of its members popped and did not acknowledge
@@ -52,10 +58,13 @@ const Popping = -2
 type LedgerView struct {
 	sync.Mutex // of the list of queues
 	Group      string
+	Topic      string
 	Member     int64 // -1 for a whole group, or Popping
 	// Open says that it is unknown what the view is to receive, because the broker
 	// filters by an expression that is not evaluated here.
 	Open bool
+	// Contiguous says that the view should receive every offset of its queues.
+	Contiguous bool
 	// Consumed says that the view had consumed all messages when the run ended.
 	Consumed bool
 	Queues   []*LedgerQueue
@@ -81,6 +90,12 @@ type LedgerQueue struct {
 	Got     SequenceSet // offsets that were delivered
 	Highest int64       // of them; -1 none
 	Skipped SequenceSet // offsets that a rewind forward left out
+
+	Strangers            SequenceSet // offsets that were delivered and are not in Got: foreign or unidentifiable messages
+	Jumped               SequenceSet // offsets that a member passed over while fetching
+	MinOffset, MaxOffset int64       // the broker had MinOffset ≤ o < MaxOffset at the end; 0: not known
+	FetchOrderKnown      bool        // the driver reported the order of fetching
+	BackwardSteps        int64
 
 	Windows []LedgerWindow
 	Rewinds []LedgerRewind
@@ -132,6 +147,9 @@ type LedgerAccount struct {
 	Stored                          SequenceSet // of Failed, Unknown and RolledBack: received by some group
 	FailedReceived, UnknownReceived int64
 	Visible, Corrupt, Early         int64
+
+	OffsetsCompared         int64
+	Mismatched, Disappeared SequenceSet // see Consistency
 
 	Places Places
 	Views  []LedgerAccountView // of the views that read the producer's topic
@@ -192,7 +210,34 @@ func (a *LedgerAccount) Sent() int64 { return a.Next.Load() - a.Gaps }
 func (s *LedgerState) Note(v Violation) {
 	s.Lock()
 	defer s.Unlock()
-	if len(s.Violations) < MaxViolations {
-		s.Violations = append(s.Violations, v)
+	s.Violations = s.named.appendTo(s.Violations, v)
+}
+
+// Withdraw removes the violations of one kind that name a message.
+func (s *LedgerState) Withdraw(kind string, producer int, sequence int64) {
+	s.Lock()
+	defer s.Unlock()
+	s.Violations = slices.DeleteFunc(s.Violations, func(v Violation) bool {
+		return v.Kind == kind && v.Producer == producer && v.Sequence == sequence
+	})
+	s.named = nil
+}
+
+// kindCounts caches how many violations of each kind a list has; nil: not counted yet.
+type kindCounts map[string]int
+
+// appendTo appends v unless the list has MaxViolations of its kind. The limit is per kind
+// because one failure often causes several kinds, and each needs its examples.
+func (c *kindCounts) appendTo(list []Violation, v Violation) []Violation {
+	if *c == nil {
+		*c = kindCounts{}
+		for i := range list {
+			(*c)[list[i].Kind]++
+		}
 	}
+	if (*c)[v.Kind] >= MaxViolations {
+		return list
+	}
+	(*c)[v.Kind]++
+	return append(list, v)
 }

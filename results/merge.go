@@ -203,6 +203,7 @@ func (m *merger) write(w *Writer, ledgers ledgerJoin) error {
 		return fmt.Errorf("join the ledgers: %w", err)
 	}
 	m.run.Verdict = m.verdict()
+	m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, m.run.Ledger.FailedChecks()...)
 	if len(notes) > 0 {
 		m.run.Verdict.Status = Incomplete
 		m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, notes...)

@@ -53,27 +53,21 @@ func (p *Places) keep(sequence int64, at Place) {
 	p.away[sequence] = at
 }
 
-// Drop forgets a message, and reports whether its place was known.
-func (p *Places) Drop(sequence int64) bool {
+// Take returns the place of a message and forgets it; ok is false when it is not known.
+func (p *Places) Take(sequence int64) (at Place, ok bool) {
 	if p.table == nil {
-		return false
+		return at, false
 	}
 	if s := &p.table[int(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
 		s.sequence = 0
-		return true
+		return s.place, true
 	}
 	if len(p.away) == 0 {
-		return false
+		return at, false
 	}
-	_, known := p.away[sequence]
+	at, ok = p.away[sequence]
 	delete(p.away, sequence)
-	return known
-}
-
-// Has reports whether the place of a message is known.
-func (p *Places) Has(sequence int64) bool {
-	_, ok := p.Get(sequence)
-	return ok
+	return at, ok
 }
 
 // Get returns the place of a message; ok is false when it is not known.

@@ -145,7 +145,7 @@ func (t Threshold) Counted() bool {
 	}
 	metric := subject[0][strings.LastIndexByte(subject[0], '.')+1:]
 	_, ok := (&Ledger{}).Figure("", metric)
-	return ok && !slices.Contains(amounts, metric)
+	return ok && !slices.Contains(amounts, metric) || slices.Contains(ConsistencyChecks, metric)
 }
 
 // Judges reports whether the result of a threshold in this run says something about the
@@ -233,7 +233,7 @@ type Ledger struct {
 	OutOfOrder int64       `json:"outOfOrder"` // per key, where the workload asks for order
 	Corrupt    int64       `json:"corrupt"`    // body is not what was sent
 	Foreign    int64       `json:"foreign"`    // not of this run
-	Violations []Violation `json:"violations"` // the first hundred, named
+	Violations []Violation `json:"violations"` // the first hundred of each kind
 
 	// Repeated deliveries that have a cause, and so are not duplicates.
 	Retried     int64 `json:"retried"`     // the consumer had failed the message
@@ -254,6 +254,8 @@ type Ledger struct {
 	// NotReached are messages after the offset of a rewind that had not come again, and
 	// that their group had not reached when the run ended.
 	NotReached int64 `json:"notReached"`
+
+	Consistency
 
 	Groups []GroupLedger `json:"groups"` // by consumer group
 
@@ -278,11 +280,13 @@ type GroupLedger struct {
 	Left        int64  `json:"left"`
 	NotReached  int64  `json:"notReached"`
 	Unordered   bool   `json:"unordered,omitempty"` // the order of its messages was not checked
+	ConsumerOrder
 }
 
 // Figure returns a count by its name in JSON, for one group or for all messages (""). ok is
-// false if there is no such count.
+// false if there is no such count, or if it was not checked.
 func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
+	checked := l.Count(metric)
 	all := l.counts()
 	if group != "" {
 		i := slices.IndexFunc(l.Groups, func(g GroupLedger) bool { return g.Name == group })
@@ -290,10 +294,14 @@ func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
 			return 0, false
 		}
 		g := &l.Groups[i]
+		checked = g.Count(metric)
 		all = map[string]int64{
 			"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
 			"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left, "notReached": g.NotReached,
 		}
+	}
+	if checked != nil {
+		return *checked, true
 	}
 	n, ok = all[metric]
 	return n, ok
@@ -321,7 +329,7 @@ func (l *Ledger) Untold() (names []string) {
 	return names
 }
 
-// Violation names one message that was lost, duplicated, reordered or corrupt.
+// Violation names one message or offset that failed a check. What is not known of it is -1.
 type Violation struct {
 	Kind     string `json:"kind"`
 	Group    string `json:"group"` // consumer group that saw, or missed, it
@@ -331,6 +339,10 @@ type Violation struct {
 	Queue    int    `json:"queue"`
 	Offset   int64  `json:"offset"`
 	Retry    bool   `json:"retry"` // the queue is one of the group's retry topic
+	// Earlier is what the violation contradicts, if that is known: the acknowledgement for an
+	// offset mismatch, the other message for an offset conflict, and the offset that was
+	// fetched before for a backward step.
+	Earlier Observation `json:"earlier,omitzero"`
 }
 
 // Event is an event of the workload, such as a change of members.

@@ -71,6 +71,7 @@ type totals struct {
 func totalsOf(r *results.Run) totals {
 	t := totals{map[string]int64{}, map[string]int64{}, map[string]int64{}, r.Ledger}
 	t.Ledger.Violations, t.Ledger.Groups = nil, nil
+	t.Ledger.OffsetsCompared = 0 // a generator compares only the messages that it sent itself
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			name := p.Name + " " + o.Group

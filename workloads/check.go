@@ -153,7 +153,7 @@ func (d *decoder) features() (f features) {
 // lacks says why the plan can never have the figure that t is about.
 func (f features) lacks(t Threshold) (message, hint string) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
-	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived", "failedReceived", "consume") || slices.Contains(groupMetrics, t.Metric)
+	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived", "failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
 	switch {
 	case !f.consumers && needsReaders:
 		return fmt.Sprintf("%s needs a consumer group, and there is none", quoted(t.Text)), "add `consumers`, or leave out the threshold"

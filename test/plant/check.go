@@ -28,7 +28,7 @@ func (s *scenario) expected(b *books) results.Ledger {
 	}
 	sends := int64(b.Sends)
 	l := results.Ledger{
-		Sent: sends, Failed: n(refuse), Unknown: n(loseAck), Lost: n(lose), Duplicated: n(duplicate), Corrupt: n(corrupt),
+		Sent: sends, Failed: n(refuse), Unknown: n(loseAck), Lost: n(lose) + n(overwrite), Duplicated: n(duplicate), Corrupt: n(corrupt),
 	}
 	l.Acked = sends - l.Failed - l.Unknown
 	if s.op != results.OpSend { // else nobody consumes
@@ -83,6 +83,7 @@ func (s *scenario) wrongCounts(r *report) (out []string) {
 		}
 	}
 	out = append(out, s.wrongNames(r)...)
+	out = append(out, s.wrongConsistency(r)...)
 	return append(out, s.wrongRefusals(r)...)
 }
 
@@ -115,6 +116,9 @@ func (s *scenario) wrongRefusals(r *report) []string {
 func (s *scenario) wrongNames(r *report) (out []string) {
 	var named []message
 	for _, v := range r.run.Ledger.Violations {
+		if slices.Contains(results.ConsistencyChecks, v.Kind) {
+			continue // wrongConsistency looks at those
+		}
 		if v.Kind != s.kind {
 			out = append(out, fmt.Sprintf("a message is called %s, which was not planted: %+v", v.Kind, v))
 			continue

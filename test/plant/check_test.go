@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/driver/wire"
 )
 
 // honest is the report that s asks for when ten of a hundred messages were dealt with.
@@ -16,6 +17,11 @@ func (s *scenario) honest() *report {
 	}
 	b.Reordered = b.Planted
 	r := &report{run: &results.Run{Ledger: s.expected(&b)}, books: b}
+	r.driver = wire.Name
+	r.run.Ledger.Consistency = results.Consistency{
+		OffsetMismatches: new(int64), OffsetConflicts: new(int64),
+		ConsumerOrder: results.ConsumerOrder{SkippedOffsets: new(int64), BackwardSteps: new(int64)},
+	}
 	if s.kind != "" {
 		for _, m := range b.Planted {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
@@ -31,13 +37,16 @@ func (s *scenario) honest() *report {
 func TestDifferencesAreSeen(t *testing.T) {
 	t.Parallel()
 	lies := map[string]func(*results.Ledger){
-		"acked":        func(l *results.Ledger) { l.Acked-- },
-		"lost":         func(l *results.Ledger) { l.Lost++ },
-		"duplicated":   func(l *results.Ledger) { l.Duplicated++ },
-		"out of order": func(l *results.Ledger) { l.OutOfOrder++ },
-		"corrupt":      func(l *results.Ledger) { l.Corrupt++ },
-		"unknown":      func(l *results.Ledger) { l.Unknown++ },
-		"failed":       func(l *results.Ledger) { l.Failed++ },
+		"acked":           func(l *results.Ledger) { l.Acked-- },
+		"lost":            func(l *results.Ledger) { l.Lost++ },
+		"duplicated":      func(l *results.Ledger) { l.Duplicated++ },
+		"out of order":    func(l *results.Ledger) { l.OutOfOrder++ },
+		"corrupt":         func(l *results.Ledger) { l.Corrupt++ },
+		"unknown":         func(l *results.Ledger) { l.Unknown++ },
+		"failed":          func(l *results.Ledger) { l.Failed++ },
+		"offsetConflicts": func(l *results.Ledger) { l.OffsetConflicts = new(int64(1)) },
+		"backwardSteps":   func(l *results.Ledger) { l.BackwardSteps = nil },
+		"disappeared":     func(l *results.Ledger) { l.Disappeared = new(int64) },
 		"is called": func(l *results.Ledger) {
 			l.Violations = append(l.Violations, results.Violation{Kind: "foreign"})
 		},

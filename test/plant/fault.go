@@ -21,7 +21,14 @@ const (
 	corrupt        // flip a bit of the content after the identity
 	refuse         // turn it away
 	shift          // deliver a delayed message at another time than it was due
+	misreport      // acknowledge it with an offset that is not its own
+	overwrite      // acknowledge it with the offset that the next message gets as well, and never store it
+	overtake       // deliver it after the next message of its queue
+	vanish         // deliver it once, and then drop it from its queue
 )
+
+// misreportBy is what misreport adds to an offset. No queue gets that long.
+const misreportBy = 1_000_000
 
 // refusalCode and refusalRemark are what a refused send is answered with.
 const (
@@ -34,14 +41,18 @@ const (
 type fault struct {
 	hold func(at time.Duration) time.Duration // how long a send that comes at a time is kept; nil: not at all
 
-	deed     deed
-	every    int64         // of each producer's messages every so many; 1: all
-	from, to time.Duration // while this stretch lasts
-	shift    time.Duration // of deed shift: later, or earlier when negative
+	deed        deed
+	every       int64         // of each producer's messages every so many; 1: all
+	from, to    time.Duration // while this stretch lasts
+	first, last int64         // only these sequence numbers, unless last is 0
+	shift       time.Duration // of deed shift: later, or earlier when negative
 }
 
 // chosen reports whether the message, which came at a time, is to be dealt with.
 func (f *fault) chosen(id message, at time.Duration) bool {
+	if f.last > 0 && (id.Sequence < f.first || id.Sequence > f.last) {
+		return false
+	}
 	return f.deed != duty && at >= f.from && at < f.to && id.Sequence%f.every == f.every-1
 }
 
@@ -115,6 +126,8 @@ type books struct {
 	Longest   time.Duration // that one was kept
 	Delayed   int           // messages that were to be delivered later
 	Reordered []message     // after a later message of their key, planted or by the client itself
+
+	Anomalies map[string][]position // by consistency check, sorted: where the report has to find one
 }
 
 func (b *books) plant(id message, at time.Duration) {

@@ -17,6 +17,7 @@
 //	run.go       the engine against the target  closed.go  a closed loop against it
 //	check.go     planted against reported       table.go   the table
 //	hiccup.go    how long the machine made a goroutine wait
+//	history.go   anomalies of offsets, from the full history of each queue
 package main
 
 import (

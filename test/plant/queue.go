@@ -21,6 +21,8 @@ type queue struct {
 	number int32
 	slots  []slot
 	pulls  []*pulling // that wait for a message
+
+	history history
 }
 
 // slot is the place of one message.
@@ -28,6 +30,8 @@ type slot struct {
 	protocol.Message
 	filled bool
 	lost   bool // it has its offset and is never delivered
+	late   bool // it is delivered after the next one
+	once   bool // it is lost once it has been delivered
 }
 
 // pulling is a pull that waits.
@@ -65,7 +69,7 @@ func (q *queue) fill(offset int64, m protocol.Message, lost bool) {
 	m.Topic, m.QueueID, m.QueueOffset = q.topic, q.number, offset
 	m.PhysicalOffset = offset<<16 | int64(q.number)
 	m.BornHost, m.StoreHost, m.StoreTimestamp = host, host, time.Now().UnixMilli()
-	q.slots[offset] = slot{m, true, lost}
+	q.slots[offset] = slot{Message: m, filled: true, lost: lost, late: q.slots[offset].late, once: q.slots[offset].once}
 	pulls := q.pulls
 	q.pulls = nil
 	for _, p := range pulls {
@@ -110,7 +114,11 @@ func (q *queue) answer(p *pulling) {
 		p.r.Reply(&protocol.Command{Code: protocol.RespPullOffsetMoved, Header: resp})
 		return
 	}
-	body := q.read(h.QueueOffset, int(h.MaxMsgNums), &resp.NextBeginOffset)
+	body := q.read(h, &resp.NextBeginOffset)
+	if len(body) == 0 && h.SysFlag&protocol.PullSuspend == 0 && resp.NextBeginOffset > h.QueueOffset {
+		p.r.Reply(&protocol.Command{Code: protocol.RespPullRetryImmediately, Header: resp})
+		return
+	}
 	if len(body) > 0 {
 		p.r.Reply(&protocol.Command{Header: resp, Body: body})
 		return
@@ -121,13 +129,31 @@ func (q *queue) answer(p *pulling) {
 
 // read returns the records from an offset on, and moves next past them. Lost
 // ones are passed over; an empty slot ends it.
-func (q *queue) read(offset int64, most int, next *int64) (body []byte) {
-	for count := 0; offset < int64(len(q.slots)) && count < most && q.slots[offset].filled; offset++ {
-		if s := &q.slots[offset]; !s.lost {
-			body = protocol.AppendMessage(body, &s.Message)
-			*next = offset + 1
-			count++
+func (q *queue) read(h *protocol.PullMessageHeader, next *int64) (body []byte) {
+	filled := func(offset int64) bool { return offset < int64(len(q.slots)) && q.slots[offset].filled }
+	consumer := h.ConsumerGroup == groupName // the other reader is the read-back
+	serve := func(s *slot) {
+		body = protocol.AppendMessage(body, &s.Message)
+		if consumer {
+			q.history.served = append(q.history.served, entryOf(s.Body, s.QueueOffset))
+			s.lost = s.once
 		}
+	}
+	for offset, count := h.QueueOffset, int32(0); filled(offset) && count < h.MaxMsgNums; offset++ {
+		switch s := &q.slots[offset]; {
+		case s.lost:
+		case !s.late:
+			serve(s)
+			count++
+		case !filled(offset + 1):
+			return body
+		default:
+			offset++
+			serve(&q.slots[offset])
+			serve(s)
+			count += 2
+		}
+		*next = offset + 1
 	}
 	return body
 }

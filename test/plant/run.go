@@ -31,6 +31,8 @@ type report struct {
 	run   *results.Run
 	books books
 	wait  time.Duration // the longest that the machine made anybody wait
+
+	driver string
 }
 
 // run plants the fault of s into a target and has the engine measure it by a driver.
@@ -55,7 +57,7 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s by %s: %w", s.name, name, err)
 	}
-	return &report{r, target.Books(), wait}, nil
+	return &report{run: r, books: target.Books(), wait: wait, driver: name}, nil
 }
 
 // quietest runs s until the machine kept nobody waiting, at most so many times,

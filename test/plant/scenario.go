@@ -24,6 +24,8 @@ type scenario struct {
 	// Of counts: the kind of violation by which the report names each message, "" when it names none.
 	kind  string
 	count func(*results.Ledger) int64 // the entry of the ledger that counts them
+
+	check string // the one of results.ConsistencyChecks that it is about, or ""
 }
 
 // figure is a percentile and its value by hand, without what a send takes anyway.
@@ -119,6 +121,33 @@ func counting() []scenario {
 		swaps,
 		of("corrupt content", "one bit flipped", "corrupt", some(corrupt), func(l *results.Ledger) int64 { return l.Corrupt }),
 		of("refusal burst", "code 2 for 80 ms", "", burst, func(l *results.Ledger) int64 { return l.Failed }),
+	}
+}
+
+// inconsistent lists the runs that each break one consistency check. They are short, because
+// no time is measured.
+func inconsistent() []scenario {
+	of := func(name, planted, check string, d deed) scenario {
+		return scenario{
+			name: name, planted: planted, check: check, rate: 500, length: 600 * time.Millisecond,
+			fault: fault{deed: d, every: 13, to: time.Hour, first: 20, last: 260},
+			change: func(p *workloads.Plan) {
+				p.Phases[1].Duration = 4 * time.Second // a drain with lost messages takes all its time
+				for _, check := range results.ConsistencyChecks {
+					p.Thresholds = append(p.Thresholds, workloads.Threshold{Text: check + " == 0", Metric: check, Cmp: "=="})
+				}
+			},
+		}
+	}
+	conflict := of("offset conflict", "two messages acknowledged at one offset", results.KindOffsetConflict, overwrite)
+	skipped := of("skipped offset", "left out of the pull response", results.KindSkippedOffset, lose)
+	conflict.kind, skipped.kind = results.KindLost, results.KindLost
+	return []scenario{
+		of("offset mismatch", "acknowledged with a wrong offset", results.KindOffsetMismatch, misreport),
+		conflict,
+		skipped,
+		of("backward step", "delivered after the next offset", results.KindBackwardStep, overtake),
+		of("disappeared", "delivered, and then dropped from its queue", results.KindDisappeared, vanish),
 	}
 }
 

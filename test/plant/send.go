@@ -137,11 +137,17 @@ func (t *target) takeBatch(w *waiting, h *protocol.SendMessageHeader, q *queue) 
 		wrong(w.r, err)
 		return
 	}
-	w.reply(q, first)
+	w.replyUnrecorded(q, first)
 }
 
 // reply answers a send: it is stored.
 func (w *waiting) reply(q *queue, offset int64) {
+	q.history.acked = append(q.history.acked, entryOf(w.r.Body, offset))
+	w.replyUnrecorded(q, offset)
+}
+
+// replyUnrecorded is reply for a send whose offset is not that of one message in q.
+func (w *waiting) replyUnrecorded(q *queue, offset int64) {
 	resp := w.r.Response()
 	resp.Header = &protocol.SendMessageResponse{
 		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
@@ -183,6 +189,15 @@ func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
 	case lose:
 		offset := q.reserve()
 		q.fill(offset, m, true)
+		w.reply(q, offset)
+	case misreport:
+		w.reply(q, t.store(q, m)+misreportBy)
+	case overwrite:
+		w.reply(q, int64(len(q.slots)))
+	case overtake, vanish:
+		offset := q.reserve()
+		q.slots[offset].late, q.slots[offset].once = t.fault.deed == overtake, t.fault.deed == vanish
+		q.fill(offset, m, false)
 		w.reply(q, offset)
 	case loseAck:
 		t.store(q, m)
@@ -238,7 +253,7 @@ func (t *target) postpone(w *waiting, q *queue, m protocol.Message, miss time.Du
 		return false
 	}
 	t.books.Delayed++
-	w.reply(q, int64(t.books.Delayed-1)) // in the broker's topic of delayed messages
+	w.replyUnrecorded(q, int64(t.books.Delayed-1)) // in the broker's topic of delayed messages
 	for _, name := range []string{protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}

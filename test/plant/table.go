@@ -28,7 +28,7 @@ func compare(ctx context.Context, short, markdown bool, out, progress io.Writer)
 	counts := [][]string{{
 		"planted", "", "wire: planted", "reported", "named", "client-go: planted", "reported", "named",
 	}}
-	for _, s := range slices.Concat(timing(short), delaying(), counting()) {
+	for _, s := range slices.Concat(timing(short), delaying(), counting(), inconsistent()) {
 		rows, differs, err := s.rows(ctx, progress)
 		if err != nil {
 			return nil, err
@@ -63,6 +63,10 @@ func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]strin
 		fmt.Fprintf(progress, "%s, %s: the machine kept a goroutine waiting for %s at most\n", s.name, name, r.wait)
 		for _, w := range s.wrong(r) {
 			wrong = append(wrong, fmt.Sprintf("%s, %s: %s", s.name, name, w))
+		}
+		if s.check != "" {
+			rows[0] = append(rows[0], s.consistencyCells(r)...)
+			continue
 		}
 		if s.op == "" {
 			rows[0] = append(rows[0], s.truth(&r.books), fmt.Sprint(s.count(&r.run.Ledger)), s.naming(r))

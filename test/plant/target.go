@@ -223,9 +223,11 @@ func (t *target) Books() books {
 	defer t.mu.Unlock()
 	b := t.books
 	b.Planted = sorted(b.Planted)
+	b.Anomalies = map[string][]position{}
 	for _, topic := range t.topics {
 		for _, q := range topic.queues {
 			b.Reordered = append(b.Reordered, q.reordered()...)
+			q.findAnomalies(b.Anomalies)
 		}
 	}
 	b.Reordered = sorted(b.Reordered)

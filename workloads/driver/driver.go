@@ -168,6 +168,22 @@ type Received struct {
 	// Retry says that the message came by the group's retry topic. Broker, Queue and Offset
 	// are then its place in that topic.
 	Retry bool
+	Fetch Fetch
+}
+
+// Fetch relates a message to those that the member fetched before it from the same queue,
+// since the queue was assigned to it. Handlers run concurrently and cannot see that order.
+// A driver that cannot see it either leaves Fetch zero.
+type Fetch struct {
+	Known bool
+	// Moved says that the broker had told the member to continue at an offset that it had
+	// already passed, as after a rewind.
+	Moved bool
+	// Previous is the offset of the message that was fetched just before; -1 if there is none.
+	Previous int64
+	// Gap is how many offsets directly below this one the member passed over, including
+	// those that its filter does not match. A reset to a higher offset leaves no gap.
+	Gap int64
 }
 
 // Mode is how a consumer gets its messages.

@@ -172,7 +172,7 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 	case shared && (t.Metric == "catchUp" || t.Metric == "drainRate"),
 		c.Run.Shared() && t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
 		return unknown
-	case t.Op != "" || !out.Passed:
+	case t.Op != "" || !out.Passed && !slices.Contains(results.ConsistencyChecks, t.Metric): // those have no value unless checked
 		return out
 	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
 		return results.Threshold{Expression: out.Expression, Open: true, Actual: "not checked"}

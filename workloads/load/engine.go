@@ -90,6 +90,7 @@ type ending struct {
 	rested bool           // consumers had received nothing for the last sharedSpell of the drain
 
 	consumedAll []bool // by consumer group: it had no lag left
+	readBackErr error  // why the topics could not be read back
 }
 
 // sumCounters adds up the counters of a phase.
@@ -135,6 +136,7 @@ func newEngine(cfg Config) (*engine, error) {
 	e.rec = newRecorder(4*runtime.NumCPU(), phases, producers, producers+consumers)
 	e.ledger = newLedger(ledgerConfig{
 		Run: e.runID, Producers: e.ledgerProducers(), Groups: consumerGroups(&cfg), Ordered: asksForOrder(cfg.Plan),
+		Queues: totalQueues(cfg.Plan),
 	})
 	for i, v := range e.ledger.views {
 		g := e.ledger.groupOf(i)

@@ -31,6 +31,7 @@ type ledgerConfig struct {
 	Producers []ledgerProducer // of the whole run, by number, including those of other generators
 	Groups    []ledgerGroup
 	Ordered   bool // check the order of each key
+	Queues    int  // of all topics on one broker; it sizes the offset rings
 }
 
 // ledgerProducer is one producer instance as the ledger sees it.
@@ -63,13 +64,16 @@ type ledgerGroup struct {
 	// Held is set for a group that pops: how long the broker waits for the
 	// acknowledgement of a message before it delivers it again.
 	Held time.Duration
+	// MaySkip says that the group can pass over offsets although it has no filter and does
+	// not pop.
+	MaySkip bool
 }
 
 // ledger accounts for every message by its identity. It needs memory only for messages that
 // are in flight or missing, see results.SequenceSet. Its state is a results.LedgerState,
 // which can be saved during the run.
 //
-// Lock order: events, view, queue, account, state.
+// Lock order: events, view, queue, account, topicRings, state.
 type ledger struct {
 	run      uint64
 	ordered  bool
@@ -79,6 +83,9 @@ type ledger struct {
 	views    []*view
 	accounts []*account
 	state    *results.LedgerState
+
+	topics    map[string]*topicRings
+	ringShift int
 
 	brokers atomic.Pointer[[]string] // as in state
 	now     atomic.Int64             // Unix nanoseconds of the last tick
@@ -118,6 +125,12 @@ type account struct {
 	filtered    bool          // some view does not receive everything
 	outstanding int64         // acked and expected, not yet received, summed over views
 	owed        int64         // messages that the handler failed, and that have not come again
+
+	topic *topicRings
+	// read has the messages that some view received, for the read-back. It ends at
+	// readBackMost; readBeyond says that a later one was received.
+	read       results.SequenceSet
+	readBeyond bool
 }
 
 // accountView is a results.LedgerAccountView and what the ledger needs to keep it.
@@ -127,6 +140,8 @@ type accountView struct {
 	order   *keyOrder // nil: not checked
 	highest int64     // sequence number in LedgerAccountView.Seen
 
+	early results.Places // where messages were received whose send has no result yet
+
 	excused results.SequenceSet // messages that came again by the retry topic because of the event that ends at excuse
 	excuse  int64
 }
@@ -135,6 +150,7 @@ type accountView struct {
 func newLedger(c ledgerConfig) *ledger {
 	l := &ledger{run: c.Run, alone: true, ordered: c.Ordered, groups: c.Groups, state: &results.LedgerState{Run: c.Run}}
 	l.brokers.Store(new([]string))
+	l.topics, l.ringShift = map[string]*topicRings{}, ringShift(c.Queues)
 	for i := range c.Groups {
 		l.addViews(&c.Groups[i])
 	}
@@ -148,7 +164,7 @@ func (l *ledger) addViews(g *ledgerGroup) {
 	var views []int
 	for m := range max(1, g.Members) {
 		v := &view{
-			LedgerView: &results.LedgerView{Group: g.Name, Member: -1, Open: g.SQL != "" && g.Match == nil},
+			LedgerView: &results.LedgerView{Group: g.Name, Topic: g.Topic, Member: -1, Open: g.SQL != "" && g.Match == nil},
 			index:      len(l.views), match: g.Match, held: g.Held,
 		}
 		if g.Members > 0 {
@@ -159,6 +175,7 @@ func (l *ledger) addViews(g *ledgerGroup) {
 		if g.SQL == "" {
 			v.filter = parseFilter(g.Tags)
 		}
+		v.Contiguous = g.SQL == "" && v.filter == nil && g.Held == 0 && !g.MaySkip
 		v.name = v.Name()
 		v.queues.Store(new([][]*queueLedger))
 		views = append(views, v.index)
@@ -172,7 +189,7 @@ func (l *ledger) addAccount(number int, p *ledgerProducer, c ledgerConfig) {
 	l.alone = l.alone && !p.Remote
 	n := len(c.Producers)
 	a := &account{
-		remote: p.Remote,
+		remote: p.Remote, topic: l.ringsOf(p.Topic),
 		LedgerAccount: results.LedgerAccount{
 			Number: int64(number), Own: !p.Remote,
 			Places: results.NewPlaces(max(64, latePlaces/n), max(1024, maxPlaces/n)),
@@ -187,7 +204,9 @@ func (l *ledger) addAccount(number int, p *ledgerProducer, c ledgerConfig) {
 			}
 			a.at = append(a.at, len(a.views))
 			a.Views = append(a.Views, results.LedgerAccountView{View: int64(i)})
-			a.views = append(a.views, accountView{view: v, open: v.Open, highest: -1})
+			a.views = append(a.views, accountView{
+				view: v, open: v.Open, highest: -1, early: results.NewPlaces(max(4, earlyPlaces/n), maxPlaces),
+			})
 			a.filtered = a.filtered || v.filter != nil || v.match != nil
 			if life := v.life(p); c.Ordered && !p.Unordered && life != 1 {
 				a.views[len(a.views)-1].order = newOrder(life)
@@ -284,6 +303,7 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 	broker := l.broker(r.Broker)
 	a.Lock()
 	for i := range n {
+		at := noPlace
 		switch {
 		case r.Outcome == driver.Acked && rollsBack(m):
 			if k := a.notExpected(&a.RolledBack, m, i, &a.Visible); k >= 0 {
@@ -291,9 +311,10 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 				l.note(results.KindVisible, a.views[k].view, id, &driver.Received{Queue: -1, Offset: -1})
 			}
 		case r.Outcome == driver.Acked:
-			at := results.Place{Offset: r.Offset, Broker: broker, Queue: r.Queue}
+			at = results.Place{Offset: r.Offset, Broker: broker, Queue: r.Queue}
 			if at.Offset >= 0 {
 				at.Offset += i
+				l.observe(a, m.Sequence+i, at, "", false)
 			}
 			expected += a.acked(m, i, at)
 		case r.Outcome.Unknown():
@@ -301,6 +322,7 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 		default:
 			a.notExpected(&a.Failed, m, i, &a.FailedReceived)
 		}
+		l.compareEarlyDeliveries(a, m.Sequence+i, at)
 	}
 	a.Unlock()
 	return expected

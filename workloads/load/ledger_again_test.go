@@ -352,7 +352,7 @@ func TestDeliveriesAgain(t *testing.T) {
 			if f != c.want {
 				t.Errorf("got  %+v\nwant %+v", f, c.want)
 			}
-			if named := g.Lost + g.Duplicated + g.NotReplayed; int64(len(got.Violations)) > named {
+			if named := g.Lost + g.Duplicated + g.NotReplayed + min(g.Lost, *g.SkippedOffsets); int64(len(got.Violations)) > named {
 				t.Errorf("%d violations are named, %d counted", len(got.Violations), named)
 			}
 			saved(t, s.l, path)

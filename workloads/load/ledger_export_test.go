@@ -33,7 +33,7 @@ func TestExportedLedger(t *testing.T) {
 			t.Errorf("reading %d: first %v of %+v", i, first, id)
 		}
 	}
-	got := l.Totals()
+	got := withoutConsistency(l.Totals())
 	if len(got.Violations) != 6 {
 		t.Errorf("named are %+v", got.Violations)
 	}

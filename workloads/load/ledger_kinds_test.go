@@ -41,6 +41,7 @@ func TestLedgerOfBatches(t *testing.T) {
 	take(l, 1, 10, "a")
 	take(l, 1, 20, "a")
 	got, _ := l.close(consumedAll)
+	got = withoutConsistency(got)
 	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2, Violations: []results.Violation{
 		{Kind: results.KindLost, Group: "g", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
 		{Kind: results.KindLost, Group: "h", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
@@ -89,7 +90,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 		if len(got.Violations) == 0 || promised != got.Received {
 			t.Errorf("early %v: %d are named; %d were to be received, and %d were", early, len(got.Violations), promised, got.Received)
 		}
-		got.Violations, got.Groups = nil, nil
+		got.Violations, got.Groups, got.Consistency = nil, nil, results.Consistency{}
 		want := results.Ledger{Sent: 6, Acked: 2, Failed: 1, Unknown: 1, RolledBack: 2, FailedReceived: 1, UnknownReceived: 1, Visible: 1, Received: 10}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("early %v: (-want +got):\n%s", early, d)
@@ -148,6 +149,7 @@ func TestBroadcast(t *testing.T) {
 	}
 	take(l, l.view(1, 2), 3, "")
 	got, _ := l.close(consumedAll)
+	got = withoutConsistency(got)
 	want := []results.GroupLedger{{Name: "one", Expected: 4, Received: 4}, {Name: "fan", Expected: 12, Received: 11, Lost: 1, Duplicated: 1}}
 	if d := cmp.Diff(want, got.Groups); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -161,7 +163,7 @@ func TestBroadcast(t *testing.T) {
 func TestEarly(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*")
-	put(l, &driver.Message{}, driver.Result{Broker: "b"})
+	put(l, &driver.Message{}, driver.Result{Broker: "b", Offset: -1})
 	r := &driver.Received{Broker: "b", Queue: 3, Offset: 9}
 	l.deliver(0, r, Identity{Run: 1}, false)
 	l.early(0, Identity{Run: 1}, r)
@@ -230,6 +232,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	watching.Wait()
 	got, _ := l.close(consumedAll)
 	want := results.Ledger{Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100, Violations: []results.Violation{}}
+	want.OffsetMismatches, want.OffsetConflicts, want.SkippedOffsets, want.OffsetsCompared = new(int64), new(int64), new(int64), want.Received
 	got.Groups = nil
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)

@@ -184,7 +184,7 @@ func (f *fleet) deliver(view, q int, r *driver.Received) {
 	case 6: // one that was never sent
 		body := make([]byte, IdentitySize)
 		Stamp(body, Identity{Run: 1, Producer: id.Producer, Sequence: 1<<30 + f.rnd.Int64N(1<<30)})
-		f.get(view, q, &driver.Received{Topic: "t", Tag: r.Tag, Broker: "b9", Queue: 0, Offset: f.rnd.Int64(), Body: body})
+		f.get(view, q, &driver.Received{Topic: "t", Tag: r.Tag, Broker: "b9", Queue: 0, Offset: -1, Body: body})
 		f.get(view, q, r)
 	default:
 		f.get(view, q, r)
@@ -293,6 +293,7 @@ func TestMergedLedgersAreOne(t *testing.T) {
 			}
 		}
 		want.Violations, got.Violations = nil, nil
+		want.OffsetsCompared = got.OffsetsCompared // a generator compares only the messages that it sent itself
 		if d := cmp.Diff(want, got); d != "" || rest != wantRest {
 			t.Errorf("seed %d: (-one +merged):\n%s%+v, want %+v", seed, d, rest, wantRest)
 		}

@@ -23,6 +23,7 @@ const (
 // queueLedger is what a view received from one queue.
 type queueLedger struct {
 	results.LedgerQueue
+	broker  int32 // index of LedgerState.Brokers
 	reached int64 // highest received, since the group was last set back; -1 none
 	marks   [marks]mark
 	marked  int // marks made so far
@@ -56,16 +57,10 @@ func (l *ledger) queueOf(v *view, broker, number int32, retry bool) *queueLedger
 func (l *ledger) addQueue(v *view, broker, number int32, retry bool, at int) *queueLedger {
 	v.Lock()
 	defer v.Unlock()
-	all := append([][]*queueLedger{}, *v.queues.Load()...)
-	for int(broker) >= len(all) {
-		all = append(all, nil)
-	}
-	queues := append([]*queueLedger{}, all[broker]...)
-	for at >= len(queues) {
-		queues = append(queues, nil)
-	}
+	all := cloneWithIndex(*v.queues.Load(), int(broker))
+	queues := cloneWithIndex(all[broker], at)
 	if queues[at] == nil {
-		q := &queueLedger{reached: -1, LedgerQueue: results.LedgerQueue{
+		q := &queueLedger{broker: broker, reached: -1, LedgerQueue: results.LedgerQueue{
 			Broker: (*l.brokers.Load())[broker], Queue: int64(number), Retry: retry, Highest: -1,
 		}}
 		if v.changing > l.now.Load() {
@@ -87,18 +82,23 @@ func (l *ledger) addQueue(v *view, broker, number int32, retry bool, at int) *qu
 func (l *ledger) receive(view int, r *driver.Received) (id Identity, d delivery) {
 	id, err := ReadIdentity(r.Body)
 	v := l.views[view]
+	kind, named := results.KindForeign, Identity{Producer: -1, Sequence: -1}
 	switch {
 	case errors.Is(err, ErrDamaged):
-		l.stray(results.KindCorrupt, v, Identity{Producer: -1, Sequence: -1}, r)
-		return id, deliveryForeign
+		kind = results.KindCorrupt
 	case errors.Is(err, ErrNoIdentity) || id.Run != l.run || id.Producer < 0 || id.Producer >= len(l.accounts):
-		l.stray(results.KindForeign, v, Identity{Producer: -1, Sequence: -1}, r)
-		return id, deliveryForeign
 	case !v.filter.matches(r.Tag):
-		l.stray(results.KindUnsubscribed, v, id, r)
-		return id, deliveryForeign
+		kind, named = results.KindUnsubscribed, id
+	default:
+		return id, l.deliver(view, r, id, errors.Is(err, ErrCorrupt))
 	}
-	return id, l.deliver(view, r, id, errors.Is(err, ErrCorrupt))
+	q := l.queue(v, r)
+	if q != nil {
+		q.Lock()
+		defer q.Unlock()
+	}
+	l.stray(kind, v, q, named, r)
+	return id, deliveryForeign
 }
 
 // deliver is the part of receive for messages of this run.
@@ -123,10 +123,10 @@ func (l *ledger) account(a *account, v *view, q *queueLedger, id Identity, r *dr
 	k, seq := a.at[v.index], id.Sequence
 	switch {
 	case k < 0 || seq < 0 || !a.remote && seq >= a.Next.Load(): // never sent, or to another topic
-		l.stray(results.KindForeign, v, a.identity(seq), r)
+		l.stray(results.KindForeign, v, q, a.identity(seq), r)
 		return deliveryForeign
 	case v.match != nil && a.Views[k].Filtered.Has(seq):
-		l.stray(results.KindUnsubscribed, v, a.identity(seq), r)
+		l.stray(results.KindUnsubscribed, v, q, a.identity(seq), r)
 		return deliveryForeign
 	}
 	if corrupt {
@@ -141,24 +141,45 @@ func (l *ledger) account(a *account, v *view, q *queueLedger, id Identity, r *dr
 	if q != nil && (first || !before) {
 		q.first(r.Offset)
 	}
-	if !first {
-		return l.again(a, k, q, seq, r, before)
+	at := q.placeOf(r)
+	if at.Offset >= 0 {
+		l.observe(a, seq, at, v.name, first && before)
+		if !first && !before {
+			l.storedTwice(a, k, seq)
+		}
 	}
-	l.first(a, k, id, r)
-	return deliveryFirst
+	d := deliveryFirst
+	if first {
+		l.first(a, k, id, r, at)
+	} else {
+		d = l.again(a, k, q, seq, r, before)
+	}
+	if q != nil {
+		l.checkFetch(v, q, id, r, before && d == deliveryDuplicated)
+	}
+	return d
 }
 
-// first accounts for a first delivery.
-func (l *ledger) first(a *account, k int, id Identity, r *driver.Received) {
+// first accounts for a first delivery, from the place at.
+func (l *ledger) first(a *account, k int, id Identity, r *driver.Received, at results.Place) {
 	v, of, seq := &a.Views[k], &a.views[k], id.Sequence
 	v.Received++
 	of.highest = max(of.highest, seq)
 	if !l.alone && (r.Retry || r.Attempt > 0) {
 		v.Strays.Add(seq)
 	}
+	if seq < readBackMost {
+		a.read.Add(seq)
+	} else {
+		a.readBeyond = true
+	}
+	acked, placed := a.ackedPlace(seq)
+	if placed {
+		l.compareOffsets(a, k, seq, acked, at)
+	}
 	switch {
-	case !a.placed(seq) && !a.Acked.Has(seq):
-		l.notAcked(a, k, id, r)
+	case !placed && !a.Acked.Has(seq):
+		l.notAcked(a, k, id, r, at)
 	case !of.open:
 		a.outstanding--
 	}
@@ -175,7 +196,7 @@ func (a *account) identity(seq int64) Identity {
 
 // notAcked accounts for a first delivery of a message that is not acknowledged,
 // or not yet.
-func (l *ledger) notAcked(a *account, k int, id Identity, r *driver.Received) {
+func (l *ledger) notAcked(a *account, k int, id Identity, r *driver.Received, at results.Place) {
 	seq := id.Sequence
 	switch {
 	case a.Failed.Has(seq):
@@ -192,20 +213,23 @@ func (l *ledger) notAcked(a *account, k int, id Identity, r *driver.Received) {
 		}
 		l.note(results.KindVisible, a.views[k].view, a.identity(seq), r)
 	default: // its outcome is not known yet
+		if !a.remote {
+			a.views[k].early.Put(seq, at)
+		}
 		return
 	}
 	a.views[k].promised(id.Intended, id.Due != 0)
 }
 
-// placed reports whether the place of a received message is known, which means that it was
-// acknowledged. It forgets the place once every view has received the message.
-func (a *account) placed(seq int64) bool {
+// ackedPlace returns the place in the acknowledgement of a received message, if it is known.
+// It forgets the place once every view has received the message.
+func (a *account) ackedPlace(seq int64) (at results.Place, ok bool) {
 	for k := range a.Views {
 		if len(a.Views) > 1 && !a.views[k].open && a.misses(k, seq) {
-			return a.Places.Has(seq)
+			return a.Places.Get(seq)
 		}
 	}
-	return a.Places.Drop(seq)
+	return a.Places.Take(seq)
 }
 
 // again accounts for a message that the view had received before. before says that the same
@@ -258,8 +282,14 @@ func retriedOf(v *results.LedgerAccountView, seq int64) delivery {
 	return deliveryRetried
 }
 
-// stray counts a message that belongs to no known producer.
-func (l *ledger) stray(kind string, v *view, id Identity, r *driver.Received) {
+// stray counts a message that belongs to no known producer. q is nil or locked.
+func (l *ledger) stray(kind string, v *view, q *queueLedger, id Identity, r *driver.Received) {
+	if q != nil && v.Contiguous {
+		q.Strangers.Add(r.Offset)
+	}
+	if q != nil {
+		l.checkFetch(v, q, id, r, false)
+	}
 	l.state.Lock()
 	if kind == results.KindCorrupt {
 		l.state.Corrupt++

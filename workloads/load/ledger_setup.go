@@ -48,9 +48,18 @@ func consumerGroups(cfg *Config) []ledgerGroup {
 		if c.Broadcast {
 			g.Members = max(1, c.Members)
 		}
+		g.MaySkip = c.Broadcast && c.FromLast // a member that replaces another has no offsets, and starts at the end
 		out = append(out, g)
 	}
 	return out
+}
+
+// totalQueues returns how many queues the topics of a plan have on each broker.
+func totalQueues(plan *workloads.Plan) (n int) {
+	for _, t := range plan.Topics {
+		n += t.Queues
+	}
+	return n
 }
 
 // asksForOrder reports whether the ledger has to check the order of messages: some

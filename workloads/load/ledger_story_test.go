@@ -311,10 +311,31 @@ func (s *story) end() {
 		have, want := got.Groups[i], g.want
 		want.Name, want.Expected, want.Lost = have.Name, s.acked, s.gone+int64(len(g.left))
 		want.Replayed, want.Redelivered = have.Replayed, g.again-have.Replayed
+		// Only the messages that never come are passed over, and the rewinds hide none of them.
+		if n := *have.SkippedOffsets; n != s.offsetsOf(g.left) {
+			s.t.Errorf("group %d skipped %d offsets, and %d messages were left out", i, n, len(g.left))
+		}
+		want.SkippedOffsets = have.SkippedOffsets
 		if have != want {
 			s.t.Errorf("group %d:\nhave %+v\nwant %+v", i, have, want)
 		}
 	}
+}
+
+// offsetsOf returns how many offsets hold one of the messages, between offsets that do not.
+func (s *story) offsetsOf(messages map[Identity]bool) (n int64) {
+	for _, log := range s.log {
+		begun, run := false, int64(0)
+		for _, m := range log {
+			switch {
+			case !messages[m.Identity]:
+				begun, n, run = true, n+run, 0
+			case begun:
+				run++
+			}
+		}
+	}
+	return n
 }
 
 // TestRewindInTheMidstOfDeliveries: handlers are at work when their group is

@@ -118,7 +118,7 @@ func TestLedgerMemory(t *testing.T) {
 	for seq := range int64(n) {
 		m.Sequence = seq
 		l.send(m)
-		l.resolve(m, &driver.Result{Broker: "b", Queue: 1, Offset: seq})
+		l.resolve(m, &driver.Result{Broker: "b", Offset: seq})
 		if late = append(late, seq); len(late) == window {
 			rnd.Shuffle(window, func(i, j int) { late[i], late[j] = late[j], late[i] })
 			for _, s := range late {

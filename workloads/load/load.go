@@ -50,6 +50,7 @@
 //	ledger_order.go   the order of each key       ledger_filter.go   filters by tag
 //	ledger_close.go   the final figures           ledger_setup.go    whom the ledger is about
 //	sqlfilter.go      filters by SQL expression   ledger_export.go   the ledger for other packages
+//	ledger_offsets.go consistency of offsets
 //
 // Faults:
 //

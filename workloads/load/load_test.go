@@ -91,8 +91,11 @@ func TestPlantAndFind(t *testing.T) {
 				want := clean
 				c.want(&want)
 				got := r.Ledger
-				violations := got.Violations
-				got.Violations, want.Violations, got.Groups = nil, nil, nil
+				if want := fmt.Sprintf("0 0 %d - -", want.Lost); !strings.HasPrefix(consistencyOf(&got), want) {
+					t.Errorf("consistency %q, want %q", consistencyOf(&got), want)
+				}
+				violations := withoutConsistency(got).Violations
+				got.Violations, want.Violations, got.Groups, got.Consistency = nil, nil, nil, results.Consistency{}
 				if d := cmp.Diff(want, got); d != "" {
 					t.Errorf("ledger (-want +got):\n%s", d)
 				}
@@ -124,7 +127,7 @@ func TestViolationsAreNamed(t *testing.T) {
 		return duty
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Ledger.Violations) != 1 {
+		if len(r.Ledger.Violations) != 2 || r.Ledger.Violations[1].Kind != results.KindSkippedOffset {
 			t.Fatalf("violations: %+v", r.Ledger.Violations)
 		}
 		v := r.Ledger.Violations[0]

@@ -4,21 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
 // After a run with faults its topics are read back once, from the current masters. A
 // message that was acknowledged before the end of a fault, and is in no queue any more, is
 // missing, even if it was consumed: brokers that replicate too late can lose messages that
-// they have already delivered.
+// they have already delivered. A message that was received and is in no queue has
+// disappeared, whether or not it was acknowledged.
+//
+// Reading back loads the target and takes time, so a run without faults does it only if a
+// threshold asks for it, or if an offset conflict shows that a log was rewritten.
 
 const (
 	readBackMost   = 2_000_000 // messages
 	readBackWithin = time.Minute
+	extentsTimeout = 5 * time.Second
 	keptAcks       = 1 << 16 // the latest ones, while a fault is watched
 )
 
@@ -78,15 +85,26 @@ func (l *ledger) acked() []results.SequenceSet {
 // to end at once.
 var errCutShort = errors.New("the run was cut short")
 
-// readBack finds the messages that are missing after the faults, and adds them to the
-// result of the fault that lost them. It ends when ctx does.
+// errExpired says why messages that are in no queue prove nothing.
+var errExpired = errors.New("retention has deleted messages of this run")
+
+// readBack finds the messages that have disappeared, and those that are missing after the
+// faults, which it adds to the result of the fault that lost them. It ends when ctx does.
 func (e *engine) readBack(ctx context.Context) {
 	e.diary.mu.Lock()
 	defer e.diary.mu.Unlock()
-	if len(e.diary.faults) == 0 || e.sharded() {
+	e.readExtentsForSkips(ctx)
+	if len(e.diary.faults) == 0 && !e.asksForDisappeared() && !e.ledger.hasConflicts() {
 		return
 	}
 	found, err := e.stored(ctx)
+	e.end.readBackErr = err
+	if err == nil && len(e.plan.Consumers) > 0 {
+		e.ledger.findDisappeared(found)
+	}
+	if e.sharded() {
+		return
+	}
 	// In the order in which the faults ended: a short fault within a long one is blamed for
 	// what was missing at its end.
 	for _, f := range e.diary.inOrderOfEnd() {
@@ -96,6 +114,39 @@ func (e *engine) readBack(ctx context.Context) {
 		}
 		for p := range found {
 			e.nameMissing(f, p, &found[p])
+		}
+	}
+}
+
+func (e *engine) asksForDisappeared() bool {
+	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == results.KindDisappeared })
+}
+
+// readExtents tells the ledger which offsets the queues of a group still have. It returns
+// errExpired if retention has deleted one that the group received.
+func (e *engine) readExtents(ctx context.Context, group int) error {
+	c := &e.plan.Consumers[group]
+	extents, err := e.cfg.Admin.Positions(ctx, e.names.of(c.Name), e.names.of(c.Topic))
+	if err == nil && e.ledger.setExtents(group, extents) {
+		return errExpired
+	}
+	return err
+}
+
+// readExtentsForSkips calls readExtents for the groups that may have skipped offsets. Without
+// a response, their skips count as having no cause.
+func (e *engine) readExtentsForSkips(ctx context.Context) {
+	if e.end.why != "" || e.end.death != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, extentsTimeout)
+	defer cancel()
+	for g := range e.plan.Consumers {
+		if !e.ledger.needsExtents(g) {
+			continue
+		}
+		if err := e.readExtents(ctx, g); err != nil && !errors.Is(err, errExpired) {
+			e.log.Warn("reading the offset range of queues", "group", e.plan.Consumers[g].Name, "error", err)
 		}
 	}
 }
@@ -114,8 +165,8 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 		return nil, errCutShort
 	}
 	total, _ := e.ledger.counts()
-	if total.Acked > readBackMost {
-		return nil, fmt.Errorf("%d messages are too many to be read back", total.Acked)
+	if n := total.Acked * int64(e.shards()); n > readBackMost || e.ledger.readBeyondLimit() {
+		return nil, fmt.Errorf("%d messages are too many to be read back", max(n, total.Sent))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readBackWithin)
 	defer cancel()
@@ -131,7 +182,36 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 			return nil, err
 		}
 	}
+	if e.ledger.allStored(found) {
+		return found, nil
+	}
+	for g := range e.plan.Consumers { // afterwards, because retention may run during the read
+		if err := e.readExtents(ctx, g); err != nil {
+			return nil, err
+		}
+	}
 	return found, nil
+}
+
+// allStored reports whether every message that was received is in stored.
+func (l *ledger) allStored(stored []results.SequenceSet) bool {
+	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
+		a.Lock()
+		defer a.Unlock()
+		for range a.read.Minus(&stored[a.Number]) {
+			return true
+		}
+		return false
+	})
+}
+
+// readBeyondLimit reports whether a message was received that account.read does not have.
+func (l *ledger) readBeyondLimit() bool {
+	return slices.ContainsFunc(l.accounts, func(a *account) bool {
+		a.Lock()
+		defer a.Unlock()
+		return a.readBeyond
+	})
 }
 
 // nameMissing records the messages of a producer that were acknowledged by the end of
@@ -175,8 +255,6 @@ func (e *engine) missing(producer int, seq int64) results.Missing {
 	if at, ok := a.Places.Get(seq); ok && m.Broker == "" {
 		m.Broker, m.Queue, m.Offset = (*e.ledger.brokers.Load())[at.Broker], int(at.Queue), at.Offset
 	}
-	for k := range a.Views {
-		m.Consumed = m.Consumed || a.Views[k].Seen.Has(seq) && !a.Views[k].Filtered.Has(seq)
-	}
+	m.Consumed = a.read.Has(seq)
 	return m
 }

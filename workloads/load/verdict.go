@@ -137,6 +137,12 @@ func (e *engine) notes(run *results.Run) []string {
 	if l := &run.Ledger; l.Left > 0 && !e.sharded() { // with several generators it is only known when their results are merged
 		out = append(out, fmt.Sprintf("acknowledged messages that had not been consumed when the run ended: %d; they are not counted as lost; give the drain phase more time to know", l.Left))
 	}
+	if !e.sharded() { // the merged run has them for all generators
+		out = append(out, run.Ledger.FailedChecks()...)
+	}
+	if err := e.end.readBackErr; err != nil && e.asksForDisappeared() {
+		out = append(out, fmt.Sprintf("whether messages are missing is not known: %v", err))
+	}
 	for g, p := range e.plan.Producers {
 		if !slices.ContainsFunc(e.plan.Phases, func(ph workloads.Phase) bool { return arrivalsFor(e.plan, g, &ph) != nil }) {
 			out = append(out, neverAsked(p.Name))

@@ -328,6 +328,7 @@ func (c *consumer) restart(p *puller, offset int64) {
 	next := newPuller(c, target{p.q, *p.addr.Load()})
 	next.before, next.next, next.position, next.located = p, offset, offset, true
 	next.lockedAt.Store(p.lockedAt.Load())
+	next.previous.Store(p.previous.Load())
 	p.halt()
 	c.start(next)
 	c.checkReady()

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/workloads/driver"
 )
 
 const (
@@ -44,6 +45,9 @@ type puller struct {
 	header  protocol.PullMessageHeader
 	answers chan *batch
 
+	previous atomic.Int64 // offset of the last message fetched, -1 none; restart reads it
+	frontier int64        // one past the highest offset fetched, or where the puller began; only for run
+
 	mu       sync.Mutex
 	window   []*batch // batches that were passed to workers and are not finished, in order
 	spare    []*batch
@@ -61,6 +65,7 @@ type batch struct {
 	next     int64
 	buf      []byte
 	msgs     []protocol.Message // alias buf
+	fetches  []driver.Fetch     // of each message
 	finished []bool
 	left     int
 	response protocol.PullMessageResponse
@@ -74,6 +79,7 @@ func newPuller(c *consumer, t target) *puller {
 		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1), sent: -1,
 	}
 	p.addr.Store(&t.Addr)
+	p.previous.Store(-1)
 	p.header = protocol.PullMessageHeader{
 		ConsumerGroup: c.cfg.Group, Topic: t.Topic, QueueID: t.QueueID, MaxMsgNums: int32(c.cfg.PullBatch),
 		SuspendTimeoutMillis: pullSuspend.Milliseconds(), ExpressionType: protocol.ExpressionTag, BrokerName: t.BrokerName,
@@ -116,6 +122,7 @@ func (p *puller) run() {
 	if !p.awaitLock() || !p.locate() || !p.succeed() {
 		return
 	}
+	p.frontier = p.next
 	for p.request(); ; {
 		b, ok := p.answer()
 		if !ok {
@@ -319,8 +326,23 @@ func (p *puller) accept(b *batch) (wait time.Duration) {
 		b.msgs, b.next = b.msgs[:0], p.next
 		return pullBackoff
 	}
+	p.recordFetches(b)
 	p.next = b.next
 	return 0
+}
+
+// recordFetches records the order of the messages of b, the response to a pull from p.next.
+func (p *puller) recordFetches(b *batch) {
+	b.fetches = b.fetches[:0]
+	previous := p.previous.Load()
+	for i := range b.msgs {
+		offset := b.msgs[i].QueueOffset
+		b.fetches = append(b.fetches, driver.Fetch{
+			Known: true, Moved: i == 0 && p.next <= previous, Previous: previous, Gap: max(0, offset-p.frontier),
+		})
+		previous, p.frontier = offset, max(p.frontier, offset+1)
+	}
+	p.previous.Store(previous)
 }
 
 // failed does what is needed after a failed pull.

@@ -97,6 +97,7 @@ func (b *batch) begin() bool {
 func (b *batch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
 	receive(r, m, b.p.q.BrokerName)
+	r.Fetch = b.fetches[i]
 	return m, *b.p.addr.Load()
 }
 

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver/wire"
+)
+
+// TestFindsInconsistentOffsets: each planted anomaly is counted and named exactly, is a reason
+// of the verdict, and fails its threshold. A check that the driver cannot make leaves its
+// threshold open.
+func TestFindsInconsistentOffsets(t *testing.T) {
+	var runs sync.WaitGroup // all at once: they mostly wait, and no time is measured
+	for _, s := range inconsistent() {
+		for _, name := range driverNames {
+			if raceEnabled && name != wire.Name {
+				continue // the official client has data races of its own
+			}
+			runs.Go(func() { t.Run(s.name+"/"+name, func(t *testing.T) { s.testConsistency(t, name) }) })
+		}
+	}
+	runs.Wait()
+}
+
+func (s *scenario) testConsistency(t *testing.T, name string) {
+	r, err := s.run(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	planted := len(r.books.Anomalies[s.check])
+	if planted < 10 {
+		t.Fatalf("%d anomalies in the history, of %d planted", planted, len(r.books.Planted))
+	}
+	for _, w := range s.wrongCounts(r) {
+		t.Error(w)
+	}
+	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
+	if !s.canCheck(s.check, r) {
+		want.Actual, want.Open = "not checked", true
+	}
+	if !slices.Contains(r.run.Thresholds, want) {
+		t.Errorf("thresholds %+v, want %+v", r.run.Thresholds, want)
+	}
+	reason := fmt.Sprintf("%s is %d;", s.check, planted)
+	if got := strings.Contains(strings.Join(r.run.Verdict.Reasons, "\n"), reason); got == want.Open {
+		t.Errorf("the verdict has %q: %t; %q", reason, got, r.run.Verdict.Reasons)
+	}
+}
