@@ -16,6 +16,7 @@ type LedgerRest struct {
 func (s *LedgerState) Figures(consumed func(view int) bool) (Ledger, LedgerRest) {
 	f := newFigures(s, consumed)
 	defer f.lockQueues()()
+	f.countUnclaimed()
 	for _, a := range s.Accounts {
 		f.account(a)
 	}
@@ -36,9 +37,13 @@ type figures struct {
 	consumed []bool
 	group    []int // by view: index of out.Groups
 	queueOf  []map[queueKey]*LedgerQueue
-	out      Ledger
-	rest     LedgerRest
-	named    kindCounts // of out.Violations
+	// unclaimed is, by view, how many offsets a rewind forward left out whose messages are not
+	// known. Each explains one missing message whose offset is not known.
+	unclaimed []int64
+
+	out   Ledger
+	rest  LedgerRest
+	named kindCounts // of out.Violations
 
 	conflicts                 map[TopicQueue]*SequenceSet
 	mismatches, disappeared   int64
@@ -105,6 +110,40 @@ func (f *figures) lockQueues() (unlock func()) {
 			q.Unlock()
 		}
 	}
+}
+
+func (f *figures) countUnclaimed() {
+	f.unclaimed = make([]int64, len(f.s.Views))
+	for view, queues := range f.queueOf {
+		for _, q := range queues {
+			for from, to := range q.Skipped.Minus(&q.Got) {
+				f.unclaimed[view] += to - from
+			}
+		}
+	}
+	for _, a := range f.s.Accounts {
+		a.Lock()
+		for k := range a.Views {
+			view := a.Views[k].View
+			if f.unclaimed[view] == 0 {
+				continue
+			}
+			for _, p := range a.Places.All() {
+				if q := f.queueAt(view, p); q != nil && q.Skipped.Has(p.Offset) && !q.Got.Has(p.Offset) {
+					f.unclaimed[view]--
+				}
+			}
+		}
+		a.Unlock()
+	}
+}
+
+// queueAt returns what a view received from the queue of a place, or nil.
+func (f *figures) queueAt(view int64, p Place) *LedgerQueue {
+	if int(p.Broker) >= len(f.s.Brokers) {
+		return nil
+	}
+	return f.queueOf[view][queueKey{broker: f.s.Brokers[p.Broker], queue: int64(p.Queue)}]
 }
 
 func (f *figures) account(a *LedgerAccount) {
@@ -179,7 +218,7 @@ func (f *figures) lost(a *LedgerAccount, v *LedgerAccountView, g *GroupLedger, s
 	passed := false
 	if p, ok := a.Places.Get(sequence); ok && int(p.Broker) < len(f.s.Brokers) {
 		out.Broker, out.Queue, out.Offset = f.s.Brokers[p.Broker], int(p.Queue), p.Offset
-		if q := f.queueOf[v.View][queueKey{broker: out.Broker, queue: int64(p.Queue)}]; q != nil {
+		if q := f.queueAt(v.View, p); q != nil {
 			if f.offsetsObserved && q.Got.Has(p.Offset) && !v.Seen.Has(sequence) {
 				f.noteReplaced(f.s.Views[v.View], out)
 			}
@@ -191,6 +230,11 @@ func (f *figures) lost(a *LedgerAccount, v *LedgerAccountView, g *GroupLedger, s
 			// comes again by another topic: the group has passed neither.
 			passed = p.Offset >= 0 && !v.Owed.Has(sequence) && q.Highest > p.Offset+Overtaking && f.s.Views[v.View].Member != Popping
 		}
+	}
+	if out.Offset < 0 && f.unclaimed[v.View] > 0 && !v.Owed.Has(sequence) {
+		f.unclaimed[v.View]--
+		f.rest.Skipped++
+		return
 	}
 	if !passed && !f.consumed[v.View] {
 		g.Left++

@@ -220,6 +220,23 @@ func TestSkipsAndBackwardSteps(t *testing.T) {
 	})
 }
 
+// TestRewindForwardOverMessagesWithoutOffset: delayed and transactional messages are
+// acknowledged without an offset. Those that a rewind left out are not lost, but the rewind
+// explains only as many messages as it left out.
+func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
+	t.Parallel()
+	h := offsetHistory{l: oneLedger("*")}
+	for seq, offset := range []int64{0, -1, -1, -1, 3, 4} {
+		h.ack(int64(seq), offset)
+	}
+	h.receiveAt(0, 0)
+	h.rewind(1, 4)
+	h.receiveAt(5, 4)
+	if got, rest := h.l.close(consumedAll); got.Lost != 1 || rest.Skipped != 3 {
+		t.Errorf("%d lost and %d left out, want 1 and 3", got.Lost, rest.Skipped)
+	}
+}
+
 // TestConsistencyOfShards: two generators have one producer each. What only both together
 // show is found by the merge, and what both saw is counted once.
 func TestConsistencyOfShards(t *testing.T) {
