@@ -126,11 +126,11 @@ type account struct {
 	outstanding int64         // acked and expected, not yet received, summed over views
 	owed        int64         // messages that the handler failed, and that have not come again
 
-	topic *topicRings
-	// read has the messages that some view received, for the read-back. It ends at
-	// readBackMost; readBeyond says that a later one was received.
-	read       results.SequenceSet
-	readBeyond bool
+	topic      *topicRings
+	earlyUntil int64 // no view's early has this message or a later one
+	// read has the messages below readBackMost that some view received. It is kept only if
+	// filtered is set, because Seen then has other messages too.
+	read results.SequenceSet
 }
 
 // accountView is a results.LedgerAccountView and what the ledger needs to keep it.
@@ -322,7 +322,9 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 		default:
 			a.notExpected(&a.Failed, m, i, &a.FailedReceived)
 		}
-		l.compareEarlyDeliveries(a, m.Sequence+i, at)
+		if m.Sequence+i < a.earlyUntil {
+			l.compareEarlyDeliveries(a, m.Sequence+i, at)
+		}
 	}
 	a.Unlock()
 	return expected

@@ -107,6 +107,7 @@ func (s *streams) receive(q, index int64) {
 	}
 	id := Identity{Run: 1, Producer: s.producer, Sequence: seq}
 	s.r = driver.Received{Topic: "t", Broker: "broker-a", Queue: int32(q), Offset: s.offset(index), Body: s.body}
+	s.r.Fetch = driver.Fetch{Known: true, Previous: s.r.Offset - 1}
 	switch {
 	case s.idle:
 		return

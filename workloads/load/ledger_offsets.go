@@ -229,20 +229,33 @@ func (l *ledger) compareEarlyDeliveries(a *account, seq int64, acked results.Pla
 	}
 }
 
-// storedTwice withdraws the mismatch of a message that view k has now received from a second
-// offset. It is a duplicate, and either copy may have reached a handler first.
-func (l *ledger) storedTwice(a *account, k int, seq int64) {
+// checkRepeat checks the place from which view k received a message again. before says that
+// the view has received that offset before. If it has not, the message was stored twice: that
+// is a duplicate and no mismatch, whichever copy reached a handler first.
+func (l *ledger) checkRepeat(a *account, k int, seq int64, at results.Place, before bool) {
+	if at.Offset < 0 {
+		return
+	}
+	l.observe(a, seq, at, a.views[k].name, false)
+	if before {
+		return
+	}
 	a.views[k].early.Take(seq)
 	if a.Mismatched.Remove(seq) {
 		l.state.Withdraw(results.KindOffsetMismatch, int(a.Number), seq)
 	}
 }
 
+// inOrder is the fast path of checkFetch: it reports whether r needs no further check.
+func (q *queueLedger) inOrder(r *driver.Received) bool {
+	return !r.Fetch.Known || q.FetchOrderKnown && r.Fetch.Gap == 0 && r.Offset > r.Fetch.Previous
+}
+
 // checkFetch checks the order in which a member fetched r. duplicate says that its offset was
 // delivered before, and that no event explains the repetition. The caller holds q's lock.
 func (l *ledger) checkFetch(v *view, q *queueLedger, id Identity, r *driver.Received, duplicate bool) {
 	f := &r.Fetch
-	if !f.Known || r.Retry || r.Attempt > 0 {
+	if r.Retry || r.Attempt > 0 {
 		return
 	}
 	q.FetchOrderKnown = true
@@ -300,6 +313,21 @@ func (l *ledger) hasConflicts() bool {
 	return len(l.state.Conflicts) > 0
 }
 
+// received returns the messages that some view received. The caller holds the lock.
+func (a *account) received() *results.SequenceSet {
+	if a.filtered {
+		return &a.read
+	}
+	if len(a.Views) == 1 {
+		return &a.Views[0].Seen
+	}
+	all := new(results.SequenceSet)
+	for k := range a.Views {
+		all.Union(&a.Views[k].Seen)
+	}
+	return all
+}
+
 // findDisappeared records the messages that were received and are not in stored, which has
 // the content of the topics by producer.
 func (l *ledger) findDisappeared(stored []results.SequenceSet) {
@@ -307,7 +335,7 @@ func (l *ledger) findDisappeared(stored []results.SequenceSet) {
 	index := map[uint64]int{} // of examples, by message number
 	for i, a := range l.accounts {
 		a.Lock()
-		for from, to := range a.read.Minus(&stored[i]) {
+		for from, to := range a.received().Minus(&stored[i]) {
 			a.Disappeared.AddRange(from, to)
 			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
 				index[l.messageNumber(a, seq)] = len(examples)

@@ -310,6 +310,20 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 	}
 }
 
+// TestFilteredMessagesDoNotDisappear: a message that a tag filter left out was never received.
+func TestFilteredMessagesDoNotDisappear(t *testing.T) {
+	t.Parallel()
+	l := oneLedger("a")
+	for seq, tag := range []string{"a", "b"} {
+		put(l, &driver.Message{Sequence: int64(seq), Tag: tag}, driver.Result{Broker: "b", Offset: int64(seq)})
+	}
+	take(l, 0, 0, "a")
+	l.findDisappeared(make([]results.SequenceSet, 1))
+	if got, _ := l.close(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
+		t.Errorf("%q, want only the first message to have disappeared", consistencyOf(&got))
+	}
+}
+
 // TestOffsetChecksDoNotAllocate also covers messages that are received before their
 // acknowledgement.
 func TestOffsetChecksDoNotAllocate(t *testing.T) {

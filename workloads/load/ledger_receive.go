@@ -141,45 +141,45 @@ func (l *ledger) account(a *account, v *view, q *queueLedger, id Identity, r *dr
 	if q != nil && (first || !before) {
 		q.first(r.Offset)
 	}
-	at := q.placeOf(r)
-	if at.Offset >= 0 {
-		l.observe(a, seq, at, v.name, first && before)
-		if !first && !before {
-			l.storedTwice(a, k, seq)
-		}
-	}
 	d := deliveryFirst
 	if first {
-		l.first(a, k, id, r, at)
+		l.first(a, k, &id, r, q.placeOf(r), before)
 	} else {
+		l.checkRepeat(a, k, seq, q.placeOf(r), before)
 		d = l.again(a, k, q, seq, r, before)
 	}
-	if q != nil {
+	if q != nil && !q.inOrder(r) {
 		l.checkFetch(v, q, id, r, before && d == deliveryDuplicated)
 	}
 	return d
 }
 
-// first accounts for a first delivery, from the place at.
-func (l *ledger) first(a *account, k int, id Identity, r *driver.Received, at results.Place) {
+// first accounts for a first delivery, from the place at. occupied says that the view has
+// received another message from there.
+func (l *ledger) first(a *account, k int, id *Identity, r *driver.Received, at results.Place, occupied bool) {
 	v, of, seq := &a.Views[k], &a.views[k], id.Sequence
 	v.Received++
 	of.highest = max(of.highest, seq)
 	if !l.alone && (r.Retry || r.Attempt > 0) {
 		v.Strays.Add(seq)
 	}
-	if seq < readBackMost {
+	if a.filtered && seq < readBackMost {
 		a.read.Add(seq)
-	} else {
-		a.readBeyond = true
 	}
 	acked, placed := a.ackedPlace(seq)
-	if placed {
-		l.compareOffsets(a, k, seq, acked, at)
+	switch {
+	case at.Offset < 0:
+	case placed && acked == at && !occupied: // the ring has seen just this, in the acknowledgement
+		a.OffsetsCompared++
+	default:
+		l.observe(a, seq, at, of.name, occupied)
+		if placed {
+			l.compareOffsets(a, k, seq, acked, at)
+		}
 	}
 	switch {
 	case !placed && !a.Acked.Has(seq):
-		l.notAcked(a, k, id, r, at)
+		l.notAcked(a, k, *id, r, at)
 	case !of.open:
 		a.outstanding--
 	}
@@ -215,6 +215,7 @@ func (l *ledger) notAcked(a *account, k int, id Identity, r *driver.Received, at
 	default: // its outcome is not known yet
 		if !a.remote {
 			a.views[k].early.Put(seq, at)
+			a.earlyUntil = max(a.earlyUntil, seq+1)
 		}
 		return
 	}
@@ -287,7 +288,7 @@ func (l *ledger) stray(kind string, v *view, q *queueLedger, id Identity, r *dri
 	if q != nil && v.Contiguous {
 		q.Strangers.Add(r.Offset)
 	}
-	if q != nil {
+	if q != nil && !q.inOrder(r) {
 		l.checkFetch(v, q, id, r, false)
 	}
 	l.state.Lock()

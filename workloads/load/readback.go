@@ -198,19 +198,19 @@ func (l *ledger) allStored(stored []results.SequenceSet) bool {
 	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
 		a.Lock()
 		defer a.Unlock()
-		for range a.read.Minus(&stored[a.Number]) {
+		for range a.received().Minus(&stored[a.Number]) {
 			return true
 		}
 		return false
 	})
 }
 
-// readBeyondLimit reports whether a message was received that account.read does not have.
+// readBeyondLimit reports whether a message may have been received that account.read does not have.
 func (l *ledger) readBeyondLimit() bool {
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
 		a.Lock()
 		defer a.Unlock()
-		return a.readBeyond
+		return a.filtered && slices.ContainsFunc(a.views, func(v accountView) bool { return v.highest >= readBackMost })
 	})
 }
 
@@ -255,6 +255,6 @@ func (e *engine) missing(producer int, seq int64) results.Missing {
 	if at, ok := a.Places.Get(seq); ok && m.Broker == "" {
 		m.Broker, m.Queue, m.Offset = (*e.ledger.brokers.Load())[at.Broker], int(at.Queue), at.Offset
 	}
-	m.Consumed = a.read.Has(seq)
+	m.Consumed = a.received().Has(seq)
 	return m
 }
