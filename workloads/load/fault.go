@@ -309,24 +309,27 @@ func (e *engine) heirs(ctx context.Context, a *aim) (ready int, alone bool) {
 		return 0, false
 	}
 	for _, one := range r.All {
-		if one.Alive && one.InSync && one.Address != r.Master && e.knowsTopics(ctx, one.Address) {
+		if !one.Alive || !one.InSync || one.Address == r.Master {
+			continue
+		}
+		if has, _ := e.hasTopics(ctx, one.Address); has { // one that does not answer is not ready
 			ready++
 		}
 	}
 	return ready, len(r.All) == 1
 }
 
-// knowsTopics reports whether a replica has the topics of the run: a master
+// hasTopics reports whether a replica has the topics of the run: a master
 // without them would refuse the messages.
-func (e *engine) knowsTopics(ctx context.Context, addr string) bool {
+func (e *engine) hasTopics(ctx context.Context, addr string) (bool, error) {
 	topics := []string{e.names.of(scoutTopic)}
 	for _, t := range e.plan.Topics {
 		topics = append(topics, e.names.of(t.Name))
 	}
 	for _, t := range topics {
 		if has, err := e.cfg.Admin.HasTopic(ctx, addr, t); err != nil || !has {
-			return false
+			return false, err
 		}
 	}
-	return true
+	return true, nil
 }

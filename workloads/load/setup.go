@@ -20,6 +20,10 @@ const (
 	cleanupStep     = 100 * time.Millisecond // added for each topic or group
 	registerTimeout = 40 * time.Second
 	registerPoll    = 100 * time.Millisecond
+	// copyTimeout is how long a slave may take to copy new topics. Java's do so once a minute at worst.
+	copyTimeout = 2 * time.Minute
+	// maxUnanswered is how many requests in a row a slave may fail before it is taken to be down.
+	maxUnanswered = 3
 )
 
 // names maps topics and groups of the plan to their names on the target.
@@ -86,11 +90,6 @@ func (e *engine) setup(ctx context.Context) error {
 			return err
 		}
 	}
-	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 {
-		if err := e.createTopic(ctx, workloads.Topic{Name: scoutTopic, Queues: 1}); err != nil {
-			return err
-		}
-	}
 	for i := range e.plan.Consumers {
 		if err := e.createGroup(ctx, &e.plan.Consumers[i]); err != nil {
 			return err
@@ -98,6 +97,15 @@ func (e *engine) setup(ctx context.Context) error {
 	}
 	if err := e.skipToEnd(ctx); err != nil {
 		return err
+	}
+	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 {
+		// This topic is created last, so that a replica that has it has copied the groups as well.
+		if err := e.createTopic(ctx, workloads.Topic{Name: scoutTopic, Queues: 1}); err != nil {
+			return err
+		}
+		if err := e.awaitReplicas(ctx); err != nil {
+			return err
+		}
 	}
 	e.targetClock = e.compareClocks(ctx)
 	if err := e.startConsumers(ctx); err != nil {
@@ -151,6 +159,54 @@ func (e *engine) createGroup(ctx context.Context, c *workloads.Consumer) error {
 		return fmt.Errorf("creating consumer group %s: %w", name, err)
 	}
 	return nil
+}
+
+// awaitReplicas returns when all slaves have copied the run's topics from their masters. In
+// production, topics are older than any fault. A slave that took over without them would refuse
+// messages, or create the topics with fewer queues and so hide acknowledged messages, and the run
+// would blame the target for the age of its own topics.
+func (e *engine) awaitReplicas(ctx context.Context) error {
+	roles, err := e.cfg.Faults.Roles(ctx)
+	if err != nil { // controllers may be silent while the name servers have named the replicas
+		e.log.Warn("looking for replicas", "error", err)
+	}
+	deadline := e.clock.Now().Add(copyTimeout)
+	for _, g := range roles.Groups {
+		for _, r := range g.Replicas {
+			if g.Master == "" || r.Address == g.Master {
+				continue
+			}
+			if err := e.awaitTopics(ctx, r.Address, deadline); err != nil {
+				return fmt.Errorf("waiting for replica %s of %s to copy the topics of the run: %w", r.Address, g.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// awaitTopics returns when the replica at addr has the run's topics, or turns out to be down.
+func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
+	e.log.Info("waiting for a replica to copy the topics", "address", addr)
+	for unanswered := 0; ; {
+		has, err := e.hasTopics(ctx, addr)
+		if unanswered++; err == nil {
+			unanswered = 0
+		}
+		switch {
+		case has:
+			return nil
+		case unanswered == maxUnanswered:
+			e.log.Warn("a replica does not tell its topics, and is not waited for", "address", addr, "error", err)
+			return nil
+		case e.clock.Now().After(deadline):
+			return fmt.Errorf("it does not have them after %s; check that it replicates from its master", copyTimeout)
+		}
+		select {
+		case <-time.After(registerPoll):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // skipToEnd sets groups to the end of their topics if the plan says that they begin there.
