@@ -208,7 +208,7 @@ func (e *engine) readDead() (unread []bool) {
 		cancel()
 		if err != nil {
 			unread[g] = true
-			e.log.Warn("reading dead letters", "group", c.Name, "error", err)
+			e.requestFailed(opDeadLetters, err)
 		}
 	}
 	return unread
@@ -228,6 +228,9 @@ func (e *engine) lookBehind() {
 	patience := e.clock.Now().Add(commitPatience) // of all groups together
 	for g, c := range e.plan.Consumers {
 		lag, err := e.lastLag(&c, patience)
+		if err != nil {
+			e.requestFailed(opQueryLag, err)
+		}
 		all := lag == 0 // delayed messages are not part of the lag
 		if c.Broadcast {
 			all = e.end.why == "" && e.end.rested

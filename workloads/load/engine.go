@@ -16,6 +16,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 )
 
 const (
@@ -67,9 +68,10 @@ type engine struct {
 	excused   time.Duration // when consumers were last excused for that, into the run
 	dead      deadLetters
 
-	targetClock targetClock
-	collector   *collector
-	start       time.Time
+	clientErrors *clientErrors
+	targetClock  targetClock
+	collector    *collector
+	start        time.Time
 
 	users   sync.WaitGroup // of closed loops
 	calling sync.RWMutex   // held by users while they call a producer
@@ -127,6 +129,7 @@ func newEngine(cfg Config) (*engine, error) {
 	if e.limits.Interval <= 0 {
 		e.limits.Interval = time.Second
 	}
+	e.clientErrors = newClientErrors(e.log)
 	e.phases = spans(cfg.Plan)
 	e.follower = newFollower(len(e.phases))
 	phases, producers, consumers := len(e.phases), len(cfg.Plan.Producers), len(cfg.Plan.Consumers)
@@ -197,6 +200,10 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 			err = fmt.Errorf("%w; %s", err, stays)
 		}
 	}()
+	if reporter, ok := e.cfg.Driver.(driver.ErrorReporter); ok {
+		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not keep all of it
+		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, clock.Now()) })
+	}
 	if err := e.prepare(ctx); err != nil {
 		e.closeClients()
 		return nil, err
@@ -455,6 +462,7 @@ func (e *engine) longestTimeout() time.Duration {
 // closeClients closes producers, then consumers, all within a bounded time.
 // What a producer still has in flight comes back as Broken.
 func (e *engine) closeClients() {
+	e.clientErrors.close()
 	ctx, cancel := context.WithTimeout(context.Background(), e.closeGrace())
 	defer cancel()
 	e.awaitUsers()

@@ -239,14 +239,24 @@ func awaitReady(ctx context.Context, members []*member) error {
 	if len(members) > 0 && (members[0].g.c.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
 		patience = lockTimeout
 	}
+	var refused <-chan struct{} // during the load a refusal may be due to a fault, and pass
+	if len(members) > 0 && members[0].g.e.start.IsZero() {
+		refused = members[0].g.e.clientErrors.persistent
+	}
 	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
 	for _, m := range members {
 		select {
 		case <-m.consumer.Ready():
 		case <-m.left:
+		case <-refused:
+			return m.g.e.clientErrors.firstBlocking()
 		case <-timeout.C:
-			return fmt.Errorf("consumer %s was assigned no queues within %s: is the broker reachable under the address it registered?", m.name, patience)
+			err := fmt.Errorf("consumer %s was assigned no queues within %s: is the broker reachable under the address it registered?", m.name, patience)
+			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.last) < patience }) {
+				err = fmt.Errorf("%w; %s", err, k.note())
+			}
+			return err
 		case <-ctx.Done():
 			return fmt.Errorf("waiting for consumers: %w", context.Cause(ctx))
 		}

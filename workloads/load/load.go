@@ -41,7 +41,7 @@
 //	usage.go       processor, memory, disk        usage_machine.go  of the whole machine
 //	replicas.go    how far slaves are behind      refusal.go     what brokers refuse
 //	refusal_table.go  what refusals mean          limits.go      what the generator itself can do
-//	grid.go        tables by phase and group
+//	grid.go        tables by phase and group      clienterrors.go  errors that clients retry
 //
 // The ledger, which accounts for every message:
 //

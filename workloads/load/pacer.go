@@ -98,6 +98,9 @@ func (i *instance) done(m *driver.Message, r driver.Result) {
 	}
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.e.cut.Store(now.UnixNano())
+		if r.Remark != "" {
+			i.e.clientErrors.add(driver.ClientError{Op: opSend, Text: r.Remark}, now)
+		}
 	}
 	i.e.witnesses.sent(m, &r, now)
 	if i.order != nil {

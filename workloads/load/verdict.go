@@ -23,6 +23,11 @@ func (e *engine) verdict(judged *tally, run *results.Run) results.Verdict {
 		v.Status = results.Incomplete
 		v.Reasons = append(v.Reasons, fmt.Sprintf("the last of the results could not be written (%v): make room or choose another --out", e.collector.sinkErr))
 	}
+	refused, failures := e.judgeClientErrors(run)
+	if v.Status == results.Valid && refused != "" {
+		v.Status = results.Incomplete
+		v.Reasons = append(v.Reasons, refused)
+	}
 	faults, notes := e.judgeMachine(tooLate(judged.hist[lateness].export(), e.limits.LatenessP99))
 	for _, reason := range append(e.faultsOfMeasurement(judged, run), faults...) {
 		if v.Status == results.Valid {
@@ -31,7 +36,8 @@ func (e *engine) verdict(judged *tally, run *results.Run) results.Verdict {
 		v.Reasons = append(v.Reasons, reason)
 	}
 	v.Reasons = append(v.Reasons, notes...)
-	v.Reasons = append(v.Reasons, e.notes(run)...)
+	v.Reasons = append(v.Reasons, failures...)
+	v.Reasons = append(v.Reasons, e.notes(run, refused != "")...)
 	return v
 }
 
@@ -115,8 +121,9 @@ func steppedClock(largest time.Duration) string {
 	return fmt.Sprintf("the clock of this machine was stepped by up to %s: stop time synchronisation from stepping it and run again", largest.Round(time.Millisecond))
 }
 
-// notes lists remarks. The figures are usable all the same.
-func (e *engine) notes(run *results.Run) []string {
+// notes lists remarks. The figures are usable all the same. refused says that the consumers' requests
+// kept failing, so that more time would not have helped them.
+func (e *engine) notes(run *results.Run, refused bool) []string {
 	var out []string
 	for _, group := range run.Ledger.Untold() {
 		out = append(out, fmt.Sprintf("what consumer group %s lost is not known: its expression asks for what brokers and clients add to messages; ask for TAGS and properties of producers", group))
@@ -134,7 +141,7 @@ func (e *engine) notes(run *results.Run) []string {
 			out = append(out, reason)
 		}
 	}
-	if l := &run.Ledger; l.Left > 0 && !e.sharded() { // with several generators it is only known when their results are merged
+	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !refused { // with several generators it is only known when their results are merged
 		out = append(out, fmt.Sprintf("acknowledged messages that had not been consumed when the run ended: %d; they are not counted as lost; give the drain phase more time to know", l.Left))
 	}
 	if !e.sharded() { // the merged run has them for all generators

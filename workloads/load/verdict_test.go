@@ -301,7 +301,7 @@ func TestUntold(t *testing.T) {
 	t.Parallel()
 	e := judgedEngine(t, func(*workloads.Plan, *Config) {})
 	groups := []results.GroupLedger{{Name: "open", Expected: -1}, {Name: "known"}}
-	notes := strings.Join(e.notes(&results.Run{Ledger: results.Ledger{Groups: groups}}), "\n")
+	notes := strings.Join(e.notes(&results.Run{Ledger: results.Ledger{Groups: groups}}, false), "\n")
 	if !strings.Contains(notes, "what consumer group open lost is not known") || strings.Contains(notes, "group known") {
 		t.Errorf("notes: %s", notes)
 	}

@@ -2,18 +2,24 @@ package clientgo
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/apache/rocketmq-client-go/v2/rlog"
+
+	"rmqbench/workloads/driver"
 )
 
 // logger receives the client's global log.
 type logger struct {
 	to       atomic.Pointer[slog.Logger]
 	pullFail atomic.Int64 // when a pull last failed, ns since 1970
+	report   atomic.Pointer[func(driver.ClientError)]
 }
 
 // What the client logs before it pauses a queue for three seconds. There is no other way to
@@ -23,6 +29,42 @@ const (
 	pullerFailed  = "defaultPullConsumer pull message from broker error"
 	pullNotLocked = "pull message later because not locked in broker"
 )
+
+// failedRequests has the messages with which the client logs a request that failed. It tells
+// nobody else.
+var failedRequests = map[string]driver.Op{
+	pullFailed: driver.OpPull, pullerFailed: driver.OpPull,
+
+	"send heart beat to broker error":              driver.OpMembership,
+	"send heart beat to broker failed":             driver.OpMembership,
+	"get consumer list of group from broker error": driver.OpMembership,
+	"lock MessageQueue to broker invoke error":     driver.OpLock,
+	"fetch offset of mq from broker error":         driver.OpQueryOffset,
+	"query max offset error":                       driver.OpQueryOffset,
+	"update offset to broker error":                driver.OpCommit,
+	"sendMessageBackAsNormal failed to invoke":     driver.OpSendBack,
+	"sendMessageBackAsNormal failed to send":       driver.OpSendBack,
+	"send ReqENDTransaction to broker error":       driver.OpEndTransaction,
+}
+
+// responseForm finds the code and the remark of a response in the client's errors.
+var responseForm = regexp.MustCompile(`(?is)code: (\d{1,9}),? +(?:remarks?|desc): ?(.*)`)
+
+// ReportErrors implements driver.ErrorReporter. The client has one log for the whole process,
+// so report also gets the errors of other drivers, until one of them calls ReportErrors.
+func (*Driver) ReportErrors(report func(driver.ClientError)) { log.report.Store(&report) }
+
+// failed reports a failed request, given by the text of the client's error.
+func (l *logger) failed(op driver.Op, text string) {
+	failure := driver.ClientError{Op: op, Text: text}
+	if m := responseForm.FindStringSubmatch(text); m != nil {
+		code, _ := strconv.ParseInt(m[1], 10, 32) // cannot fail: at most nine digits
+		failure.Code, failure.Text = int32(code), m[2]
+	}
+	if report := l.report.Load(); report != nil {
+		(*report)(failure)
+	}
+}
 
 var (
 	log     logger
@@ -35,10 +77,16 @@ func setLog(l *slog.Logger) {
 	install.Do(func() { rlog.SetLogger(&log) })
 }
 
-// Warnings and errors of the client are not news to a load tool, which sees the
-// outcomes. So everything is logged at level debug, with the client's own level as an
-// attribute.
+// write reports a failed request, and logs every message at level debug, with the client's own
+// level as an attribute.
 func (l *logger) write(level, msg string, fields map[string]any) {
+	if op, ok := failedRequests[msg]; ok {
+		if err, ok := fields[rlog.LogKeyUnderlayError]; ok {
+			l.failed(op, fmt.Sprint(err))
+		} else {
+			l.failed(op, fmt.Sprintf("code: %v, remark: %v", fields["responseCode"], fields["remark"]))
+		}
+	}
 	to := l.to.Load()
 	if !to.Enabled(context.Background(), slog.LevelDebug) {
 		return

@@ -7,6 +7,8 @@ import (
 	client "github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 	sending "github.com/apache/rocketmq-client-go/v2/producer"
+
+	"rmqbench/workloads/driver"
 )
 
 // replier sends the replies of a consumer, with a separate client.
@@ -40,6 +42,7 @@ func (r *replier) answer(ctx context.Context, request *primitive.MessageExt, bod
 	}
 	if err != nil {
 		r.log.Debug("client-go: a reply was not sent", "topic", request.Topic, "error", err)
+		log.failed(driver.OpReply, err.Error())
 	}
 }
 

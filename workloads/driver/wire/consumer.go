@@ -77,6 +77,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	}
 	if err != nil {
 		c.client.Close()
+		d.names.failed(driver.OpSubscribe, err) // during the load the engine only tries again
 		return nil, fmt.Errorf("consumer %s: %w", cfg.Instance, err)
 	}
 	for range cap(c.work) {
@@ -197,31 +198,31 @@ func (c *consumer) upkeep() {
 			}
 			continue
 		case <-beat.C:
-			c.step("heartbeat", c.heartbeat) //nolint:errcheck // logged; the next one follows
+			c.step(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
 			continue
 		case <-c.beat:
-			c.step("heartbeat", c.heartbeat) //nolint:errcheck // the puller asks again
+			c.step(driver.OpMembership, c.heartbeat) //nolint:errcheck // the puller asks again
 			continue
 		case <-lock.C:
 		case <-relock.C:
 		case <-c.kick:
-			rebalanced = c.step("rebalancing", c.rebalance)
+			rebalanced = c.step(driver.OpMembership, c.rebalance)
 		case <-retry.C:
-			rebalanced = c.step("rebalancing", c.rebalance)
+			rebalanced = c.step(driver.OpMembership, c.rebalance)
 		case <-balance.C:
-			rebalanced = c.step("rebalancing", c.rebalance)
+			rebalanced = c.step(driver.OpMembership, c.rebalance)
 		}
 		if rebalanced != nil {
 			retry.Reset(rebalanceRetry)
 		}
-		if c.way.locks && c.step("locking", c.lockAll) != nil {
+		if c.way.locks && c.step(driver.OpLock, c.lockAll) != nil {
 			relock.Reset(rebalanceRetry)
 		}
 	}
 }
 
-// step does one step of the upkeep, and logs what went wrong.
-func (c *consumer) step(what string, f func(context.Context) error) error {
+// step does one step of the upkeep, and reports what went wrong.
+func (c *consumer) step(op driver.Op, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	stopped := make(chan struct{})
@@ -235,7 +236,7 @@ func (c *consumer) step(what string, f func(context.Context) error) error {
 	}()
 	err := f(ctx)
 	if err != nil && ctx.Err() == nil {
-		c.names.log.Debug(what, "group", c.cfg.Group, "instance", c.cfg.Instance, "error", err)
+		c.names.failed(op, err)
 	}
 	return err
 }

@@ -175,7 +175,7 @@ func (p *popper) deliver(b *popped) bool {
 
 // failed does what is needed after a failed pop, and waits a little.
 func (p *popper) failed(err error) bool {
-	p.c.names.log.Debug("pop failed", "topic", p.c.cfg.Topic, "broker", p.broker, "error", err)
+	p.c.names.failed(driver.OpPop, err)
 	signal(p.c.beat)
 	if !protocol.Refused(err) && !errors.Is(err, remoting.ErrTimeout) {
 		signal(p.c.kick)
@@ -220,7 +220,7 @@ func (b *popped) end(i int, failed error) {
 		return
 	}
 	if err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.c.cfg.Topic, p.c.cfg.Group), -1); err != nil {
-		p.c.names.log.Warn("making a dead letter of a message", "topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset, "error", err)
+		p.c.names.failed(driver.OpSendBack, err)
 		return // it comes again when its invisible time is over
 	}
 	p.tell(protocol.CodeAckMessage, info)
@@ -234,13 +234,7 @@ func (p *popper) tell(code int32, info *protocol.PopInfo, more ...protocol.Field
 		if err == nil {
 			err = refusal(resp)
 		}
-		p.untold(code, err)
+		p.c.names.failed(driver.OpAck, err)
 	})
-	p.untold(code, err)
-}
-
-func (p *popper) untold(code int32, err error) {
-	if err != nil {
-		p.c.names.log.Debug("telling about a popped message", "broker", p.broker, "code", code, "error", err)
-	}
+	p.c.names.failed(driver.OpAck, err)
 }

@@ -144,13 +144,13 @@ func (p *producer) maintain() {
 	}
 }
 
-// quietly calls f, and only logs an error: sends will show it.
+// quietly calls f, and reports an error.
 func (p *producer) quietly(f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), routeTimeout)
 	defer cancel()
 	err := f(ctx)
 	if err != nil && !p.flight.closing.Load() {
-		p.names.log.Debug("keeping a producer up to date", "instance", p.cfg.Instance, "error", err)
+		p.names.failed(driver.OpMembership, err)
 	}
 	return err
 }

@@ -169,7 +169,7 @@ func (p *puller) locate() bool {
 			p.begins(offset)
 			return true
 		}
-		p.c.names.log.Debug("looking up an offset", "queue", p.q, "error", err)
+		p.c.names.failed(driver.OpQueryOffset, err)
 		signal(p.c.kick)
 		if !p.pause(pullBackoff) {
 			return false
@@ -356,5 +356,5 @@ func (p *puller) failed(err error) {
 		signal(p.c.beat)
 		signal(p.c.kick)
 	}
-	p.c.names.log.Debug("pull failed", "topic", p.q.Topic, "queue", p.q.QueueID, "error", err)
+	p.c.names.failed(driver.OpPull, err)
 }

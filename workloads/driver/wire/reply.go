@@ -22,15 +22,9 @@ func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
 		if err == nil {
 			err = refusal(resp)
 		}
-		c.unreplied(err)
+		c.names.failed(driver.OpReply, err)
 	})
-	c.unreplied(err)
-}
-
-func (c *consumer) unreplied(err error) {
-	if err != nil {
-		c.names.log.Debug("a reply did not arrive", "group", c.cfg.Group, "error", err)
-	}
+	c.names.failed(driver.OpReply, err)
 }
 
 // replyTo returns the reply to a message, still without a body, as RocketMQ's client

@@ -117,7 +117,7 @@ func (p *producer) check(r *remoting.Request) {
 	defer r.Ignore()
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(r.Body, &m); err != nil {
-		p.names.log.Warn("a broker asks about a transaction", "remote", r.Conn.Remote(), "error", err)
+		p.names.failed(driver.OpEndTransaction, err)
 		return
 	}
 	group, _ := protocol.Property(m.Properties, protocol.PropProducerGroup)
@@ -137,6 +137,6 @@ func (p *producer) check(r *remoting.Request) {
 		err = r.Conn.Oneway(p.endTransaction(&h, action, true))
 	}
 	if err != nil {
-		p.names.log.Warn("answering about a transaction", "remote", r.Conn.Remote(), "error", err)
+		p.names.failed(driver.OpEndTransaction, err)
 	}
 }

@@ -172,12 +172,12 @@ func (p *puller) giveUp(b *batch, i int) bool {
 
 // sendBack asks the broker to deliver m again later.
 func (p *puller) sendBack(m *protocol.Message) bool {
-	for try := range sendBackTries {
+	for range sendBackTries {
 		err := p.c.sendBack(*p.addr.Load(), p.q.BrokerName, m, m.Topic, 0)
 		if err == nil {
 			return true
 		}
-		p.c.names.log.Warn("sending a message back", "topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset, "try", try+1, "error", err)
+		p.c.names.failed(driver.OpSendBack, err)
 		if !p.pause(sendBackPause) {
 			break
 		}
@@ -220,8 +220,6 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 			BrokerName: p.q.BrokerName,
 		},
 	})
-	if err != nil {
-		p.c.names.log.Warn("sending a message to the retry topic", "topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset, "error", err)
-	}
+	p.c.names.failed(driver.OpSendBack, err)
 	return err == nil
 }

@@ -145,9 +145,14 @@ func (p *puller) commit() {
 	}
 	cmd := commitCommand(p.c.cfg.Group, p.q, at)
 	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, stepTimeout, func(resp *protocol.Command, err error) {
-		p.committed(at, err == nil && resp.Code == protocol.RespSuccess, answered)
+		if err == nil {
+			err = refusal(resp)
+		}
+		p.c.names.failed(driver.OpCommit, err)
+		p.committed(at, err == nil, answered)
 	})
 	if err != nil {
+		p.c.names.failed(driver.OpCommit, err)
 		p.committed(at, false, answered)
 	}
 }
@@ -215,9 +220,7 @@ func (p *puller) abandon() {
 	p.awaitIdle()
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
-	if err := p.commitNow(ctx); err != nil {
-		p.c.names.log.Debug("giving a queue away", "error", err)
-	}
+	p.c.names.failed(driver.OpCommit, p.commitNow(ctx))
 	p.c.unlock(ctx, []*puller{p})
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()

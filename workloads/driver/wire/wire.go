@@ -67,6 +67,24 @@ func (d *Driver) Close() error {
 	return nil
 }
 
+// ReportErrors implements driver.ErrorReporter.
+func (d *Driver) ReportErrors(report func(driver.ClientError)) { d.names.report.Store(&report) }
+
+// failed logs and reports the error of a request that no caller waits for. It ignores nil.
+func (n *nameServers) failed(op driver.Op, err error) {
+	if err == nil {
+		return
+	}
+	n.log.Debug("a request failed", "request", op, "error", err)
+	failure := driver.ClientError{Op: op, Text: err.Error()}
+	if r := (*protocol.Refusal)(nil); errors.As(err, &r) {
+		failure.Code, failure.Text = r.Code, r.Remark
+	}
+	if report := n.report.Load(); report != nil {
+		(*report)(failure)
+	}
+}
+
 // nameServers asks the name servers, one after the other until one answers.
 type nameServers struct {
 	addrs  []string
@@ -76,6 +94,7 @@ type nameServers struct {
 	within string // name of the cluster; "" for the only one
 
 	watchers watchers
+	report   atomic.Pointer[func(driver.ClientError)] // nil: errors are only logged
 }
 
 func newNameServers(opts *Options) (*nameServers, error) {

@@ -1,0 +1,147 @@
+package load
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+const (
+	// errorGap is the longest pause within a series of errors: the official client retries after 3 s.
+	errorGap = 4 * time.Second
+	// persistentAfter is how long a series of refusals has to last to count as persistent.
+	persistentAfter = 2 * time.Second
+	// maxErrorKinds bounds the kinds of error that are kept; a broker chooses the codes.
+	maxErrorKinds = 64
+)
+
+// Requests of the engine itself whose errors have no other place in the result.
+const (
+	opSend        driver.Op = "send"
+	opQueryLag    driver.Op = "query lag"
+	opDeadLetters driver.Op = "read dead letters"
+)
+
+// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every
+// pull is refused looks like a slow one. It is safe for concurrent use, and adding to a known
+// kind allocates nothing.
+type clientErrors struct {
+	log        *slog.Logger
+	persistent chan struct{} // closed when consumers are first refused persistently
+
+	mu      sync.Mutex
+	kinds   []errorKind // in the order of their first occurrence
+	blocked error       // the first persistent refusal
+	closed  bool        // the clients are shutting down, which causes errors of its own
+}
+
+// errorKind is the errors with one Op and Code. Text is that of the first in the latest series.
+type errorKind struct {
+	driver.ClientError
+	count       int64
+	since, last time.Time // of the latest series
+}
+
+func newClientErrors(log *slog.Logger) *clientErrors {
+	return &clientErrors{log: log, persistent: make(chan struct{})}
+}
+
+func (c *clientErrors) add(err driver.ClientError, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.kinds, func(k errorKind) bool { return k.Op == err.Op && k.Code == err.Code })
+	if c.closed && err.Op != opQueryLag && err.Op != opDeadLetters || i < 0 && len(c.kinds) == maxErrorKinds {
+		return
+	}
+	if i < 0 {
+		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{})
+	}
+	k := &c.kinds[i]
+	if now.Sub(k.last) > errorGap {
+		k.ClientError, k.since = driver.ClientError{Op: err.Op, Code: err.Code, Text: cleanRemark(err.Text)}, now
+		c.log.Warn("a request of a client failed", "request", k.Op, "code", k.Code, "error", k.Text)
+	}
+	k.count++
+	k.last = now
+	if k.persists() && k.Refused() && c.blocked == nil {
+		c.blocked = errors.New(k.failure())
+		close(c.persistent)
+	}
+}
+
+func (c *clientErrors) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+}
+
+// firstBlocking returns the refusal for which persistent was closed.
+func (c *clientErrors) firstBlocking() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.blocked
+}
+
+// matching returns the kinds for which keep is true. A nil c has none.
+func (c *clientErrors) matching(keep func(*errorKind) bool) []errorKind {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.kinds), func(k errorKind) bool { return !keep(&k) })
+}
+
+// persists reports whether something keeps failing without which consumers cannot go on.
+// Rebalancing fails in normal operation too, until a broker knows the group.
+func (k *errorKind) persists() bool {
+	other := []driver.Op{driver.OpMembership, driver.OpReply, driver.OpEndTransaction, opSend, opQueryLag, opDeadLetters}
+	return !slices.Contains(other, k.Op) && k.last.Sub(k.since) >= persistentAfter
+}
+
+// reason returns the error as the broker or the client gave it.
+func (k *errorKind) reason() string {
+	if k.Code == 0 {
+		return k.Text
+	}
+	return driver.CodeName(k.Code) + ": " + k.Text
+}
+
+func (k *errorKind) failure() string {
+	return fmt.Sprintf("the consumers' requests (%s) keep failing: %s", k.Op, k.reason())
+}
+
+func (k *errorKind) note() string {
+	return fmt.Sprintf("failed client requests (%s): %d; the error was: %s", k.Op, k.count, k.reason())
+}
+
+// requestFailed records the error of one of the engine's own requests.
+func (e *engine) requestFailed(op driver.Op, err error) {
+	e.clientErrors.add(driver.ClientError{Op: op, Text: err.Error()}, e.clock.Now())
+}
+
+// judgeClientErrors returns why the run is incomplete, or "", and notes on other errors. A run is
+// incomplete if brokers refused consumers until its end, and these did not get all messages;
+// or if they got none, whatever the error. Other errors may be mere signs of overload.
+func (e *engine) judgeClientErrors(run *results.Run) (incomplete string, notes []string) {
+	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
+	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drain)
+	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.last.Before(e.start) }) {
+		explains := behind && end.Sub(k.last) <= errorGap
+		byFault := faults && k.since.Sub(e.start) > persistentAfter
+		switch {
+		case explains && k.persists() && (k.Refused() || run.Ledger.Received == 0) && !byFault && incomplete == "":
+			incomplete = k.failure()
+		case k.Op == driver.OpMembership && !explains:
+		case explains && k.Op != opSend, !byFault && (k.Refused() || k.Op == opSend):
+			notes = append(notes, k.note())
+		}
+	}
+	return incomplete, notes
+}

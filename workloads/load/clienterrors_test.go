@@ -1,0 +1,87 @@
+package load
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// erringTarget reports an error every period until a time, as a client that retries does.
+type erringTarget struct {
+	*target
+	err           driver.ClientError
+	period, until time.Duration
+	ctx           context.Context
+}
+
+func (t *erringTarget) ReportErrors(report func(driver.ClientError)) {
+	go func() {
+		for begin := time.Now(); time.Since(begin) < t.until; {
+			report(t.err)
+			select {
+			case <-time.After(t.period):
+			case <-t.ctx.Done():
+				return
+			}
+		}
+	}()
+}
+
+func TestClientErrors(t *testing.T) {
+	t.Parallel()
+	const moreTime = "give the drain phase more time"
+	refused := driver.ClientError{Op: driver.OpPull, Code: 16, Text: "pulling is\x1b[2J forbidden"}
+	for _, tt := range []struct {
+		name        string
+		err         driver.ClientError
+		until       time.Duration
+		stuck       bool // consumers receive nothing
+		status      results.Status
+		want, lacks string
+	}{
+		{"refused to the end", refused, time.Hour, true, results.Incomplete, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
+		{"refused for a while", refused, 4 * time.Second, true, results.Valid, "failed client requests (pull): 2;", "keep failing"},
+		{"refused without harm", refused, time.Hour, false, results.Valid, "failed client requests (pull)", "keep failing"},
+		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true, results.Incomplete, "no route to host", moreTime},
+		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.Valid, "", "busy"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				fake := newTarget()
+				if tt.stuck {
+					fake.lagging, fake.plant = 150, func(*driver.Message) deed { return lose }
+				}
+				cfg := configOf(fake, simplePlan(50, 3*time.Second))
+				cfg.Driver = &erringTarget{fake, tt.err, 3 * time.Second, tt.until, t.Context()}
+				run, err := Run(t.Context(), cfg)
+				if err != nil {
+					t.Fatal(err)
+				}
+				reasons := strings.Join(run.Verdict.Reasons, "\n")
+				if run.Verdict.Status != tt.status || !strings.Contains(reasons, tt.want) || strings.Contains(reasons, tt.lacks) {
+					t.Errorf("%s: %s\nwant %s with %q and without %q", run.Verdict.Status, reasons, tt.status, tt.want, tt.lacks)
+				}
+			})
+		})
+	}
+}
+
+// Consumers that are refused before the load keep it from starting.
+func TestRefusedDuringSetup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fake := newTarget()
+		fake.unready = true
+		cfg := configOf(fake, simplePlan(50, time.Second))
+		cfg.Driver = &erringTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context()}
+		begin := time.Now()
+		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") || time.Since(begin) >= readyTimeout {
+			t.Errorf("after %s: %v", time.Since(begin), err)
+		}
+	})
+}
