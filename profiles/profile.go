@@ -43,7 +43,7 @@ type JavaSettings struct {
 	Options []string // further JVM options
 	Cold    bool     // the nodes are measured as they start, and not warmed up before a run
 
-	versionRequired bool // the user asked for Version, so ROCKETMQ_HOME must not replace it
+	VersionRequired bool // the user asked for Version, so ROCKETMQ_HOME must not replace it
 }
 
 func (j *JavaSettings) isSet() bool {
@@ -255,6 +255,6 @@ func (j *JavaSettings) SetVersion(s string) error {
 	if !versionForm.MatchString(s) {
 		return fmt.Errorf("%q is not a version such as 5.3.3", s)
 	}
-	j.Version, j.versionRequired = s, true
+	j.Version, j.VersionRequired = s, true
 	return nil
 }

@@ -69,7 +69,7 @@ func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
 	checkers := map[Kind]*settingsChecker{Go: {c, "refbroker", opt.Go, opt.Overrides}}
 	var unchecked error
 	// The settings of the library exist in every version, so that it needs no jars by itself.
-	if p.runs(Java) && (p.File != "" || len(merged) > 0 || p.Java.versionRequired) {
+	if p.runs(Java) && (p.File != "" || len(merged) > 0 || p.Java.VersionRequired) {
 		checkers[Java], unchecked = c.javaChecker(ctx, opt)
 	}
 	var problems []error
@@ -105,7 +105,7 @@ func (c *cluster) javaChecker(ctx context.Context, opt CheckOptions) (*settingsC
 	if err := peer.findJars(ctx, opt.Download, opt.Notice); err != nil {
 		return nil, err
 	}
-	if java.versionRequired && peer.Version != java.Version {
+	if java.VersionRequired && peer.Version != java.Version {
 		return nil, &SettingError{Source: "java.version=" + java.Version, Key: "java.version",
 			Reason: fmt.Sprintf("ROCKETMQ_HOME has Apache RocketMQ %s, which would run instead; unset ROCKETMQ_HOME or leave java.version out", peer.Version)}
 	}
