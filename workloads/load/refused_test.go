@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/results"
+	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 )
 
@@ -28,5 +29,16 @@ func TestBrokerRefusesSQL(t *testing.T) {
 				t.Errorf("got %v, want the broker's reason", err)
 			}
 		})
+	}
+}
+
+// Messages on a broker that may only be written to are unreadable, not lost.
+func TestWriteOnlyBroker(t *testing.T) {
+	t.Parallel()
+	c := start(t, refbroker.Config{Broker: map[string]string{"brokerPermission": "2"}})
+	plan := shop(50)
+	plan.Phases = plan.Phases[:1]
+	if _, err := load.Run(t.Context(), configFor(t, wire.Name, []string{c.NameServer()}, plan)); err == nil || !strings.Contains(err.Error(), "brokerPermission") {
+		t.Errorf("got %v, want an error that names brokerPermission", err)
 	}
 }

@@ -187,6 +187,9 @@ func (a *Admin) wholeRoute(ctx context.Context, topic string) (*route, error) {
 			now = append(now, q.BrokerName)
 		}
 	}
+	if err := r.checkReadable(topic); err != nil {
+		return nil, err
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, b := range a.whole[topic] {
@@ -196,4 +199,15 @@ func (a *Admin) wholeRoute(ctx context.Context, topic string) (*route, error) {
 	}
 	a.whole[topic] = now
 	return r, nil
+}
+
+// checkReadable returns an error if a broker takes messages of topic but does not let them be
+// read. They would seem lost, because no group has a lag in queues that it cannot see.
+func (r *route) checkReadable(topic string) error {
+	for _, w := range r.writable {
+		if !slices.ContainsFunc(r.readable, func(q target) bool { return q.BrokerName == w.BrokerName }) {
+			return fmt.Errorf("broker %s does not allow topic %s to be read: check brokerPermission and the topic's perm", w.BrokerName, topic)
+		}
+	}
+	return nil
 }

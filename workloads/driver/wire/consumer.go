@@ -69,6 +69,9 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 	c := d.newConsumer(cfg)
 	r, err := d.names.route(ctx, cfg.Topic)
 	if err == nil {
+		err = r.checkReadable(cfg.Topic)
+	}
+	if err == nil {
 		c.routes[cfg.Topic] = r
 		err = c.checkExpression(ctx)
 	}
