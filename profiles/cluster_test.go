@@ -193,7 +193,7 @@ func TestElectedConfig(t *testing.T) {
 	}
 	p, _ := Load("go-controller")
 	_, err := p.Start(t.Context(), Options{Overrides: map[string]string{"brokerRole": "SYNC_MASTER"}})
-	if err == nil || !strings.Contains(err.Error(), "the controllers of go-controller decide on it") {
+	if err == nil || !strings.Contains(err.Error(), "the controllers of go-controller decide on brokerRole") {
 		t.Error(err)
 	}
 	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "Options.Command") {
