@@ -49,6 +49,7 @@ type Broker struct {
 	exporter  *exporter.Exporter
 
 	cleanAfter    time.Duration // see store.Options
+	roleWait      time.Duration // how long Start waits for a role from the controllers
 	configVersion atomic.Int64  // how often the settings were changed at run time
 
 	// The start and the end.
@@ -87,6 +88,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		core:      core{live: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS, now: time.Now},
 		transport: transport,
 		pools:     newPools(&cfg),
+		roleWait:  bootWait,
 		ready:     make(chan struct{}),
 		stop:      make(chan struct{}),
 	}
@@ -215,6 +217,9 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	b.store, b.schedule.store = s, outlet{s, b}
+	if b.replicas != nil && b.replicas.id.Load() != 0 && !s.StoppedCleanly() {
+		b.replicas.unverified.Store(true)
+	}
 	if err := b.access.prepare(cfg); err != nil {
 		return err
 	}

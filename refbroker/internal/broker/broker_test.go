@@ -79,11 +79,17 @@ func startWith(t *testing.T, cfg Config) *peer {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
-	t.Cleanup(p.close)
+	p := newPeer(t, b)
 	if b.replicas != nil { // the start does not wait for it for ever
 		eventually(t, "a role", func() bool { return b.replicas.hasRole() && (b.isSlave() || b.replicas.lease.holds()) })
 	}
+	return p
+}
+
+// newPeer connects a client to a started broker, and closes both at the end of the test.
+func newPeer(t *testing.T, b *Broker) *peer {
+	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	t.Cleanup(p.close)
 	return p
 }
 

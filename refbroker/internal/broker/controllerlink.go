@@ -178,10 +178,10 @@ func (l *controllerLink) beat(ctx context.Context) error {
 }
 
 // heartbeat sends a heartbeat, and returns until when it keeps the broker alive for the controller.
-// As long as the broker has no id, it sends nothing and returns the zero time.
+// As long as the broker has no id, or is muted, it sends nothing and returns the zero time.
 func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
 	b, id := l.r.b, l.r.id.Load()
-	if id == 0 {
+	if id == 0 || l.r.muted.Load() {
 		return time.Time{}, nil
 	}
 	cfg := b.config()

@@ -85,6 +85,7 @@
 //	acting.go              slaves that act as master; escape.go: storing their messages elsewhere
 //	replicas.go            a role from controllers; identity.go: the broker's id there
 //	controllerlink.go      heartbeats to controllers; lease.go: how long the role is certain
+//	logcheck.go            keeping a replica that may have lost messages out of elections
 //	handover.go            handing over to another master before a stop, or after the disk has failed
 //
 // Administration:

@@ -142,22 +142,6 @@ func TestPartition(t *testing.T) {
 	t.Logf("%d acknowledged, %d refused, %d stored", len(acked), refused, len(stored))
 }
 
-// TestSilentReplica: after a crash, a master does not take its log for the longest while a living
-// replica does not answer.
-func TestSilentReplica(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	master := startWith(t, g.join())
-	silent := startWith(t, g.join())
-	master.inSync(2)
-	if err := silent.b.server.Close(); err != nil { // its heartbeats go on
-		t.Fatal(err)
-	}
-	if id, err := master.b.replicas.fuller(t.Context()); err == nil {
-		t.Errorf("the longest log is that of %d", id)
-	}
-}
-
 // inOrder compares m2 with m10 as numbers.
 func inOrder(a, b string) int {
 	if len(a) != len(b) {

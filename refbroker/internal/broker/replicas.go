@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,10 @@ type replicas struct {
 	role     chan struct{}
 	first    sync.Once // closes role
 
+	unverified atomic.Bool   // the log may lack acknowledged messages; see logcheck.go
+	muted      atomic.Bool   // no heartbeats are sent, so that the controllers do not elect this replica
+	setChanged chan struct{} // rung when the SyncStateSet may have changed
+
 	doubled atomic.Bool // there seems to be another living broker with this one's id
 	copied  chan error  // receives an error when that is certain
 }
@@ -49,7 +54,7 @@ var errDoubled = errors.New("another broker has this one's id")
 func newReplicas(b *Broker, cfg *Config) *replicas {
 	return &replicas{
 		b: b, identity: newIdentity(b.fs, cfg), lease: newLease(cfg), known: map[string][]string{},
-		bell: make(chan struct{}, 1), role: make(chan struct{}), copied: make(chan error, 1),
+		bell: make(chan struct{}, 1), role: make(chan struct{}), copied: make(chan error, 1), setChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -73,6 +78,8 @@ func (r *replicas) identify() error {
 			"or move the whole folder away to copy everything from the master", ErrPlace, r.identity.path)
 	}
 	r.id.Store(id)
+	_, err = r.b.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without it the store cannot tell whether its log is complete
+	r.unverified.Store(id != 0 && err != nil)
 	return nil
 }
 
@@ -90,10 +97,12 @@ func (r *replicas) checkEpochs(s *store.Store) error {
 // open starts the heartbeats, and asks for a role. It goes on looking for controllers, because DNS
 // or the settings may name others later.
 func (r *replicas) open() {
+	r.muted.Store(r.unverified.Load())
 	r.locate()
 	r.b.every(time.Duration(max(r.b.config().LocateInterval, 1))*time.Millisecond, r.locate)
 	r.b.every(resignEvery, r.resign)
 	r.b.wg.Go(r.run)
+	r.b.wg.Go(r.writeFlushMarks)
 }
 
 // hasRole reports whether the controllers have given the broker a role.
@@ -248,56 +257,19 @@ func (r *replicas) register(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("register: %w", err)
 	}
+	if r.unverified.Load() {
+		r.doubled.Store(false)
+		if err := r.verifyLog(ctx); err != nil {
+			return err
+		}
+		return r.register(ctx) // the master may have changed meanwhile
+	}
 	if out.MasterBrokerID == 0 {
 		return r.succeed(ctx)
 	}
-	set := setOf(resp.Body)
-	if out.MasterBrokerID == r.id.Load() && !r.b.store.StoppedCleanly() {
-		fuller, err := r.fuller(ctx)
-		if err != nil {
-			return err
-		}
-		if fuller != 0 {
-			return r.propose(ctx, fuller, true)
-		}
-	}
 	return r.take(&protocol.MasterInfo{
 		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch, SyncStateSetEpoch: out.SyncStateSetEpoch,
-	}, set)
-}
-
-// fuller returns the id of the replica in sync with the longest log, or 0 if no log is
-// longer than this broker's. A master calls it when it starts after a crash. If its machine
-// was reset, its log may have lost records that others have. Usually the controllers have
-// elected another master by then. But a reset machine does not close its connections, so it
-// may be back before the controllers miss its heartbeats. Or the controllers were on that machine
-// too, and do not know yet who lives. A replica that lives and does not answer is an error: it may
-// have the longest log.
-func (r *replicas) fuller(ctx context.Context) (id int64, err error) {
-	name := r.b.Name()
-	resp, err := r.ask(ctx, protocol.CodeControllerGetSyncStateData, struct{}{}, protocol.Marshal([]string{name}), nil)
-	var group protocol.BrokerReplicasInfo
-	if err == nil {
-		err = protocol.Unmarshal(resp.Body, &group)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("ask who else is in sync: %w", err)
-	}
-	most, known := r.b.store.MaxPhysical(), time.Since(r.b.started) > r.lifetime()
-	for _, other := range group.ReplicasInfoTable[name].InSyncReplicas {
-		if other.BrokerID == r.id.Load() || known && !other.Alive {
-			continue
-		}
-		var log protocol.EpochEntryCache
-		err := r.b.client.ask(ctx, other.BrokerAddress, protocol.CodeGetBrokerEpochCache, nil, &log)
-		if err != nil && other.Alive {
-			return 0, fmt.Errorf("after a crash this master waits until replica %d says how much of the log it has: %w", other.BrokerID, err)
-		}
-		if err == nil && log.BrokerName == name && log.MaxOffset > most {
-			id, most = other.BrokerID, log.MaxOffset
-		}
-	}
-	return id, nil
+	}, setOf(resp.Body))
 }
 
 // forgotten adds to err what to do when the controllers do not know the broker's id, or
@@ -387,13 +359,16 @@ func (r *replicas) propose(ctx context.Context, id int64, designate bool) error 
 // would replace it by a broker that may lack messages.
 func (r *replicas) succeed(ctx context.Context) error {
 	m, set, err := r.master(ctx)
-	if err == nil && m.MasterBrokerID != 0 && m.MasterBrokerID != r.id.Load() {
-		var s protocol.HARuntimeInfo
-		if r.b.client.ask(ctx, m.MasterAddress, protocol.CodeGetBrokerHAStatus, nil, &s) == nil && s.Master {
-			return r.take(m, set)
-		}
+	if err == nil && m.MasterBrokerID != 0 && m.MasterBrokerID != r.id.Load() && r.serves(ctx, m.MasterAddress) {
+		return r.take(m, set)
 	}
 	return r.elect(ctx)
+}
+
+// serves reports whether the broker at addr responds and has the master's role.
+func (r *replicas) serves(ctx context.Context, addr string) bool {
+	var s protocol.HARuntimeInfo
+	return r.b.client.ask(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &s) == nil && s.Master
 }
 
 // poll asks who is master, and proposes the broker if there is none.
@@ -443,6 +418,8 @@ func (r *replicas) take(m *protocol.MasterInfo, set *protocol.SyncStateSet) erro
 		}
 	case m.MasterBrokerID == r.id.Load() && m.MasterAddress != r.b.addr:
 		err = fmt.Errorf("%w: it leads at %s", errDoubled, m.MasterAddress)
+	case m.MasterBrokerID == r.id.Load() && r.unverified.Load():
+		err = errUnverified
 	case m.MasterBrokerID == r.id.Load():
 		err = r.b.lead(m.MasterEpoch, func() { r.b.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch) })
 	default:
@@ -457,6 +434,7 @@ func (r *replicas) take(m *protocol.MasterInfo, set *protocol.SyncStateSet) erro
 	r.epoch = m.MasterEpoch
 	if len(set.SyncStateSet) > 0 {
 		r.b.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch)
+		ring(r.setChanged)
 	}
 	r.first.Do(func() { close(r.role) })
 	return nil
@@ -467,11 +445,7 @@ func (r *replicas) changeSet(want []int64) error {
 	ctx, cancel := until(r.b.stop)
 	defer cancel()
 	known, epoch := r.b.ha.SyncStateSet()
-	body := protocol.Marshal(&protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
-	var out protocol.AlterSyncStateSetResult
-	_, err := r.ask(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequest{
-		BrokerName: r.b.Name(), MasterBrokerID: r.id.Load(), MasterEpoch: r.b.lastEpoch(), InvokeTime: time.Now().UnixMilli(),
-	}, body, &out)
+	epoch, err := r.alterSet(ctx, r.b.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
 	if err != nil {
 		ring(r.bell) // there is a newer set or another master
 		// With other codes the set has changed. So it has if it is the wanted one already, and this broker
@@ -482,7 +456,17 @@ func (r *replicas) changeSet(want []int64) error {
 		}
 		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
 	}
-	r.b.ha.SetSyncStateSet(want, out.NewSyncStateSetEpoch)
-	r.b.log.Info("replicas in sync", "broker", r.b.Name(), "ids", want, "epoch", out.NewSyncStateSetEpoch)
+	r.b.ha.SetSyncStateSet(want, epoch)
+	ring(r.setChanged)
+	r.b.log.Info("replicas in sync", "broker", r.b.Name(), "ids", want, "epoch", epoch)
 	return nil
+}
+
+// alterSet sends ALTER_SYNC_STATE_SET, and returns the epoch of the new set. want has the epoch of the old one.
+func (r *replicas) alterSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
+	var out protocol.AlterSyncStateSetResult
+	_, err := r.ask(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequest{
+		BrokerName: r.b.Name(), MasterBrokerID: r.id.Load(), MasterEpoch: masterEpoch, InvokeTime: time.Now().UnixMilli(),
+	}, protocol.Marshal(want), &out)
+	return out.NewSyncStateSetEpoch, err
 }

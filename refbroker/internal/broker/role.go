@@ -69,11 +69,13 @@ func (b *Broker) takeRole(cfg *Config) error {
 	}
 	b.open.Do(func() { close(b.ready) })
 	if b.replicas != nil {
-		if err := b.replicas.await(bootWait); err != nil {
+		if err := b.replicas.await(b.roleWait); err != nil {
 			return err
 		}
 	}
-	b.names.await(bootWait)
+	if b.replicas == nil || b.replicas.hasRole() { // without a role it does not register
+		b.names.await(bootWait)
+	}
 	if cfg.EnableSlaveActingMaster && b.replicas == nil {
 		b.wg.Go(func() { b.acting.watchGroup(b.stop) })
 		b.every(time.Duration(cfg.BrokerHeartbeatInterval)*time.Millisecond, b.acting.beat)
@@ -268,7 +270,7 @@ func (b *Broker) closeStore() error {
 	if !b.started.IsZero() {
 		err = errors.Join(b.offsets.save(), b.schedule.save(), b.filters.save(), b.popping.orders.save())
 	}
-	if b.replicas != nil && !b.replicas.hasRole() {
+	if b.replicas != nil && b.replicas.unverified.Load() {
 		b.store.StayInDoubt()
 	}
 	return errors.Join(err, b.store.Close())
@@ -292,9 +294,9 @@ func (b *Broker) roleChanged(q *remoting.Request) {
 		q.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
 		return
 	}
-	// With access control, anybody may have sent the request, because it is not signed. And a master
-	// that has just started may have to ask its replicas first, see fuller. So ask the controllers.
-	if b.access.on() || !b.replicas.hasRole() {
+	// With access control, anybody may have sent the request, because it is not signed. And a replica
+	// that has just started may have to verify its log first. So ask the controllers.
+	if b.access.on() || !b.replicas.hasRole() || b.replicas.unverified.Load() {
 		ring(b.replicas.bell)
 		q.Reply(q.Response())
 		return
@@ -312,14 +314,19 @@ func (b *Broker) epochCache(q *remoting.Request) {
 		q.Error(protocol.RespSystemError, "this broker has no epochs: enableControllerMode is false")
 		return
 	}
+	replyJSON(q, b.epochEntries())
+}
+
+// epochEntries describes the log of a broker in controller mode.
+func (b *Broker) epochEntries() *protocol.EpochEntryCache {
 	cfg := b.config()
 	all := []protocol.EpochEntry{}
 	for _, e := range b.ha.Epochs() {
 		all = append(all, protocol.EpochEntry{Epoch: e.Epoch, StartOffset: e.Start, EndOffset: e.End})
 	}
-	replyJSON(q, &protocol.EpochEntryCache{
+	return &protocol.EpochEntryCache{
 		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: b.replicas.id.Load(), EpochList: all, MaxOffset: b.store.MaxPhysical(),
-	})
+	}
 }
 
 // exchangeHAInfo handles EXCHANGE_BROKER_HA_INFO. A slave sends it to ask the master for

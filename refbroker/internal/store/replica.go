@@ -63,13 +63,13 @@ func (s *Store) Confirmed() int64 { return s.confirmed() }
 // LogFileSize is mappedFileSizeCommitLog, which all replicas have to share.
 func (s *Store) LogFileSize() int64 { return s.log.fileSize }
 
-// StoppedCleanly reports whether the store was opened after a clean stop, so that it
-// lacks nothing that it once had.
+// StoppedCleanly reports whether the store was opened after a clean stop and with the whole log
+// that its checkpoint recorded, so that it lacks nothing that it once had.
 func (s *Store) StoppedCleanly() bool { return s.stopped }
 
-// StayInDoubt has Close keep the abort file, if Open found the store after a crash:
-// nobody has made sure since that the log lacks nothing. Call it before Close.
-func (s *Store) StayInDoubt() { s.inDoubt = !s.stopped }
+// StayInDoubt has Close keep the abort file, because nobody has verified since Open that the
+// log lacks nothing. Call it before Close.
+func (s *Store) StayInDoubt() { s.inDoubt = true }
 
 // Root is storePathRootDir.
 func (s *Store) Root() string { return s.cfg.StorePathRootDir }

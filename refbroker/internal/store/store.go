@@ -236,7 +236,8 @@ func (s *Store) load() (err error) {
 	if s.times, err = openCheckpoint(s.fs, s.path("checkpoint")); err != nil {
 		return err
 	}
-	s.flush.times, s.stopped = s.times, clean
+	s.flush.times = s.times
+	recorded := s.times.current()
 	if s.onlyConfirmed {
 		s.gate.Store(max(s.times.current().confirmPhysical, 0))
 	}
@@ -259,6 +260,8 @@ func (s *Store) load() (err error) {
 	if err := s.recover(clean); err != nil {
 		return err
 	}
+	end := s.log.wrote.Load()
+	s.stopped = clean && end >= recorded.log && (end > 0 || recorded.physic == 0) // Java's checkpoint has only the time
 	if err := s.compacts.load(); err != nil {
 		return err
 	}

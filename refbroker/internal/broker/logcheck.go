@@ -1,0 +1,325 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// The SyncStateSet says which replicas once had every acknowledged message. After a crash, or with
+// a damaged store, a member may no longer have them. Such a replica is "unverified": it sends no
+// heartbeats, so no controller (Java's included) elects it, and it does not take the master's role.
+// Kafka's KIP-966 solves the same problem in the controller. The replica becomes verified when
+//
+//   - it is not in the SyncStateSet: it can join only by catching up;
+//   - it has copied the log that a serving master had after this replica's start; or
+//   - there is no serving master, every replica that may have more has reported its log, and
+//     none is longer.
+//
+// The longest log therefore always becomes electable once the replicas are back, in any order.
+
+const logNotElectable = "this replica may have lost messages and cannot be elected yet"
+
+// errUnverified means that the controllers name an unverified replica as master.
+var errUnverified = errors.New("this replica has not verified its log yet")
+
+// logPosition orders logs: the epoch of the last record first, then the end offset. Of two logs, the
+// greater one has every acknowledged message that the other has.
+type logPosition struct {
+	epoch int32
+	end   int64
+}
+
+func positionOf(log *protocol.EpochEntryCache) logPosition {
+	p := logPosition{end: log.MaxOffset}
+	for _, e := range log.EpochList {
+		if e.StartOffset < p.end {
+			p.epoch = max(p.epoch, e.Epoch)
+		}
+	}
+	return p
+}
+
+func (p logPosition) compare(o logPosition) int {
+	return cmp.Or(cmp.Compare(p.epoch, o.epoch), cmp.Compare(p.end, o.end))
+}
+
+// flushMark records that the log was on disk up to End after the SyncStateSet had reached SetEpoch.
+// While the set and that part of the log stay the same, a crash cannot have lost a message that was
+// acknowledged by a former member, so the replica need not wait for former members.
+type flushMark struct {
+	SetEpoch int32 `json:"syncStateSetEpoch"`
+	End      int64 `json:"flushedOffset"`
+}
+
+func (r *replicas) flushMarkPath() string {
+	return filepath.Join(r.b.config().StorePathRootDir, "syncStateSetCheckpoint")
+}
+
+// loadFlushMark returns the zero value, which matches no SyncStateSet, if there is no valid mark.
+func (r *replicas) loadFlushMark() flushMark {
+	var m flushMark
+	text, err := vfs.ReadFile(r.b.fs, r.flushMarkPath())
+	if err == nil {
+		err = json.Unmarshal(text, &m)
+	}
+	if err == nil {
+		return m
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		r.b.log.Warn("file ignored", "file", r.flushMarkPath(), "err", err)
+	}
+	return flushMark{}
+}
+
+// writeFlushMarks flushes the log and writes a mark after each change of the SyncStateSet, until the
+// broker stops. An outdated mark is safe: it only makes the next start wait for more replicas.
+func (r *replicas) writeFlushMarks() {
+	var written int32
+	for {
+		select {
+		case <-r.b.stop:
+			return
+		case <-r.setChanged:
+		}
+		_, epoch := r.b.ha.SyncStateSet()
+		if epoch == written || r.unverified.Load() || r.b.store.Broken() != nil {
+			continue
+		}
+		mark := flushMark{epoch, r.b.store.MaxPhysical()}
+		err := r.b.store.Flush()
+		if err == nil {
+			err = vfs.WriteFile(r.b.fs, r.flushMarkPath(), protocol.Marshal(&mark), true)
+		}
+		if err != nil {
+			r.b.log.Warn("file not written", "file", r.flushMarkPath(), "err", err)
+			continue
+		}
+		written = epoch
+	}
+}
+
+// logCheck is the state of one run of verifyLog.
+type logCheck struct {
+	*replicas
+	mark     flushMark
+	goal     *logPosition // the log of a serving master, when it was first seen
+	compared []int64      // once a hand-over has begun: the replicas whose logs decided on it
+}
+
+// verifyLog blocks until the replica is verified, or ctx ends. Meanwhile it follows a serving master.
+func (r *replicas) verifyLog(ctx context.Context) error {
+	c := &logCheck{replicas: r, mark: r.loadFlushMark()}
+	if r.b.store.MaxPhysical() < c.mark.End {
+		c.mark = flushMark{}
+	}
+	for last := ""; ; {
+		err := c.step(ctx)
+		if err == nil {
+			break
+		}
+		if ctx.Err() == nil && err.Error() != last {
+			last = err.Error()
+			r.b.log.Warn(logNotElectable, "broker", r.b.Name(), "id", r.id.Load(), "reason", err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-r.bell:
+		case <-time.After(replicasRetry):
+		}
+	}
+	r.unverified.Store(false)
+	r.startHeartbeats()
+	r.b.log.Info("log verified", "broker", r.b.Name(), "id", r.id.Load(), "end", r.b.store.MaxPhysical())
+	return nil
+}
+
+func (r *replicas) startHeartbeats() {
+	r.muted.Store(false)
+	for _, l := range r.controllers() {
+		ring(l.bell)
+	}
+}
+
+// step returns nil if the replica is verified, and otherwise what it waits for.
+func (c *logCheck) step(ctx context.Context) error {
+	own := positionOf(c.b.epochEntries())
+	if c.goal != nil && own.compare(*c.goal) >= 0 {
+		return nil
+	}
+	info, err := c.replicasInfo(ctx)
+	if err != nil {
+		return err
+	}
+	members, self := idsOf(info.InSyncReplicas), c.id.Load()
+	if !slices.Contains(members, self) {
+		return nil
+	}
+	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch, SyncStateSetEpoch: info.SyncStateSetEpoch}
+	if info.MasterBrokerID != nil {
+		master.MasterBrokerID = *info.MasterBrokerID
+	}
+	if master.MasterBrokerID != 0 && master.MasterBrokerID != self && c.serves(ctx, master.MasterAddress) {
+		return c.catchUp(ctx, &master, members, own)
+	}
+	logs, err := c.otherLogs(ctx, info)
+	if err != nil {
+		return err
+	}
+	best, longest := self, own
+	for _, log := range logs { // members come first, and so win a tie
+		if log.compare(longest) > 0 {
+			best, longest = log.id, log.logPosition
+		}
+	}
+	if best == self {
+		return nil
+	}
+	if !slices.Contains(members, best) {
+		c.compared = nil
+		for _, log := range logs {
+			c.compared = append(c.compared, log.id)
+		}
+		err = c.admit(ctx, &master, best)
+	}
+	if err == nil && master.MasterBrokerID == self {
+		err = c.propose(ctx, best, true)
+	}
+	return errors.Join(fmt.Errorf("replica %d has a longer log", best), err)
+}
+
+// catchUp follows a serving master. It returns nil if this log already has what the master had.
+func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, members []int64, own logPosition) error {
+	if c.goal == nil {
+		log, err := c.askLog(ctx, master.MasterAddress)
+		if err != nil {
+			return err
+		}
+		goal := positionOf(log)
+		if c.goal = &goal; own.compare(goal) >= 0 {
+			return nil
+		}
+	}
+	err := c.take(master, &protocol.SyncStateSet{SyncStateSet: members})
+	return errors.Join(fmt.Errorf("it is catching up with master %d", master.MasterBrokerID), err)
+}
+
+// admit adds a former member with the longest log to the SyncStateSet, so that it can be elected.
+// Only the master may change the set, so this replica first has itself elected, without serving.
+func (c *logCheck) admit(ctx context.Context, master *protocol.MasterInfo, id int64) error {
+	c.startHeartbeats()
+	if master.MasterBrokerID != c.id.Load() {
+		return c.elect(ctx)
+	}
+	_, err := c.alterSet(ctx, master.MasterEpoch, &protocol.SyncStateSet{
+		SyncStateSet: []int64{c.id.Load(), id}, SyncStateSetEpoch: master.SyncStateSetEpoch,
+	})
+	return err
+}
+
+// replicaLog is the position of another replica's log.
+type replicaLog struct {
+	id int64
+	logPosition
+}
+
+// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. It
+// fails if one that may have acknowledged messages does not respond, unless the controllers allow
+// unclean elections.
+func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) ([]replicaLog, error) {
+	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
+	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.id.Load() })
+	members := idsOf(info.InSyncReplicas)
+	required := idsOf(all)
+	if c.compared != nil { // the hand-over itself changes the set
+		required = c.compared
+	} else if c.mark.SetEpoch == info.SyncStateSetEpoch {
+		required = members
+	}
+	responses := make([]*protocol.EpochEntryCache, len(all))
+	var asking sync.WaitGroup
+	for i, o := range all {
+		if o.Alive || slices.Contains(required, o.BrokerID) {
+			asking.Go(func() { responses[i], _ = c.askLog(ctx, o.BrokerAddress) }) // a failure is reported below
+		}
+	}
+	asking.Wait()
+	var logs []replicaLog
+	var missing []string
+	for i, o := range all {
+		switch log := responses[i]; {
+		case log != nil && (log.BrokerID == o.BrokerID || log.BrokerID <= 0): // Java's master reports the id 0
+			logs = append(logs, replicaLog{o.BrokerID, positionOf(log)})
+		case log != nil && log.BrokerID > o.BrokerID && (log.MaxOffset == 0 || !slices.Contains(members, o.BrokerID)):
+			// The replica has lost its whole store, and has come back under a new id.
+		case slices.Contains(required, o.BrokerID):
+			missing = append(missing, fmt.Sprintf("%d (%s)", o.BrokerID, o.BrokerAddress))
+		}
+	}
+	if len(missing) == 0 || c.allowsUncleanElection(ctx) {
+		return logs, nil
+	}
+	slices.Sort(missing)
+	return nil, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, if it is gone for good, "+
+		"accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID", strings.Join(missing, ", "), c.b.config().BrokerClusterName, c.b.Name())
+}
+
+func (r *replicas) askLog(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
+	var log protocol.EpochEntryCache
+	if err := r.b.client.ask(ctx, addr, protocol.CodeGetBrokerEpochCache, nil, &log); err != nil {
+		return nil, err
+	}
+	if log.BrokerName != r.b.Name() {
+		return nil, fmt.Errorf("the broker at %s is %s, not %s", addr, log.BrokerName, r.b.Name())
+	}
+	return &log, nil
+}
+
+// allowsUncleanElection reports whether the leading controller has enableElectUncleanMaster=true. It
+// returns false if that cannot be found out.
+func (r *replicas) allowsUncleanElection(ctx context.Context) bool {
+	resp, err := r.ask(ctx, protocol.CodeGetControllerConfig, struct{}{}, nil, nil)
+	if err != nil {
+		return false
+	}
+	settings, err := conf.Parse("controller", resp.Body)
+	if err != nil {
+		return false
+	}
+	value, _ := settings.Get("enableElectUncleanMaster")
+	return value == "true"
+}
+
+func (r *replicas) replicasInfo(ctx context.Context) (*protocol.ReplicasInfo, error) {
+	resp, err := r.ask(ctx, protocol.CodeControllerGetSyncStateData, struct{}{}, protocol.Marshal([]string{r.b.Name()}), nil)
+	var all protocol.BrokerReplicasInfo
+	if err == nil {
+		err = protocol.Unmarshal(resp.Body, &all)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("request the SyncStateSet: %w", err)
+	}
+	info := all.ReplicasInfoTable[r.b.Name()]
+	return &info, nil
+}
+
+func idsOf(all []protocol.ReplicaIdentity) []int64 {
+	ids := make([]int64, len(all))
+	for i, r := range all {
+		ids[i] = r.BrokerID
+	}
+	return ids
+}

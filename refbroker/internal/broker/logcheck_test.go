@@ -1,0 +1,257 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/protocol"
+)
+
+// outage is a group of replicas that acknowledge together, for tests that stop all of them.
+type outage struct {
+	*group
+	configs []Config
+	peers   []*peer
+	half    int64 // the end of the log after half of the messages
+}
+
+const outageMessages = 10
+
+// newOutage starts n replicas, of which the first is master, and sends outageMessages.
+func newOutage(t *testing.T, n int) *outage {
+	t.Parallel()
+	o := &outage{group: startGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
+	for i := range n {
+		o.configs = append(o.configs, o.join(ownAddress, func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
+		o.peers = append(o.peers, startWith(t, o.configs[i]))
+	}
+	o.peers[0].inSync(n)
+	for i, body := range numbered(0, outageMessages) {
+		if i == outageMessages/2 {
+			o.half = o.peers[0].b.store.MaxPhysical()
+		}
+		o.peers[0].send("T", 0, body, "")
+	}
+	for _, p := range o.peers {
+		eventually(t, "the topic on each replica", func() bool { return p.b.topics.get("T") != nil })
+	}
+	return o
+}
+
+func (o *outage) path(i int, name string) string {
+	return filepath.Join(o.configs[i].StorePathRootDir, name)
+}
+
+// crash kills replicas, and marks their stores as not shut down cleanly.
+func (o *outage) crash(replicas ...int) {
+	for _, i := range replicas {
+		o.peers[i].kill()
+		if err := os.WriteFile(o.path(i, "abort"), nil, 0o600); err != nil {
+			o.t.Fatal(err)
+		}
+	}
+}
+
+// crashAll kills all replicas without a change of the SyncStateSet, and waits until the group has no master.
+func (o *outage) crashAll() {
+	for _, p := range o.peers[1:] {
+		p.b.replicas.id.Store(0) // no more heartbeats, so that it is not elected; it still replicates
+		eventually(o.t, "a slave is considered dead", func() bool {
+			p.b.replicas.leave()
+			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.Alive && r.BrokerAddress == p.b.addr })
+		})
+	}
+	o.crash(0)
+	eventually(o.t, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
+	for i := range o.peers[1:] {
+		o.crash(i + 1)
+	}
+}
+
+func (o *outage) info(p *peer) protocol.ReplicasInfo {
+	o.t.Helper()
+	resp, err := p.c.Invoke(o.t.Context(), o.controller.Addr().String(),
+		&protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: protocol.Marshal([]string{p.b.Name()})})
+	var all protocol.BrokerReplicasInfo
+	if err == nil {
+		err = protocol.Unmarshal(resp.Body, &all)
+	}
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return all.ReplicasInfoTable[p.b.Name()]
+}
+
+// loseTail overwrites the second half of the messages of a stopped replica with zeros.
+func (o *outage) loseTail(i int) error {
+	f, err := os.OpenFile(o.path(i, "commitlog/00000000000000000000"), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, 1<<16), o.half)
+	return errors.Join(err, f.Close())
+}
+
+// warnings is a log handler that reports the warnings with one message.
+type warnings struct {
+	slog.Handler
+	message string
+	seen    chan struct{}
+}
+
+func (w warnings) Enabled(context.Context, slog.Level) bool { return true }
+func (w warnings) WithAttrs([]slog.Attr) slog.Handler       { return w }
+
+func (w warnings) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == w.message {
+		ring(w.seen)
+	}
+	return nil
+}
+
+// restart starts a replica again. It returns when the replica has a role, or has decided to wait.
+func (o *outage) restart(i int) *peer {
+	o.t.Helper()
+	waits := warnings{slog.DiscardHandler, logNotElectable, make(chan struct{}, 1)}
+	b, err := New(o.configs[i], slog.New(waits))
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	b.roleWait = 0
+	if err := b.Start(); err != nil {
+		o.t.Fatal(err)
+	}
+	o.peers[i] = newPeer(o.t, b)
+	eventually(o.t, "a role, or a reason to wait", func() bool {
+		return b.replicas.hasRole() || len(waits.seen) > 0 || b.replicas.id.Load() > int64(len(o.configs)) // a new id is not in the set
+	})
+	return o.peers[i]
+}
+
+// recovered waits until all replicas are in sync again, and checks that the master has every message.
+func (o *outage) recovered() {
+	o.t.Helper()
+	var master *peer
+	eventually(o.t, "a master with all replicas in sync", func() bool {
+		for _, p := range o.peers {
+			if set, _ := p.b.ha.SyncStateSet(); p.leads() && len(set) == len(o.peers) {
+				master = p
+			}
+		}
+		return master != nil
+	})
+	if n := master.b.store.MaxOffset("T", 0); n != outageMessages {
+		o.t.Fatalf("the master has %d of %d acknowledged messages", n, outageMessages)
+	}
+	master.holds(numbered(0, outageMessages))
+}
+
+// TestOutageWithDataLoss: the replicas that have lost data start first after a full outage.
+func TestOutageWithDataLoss(t *testing.T) {
+	t.Parallel()
+	remove := func(names ...string) func(*outage, int) error {
+		return func(o *outage, i int) (err error) {
+			for _, name := range names {
+				err = errors.Join(err, os.RemoveAll(o.path(i, name)))
+			}
+			return err
+		}
+	}
+	for name, tc := range map[string]struct {
+		damage  func(*outage, int) error
+		damaged []int
+		intact  []int
+	}{
+		"tail of a slave":           {(*outage).loseTail, []int{1}, []int{0, 2}},
+		"tail of master and slave":  {(*outage).loseTail, []int{0, 2}, []int{1}},
+		"tail after a clean stop":   {func(o *outage, i int) error { return errors.Join(o.loseTail(i), remove("abort")(o, i)) }, []int{1}, []int{2, 0}},
+		"commitlog":                 {remove("commitlog", "abort"), []int{0}, []int{1, 2}},
+		"commitlog with checkpoint": {remove("commitlog", "checkpoint", "abort"), []int{2}, []int{1, 0}},
+		"whole store":               {remove(""), []int{1}, []int{0, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOutage(t, 3)
+			o.crashAll()
+			for _, i := range tc.damaged {
+				if err := tc.damage(o, i); err != nil {
+					t.Fatal(err)
+				}
+				if o.restart(i).leads() {
+					t.Fatalf("replica %d has lost data and is master", i)
+				}
+			}
+			for _, i := range tc.intact {
+				o.restart(i)
+			}
+			o.recovered()
+		})
+	}
+}
+
+// TestLastReplicaStandingLosesData: the only member of the SyncStateSet loses messages that a former
+// member still has. Its own second restart does not make it forget that.
+func TestLastReplicaStandingLosesData(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1)
+	o.peers[0].inSync(1)
+	o.awaitFlushMark(o.peers[0])
+	o.crash(0)
+	if err := o.loseTail(0); err != nil {
+		t.Fatal(err)
+	}
+	o.restart(0).close()
+	if o.restart(0).leads() {
+		t.Fatal("the replica has lost data and is master")
+	}
+	o.restart(1)
+	o.recovered()
+}
+
+// TestLastReplicaStandingRestarts: a crash does not make the only member wait for former members.
+func TestLastReplicaStandingRestarts(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1)
+	o.peers[0].inSync(1)
+	o.awaitFlushMark(o.peers[0])
+	o.crash(0)
+	o.peers = o.peers[:1]
+	o.restart(0)
+	o.recovered()
+}
+
+// TestReplicaNeverReturns: the operator ends the wait for a replica that is gone for good.
+func TestReplicaNeverReturns(t *testing.T) {
+	t.Parallel()
+	for name, request := range map[string]*protocol.Command{
+		"cleanBrokerMetadata": {
+			Code: protocol.CodeCleanBrokerData, Fields: protocol.HeaderFields(&protocol.CleanBrokerDataRequest{BrokerName: "broker-t", BrokerIDs: "2"}),
+		},
+		"enableElectUncleanMaster": {Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOutage(t, 2)
+			o.crashAll()
+			o.peers = o.peers[:1]
+			p := o.restart(0)
+			if p.leads() {
+				t.Fatal("the replica is master without having seen the other log")
+			}
+			resp, err := p.c.Invoke(t.Context(), o.controller.Addr().String(), request)
+			if err != nil || resp.Err() != nil {
+				t.Fatal(resp, err)
+			}
+			o.recovered()
+		})
+	}
+}
+
+func (o *outage) awaitFlushMark(p *peer) {
+	_, epoch := p.b.ha.SyncStateSet()
+	eventually(o.t, "the flush mark", func() bool { return p.b.replicas.loadFlushMark().SetEpoch == epoch })
+}
