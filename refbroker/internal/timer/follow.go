@@ -82,7 +82,7 @@ func (t *Timer) Lead() error {
 		return nil
 	}
 	t.following = false
-	t.doubtUntil = max(t.doubtUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp)
+	t.doubtUntil = max(t.doubtUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now()) // a truncation sets the store's time back
 	t.reread = t.opt.Store.MaxPhysical()
 	t.advance()
 	t.Arrived()

@@ -178,3 +178,25 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	w.settle()
 	w.check()
 }
+
+// TestRestartBeforeDispatch: under controllers, a restarted store puts the unconfirmed end of its log
+// into the queues only later. The timer must not add those messages to their slots a second time.
+func TestRestartBeforeDispatch(t *testing.T) {
+	t.Parallel()
+	for _, undispatched := range []int{2, 3} {
+		w := newWorld(t, 1)
+		for i := range 3 {
+			w.putAt(start+10_000, fmt.Sprint("m", i), "")
+		}
+		w.pass(w.timer)
+		if err := w.timer.flush(true); err != nil {
+			t.Fatal(err)
+		}
+		w.disk.Kill()
+		w.store.undispatched = undispatched
+		w.open()
+		w.store.undispatched = 0
+		w.settle()
+		w.check()
+	}
+}

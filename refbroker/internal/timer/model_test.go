@@ -34,6 +34,8 @@ type logStore struct {
 	together int // the most that were staged at once
 	torn     int // records that cannot be written
 
+	undispatched int // records at the end of the timer topic that are not in its queue yet
+
 	slow    bool   // appends are not on disk at once
 	awaited int    // calls of Await
 	kept    int64  // ms until a record expires, 0: never
@@ -51,10 +53,12 @@ type record struct {
 
 func (s *logStore) MinOffset(string, int32) int64 { return 0 }
 
-func (s *logStore) MaxOffset(topic string, _ int32) int64 { return int64(len(s.queue)) }
+func (s *logStore) MaxOffset(topic string, _ int32) int64 {
+	return int64(len(s.queue) - s.undispatched)
+}
 
 func (s *logStore) ConsumeQueueUnit(_ string, _ int32, at int64) (phys int64, size int32, tags int64, ok bool) {
-	if at < 0 || at >= int64(len(s.queue)) {
+	if at < 0 || at >= s.MaxOffset(Topic, 0) {
 		return 0, 0, 0, false
 	}
 	r := &s.records[s.queue[at]]

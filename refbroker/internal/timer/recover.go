@@ -258,7 +258,10 @@ func (r *recovery) findKnown() error {
 	t := r.t
 	first, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next)
 	if !ok {
-		return nil
+		// The queue ends here, but the commit log may not: under controllers, a store that starts
+		// dispatches its unconfirmed records only later.
+		phys, size, _, _ := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1) // both 0 for an empty queue
+		first = phys + int64(size)
 	}
 	from, err := t.units.before(first)
 	if err != nil {
