@@ -15,7 +15,8 @@ import (
 func (c *call) homes(topic string) ([]string, error) {
 	route, err := c.route(topic)
 	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.Refused(err, protocol.RespTopicNotExist) {
-		return nil, fmt.Errorf("group %s has never been online: %w", group, err)
+		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
+			"`consumerConnection -b` asks a proxy or broker directly): %w", group, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
@@ -81,6 +82,9 @@ func sortClients(all []protocol.Connection) {
 
 func consumerConnection(c *call) error {
 	all, err := c.membersOfFlags()
+	if !c.has("b") && protocol.Refused(err, protocol.RespConsumerNotOnline) {
+		return fmt.Errorf("%w; brokers do not know the gRPC clients of a proxy, so ask the proxy with -b", err)
+	}
 	if err != nil {
 		return err
 	}

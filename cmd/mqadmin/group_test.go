@@ -99,7 +99,7 @@ var offlineSteps = []step{
 		exactly("set consume mode to BROKER success.\ntopic[broker-a] group[copy] consume mode[POP] popShareQueueNum[2]\n")},
 	{"setConsumeMode -b BROKER -t broker-a -g copy -m pop", 2, `want PULL or POP`},
 
-	{"consumerProgress -g shop", 1, `^mqadmin: group shop has never been online: `},
+	{"consumerProgress -g shop", 1, `^mqadmin: no offsets of group shop: `},
 	{"consumerProgress -g shop -t broker-a", 0, exactly("#Topic" + strings.Repeat(" ", 60) + "#Broker Name" + strings.Repeat(" ", 22) + "#QID  #Broker Offset        #Consumer Offset      " +
 		"#Diff                #Inflight           #LastTime\nbroker-a" + strings.Repeat(" ", 58) + "broker-a" + strings.Repeat(" ", 26) + "0     3                     0                     " +
 		"3                    0                    N/A\n\nConsume TPS: 0.00\nConsume Diff Total: 3\nConsume Inflight Total: 0\n")},
@@ -109,6 +109,8 @@ var offlineSteps = []step{
 	{"skipAccumulatedMessage -g shop -t broker-a", 0, `^#brokerName +#queueId +#offset +\nbroker-a +0 +3 +\n$`},
 	{"cloneGroupOffset -s shop -d copy -t broker-a -o true", 0, exactly("clone group offset success. srcGroup[shop], destGroup=[copy], topic[broker-a]\n")},
 	{"consumerProgress -g copy -t broker-a", 0, `\nConsume Diff Total: 0\n`},
+	{"consumerProgress -g copy -s true", 0, `\nbroker-a +broker-a +0 +3 +3 +N/A +0 `}, // offsets without a retry topic, as with gRPC
+	{"consumerConnection -g copy", 1, `^mqadmin: the clients of group copy cannot be located`},
 	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER -q 0 -o 1", 0, `^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], queueId\[0\], ` +
 		`broker\[BROKER\], timestamp\(string\)\[now\], timestamp\(long\)\[\d+\]\nreset consumer offset to 1\n$`},
 	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER -q 0 -o 9", 1, `not in consume queue range`},

@@ -29,11 +29,7 @@ var errBroadcast = errors.New("every member of the group gets all messages, and 
 // if topic is "", as far as brokers answer. If there are none, the error says why.
 func (c *call) progress(group, topic string) (*protocol.ConsumeStats, error) {
 	all := &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-	home := protocol.PrefixRetry + group // clients make it on each broker that they talk to
-	if topic != "" {
-		home = c.wayTo(topic)
-	}
-	addrs, err := c.homes(home)
+	addrs, err := c.offsetBrokers(group, topic)
 	if err != nil {
 		return all, err
 	}
@@ -54,6 +50,26 @@ func (c *call) progress(group, topic string) (*protocol.ConsumeStats, error) {
 		err = fmt.Errorf("no offsets of group %s: %w", group, err)
 	}
 	return all, err
+}
+
+// offsetBrokers returns the brokers that may have offsets of a group, one address for each broker name.
+// topic may be "". Remoting clients create the group's retry topic on each broker that they use. Consumers
+// behind a gRPC proxy do not, so without that topic all brokers are asked.
+func (c *call) offsetBrokers(group, topic string) ([]string, error) {
+	if topic != "" {
+		return c.homes(c.wayTo(topic))
+	}
+	addrs, err := c.homes(protocol.PrefixRetry + group)
+	if !protocol.Refused(err, protocol.RespTopicNotExist) {
+		return addrs, err
+	}
+	info, err := c.clusterInfo()
+	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
+		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, err
 }
 
 // progressAt asks one broker, which may take its time: it looks at a message of each queue.
