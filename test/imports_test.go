@@ -40,7 +40,7 @@ var importRules = []struct {
 	{"refbroker/filter", nil},
 	{"refbroker/statictopic", []string{"refbroker/protocol"}},
 	{"refbroker/internal/vfs", nil},
-	{"refbroker/internal/conf", nil},
+	{"refbroker/internal/conf", []string{"refbroker/protocol"}},
 	{"refbroker/internal/compact", []string{"refbroker/internal/vfs", "refbroker/protocol"}},
 	{"refbroker/internal/store/...", []string{"refbroker/internal/store/...", "refbroker/internal/compact", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol"}},
 	{"refbroker/internal/timer", []string{"refbroker/internal/store", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol"}},

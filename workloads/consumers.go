@@ -184,6 +184,10 @@ func unbalanced(text string) string {
 	return ""
 }
 
+// TrimTag removes what brokers ignore around a tag in an expression: the characters up to U+0020, as
+// Java's String.trim does. Other Unicode spaces are part of the tag.
+func TrimTag(tag string) string { return strings.TrimFunc(tag, func(r rune) bool { return r <= ' ' }) }
+
 // subscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
 // expression. Producers must send each of these tags.
 func (d *decoder) subscription(o *object) string {
@@ -208,7 +212,7 @@ func (d *decoder) subscription(o *object) string {
 	switch n.kind {
 	case scalarNode:
 		for _, name := range strings.Split(n.text, "||") {
-			check(strings.TrimSpace(name), n.at)
+			check(TrimTag(name), n.at)
 		}
 	case listNode:
 		for _, item := range n.items {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"rmqbench/refbroker/protocol"
 )
 
 // flag is one that a command takes: -t NAME or --topic NAME. Java's tool has some of
@@ -99,7 +101,7 @@ func (f flags) parse(args []string) (given, error) {
 			}
 			value, args = args[0], args[1:]
 		}
-		value = strings.TrimSpace(value)
+		value = protocol.Trim(value)
 		last = value
 		switch {
 		case value == "" && fl.form&(toggle|blank) == 0:

@@ -84,9 +84,7 @@ func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, e
 
 // tagged reports whether a message has one of the tags: TagA || TagB, or * for any.
 func tagged(m *message, tags string) bool {
-	return tags == "*" || slices.ContainsFunc(strings.Split(tags, "||"), func(tag string) bool {
-		return strings.TrimSpace(tag) == m.property(protocol.PropTags)
-	})
+	return tags == "*" || slices.Contains(protocol.SplitTags(tags), m.property(protocol.PropTags))
 }
 
 // walk pulls the messages between two offsets of a queue. It shows each answer before

@@ -108,7 +108,7 @@ func (c *call) leaveTrace(s *sent, begin time.Time) error {
 	}, tracePart) + traceEnd
 	queues, err := c.outlets(wanted{topic: protocol.TopicTrace})
 	if err == nil {
-		keys := strings.TrimSpace(s.id + " " + c.given["k"])
+		keys := protocol.Trim(s.id + " " + c.given["k"])
 		_, err = c.send(queues[0], producerGroup, protocol.AppendProperty(nil, protocol.PropKeys, keys), []byte(line))
 	}
 	if err != nil {

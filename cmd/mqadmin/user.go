@@ -171,7 +171,7 @@ func (c *call) list(short string) []string {
 	var all []string
 	for item := range strings.SplitSeq(c.given[short], ",") {
 		if item != "" {
-			all = append(all, strings.TrimSpace(item))
+			all = append(all, protocol.Trim(item))
 		}
 	}
 	return all
@@ -240,7 +240,7 @@ func deleteACL(c *call) error {
 	}
 	resources := strings.Split(c.given["r"], ",")
 	for i, r := range resources {
-		if resources[i] = strings.TrimSpace(r); !resourceForm.MatchString(resources[i]) {
+		if resources[i] = protocol.Trim(r); !resourceForm.MatchString(resources[i]) {
 			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.given["r"])
 		}
 	}

@@ -106,8 +106,15 @@ type ConsumerOffsetTable struct {
 
 // CutOffsetKey splits topic@group, and returns ok=false if one of them is missing. The name of
 // a group may contain @ itself (G@broadcast), that of a topic may not, except for light message
-// queues: they have the names of MQTT's topics.
+// queues, which have the names of MQTT's topics, and the retry and dead letter topics of such a group.
 func CutOffsetKey(key string) (topic, group string, ok bool) {
+	if name, own := cutGroupPrefix(key); own && strings.Count(key, "@") > 1 {
+		for at := range len(key) - 1 { // the longest group that the topic is named after
+			if key[at] == '@' && strings.HasPrefix(name, key[at+1:]) && strings.Contains(key[at+1:], "@") {
+				return key[:at], key[at+1:], true
+			}
+		}
+	}
 	at := strings.Index(key, "@"+PrefixLMQ)
 	switch {
 	case at >= 0:
@@ -120,6 +127,13 @@ func CutOffsetKey(key string) (topic, group string, ok bool) {
 		return "", "", false
 	}
 	return key[:at], key[at+1:], true
+}
+
+func cutGroupPrefix(topic string) (rest string, ok bool) {
+	if rest, ok = strings.CutPrefix(topic, PrefixRetry); ok {
+		return rest, true
+	}
+	return strings.CutPrefix(topic, PrefixDLQ)
 }
 
 // DelayOffsetTable is the answer to GET_ALL_DELAY_OFFSET and the file

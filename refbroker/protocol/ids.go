@@ -38,6 +38,10 @@ func hashRunes(h int32, s string) int32 {
 // TagsCode returns the code of a tag in a consume queue, 0 for no tag.
 func TagsCode(tag string) int64 { return int64(JavaHash(tag)) }
 
+// TagIndexKey returns the key under which RocketMQ 5.5 enters the tag of a message into the index.
+// RocketMQ 5.3 and refbroker do not index tags.
+func TagIndexKey(tag string) string { return "T#" + tag }
+
 // ErrBadMsgID means that a text is not an offset message id.
 var ErrBadMsgID = errors.New("not an offset message id")
 

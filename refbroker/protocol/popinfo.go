@@ -186,9 +186,9 @@ func (p *PopInfo) set(part int, text string) bool {
 	case 0:
 		p.StartOffset = n
 	case 1:
-		p.PopTime = n
+		p.PopTime = ClampMillis(n)
 	case 2:
-		p.InvisibleTime = n
+		p.InvisibleTime = ClampMillis(n)
 	case 3:
 		p.ReviveQueueID = int32(n)
 	case 4:

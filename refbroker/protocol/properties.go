@@ -51,6 +51,7 @@ const (
 	PropPushReplyTime       = "PUSH_REPLY_TIME"
 	PropPopCK               = "POP_CK"
 	PropPopCKOffset         = "POP_CK_OFFSET"
+	PropOriginGroup         = "ORIGIN_GROUP" // in a POP retry topic: the group that the message is for
 	PropFirstPopTime        = "1ST_POP_TIME"
 	PropInnerNum            = "INNER_NUM"
 	PropInnerBase           = "INNER_BASE"

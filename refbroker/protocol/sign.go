@@ -130,7 +130,7 @@ func (s *Secret) Signed(text string, sum []byte) bool {
 // sort sets w.sorted to the fields that are signed, in the order of their keys. Call release afterwards.
 func (w *signer) sort(fields Fields) {
 	all := append(w.sorted[:0], fields...)
-	slices.SortStableFunc(all, func(a, b Field) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortStableFunc(all, func(a, b Field) int { return CompareUTF16(a.Key, b.Key) })
 	w.sorted = all[:0]
 	for i, f := range all {
 		again := i+1 < len(all) && all[i+1].Key == f.Key // the last one counts, as in Fields.Get

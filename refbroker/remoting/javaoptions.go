@@ -18,7 +18,7 @@ import (
 // splits the options at blanks, even within quotes.
 func JavaProperties() map[string]string {
 	all := map[string]string{}
-	for option := range strings.FieldsSeq(os.Getenv("JAVA_OPT") + " " + os.Getenv("JAVA_OPT_EXT")) {
+	for option := range strings.FieldsFuncSeq(os.Getenv("JAVA_OPT")+" "+os.Getenv("JAVA_OPT_EXT"), isShellSpace) {
 		if property, ok := strings.CutPrefix(option, "-D"); ok {
 			key, value, _ := strings.Cut(property, "=")
 			all[key] = value
@@ -64,3 +64,6 @@ func FrameLimit() (int, error) {
 	}
 	return limit, nil
 }
+
+// isShellSpace reports whether the shell that runs Java's scripts splits words at r.
+func isShellSpace(r rune) bool { return r == ' ' || r == '\t' || r == '\n' }

@@ -3,18 +3,20 @@ package load
 import (
 	"slices"
 	"strings"
+
+	"rmqbench/workloads"
 )
 
 // filter is a TAG subscription expression; nil matches everything.
 type filter []string
 
 func parseFilter(expression string) filter {
-	if e := strings.TrimSpace(expression); e == "" || e == "*" {
+	if e := workloads.TrimTag(expression); e == "" || e == "*" {
 		return nil
 	}
 	f := filter{}
 	for _, tag := range strings.Split(expression, "||") {
-		if tag = strings.TrimSpace(tag); tag != "" {
+		if tag = workloads.TrimTag(tag); tag != "" {
 			f = append(f, tag)
 		}
 	}

@@ -13,9 +13,9 @@ func (u *Users) Create(info protocol.UserInfo) error { return u.create(info, nil
 
 func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) error {
 	switch {
-	case isBlank(info.Username):
+	case protocol.IsBlank(info.Username):
 		return refuse("username can not be blank")
-	case isBlank(info.Password):
+	case protocol.IsBlank(info.Password):
 		return refuse("password can not be blank")
 	}
 	return u.change(info.Username, func(old *Account) (*Account, error) {
@@ -40,7 +40,7 @@ func (u *Users) Update(info protocol.UserInfo) error {
 // set copies the fields that are set in info. It refuses unknown types and states: Java's
 // brokers ignore them, and a user who was to be "disabled", not "disable", goes on.
 func (a *Account) set(info protocol.UserInfo) error {
-	if !isBlank(info.Password) {
+	if !protocol.IsBlank(info.Password) {
 		a.Password = info.Password
 	}
 	return errors.Join(choose(&a.UserType, info.UserType, superType, normalType), choose(&a.UserStatus, info.UserStatus, enabled, disabled))
@@ -52,7 +52,7 @@ func choose(word *string, next string, known ...string) error {
 	switch {
 	case at >= 0:
 		*word = known[at]
-	case !isBlank(next):
+	case !protocol.IsBlank(next):
 		return refuse("%s is not %s or %s", next, known[0], known[1])
 	}
 	return nil
@@ -60,7 +60,7 @@ func choose(word *string, next string, known ...string) error {
 
 // Delete removes a user, if it exists, with its access control list.
 func (u *Users) Delete(name string) error {
-	if isBlank(name) {
+	if protocol.IsBlank(name) {
 		return refuse("username can not be blank")
 	}
 	if u.Find(name) == nil {
@@ -232,5 +232,3 @@ func (u *Users) ACLs(subject, resource string) []protocol.AclInfo {
 	}
 	return all
 }
-
-func isBlank(s string) bool { return strings.TrimSpace(s) == "" }

@@ -103,10 +103,10 @@ func (a *oldAccount) policies() []protocol.PolicyInfo {
 	}{{"Topic:", a.TopicPerms, a.DefaultTopicPerm}, {"Group:", a.GroupPerms, a.DefaultGroupPerm}} {
 		for _, perm := range of.perms {
 			if name, rights, ok := strings.Cut(perm, "="); ok {
-				own.Entries = append(own.Entries, oldEntry(of.kind+strings.TrimSpace(name), rights))
+				own.Entries = append(own.Entries, oldEntry(of.kind+protocol.Trim(name), rights))
 			}
 		}
-		if !isBlank(of.rest) {
+		if !protocol.IsBlank(of.rest) {
 			others.Entries = append(others.Entries, oldEntry(of.kind+"*", of.rest))
 		}
 	}
@@ -115,7 +115,7 @@ func (a *oldAccount) policies() []protocol.PolicyInfo {
 
 func oldEntry(resource, rights string) protocol.PolicyEntryInfo {
 	e := protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: allow}
-	switch strings.TrimSpace(rights) {
+	switch protocol.Trim(rights) {
 	case "DENY":
 		e.Decision = deny
 	case "PUB":

@@ -279,8 +279,8 @@ func appendNeeds(all []Need, cmd *protocol.Command, cluster string) ([]Need, err
 				queues, _ := protocol.Property(value, protocol.PropInnerMultiDispatch)
 				all = AppendLightQueues(all, queues)
 			}
-		case !there && f.form >= optional || isBlank(value) && f.form == optional:
-		case f.form == ofHalf && (isBlank(value) || value == protocol.TopicHalf):
+		case !there && f.form >= optional || protocol.IsBlank(value) && f.form == optional:
+		case f.form == ofHalf && (protocol.IsBlank(value) || value == protocol.TopicHalf):
 		case f.form == commas:
 			all = appendList(all, f.kind, value, is.actions, ",")
 		case f.form == semicolons:

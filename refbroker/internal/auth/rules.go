@@ -72,7 +72,7 @@ const (
 
 // index returns the index of a name, ignoring case.
 func index(names []string, name string) int {
-	return slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, name) })
+	return slices.IndexFunc(names, func(n string) bool { return protocol.EqualsIgnoreCase(n, name) })
 }
 
 // parseResource reads Topic:name, Topic:begin*, Topic:* or * for everything.
@@ -119,7 +119,7 @@ func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 		return r, refuse("The resource is null.")
 	}
 	for _, name := range e.Actions {
-		if strings.EqualFold(name, "Any") {
+		if protocol.EqualsIgnoreCase(name, "Any") {
 			return r, refuse("The actions can not be Any.")
 		}
 		if at := index(actions, name); at >= 0 {
@@ -136,8 +136,8 @@ func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 		}
 		r.from = append(r.from, prefix)
 	}
-	r.deny = strings.EqualFold(e.Decision, deny)
-	if !r.deny && !strings.EqualFold(e.Decision, allow) {
+	r.deny = protocol.EqualsIgnoreCase(e.Decision, deny)
+	if !r.deny && !protocol.EqualsIgnoreCase(e.Decision, allow) {
 		return r, refuse("The decision is null or illegal.")
 	}
 	return r, nil
@@ -166,7 +166,7 @@ func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 				if err != nil {
 					return nil, err
 				}
-				if strings.EqualFold(policies[i].PolicyType, byDefault) == (policy == byDefault) {
+				if protocol.EqualsIgnoreCase(policies[i].PolicyType, byDefault) == (policy == byDefault) {
 					rules = append(rules, r)
 				}
 			}

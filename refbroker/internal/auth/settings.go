@@ -71,7 +71,7 @@ func (s *Settings) initUser() (*protocol.UserInfo, error) {
 		return nil, nil
 	}
 	var info protocol.UserInfo
-	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || isBlank(info.Username) || isBlank(info.Password) {
+	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || protocol.IsBlank(info.Username) || protocol.IsBlank(info.Password) {
 		return nil, fmt.Errorf(`initAuthenticationUser cannot be used, want {"username":"…","password":"…"}`)
 	}
 	info.UserType = superType
@@ -89,7 +89,7 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 		SecretKey     string `json:"secretKey"`
 		SecurityToken string `json:"securityToken"`
 	}
-	if err := protocol.Unmarshal([]byte(s.InnerClient), &inner); err != nil || isBlank(inner.AccessKey) || isBlank(inner.SecretKey) {
+	if err := protocol.Unmarshal([]byte(s.InnerClient), &inner); err != nil || protocol.IsBlank(inner.AccessKey) || protocol.IsBlank(inner.SecretKey) {
 		return nil, fmt.Errorf(`innerClientAuthenticationCredentials cannot be used, want {"accessKey":"…","secretKey":"…"}`)
 	}
 	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil
@@ -99,7 +99,7 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 func listed(text string) map[string]bool {
 	all := map[string]bool{}
 	for name := range strings.SplitSeq(text, ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		if name = protocol.Trim(name); name != "" {
 			all[name] = true
 		}
 	}

@@ -50,13 +50,13 @@ func NewUser(a Account) (*User, error) {
 	return &User{a, protocol.NewSecret(a.Password), rules}, nil
 }
 
-func (u *User) disabled() bool { return strings.EqualFold(u.UserStatus, disabled) }
+func (u *User) disabled() bool { return protocol.EqualsIgnoreCase(u.UserStatus, disabled) }
 
 // super reports whether u is an enabled superuser, who may do everything. u may be nil.
 func (u *User) super() bool { return u != nil && u.IsSuper() && !u.disabled() }
 
 // IsSuper reports whether u is a superuser.
-func (u *User) IsSuper() bool { return strings.EqualFold(u.UserType, superType) }
+func (u *User) IsSuper() bool { return protocol.EqualsIgnoreCase(u.UserType, superType) }
 
 // Users are the users of a broker. They are stored in one file, which only its owner may
 // read. Before Load there are none.

@@ -267,7 +267,7 @@ func (a *accessControl) oneUser(r *remoting.Request) {
 	name := f.StringOr("username", "")
 	user := a.users.Find(name)
 	switch {
-	case strings.TrimSpace(name) == "":
+	case protocol.IsBlank(name):
 		r.Error(protocol.RespInvalidParameter, "The username is blank")
 	case user == nil:
 		r.Reply(r.Response())

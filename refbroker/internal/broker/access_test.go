@@ -177,7 +177,7 @@ func TestAccessOfNodes(t *testing.T) {
 	second.as("node").holds([]string{"m"})
 }
 
-// TestQueryOfOthers: the index finds messages by a hash, and so those of other topics too. "Aa" and "BB" have the same one.
+// TestQueryOfOthers: the index knows only a hash, which messages of other topics may have too. "Aa" and "BB" have the same one.
 func TestQueryOfOthers(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, guarded)
@@ -187,11 +187,11 @@ func TestQueryOfOthers(t *testing.T) {
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},
 	}}})
 	root.send("BB", 0, "m", props(protocol.PropKeys, "k"))
-	query := func(by *peer) int32 {
-		return by.call(protocol.CodeQueryMessage, fields("topic", "Aa", "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Code
+	query := func(by *peer, topic string) int32 {
+		return by.call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Code
 	}
-	eventually(t, "message in the index", func() bool { return query(root) == protocol.RespSuccess })
-	if code := query(alice); code != protocol.RespQueryNotFound {
+	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
+	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {
 		t.Errorf("alice gets a message of BB: code %d", code)
 	}
 }

@@ -370,7 +370,7 @@ func (t *clients) ids(group string) []string {
 	for _, c := range g.clients {
 		ids = append(ids, c.id)
 	}
-	slices.Sort(ids)
+	slices.SortFunc(ids, protocol.CompareUTF16)
 	return slices.Compact(ids)
 }
 

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/conf"
@@ -192,7 +191,7 @@ func DefaultConfig() Config {
 		LagSettings:       LagSettings{EstimateAccumulation: true, MaxConsumeQueueScan: 20_000, SampleCountThreshold: 5000},
 		BrokerClusterName: "DefaultCluster", BrokerName: hostName(), BrokerRole: RoleAsyncMaster,
 		BrokerIP1: ip, BrokerIP2: ip, BindAddress: "0.0.0.0", ListenPort: 10911,
-		NamesrvAddr: conf.NameServers(), Zone: strings.TrimSpace(os.Getenv("ROCKETMQ_ZONE")), ConfigBlackList: "configBlackList;brokerConfigPath",
+		NamesrvAddr: conf.NameServers(), Zone: protocol.Trim(os.Getenv("ROCKETMQ_ZONE")), ConfigBlackList: "configBlackList;brokerConfigPath",
 		BrokerPermission: protocol.PermRead | protocol.PermWrite, DefaultTopicQueueNums: 8,
 		AutoCreateTopicEnable: true, AutoCreateSubscription: true, ClusterTopicEnable: true, BrokerTopicEnable: true,
 		MsgTraceTopicName: protocol.TopicTrace, TraceOn: true, RegionID: "DefaultRegion", ReviveQueueNum: 8, AllowRecallWhenBrokerNotWriteable: true,
@@ -251,7 +250,7 @@ func (c *Config) checkLive() error {
 	case c.OldACL:
 		return fmt.Errorf("aclEnable is true, which is access control as it was before RocketMQ 5.3, and this broker would serve everybody: " +
 			"set authenticationEnabled and authorizationEnabled, and migrateAuthFromV1Enabled to take over the users")
-	case strings.TrimSpace(c.PlugIn) != "":
+	case !protocol.IsBlank(c.PlugIn):
 		return fmt.Errorf("messageStorePlugIn is %s, which only a JVM can load, and consumers would miss the messages that only tiered storage has: "+
 			"run the broker with Java, or leave the setting out", c.PlugIn)
 	case c.BrokerIP1 == "":

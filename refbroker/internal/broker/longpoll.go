@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
 )
 
 // holds are the pull requests that wait for messages.
@@ -72,7 +73,7 @@ func newHolds(s *store.Store, cfg func() *Config) *holds {
 // hold keeps a request until there is something for it. The request may be
 // answered before hold returns.
 func (w *holds) hold(c *pullCall) {
-	wait := time.Duration(c.h.SuspendTimeoutMillis) * time.Millisecond
+	wait := protocol.Millis(c.h.SuspendTimeoutMillis)
 	if cfg := w.cfg(); !cfg.LongPollingEnable {
 		wait = time.Duration(cfg.ShortPollingTimeMills) * time.Millisecond
 	}

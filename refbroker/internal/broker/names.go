@@ -33,7 +33,7 @@ func noGroup(name string) string {
 // badTopicName returns why clients may not use a topic name, or "".
 func badTopicName(topic string) string {
 	switch {
-	case strings.TrimSpace(topic) == "":
+	case protocol.IsBlank(topic):
 		return "The specified topic is blank."
 	case protocol.HasIllegalRune(topic):
 		return "The specified topic contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$"

@@ -21,6 +21,7 @@ import (
 //	popack.go              ACK_MESSAGE, BATCH_ACK_MESSAGE, CHANGE_MESSAGE_INVISIBLETIME
 //	poplook.go             PEEK_MESSAGE, NOTIFICATION, POLLING_INFO
 //	poporder.go            pops in order; consumerOrderInfo.json
+//	retryowner.go          retry topics whose name fits several groups
 //	revivenote.go          records for the revive topic
 //	revive.go, revivefar.go  delivering again what was not acknowledged
 //
@@ -75,6 +76,7 @@ func (s *PopSettings) retries() []int32 {
 func readPop(h *protocol.PopMessageHeader, fields protocol.Fields, now int64) error {
 	err := h.Decode(fields)
 	h.QueueID = max(h.QueueID, -1)
+	h.InvisibleTime, h.PollTime, h.BornTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime), protocol.ClampMillis(h.BornTime)
 	if h.BornTime == 0 {
 		h.BornTime = now
 	}
@@ -108,6 +110,7 @@ type onePop struct {
 	group  *protocol.SubscriptionGroupConfig
 	chosen store.Filter // nil: all messages
 	sql    sqlFilter
+	owned  retryFilter
 	end    time.Time // until when it may wait
 	runs   int       // how often it ran since it last moved an offset
 	out    protocol.PopMessageResponse
@@ -199,8 +202,8 @@ const popEarly = 50
 
 // popEnd returns until when a request may wait. born is in ms since 1970, wait in ms.
 func popEnd(now time.Time, born, wait int64) time.Time {
-	left := min(born+wait-now.UnixMilli(), wait, time.Hour.Milliseconds()) - popEarly
-	return now.Add(time.Duration(left) * time.Millisecond)
+	left := min(protocol.ClampMillis(born)+protocol.ClampMillis(wait)-now.UnixMilli(), protocol.ClampMillis(wait), time.Hour.Milliseconds()) - popEarly
+	return now.Add(protocol.Millis(left))
 }
 
 // resolve finds the topic, the group, and the filter for the messages that are wanted.

@@ -282,7 +282,7 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (int32, string) {
 		AckOffset: -1, AckOffsets: offsets, BrokerName: broker, Group: c.key.group, Topic: c.key.topic, QueueID: a.QueueID,
 		PopTime: a.PopTime, StartOffset: a.StartOffset,
 	}
-	c.put(a.ReviveQueueID, a.PopTime+a.InvisibleTime, protocol.TagPopBatchAck, &c.ack)
+	c.put(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime), protocol.TagPopBatchAck, &c.ack)
 	if a.PopTime >= c.p.started.UnixMilli() {
 		c.p.endPopped(c.key, int64(len(offsets)))
 	}
@@ -310,7 +310,7 @@ func offsetsOf(a *protocol.BatchAck, least, most int64) (offsets []int64, ok boo
 // its own, and is acknowledged in the old one.
 func (c *ackCall) changeInvisible() (int32, string) {
 	f := protocol.FieldReader{Fields: c.r.Fields}
-	invisible := f.Int64("invisibleTime")
+	invisible := protocol.ClampMillis(f.Int64("invisibleTime"))
 	if code, remark := c.target(&f); code != protocol.RespSuccess {
 		return code, remark
 	}

@@ -81,7 +81,10 @@ func (c *peekCall) queue(t *topic, id int32) {
 		return
 	}
 	res := c.body.next()
-	c.p.store.Get(store.GetQuery{Group: k.group, Topic: k.topic, Queue: id, Offset: at, MaxMessages: c.most - c.body.messages, MaxBytes: popBytes}, res)
+	c.p.store.Get(store.GetQuery{
+		Group: k.group, Topic: k.topic, Queue: id, Offset: at, MaxMessages: c.most - c.body.messages, MaxBytes: popBytes,
+		Filter: new(retryFilter).restrict(c.p.core, nil, k.topic, k.group),
+	}, res)
 	if res.Status != store.Found || !c.body.fits(res) {
 		c.body.back()
 		return

@@ -225,7 +225,7 @@ func (o *orders) arm(k popKey, p *protocol.PopOrder) {
 		delete(o.timers, k)
 	}
 	if left := o.until(p) - o.now().UnixMilli(); left > 0 && !o.closed {
-		o.timers[k] = time.AfterFunc(time.Duration(left)*time.Millisecond, func() { o.free(k) })
+		o.timers[k] = time.AfterFunc(protocol.Millis(left), func() { o.free(k) })
 	}
 }
 

@@ -258,7 +258,7 @@ func (c *popCall) first(k popKey, retry int32) int64 {
 func (c *popCall) read(k popKey, at int64, res *store.GetResult) int64 {
 	q := store.GetQuery{
 		Group: k.group, Topic: k.topic, Queue: k.queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
-		MaxBytes: popBytes, Filter: c.chosen,
+		MaxBytes: popBytes, Filter: c.owned.restrict(c.p.core, c.chosen, k.topic, k.group),
 	}
 	c.p.store.Get(q, res)
 	switch res.Status {
@@ -359,13 +359,19 @@ func (c *popCall) rename(records []byte, info *protocol.PopInfo) {
 			return
 		}
 		from := len(body.text)
+		c.props = c.props[:0]
+		protocol.EachProperty(m.Properties, func(name, value string) bool {
+			if name != protocol.PropOriginGroup { // consumers may pass their properties on
+				c.props = protocol.AppendProperty(c.props, name, value)
+			}
+			return true
+		})
 		if _, has := protocol.Property(m.Properties, protocol.PropPopCK); !has {
 			info.QueueOffset = m.QueueOffset
 			c.name = info.Append(c.name[:0])
-			c.props = protocol.AppendProperty(append(c.props[:0], m.Properties...), protocol.PropPopCK, alias(c.name))
-			m.Properties = alias(c.props)
+			c.props = protocol.AppendProperty(c.props, protocol.PropPopCK, alias(c.name))
 		}
-		m.Topic, m.Version = c.topic.TopicName, 0
+		m.Topic, m.Version, m.Properties = c.topic.TopicName, 0, alias(c.props)
 		if body.text = protocol.AppendMessage(body.text, &m); len(body.text) > from {
 			body.segments = append(body.segments, body.text[from:])
 		} else {

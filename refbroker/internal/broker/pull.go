@@ -41,6 +41,7 @@ type onePull struct {
 	group  *protocol.SubscriptionGroupConfig
 	sub    *subscription
 	sql    sqlFilter    // for a subscription by expression
+	owned  retryFilter  // for a retry topic
 	filter store.Filter // selects the messages; nil for all
 	key    offsetKey
 	woken  bool // second pass: it does not wait again, nor commit
@@ -109,7 +110,7 @@ func (c *pullCall) run() {
 		go c.forward() // other pulls must not wait for that broker
 		return
 	}
-	c.filter = c.wanted()
+	c.filter = c.owned.restrict(&c.b.core, c.wanted(), c.key.topic, c.key.group)
 	if c.b.config().ColdDataFlowControlEnable && c.b.cold.slow(c) {
 		return
 	}

@@ -37,7 +37,7 @@ func (b *Broker) queryMessage(r *remoting.Request) {
 	last, phys := b.store.QueryKeys(topic, key, limit, begin, end, func(record []byte) {
 		var m protocol.Message
 		_, err := protocol.DecodeMessage(record, &m)
-		if err == nil && len(records)+len(record) <= maxQueryBytes && b.access.authorize(r, auth.Found(&m, "")) == nil { // it may be of a topic with the same hash
+		if err == nil && len(records)+len(record) <= maxQueryBytes && b.access.authorize(r, auth.Found(&m, "")) == nil {
 			records = append(records, record...)
 		}
 	})

@@ -91,12 +91,12 @@ func (c *recallCall) check() (code int32, remark string) {
 		return protocol.RespIllegalOperation, err.Error()
 	}
 	at, err := strconv.ParseInt(c.handle.Time, 10, 64)
-	switch left := at - now; {
+	switch left := protocol.ClampMillis(at) - now; {
 	case c.handle.Topic != c.topic:
 		return protocol.RespIllegalOperation, "recall failed, topic not match"
 	case c.handle.BrokerName != cfg.BrokerName:
 		return protocol.RespIllegalOperation, "recall failed, broker service not available"
-	case err != nil || left <= 0 || left >= cfg.TimerMaxDelaySec*1000:
+	case err != nil || left <= 0 || left >= protocol.SecondsToMillis(cfg.TimerMaxDelaySec):
 		return protocol.RespIllegalOperation, "recall failed, timestamp invalid"
 	}
 	return protocol.RespSuccess, ""

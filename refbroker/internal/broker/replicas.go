@@ -190,7 +190,7 @@ func (r *replicas) lifetime() time.Duration {
 	return 3 * time.Duration(r.b.config().ControllerHeartbeatTimeout) * time.Millisecond
 }
 
-var errNoController = errors.New("none of the controllers in controllerAddr is their leader; start them, and list all of them there")
+var errNoController = errors.New("no controller in controllerAddr has responded as the leader; start them, and list all of them there")
 
 // ask sends a request to the leader of the controllers. header and result are
 // structs of package protocol.

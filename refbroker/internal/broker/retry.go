@@ -144,13 +144,13 @@ func (c *backCall) keepOrder(name string) bool {
 
 // rewrite changes the original message into the one to be stored.
 func (c *backCall) rewrite(m *protocol.Message, t *topic, g *protocol.SubscriptionGroupConfig) {
-	props := m.Properties
+	props := protocol.RemoveProperty(m.Properties, protocol.PropOriginGroup) // see retryFilter
 	c.origin, _ = protocol.Property(props, protocol.PropRetryTopic)
 	c.origin = strings.Clone(cmp.Or(c.origin, m.Topic))
 	if _, ok := protocol.Property(props, protocol.PropRetryTopic); !ok {
 		props = protocol.SetProperty(props, protocol.PropRetryTopic, m.Topic)
 	}
-	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || strings.TrimSpace(id) == "" {
+	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || protocol.IsBlank(id) {
 		props = protocol.SetProperty(props, protocol.PropOriginMessageID, protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset))
 	}
 	c.dead = m.ReconsumeTimes >= c.limit || c.level < 0
@@ -178,7 +178,7 @@ func (c *backCall) rewrite(m *protocol.Message, t *topic, g *protocol.Subscripti
 		text = c.b.schedule.divert(m, text, level)
 	}
 	m.Properties = alias(text)
-	m.ReconsumeTimes++
+	m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
 	m.PreparedTransactionOffset = 0
 	m.StoreHost = c.b.storeHost
 }

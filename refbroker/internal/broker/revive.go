@@ -372,7 +372,7 @@ func (v *reviver) reviveOwn(ck *protocol.PopCheckpoint, offset int64) error {
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}
 	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
-		v.p.log.Info("message that was not acknowledged has expired", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
+		v.p.log.Info("message that was not acknowledged is no longer in its queue", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
 		return nil
 	}
 	var m protocol.Message
@@ -389,19 +389,20 @@ func (v *reviver) reviveOwn(ck *protocol.PopCheckpoint, offset int64) error {
 func (v *reviver) putRetry(ck *protocol.PopCheckpoint, m *protocol.Message) error {
 	p := v.p
 	m.Topic, m.QueueID, m.Version, m.PreparedTransactionOffset = p.popRetryTopic(ck), 0, 0, 0
-	m.ReconsumeTimes++
+	m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
 	m.BornHost, m.StoreHost = p.storeHost, p.storeHost
 	before := m.Properties
+	m.Properties = protocol.SetProperty(before, protocol.PropOriginGroup, ck.Group)
 	if _, ok := protocol.Property(before, protocol.PropFirstPopTime); !ok {
-		m.Properties = protocol.SetProperty(before, protocol.PropFirstPopTime, number(ck.PopTime))
+		m.Properties = protocol.SetProperty(m.Properties, protocol.PropFirstPopTime, number(ck.PopTime))
 	}
 	put := p.outlet().Append
 	if p.lacks(ck) {
 		put = func(m *protocol.Message) store.PutResult { return p.sendRetry(normalTopic(ck.Topic, ck.Group), m) }
 	}
 	res := put(m)
-	if res.Status == store.PropertiesSizeExceeded && m.Properties != before { // there is no room for the new property
-		m.Properties = before
+	if res.Status == store.PropertiesSizeExceeded && m.Properties != before { // there is no room for the new properties
+		m.Properties = protocol.RemoveProperty(before, protocol.PropOriginGroup)
 		res = put(m)
 	}
 	p.metrics.cameAgain(ck.Group, ck.Topic, res.Status)

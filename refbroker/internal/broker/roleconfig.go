@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/protocol"
 )
 
 // Replication is the part of the settings that package ha reads.
@@ -136,7 +137,7 @@ func (c *Config) haMaster() []string {
 func addresses(list string) []string {
 	var all []string
 	for a := range strings.SplitSeq(list, ";") {
-		if a = strings.TrimSpace(a); a != "" {
+		if a = protocol.Trim(a); a != "" {
 			all = append(all, a)
 		}
 	}

@@ -303,12 +303,12 @@ func (u *upstream) sameGroup(addr string, settings []byte) error {
 	cfg := u.config()
 	name, _ := p.Get("brokerName")
 	cluster, _ := p.Get("brokerClusterName")
-	if strings.TrimSpace(name) == cfg.BrokerName && strings.TrimSpace(cluster) == cfg.BrokerClusterName {
+	if protocol.Trim(name) == cfg.BrokerName && protocol.Trim(cluster) == cfg.BrokerClusterName {
 		return nil
 	}
 	err = fmt.Errorf("the master at %s is %s of cluster %s, this slave is of %s of cluster %s: nothing is copied; "+
 		"mend brokerName, brokerClusterName or haMasterAddress", addr, name, cluster, cfg.BrokerName, cfg.BrokerClusterName)
-	if strings.TrimSpace(name) == cfg.BrokerName {
+	if protocol.Trim(name) == cfg.BrokerName {
 		err = fmt.Errorf("%w: %w", ErrPlace, err)
 	}
 	return err

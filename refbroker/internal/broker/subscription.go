@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"rmqbench/refbroker/internal/store"
@@ -50,11 +49,7 @@ func parseSubscription(topic, expression, kind string, now time.Time) *subscript
 	case expression == "" || expression == "*":
 		d.SubString = "*"
 	default:
-		for tag := range strings.SplitSeq(expression, "||") {
-			if tag = strings.TrimSpace(tag); tag != "" {
-				d.TagsSet = append(d.TagsSet, tag)
-			}
-		}
+		d.TagsSet = protocol.SplitTags(expression)
 		d.RecomputeCodes()
 	}
 	s := newSubscription(d)

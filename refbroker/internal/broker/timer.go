@@ -56,10 +56,10 @@ func (c *timerCall) time(now int64) (int64, error) {
 	switch {
 	case c.sec != "":
 		n, err := strconv.ParseInt(c.sec, 10, 64)
-		return now + n*1000, err
+		return now + protocol.SecondsToMillis(n), err
 	case c.ms != "":
 		n, err := strconv.ParseInt(c.ms, 10, 64)
-		return now + n, err
+		return now + protocol.ClampMillis(n), err
 	}
 	return strconv.ParseInt(c.at, 10, 64)
 }
@@ -81,7 +81,7 @@ func (c *core) divertTimer(call *timerCall, m *protocol.Message, properties []by
 	now := c.now().UnixMilli()
 	at, err := call.time(now)
 	switch {
-	case err != nil, at <= now && call.deletes, at > now && at-now > c.config().TimerMaxDelaySec*1000:
+	case err != nil, at <= now && call.deletes, at > now && at-now > protocol.SecondsToMillis(c.config().TimerMaxDelaySec):
 		return properties, 0, store.WheelTimerMsgIllegal
 	case at <= now:
 		return properties, 0, store.PutOK

@@ -100,7 +100,7 @@ const policyCompaction = "COMPACTION"
 func attributeChanges(text string) map[string]string {
 	changes := map[string]string{}
 	for item := range strings.SplitSeq(text, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		if item = protocol.Trim(item); item != "" {
 			key, value, _ := strings.Cut(item, "=")
 			changes[key] = value
 		}
@@ -177,7 +177,7 @@ func (ad *administration) deleteTopic(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
 	name := f.StringOr("topic", "")
 	switch {
-	case strings.TrimSpace(name) == "":
+	case protocol.IsBlank(name):
 		r.Error(protocol.RespInvalidParameter, "The specified topic is blank.")
 		return
 	case ad.config().ValidateSystemTopic && ad.topics.isSystem(name):
@@ -187,7 +187,13 @@ func (ad *administration) deleteTopic(r *remoting.Request) {
 	names := []string{name}
 	if ad.config().ClearPopRetryTopics {
 		for _, group := range ad.offsets.groupsOf(name) { // the retry topics for pops
-			names = append(names, protocol.PopTopic(protocol.PopRetryV1, name, group), protocol.PopTopic(protocol.PopRetryV2, name, group))
+			names = append(names, protocol.PopTopic(protocol.PopRetryV2, name, group))
+			retry := protocol.PopTopic(protocol.PopRetryV1, name, group)
+			if !ad.sharesRetryTopic(offsetKey{name, group}) {
+				names = append(names, retry)
+			} else if ad.topics.get(retry) != nil { // it stays for the others, and this group skips what it has there
+				ad.offsets.commit(offsetKey{retry, group}, 0, ad.store.MaxOffset(retry, 0))
+			}
 		}
 	}
 	for _, n := range names {

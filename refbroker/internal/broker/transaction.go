@@ -243,7 +243,7 @@ func immunityTime(text string, timeout int64) int64 {
 	if err != nil {
 		return timeout
 	}
-	return max(n*1000, timeout)
+	return max(protocol.SecondsToMillis(n), timeout)
 }
 
 // commit stores a half message under its own topic, or as a delayed message if it has a

@@ -318,7 +318,7 @@ func (t *transactions) has(topic, uniq string, half *protocol.Message, follows f
 // in Java's order.
 func (c *checkRun) judge(at int64, m *protocol.Message) (int64, error) {
 	cfg, now := c.t.b.config(), c.t.b.now().UnixMilli()
-	age := now - m.BornTimestamp
+	age := now - protocol.ClampMillis(m.BornTimestamp)
 	times, _ := protocol.Property(m.Properties, protocol.PropTransactionChecks)
 	checks := 0
 	if times != "" {
@@ -336,7 +336,7 @@ func (c *checkRun) judge(at int64, m *protocol.Message) (int64, error) {
 	if text, ok := protocol.Property(m.Properties, protocol.PropCheckImmunityTime); ok {
 		limit = true
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil && n != -1 {
-			immunity = n * 1000
+			immunity = protocol.SecondsToMillis(n)
 		}
 	}
 	switch {

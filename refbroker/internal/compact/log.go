@@ -34,7 +34,6 @@ import (
 	"log/slog"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -127,7 +126,7 @@ func (l *Log) Skip(next int64) {
 // keysOf returns the KEYS of a message, empty if they are blank.
 func keysOf(m *protocol.Message) string {
 	keys, _ := protocol.Property(m.Properties, protocol.PropKeys)
-	if strings.TrimSpace(keys) == "" {
+	if protocol.IsBlank(keys) {
 		return ""
 	}
 	return keys

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"rmqbench/refbroker/protocol"
 )
 
 // Problem is an entry that could not be used. Java ignores such entries silently. We ignore
@@ -175,7 +177,7 @@ func (f field) set(s string) error {
 	case reflect.Bool:
 		return f.setBool(s)
 	case reflect.String:
-		return f.setString(strings.TrimSpace(s))
+		return f.setString(protocol.Trim(s))
 	case reflect.Int, reflect.Int32:
 		n, err := strconv.ParseInt(s, 10, 32)
 		return f.setNumber(s, err, "a whole number of 32 bits", func() { f.value.SetInt(n) })
@@ -183,7 +185,7 @@ func (f field) set(s string) error {
 		n, err := strconv.ParseInt(s, 10, 64)
 		return f.setNumber(s, err, "a whole number", func() { f.value.SetInt(n) })
 	case reflect.Float64, reflect.Float32:
-		x, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
+		x, err := strconv.ParseFloat(protocol.Trim(s), 64)
 		return f.setNumber(s, err, "a number", func() { f.value.SetFloat(x) })
 	}
 	return fmt.Errorf("settings of type %s cannot be set", f.value.Type())
@@ -199,7 +201,7 @@ func (f field) setNumber(s string, err error, want string, set func()) error {
 
 func (f field) setBool(s string) error {
 	f.value.SetBool(strings.EqualFold(s, "true"))
-	if !strings.EqualFold(s, "true") && !strings.EqualFold(strings.TrimSpace(s), "false") {
+	if !strings.EqualFold(s, "true") && !strings.EqualFold(protocol.Trim(s), "false") {
 		return fmt.Errorf("%q is neither true nor false; in a file it counts as false", s)
 	}
 	return nil

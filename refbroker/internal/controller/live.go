@@ -67,7 +67,7 @@ func (l *liveness) beat(h *protocol.BrokerHeartbeat, conn *remoting.Conn) (appea
 		delete(l.lost, who)
 	}
 	*p = pulse{
-		conn: conn, last: time.Now(), timeout: time.Duration(h.TimeoutMillis) * time.Millisecond,
+		conn: conn, last: time.Now(), timeout: protocol.Millis(h.TimeoutMillis),
 		candidate: candidate{h.BrokerID, h.Epoch, h.MaxOffset, h.ElectionPriority},
 	}
 	return appeared

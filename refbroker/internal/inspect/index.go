@@ -230,6 +230,10 @@ func (v *verifier) inIndex(rec *Record, p *properties) error {
 			v.expect(rec, key)
 		}
 	}
+	if p.tags != "" { // an entry for the tag may be there or not
+		hash := keyHash(rec.Topic, protocol.TagIndexKey(p.tags))
+		x.met = slices.DeleteFunc(x.met, func(h int32) bool { return h == hash })
+	}
 	for range x.met {
 		file, n := x.files[x.file], x.next-1
 		v.found(Error, file.Path, file.place(n), "an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)

@@ -25,6 +25,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"rmqbench/refbroker/protocol"
 )
 
 // Settings are the keys of a broker's configuration that its files do not tell.
@@ -100,7 +102,7 @@ func Open(cfg Settings) (*Folder, error) {
 // folders are those of lists separated by commas, each once.
 func folders(lists ...string) (dirs []string) {
 	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
-		if dir = strings.TrimSpace(dir); dir != "" && !slices.Contains(dirs, dir) {
+		if dir = protocol.Trim(dir); dir != "" && !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}
 	}

@@ -55,6 +55,17 @@ func TestJavaStoresAreSound(t *testing.T) {
 	}
 }
 
+// TestStoreOfJava55IsSound verifies what a RocketMQ 5.5.0 broker wrote for tagged, delayed, timer, batch,
+// transactional, popped, priority and lite messages. Its index also has entries for tags.
+func TestStoreOfJava55IsSound(t *testing.T) {
+	t.Parallel()
+	cfg := javaStore(t, "java-5.5.0")
+	cfg.MaxHashSlotNum, cfg.MaxIndexNum = 1000, 4000
+	if r := verify(t, cfg); !r.Sound || r.Warnings > 0 || r.Records != 34 || r.Keys != 38 {
+		t.Errorf("%d records, %d keys: %+v", r.Records, r.Keys, r.Findings)
+	}
+}
+
 // poke changes bytes of a file under dir whose path matches pattern.
 func poke(t *testing.T, dir, pattern string, at int64, b string) {
 	t.Helper()

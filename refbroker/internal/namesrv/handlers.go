@@ -42,7 +42,7 @@ func (n *NameServer) routeAnswer(r *remoting.Request) *protocol.Command {
 	if cfg.SupportActingMaster {
 		showActing(topic, d)
 	}
-	if zone := f.StringOr("__ZONE_NAME", ""); f.BoolOr("__ZONE_MODE", false) && strings.TrimSpace(zone) != "" {
+	if zone := f.StringOr("__ZONE_NAME", ""); f.BoolOr("__ZONE_MODE", false) && !protocol.IsBlank(zone) {
 		keepNear(zone, d)
 	}
 	if cfg.OrderMessageEnable || n.outside != nil {
@@ -62,7 +62,7 @@ func keepNear(zone string, d *protocol.TopicRouteData) {
 	far := map[string]bool{}
 	d.BrokerDatas = slices.DeleteFunc(d.BrokerDatas, func(b protocol.BrokerData) bool {
 		_, led := b.BrokerAddrs[masterID]
-		far[b.BrokerName] = led && !strings.EqualFold(b.ZoneName, zone)
+		far[b.BrokerName] = led && !protocol.EqualsIgnoreCase(b.ZoneName, zone)
 		return far[b.BrokerName]
 	})
 	d.QueueDatas = slices.DeleteFunc(d.QueueDatas, func(q protocol.QueueData) bool { return far[q.BrokerName] })
@@ -105,7 +105,7 @@ func (n *NameServer) registerBroker(r *remoting.Request) *protocol.Command {
 	reg.id = f.Int64("brokerId")
 	reg.haAddr = strings.Clone(f.StringOr("haServerAddr", ""))
 	reg.zone = strings.Clone(f.StringOr("__ZONE_NAME", ""))
-	reg.timeout = time.Duration(f.Int64Or("heartbeatTimeoutMillis", 0)) * time.Millisecond
+	reg.timeout = protocol.Millis(f.Int64Or("heartbeatTimeoutMillis", 0))
 	_, reg.newKind = r.Fields.Get("enableActingMaster")
 	reg.acting = f.BoolOr("enableActingMaster", false)
 	sum := f.Int32Or("bodyCrc32", 0)

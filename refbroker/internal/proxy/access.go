@@ -198,7 +198,7 @@ func proofOf(authorization, dateTime string) (*auth.Proof, error) {
 		return nil, auth.Refusal("authentication header is incorrect.")
 	}
 	for item := range strings.SplitSeq(items, ",") {
-		key, value, ok := strings.Cut(strings.TrimSpace(item), "=")
+		key, value, ok := strings.Cut(protocol.Trim(item), "=")
 		if !ok {
 			return nil, auth.Refusal("authentication keyValues length is incorrect, actual length=1.")
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // errNoBroker refuses a handle whose broker is unknown to the name servers.
-var errNoBroker = refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the broker of the receipt handle does not exist")
+var errNoBroker = refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
 // tell sends a request about a popped message to the broker of the message.
 func (p *Proxy) tell(ctx context.Context, h *handle, code int32, fields protocol.Fields) (*protocol.Command, error) {

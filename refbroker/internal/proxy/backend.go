@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -215,14 +216,11 @@ func exponentialOf(policy *protocol.GroupRetryPolicy) *protocol.ExponentialRetry
 // nextAttempt returns how long a message waits after it was consumed without success.
 func nextAttempt(policy *protocol.GroupRetryPolicy, times int32) time.Duration {
 	if e := exponentialOf(policy); e != nil {
-		wait := e.Initial
-		for range min(max(times, 0), 32) {
-			if wait >= e.Max {
-				break
-			}
-			wait *= max(e.Multiplier, 1)
+		wait := float64(e.Initial) * math.Pow(float64(max(e.Multiplier, 1)), float64(min(max(times, 0), 32)))
+		if e.Initial <= 0 {
+			return 0
 		}
-		return ms(min(wait, e.Max))
+		return ms(int64(min(wait, float64(protocol.ClampMillis(e.Max)))))
 	}
 	delays := delaysOf(policy)
 	return delays[min(int(max(times, 0))+2, len(delays)-1)]

@@ -3,13 +3,13 @@ package proxy
 import (
 	"context"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/protocol"
 )
 
 // caller is the client that makes a request, from the metadata.
@@ -38,7 +38,7 @@ func callerOf(ctx context.Context) (caller, error) {
 	if from, ok := peer.FromContext(ctx); ok {
 		c.remote = from.Addr.String()
 	}
-	if strings.TrimSpace(c.clientID) == "" {
+	if protocol.IsBlank(c.clientID) {
 		return c, refuse(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
 	}
 	c.id = c.clientID
@@ -51,7 +51,7 @@ func callerOf(ctx context.Context) (caller, error) {
 // timeLeft returns how long the caller waits for its answer, or most if it has set no deadline.
 func timeLeft(ctx context.Context, most time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
-		return time.Until(end)
+		return ms(time.Until(end).Milliseconds()) // limited, because callers add to it
 	}
 	return most
 }

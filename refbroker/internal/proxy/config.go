@@ -10,6 +10,7 @@ import (
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
@@ -178,6 +179,6 @@ func (c *Config) nameServers() []string {
 	return strings.FieldsFunc(c.NamesrvAddr, func(r rune) bool { return r == ';' || r == ',' || r == ' ' })
 }
 
-func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+func ms(n int64) time.Duration { return protocol.Millis(n) }
 
-func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
+func seconds(n int64) time.Duration { return ms(protocol.SecondsToMillis(n)) }

@@ -26,7 +26,7 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	if m.SysFlag&protocol.SysFlagCompressed != 0 {
 		encoding = v2.Encoding_GZIP
 	}
-	attempt, offset := m.ReconsumeTimes+1, m.QueueOffset
+	attempt, offset := protocol.Increment(m.ReconsumeTimes), m.QueueOffset
 	system := &v2.SystemProperties{
 		MessageId:      protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
 		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // against damage, not attackers
@@ -67,7 +67,7 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 		case protocol.PropTags:
 			system.Tag = &value
 		case protocol.PropKeys:
-			system.Keys = strings.Fields(value)
+			system.Keys = protocol.SplitKeys(value)
 		case protocol.PropUniqKey:
 			system.MessageId = value
 		case protocol.PropBornHost:

@@ -40,7 +40,7 @@ func checkTopicAndGroup(topic, group *v2.Resource) error {
 // badName returns what is wrong with the name of a topic or group, or "".
 func badName(name string, longest int) string {
 	switch {
-	case isBlank(name):
+	case protocol.IsBlank(name):
 		return "is blank"
 	case len(name) > longest:
 		return "is too long"
@@ -49,8 +49,6 @@ func badName(name string, longest int) string {
 	}
 	return ""
 }
-
-func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
 // hasControl reports whether s has a control character, or is not valid text. Control
 // characters separate the properties of a message.

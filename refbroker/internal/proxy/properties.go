@@ -98,13 +98,13 @@ func (b *properties) addTagAndKeys(system *v2.SystemProperties) error {
 	tag, keys := system.GetTag(), system.GetKeys()
 	switch {
 	case tag == "":
-	case isBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
+	case protocol.IsBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
 		return refuse(v2.Code_ILLEGAL_MESSAGE_TAG, "the tag %q is blank, or has a | or a control character", tag)
 	}
 	b.set(protocol.PropTags, tag)
 	b.size += len(tag)
 	for _, key := range keys {
-		if key != "" && isBlank(key) || hasControl(key) {
+		if key != "" && protocol.IsBlank(key) || hasControl(key) {
 			return refuse(v2.Code_ILLEGAL_MESSAGE_KEY, "the key %q is blank or has a control character", key)
 		}
 		b.size += len(key)
@@ -117,7 +117,7 @@ func (b *properties) addTagAndKeys(system *v2.SystemProperties) error {
 }
 
 func (b *properties) addIdentity(system *v2.SystemProperties) error {
-	if isBlank(system.GetMessageId()) || hasControl(system.GetMessageId()) {
+	if protocol.IsBlank(system.GetMessageId()) || hasControl(system.GetMessageId()) {
 		return refuse(v2.Code_ILLEGAL_MESSAGE_ID, "the message id %q is blank or has a control character", system.GetMessageId())
 	}
 	b.set(protocol.PropUniqKey, system.GetMessageId())
@@ -143,6 +143,9 @@ func (b *properties) addTransaction(system *v2.SystemProperties) error {
 func (b *properties) addDelivery(system *v2.SystemProperties) error {
 	if system.GetDeliveryTimestamp() == nil {
 		return nil
+	}
+	if err := system.GetDeliveryTimestamp().CheckValid(); err != nil {
+		return refuse(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
 	}
 	at := system.GetDeliveryTimestamp().AsTime()
 	wait, most := time.Until(at), ms(b.p.config.MaxDelayTime)
@@ -171,7 +174,7 @@ func (b *properties) addGroup(system *v2.SystemProperties) error {
 	if group == "" {
 		return nil
 	}
-	if isBlank(group) || hasControl(group) || most > 0 && len(group) >= most {
+	if protocol.IsBlank(group) || hasControl(group) || most > 0 && len(group) >= most {
 		return refuse(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or not less than %d bytes", group, most)
 	}
 	b.set(protocol.PropShardingKey, group)
@@ -180,7 +183,7 @@ func (b *properties) addGroup(system *v2.SystemProperties) error {
 
 func (b *properties) addOrigin(system *v2.SystemProperties, remote string) error {
 	host, trace := system.GetBornHost(), system.GetTraceContext()
-	if isBlank(host) {
+	if protocol.IsBlank(host) {
 		host = remote
 	}
 	if hasControl(host) || hasControl(trace) {

@@ -108,7 +108,7 @@ func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*poppin
 	if err != nil {
 		return nil, err
 	}
-	q.Order, q.attempts = settings.ConsumeMessageOrderly, settings.RetryMaxTimes+1
+	q.Order, q.attempts = settings.ConsumeMessageOrderly, protocol.Increment(settings.RetryMaxTimes)
 	where, err := p.routes.get(ctx, q.Topic)
 	if err != nil {
 		return nil, err
@@ -167,11 +167,7 @@ func (q *popping) filter(e *v2.FilterExpression) error {
 		q.Expression = "*"
 		return nil
 	}
-	for tag := range strings.SplitSeq(q.Expression, "||") {
-		if tag = strings.TrimSpace(tag); tag != "" {
-			q.tags = append(q.tags, tag)
-		}
-	}
+	q.tags = protocol.SplitTags(q.Expression)
 	if len(q.tags) == 0 {
 		return refuse(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the expression %q has no tag", q.Expression)
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/protocol"
 )
 
 // settingsFor returns the settings that apply to a client, from those that it has sent.
@@ -45,7 +46,7 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 	}
 	sub.Fifo, sub.ReceiveBatchSize = &group.ConsumeMessageOrderly, &p.config.ConsumerBatchSize
 	sub.LongPollingTimeout = durationpb.New(ms(p.config.ConsumerMaxPolling))
-	s.BackoffPolicy = &v2.RetryPolicy{MaxAttempts: group.RetryMaxTimes + 1}
+	s.BackoffPolicy = &v2.RetryPolicy{MaxAttempts: protocol.Increment(group.RetryMaxTimes)}
 	if e := exponentialOf(&group.GroupRetryPolicy); e != nil {
 		s.BackoffPolicy.Strategy = exponential(ms(e.Initial), ms(e.Max), float32(e.Multiplier))
 		return nil

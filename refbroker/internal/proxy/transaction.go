@@ -86,7 +86,7 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	if err := checkTopic(r.GetTopic()); err != nil {
 		return err
 	}
-	if isBlank(r.GetTransactionId()) {
+	if protocol.IsBlank(r.GetTransactionId()) {
 		return refuse(v2.Code_INVALID_TRANSACTION_ID, "transaction id cannot be empty")
 	}
 	topic := r.GetTopic().GetName()

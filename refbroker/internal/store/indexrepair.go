@@ -237,7 +237,7 @@ func (l *commitLog) hasKey(phys int64, hash int32) (has bool) {
 		var p indexed
 		p.read(m.Properties)
 		prefix := protocol.JavaHash(m.Topic + "#")
-		has = keyHash(prefix, p.uniqKey) == hash
+		has = keyHash(prefix, p.uniqKey) == hash || p.tags != "" && keyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
 		for key, keys := cutKey(p.keys); !has && key+keys != ""; key, keys = cutKey(keys) {
 			has = keyHash(prefix, key) == hash
 		}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"rmqbench/refbroker/protocol"
 )
 
 // pathSplitter separates the paths of storePathCommitLog.
@@ -35,7 +37,7 @@ func newLogPaths(cfg *Config) *logPaths {
 func splitPaths(list string) []string {
 	var paths []string
 	for path := range strings.SplitSeq(list, pathSplitter) {
-		if path = strings.TrimSpace(path); path != "" {
+		if path = protocol.Trim(path); path != "" {
 			paths = append(paths, path)
 		}
 	}

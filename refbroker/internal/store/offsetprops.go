@@ -95,7 +95,7 @@ func (s *Store) dispatched(m *protocol.Message) []string {
 		return nil
 	}
 	names, _ := protocol.Property(m.Properties, protocol.PropInnerMultiDispatch)
-	if strings.TrimSpace(names) == "" {
+	if protocol.IsBlank(names) {
 		return nil
 	}
 	return strings.Split(names, lmqSeparator)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 
 	"rmqbench/refbroker/protocol"
@@ -283,8 +284,8 @@ func recordAt(b []byte, phys int64) []byte {
 }
 
 // QueryKeys calls f for up to most messages with a key, or a unique key, that
-// were stored from begin to end (ms), in the order of the log. Keys that share a
-// hash are not told apart, as in Java. It returns store time and offset of the
+// were stored from begin to end (ms), in the order of the log. Unlike Java, it leaves out
+// messages whose topic and key only have the same hash. It returns store time and offset of the
 // last message that the index knows.
 func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64) {
 	if s.index == nil {
@@ -296,13 +297,28 @@ func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(
 		s.logger.Error("query by key", "topic", topic, "key", key, "err", err)
 	}
 	for _, phys := range found {
-		err := s.Lookup(phys, func(record []byte) error { f(record); return nil })
+		err := s.Lookup(phys, func(record []byte) error {
+			if hasTopicAndKey(record, topic, key) {
+				f(record)
+			}
+			return nil
+		})
 		// A record that expired is not there any more, as if it had not been found.
 		if err != nil && phys >= s.log.min() {
 			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, errIndexDamaged))
 		}
 	}
 	return lastTime, lastPhys
+}
+
+func hasTopicAndKey(record []byte, topic, key string) bool {
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
+		return false
+	}
+	var p indexed
+	p.read(m.Properties)
+	return p.uniqKey == key || slices.Contains(protocol.SplitKeys(p.keys), key)
 }
 
 // Stats returns a snapshot of figures.

@@ -126,8 +126,8 @@ func TestKeysShareASlotAndAHash(t *testing.T) {
 		s.QueryKeys(topic, key, most, 0, 1<<62, func([]byte) { n++ })
 		return n
 	}
-	equal(t, found("T", "Aa", 32), 2) // as in Java the client has to compare the keys
-	equal(t, found("T", "BB", 32), 2)
+	equal(t, found("T", "Aa", 32), 1)
+	equal(t, found("T", "BB", 32), 1)
 	equal(t, found("T", "BB", 1), 1)
 	equal(t, found("T", "other", 32), 1)
 	equal(t, found("U", "Aa", 32), 1)

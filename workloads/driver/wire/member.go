@@ -7,7 +7,6 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,16 +15,10 @@ import (
 )
 
 func parseTags(expression string) []string {
-	if e := strings.TrimSpace(expression); e == "" || e == "*" {
+	if e := protocol.Trim(expression); e == "" || e == "*" {
 		return nil
 	}
-	out := []string{}
-	for _, tag := range strings.Split(expression, "||") {
-		if tag = strings.TrimSpace(tag); tag != "" {
-			out = append(out, tag)
-		}
-	}
-	return out
+	return append([]string{}, protocol.SplitTags(expression)...)
 }
 
 // expression returns the member's subscription expression and its type.
@@ -242,7 +235,7 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	if len(ids) == 0 {
 		return nil, fmt.Errorf("members of group %s: %w", c.cfg.Group, errors.Join(failed...))
 	}
-	slices.Sort(ids)
+	slices.SortFunc(ids, protocol.CompareUTF16) // the order of Java's members
 	return slices.Compact(ids), nil
 }
 
