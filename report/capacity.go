@@ -92,24 +92,51 @@ func capacityNumbers(l Language, c *results.Capacity) []number {
 			top.Note = l.say("in %s, not yet confirmed by a longer run", clean(c.Phase))
 		}
 	}
-	latency := number{Label: l.say("%s send latency", clean(c.Percentile)), Value: none, Note: l.say("from the intended time")}
+	of := c.LimitingLatency()
+	latency := number{Label: latencyName(l, of), Value: none}
 	if s := c.PlanStep(); s != nil {
-		latency.Value = latencyAt(l, &s.Latency, c.Percentile)
-		latency.Note = l.say("at that rate, from the intended time")
+		latency.Value, latency.Note = latencyAt(l, of.Of(s), of.Metric), l.say("at that rate")
+		top.Note += l.say("; throughput %s", Rate(s.Achieved))
 	}
 	brokers := number{Label: l.say("Brokers"), Value: none, Note: l.say("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
-		brokers.Value = strconv.Itoa(p.Brokers)
+		brokers.Value = atMost(l, p, strconv.Itoa(p.Brokers))
 		brokers.Note = l.say("for %s: %d with %s to spare, and one more", Rate(p.Target), p.Needed, Percent(c.Ask.Headroom))
+		if p.Needed > c.Brokers {
+			brokers.Note += l.say("; extrapolated from %s", l.plural(int64(max(1, c.Brokers)), "broker"))
+		}
 	}
 	return []number{top, latency, brokers}
 }
 
+// atMost qualifies an amount of a plan that is only an upper bound.
+func atMost(l Language, p *results.CapacityPlan, amount string) string {
+	if p.UpperBound {
+		return l.say("at most %s", amount)
+	}
+	return amount
+}
+
+// latencyName names a latency of a search: "p99 send latency".
+func latencyName(l Language, of results.CapacityLatency) string {
+	metric := clean(of.Metric)
+	switch of.Operation {
+	case results.OpReceive:
+		return l.say("%s receive latency", metric)
+	case results.OpReply:
+		return l.say("%s reply latency", metric)
+	case results.OpDelivery:
+		return l.say("%s delivery latency", metric)
+	}
+	return l.say("%s send latency", metric)
+}
+
 // stepsOfCapacity lists every run, those too that were not valid.
 func stepsOfCapacity(l Language, c *results.Capacity) *section {
-	t := table{Caption: l.say("Every run, in its order"), Left: 1, Head: l.heads("Run", "Rate", "Achieved", "p50", "", "Result")}
-	t.Head[4] = c.Percentile
-	if c.Percentile == "p50" {
+	of := c.LimitingLatency()
+	t := table{Caption: l.say("Every run, in its order, with its %s", latencyName(l, of)), Left: 1, Head: l.heads("Run", "Offered", "Throughput", "p50", "", "Result")}
+	t.Head[4] = clean(of.Metric)
+	if of.Metric == "p50" {
 		t.Head[4] = "p90"
 	}
 	for _, s := range c.Steps {
@@ -118,7 +145,7 @@ func stepsOfCapacity(l Language, c *results.Capacity) *section {
 			name = l.say("%s, hold", name)
 		}
 		t.addIf(s.Outcome != stepMet, name, Rate(s.Rate), Rate(s.Achieved),
-			latencyAt(l, &s.Latency, t.Head[3]), latencyAt(l, &s.Latency, t.Head[4]), outcomeText(l, s))
+			latencyAt(l, of.Of(&s), t.Head[3]), latencyAt(l, of.Of(&s), t.Head[4]), outcomeText(l, s))
 	}
 	if len(t.Rows) == 0 {
 		return &section{ID: "runs", Title: l.say("Runs"), Lead: []string{l.say("No run came to its end.")}, Brief: true}

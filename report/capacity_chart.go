@@ -24,8 +24,9 @@ type rateLatency struct {
 // slower of two, and at the rate of the answer the one that the answer is from.
 func curveOf(c *results.Capacity) []rateLatency {
 	byRate, answer := map[float64][]rateLatency{}, c.PlanStep()
+	of := c.LimitingLatency()
 	for _, s := range c.Steps {
-		median, top := s.Latency.P50, s.Latency.At(c.Percentile)
+		median, top := of.Of(&s).P50, latencyValue(of.Of(&s), of.Metric)
 		if s.Outcome == stepInvalid || median == nil || top == nil || answer != nil && s.Rate == answer.Rate && s.Folder != answer.Folder {
 			continue
 		}
@@ -47,13 +48,14 @@ func capacityChart(l Language, c *results.Capacity) *chart {
 	if len(curve) == 0 {
 		return nil
 	}
-	high, low := line{label: clean(c.Percentile), style: 0}, line{label: "p50", style: 1}
+	of := c.LimitingLatency()
+	high, low := line{label: clean(of.Metric), style: 0}, line{label: "p50", style: 1}
 	for _, p := range curve {
 		high.pts = append(high.pts, plotter.XY{X: p.rate, Y: max(1, p.at)})
 		low.pts = append(low.pts, plotter.XY{X: p.rate, Y: max(1, p.p50)})
 	}
-	ch := &chart{name: "capacity", title: l.say("Send latency by rate, from the intended time"), lines: []line{high}}
-	if c.Percentile != "p50" {
+	ch := &chart{name: "capacity", title: l.say("%s by offered rate", latencyName(l, of)), lines: []line{high}}
+	if of.Metric != "p50" {
 		ch.lines = append(ch.lines, low)
 	}
 	from, to := rateRange(c)
@@ -63,7 +65,7 @@ func capacityChart(l Language, c *results.Capacity) *chart {
 	}{{stepMissed, l.say("objectives missed"), 5}, {stepInvalid, l.say("not valid"), 6}} {
 		dots := line{label: kind.label, style: kind.style, dots: true}
 		for _, s := range c.Steps {
-			if v := s.Latency.At(c.Percentile); v != nil && s.Outcome == kind.outcome {
+			if v := latencyValue(of.Of(&s), of.Metric); v != nil && s.Outcome == kind.outcome {
 				dots.pts = append(dots.pts, plotter.XY{X: s.Rate, Y: max(1, float64(*v))})
 			}
 		}
@@ -71,11 +73,11 @@ func capacityChart(l Language, c *results.Capacity) *chart {
 			ch.lines = append(ch.lines, dots)
 		}
 	}
-	if c.Bound > 0 {
-		ch.lines = append(ch.lines, line{label: l.say("bound on %s", clean(c.Percentile)), style: 3, pts: plotter.XYs{{X: from, Y: c.Bound}, {X: to, Y: c.Bound}}})
+	if of.Bound > 0 {
+		ch.lines = append(ch.lines, line{label: l.say("bound on %s", clean(of.Metric)), style: 3, pts: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
 	}
 	if c.Answer.Rate > 0 {
-		ch.title = l.say("Send latency by rate, from the intended time; the vertical line is at %s", Rate(c.Answer.Rate))
+		ch.title = l.say("%s by offered rate; the vertical line is at %s", latencyName(l, of), Rate(c.Answer.Rate))
 		ch.marks = []mark{{at: c.Answer.Rate}}
 	}
 	ch.x = func(ticks int) scale { return rateScale(from, to, ticks) }
@@ -132,11 +134,16 @@ func (w *textWriter) curve(c *results.Capacity) {
 		least, most = min(least, max(1, p.at)), max(most, p.at)
 	}
 	w.line("")
-	w.line(w.o.paint(bold, w.o.Lang.say("%s send latency by rate (logarithmic)", clean(c.Percentile))))
+	l, of := w.o.Lang, c.LimitingLatency()
+	title := l.say("%s by offered rate (logarithmic)", latencyName(l, of))
+	if of.Bound > 0 {
+		title += l.say("; limit %s", micros(of.Bound))
+	}
+	w.line(w.o.paint(bold, cut(title, w.o.width())))
 	for _, p := range all {
 		length := 1 + int(math.Round(float64(room-1)*math.Log(max(1, p.at)/least)/math.Log(max(100, most/least))))
 		style := ""
-		if c.Bound > 0 && p.at > c.Bound {
+		if of.Bound > 0 && p.at > of.Bound {
 			style = bad
 		}
 		sign := "  "

@@ -137,6 +137,9 @@ func planSection(l Language, c *results.Capacity) *section {
 	}
 	s.Mind = []string{l.say("For %s, a replication factor of %d, and machines like this one. What is assumed was extrapolated, not measured.",
 		size, max(1, c.Replicas))}
+	if p.UpperBound {
+		s.Mind = append(s.Mind, l.say("The limit of the brokers was not found, so fewer may do. Each of them would then need more disk and memory."))
+	}
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
 		s.Notes = append(s.Notes, one.note(l))
 	}
@@ -150,14 +153,14 @@ func measuredIn(l Language, c *results.Capacity) string {
 		return l.say("nothing")
 	}
 	if c.Brokers <= 1 {
-		return l.say("run %s: %s by 1 broker", clean(m.Folder), Rate(c.Answer.Rate))
+		return l.say("run %s: %s by 1 broker", clean(m.Folder), Rate(m.Achieved))
 	}
-	return l.say("run %s: %s by %d brokers", clean(m.Folder), Rate(c.Answer.Rate), c.Brokers)
+	return l.say("run %s: %s by %d brokers", clean(m.Folder), Rate(m.Achieved), c.Brokers)
 }
 
 func planBrokers(l Language, c *results.Capacity) []planned {
 	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Ask.Headroom)
-	one := planned{question: l.say("Brokers that take messages"), answer: strconv.Itoa(p.Brokers), measured: measuredIn(l, c),
+	one := planned{question: l.say("Brokers that take messages"), answer: atMost(l, p, strconv.Itoa(p.Brokers)), measured: measuredIn(l, c),
 		formula: l.say("%s ÷ (%s a broker × %s) = %s, rounded up to %d, and one more that may fail", Rate(p.Target), Rate(p.PerBroker),
 			Percent(1-c.Ask.Headroom), digits3(round3(p.Target/usable)), p.Needed)}
 	if p.Needed > c.Brokers {
@@ -166,7 +169,7 @@ func planBrokers(l Language, c *results.Capacity) []planned {
 	if c.Replicas <= 1 {
 		return []planned{one}
 	}
-	return []planned{one, {question: l.say("Nodes with all replicas"), answer: strconv.Itoa(p.Nodes),
+	return []planned{one, {question: l.say("Nodes with all replicas"), answer: atMost(l, p, strconv.Itoa(p.Nodes)),
 		formula: l.say("%d brokers × %d replicas", p.Brokers, c.Replicas), measured: measuredIn(l, c)}}
 }
 

@@ -15,14 +15,17 @@ import (
 func searched() *results.Capacity {
 	step := func(folder string, rate float64, outcome, reason string, p99 int64) results.CapacityStep {
 		p50 := p99 / 8
+		sends := results.Latency{Count: 1e5, P50: &p50, P99: &p99}
 		return results.CapacityStep{Folder: folder, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
-			Latency: results.Latency{Count: 1e5, P50: &p50, P99: &p99}, Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
+			Latency: sends, Latencies: map[string]results.Latency{"rush.send.p99 <= 20ms": sends},
+			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}
 	c := &results.Capacity{
 		Schema: results.CapacitySchema, Workload: results.Workload{Name: "flashsale", File: "flashsale.yaml"}, Profile: results.Profile{Name: "go-single", File: "./prod.yaml", Kind: "go"},
 		Driver: "wire", Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Finished: time.Date(2026, 1, 2, 3, 24, 5, 0, time.UTC),
-		Objectives: []string{"rush.send.p99 <= 20ms", "lost == 0", "lag bounded"}, Phase: "rush", Percentile: "p99", Bound: 20_000,
-		Peak: 1.7, Tolerance: 0.05, Brokers: 1, Replicas: 2, NodeCores: 4, Environment: results.Environment{Cores: 8, CPU: "a processor"},
+		Objectives: []string{"rush.send.p99 <= 20ms", "lost == 0", "lag bounded"}, Phase: "rush",
+		Latencies: []results.CapacityLatency{{Objective: "rush.send.p99 <= 20ms", Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
+		Peak:      1.7, Tolerance: 0.05, Brokers: 1, Replicas: 2, NodeCores: 4, Environment: results.Environment{Cores: 8, CPU: "a processor"},
 		Steps: []results.CapacityStep{
 			step("01", 1200, "met", "", 900), step("02", 4800, "met", "", 1100), step("03", 19_200, "invalid", "the clock was stepped: run again", 70_000),
 			step("04", 19_200, "met", "", 3100), step("05", 76_800, "missed", "rush.send.p99 <= 20ms (it was 900ms)", 900_000),
@@ -130,5 +133,34 @@ func TestRateScale(t *testing.T) {
 				t.Errorf("%v with room for %d: %d names", r, n, named)
 			}
 		}
+	}
+}
+
+// If the consumers are the limit, the number of brokers is an upper bound, and the plot has the
+// latency of the objective that was missed, with its limit.
+func TestCapacityLimitedByConsumers(t *testing.T) {
+	t.Parallel()
+	const objective = "rush.receive.p50 <= 200ms"
+	c := searched()
+	c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: objective, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
+	c.Answer.Missed, c.Answer.LowerBound, c.Plan.UpperBound = 76_800, true, true
+	for i := range c.Steps {
+		s := &c.Steps[i]
+		p50 := int64(s.Rate * 5)
+		s.Latencies[objective] = results.Latency{Count: 1e5, P50: &p50}
+		s.Objectives = []results.Threshold{{Expression: objective, Passed: p50 <= 200_000}}
+	}
+	text := strings.Join(strings.Fields(CapacityText(c, Options{Width: 200})), " ")
+	for _, want := range []string{
+		"Brokers at most 9", "extrapolated from 1 broker", "take messages: at most 9", "replicas: at most 18",
+		"p50 receive latency 192 ms", "p50 receive latency by offered rate (logarithmic); limit 200 ms",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the report lacks %q:\n%s", want, text)
+		}
+	}
+	ch := capacityChart(English, c)
+	if first, limit := ch.lines[0].pts[0], ch.lines[len(ch.lines)-1].pts[0]; first.Y != 6000 || limit.Y != 200_000 {
+		t.Errorf("%q begins at %v, with a limit of %v", ch.title, first, limit.Y)
 	}
 }

@@ -43,15 +43,26 @@ func percentile(us *int64) string {
 	return Micros(*us)
 }
 
-// latencyAt writes a time of messages that were due: a percentile by its name, or "max".
+// latencyAt writes a time of messages that were due: a percentile by its name, "mean" or "max".
 func latencyAt(l Language, of *results.Latency, name string) string {
-	switch {
-	case of.NoAnswer(name):
+	if of.NoAnswer(name) {
 		return l.say("no answer")
-	case name == "max" && of.Count > 0:
-		return Micros(of.Max)
 	}
-	return percentile(of.At(name))
+	return percentile(latencyValue(of, name))
+}
+
+// latencyValue returns a percentile, "mean" or "max" in µs, nil if the latency has none.
+func latencyValue(of *results.Latency, name string) *int64 {
+	switch {
+	case of.Count == 0 || of.NoAnswer(name):
+		return nil
+	case name == "max":
+		return &of.Max
+	case name == "mean":
+		mean := int64(of.Mean)
+		return &mean
+	}
+	return of.At(name)
 }
 
 // longTime writes a time of a minute or more, and shorter ones in seconds.

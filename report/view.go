@@ -402,9 +402,6 @@ func phasesSection(l Language, rec *results.Record) *section {
 		return s
 	}
 	belongs := l.say("Counts and latencies are of the messages that were due in a phase. Acked/s is the throughput: the acknowledgements that came during the phase, divided by its length.")
-	if run.RatesByDueTime {
-		belongs = l.say("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late it was answered: they are not throughput.")
-	}
 	if rec.Recovered {
 		belongs = l.say("The summary was lost with the generator. These figures are from the timeline and the histogram logs, where a message counts in the phase in which it was answered.")
 	}
@@ -413,6 +410,10 @@ func phasesSection(l Language, rec *results.Record) *section {
 		s.Lead = append(s.Lead, l.say("Messages with an error rank slower than all others: a percentile that falls among them has no answer."))
 	}
 	s.Mind = closedLoops(l, run.Phases)
+	if run.RatesByDueTime {
+		s.Lead = s.Lead[1:]
+		s.Mind = append(s.Mind, l.say("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late it was answered: they are not throughput."))
+	}
 	if negative > 0 {
 		s.Mind = append(s.Mind, l.say("%s seen, left out of every latency: the clock was set back.", l.plural(negative, "impossible (negative) time")))
 	}

@@ -8,11 +8,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
-// CapacitySchema names the format of capacity.json that this package writes.
-const CapacitySchema = "rmqbench.capacity/v1"
+// CapacitySchema names the format of capacity.json that this package writes. Searches of v1
+// are not read: they took a rate for met although the target fell behind it.
+const CapacitySchema = "rmqbench.capacity/v2"
 
 // CapacityFile is the file of a search for the highest rate, beside the folders of its
 // runs.
@@ -36,10 +38,8 @@ type Capacity struct {
 
 	Objectives []string `json:"objectives"`
 	Phase      string   `json:"phase"` // all rates of the search are those of this phase
-	// Percentile of the send latency in Phase that an objective limits, and that limit
-	// in µs; p99 and 0 without such an objective.
-	Percentile string  `json:"percentile"`
-	Bound      float64 `json:"bound"`
+	// Latencies are the latencies that each step records, one for each objective on a latency.
+	Latencies []CapacityLatency `json:"latencies"`
 	// Peak is the highest rate anywhere in the workload, such as that of a spike, as a
 	// multiple of the rate of Phase.
 	Peak      float64 `json:"peak"`
@@ -58,6 +58,41 @@ type Capacity struct {
 	Runs      []CapacityBroken `json:"broken,omitempty"` // runs that were interrupted, and are no steps
 }
 
+// CapacityLatency is the latency that an objective is about.
+type CapacityLatency struct {
+	Objective string  `json:"objective"` // as in Capacity.Objectives
+	Operation string  `json:"operation"` // OpSend, OpReceive, OpReply or OpDelivery
+	Metric    string  `json:"metric"`    // a percentile such as "p99", "mean" or "max"
+	Bound     float64 `json:"bound"`     // the limit in µs; 0: none
+}
+
+// Of returns the latency in a step.
+func (l CapacityLatency) Of(s *CapacityStep) *Latency {
+	if l.Objective == "" {
+		return &s.Latency
+	}
+	of := s.Latencies[l.Objective]
+	return &of
+}
+
+// LimitingLatency returns the latency that explains the answer: that of the first objective
+// which was missed at the lowest missed rate, or else the first of Latencies. Without any it is
+// the p99 of the sends in Phase.
+func (c *Capacity) LimitingLatency() CapacityLatency {
+	for _, l := range c.Latencies {
+		missed := func(t Threshold) bool { return t.Expression == l.Objective && !t.Passed }
+		if slices.ContainsFunc(c.Steps, func(s CapacityStep) bool {
+			return s.Rate == c.Answer.Missed && s.Outcome == "missed" && slices.ContainsFunc(s.Objectives, missed)
+		}) {
+			return l
+		}
+	}
+	if len(c.Latencies) > 0 {
+		return c.Latencies[0]
+	}
+	return CapacityLatency{Operation: OpSend, Metric: "p99"}
+}
+
 // CapacityBroken is a run of a search that did not reach its end.
 type CapacityBroken struct {
 	Folder string `json:"folder"`
@@ -67,17 +102,20 @@ type CapacityBroken struct {
 // CapacityStep is one run of a search.
 type CapacityStep struct {
 	Folder  string  `json:"folder"` // of the run, beside capacity.json
-	Rate    float64 `json:"rate"`   // planned for Phase
+	Rate    float64 `json:"rate"`   // offered in Phase
 	Length  float64 `json:"length"` // of the workload as it is written
 	Hold    bool    `json:"hold"`
 	Outcome string  `json:"outcome"`        // met, missed, invalid or short
 	Need    float64 `json:"need,omitempty"` // the length that a short one lacked
 	Reason  string  `json:"reason"`         // a sentence for all but met
 
-	Achieved   float64     `json:"achieved"` // acknowledged in Phase
-	Latency    Latency     `json:"latency"`  // of sends in Phase, from the intended time
-	Objectives []Threshold `json:"objectives"`
-	Use        StepUse     `json:"use"`
+	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
+	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time
+	Latencies  map[string]Latency `json:"latencies,omitempty"` // by CapacityLatency.Objective
+	Objectives []Threshold        `json:"objectives"`
+	// OnlyConsumers says that all objectives which the step missed depend on the workload's consumers.
+	OnlyConsumers bool    `json:"onlyConsumers,omitempty"`
+	Use           StepUse `json:"use"`
 }
 
 // StepUse is the use of machine and target during a step, measured in Phase unless a
@@ -113,12 +151,13 @@ type StepUse struct {
 // CapacityAnswer is what a search found.
 type CapacityAnswer struct {
 	End          string  `json:"end"`          // found, max, unmeasurable, none, blind, short, steps, time, interrupted
-	Rate         float64 `json:"rate"`         // highest that met the objectives; 0: none
+	Rate         float64 `json:"rate"`         // highest offered rate that met the objectives; 0: none
+	Throughput   float64 `json:"throughput"`   // of sends at that rate, in the run of PlanStep
 	Held         bool    `json:"held"`         // confirmed by a hold run
 	Missed       float64 `json:"missed"`       // lowest above it that missed them; 0: none
 	Unmeasurable float64 `json:"unmeasurable"` // lowest above it that could not be measured; 0: none
 	// LowerBound says that the target may take more: the resource that ran out was not
-	// its own.
+	// its own, or none ran out and only the workload's consumers missed their objectives.
 	LowerBound bool `json:"lowerBound"`
 }
 
@@ -157,10 +196,12 @@ type CapacityAsk struct {
 // one broker unless a field says otherwise.
 type CapacityPlan struct {
 	Target    float64 `json:"target"`    // of the whole cluster
-	PerBroker float64 `json:"perBroker"` // what a broker takes, headroom not yet taken off
+	PerBroker float64 `json:"perBroker"` // measured throughput of a broker, headroom not yet taken off
 	Needed    int     `json:"needed"`    // brokers that take the target
 	Brokers   int     `json:"brokers"`   // and one more
 	Nodes     int     `json:"nodes"`     // with all replicas
+	// UpperBound says that fewer brokers may do, because the limit of the target was not found.
+	UpperBound bool `json:"upperBound"`
 
 	StoredBytes float64 `json:"storedBytes"`          // of a message: log, queue and index
 	DiskUsable  float64 `json:"diskUsable,omitempty"` // share that may be full; 0 in plans of before it counted
@@ -223,7 +264,7 @@ func OpenCapacity(dir string) (*Capacity, error) {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrCapacity, err)
 	}
 	if c.Schema != CapacitySchema {
-		return nil, fmt.Errorf("%s: %w: its schema is %q, wanted %q", path, ErrCapacity, c.Schema, CapacitySchema)
+		return nil, fmt.Errorf("%s: %w: its schema is %q, wanted %q; search again in another folder", path, ErrCapacity, c.Schema, CapacitySchema)
 	}
 	return &c, nil
 }

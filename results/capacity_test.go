@@ -31,8 +31,8 @@ func TestDamagedCapacity(t *testing.T) {
 		t.Errorf("an empty folder: %v", err)
 	}
 	for text, want := range map[string]string{
-		"": "unexpected end", `{"schema":"rmqbench.capacity/v1","steps":[`: "unexpected end",
-		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v1","steps":7}`: "steps", "[]": "array",
+		"": "unexpected end", `{"schema":"rmqbench.capacity/v2","steps":[`: "unexpected end",
+		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v2","steps":7}`: "steps", "[]": "array",
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, CapacityFile), []byte(text), 0o600); err != nil {

@@ -215,6 +215,9 @@ func (d *decoder) limit(n *node, path, text string, t *Threshold) bool {
 	return true
 }
 
+// MinInterval is the shortest limits.interval that a workload may have.
+const MinInterval = 100 * time.Millisecond
+
 func (d *decoder) readLimits(o *object) {
 	d.plan.Limits = Limits{LatenessP99: defaultLateness, DropShare: defaultDropShare, Interval: defaultInterval}
 	n := o.fields["limits"]
@@ -228,7 +231,7 @@ func (d *decoder) readLimits(o *object) {
 	d.plan.Limits = Limits{
 		LatenessP99: l.duration("lateness", defaultLateness, time.Microsecond, time.Hour),
 		DropShare:   l.quantity("drops", shares, defaultDropShare, 0, 1),
-		Interval:    l.duration("interval", defaultInterval, 100*time.Millisecond, time.Minute),
+		Interval:    l.duration("interval", defaultInterval, MinInterval, time.Minute),
 	}
 }
 

@@ -37,7 +37,8 @@ func newCapacity(s *state) *cobra.Command {
 			"Rates in the report are those of the phase that the objectives name. The search raises the\n" +
 			"rate until an objective is missed, narrows the limit down, and confirms it with a longer run.\n" +
 			"An objective is written like a threshold of a workload, or is `lag bounded`: the backlog does\n" +
-			"not grow during the phase. Without --slo, the thresholds of the workload are the objectives.\n\n" +
+			"not grow during the phase. Without --slo, the thresholds of the workload are the objectives.\n" +
+			"A rate is also missed if the target refuses sends, or if the queue of unanswered sends grows.\n\n" +
 			"The report names what ran out first. Its plan says how many brokers, how much disk and how much\n" +
 			"memory a rate takes, and how long a backlog takes to drain. --resume continues a search, or\n" +
 			"makes a new plan from a finished one.\n\n" +

@@ -37,6 +37,11 @@ type slo struct {
 	lag bool
 }
 
+// dependsOnConsumers reports whether slow consumers alone can make a run miss the objective.
+func (o slo) dependsOnConsumers() bool {
+	return o.lag || o.Op != "" && o.Op != results.OpSend || o.Metric == "catchUp" || o.Metric == "drainRate"
+}
+
 var lagBounded = regexp.MustCompile(`^\s*(?:(\S+)\.)?lag\s+(?:is\s+)?bounded\s*$`)
 
 const (
@@ -183,10 +188,9 @@ func (h *hunt) reference() (peak float64, err error) {
 func (h *hunt) bound(maxRate, tolerance, peak float64) {
 	c := h.record
 	c.Peak, c.MaxRate, c.Tolerance = peak/h.base, maxRate, tolerance
-	c.Percentile = "p99"
 	for _, o := range h.slos {
-		if _, ok := results.Percentile(o.Metric); ok && o.Op == results.OpSend && (o.Phase == c.Phase || o.Phase == "") && (c.Bound == 0 || o.Value < c.Bound) {
-			c.Percentile, c.Bound = o.Metric, o.Value
+		if t, ok := h.latencyOf(o); ok {
+			c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})
 		}
 	}
 	highest := mostRate / c.Peak
@@ -200,6 +204,15 @@ func (h *hunt) bound(maxRate, tolerance, peak float64) {
 	if h.job.profile.Kind == profiles.External {
 		h.options.Grow = 2 // others live there
 	}
+}
+
+// latencyOf returns the latency that shows how close a step came to an objective; ok is false
+// if there is none. A growing backlog shows in the receive latency, which then has no limit.
+func (h *hunt) latencyOf(o slo) (t workloads.Threshold, ok bool) {
+	if o.lag {
+		return workloads.Threshold{Phase: h.phaseOf(o), Op: results.OpReceive, Metric: "p99"}, true
+	}
+	return o.Threshold, o.Op != "" && o.Unit == "us"
 }
 
 // windowed returns the lowest rate at which each window of an objective has enough messages for
@@ -223,9 +236,10 @@ func (h *hunt) windowed() (least float64) {
 }
 
 // length returns how long a step has to be for all percentiles and trends in the
-// objectives, as a multiple of the workload's length.
+// objectives, and for the trend of unanswered sends, as a multiple of the workload's length.
 func (h *hunt) length(rate float64) float64 {
-	need := 1.
+	shortest := (capacity.TrendSamples + 1) * stepInterval(h.job.plan.Limits.Interval, 0)
+	need := max(1, shortest.Seconds()/phaseOf(h.job.plan, h.record.Phase).Duration.Seconds())
 	for _, o := range h.slos {
 		if o.lag {
 			p := phaseOf(h.job.plan, h.phaseOf(o))

@@ -77,7 +77,7 @@ func (h *hunt) adopt(kept *results.Capacity) error {
 		}
 	}
 	kept.Ask, kept.MaxRate, kept.Tolerance, kept.Tool = own.Ask, own.MaxRate, own.Tolerance, own.Tool
-	kept.Percentile, kept.Bound, kept.Peak = own.Percentile, own.Bound, own.Peak
+	kept.Latencies, kept.Peak = own.Latencies, own.Peak
 	h.record = kept
 	if _, at := capacity.Next(h.options, h.done()); at.End != "" { // its answer can be planned with on any machine
 		return nil
@@ -147,7 +147,7 @@ func (h *hunt) step(step capacity.Step) (*results.CapacityStep, error) {
 		kind = "hold"
 	}
 	h.say("Step %d, %s: %s at %s\n", len(h.record.Steps)+1, kind, h.record.Phase, report.Rate(step.Rate))
-	rec, seen, err := h.run(h.settings(step), h.thresholds())
+	rec, seen, err := h.run(h.settings(step), h.thresholds(), h.interval(step))
 	if err != nil || rec == nil {
 		return nil, err
 	}
@@ -206,6 +206,16 @@ func (h *hunt) settings(step capacity.Step) []string {
 		sets = append(sets, "scale="+strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64)) // 0.669, not 0.6689999999999999
 	}
 	return append(sets, h.room(factor)...)
+}
+
+// interval gives a step with a short phase enough intervals for judgeSendQueue.
+func (h *hunt) interval(step capacity.Step) []string {
+	own := h.job.plan.Limits.Interval
+	phase := time.Duration(float64(phaseOf(h.job.plan, h.record.Phase).Duration) * step.Length)
+	if interval := stepInterval(own, phase); interval != own {
+		return []string{fmt.Sprintf("limits.interval=%dus", interval.Microseconds())}
+	}
+	return nil
 }
 
 // room lets producers have enough messages in flight that none is dropped before an

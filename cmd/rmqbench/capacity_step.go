@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -129,6 +130,13 @@ func (h *hunt) measure(step capacity.Step, rec *results.Record, seen *witness) *
 			}
 		}
 	}
+	made.Latencies = map[string]results.Latency{}
+	for _, o := range h.slos {
+		if t, ok := h.latencyOf(o); ok {
+			sum := judge.Of(h.job.plan, rec).Sum(t)
+			made.Latencies[o.Text] = results.LatencyOfDue(sum.Times, sum.Failed)
+		}
+	}
 	outcome, reason := h.judge(rec, made)
 	made.Outcome, made.Reason = string(outcome), reason
 	return made
@@ -137,8 +145,11 @@ func (h *hunt) measure(step capacity.Step, rec *results.Record, seen *witness) *
 // judge says what a run means to the search, with a reason for all but a pass.
 func (h *hunt) judge(rec *results.Record, made *results.CapacityStep) (capacity.Outcome, string) {
 	run := &rec.Run
-	missed := ""
-	short := ""
+	missed, short := "", ""
+	miss := func(t results.Threshold, consumers bool) {
+		made.OnlyConsumers = consumers && (missed == "" || made.OnlyConsumers)
+		missed = cmp.Or(missed, t.Miss())
+	}
 	for _, o := range h.slos {
 		t, samples := h.objective(rec, o)
 		made.Objectives = append(made.Objectives, t)
@@ -147,15 +158,18 @@ func (h *hunt) judge(rec *results.Record, made *results.CapacityStep) (capacity.
 		case samples != "":
 			short = samples
 			made.Need = max(made.Need, h.longer(rec, o, made.Length))
-		case missed == "":
-			missed = t.Miss()
+		default:
+			miss(t, o.dependsOnConsumers() || t.Open)
 		}
 	}
+	var implied []results.Threshold
 	for _, group := range h.unexcused() {
-		t := h.served(rec, group)
+		implied = append(implied, h.served(rec, group))
+	}
+	for _, t := range append(implied, judgeSendQueue(rec, h.record.Phase)) {
 		made.Objectives = append(made.Objectives, t)
-		if !t.Passed && missed == "" {
-			missed = t.Miss()
+		if !t.Passed {
+			miss(t, false)
 		}
 	}
 	switch {
@@ -288,7 +302,7 @@ func backlogTrend(rec *results.Record, phase string) capacity.Trend {
 	if span == 0 {
 		return capacity.Trend{}
 	}
-	return capacity.TrendOf(samples, float64(acked)/(float64(span)/1e3))
+	return capacity.TrendOf(samples, results.PerSecond(acked, time.Duration(span)*time.Millisecond))
 }
 
 // longer is the length with which a step would have had the samples it lacked.

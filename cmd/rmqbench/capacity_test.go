@@ -50,7 +50,7 @@ phases:
 	empty := filepath.Join(dir, "out")
 	other, damaged := t.TempDir(), t.TempDir()
 	writeFile(t, other, "precious.txt", "mine")
-	writeFile(t, damaged, results.CapacityFile, `{"schema":"rmqbench.capacity/v1","steps":[`)
+	writeFile(t, damaged, results.CapacityFile, `{"schema":"rmqbench.capacity/v2","steps":[`)
 	const struck = "phases.steady.events.0.fault={kill: any master}"
 	tests := []struct {
 		name, want string

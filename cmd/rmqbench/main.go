@@ -33,7 +33,7 @@
 //
 //	capacity.go      its flags; capacity_ask.go: objectives and bounds, capacity_dry.go: how long it takes
 //	capacity_run.go  the search; capacity_step.go judges a run, capacity_use.go: what it used
-//	capacity_drain.go  how fast a backlog goes down
+//	capacity_drain.go  how fast a backlog goes down; capacity_queue.go: whether sends queue up
 //
 // Other commands:
 //

@@ -19,16 +19,18 @@ const (
 	DiskUsable = 0.75
 )
 
-// PlanFor computes what a cluster needs, nil if no rate was found. It assumes that
-// twice as many brokers take twice the rate; reports have to say so.
+// PlanFor computes what a cluster needs, nil if no rate was found. It plans with the measured
+// throughput, and assumes that twice as many brokers take twice the rate; reports have to say so.
 func PlanFor(c *results.Capacity) *results.CapacityPlan {
-	if c.Answer.Rate <= 0 {
+	rate := min(c.Answer.Rate, c.Answer.Throughput) // more than was offered is chance, or the backlog of an earlier phase
+	if rate <= 0 {
 		return nil
 	}
 	ask := &c.Ask
-	p := &results.CapacityPlan{Target: ask.Target, PerBroker: c.Answer.Rate / float64(max(1, c.Brokers))}
+	p := &results.CapacityPlan{Target: ask.Target, PerBroker: rate / float64(max(1, c.Brokers))}
+	p.UpperBound = c.Answer.LowerBound || c.Answer.End != string(Found)
 	if p.Target <= 0 {
-		p.Target = c.Answer.Rate
+		p.Target = rate
 	}
 	usable := p.PerBroker * (1 - ask.Headroom)
 	p.Needed = max(1, int(math.Ceil(p.Target/usable-1e-9)))

@@ -149,8 +149,16 @@ func AnswerOf(c *results.Capacity, at Standing) {
 	c.Answer = results.CapacityAnswer{
 		End: cmp.Or(string(at.End), c.Answer.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
 	}
+	if s := c.PlanStep(); s != nil {
+		c.Answer.Throughput = s.Achieved
+	}
 	c.Resources = Resources(c)
 	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
-	ours := len(c.Resources) > 0 && c.Resources[0].Out && c.Resources[0].Ours
+	ours := false
+	if len(c.Resources) > 0 && c.Resources[0].Out {
+		ours = c.Resources[0].Ours
+	} else if s := Edge(c); s != nil { // one slow member, or too few queues, do not show as busy threads
+		ours = s.OnlyConsumers
+	}
 	c.Answer.LowerBound = at.Rate > 0 && (!bounded || ours)
 }

@@ -15,7 +15,7 @@ func edge(outcome Outcome, use results.StepUse) *results.Capacity {
 	c.Steps = []results.CapacityStep{
 		{Folder: "01", Rate: 1000, Outcome: string(Met), Use: calm},
 		{Folder: "02", Rate: 1100, Outcome: string(outcome), Use: use},
-		{Folder: "03", Rate: 1000, Outcome: string(Met), Hold: true, Use: calm},
+		{Folder: "03", Rate: 1000, Achieved: 1000, Outcome: string(Met), Hold: true, Use: calm},
 	}
 	at := Standing{Rate: 1000, Held: true, Missed: 1100, End: Found}
 	if outcome == Invalid {
@@ -121,5 +121,30 @@ func TestPlanFor(t *testing.T) {
 	c.Answer.Rate = 0
 	if PlanFor(c) != nil {
 		t.Error("there is a plan without a rate")
+	}
+}
+
+// A plan is made with the throughput, and is an upper bound unless the target's limit was found.
+func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change     func(c *results.Capacity, at *Standing)
+		needed     int
+		upperBound bool
+	}{
+		"the target's limit":                     {func(*results.Capacity, *Standing) {}, 10, false},
+		"half of the sends were allowed to fail": {func(c *results.Capacity, _ *Standing) { c.Steps[2].Achieved = 500 }, 20, false},
+		"busy consumers":                         {func(c *results.Capacity, _ *Standing) { c.Steps[1].Use.ConsumerBusy = 1 }, 10, true},
+		"one slow member":                        {func(c *results.Capacity, _ *Standing) { c.Steps[1].OnlyConsumers = true }, 10, true},
+		"consumers wait for the broker":          {func(c *results.Capacity, _ *Standing) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
+		"interrupted":                            {func(c *results.Capacity, at *Standing) { c.Answer.End, at.End = "interrupted", Open }, 10, true},
+	} {
+		c, at := edge(Missed, results.StepUse{}), Standing{Rate: 1000, Held: true, Missed: 1100, End: Found}
+		c.Ask.Target = 10_000
+		tt.change(c, &at)
+		AnswerOf(c, at)
+		if p := PlanFor(c); p.Needed != tt.needed || p.UpperBound != tt.upperBound {
+			t.Errorf("%s: %d brokers, upper bound %v; want %d, %v", name, p.Needed, p.UpperBound, tt.needed, tt.upperBound)
+		}
 	}
 }

@@ -59,3 +59,26 @@ func TrendOf(samples []Sample, rate float64) Trend {
 	t.Grows = t.Least > 0 && t.Share > GrowthShare
 	return t
 }
+
+const (
+	// queueShare is the share of a phase's sends by which the queue of unanswered sends may grow.
+	queueShare = 0.002
+	// queueNoise is how many sends it may grow by in any case: a sample may just catch one in flight.
+	queueNoise = 2
+)
+
+// QueueGrowth returns by how many messages a second a queue of unanswered sends grows, or 0 if
+// it does not. offered is the number of messages that were due over all samples. It looks at all
+// samples, then at their last half, their last quarter and so on, because a rising rate overloads
+// the target only towards the end. A stall that the target recovers from is no growth. The result
+// is 0 with fewer than TrendSamples samples.
+func QueueGrowth(samples []Sample, offered int64) float64 {
+	for ; len(samples) >= TrendSamples; samples = samples[len(samples)/2:] {
+		t := TrendOf(samples, 0)
+		growth := t.Slope * (samples[len(samples)-1].Seconds - samples[0].Seconds)
+		if t.Least > 0 && growth > max(queueNoise, queueShare*float64(offered)) {
+			return t.Slope
+		}
+	}
+	return 0
+}
