@@ -90,7 +90,7 @@ type Cluster interface {
 	// Nodes returns the nodes as they are now. A node that is down has PID 0, and a
 	// restarted node has a new PID.
 	Nodes() []Node
-	// Settings returns the settings of all nodes: the keys in their config files, for
+	// Settings returns the settings of all nodes: every key in their config files, for
 	// example "broker-a.flushDiskType", and how their processes were started, for
 	// example "broker-a.heap". It is empty for an external target.
 	Settings() map[string]string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -190,15 +191,16 @@ func (c *cluster) configure(s *seat) error {
 		return fmt.Errorf("creating the data folder of %s: %w", name, err)
 	}
 	conf := c.config(s)
+	if java, ok := s.run.(*javaRunner); ok { // the node would report such a key as if it were in force
+		maps.DeleteFunc(conf, func(key, _ string) bool { return ours[key] && !java.uses(s.spec.Role, key) })
+	}
 	if err := os.WriteFile(s.at.conf, properties(conf), 0o600); err != nil { // it may contain secrets
 		return fmt.Errorf("writing the config file of %s: %w", name, err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, value := range conf {
-		if java, ok := s.run.(*javaRunner); !ok || java.uses(s.spec.Role, key) {
-			c.written[name+"."+key] = value
-		}
+		c.written[name+"."+key] = value
 	}
 	return nil
 }
