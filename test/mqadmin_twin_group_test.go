@@ -37,7 +37,7 @@ func groupTwins(w *twins) {
 		{line: "updateSubGroupList -b MASTER -f " + file},
 		{line: "setConsumeMode -b MASTER -t TwinStock -g TwinCopy -m POP -q 2"},
 		{line: "setConsumeMode -c DefaultCluster -t TwinStock -g TwinCopy -m PULL", sorted: true},
-		{line: "deleteSubGroup -b MASTER -g TwinListed -r true"},
+		{line: "deleteSubGroup -b MASTER -g TwinListed -r true", before: "updateSubGroup -b MASTER -g TwinListed"},
 		{line: "consumerProgress -g TwinShop -t TwinStock"},
 		{line: "consumerProgress -g TwinShop -t TwinStock -s true -c DefaultCluster"},
 		{line: "resetOffsetByTime -g TwinShop -t TwinStock -s 0", sorted: true},
@@ -74,7 +74,7 @@ func groupTwins(w *twins) {
 		{line: back, before: back, sorted: true},
 		{line: "resetOffsetByTime -g TwinLate -t TwinStock -s now -f false", before: back, sorted: true, hide: `\d{13}`},
 		{line: "skipAccumulatedMessage -g TwinLate -t TwinStock", before: back, sorted: true},
-		{line: "deleteSubGroup -c DefaultCluster -g TwinLate -r true", sorted: true},
+		{line: "deleteSubGroup -c DefaultCluster -g TwinLate -r true", before: "updateSubGroup -b MASTER -g TwinLate", sorted: true},
 	})
 	w.run("updateBrokerConfig -c DefaultCluster -k useServerSideResetOffset -v true")
 }

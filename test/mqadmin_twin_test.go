@@ -182,7 +182,7 @@ func topicTwins(w *twins) {
 		{line: "updateOrderConf -t Twin -m put -v broker-a:8"},
 		{line: "topicRoute -t Twin"},
 		{line: "topicRoute -t Twin -l"},
-		{line: "updateOrderConf -t Twin -m delete"},
+		{line: "updateOrderConf -t Twin -m delete", before: "updateOrderConf -t Twin -m put -v broker-a:8"},
 		{line: "updateTopicPerm -b MASTER -t Twin -p 6"},
 		{line: "updateTopicPerm -b MASTER -t Twin -p 4", before: "updateTopic -b MASTER -t Twin"},
 		{line: "updateTopicPerm -c DefaultCluster -t Twin -p 4", before: "updateTopic -c DefaultCluster -t Twin", sorted: true},
@@ -193,14 +193,14 @@ func topicTwins(w *twins) {
 		{line: "topicClusterList -t Twin"},
 		{line: "topicList", sorted: true},
 		{line: "topicList -c", sorted: true},
-		{line: "deleteTopic -t Twin -c DefaultCluster"},
+		{line: "deleteTopic -t Twin -c DefaultCluster", before: "updateTopic -b MASTER -t Twin"},
 	})
 }
 
 func nameServerTwins(w *twins) {
 	w.same([]twin{
 		{line: "updateKvConfig -s twins -k one -v two"},
-		{line: "deleteKvConfig -s twins -k one"},
+		{line: "deleteKvConfig -s twins -k one", before: "updateKvConfig -s twins -k one -v two"},
 		{line: "wipeWritePerm -b broker-b"},
 		{line: "addWritePerm -b broker-b"},
 		{line: "updateNamesrvConfig -k waitSecondsForService -v 46"},

@@ -24,7 +24,7 @@ func userTwins(w *twins) {
 		{line: "copyUser -f MASTER -t OTHER"},
 		{line: "copyUser -f MASTER -t OTHER -u twin"},
 		{line: "copyAcl -f MASTER -t OTHER"},
-		{line: "deleteAcl -b MASTER -s User:twin -r Topic:A"},
-		{line: "deleteUser -b MASTER -u twin"},
+		{line: "deleteAcl -b MASTER -s User:twin -r Topic:A", before: "createAcl -b MASTER -s User:twin -r Topic:A -a All -d Deny"},
+		{line: "deleteUser -b MASTER -u twin", before: "createUser -b MASTER -u twin -p 1"},
 	})
 }

@@ -55,7 +55,7 @@ var brokerScript = []step{
 	{"updateBrokerConfig -c DefaultCluster -k fileReservedTime -v 3", 0, `^update broker config success, MASTER\n$`},
 	{"updateBrokerConfig -c DefaultCluster -a true -k fileReservedTime -v 4", 0, `^update broker config success, (MASTER|SLAVE)\nupdate broker config success, (MASTER|SLAVE)\n$`},
 	{"updateBrokerConfig -b MASTER -k brokerPermission -v 8", 2, `brokerPermission`},
-	{"updateBrokerConfig -b MASTER -k fileReservedTimes -v 5", 1, exactly("mqadmin: MASTER shows no setting fileReservedTimes\n")},
+	{"updateBrokerConfig -b MASTER -k fileReservedTimes -v 5", 1, `^mqadmin: MASTER refuses .*fileReservedTimes: not a setting`},
 	{"updateBrokerConfig -b MASTER -k registerNameServerPeriod -v 5", 1, exactly("mqadmin: MASTER has registerNameServerPeriod=10000, not 5\n")},
 	{"getBrokerConfig -c DefaultCluster", 0, `(?s)^=+Master: MASTER=+\n.*fileReservedTime                                  =  4\n.*\n\n=+My Master: MASTER=+Slave: SLAVE=+\n`},
 	{"updateColdDataFlowCtrGroupConfig -b MASTER -g shop -v 10", 0, `^updateColdDataFlowCtrGroupConfig success, MASTER\n$`},

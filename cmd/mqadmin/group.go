@@ -169,7 +169,7 @@ func tableText(table map[string]string) string {
 
 func updateSubGroupList(c *call) error {
 	list, err := fromFile[protocol.SubscriptionGroupConfig](c.given["f"])
-	if err != nil || len(list) == 0 {
+	if err != nil {
 		return err
 	}
 	what := "group"
@@ -203,6 +203,9 @@ func deleteSubGroup(c *call) error {
 	if !c.has("b") {
 		where = " in cluster [" + c.given["c"] + "]"
 	}
+	if c.lacksGroup(addrs, group) {
+		return fmt.Errorf("no broker there has consumer group %s", group)
+	}
 	err = each(addrs, func(addr string) error {
 		_, err := c.ask(addr, protocol.CodeDeleteSubscriptionGroup,
 			fields("groupName", group, "cleanOffset", strconv.FormatBool(c.yes("r", false))), nil)
@@ -215,6 +218,20 @@ func deleteSubGroup(c *call) error {
 		return err
 	}
 	return each([]string{protocol.PrefixRetry + group, protocol.PrefixDLQ + group}, c.removeTopic)
+}
+
+// lacksGroup reports whether it is certain that deleteSubGroup would find nothing to delete at these brokers: no
+// group, and none of the offsets and topics that a deleted one may have left. Brokers report success anyway.
+func (c *call) lacksGroup(addrs []string, group string) bool {
+	mayHave := func(addr string) bool { // asking for one group would create it
+		all, err := read[protocol.SubscriptionGroupTable](c.ask(addr, protocol.CodeGetAllSubscriptionGroupConfig, nil, nil))
+		if _, has := all.SubscriptionGroupTable[group]; has || err != nil || !c.yes("r", false) {
+			return has || err != nil
+		}
+		topics, err := read[protocol.TopicList](c.ask(addr, protocol.CodeQueryTopicsByConsumer, fields("group", group), nil))
+		return err != nil || len(topics.TopicList) > 0
+	}
+	return !slices.ContainsFunc(addrs, mayHave) && (c.has("b") || c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group))
 }
 
 func getConsumerConfig(c *call) error {

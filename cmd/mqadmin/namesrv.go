@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"rmqbench/refbroker/protocol"
@@ -59,8 +61,24 @@ func updateKV(c *call) error {
 	return err
 }
 
+// removeKV deletes an entry, and fails if no name server has it: they report success anyway.
+func (c *call) removeKV(namespace, key string) error {
+	entry := fields("namespace", namespace, "key", key)
+	mayHave := func(addr string) bool {
+		_, err := c.ask(addr, protocol.CodeGetKVConfig, entry, nil)
+		return !protocol.Refused(err, protocol.RespQueryNotFound)
+	}
+	if err := c.namesKnown(); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(c.names, mayHave) {
+		return fmt.Errorf("no name server has an entry %s in %s", key, namespace)
+	}
+	return c.tellNames(protocol.CodeDeleteKVConfig, entry)
+}
+
 func deleteKV(c *call) error {
-	err := c.tellNames(protocol.CodeDeleteKVConfig, fields("namespace", c.given["s"], "key", c.given["k"]))
+	err := c.removeKV(c.given["s"], c.given["k"])
 	if err == nil {
 		c.printf("delete kv config from namespace success.\n")
 	}
@@ -73,11 +91,17 @@ func writePerm(verb string, code int32) func(*call) error {
 		name := c.given["b"]
 		return c.eachName(func(addr string) error {
 			resp, err := c.ask(addr, code, fields("brokerName", name), nil)
+			topics := ""
+			if err == nil {
+				topics, _ = resp.Fields.Get(verb + "TopicCount")
+			}
+			if topics == "0" {
+				err = fmt.Errorf("%s has no topics of a broker %s; `mqadmin clusterList` shows the brokers", addr, name)
+			}
 			if err != nil {
 				c.printf("%s write perm of broker[%s] in name server[%s] Failed\n", verb, name, addr)
 				return err
 			}
-			topics, _ := resp.Fields.Get(verb + "TopicCount")
 			c.printf("%s write perm of broker[%s] in name server[%s] OK, %s\n", verb, name, addr, topics)
 			return nil
 		})

@@ -32,7 +32,7 @@ func updateOrderConf(c *call) error {
 		}
 		return err
 	case "delete":
-		err := c.tellNames(protocol.CodeDeleteKVConfig, fields("namespace", orderTopics, "key", topic))
+		err := c.removeKV(orderTopics, topic)
 		if err == nil {
 			c.printf("delete orderConf success. topic=[%s]\n", topic)
 		}

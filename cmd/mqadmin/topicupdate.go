@@ -109,7 +109,7 @@ func updateTopic(c *call) error {
 	return err
 }
 
-// fromFile reads a JSON list.
+// fromFile reads a JSON list that is not empty.
 func fromFile[T any](path string) (list []T, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -118,12 +118,15 @@ func fromFile[T any](path string) (list []T, err error) {
 	if err := protocol.Unmarshal(text, &list); err != nil {
 		return nil, usagef("%s: %v", path, err)
 	}
+	if len(list) == 0 {
+		return nil, usagef("%s: the list is empty", path)
+	}
 	return list, nil
 }
 
 func updateTopicList(c *call) error {
 	list, err := fromFile[protocol.TopicConfig](c.given["f"])
-	if err != nil || len(list) == 0 {
+	if err != nil {
 		return err
 	}
 	return c.tell(false, "submit batch of topic config to %s success, please check the result later.\n",
@@ -132,11 +135,29 @@ func updateTopicList(c *call) error {
 
 func deleteTopic(c *call) error {
 	topic := c.given["t"]
+	if c.lacksTopic(topic) {
+		return fmt.Errorf("cluster %s has no topic %s; `mqadmin topicList` shows the topics", c.given["c"], topic)
+	}
 	err := c.removeTopic(topic)
 	if err == nil {
 		c.printf("delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.given["c"], topic)
 	}
 	return err
+}
+
+// lacksTopic reports whether it is certain that neither the name servers nor the masters have a topic in the
+// cluster -c. Nodes report success for deleting a topic that they do not have.
+func (c *call) lacksTopic(topic string) bool {
+	masters, err := c.chosen(false)
+	mayHave := func(addr string) bool {
+		_, err := c.ask(addr, protocol.CodeGetTopicConfig, fields("topic", topic), nil)
+		return !protocol.Refused(err, protocol.RespTopicNotExist)
+	}
+	mayRoute := func(addr string) bool {
+		route, err := read[protocol.TopicRouteData](c.ask(addr, protocol.CodeGetRouteInfoByTopic, fields("topic", topic), nil))
+		return err != nil && !protocol.Refused(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.given["c"])
+	}
+	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.names, mayRoute)
 }
 
 // removeTopic deletes a topic on the masters of the cluster -c, then at the name servers.

@@ -107,7 +107,19 @@ func updateUser(c *call) error {
 }
 
 func deleteUser(c *call) error {
-	return c.tell(true, "delete user to %s success.\n", protocol.CodeAuthDeleteUser, fields("username", c.given["u"]), nil)
+	name := c.given["u"]
+	addrs, err := c.chosen(true)
+	return errors.Join(err, each(addrs, func(addr string) error {
+		// Java's brokers report success for an unknown user. If the question is refused, the request decides.
+		if user, err := found[protocol.UserInfo](c, addr, protocol.CodeAuthGetUser, "username", name); err == nil && user.Username == "" {
+			return fmt.Errorf("%s has no user %s", addr, name)
+		}
+		_, err := c.ask(addr, protocol.CodeAuthDeleteUser, fields("username", name), nil)
+		if err == nil {
+			c.printf("delete user to %s success.\n", addr)
+		}
+		return err
+	}))
 }
 
 // found asks a broker for what may not exist: then the answer is empty, and so is what is returned.
@@ -244,9 +256,40 @@ func deleteACL(c *call) error {
 			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.given["r"])
 		}
 	}
-	return each(resources, func(resource string) error { // brokers take only one at a time
-		return c.tell(true, done, protocol.CodeAuthDeleteACL, fields("subject", c.given["s"], "resource", resource), nil)
-	})
+	addrs, err := c.chosen(true)
+	return errors.Join(err, each(addrs, func(addr string) error {
+		return each(resources, func(resource string) error { // brokers take only one at a time
+			err := c.deleteEntry(addr, c.given["s"], resource)
+			if err == nil {
+				c.printf(done, addr)
+			}
+			return err
+		})
+	}))
+}
+
+// deleteEntry deletes the entry for a resource that is in force: the custom one, else the default one.
+// It looks for the entry first, because Java's brokers search only the policy that is named, and
+// report success if they find nothing. If that question is refused, the request decides.
+func (c *call) deleteEntry(addr, subject, resource string) error {
+	request := fields("subject", subject, "resource", resource)
+	if list, err := found[protocol.AclInfo](c, addr, protocol.CodeAuthGetACL, "subject", subject); err == nil {
+		kind, name, _ := strings.Cut(resource, ":")
+		policies := slices.DeleteFunc(list.Policies, func(p protocol.PolicyInfo) bool {
+			return !slices.ContainsFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool {
+				k, n, _ := strings.Cut(e.Resource, ":")
+				return strings.EqualFold(k, kind) && n == name
+			})
+		})
+		if len(policies) == 0 {
+			return fmt.Errorf("%s has no entry for %s in the access control list of %s", addr, resource, subject)
+		}
+		if len(policies) == 1 && policies[0].PolicyType != "" {
+			request.Set("policyType", policies[0].PolicyType)
+		}
+	}
+	_, err := c.ask(addr, protocol.CodeAuthDeleteACL, request, nil)
+	return err
 }
 
 const aclFormat = "%-16s  %-10s  %-22s  %-20s  %-24s  %-10s\n"

@@ -331,7 +331,7 @@ func TestChanges(t *testing.T) {
 	must(t, u.Create(protocol.UserInfo{Username: "a", Password: "1", UserType: "normal"}), u.Create(protocol.UserInfo{Username: "b", Password: "1", UserType: "SUPER"}),
 		u.Update(protocol.UserInfo{Username: "a", Password: "2"}),
 		u.Grant("User:a", policies("allow sub,PUB topic:T", "Allow Sub Group:g* 10.0.0.1")), u.Grant("User:a", policies("Deny All Topic:T", "default", "Allow Get *")),
-		u.Grant("User:b", policies("Allow Pub Topic:*")), u.Revoke("User:b", "", ""), u.Revoke("User:a", "Custom", "Group:g*"), u.Revoke("User:a", "", "Group:none"))
+		u.Grant("User:b", policies("Allow Pub Topic:*")), u.Revoke("User:b", "", ""), u.Revoke("User:a", "Custom", "Group:g*"))
 	want := []Account{
 		{protocol.UserInfo{Username: "a", Password: "2", UserType: "Normal", UserStatus: "enable"}, []protocol.PolicyInfo{
 			{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:T")}}, {PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Allow Get *")}},
@@ -355,7 +355,7 @@ func TestChanges(t *testing.T) {
 	if others, err := os.ReadDir(filepath.Dir(u.path)); err != nil || len(others) != 1 {
 		t.Errorf("files left over: %v, %v", others, err)
 	}
-	if lists := u.ACLs("r:a", "Topic"); len(lists) != 1 || len(lists[0].Policies) != 1 || len(u.ACLs("", "Group")) != 0 || len(u.ACLs("b", "")) != 0 {
+	if lists := u.ACLs("r:a", "Topic"); len(lists) != 1 || len(lists[0].Policies) != 1 || len(u.ACLs("", "Group")) != 0 || len(u.ACLs("b", "")) != 0 || len(u.ACLs("", "User")) != 0 {
 		t.Errorf("lists %+v", lists)
 	}
 	for want, err := range map[string]error{
@@ -382,7 +382,7 @@ func TestChanges(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	if must(t, u.Delete("a"), u.Delete("a")); u.Find("a") != nil {
+	if must(t, u.Delete("a")); u.Find("a") != nil {
 		t.Error("a is still there")
 	}
 	if user, err := NewUser(Account{UserInfo: protocol.UserInfo{Username: "a"}}); err == nil {

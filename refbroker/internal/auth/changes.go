@@ -58,15 +58,17 @@ func choose(word *string, next string, known ...string) error {
 	return nil
 }
 
-// Delete removes a user, if it exists, with its access control list.
+// Delete removes a user with its access control list. It fails if there is no such user.
 func (u *Users) Delete(name string) error {
 	if protocol.IsBlank(name) {
 		return refuse("username can not be blank")
 	}
-	if u.Find(name) == nil {
-		return nil
-	}
-	return u.change(name, func(*Account) (*Account, error) { return nil, nil })
+	return u.change(name, func(old *Account) (*Account, error) {
+		if old == nil {
+			return nil, refuse("The user is not exist")
+		}
+		return nil, nil
+	})
 }
 
 // subjectKey is the prefix of a user's name in the subject of a list.
@@ -103,7 +105,11 @@ func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 	}
 	all := slices.Clone(old)
 	for _, p := range more {
-		own := policyOf(&all, p.PolicyType)
+		policy := custom
+		if err := choose(&policy, p.PolicyType, custom, byDefault); err != nil {
+			return nil, err
+		}
+		own := policyOf(&all, policy)
 		own.Entries = slices.Clone(own.Entries)
 		for i := range p.Entries {
 			r, err := parseEntry(&p.Entries[i])
@@ -113,6 +119,10 @@ func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 			entry := r.entry(p.Entries[i])
 			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers leave unknown ones out, also of what is to be denied
 				return nil, refuse("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
+			}
+			// Java's brokers accept these, as a name that nothing has, or as a shorter prefix than was meant.
+			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
+				return nil, refuse("%s is no resource: want a name, or a prefix with one * at its end.", given)
 			}
 			if at := entryOf(own, entry.Resource); at >= 0 {
 				own.Entries[at] = entry
@@ -124,12 +134,8 @@ func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 	return all, nil
 }
 
-// policyOf finds or adds a policy. An unknown type counts as the first one.
-func policyOf(all *[]protocol.PolicyInfo, name string) *protocol.PolicyInfo {
-	of := custom
-	if strings.EqualFold(name, byDefault) {
-		of = byDefault
-	}
+// policyOf finds or adds the policy of a type, custom or byDefault.
+func policyOf(all *[]protocol.PolicyInfo, of string) *protocol.PolicyInfo {
 	for i := range *all {
 		if (*all)[i].PolicyType == of {
 			return &(*all)[i]
@@ -160,7 +166,9 @@ func (r *rule) entry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
 }
 
 // Revoke removes the list of a subject. With a resource, it removes only the entry for that
-// resource in a policy. A text that is no resource is refused: Java's brokers remove the list.
+// resource in a policy, and fails if there is none. Without a policy, as Java's mqadmin asks, that
+// is the entry in force: the custom one, else the default one. A text that is no resource is
+// refused: Java's brokers remove the list.
 func (u *Users) Revoke(subject, policy, resource string) error {
 	name, err := userOf(subject)
 	if err != nil {
@@ -181,14 +189,22 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 		if !ok {
 			return nil, refuse("%s is no resource such as Topic:a", resource)
 		}
-		old.Policies = slices.Clone(old.Policies)
-		p := policyOf(&old.Policies, policy)
-		if at := entryOf(p, r.resource()); at >= 0 {
-			p.Entries = slices.Delete(slices.Clone(p.Entries), at, at+1)
-		}
-		old.Policies = slices.DeleteFunc(old.Policies, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
-		return old, nil
+		old.Policies, err = without(old.Policies, policy, r.resource())
+		return old, err
 	})
+}
+
+// without returns a list without the entry for a resource, see Revoke. It does not change its argument.
+func without(old []protocol.PolicyInfo, policy, resource string) ([]protocol.PolicyInfo, error) {
+	all := slices.Clone(old)
+	for _, of := range []string{custom, byDefault} {
+		p := policyOf(&all, of)
+		if at := entryOf(p, resource); at >= 0 && (isBlank(policy) || strings.EqualFold(policy, of)) {
+			p.Entries = slices.Delete(slices.Clone(p.Entries), at, at+1)
+			return slices.DeleteFunc(all, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 }), nil
+		}
+	}
+	return nil, refuse("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
 }
 
 // ACL returns the list of a subject, or nil if it has none.
@@ -208,8 +224,7 @@ func (u *Users) ACL(subject string) (*protocol.AclInfo, error) {
 }
 
 // ACLs returns the lists of all subjects that contain the text subject. Of each list it
-// returns the entries whose resource contains the text resource, or all entries if the
-// subject contains that text too.
+// returns the entries whose resource contains the text resource.
 func (u *Users) ACLs(subject, resource string) []protocol.AclInfo {
 	var all []protocol.AclInfo
 	for _, user := range u.List("") {
@@ -219,9 +234,7 @@ func (u *Users) ACLs(subject, resource string) []protocol.AclInfo {
 		}
 		list := protocol.AclInfo{Subject: key}
 		for _, p := range user.Policies {
-			if !strings.Contains(key, resource) {
-				p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) })
-			}
+			p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) })
 			if len(p.Entries) > 0 {
 				list.Policies = append(list.Policies, p)
 			}

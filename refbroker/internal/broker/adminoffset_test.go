@@ -222,7 +222,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	check("a topic that is pulled", fields("consumerGroup", "g", "topic", "Pulled"), "Pulled")
 	check("a list", fields("consumerGroup", "g", "topicList", "Left;Heard"), "Heard", "Left")
 	for offline, want := range map[string]int64{"false": -1, "true": 1} {
-		p.ok(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
+		p.call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
 		if at := p.b.offsets.query(offsetKey{"Left", offline}, 0); at != want {
 			t.Errorf("offset of a topic that was left, copied with offline=%s: %d, want %d", offline, at, want)
 		}
@@ -345,7 +345,7 @@ func TestNotBuilt(t *testing.T) {
 		wantBody   string
 	}{
 		{code: protocol.CodeGetColdDataFlowCtrInfo, wantBody: cold("{}")},
-		{code: protocol.CodeUpdateColdDataFlowCtrConfig, body: "g=1000\nh=many\n"},
+		{code: protocol.CodeUpdateColdDataFlowCtrConfig, body: "g=1000\n"},
 		{code: protocol.CodeGetColdDataFlowCtrInfo, wantBody: cold(`{"g":1000}`)},
 		{code: protocol.CodeRemoveColdDataFlowCtrConfig, body: "g"},
 		{code: protocol.CodeGetColdDataFlowCtrInfo, wantBody: cold("{}")},

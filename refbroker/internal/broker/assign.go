@@ -79,6 +79,10 @@ func (b *Broker) setRequestMode(r *remoting.Request) {
 		r.Error(protocol.RespNoPermission, "retry topic is not allowed to set mode")
 		return
 	}
+	if mode.Mode != modePull && mode.Mode != modePop {
+		r.Error(protocol.RespInvalidParameter, "the mode is neither PULL nor POP")
+		return
+	}
 	if err := b.modes.set(mode); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return

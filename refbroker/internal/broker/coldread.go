@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -209,24 +210,26 @@ func (c *coldReads) trend(cfg *Config) float64 {
 	return 0.5*last + 0.3*sum + 0.2*(last-before)
 }
 
-// limitColdReads handles UPDATE_COLD_DATA_FLOW_CTR_CONFIG, whose body has lines group=bytes. As in
-// Java, other lines are ignored.
+// limitColdReads handles UPDATE_COLD_DATA_FLOW_CTR_CONFIG, whose body has lines group=bytes. If a
+// limit is not a number, none is set.
 func (c *coldReads) limitColdReads(r *remoting.Request) {
 	p, err := conf.Parse("request of "+r.Conn.Remote().String(), r.Body)
 	if err != nil {
 		r.Error(protocol.RespSystemError, "string2Properties error")
 		return
 	}
+	limits := map[string]int64{}
+	for _, e := range p.Entries {
+		if limits[e.Key], err = strconv.ParseInt(e.Value, 10, 64); err != nil {
+			r.Error(protocol.RespInvalidParameter, fmt.Sprintf("the limit of group %s is %q, want a number of bytes", e.Key, e.Value))
+			return
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, e := range p.Entries {
-		limit, err := strconv.ParseInt(e.Value, 10, 64)
-		if err != nil {
-			c.log.Warn("limit of cold reads is not a number", "group", e.Key, "limit", e.Value)
-			continue
-		}
-		c.limits[e.Key] = limit
-		delete(c.adapted, e.Key)
+	for group, limit := range limits {
+		c.limits[group] = limit
+		delete(c.adapted, group)
 	}
 	r.Reply(r.Response())
 }
@@ -235,6 +238,10 @@ func (c *coldReads) limitColdReads(r *remoting.Request) {
 func (c *coldReads) unlimitColdReads(r *remoting.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if _, ok := c.limits[string(r.Body)]; !ok {
+		r.Error(protocol.RespQueryNotFound, fmt.Sprintf("group %.255s has no limit of cold reads", r.Body))
+		return
+	}
 	delete(c.limits, string(r.Body))
 	r.Reply(r.Response())
 }

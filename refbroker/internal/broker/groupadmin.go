@@ -38,6 +38,10 @@ func (ad *administration) storeGroups(r *remoting.Request, all ...protocol.Subsc
 			r.Error(protocol.RespSystemError, remark)
 			return
 		}
+		if lightGroup(all[i].GroupName, ad.config()) != nil {
+			r.Error(protocol.RespInvalidParameter, "the group["+all[i].GroupName+"] is of a light message queue, and has no settings")
+			return
+		}
 	}
 	ad.groups.update(all...)
 	r.Reply(r.Response())

@@ -208,16 +208,17 @@ func (o *offsets) committedOf(k offsetKey) map[int32]int64 {
 	return maps.Clone(o.committed[k])
 }
 
-// copyTo copies the offsets of the group from for a topic to the group to.
-func (o *offsets) copyTo(topic, from, to string) {
+// copyTo copies the offsets of the group from for a topic to the group to, and reports whether there were any.
+func (o *offsets) copyTo(topic, from, to string) (copied bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	queues, ok := o.committed[offsetKey{topic, from}]
 	if !ok {
-		return
+		return false
 	}
 	o.committed[offsetKey{topic, to}.clone()] = maps.Clone(queues)
 	o.dirty = true
+	return true
 }
 
 // drop removes the offsets that match.

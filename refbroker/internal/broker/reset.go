@@ -74,6 +74,8 @@ func (ad *administration) resetTable(q *resetQuery) (map[int32]int64, int32, str
 	if q.queue >= 0 {
 		least, most := ad.store.MinOffset(q.k.topic, q.queue), ad.store.MaxOffset(q.k.topic, q.queue)
 		switch {
+		case q.queue >= t.ReadQueueNums && most == 0:
+			return nil, protocol.RespSystemError, fmt.Sprintf("Topic %s has no queue %d", q.k.topic, q.queue)
 		case q.offset == -1:
 			table[q.queue] = ad.offsetAt(q.k.topic, q.queue, q.time)
 		case q.offset < least || q.offset > most+1:
@@ -158,10 +160,15 @@ func (ad *administration) cloneOffset(r *remoting.Request) {
 			topics = append(topics, name)
 		}
 	}
+	copied := false
 	for _, name := range topics {
 		if ad.topics.get(name) != nil && (offline || ad.clients.mayConsume(offsetKey{name, from})) {
-			ad.offsets.copyTo(name, from, to)
+			copied = ad.offsets.copyTo(name, from, to) || copied
 		}
+	}
+	if !copied {
+		r.Error(protocol.RespQueryNotFound, "Group "+from+" has no offsets to clone")
+		return
 	}
 	r.Reply(r.Response())
 }

@@ -220,7 +220,9 @@ func TestPopFromDeleted(t *testing.T) {
 	deleted := make(chan struct{})
 	go func() {
 		defer close(deleted)
-		p.b.admin.dropTopic("T")
+		if err := p.b.admin.dropTopic("T"); err != nil {
+			t.Error(err)
+		}
 	}()
 	eventually(t, "the topic gone", func() bool { return p.b.popping.pops.find(k) == nil })
 	p.b.offsets.commit(k.offsetKey, 0, 7)

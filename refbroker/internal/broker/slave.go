@@ -103,9 +103,11 @@ func (u *upstream) resetMasterFlushed(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	if u.isSlave() {
-		u.leader.flushed.Store(at)
+	if !u.isSlave() {
+		r.Error(protocol.RespSystemError, "this broker is a master; only slaves keep a master flush offset")
+		return
 	}
+	u.leader.flushed.Store(at)
 	r.Reply(r.Response())
 }
 

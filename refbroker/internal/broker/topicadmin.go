@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -64,6 +65,9 @@ func (ad *administration) checkTopic(c *protocol.TopicConfig) (int32, string) {
 	}
 	if ad.config().ValidateSystemTopic && ad.topics.isSystem(c.TopicName) {
 		return protocol.RespInvalidParameter, "The topic[" + c.TopicName + "] is conflict with system topic."
+	}
+	if lightTopic(c.TopicName, ad.config()) != nil {
+		return protocol.RespInvalidParameter, "the topic[" + c.TopicName + "] is a light message queue, which has no settings"
 	}
 	if c.ReadQueueNums < 0 || c.WriteQueueNums < 0 || c.Perm < 0 {
 		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] has a negative setting: %s", c.TopicName, describeTopic(c))
@@ -172,7 +176,8 @@ func (ad *administration) updateTopicList(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// deleteTopic handles DELETE_TOPIC_IN_BROKER.
+// deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's
+// mqadmin sends it to all masters of a cluster and stops at the first error. So does deleteGroup.
 func (ad *administration) deleteTopic(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
 	name := f.StringOr("topic", "")
@@ -196,17 +201,22 @@ func (ad *administration) deleteTopic(r *remoting.Request) {
 			}
 		}
 	}
+	var failed error
 	for _, n := range names {
-		ad.dropTopic(n)
+		failed = errors.Join(failed, ad.dropTopic(n))
+	}
+	if failed != nil {
+		r.Error(protocol.RespSystemError, "the topic is deleted, but its queues are not: "+failed.Error())
+		return
 	}
 	ad.log.Info("topic deleted", "topic", name, "by", r.Conn.Remote())
 	r.Reply(r.Response())
 }
 
 // dropTopic deletes a topic with its queues and offsets.
-func (ad *administration) dropTopic(name string) {
+func (ad *administration) dropTopic(name string) error {
 	if !ad.topics.remove(name) {
-		return
+		return nil
 	}
 	ad.popping.pops.drop(func(k offsetKey) bool { return k.topic == name })
 	var online []string
@@ -218,9 +228,7 @@ func (ad *administration) dropTopic(name string) {
 	if ad.config().AutoDeleteUnusedStats {
 		ad.stats.drop(func(k offsetKey) bool { return k.topic == name })
 	}
-	if err := ad.store.DeleteTopic(name); err != nil {
-		ad.log.Error("queues of a deleted topic cannot be deleted", "topic", name, "err", err)
-	}
+	return ad.store.DeleteTopic(name)
 }
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.

@@ -55,7 +55,7 @@ func (l *Live[T]) Get() *T { return l.current.Load() }
 
 // Update changes the settings in p. If one of them is in blacklist, it changes nothing and
 // returns ErrBlacklisted. If a value cannot be read or Check fails, it changes nothing and returns
-// that error. It ignores unknown keys, and returns them as problems.
+// that error. It ignores unknown keys, and returns them as problems; if all are unknown, that is an error.
 func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) {
 	for _, e := range p.Entries {
 		if slices.Contains(blacklist, e.Key) {
@@ -85,6 +85,9 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) 
 			continue
 		}
 		problems = append(problems, problem)
+	}
+	if len(problems) > 0 && len(problems) == len(p.Entries) {
+		return nil, fmt.Errorf("%s: %s", problems[0].Key, unknownKey)
 	}
 	for _, e := range p.Entries {
 		if !refused[e.Key] {

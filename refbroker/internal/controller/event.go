@@ -175,6 +175,9 @@ func (c *clean) on(s *set) (*set, verdict) {
 		}
 		return nil, fine
 	}
+	if !slices.ContainsFunc(c.IDs, func(id int64) bool { _, known := s.Replicas[id]; return known }) {
+		return s, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "no replica has broker id %d", c.IDs[0])
+	}
 	for _, id := range c.IDs {
 		if slices.Contains(c.Alive, id) && !c.Living {
 			return s, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still alive", id)

@@ -101,6 +101,7 @@ func TestEvents(t *testing.T) {
 		{"clean all with a master", three(), event{Clean: &clean{}}, nil, 2009},
 		{"clean all without one", with(masterless), event{Clean: &clean{}}, gone, 0},
 		{"clean all though they live", three(), event{Clean: &clean{Living: true, Alive: []int64{1, 2, 3}}}, gone, 0},
+		{"clean an unknown one", three(), event{Clean: &clean{IDs: []int64{9}}}, nil, 2009},
 		{"clean one that lives", three(), event{Clean: &clean{IDs: []int64{3}, Alive: []int64{3}}}, nil, 2009},
 		{"clean one though it lives", three(), event{Clean: &clean{IDs: []int64{3}, Living: true, Alive: []int64{1, 2, 3}}},
 			with(func(s *set) { delete(s.Replicas, 3) }), 0},
