@@ -108,7 +108,7 @@ func verdicts(t *testing.T, addr string) []string {
 	} {
 		var who *protocol.Credentials
 		if q.user != "" {
-			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret}
+			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"} // Java has to accept bound signatures
 		}
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: patience, Credentials: who})
 		answer, err := client.Invoke(t.Context(), addr, q.cmd)
