@@ -199,7 +199,7 @@ func without(old []protocol.PolicyInfo, policy, resource string) ([]protocol.Pol
 	all := slices.Clone(old)
 	for _, of := range []string{custom, byDefault} {
 		p := policyOf(&all, of)
-		if at := entryOf(p, resource); at >= 0 && (isBlank(policy) || strings.EqualFold(policy, of)) {
+		if at := entryOf(p, resource); at >= 0 && (protocol.IsBlank(policy) || strings.EqualFold(policy, of)) {
 			p.Entries = slices.Delete(slices.Clone(p.Entries), at, at+1)
 			return slices.DeleteFunc(all, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 }), nil
 		}
