@@ -179,6 +179,17 @@ func TestFound(t *testing.T) {
 	}
 }
 
+// TestFoundInSharedRetryTopic: a message of group a_b and topic c does not pass for one of group a and topic b_c.
+func TestFoundInSharedRetryTopic(t *testing.T) {
+	t.Parallel()
+	m := protocol.Message{Topic: "%RETRY%a_b_c", Properties: "1ST_POP_TIME\x011\x02ORIGIN_GROUP\x01a_b"}
+	for group, want := range map[string]string{"a_b": "Topic:c", "a": "Group:a_b_c"} {
+		if n := Found(&m, group); n.resource() != want {
+			t.Errorf("group %s needs %s, want %s", group, n.resource(), want)
+		}
+	}
+}
+
 // TestRefusals: each refusal is logged once a minute, with the number of those that
 // were not logged.
 func TestRefusals(t *testing.T) {

@@ -28,7 +28,8 @@ func Find(topic string) Need { return about(topicKind, topic, actPub|actSub) }
 // Found returns the permission for reading a message that was looked up in the log: the
 // right to read its real topic. group is the group for which the user asks, if any.
 func Found(m *protocol.Message, group string) Need {
-	if _, popped := protocol.Property(m.Properties, protocol.PropFirstPopTime); popped {
+	owner, owned := protocol.Property(m.Properties, protocol.PropOriginGroup) // groups may share a POP retry topic
+	if _, popped := protocol.Property(m.Properties, protocol.PropFirstPopTime); popped && (!owned || owner == group) {
 		return aboutPopped(realTopic(m), actSub|actGet, group)
 	}
 	return about(topicKind, realTopic(m), actSub|actGet)
