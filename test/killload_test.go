@@ -352,5 +352,5 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 
 // bad reports whether the ledger has found a mistake of the broker.
 func (c *killCheck) bad(l *results.Ledger) bool {
-	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || l.Acked == 0 || l.Sent != l.Acked+l.Failed+l.Unknown
+	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 || l.Sent != l.Acked+l.Failed+l.Unknown
 }
