@@ -12,11 +12,13 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/remoting"
 )
@@ -48,6 +50,9 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		endings = append(endings, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, endings...)
+	var heap sync.WaitGroup
+	heap.Go(func() { budget.ManageHeap(ctx) })
+	defer heap.Wait()
 	defer stop()
 	root := newRoot()
 	root.SetArgs(longFlags(args))

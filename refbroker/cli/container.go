@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/refbroker/internal/broker"
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
@@ -33,12 +34,13 @@ type containerConfig struct {
 	ListenPort        int    `conf:"listenPort" important:"true"`
 	MaxIdle           int    `conf:"serverChannelMaxIdleTimeSeconds"`
 	remoting.TLSSettings
+	Memory budget.Settings // of the container's own port; each broker has its own
 }
 
 func defaultContainerConfig() containerConfig {
 	return containerConfig{
 		NamesrvAddr: conf.NameServers(), ConfigBlackList: "configBlackList;brokerConfigPaths",
-		BindAddress: "0.0.0.0", ListenPort: 10811, MaxIdle: 120, TLSSettings: remoting.DefaultTLSSettings(),
+		BindAddress: "0.0.0.0", ListenPort: 10811, MaxIdle: 120, TLSSettings: remoting.DefaultTLSSettings(), Memory: budget.DefaultSettings(),
 	}
 }
 
@@ -139,8 +141,8 @@ func (i brokerIdentity) String() string { return fmt.Sprintf("%s:%s:%d", i.clust
 
 // startContainer starts a container without brokers. When ctx ends, it recovers no more stores.
 func startContainer(ctx context.Context, cfg containerConfig, file *conf.Properties, path string, log *slog.Logger) (*container, error) {
-	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle)}
-	if err := cfg.TLSSettings.Set(&options); err != nil {
+	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
+	if err := errors.Join(cfg.TLSSettings.Set(&options), cfg.Memory.Check()); err != nil {
 		return nil, usagef("%w", err)
 	}
 	c := &container{running: ctx, live: conf.NewLive(&cfg, file), path: path, log: log, began: time.Now(), brokers: map[brokerIdentity]*broker.Broker{}}

@@ -44,7 +44,9 @@ type plainQueue MessageQueue
 func (q MessageQueue) MarshalText() ([]byte, error) { return AppendJSON(nil, plainQueue(q)), nil }
 
 // UnmarshalText reads a queue that is a key of a map.
-func (q *MessageQueue) UnmarshalText(text []byte) error { return Unmarshal(text, (*plainQueue)(q)) }
+func (q *MessageQueue) UnmarshalText(text []byte) error {
+	return UnmarshalRequest(text, (*plainQueue)(q))
+}
 
 // MarshalJSON writes a queue that is a value.
 func (q MessageQueue) MarshalJSON() ([]byte, error) { return AppendJSON(nil, plainQueue(q)), nil }

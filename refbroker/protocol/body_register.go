@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strconv"
 	"strings"
 )
@@ -65,7 +66,7 @@ var ErrBadRegistration = errors.New("bad registration body")
 // DecodeRegisterBrokerBody reads either form. The first byte tells which it is, because
 // brokers of 5.3 send compressed bodies that they call uncompressed. version is that of
 // the request: before 3.0.11 the body is only the table of topics, and the list of filter
-// servers is nil. A body that inflates to more than 32 MiB is refused.
+// servers is nil. A body that would take too much memory is refused with ErrExpands.
 func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, error) {
 	b := &RegisterBrokerBody{FilterServerList: []string{}}
 	var err error
@@ -74,11 +75,11 @@ func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, 
 		return b, nil
 	case version < version3011:
 		b.FilterServerList = nil
-		err = Unmarshal(body, &b.TopicConfigs)
+		err = UnmarshalRequest(body, &b.TopicConfigs)
 	case body[0] == zlibMark:
 		err = b.inflate(body, version)
 	default:
-		err = Unmarshal(body, b)
+		err = UnmarshalRequest(body, b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadRegistration, err)
@@ -86,37 +87,61 @@ func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, 
 	return b, nil
 }
 
+// inflatedSize returns the length of a compressed registration, without keeping what it inflates to.
+func inflatedSize(body []byte) (int, error) {
+	z, err := zlib.NewReader(bytes.NewReader(body))
+	if err != nil {
+		return 0, err
+	}
+	n, err := io.Copy(io.Discard, io.LimitReader(z, maxRegistration+1))
+	if err != nil {
+		return 0, err
+	}
+	if n > maxRegistration {
+		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", ErrExpands, maxRegistration)
+	}
+	return int(n), nil
+}
+
+// registrationLimit is DecodedLimit for the inflated form, which is denser than JSON. It allows
+// some 160,000 topics with attributes.
+func registrationLimit(size int) int64 { return min(32<<10+12*int64(size), 48<<20) }
+
 func (b *RegisterBrokerBody) inflate(body []byte, version int32) error {
+	size, err := inflatedSize(body)
+	if err != nil {
+		return err
+	}
 	z, err := zlib.NewReader(bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	text, err := io.ReadAll(io.LimitReader(z, maxRegistration+1))
-	if err != nil {
+	text := make([]byte, size)
+	if _, err := io.ReadFull(z, text); err != nil {
 		return err
-	}
-	if len(text) > maxRegistration {
-		return fmt.Errorf("more than %d bytes", maxRegistration)
 	}
 	return b.decodeParts(text, version)
 }
 
 // decodeParts reads the inflated form.
 func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
+	left := allowance(registrationLimit(len(text)))
+	topicCost := elementCost(reflect.TypeOf(b.TopicConfigs.TopicConfigTable))
+	mappingCost := elementCost(reflect.TypeOf(b.TopicConfigs.TopicQueueMappingInfoMap))
 	part, text, ok := cutSized(text, 4)
 	if !ok {
 		return errors.New("data version cut short")
 	}
-	if err := Unmarshal(part, &b.TopicConfigs.DataVersion); err != nil {
+	if err := unmarshal(part, &b.TopicConfigs.DataVersion, &left); err != nil {
 		return err
 	}
 	b.TopicConfigs.TopicConfigTable = map[string]TopicConfig{}
 	text, err := eachPart(text, "topics", func(part []byte) error {
-		c, err := parseTopicText(string(part))
+		c, err := parseTopicText(string(part), &left)
 		if c.TopicName != "" {
 			b.TopicConfigs.TopicConfigTable[c.TopicName] = c
 		}
-		return err
+		return errors.Join(err, left.take(topicCost))
 	})
 	if err != nil {
 		return err
@@ -125,15 +150,15 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 	if !ok {
 		return errors.New("filter servers cut short")
 	}
-	if err := Unmarshal(part, &b.FilterServerList); err != nil || version < version500 {
+	if err := unmarshal(part, &b.FilterServerList, &left); err != nil || version < version500 {
 		return err
 	}
 	b.TopicConfigs.TopicQueueMappingInfoMap = map[string]TopicQueueMappingInfo{}
 	_, err = eachPart(text, "mappings", func(part []byte) error {
 		var info TopicQueueMappingInfo
-		err := Unmarshal(part, &info)
+		err := unmarshal(part, &info, &left)
 		b.TopicConfigs.TopicQueueMappingInfoMap[info.Topic] = info
-		return err
+		return errors.Join(err, left.take(mappingCost))
 	})
 	return err
 }
@@ -160,7 +185,7 @@ func eachPart(text []byte, what string, f func(part []byte) error) ([]byte, erro
 
 // parseTopicText reads "name read write perm filterType attributes". Attributes that
 // cannot be read are ignored. If the text has fewer than five words, the topic has no name.
-func parseTopicText(text string) (TopicConfig, error) {
+func parseTopicText(text string, left *allowance) (TopicConfig, error) {
 	c := NewTopicConfig("")
 	parts := strings.SplitN(text, " ", topicTextParts)
 	if len(parts) < topicTextParts-1 {
@@ -170,7 +195,7 @@ func parseTopicText(text string) (TopicConfig, error) {
 	for i := range numbers {
 		n, err := strconv.ParseInt(parts[1+i], 10, 32)
 		if err != nil {
-			return c, fmt.Errorf("topic %q: %w", text, err)
+			return c, fmt.Errorf("topic %.300q: %w", text, err)
 		}
 		numbers[i] = int32(n)
 	}
@@ -178,7 +203,7 @@ func parseTopicText(text string) (TopicConfig, error) {
 	c.ReadQueueNums, c.WriteQueueNums, c.Perm = numbers[0], numbers[1], numbers[2]
 	if len(parts) == topicTextParts {
 		attributes := map[string]string{}
-		if Unmarshal([]byte(parts[5]), &attributes) == nil && attributes != nil {
+		if unmarshal([]byte(parts[5]), &attributes, left) == nil && attributes != nil {
 			c.Attributes = attributes
 		}
 	}

@@ -225,22 +225,22 @@ func TestRegistrationForms(t *testing.T) {
 
 func TestTopicText(t *testing.T) {
 	t.Parallel()
-	got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a": "b c"}`)
+	got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a": "b c"}`, nil)
 	want := NewTopicConfig("T")
 	want.ReadQueueNums, want.WriteQueueNums, want.TopicFilterType, want.Attributes = 8, 4, MultiTag, map[string]string{"a": "b c"}
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Error(diff, err)
 	}
-	if got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a`); err != nil || len(got.Attributes) != 0 {
+	if got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a`, nil); err != nil || len(got.Attributes) != 0 {
 		t.Errorf("attributes that cannot be read: %v, %v", got, err)
 	}
 	for _, short := range []string{"", "T 8 4 6"} {
-		if got, err := parseTopicText(short); err != nil || got.TopicName != "" {
+		if got, err := parseTopicText(short, nil); err != nil || got.TopicName != "" {
 			t.Errorf("%q: %v, %v", short, got, err)
 		}
 	}
 	for _, bad := range []string{"T x 4 6 SINGLE_TAG", "T 8 99999999999 6 SINGLE_TAG"} {
-		if _, err := parseTopicText(bad); err == nil {
+		if _, err := parseTopicText(bad, nil); err == nil {
 			t.Errorf("%q was read", bad)
 		}
 	}

@@ -10,6 +10,7 @@
 //     and DecodeHeader.
 //   - JSON bodies: the structs are in the body_*.go files. Unmarshal and Marshal read
 //     and write them. LenientJSON turns the output of fastjson into standard JSON.
+//     UnmarshalRequest also limits the memory that a body may decode to.
 //   - Messages: DecodeMessage and AppendMessage; batches: DecodeBatch and
 //     AppendBatchItem; properties: Property, AppendProperty and others.
 //

@@ -23,22 +23,53 @@ const (
 // becomes {"{\"queueId\":1}":5}. A {"$ref":"$.path"} is replaced by the value at that
 // path, or by null if there is none. Single quotes, extra commas, raw control characters
 // and comments are corrected. Errors wrap ErrBadJSON. src is not changed.
-func LenientJSON(src []byte) ([]byte, error) { return lenientJSON(src, target{}) }
+func LenientJSON(src []byte) ([]byte, error) { return lenientJSON(src, target{}, nil) }
 
-// lenientJSON is LenientJSON, and also converts the values to the types of a target.
-func lenientJSON(src []byte, to target) ([]byte, error) {
-	l := lenient{src: src, out: make([]byte, 0, len(src)+len(src)/8)}
+// lenientJSON is LenientJSON, and also converts the values to the types of a target. It takes
+// the memory that decoding the result will need from left.
+func lenientJSON(src []byte, to target, left *allowance) ([]byte, error) {
+	l := lenient{src: src, left: left}
+	if err := l.convert(to); err != nil || !l.refs {
+		return l.out, err
+	}
+	if err := left.take(genericCost * l.values); err != nil {
+		return nil, err
+	}
+	limit := max(1<<20, 16*len(l.out))
+	if left != nil {
+		limit = min(limit, len(l.out)+int(*left)/2)
+	}
+	resolved, err := resolveRefs(l.out, limit)
+	if err != nil || left == nil {
+		return resolved, err
+	}
+	counted := lenient{src: resolved, left: left} // a reference may stand for a long list
+	return resolved, counted.convert(to)
+}
+
+// convert converts all of src.
+func (l *lenient) convert(to target) error {
+	l.out = make([]byte, 0, len(l.src)+len(l.src)/8)
 	l.value(0, to)
 	if l.err == nil && l.peek() != 0 {
 		l.fail("more follows the value")
 	}
 	if l.err != nil {
-		return nil, fmt.Errorf("%w: %w at byte %d of %d", ErrBadJSON, l.err, l.i, len(src))
+		l.out = nil
+		return fmt.Errorf("%w: %w at byte %d of %d", ErrBadJSON, l.err, l.i, len(l.src))
 	}
-	if l.refs {
-		return resolveRefs(l.out)
+	return nil
+}
+
+// take counts n bytes of decoded memory. Escapes that make out longer than src count too.
+func (l *lenient) take(n int64) {
+	if grown := len(l.out) - l.i - l.i/8; grown > l.grown {
+		n += int64(grown - l.grown)
+		l.grown = grown
 	}
-	return l.out, nil
+	if err := l.left.take(n); err != nil && l.err == nil {
+		l.err, l.i = err, len(l.src)
+	}
 }
 
 // lenient converts src into out.
@@ -49,6 +80,10 @@ type lenient struct {
 	refs bool // a $ref was seen
 	keys int  // objects that are keys around this place
 	err  error
+
+	left   *allowance
+	grown  int   // bytes of out that were taken from left
+	values int64 // how many units of genericCost the tree takes that resolveRefs builds
 }
 
 func (l *lenient) fail(what string) {
@@ -96,13 +131,14 @@ func (l *lenient) skipComment() bool {
 
 func (l *lenient) value(depth int, to target) {
 	start := len(l.out)
+	l.values++
 	switch c := l.peek(); {
 	case depth > maxDepth:
 		l.fail("nested too deep")
 	case c == '{':
 		l.object(depth, to)
 	case c == '[':
-		l.array(depth, to.element())
+		l.array(depth, to)
 	case c == '"' || c == '\'':
 		l.string()
 	case c == 0:
@@ -117,9 +153,13 @@ func (l *lenient) value(depth int, to target) {
 
 func (l *lenient) object(depth int, to target) {
 	l.i++
-	element := to.element()
+	element, cost := to.element(), elementCost(to.t)
 	l.out = append(l.out, '{')
-	for more := false; l.next('}', &more); {
+	for more, first := false, true; l.next('}', &more); first = false {
+		if l.take(cost); first { // a map allocates eight entries at once
+			l.values += 5
+			l.take(4 * cost)
+		}
 		start := len(l.out)
 		l.key(depth)
 		if to.kind() == reflect.Struct {
@@ -150,10 +190,12 @@ func (l *lenient) member(start int, t reflect.Type) target {
 	return m.to
 }
 
-func (l *lenient) array(depth int, element target) {
+func (l *lenient) array(depth int, to target) {
 	l.i++
+	element, cost := to.element(), elementCost(to.t)
 	l.out = append(l.out, '[')
 	for more := false; l.next(']', &more); {
+		l.take(cost)
 		l.value(depth+1, element)
 	}
 	l.out = append(l.out, ']')
@@ -194,7 +236,23 @@ func (l *lenient) key(depth int) {
 	case '{', '[':
 		l.objectKey(depth)
 	default:
-		l.out = appendJSONString(l.out, l.token())
+		l.quote(l.token())
+	}
+}
+
+// quote appends text as a string, after it has counted the escapes that this takes.
+func (l *lenient) quote(text []byte) {
+	escapes := 0
+	for _, c := range text {
+		if c < ' ' {
+			escapes += 5
+		} else if mustEscape[c] {
+			escapes++
+		}
+	}
+	l.grown += escapes
+	if l.take(int64(escapes)); l.err == nil {
+		l.out = appendJSONString(l.out, text)
 	}
 }
 
@@ -207,7 +265,8 @@ func (l *lenient) objectKey(depth int) {
 	start := len(l.out)
 	if l.value(depth+1, target{}); l.err == nil {
 		text := bytes.Clone(l.out[start:])
-		l.out = appendJSONString(l.out[:start], text)
+		l.out = l.out[:start]
+		l.quote(text)
 	}
 	l.keys--
 }
@@ -252,6 +311,7 @@ func (l *lenient) string() {
 		case mustEscape[c]:
 			l.out = appendEscape(l.out, c)
 			l.i++
+			l.take(0)
 		default:
 			l.out = append(l.out, c)
 			l.i++
@@ -281,15 +341,15 @@ func (l *lenient) escape() {
 	}
 }
 
-// resolveRefs replaces the references of standard JSON.
-func resolveRefs(src []byte) ([]byte, error) {
+// resolveRefs replaces the references of standard JSON. The result has about limit bytes at most.
+func resolveRefs(src []byte, limit int) ([]byte, error) {
 	d := json.NewDecoder(bytes.NewReader(src))
 	d.UseNumber()
 	var root any
 	if err := d.Decode(&root); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadJSON, err)
 	}
-	r := refWriter{root: root, limit: max(1<<20, 16*len(src))}
+	r := refWriter{root: root, limit: limit}
 	if err := r.write(root, 0); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadJSON, err)
 	}

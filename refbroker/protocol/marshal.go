@@ -41,8 +41,12 @@ func AppendJSON(dst []byte, v any) []byte {
 // accepts: clients in C++ and Python write enums as numbers, and some numbers as text.
 // It knows two more tags: enum:"A,B" lists the names of an enum in Java's order, and
 // also:"name" is another name of a member. Errors wrap ErrBadJSON.
-func Unmarshal(body []byte, v any) error {
-	standard, err := lenientJSON(body, targetOf(reflect.TypeOf(v), nil))
+//
+// Unmarshal is for files and for the responses of nodes. See UnmarshalRequest.
+func Unmarshal(body []byte, v any) error { return unmarshal(body, v, nil) }
+
+func unmarshal(body []byte, v any, left *allowance) error {
+	standard, err := lenientJSON(body, targetOf(reflect.TypeOf(v), nil), left)
 	if err != nil {
 		return fmt.Errorf("read %T: %w", v, err)
 	}

@@ -167,7 +167,9 @@ func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
 	if c.encoding != nil {
 		out.Encoding = *c.encoding
 	}
-	return c.output.append(&out, nil, nil)
+	err := c.output.append(&out, part{})
+	c.settleOutput()
+	return err
 }
 
 // language is the language that commands name as their sender's. It is not GO, because
@@ -205,7 +207,7 @@ const mostAnswers = 16
 // answer keeps a response until up to mostAnswers are read, and then delivers them
 // together: finding their calls takes the lock that senders need too.
 func (c *Conn) answer(r *Request) {
-	if c.answers = append(c.answers, reply{Request: r}); len(c.answers) == mostAnswers {
+	if c.answers = append(c.answers, reply{Request: r}); len(c.answers) == mostAnswers || r.class < 0 {
 		c.deliver()
 	}
 }
@@ -226,6 +228,7 @@ func (c *Conn) deliver() {
 		if a.call.done != nil { // else it came too late
 			a.call.done(&a.Command, nil)
 		}
+		c.release(a.cost)
 		if !a.call.keep {
 			a.recycle()
 		}

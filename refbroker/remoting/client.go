@@ -198,12 +198,13 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 // goroutine, which calls dialled with the outcome.
 func (cl *Client) begin(addr string, dialled func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, limits{
-		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight,
+		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
 	})
 	c.encoding, c.target, c.signer = &cl.opts.Encoding, addr, cl.opts.Credentials
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.closed {
+		c.Close()
 		return nil, fmt.Errorf("%s: client: %w", addr, ErrClosed)
 	}
 	cl.conns[c] = struct{}{}

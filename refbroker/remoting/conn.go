@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -41,6 +42,11 @@ type Conn struct {
 	seen    int64        // time of the last sweep that found it active; only for the sweeper
 	done    chan struct{}
 
+	account *budget.Account // nil: no budget
+	queued  atomic.Int64    // requests that wait in pools, see queueWeight
+	paused  atomic.Bool     // the reader waits for resume, see overShare
+	resume  chan struct{}
+
 	mu      sync.Mutex
 	output  output
 	calls   calls
@@ -65,7 +71,8 @@ type limits struct {
 	pause    int64 // pending output at which reading pauses; 0: never
 	pending  int64 // pending output that is too much
 	inFlight int
-	blocking bool // the reader may block in a write
+	blocking bool           // the reader may block in a write
+	budget   *budget.Budget // nil: none
 }
 
 var (
@@ -75,7 +82,8 @@ var (
 )
 
 func newConn(log *slog.Logger, routes *routes, l limits) *Conn {
-	c := &Conn{log: log, routes: routes, limits: l, done: make(chan struct{})}
+	c := &Conn{log: log, routes: routes, limits: l, done: make(chan struct{}), resume: make(chan struct{}, 1)}
+	c.output.keep = minKeepBuffer
 	c.frames.limit, c.output.limit = l.frame, l.frame
 	c.output.space.L = &c.mu
 	c.output.wake = make(chan struct{}, 1)
@@ -83,6 +91,10 @@ func newConn(log *slog.Logger, routes *routes, l limits) *Conn {
 	c.addrs.Store(&addrs{})
 	c.seen = clockTime(time.Now())
 	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
+	c.mu.Lock() // an eviction must not overtake the assignment
+	defer c.mu.Unlock()
+	c.account = l.budget.Open(connCost, func() { c.shut(budget.ErrEvicted) })
+	c.frames.account, c.frames.reserve = c.account, c.reserveFrame
 	return c
 }
 
@@ -158,6 +170,7 @@ func (c *Conn) shut(reason error) {
 		c.nc.SetDeadline(time.Unix(1, 0)) //nolint:errcheck // ends reads and writes; cleanup closes
 	}
 	close(c.done)
+	c.account.Close()
 	c.output.space.Broadcast()
 }
 
@@ -217,12 +230,14 @@ func (c *Conn) readLoop() error {
 		r.Conn, r.Arrived = c, c.arrived
 		r.Fields = r.fields
 		if err := protocol.DecodeCommand(r.frame, &r.Command); err != nil {
+			c.release(r.cost)
 			return err
 		}
 		switch {
 		case r.IsResponse():
 			c.answer(r)
 		case c.ending.Load():
+			c.release(r.cost)
 			return c.waitForEnd()
 		default:
 			c.deliver()
@@ -309,6 +324,7 @@ func (c *Conn) cleanup() {
 	parts := c.output.drop()
 	hooks := c.onClose
 	c.onClose, c.cleaned = nil, true
+	c.settleOutput()
 	err, nc := c.err, c.nc
 	c.mu.Unlock()
 	if nc != nil {

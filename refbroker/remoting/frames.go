@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -18,26 +19,34 @@ const (
 )
 
 // frameClasses are the sizes of pooled frames; larger ones are not pooled.
-var frameClasses = [...]int{512, 4 << 10, 64 << 10}
+var frameClasses = [...]int{512, 1 << 10, 4 << 10, 64 << 10}
 
 // requestPools hold Requests with a frame buffer of their class's size.
 var requestPools [len(frameClasses)]sync.Pool
 
+// classOf returns the index in frameClasses for a frame of size bytes, or -1 if it is not pooled.
+func classOf(size int) int {
+	for class, limit := range frameClasses {
+		if size <= limit {
+			return class
+		}
+	}
+	return -1
+}
+
 // newRequest returns a Request whose frame has length min(size, largest class).
 func newRequest(size int) *Request {
-	for class, limit := range frameClasses {
-		if size > limit {
-			continue
-		}
-		r, _ := requestPools[class].Get().(*Request)
-		if r == nil {
-			r = &Request{frame: make([]byte, limit), class: int8(class)}
-		}
-		r.frame = r.frame[:size]
-		r.state.Store(live)
-		return r
+	class := classOf(size)
+	if class < 0 {
+		return &Request{frame: make([]byte, frameClasses[len(frameClasses)-1]), class: -1}
 	}
-	return &Request{frame: make([]byte, frameClasses[len(frameClasses)-1]), class: -1}
+	r, _ := requestPools[class].Get().(*Request)
+	if r == nil {
+		r = &Request{frame: make([]byte, frameClasses[class]), class: int8(class)}
+	}
+	r.frame = r.frame[:size]
+	r.state.Store(live)
+	return r
 }
 
 // recycle returns r to its pool. Nothing may refer to it any more.
@@ -47,6 +56,9 @@ func (r *Request) recycle() {
 	}
 	if cap(r.Fields) > cap(r.fields) {
 		r.fields = r.Fields[:0]
+	}
+	if r.scratchSize > maxScratch {
+		r.Scratch, r.scratchSize = nil, 0
 	}
 	r.Command, r.response, r.Conn = protocol.Command{}, protocol.Command{}, nil
 	requestPools[r.class].Put(r)
@@ -62,6 +74,9 @@ type frameReader struct {
 	// beforeRead runs whenever the reader is about to wait for the peer.
 	beforeRead func() error
 	afterRead  func()
+	// reserve reserves the memory for a frame in account, and returns how much that is.
+	reserve func(size int) (int64, error)
+	account *budget.Account
 }
 
 // next returns the next frame, without its length field, as a Request that is not decoded yet.
@@ -78,11 +93,19 @@ func (f *frameReader) next() (*Request, error) {
 			return nil, err
 		}
 	}
+	var cost int64
+	if f.reserve != nil {
+		if cost, err = f.reserve(size); err != nil {
+			return nil, fmt.Errorf("frame of %d bytes: %w", size, err)
+		}
+	}
 	f.start += 4
 	r := newRequest(size)
+	r.cost, r.heapSegments = cost, 0
 	n := copy(r.frame, f.buf[f.start:f.end])
 	f.start += n
 	if r.frame, err = f.rest(r.frame, n, size); err != nil {
+		f.account.Release(cost)
 		return nil, fmt.Errorf("frame of %d bytes: %w", size, err)
 	}
 	return r, nil
@@ -129,7 +152,7 @@ func (f *frameReader) makeRoom() {
 	switch {
 	case buf == nil:
 		buf = make([]byte, minReadBuffer)
-	case f.filled && len(buf) < maxReadBuffer:
+	case f.filled && len(buf) < maxReadBuffer && f.account.TryAddFixed(3*int64(len(buf))):
 		buf = make([]byte, 4*len(buf))
 	case f.start < f.end && f.end < len(buf):
 		return

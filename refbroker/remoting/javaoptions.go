@@ -46,8 +46,8 @@ const longestFrame = 13 << 24
 
 // FrameLimit returns the length of the longest frame that servers and clients send and
 // accept, in bytes, its length field included: protocol.MaxFrame, or what Java's property
-// com.rocketmq.remoting.frameMaxLength allows. Memory grows with the bytes of a frame that
-// have arrived, so with a higher limit each peer can take more.
+// com.rocketmq.remoting.frameMaxLength allows. A server accepts a frame only if it is no
+// longer than a quarter of its memory budget.
 //
 // An error says how the property is wrong, and comes with protocol.MaxFrame, which servers
 // and clients use then. A program should call FrameLimit when it starts, and show the error.

@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	copyBelow   = 8 << 10   // smaller bodies are copied into the buffer, larger ones written from where they are
-	writeChunk  = 1 << 20   // most bytes given to the system in one write
-	keepBuffer  = 256 << 10 // larger output buffers are not kept
-	directBelow = 32 << 10  // most bytes written by the caller itself
-	directCalls = 2         // with more calls in flight, the writer writes
+	copyBelow     = 8 << 10   // smaller bodies are copied into the buffer, larger ones written from where they are
+	writeChunk    = 1 << 20   // most bytes given to the system in one write
+	keepBuffer    = 256 << 10 // larger output buffers are not kept
+	minKeepBuffer = 2 << 10   // smaller ones are part of connCost
+	directBelow   = 32 << 10  // most bytes written by the caller itself
+	directCalls   = 2         // with more calls in flight, the writer writes
 )
 
 // output is what waits to be written on a connection. The mutex of the connection
@@ -42,6 +43,12 @@ type output struct {
 	vector  net.Buffers // what the current write still has to write
 	vectors net.Buffers // the memory of vector
 	direct  directWrite
+
+	// For the memory budget, in bytes; see settleOutput and mayKeep.
+	viewed    int64 // the part of pending that is in parts
+	partCosts int64
+	charged   int64
+	keep      int
 }
 
 // part is a body that is written after the first end bytes of a buffer.
@@ -49,6 +56,7 @@ type part struct {
 	end     int
 	segs    [][]byte
 	release func()
+	heap    int64 // bytes of segs that are not views of mapped files
 }
 
 func (p *part) size() (n int64) {
@@ -58,6 +66,8 @@ func (p *part) size() (n int64) {
 	return n
 }
 
+func (p *part) cost() int64 { return partCost + p.heap + 48*int64(len(p.segs)) }
+
 func (p *part) free() {
 	if p.release != nil {
 		p.release()
@@ -66,9 +76,9 @@ func (p *part) free() {
 
 func (o *output) empty() bool { return len(o.buf) == 0 && len(o.parts) == 0 && len(o.head) == 0 }
 
-// append encodes cmd, with segs for a body if there are any.
-func (o *output) append(cmd *protocol.Command, segs [][]byte, release func()) error {
-	before := len(o.buf)
+// append encodes cmd, with the segments of body if there are any.
+func (o *output) append(cmd *protocol.Command, body part) error {
+	before, segs := len(o.buf), body.segs
 	if segs == nil {
 		buf, err := protocol.AppendCommand(o.buf, cmd, o.limit)
 		if err != nil {
@@ -94,7 +104,10 @@ func (o *output) append(cmd *protocol.Command, segs [][]byte, release func()) er
 		o.pending.Add(int64(len(o.buf) - before))
 		return nil
 	}
-	o.parts = append(o.parts, part{len(o.buf), segs, release})
+	body.end = len(o.buf)
+	o.parts = append(o.parts, body)
+	o.viewed += int64(size)
+	o.partCosts += body.cost()
 	o.pending.Add(int64(len(o.buf) - before + size))
 	return nil
 }
@@ -107,30 +120,29 @@ func (o *output) drop() []part {
 }
 
 // send queues a response.
-func (c *Conn) send(out *protocol.Command, segs [][]byte, release func()) {
+func (c *Conn) send(out *protocol.Command, body part) {
 	c.mu.Lock()
 	o := &c.output
 	if c.closed {
 		c.mu.Unlock()
-		if release != nil {
-			release()
-		}
+		body.free()
 		return
 	}
 	parts := len(o.parts)
-	if err := o.append(out, segs, release); err != nil {
+	if err := o.append(out, body); err != nil {
 		*out = protocol.Command{Code: protocol.RespSystemError, Remark: err.Error(), Opaque: out.Opaque, Flag: out.Flag,
 			Language: out.Language, Version: out.Version, Encoding: out.Encoding}
-		o.append(out, nil, nil) //nolint:errcheck // a few bytes always fit
+		o.append(out, part{}) //nolint:errcheck // a few bytes always fit
 	}
+	c.settleOutput()
 	copied := len(o.parts) == parts
 	tooMuch := o.pending.Load() > c.limits.pending
 	if !o.held && !o.writing && c.nc != nil {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()
-	if copied && release != nil {
-		release()
+	if copied {
+		body.free()
 	}
 	if tooMuch {
 		c.shut(errSlow)
@@ -231,14 +243,17 @@ func (c *Conn) writeOnce() {
 	}
 	c.mu.Unlock()
 	err := c.write(buf[cut:], parts)
-	n := int64(len(buf) - cut)
+	var viewed, costs int64
 	for i := range parts {
-		n += parts[i].size()
+		viewed += parts[i].size()
+		costs += parts[i].cost()
 		parts[i].free()
 	}
 	c.mu.Lock()
 	clear(parts)
-	c.written(n, buf, parts)
+	o.viewed -= viewed
+	o.partCosts -= costs
+	c.written(int64(len(buf)-cut)+viewed, buf, parts)
 	if err != nil {
 		c.mu.Unlock()
 		c.shut(err)
@@ -265,7 +280,7 @@ func (c *Conn) waitForSpace() {
 // holds c.mu.
 func (c *Conn) written(n int64, buf []byte, parts []part) {
 	o := &c.output
-	if cap(buf) <= keepBuffer && o.spare == nil {
+	if o.spare == nil && c.mayKeep(cap(buf)) {
 		o.spare = buf[:0]
 	}
 	if parts != nil {
@@ -274,6 +289,7 @@ func (c *Conn) written(n int64, buf []byte, parts []part) {
 	if o.pending.Add(-n) <= c.limits.pause && o.waiting {
 		o.space.Broadcast()
 	}
+	c.settleOutput()
 }
 
 // write writes buf with parts in between.

@@ -74,6 +74,8 @@ func (p *Pool) put(r *Request) bool {
 		p.grow()
 	}
 	p.ring[(p.head+p.count)%len(p.ring)] = r
+	r.weight = queueWeight(p.count)
+	r.Conn.queued.Add(r.weight)
 	p.count++
 	if p.running < p.workers {
 		p.running++
@@ -101,6 +103,9 @@ func (p *Pool) take() *Request {
 	p.ring[p.head] = nil
 	p.head = (p.head + 1) % len(p.ring)
 	p.count--
+	if r.Conn.queued.Add(-r.weight) < maxQueued {
+		r.Conn.wakeReader()
+	}
 	return r
 }
 

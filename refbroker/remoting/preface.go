@@ -50,7 +50,8 @@ type TLV struct {
 
 // HandleOther shares the server's ports with another protocol. Connections that begin
 // with the byte first go to f, which reads that byte again. f owns the connection: the
-// server applies neither idle time nor TLS to it. Shutdown does not close it, but waits
+// server applies neither idle time nor TLS to it, only the memory budget.
+// Shutdown does not close it, but waits
 // until f returns. first must be 13 or more, because frames begin with less. Call
 // HandleOther before Listen.
 func (s *Server) HandleOther(first byte, f func(net.Conn)) { s.otherFirst, s.other = first, f }
@@ -67,7 +68,7 @@ func (s *Server) handOver(c *Conn) error {
 		return errShutdown
 	}
 	f := &c.frames
-	s.other(&bufferedConn{Conn: nc, head: bytes.Clone(f.buf[f.start:f.end])})
+	s.other(newMeteredConn(&bufferedConn{Conn: nc, head: bytes.Clone(f.buf[f.start:f.end])}, s.opts.Budget))
 	return errOther
 }
 
@@ -220,6 +221,7 @@ func (s *Server) startTLS(c *Conn) error {
 	if err != nil {
 		return err
 	}
+	c.account.AddFixed(tlsCost)
 	f := &c.frames
 	tc := tls.Server(&bufferedConn{Conn: c.nc, head: bytes.Clone(f.buf[f.start:f.end])}, config)
 	f.start, f.end = 0, 0

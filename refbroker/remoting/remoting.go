@@ -6,7 +6,8 @@
 // and are matched by opaque. Frames that become ready together leave in one write.
 // Every resource has a limit: requests wait in queues of fixed length, and are
 // refused with SYSTEM_BUSY when the queue is full; a connection whose peer does not
-// read is no longer read from; the number of calls in flight is limited.
+// read is no longer read from; the number of calls in flight is limited. The memory
+// of all connections together is limited by the node's budget (memory.go).
 //
 // A connection has one reader goroutine, which also runs inline handlers and the
 // callbacks of answers. A writer goroutine is started when there is something to write
@@ -20,6 +21,7 @@ import (
 	"os"
 	"time"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -69,6 +71,8 @@ type ServerOptions struct {
 	TLS       TLSMode
 	TLSConfig *tls.Config // default: a self-signed certificate, made when first needed
 
+	Budget *budget.Budget // the node's memory budget; default: one of budget.DefaultLimit for this server alone
+
 	frame    int       // see FrameLimit
 	encoding *Encoding // of everything that is sent; nil: see above
 	pending  int64     // serverPending, less in tests
@@ -86,6 +90,7 @@ type ClientOptions struct {
 	MaxInFlight int           // calls in flight per connection, default and at most 65536
 
 	Credentials *protocol.Credentials // sign all requests; nil: requests are not signed
+	Budget      *budget.Budget        // for connections that a node makes on behalf of its clients; nil: none
 
 	frame int // see FrameLimit
 }
@@ -105,6 +110,9 @@ func (o *ServerOptions) fill() {
 	setDefault(&o.pending, serverPending)
 	if o.Log == nil {
 		o.Log = slog.Default()
+	}
+	if o.Budget == nil {
+		o.Budget = budget.New(budget.DefaultLimit)
 	}
 	if o.encoding == nil {
 		o.encoding = environmentEncoding()

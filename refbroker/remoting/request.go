@@ -8,7 +8,8 @@ import (
 )
 
 // Handler handles one request. It must answer exactly once, with Reply, ReplySegments
-// or Error, and may do so later and from any goroutine. A one-way request needs no answer.
+// or Error, and may do so later and from any goroutine. Until then the request counts
+// against the memory budget. A one-way request needs no answer, except on an Inline route.
 type Handler func(*Request)
 
 // Request is a command that the peer of Conn sent.
@@ -32,6 +33,11 @@ type Request struct {
 	class    int8 // of the frame's size, -1: not pooled
 	queued   time.Time
 	state    atomic.Uint32
+
+	cost         int64 // bytes of the connection's account that r holds until it is answered
+	scratchSize  int64 // bytes that Scratch may hold, see ReserveScratch
+	weight       int64 // its part of Conn.queued while it waits in a pool
+	heapSegments int64 // see SegmentsOnHeap
 }
 
 // States of a Request.
@@ -88,7 +94,7 @@ func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 			*out = *resp
 		}
 		r.address(out)
-		r.Conn.send(out, segs, release)
+		r.Conn.send(out, part{segs: segs, release: release, heap: r.heapSegments})
 	}
 	if claimed {
 		r.finish()
@@ -109,6 +115,7 @@ func (r *Request) finish() {
 	if !r.IsOneway() {
 		r.Conn.owed.Add(-1)
 	}
+	r.Conn.release(r.cost)
 	if r.route.recycled {
 		r.recycle()
 	}

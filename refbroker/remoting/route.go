@@ -89,6 +89,10 @@ func (t *routes) dispatch(r *Request) {
 	if !r.IsOneway() {
 		r.Conn.owed.Add(1)
 	}
+	if err := r.reserveDecoded(); err != nil { // before the guard, which decodes bodies too
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
 	if t.guard != nil {
 		if err := t.guard(r); err != nil {
 			r.Error(protocol.RespNoPermission, err.Error())
@@ -109,7 +113,16 @@ func (t *routes) dispatch(r *Request) {
 // error and the process goes on.
 func (r *Request) run() {
 	conn, code := r.Conn, r.Code
+	if conn.account.Evicted() {
+		r.Ignore()
+		return
+	}
+	var cost int64
+	if r.IsOneway() && !r.route.inline { // its handler need not answer it
+		cost, r.cost = r.cost, 0
+	}
 	defer func() {
+		conn.release(cost)
 		p := recover()
 		if p == nil {
 			return

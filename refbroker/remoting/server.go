@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -123,6 +124,7 @@ func (s *Server) acceptLoop(l net.Listener) {
 func (s *Server) begin(nc net.Conn) {
 	c := newConn(s.opts.Log, s.routes, limits{
 		frame: s.opts.frame, idle: s.opts.Idle, pause: pausePending, pending: s.opts.pending, inFlight: maxSlots, blocking: true,
+		budget: s.opts.Budget,
 	})
 	c.encoding = s.opts.encoding
 	if c.attach(nc) != nil {
@@ -131,6 +133,7 @@ func (s *Server) begin(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
+		c.Close()
 		nc.Close() //nolint:errcheck // never used
 		return
 	}
@@ -160,7 +163,7 @@ func (s *Server) serve(c *Conn) {
 
 // peerIsWrong reports whether a connection ended for another reason than the usual ones.
 func peerIsWrong(err error) bool {
-	for _, wrong := range []error{protocol.ErrBadFrame, errSlow, errBadProxy, errTLSOnly, errNoTLS} {
+	for _, wrong := range []error{protocol.ErrBadFrame, errSlow, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge} {
 		if errors.Is(err, wrong) {
 			return true
 		}

@@ -308,7 +308,7 @@ func bodyNeeds(cmd *protocol.Command) (all []Need, err error) {
 	switch cmd.Code {
 	case protocol.CodeHeartBeat:
 		var beat protocol.HeartbeatData
-		err = protocol.Unmarshal(cmd.Body, &beat)
+		err = protocol.UnmarshalRequest(cmd.Body, &beat)
 		for _, c := range beat.ConsumerDataSet {
 			all = append(all, Join(c.GroupName))
 			for _, s := range c.SubscriptionDataSet {
@@ -317,34 +317,34 @@ func bodyNeeds(cmd *protocol.Command) (all []Need, err error) {
 		}
 	case protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ:
 		var lock protocol.LockBatchBody
-		err = protocol.Unmarshal(cmd.Body, &lock)
+		err = protocol.UnmarshalRequest(cmd.Body, &lock)
 		all = append(all, Join(lock.ConsumerGroup))
 		for _, q := range lock.MQSet {
 			all = append(all, Subscribe(q.Topic))
 		}
 	case protocol.CodeBatchAckMessage:
 		var body protocol.BatchAckBody
-		err = protocol.Unmarshal(cmd.Body, &body)
+		err = protocol.UnmarshalRequest(cmd.Body, &body)
 		for _, a := range body.Acks {
 			all = append(all, Join(a.ConsumerGroup), aboutPopped(a.Topic, actSub, a.ConsumerGroup))
 		}
 	case protocol.CodeQueryAssignment:
 		var query protocol.QueryAssignmentBody
-		err = protocol.Unmarshal(cmd.Body, &query)
+		err = protocol.UnmarshalRequest(cmd.Body, &query)
 		all = append(all, Join(query.ConsumerGroup), Subscribe(query.Topic))
 	case protocol.CodeUpdateAndCreateTopicList:
 		var list protocol.TopicConfigList
-		err = protocol.Unmarshal(cmd.Body, &list)
+		err = protocol.UnmarshalRequest(cmd.Body, &list)
 		for i := range list.TopicConfigList {
 			all = append(all, about(topicKind, list.TopicConfigList[i].TopicName, actCreate))
 		}
 	case protocol.CodeUpdateAndCreateSubscriptionGroup:
 		var group protocol.SubscriptionGroupConfig
-		err = protocol.Unmarshal(cmd.Body, &group)
+		err = protocol.UnmarshalRequest(cmd.Body, &group)
 		all = append(all, about(groupKind, group.GroupName, actCreate))
 	case protocol.CodeUpdateAndCreateSubscriptionGroupList:
 		var list protocol.SubscriptionGroupList
-		err = protocol.Unmarshal(cmd.Body, &list)
+		err = protocol.UnmarshalRequest(cmd.Body, &list)
 		for i := range list.GroupConfigList {
 			all = append(all, about(groupKind, list.GroupConfigList[i].GroupName, actCreate))
 		}

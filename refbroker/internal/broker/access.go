@@ -68,10 +68,13 @@ func (a *accessControl) prepare(cfg *Config) error {
 // checkNext returns the check for changes of settings at run time. They must not change
 // access control: the right to change settings is not the right to let others in.
 func checkNext(first *Config) func(*Config) error {
-	access := first.Access
+	access, memory := first.Access, first.Memory
 	return func(next *Config) error {
 		if next.Access != access {
 			return errors.New("authentication and authorization do not change at run time: change them in the configuration file and start the broker again")
+		}
+		if next.Memory != memory {
+			return errors.New("maxRequestMemoryBytes does not change at run time: change it in the configuration file and start the broker again")
 		}
 		return next.checkLive()
 	}
@@ -201,7 +204,7 @@ func (a *accessControl) userGiven(r *remoting.Request, notSuper string) (info pr
 		r.Error(protocol.RespInvalidParameter, "The username is blank")
 		return info, false
 	}
-	if err := protocol.Unmarshal(r.Body, &info); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &info); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return info, false
 	}
@@ -304,7 +307,7 @@ func replyList[T any](r *remoting.Request, all []T) {
 func (a *accessControl) grant(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
 	var list protocol.AclInfo
-	if err := protocol.Unmarshal(r.Body, &list); err != nil || len(list.Policies) == 0 {
+	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil || len(list.Policies) == 0 {
 		r.Error(protocol.RespSystemError, "The body of acl is null")
 		return
 	}

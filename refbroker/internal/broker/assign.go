@@ -71,7 +71,7 @@ func (m *requestModes) load() error {
 // setRequestMode handles SET_MESSAGE_REQUEST_MODE.
 func (b *Broker) setRequestMode(r *remoting.Request) {
 	var mode protocol.MessageRequestMode
-	if err := protocol.Unmarshal(r.Body, &mode); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &mode); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
@@ -105,7 +105,7 @@ func (b *Broker) allRequestModes(r *remoting.Request) {
 // queues yet, the request waits for the name servers, without blocking a worker.
 func (b *Broker) queryAssignment(r *remoting.Request) {
 	var q protocol.QueryAssignmentBody
-	if err := protocol.Unmarshal(r.Body, &q); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &q); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}

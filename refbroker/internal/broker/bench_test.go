@@ -276,7 +276,7 @@ type patientPoller struct {
 	look popLook
 }
 
-func (x patientPoller) wake()                     { x.w.hold(x, x.look, time.Now().Add(time.Hour), 1) }
-func (x patientPoller) gone() bool                { return false }
-func (x patientPoller) filter() any               { return nil }
-func (x patientPoller) wants(*store.Arrival) bool { return true }
+func (x patientPoller) wake()                      { x.w.hold(x, x.look, time.Now().Add(time.Hour), 1) }
+func (x patientPoller) request() *remoting.Request { return &remoting.Request{Conn: &remoting.Conn{}} }
+func (x patientPoller) filter() any                { return nil }
+func (x patientPoller) wants(*store.Arrival) bool  { return true }

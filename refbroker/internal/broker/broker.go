@@ -48,6 +48,8 @@ type Broker struct {
 	listen    netip.AddrPort
 	exporter  *exporter.Exporter
 
+	orphaned chan struct{} // signals dropOrphanedPolls
+
 	cleanAfter    time.Duration // see store.Options
 	roleWait      time.Duration // how long Start waits for a role from the controllers
 	configVersion atomic.Int64  // how often the settings were changed at run time
@@ -76,7 +78,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if cfg.hidden() {
 		log.Info("only this machine reaches the broker; for others set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
-	transport := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds)}
+	transport := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
 	if err := cfg.TLSSettings.Set(&transport); err != nil {
 		return nil, err
 	}
@@ -89,6 +91,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		transport: transport,
 		pools:     newPools(&cfg),
 		roleWait:  bootWait,
+		orphaned:  make(chan struct{}, 1),
 		ready:     make(chan struct{}),
 		stop:      make(chan struct{}),
 	}
@@ -273,6 +276,7 @@ func (b *Broker) arrived(a store.Arrival) {
 // loops starts the periodic tasks.
 func (b *Broker) loops(cfg *Config) {
 	b.wg.Go(func() { b.holds.watch(b.stop) })
+	b.wg.Go(b.dropOrphanedPolls)
 	b.every(time.Duration(max(cfg.FlushConsumerOffsetInterval, 1))*time.Millisecond, func() { b.logUnsaved("consumer offsets", b.offsets.save()) })
 	b.every(time.Duration(max(cfg.FlushDelayOffsetInterval, 1))*time.Millisecond, func() { b.logUnsaved("delay offsets", b.schedule.save()) })
 	b.every(saveFiltersEvery, func() {
@@ -389,6 +393,7 @@ func (b *Broker) serve() {
 		s.OnConnect(func(c *remoting.Conn) {
 			select {
 			case <-b.ready:
+				c.OnClose(func() { b.checkOrphaned(c) })
 			case <-c.Done():
 			}
 		})

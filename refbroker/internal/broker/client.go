@@ -38,6 +38,9 @@ type consumerGroup struct {
 	subscriptions    map[string]*subscription
 	clients          map[*remoting.Conn]*client
 	fingerprint      int32
+
+	payer *remoting.Conn // the member whose account is charged cost bytes for subscriptions
+	cost  int64
 }
 
 // clients are all producers and consumers that have sent a heartbeat.
@@ -52,10 +55,11 @@ type clients struct {
 	mu        sync.RWMutex
 	consumers map[string]*consumerGroup
 	producers map[string]map[*remoting.Conn]*client
-	replies   map[string]*client                     // by client id of a producer: who gets the replies to it
-	watched   map[*remoting.Conn]time.Time           // the last heartbeat on each; gone is called when one of these ends
-	joined    map[*remoting.Conn]map[joined]struct{} // the groups of each connection
-	inline    map[offsetKey]*subscription            // subscriptions from pull requests, not from heartbeats
+	replies   map[string]*client                  // by client id of a producer: who gets the replies to it
+	watched   map[*remoting.Conn]time.Time        // the last heartbeat on each; gone is called when one of these ends
+	joined    map[*remoting.Conn]map[joined]int64 // the groups of each connection, with what its account is charged for them
+	producing map[producerID]int                  // in how many producer groups
+	inline    map[offsetKey]*subscription         // subscriptions from pull requests, not from heartbeats
 }
 
 // joined is a group of a connection. When thousands of connections end at once, there is no time to look
@@ -65,17 +69,38 @@ type joined struct {
 	producer bool
 }
 
+// producerID is a client id on a connection.
+type producerID struct {
+	conn *remoting.Conn
+	id   string
+}
+
+// Memory that members count against the budget, in bytes, without the texts.
+const (
+	memberCost       = 768 // with a group of its own
+	subscriptionCost = 384
+	tagCost          = 48
+)
+
+// maxGroups limits the groups of one connection, and so the work under mu when it ends.
+const maxGroups = 10_000
+
 func newClients(now func() time.Time, notify func(string, []*remoting.Conn)) *clients {
 	return &clients{
 		now: now, notify: notify, consumers: map[string]*consumerGroup{},
 		producers: map[string]map[*remoting.Conn]*client{}, replies: map[string]*client{},
-		watched: map[*remoting.Conn]time.Time{}, joined: map[*remoting.Conn]map[joined]struct{}{},
-		inline: map[offsetKey]*subscription{},
+		watched: map[*remoting.Conn]time.Time{}, joined: map[*remoting.Conn]map[joined]int64{},
+		producing: map[producerID]int{},
+		inline:    map[offsetKey]*subscription{},
 	}
 }
 
 // inlineLife is how long the subscription of a pull request is kept for the statistics.
 const inlineLife = 10 * time.Minute
+
+// maxKeptExpression is the length of the longest expression that is kept, in bytes. A longer one
+// lives only as long as its request, which the memory budget covers.
+const maxKeptExpression = 8 << 10
 
 // watch records a heartbeat. If it is the first one on its connection, the caller has to make sure that gone
 // is called when the connection ends. The caller holds mu.
@@ -86,15 +111,43 @@ func (t *clients) watch(c *client) (first bool) {
 }
 
 // join notes a group of a connection. The caller holds mu.
-func (t *clients) join(conn *remoting.Conn, g joined) {
-	if t.joined[conn] == nil {
-		t.joined[conn] = map[joined]struct{}{}
+func (t *clients) join(c *client, g joined) {
+	if t.joined[c.conn] == nil {
+		t.joined[c.conn] = map[joined]int64{}
 	}
-	t.joined[conn][g] = struct{}{}
+	cost := int64(memberCost + len(g.group) + len(c.id) + len(c.user))
+	c.conn.Account().Release(t.joined[c.conn][g])
+	c.conn.Account().Charge(cost)
+	t.joined[c.conn][g] = cost
+}
+
+// groupCount returns in how many groups a connection is.
+func (t *clients) groupCount(conn *remoting.Conn) int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.joined[conn])
+}
+
+// chargeTo moves the cost of the group's subscriptions to a member, or releases it if payer is nil.
+func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
+	if g.payer != nil {
+		g.payer.Account().Release(g.cost)
+	}
+	if g.payer, g.cost = payer, 0; payer == nil {
+		return
+	}
+	for _, s := range g.subscriptions {
+		g.cost += int64(subscriptionCost + len(s.Topic) + len(s.SubString) + len(s.ExpressionType) + tagCost*len(s.CodeSet))
+		for _, tag := range s.TagsSet {
+			g.cost += int64(tagCost + len(tag))
+		}
+	}
+	payer.Account().Charge(g.cost)
 }
 
 // part is the opposite of join. The caller holds mu.
 func (t *clients) part(conn *remoting.Conn, g joined) {
+	conn.Account().Release(t.joined[conn][g])
 	delete(t.joined[conn], g)
 	if len(t.joined[conn]) == 0 {
 		delete(t.joined, conn)
@@ -117,10 +170,11 @@ func (t *clients) register(c client, data *protocol.ConsumerData, fingerprint in
 	g.fingerprint = fingerprint
 	old := g.clients[c.conn]
 	g.clients[c.conn] = &c
-	t.join(c.conn, joined{g.name, false})
+	t.join(&c, joined{g.name, false})
 	changed := old == nil
 	if !keepSubscriptions {
 		changed = g.subscribe(data.SubscriptionDataSet) || changed
+		g.chargeTo(c.conn)
 	}
 	watch := t.watch(&c)
 	var told []*remoting.Conn
@@ -173,8 +227,11 @@ func (t *clients) registerProducer(group string, c client) {
 	if old := members[c.conn]; old != nil && old.id != c.id {
 		t.leaveProducers(group, c.conn)
 	}
+	if members[c.conn] == nil {
+		t.producing[producerID{c.conn, c.id}]++
+	}
 	t.producers[group], members[c.conn] = members, &c
-	t.join(c.conn, joined{group, true})
+	t.join(&c, joined{group, true})
 	if owner := t.replies[c.id]; owner == nil || owner.user == c.user { // another user must not take over the id
 		t.replies[c.id] = &c
 	}
@@ -209,20 +266,14 @@ func (t *clients) leaveProducers(group string, conn *remoting.Conn) {
 	if len(members) == 0 {
 		delete(t.producers, group)
 	}
-	if owner := t.replies[c.id]; owner != nil && owner.conn == conn && !t.produces(conn, c.id) {
+	who := producerID{conn, c.id}
+	if t.producing[who]--; t.producing[who] > 0 {
+		return
+	}
+	delete(t.producing, who)
+	if owner := t.replies[c.id]; owner != nil && owner.conn == conn {
 		delete(t.replies, c.id)
 	}
-}
-
-// produces reports whether a connection is in any producer group with a client id. The
-// caller holds mu.
-func (t *clients) produces(conn *remoting.Conn, id string) bool {
-	for g := range t.joined[conn] {
-		if g.producer && t.producers[g.group][conn].id == id {
-			return true
-		}
-	}
-	return false
 }
 
 // unregister removes a connection from a consumer group.
@@ -253,7 +304,13 @@ func (t *clients) leave(g *consumerGroup, conn *remoting.Conn) (left []*remoting
 	if len(g.clients) == 0 {
 		delete(t.consumers, g.name)
 	}
-	return g.conns(), true
+	left = g.conns()
+	if len(left) == 0 {
+		g.chargeTo(nil)
+	} else if g.payer == conn {
+		g.chargeTo(left[0])
+	}
+	return left, true
 }
 
 // unregisterProducer removes a connection from a producer group.
@@ -417,6 +474,9 @@ func (t *clients) inlineSubscription(k offsetKey, expression, kind string) *subs
 		return nil
 	}
 	s = parseSubscription(strings.Clone(k.topic), strings.Clone(expression), strings.Clone(kind), now)
+	if len(expression)+len(kind) > maxKeptExpression {
+		return s
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.inline[k.clone()] = s

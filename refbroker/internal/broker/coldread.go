@@ -67,7 +67,7 @@ func (c *coldReads) slow(p *pullCall) bool {
 		case c.clients.pushes(group): // the client waits some seconds after an error
 			p.r.Error(protocol.RespSystemBusy, "This consumer group is reading cold data. It has been flow control")
 			return true
-		case !p.woken:
+		case !p.woken && p.r.MayHold():
 			c.holds.pause(p, coldWait)
 			return true
 		}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/ha"
@@ -37,6 +38,7 @@ type Config struct {
 	Storage
 	timer.Settings
 	remoting.TLSSettings
+	Memory budget.Settings
 	Replication
 	RoleSettings
 	RocksDBSettings
@@ -182,6 +184,7 @@ func DefaultConfig() Config {
 	c := Config{
 		Storage:           store.DefaultConfig(),
 		Settings:          timer.DefaultSettings(),
+		Memory:            budget.DefaultSettings(),
 		TLSSettings:       remoting.DefaultTLSSettings(),
 		Replication:       ha.DefaultConfig(),
 		RoleSettings:      defaultRoleSettings(),
@@ -262,7 +265,7 @@ func (c *Config) checkLive() error {
 		}
 	}
 	stored := c.Storage // a copy, because Check changes it
-	if err := errors.Join(c.checkRole(), c.checkRocksDB(), stored.Check(), c.Settings.Check(), c.Metrics.Check(), c.Access.Check()); err != nil {
+	if err := errors.Join(c.checkRole(), c.checkRocksDB(), stored.Check(), c.Settings.Check(), c.Metrics.Check(), c.Access.Check(), c.Memory.Check()); err != nil {
 		return err
 	}
 	bloom, err := c.bloom()

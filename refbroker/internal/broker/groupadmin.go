@@ -14,7 +14,7 @@ import (
 // updateGroup handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
 func (ad *administration) updateGroup(r *remoting.Request) {
 	var c protocol.SubscriptionGroupConfig
-	if err := protocol.Unmarshal(r.Body, &c); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &c); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
@@ -24,7 +24,7 @@ func (ad *administration) updateGroup(r *remoting.Request) {
 // updateGroupList handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST.
 func (ad *administration) updateGroupList(r *remoting.Request) {
 	var list protocol.SubscriptionGroupList
-	if err := protocol.Unmarshal(r.Body, &list); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}

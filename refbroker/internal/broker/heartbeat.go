@@ -23,8 +23,12 @@ type membership struct {
 // the name servers know them. Other heartbeats do not wait for that.
 func (m *membership) heartbeat(r *remoting.Request) {
 	var data protocol.HeartbeatData
-	if err := protocol.Unmarshal(r.Body, &data); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &data); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if max(len(data.ConsumerDataSet)+len(data.ProducerDataSet), m.clients.groupCount(r.Conn)) > maxGroups {
+		r.Error(protocol.RespSystemError, "a connection may be in at most "+strconv.Itoa(maxGroups)+" groups")
 		return
 	}
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
@@ -104,7 +108,7 @@ func (m *membership) unregisterClient(r *remoting.Request) {
 func (m *membership) checkClientConfig(r *remoting.Request) {
 	var body protocol.CheckClientBody
 	if len(r.Body) > 0 {
-		if err := protocol.Unmarshal(r.Body, &body); err != nil {
+		if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
 			r.Error(protocol.RespSystemError, err.Error())
 			return
 		}

@@ -102,7 +102,7 @@ func (l *queueLocks) dropGroup(group string) {
 // lockQueues handles LOCK_BATCH_MQ: it answers with the queues that the client holds now.
 func (b *Broker) lockQueues(r *remoting.Request) {
 	var body protocol.LockBatchBody
-	if err := protocol.Unmarshal(r.Body, &body); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
@@ -160,7 +160,7 @@ func (b *Broker) lockAt(ctx context.Context, addr string, body *protocol.LockBat
 // unlockQueues handles UNLOCK_BATCH_MQ.
 func (b *Broker) unlockQueues(r *remoting.Request) {
 	var body protocol.LockBatchBody
-	if err := protocol.Unmarshal(r.Body, &body); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}

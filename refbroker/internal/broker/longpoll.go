@@ -2,13 +2,13 @@ package broker
 
 import (
 	"container/heap"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 )
 
 // holds are the pull requests that wait for messages.
@@ -17,6 +17,9 @@ import (
 // a message arrives that its filter wants, when its time is over, or when the check every
 // holdRecheck finds messages in its queue. One that is paused is only in due, because no message
 // ends its wait. Only the goroutine that takes a request out may run it, so it runs once.
+//
+// The store's dispatch, which serves all topics, needs mu. So taking a request out does not depend
+// on how many wait for its queue, and an arrival evaluates at most crowdedQueue filters.
 type holds struct {
 	store interface{ MaxOffset(string, int32) int64 }
 	cfg   func() *Config
@@ -64,6 +67,9 @@ const (
 	holdRecheck = 5 * time.Second
 	holdTick    = 20 * time.Millisecond // a request is answered at most this late after its deadline
 	wakeWorkers = 8
+	// If more than crowdedQueue requests wait for a queue, a message wakes them whatever their
+	// filters, and a connection that has more than as many unanswered requests may add none.
+	crowdedQueue = 256
 )
 
 func newHolds(s *store.Store, cfg func() *Config) *holds {
@@ -82,9 +88,21 @@ func (w *holds) hold(c *pullCall) {
 	offset := c.h.QueueOffset
 	w.keep(c, wait, &key)
 	// A message that arrived between the last look into the queue and now has woken nobody.
-	if w.store.MaxOffset(key.topic, key.queue) > offset && w.take(key, c) {
-		w.ready.add(c)
+	if end := w.store.MaxOffset(key.topic, key.queue); end > offset {
+		w.wakeBefore(key, end)
 	}
+}
+
+// crowded reports whether crowdedQueue or more requests wait for a queue.
+func (w *holds) crowded(key holdKey) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.queues[key]) >= crowdedQueue
+}
+
+// wakeBefore wakes the requests for a queue whose offset is before end.
+func (w *holds) wakeBefore(key holdKey, end int64) {
+	w.ready.add(w.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
 }
 
 // pause keeps a request for a time, whatever arrives meanwhile.
@@ -101,7 +119,8 @@ func (w *holds) keep(c *pullCall, wait time.Duration, key *holdKey) {
 		return
 	}
 	w.count.Add(1)
-	if key != nil {
+	if c.slot = -1; key != nil {
+		c.slot = len(w.queues[*key])
 		w.queues[*key] = append(w.queues[*key], c)
 	}
 	heap.Push(&w.due, c)
@@ -117,10 +136,37 @@ func ring(c chan struct{}) {
 	}
 }
 
-// take takes out a request. It returns false if somebody else has done that.
-func (w *holds) take(key holdKey, c *pullCall) bool {
-	taken := w.takeIf(key, func(other *pullCall) bool { return other == c })
-	return len(taken) > 0
+// remove takes out a request that waits. The caller holds mu.
+func (w *holds) remove(c *pullCall) {
+	heap.Remove(&w.due, c.due)
+	w.count.Add(-1)
+	if c.slot < 0 {
+		return
+	}
+	key := holdKey{c.key.topic, c.h.QueueID}
+	waiting := w.queues[key]
+	last := len(waiting) - 1
+	waiting[c.slot], waiting[last].slot = waiting[last], c.slot
+	waiting[last] = nil
+	if w.queues[key] = waiting[:last]; last == 0 {
+		delete(w.queues, key)
+	}
+}
+
+// dropOrphans takes out the requests whose connection has ended. Waking them ends them.
+func (w *holds) dropOrphans() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var orphans []*pullCall
+	for _, c := range w.due {
+		if c.r.Conn.Closed() {
+			orphans = append(orphans, c)
+		}
+	}
+	for _, c := range orphans {
+		w.remove(c)
+	}
+	w.ready.add(orphans...)
 }
 
 // takeIf takes out the requests for a queue that match.
@@ -139,6 +185,7 @@ func (w *holds) takeLocked(key holdKey, match func(*pullCall) bool) []*pullCall 
 			heap.Remove(&w.due, c.due)
 			taken = append(taken, c)
 		} else {
+			c.slot = len(kept)
 			kept = append(kept, c)
 		}
 	}
@@ -160,9 +207,12 @@ func (w *holds) arrived(a store.Arrival) {
 	if w.count.Load() == 0 {
 		return
 	}
-	w.ready.add(w.takeIf(holdKey{a.Topic, a.Queue}, func(c *pullCall) bool {
-		return a.Offset > c.h.QueueOffset && c.wants(&a)
-	})...)
+	key := holdKey{a.Topic, a.Queue}
+	w.mu.Lock()
+	crowded := len(w.queues[key]) > crowdedQueue
+	taken := w.takeLocked(key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.wants(&a)) })
+	w.mu.Unlock()
+	w.ready.add(taken...)
 }
 
 // wakeGroup runs the requests of a group for a queue again, after its offset was reset.
@@ -215,14 +265,7 @@ func (w *holds) expired(now time.Time) (over []*pullCall, next time.Duration) {
 		if left := c.deadline - now.UnixNano(); left > 0 {
 			return over, time.Duration(left)
 		}
-		heap.Pop(&w.due)
-		key := holdKey{c.key.topic, c.h.QueueID}
-		if i := slices.Index(w.queues[key], c); i >= 0 {
-			if w.queues[key] = slices.Delete(w.queues[key], i, i+1); len(w.queues[key]) == 0 {
-				delete(w.queues, key)
-			}
-		}
-		w.count.Add(-1)
+		w.remove(c)
 		over = append(over, c)
 	}
 	return over, holdRecheck
@@ -231,7 +274,7 @@ func (w *holds) expired(now time.Time) (over []*pullCall, next time.Duration) {
 // lookAgain wakes the requests whose queue has messages after their offset.
 func (w *holds) lookAgain() {
 	for key, limit := range w.limits() {
-		w.ready.add(w.takeIf(key, func(c *pullCall) bool { return limit > c.h.QueueOffset })...)
+		w.wakeBefore(key, limit)
 	}
 }
 
@@ -260,6 +303,34 @@ func (w *holds) close() {
 	clear(w.queues)
 	w.mu.Unlock()
 	w.ready.wait()
+}
+
+// checkOrphaned has the polls of conn dropped if it has ended. Call it when conn ends, and after
+// holding one of its requests, because it may have ended just before.
+func (b *Broker) checkOrphaned(conn *remoting.Conn) {
+	if conn.Closed() && conn.Owed() > 0 {
+		ring(b.orphaned)
+	}
+}
+
+// dropOrphanedPolls ends the polls of closed connections until the broker stops, which returns
+// their memory to the budget. It visits every poll, so it pauses to serve many connections at once.
+func (b *Broker) dropOrphanedPolls() {
+	for {
+		select {
+		case <-b.stop:
+			return
+		case <-b.orphaned:
+		}
+		b.holds.dropOrphans()
+		b.popping.popWaits.dropOrphans()
+		b.popping.popNotices.dropOrphans()
+		select {
+		case <-b.stop:
+			return
+		case <-time.After(5 * holdTick):
+		}
+	}
 }
 
 // wakeList runs woken requests on a few goroutines, which exist only while there are such requests.

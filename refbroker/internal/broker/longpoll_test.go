@@ -33,8 +33,8 @@ func TestHoldsExpire(t *testing.T) {
 		c := w.holdOne(queue, rand.N(time.Hour))
 		if rand.IntN(3) > 0 {
 			left = append(left, c.deadline)
-		} else if !w.take(holdKey{"T", queue}, c) {
-			t.Fatal("a pull that is held cannot be taken")
+		} else {
+			w.remove(c)
 		}
 	}
 	slices.Sort(left)

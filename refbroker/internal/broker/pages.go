@@ -43,7 +43,7 @@ func cut[V any](p pages, request protocol.Fields, version protocol.DataVersion, 
 	f := protocol.FieldReader{Fields: request}
 	first, most := int(f.Int32(p.skip)), int(f.Int32Or(p.most, pageSize))
 	var begun protocol.DataVersion
-	if err := protocol.Unmarshal([]byte(f.StringOr(begunVersion, "")), &begun); err != nil || begun != version {
+	if err := protocol.UnmarshalRequest([]byte(f.StringOr(begunVersion, "")), &begun); err != nil || begun != version {
 		first = 0
 	}
 	total := len(table)

@@ -149,6 +149,15 @@ func newPopBody() *popBody {
 	return p
 }
 
+// reply answers r with the messages.
+func (p *popBody) reply(r *remoting.Request, resp *protocol.Command) {
+	r.SegmentsOnHeap(3 * len(p.text)) // segments also point into the arrays that text has outgrown
+	for i := range p.results[:p.used] {
+		r.SegmentsOnHeap(p.results[i].Copied)
+	}
+	r.ReplySegments(resp, p.segments, p.release)
+}
+
 // next returns an empty result.
 func (p *popBody) next() *store.GetResult {
 	if p.used == len(p.results) {
@@ -286,7 +295,7 @@ func (c *popCall) full() bool { return c.body.messages >= int(c.h.MaxMsgNums) }
 // called again. Meanwhile the topic may have got more queues, or the group may have been
 // forbidden to consume.
 func (c *popCall) run() {
-	if c.gone() { // the client would not get the messages, and they would be invisible for a while
+	if c.r.Conn.Closed() { // the client would not get the messages, and they would be invisible for a while
 		c.r.Ignore()
 		return
 	}
@@ -322,7 +331,7 @@ func (c *popCall) run() {
 // wake is called when there may be messages for a waiting pop, or its time is over.
 func (c *popCall) wake() { c.run() }
 
-func (c *popCall) gone() bool { return c.r.Conn.Closed() }
+func (c *popCall) request() *remoting.Request { return c.r }
 
 // filter identifies the filter of the client. The members of a group have the same one.
 func (c *popCall) filter() any {
@@ -420,7 +429,7 @@ func (c *popCall) found() {
 	c.out.StartOffsetInfo, c.out.MsgOffsetInfo, c.out.OrderCountInfo = alias(c.starts), alias(c.offsets), alias(c.counts)
 	resp := c.r.Response()
 	resp.Remark, resp.Header = store.Found.String(), &c.out
-	c.r.ReplySegments(resp, c.body.segments, c.body.release)
+	c.body.reply(c.r, resp)
 }
 
 // reply answers without messages, but with the header, which clients need in any case.

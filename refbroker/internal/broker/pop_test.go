@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 )
 
 // quickTimer makes unacknowledged messages visible again soon.
@@ -400,10 +401,10 @@ func TestPopLarge(t *testing.T) {
 // askedPoller counts how often it is asked.
 type askedPoller struct{ asked *int }
 
-func (a askedPoller) wake()                     {}
-func (a askedPoller) gone() bool                { return false }
-func (a askedPoller) filter() any               { return a.asked }
-func (a askedPoller) wants(*store.Arrival) bool { *a.asked++; return false }
+func (a askedPoller) wake()                      {}
+func (a askedPoller) request() *remoting.Request { return &remoting.Request{Conn: &remoting.Conn{}} }
+func (a askedPoller) filter() any                { return a.asked }
+func (a askedPoller) wants(*store.Arrival) bool  { *a.asked++; return false }
 
 // TestPopWaitsAskOnce: many requests wait with the same filter. For each message the filter
 // is evaluated only once.

@@ -232,7 +232,7 @@ func (c *ackCall) inOrder(offset, start, popTime int64) (int32, string) {
 func (c *ackCall) ackBatch() (int32, string) {
 	var body protocol.BatchAckBody
 	if len(c.r.Body) > 0 {
-		if err := protocol.Unmarshal(c.r.Body, &body); err != nil {
+		if err := protocol.UnmarshalRequest(c.r.Body, &body); err != nil {
 			return protocol.RespSystemError, err.Error()
 		}
 	}

@@ -54,7 +54,7 @@ func (p *popping) peek(r *remoting.Request) {
 		r.Reply(resp)
 		return
 	}
-	r.ReplySegments(resp, c.body.segments, c.body.release)
+	c.body.reply(r, resp)
 }
 
 // peekCall collects the messages for a peek.
@@ -138,7 +138,7 @@ func (c *noticeCall) wake() {
 
 func (c *noticeCall) filter() any { return nil }
 
-func (c *noticeCall) gone() bool { return c.r.Conn.Closed() }
+func (c *noticeCall) request() *remoting.Request { return c.r }
 
 // wants is true for every message: the request names no filter.
 func (c *noticeCall) wants(*store.Arrival) bool { return true }

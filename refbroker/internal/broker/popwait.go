@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 )
 
 // popWaits are requests that wait for messages of a topic for a group (Java's
@@ -48,9 +49,9 @@ type popWait struct {
 // poller is a request that can wait.
 type poller interface {
 	wake()
-	wants(a *store.Arrival) bool // like filter and gone, called while the request waits
+	wants(a *store.Arrival) bool // like filter and request, called while the request waits
 	filter() any                 // requests with the same filter want the same messages; nil: all messages
-	gone() bool                  // the client has disconnected
+	request() *remoting.Request
 }
 
 func (x *popWait) wake() { x.poller.wake() }
@@ -118,6 +119,10 @@ func (w *popWaits) hold(p poller, look popLook, end time.Time, runs int) (code i
 	if left <= 0 {
 		return protocol.RespPollingTimeout
 	}
+	if !p.request().MayHold() {
+		return protocol.RespPollingFull
+	}
+	defer w.p.b.checkOrphaned(p.request().Conn)
 	look.attempt = strings.Clone(look.attempt)
 	x := &popWait{poller: p}
 	w.mu.Lock()
@@ -205,6 +210,19 @@ func (w *popWaits) run(line *popLine, i int) {
 	w.ready.add(x)
 }
 
+// dropOrphans runs the requests whose connection has ended, which ends them.
+func (w *popWaits) dropOrphans() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, line := range w.lines {
+		for i, x := range slices.Backward(line.waits) {
+			if x.poller.request().Conn.Closed() {
+				w.run(line, i)
+			}
+		}
+	}
+}
+
 // first runs the first request of a line that wants a message, and those before it whose
 // client has disconnected. The caller holds mu.
 func (w *popWaits) first(line *popLine, wants func(*popWait) bool) {
@@ -218,7 +236,7 @@ func (w *popWaits) first(line *popLine, wants func(*popWait) bool) {
 			passed++
 			continue
 		}
-		gone := x.poller.gone()
+		gone := x.poller.request().Conn.Closed()
 		if w.run(line, i); !gone {
 			return
 		}
@@ -233,12 +251,16 @@ func (w *popWaits) arrived(a *store.Arrival) {
 	defer w.mu.Unlock()
 	every := w.p.config().PopPollingForce // so that a group's offset also moves past messages that it does not want
 	force := every > 0 && a.Offset%every == 0
+	filters := 0 // evaluated so far; dispatch waits for them, so beyond crowdedQueue requests are woken unasked
 	for line := range w.topics[a.Topic] {
 		if line.gets(a.Topic, a.Queue) {
 			var refused any // the last filter that did not want the message: members of a group usually have the same one
 			w.first(line, func(x *popWait) bool {
 				f := x.poller.filter()
-				if force || f == nil || f != refused && x.poller.wants(a) {
+				if f != refused {
+					filters++
+				}
+				if force || f == nil || filters > crowdedQueue || f != refused && x.poller.wants(a) {
 					return true
 				}
 				refused = f

@@ -52,6 +52,7 @@ type onePull struct {
 
 	deadline int64 // ns since 1970, while it is held
 	due      int   // its index in holds.due
+	slot     int   // its index in its list in holds.queues; -1: paused
 }
 
 // pullBody holds the result of a Get until it is written to the connection.
@@ -121,6 +122,10 @@ func (c *pullCall) run() {
 
 // wake is called when there may be messages for a waiting pull, or its time is over.
 func (c *pullCall) wake() {
+	if c.r.Conn.Closed() { // reading might consume an offset reset that nobody would get
+		c.r.Ignore()
+		return
+	}
 	c.woken = true
 	c.run()
 }
@@ -317,7 +322,7 @@ func (c *pullCall) answer(body *pullBody) {
 	c.b.offsets.notePull(c.key, h.QueueID, res.Next)
 	if code == protocol.RespPullNotFound && !c.woken && h.SysFlag&protocol.PullSuspend != 0 {
 		body.release()
-		c.b.holds.hold(c)
+		c.wait()
 		return
 	}
 	c.b.stats.gotMessages(c.key, int64(res.Messages), int64(res.Bytes), code == protocol.RespSuccess)
@@ -328,8 +333,24 @@ func (c *pullCall) answer(body *pullBody) {
 		c.r.Reply(resp)
 		return
 	}
+	c.r.SegmentsOnHeap(res.Copied)
 	c.r.ReplySegments(resp, res.Segments, body.release)
 }
+
+// wait holds a pull that has found nothing, or refuses it if its connection holds too many.
+// Clients pause after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would ask again at once.
+func (c *pullCall) wait() {
+	conn := c.r.Conn
+	if !c.r.MayHold() || conn.Owed() > crowdedQueue && c.b.holds.crowded(holdKey{c.key.topic, c.h.QueueID}) {
+		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
+		return
+	}
+	b := c.b // c may be answered and recycled before hold returns
+	b.holds.hold(c)
+	b.checkOrphaned(conn)
+}
+
+const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
 
 // answerOfSlave returns the code with which a slave answers. The master may have messages
 // that the slave lacks. So the slave does not correct a consumer's offset, unless

@@ -119,7 +119,7 @@ func askStatus(conn *remoting.Conn, topic, group string) (map[protocol.MessageQu
 		return nil, fmt.Errorf("answer has code %d and %d bytes: %s", answer.Code, len(answer.Body), answer.Remark)
 	}
 	var status protocol.ConsumerStatusBody
-	err = protocol.Unmarshal(answer.Body, &status)
+	err = protocol.UnmarshalRequest(answer.Body, &status)
 	return status.MessageQueueTable, err
 }
 

@@ -399,7 +399,7 @@ func (r *replicas) master(ctx context.Context) (*protocol.MasterInfo, *protocol.
 // setOf reads the SyncStateSet in a body. In the answer to an election it has no epoch.
 func setOf(body []byte) *protocol.SyncStateSet {
 	var set protocol.SyncStateSet
-	_ = protocol.Unmarshal(body, &set) // after an error the set is empty, and the next one is used
+	_ = protocol.UnmarshalRequest(body, &set) // after an error the set is empty, and the next one is used
 	return &set
 }
 

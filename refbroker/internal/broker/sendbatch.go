@@ -3,6 +3,8 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"unsafe"
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
@@ -50,16 +52,15 @@ func (c *sendCall) readBatch(queue int32, cfg *Config) error {
 	c.props.shared = true
 	c.text = c.props.appendCommon(c.text[:0], cfg)
 	common := len(c.text)
-	c.batch, c.ends = c.batch[:0], c.ends[:0]
+	if err := c.reserveBatch(common, cfg); err != nil {
+		return err
+	}
 	err := protocol.DecodeBatch(c.r.Body, func(flag int32, body []byte, properties string) error {
 		c.text = append(c.text, properties...)
 		if n := len(properties); n > 0 && properties[n-1] != 2 {
 			c.text = append(c.text, 2)
 		}
 		c.text = append(c.text, c.text[:common]...)
-		if len(c.text) > batchGrowth*cfg.MaxMessageSize {
-			return errBatchGrows
-		}
 		var m protocol.Message
 		c.fill(&m)
 		m.QueueID, m.Flag, m.Body = queue, flag, body
@@ -74,9 +75,35 @@ func (c *sendCall) readBatch(queue int32, cfg *Config) error {
 	return err
 }
 
+// reserveBatch makes room for the messages of the batch, each with common bytes of properties
+// from the header, after it has reserved that memory.
+func (c *sendCall) reserveBatch(common int, cfg *Config) error {
+	count, text := 0, common
+	err := protocol.DecodeBatch(c.r.Body, func(_ int32, _ []byte, properties string) error {
+		count, text = count+1, text+len(properties)+1+common
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if text > batchGrowth*cfg.MaxMessageSize {
+		return errBatchGrows
+	}
+	// The store copies the text three times, and the response has an id for each message.
+	if err := c.r.ReserveScratch(int64(count)*batchItemCost + 4*int64(text)); err != nil {
+		return fmt.Errorf("the batch %w", err)
+	}
+	c.text = slices.Grow(c.text, text-common)
+	c.batch, c.ends = slices.Grow(c.batch[:0], count), slices.Grow(c.ends[:0], count)
+	return nil
+}
+
+// batchItemCost is the memory for one message of a batch, in bytes, without body and properties.
+const batchItemCost = int64(unsafe.Sizeof(protocol.Message{})) + 384
+
 // batchGrowth limits the properties of a batch, after those in the header were copied to
 // each message: to this many times the maximum size of a message.
-const batchGrowth = 16
+const batchGrowth = 4
 
 var errBatchGrows = errors.New("the properties of the batch are too long")
 

@@ -151,7 +151,7 @@ func (b *Broker) updateStaticTopic(r *remoting.Request) {
 		return
 	}
 	var next statictopic.Mapping
-	err := protocol.Unmarshal(r.Body, &next)
+	err := protocol.UnmarshalRequest(r.Body, &next)
 	if err == nil && (next.Topic != c.TopicName || next.BrokerName != b.Name()) {
 		err = fmt.Errorf("the mapping is of topic %s on broker %s, want %s on %s", next.Topic, next.BrokerName, c.TopicName, b.Name())
 	}

@@ -155,7 +155,7 @@ func (ad *administration) alterAttributes(c *protocol.TopicConfig) error {
 // is already as requested.
 func (ad *administration) updateTopicList(r *remoting.Request) {
 	var body protocol.TopicConfigList
-	if err := protocol.Unmarshal(r.Body, &body); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}

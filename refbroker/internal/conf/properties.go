@@ -5,6 +5,7 @@
 package conf
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strconv"
@@ -56,6 +57,9 @@ func Load(path string) (*Properties, error) {
 // text is taken for ISO 8859-1. The only possible error is a malformed \u escape, which
 // Java refuses too.
 func Parse(name string, data []byte) (*Properties, error) {
+	if len(data) > maxPropertiesSize || max(bytes.Count(data, []byte("\n")), bytes.Count(data, []byte("\r"))) > maxPropertiesLines {
+		return nil, fmt.Errorf("%s: more than %d bytes or %d lines of settings", name, maxPropertiesSize, maxPropertiesLines)
+	}
 	p := &Properties{Name: name}
 	lines := logicalLines(text(data))
 	for _, l := range lines {
@@ -69,6 +73,12 @@ func Parse(name string, data []byte) (*Properties, error) {
 	}
 	return p, nil
 }
+
+// Limits of Parse, which also reads the bodies of requests. A broker has about 600 settings.
+const (
+	maxPropertiesSize  = 1 << 20
+	maxPropertiesLines = 8192
+)
 
 func text(data []byte) string {
 	if utf8.Valid(data) {

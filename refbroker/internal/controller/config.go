@@ -3,6 +3,7 @@ package controller
 import (
 	"path/filepath"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/remoting"
@@ -46,6 +47,7 @@ type Config struct {
 	QueueCapacity int `conf:"controllerRequestThreadPoolQueueCapacity"`
 
 	remoting.TLSSettings
+	Memory  budget.Settings
 	Metrics exporter.Settings
 
 	File *conf.Properties // the file given with -c; its unknown keys are kept and shown
@@ -63,7 +65,7 @@ func DefaultConfig() Config {
 		JRaftAddrs: "localhost:9770,localhost:9771,localhost:9772", JRaftElectionTimeout: 1000, JRaftSnapshotSeconds: 3600,
 		ScanInterval: 5000, ScanMasterInterval: 5000, ElectRetries: 3, Notify: true,
 		Threads: 16, QueueCapacity: 50_000,
-		TLSSettings: remoting.DefaultTLSSettings(), Metrics: exporter.DefaultSettings(),
+		TLSSettings: remoting.DefaultTLSSettings(), Metrics: exporter.DefaultSettings(), Memory: budget.DefaultSettings(),
 	}
 }
 

@@ -68,14 +68,14 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		wait:   newcomerPatience,
 	}
 	g, err := cfg.group()
-	if wrong := cfg.Metrics.Check(); err == nil && wrong != nil {
+	if wrong := errors.Join(cfg.Metrics.Check(), cfg.Memory.Check()); err == nil && wrong != nil {
 		err = badConfig("%w", wrong)
 	}
 	if err != nil {
 		c.err = err
 		return c
 	}
-	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle)}
+	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	c.err = errors.Join(wrongTLS, cfg.TLSSettings.Set(&options))
 	c.server = remoting.NewServer(options)
 	c.stream = newStream(g, strconv.FormatUint(rand.Uint64(), 36), log, c.knows)

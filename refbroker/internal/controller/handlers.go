@@ -143,7 +143,7 @@ func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
 func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	var q protocol.AlterSyncStateSetRequest
 	var wanted protocol.SyncStateSet
-	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.Unmarshal(r.Body, &wanted)); err != nil {
+	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.UnmarshalRequest(r.Body, &wanted)); err != nil {
 		return refuse(err)
 	}
 	a := &alter{Master: q.MasterBrokerID, MasterEpoch: q.MasterEpoch, SetEpoch: wanted.SyncStateSetEpoch, InSync: wanted.SyncStateSet}
@@ -227,7 +227,7 @@ func (c *Controller) replicaInfo(r *remoting.Request) *protocol.Command {
 func (c *Controller) syncStateData(r *remoting.Request) *protocol.Command {
 	var names []string
 	if len(r.Body) > 0 {
-		if err := protocol.Unmarshal(r.Body, &names); err != nil {
+		if err := protocol.UnmarshalRequest(r.Body, &names); err != nil {
 			return refuse(err)
 		}
 	}

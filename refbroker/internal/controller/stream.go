@@ -181,10 +181,15 @@ func (s *stream) call(addr string, g greeting, timeout time.Duration) (nc net.Co
 	return nc, answer, nil
 }
 
+const maxWarnings = 64
+
 // warn logs a problem that the user has to mend, but only once.
 func (s *stream) warn(text string) {
 	s.mu.Lock()
 	again := s.warned[text]
+	if len(s.warned) >= maxWarnings { // texts quote what callers have sent
+		clear(s.warned)
+	}
 	s.warned[text] = true
 	s.mu.Unlock()
 	if !again {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/net/netutil"
 )
 
 // Settings are Java's settings for the metrics of a node. Times are milliseconds.
@@ -167,13 +168,19 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 	return serve(l, metrics, log), nil
 }
 
+// Limits of the port for Prometheus, which is outside the node's memory budget.
+const (
+	maxConns   = 128
+	maxScrapes = 8
+)
+
 func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Exporter {
 	addr, served := l.Addr().String(), make(chan error, 1)
 	server := &http.Server{
-		Handler:           promhttp.HandlerFor(metrics, promhttp.HandlerOpts{EnableOpenMetrics: true}), // Java's answers any path
-		ReadHeaderTimeout: 5 * time.Second,
+		Handler:     promhttp.HandlerFor(metrics, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}), // Java's answers any path
+		ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 	}
-	go func() { served <- server.Serve(l) }()
+	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()
 	log.Info("metrics are served", "url", "http://"+addr+"/metrics")
 	return &Exporter{addr, func() error {
 		err := stop(server)

@@ -64,7 +64,7 @@ func (n *NameServer) registerTopic(r *remoting.Request) *protocol.Command {
 	}
 	var route protocol.TopicRouteData
 	if len(r.Body) > 0 {
-		if err := protocol.Unmarshal(r.Body, &route); err != nil {
+		if err := protocol.UnmarshalRequest(r.Body, &route); err != nil {
 			return refuse(err)
 		}
 	}

@@ -3,6 +3,7 @@ package namesrv
 import (
 	"path/filepath"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/remoting"
 )
@@ -44,6 +45,7 @@ type Config struct {
 	WithController bool `conf:"enableControllerInNamesrv"` // run a controller in the same process; the command does it, not this package
 
 	remoting.TLSSettings
+	Memory budget.Settings
 
 	File *conf.Properties // the file given with -c; its unknown keys are kept and shown
 }
@@ -60,6 +62,7 @@ func DefaultConfig() Config {
 		ProductEnvName: "center", AddressServerDomain: "jmenv.tbsite.net", AddressServerSubGroup: "nsaddr",
 		ReturnOrderConfig: true, EnableAllTopicList: true, EnableTopicList: true, WaitSecondsForService: 45,
 		ScanInterval: 5000, UnregisterQueueCapacity: 3000,
+		Memory:        budget.DefaultSettings(),
 		TLSSettings:   remoting.DefaultTLSSettings(),
 		ClientThreads: 8, ClientQueueCapacity: 50_000, DefaultThreads: 16, DefaultQueueCapacity: 10_000,
 	}

@@ -168,7 +168,7 @@ func (n *NameServer) queryDataVersion(r *remoting.Request) *protocol.Command {
 		return refuse(err)
 	}
 	var theirs protocol.DataVersion
-	if err := protocol.Unmarshal(r.Body, &theirs); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &theirs); err != nil {
 		return refuse(err)
 	}
 	ours := n.table.version(key)

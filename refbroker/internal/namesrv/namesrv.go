@@ -50,9 +50,9 @@ func New(cfg Config, log *slog.Logger) *NameServer {
 		queue:  make(chan unregistration, max(cfg.UnregisterQueueCapacity, 1)),
 		stop:   make(chan struct{}),
 	}
-	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle)}
+	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	encrypted, err := cfg.ToOthers(log)
-	n.encrypted, n.err = encrypted, errors.Join(err, cfg.TLSSettings.Set(&options))
+	n.encrypted, n.err = encrypted, errors.Join(err, cfg.TLSSettings.Set(&options), cfg.Memory.Check())
 	n.server = remoting.NewServer(options)
 	n.server.OnConnect(func(c *remoting.Conn) { c.OnClose(func() { n.lost(c) }) })
 	if cfg.ClusterTest {

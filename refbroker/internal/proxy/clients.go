@@ -2,11 +2,13 @@ package proxy
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/proxy/v2"
 )
 
@@ -23,7 +25,12 @@ type clients struct {
 	// producers are the producers of each topic, to find one quickly when a broker asks
 	// about a transaction.
 	producers map[string]map[*client]bool
+	detached  int64 // bytes of the settings of clients without a telemetry stream
 }
+
+// maxDetached limits clients.detached. The memory budget does not cover these settings,
+// because they outlive their connection. A client sends them again with its next stream.
+const maxDetached = 32 << 20
 
 // client is a client of the proxy. clients.mu guards its fields.
 type client struct {
@@ -32,6 +39,8 @@ type client struct {
 	seen     time.Time
 	settings *v2.Settings              // as the client sent them, never changed; nil: none yet
 	commands chan *v2.TelemetryCommand // to its telemetry stream; nil without one
+	cost     int64                     // bytes of settings and from
+	payer    *budget.Account           // is charged for cost; nil: it is part of clients.detached
 	held     map[heldKey]*held
 	waiting  map[*popping]context.CancelFunc // ends its requests for messages
 }
@@ -59,6 +68,12 @@ func (c *clients) keepSettings(from *caller, settings *v2.Settings, commands cha
 	if size := proto.Size(settings); size > longestSettings {
 		return refuse(v2.Code_BAD_REQUEST, "the settings have %d bytes, at most %d are allowed", size, longestSettings)
 	}
+	encoded, err := proto.Marshal(settings)
+	if err != nil {
+		return err
+	}
+	// Twice, for the entries in producers.
+	cost := longestMetadata + int64(len(encoded)) + 2*decodedCost(encoded, settings.ProtoReflect().Descriptor(), math.MaxInt64)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.meet(from.id)
@@ -66,6 +81,8 @@ func (c *clients) keepSettings(from *caller, settings *v2.Settings, commands cha
 		return refuse(v2.Code_TOO_MANY_REQUESTS, "the proxy has %d clients already", mostClients)
 	}
 	c.unlist(m)
+	m.cost, m.payer = cost, from.account
+	m.payer.Charge(cost)
 	m.from, m.settings, m.commands = *from, settings, commands
 	for _, topic := range settings.GetPublishing().GetTopics() {
 		if c.producers[topic.GetName()] == nil {
@@ -76,8 +93,14 @@ func (c *clients) keepSettings(from *caller, settings *v2.Settings, commands cha
 	return nil
 }
 
-// unlist removes a client from the producers. The caller holds c.mu.
+// unlist removes a client from the producers, and releases the memory of its settings. The
+// caller holds c.mu.
 func (c *clients) unlist(m *client) {
+	if m.payer == nil {
+		c.detached -= m.cost
+	}
+	m.payer.Release(m.cost)
+	m.cost, m.payer = 0, nil
 	for _, topic := range m.settings.GetPublishing().GetTopics() {
 		delete(c.producers[topic.GetName()], m)
 		if len(c.producers[topic.GetName()]) == 0 {
@@ -96,8 +119,15 @@ func (c *clients) forget(m *client) {
 func (c *clients) left(id string, commands chan *v2.TelemetryCommand) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if m := c.byID[id]; m != nil && m.commands == commands {
-		m.commands = nil
+	m := c.byID[id]
+	if m == nil || m.commands != commands {
+		return
+	}
+	m.payer.Release(m.cost)
+	m.commands, m.payer = nil, nil
+	if c.detached += m.cost; c.detached > maxDetached {
+		c.unlist(m)
+		m.from, m.settings = caller{}, nil
 	}
 }
 

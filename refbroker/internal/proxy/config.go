@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/protocol"
@@ -43,6 +44,8 @@ type Config struct {
 	TLSKeyPath  string `conf:"tlsKeyPath"`
 	TLSCertPath string `conf:"tlsCertPath"`
 	remoting.TLSClientSettings
+
+	Memory budget.Settings
 
 	Access    auth.Settings
 	EnableACL bool `conf:"enableACL"` // not supported, see Check
@@ -135,7 +138,7 @@ func DefaultConfig() Config {
 		EnableProxyAutoRenew: true, RenewAheadTime: 10_000, RenewMaxTime: 10_800_000, RenewSchedulePeriod: 5000,
 		MaxRenewRetryTimes: 3, InvisibleTimeWhenClear: 1000,
 		TransactionHeartbeatSeconds: 20, TransactionHeartbeatBatch: 100, TransactionDataExpire: 30_000, TransactionDataMaxNum: 15,
-		MetricCollectorMode: "off", Metrics: exporter.DefaultSettings(),
+		MetricCollectorMode: "off", Metrics: exporter.DefaultSettings(), Memory: budget.DefaultSettings(),
 	}
 }
 
@@ -171,7 +174,7 @@ func (c *Config) Check() error {
 	if levels, err := conf.DelayLevels(c.MessageDelayLevel); err != nil || len(levels) == 0 {
 		return fmt.Errorf("messageDelayLevel %q cannot be used: %w", c.MessageDelayLevel, err)
 	}
-	return errors.Join(c.Metrics.Check(), c.Access.Check())
+	return errors.Join(c.Metrics.Check(), c.Access.Check(), c.Memory.Check())
 }
 
 // nameServers returns the addresses of the name servers.

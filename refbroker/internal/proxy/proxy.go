@@ -6,7 +6,7 @@
 //
 // Access control comes first (access.go). Answers about topics and groups are cached
 // (cache.go). The clients are in clients.go, and the messages that they have
-// received in renew.go.
+// received in renew.go. memory.go and codec.go hold gRPC to the node's memory budget.
 package proxy
 
 import (
@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc"
 
 	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/proxy/v2"
@@ -44,6 +45,7 @@ type Proxy struct {
 	nameServers atomic.Pointer[[]string]   // replaced as a whole
 	nameServer  atomic.Pointer[nameServer] // the one that answered last; nil: none
 
+	budget   *budget.Budget // for both ports
 	client   *remoting.Client
 	producer *remoting.Client // for the connection on which brokers know the proxy as a producer, see heartbeatProducers
 	server   *grpc.Server
@@ -67,8 +69,9 @@ type Proxy struct {
 	clients      clients
 	halfMessages halfMessages
 
-	resting     sync.Map // names of brokers that did not answer a send; for restFor, others get the messages
-	renewing    sync.Map // brokers to which renewals are being sent
+	resting     sync.Map     // names of brokers that did not answer a send; for restFor, others get the messages
+	renewing    sync.Map     // brokers to which renewals are being sent
+	abandoned   atomic.Int64 // pops that wait although their consumer has left, see maxAbandonedPops
 	newProducer chan struct{}
 	registered  map[string]map[string]bool // topics by the address of a broker; only for heartbeatLoop
 
@@ -87,7 +90,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 		return nil, err
 	}
 	p := &Proxy{
-		config: cfg, log: log, ended: make(chan struct{}),
+		config: cfg, log: log, budget: cfg.Memory.New(), ended: make(chan struct{}),
 		patience: cmp.Or(cfg.Patience, patience), relayPatience: cmp.Or(cfg.Patience, relayPatience), lastPops: lastPops, restFor: restFor,
 		newProducer: make(chan struct{}, 1), registered: map[string]map[string]bool{},
 		halfMessages: halfMessages{keep: ms(cfg.TransactionDataExpire), most: cfg.TransactionDataMaxNum},

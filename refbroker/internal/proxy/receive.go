@@ -37,6 +37,12 @@ func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingServic
 	if err == nil && len(messages) == 0 {
 		err = refuse(v2.Code_MESSAGE_NOT_FOUND, "no new message")
 	}
+	size := int64(0) // held for as long as the client takes to read the messages
+	for i := range messages {
+		size += int64(messages[i].StoreSize)
+	}
+	q.caller.account.Charge(size)
+	defer q.caller.account.Release(size)
 	var all []*held
 	if len(messages) > 0 && q.renew {
 		all = p.clients.hold(q, messages)
@@ -176,6 +182,11 @@ func (q *popping) filter(e *v2.FilterExpression) error {
 
 var errStopping = errors.New("the proxy is stopping")
 
+// maxAbandonedPops is how many pops go on waiting after their consumer has left, which no
+// connection's account pays for. Messages that arrive for further ones are not given back,
+// but become visible again when their invisible time is over.
+const maxAbandonedPops = 1024
+
 // pop asks the broker for messages. If the consumer leaves meanwhile, messages that arrive
 // later are given back.
 func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
@@ -187,8 +198,8 @@ func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
 		err      error
 	}
 	answers := make(chan answer) // unbuffered, so that nothing is sent to a consumer that has left
+	own, cancel := context.WithTimeout(p.popping, q.left+p.patience)
 	p.work.Go(func() {
-		own, cancel := context.WithTimeout(p.popping, q.left+p.patience)
 		defer cancel()
 		messages, err := p.askPop(own, q)
 		select {
@@ -203,6 +214,10 @@ func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
 	case a := <-answers:
 		return p.wanted(q, a.messages), a.err
 	case <-ctx.Done():
+		if p.abandoned.Add(1) > maxAbandonedPops {
+			cancel()
+		}
+		context.AfterFunc(own, func() { p.abandoned.Add(-1) })
 		return nil, ctx.Err()
 	case <-p.running.Done():
 		return nil, errStopping

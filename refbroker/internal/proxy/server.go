@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"runtime/debug"
 	"time"
@@ -21,6 +22,7 @@ import (
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/remoting"
 )
@@ -40,26 +42,28 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := grpc.NewServer(
+	server := grpc.NewServer(
 		grpc.Creds(p.front),
-		grpc.MaxRecvMsgSize(p.config.GrpcMaxInbound),
-		// Requests may be compressed, and unpack to no more than that. A registered decompressor would have
-		// the answers compressed too, which Java's are not.
-		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()), //nolint:staticcheck // registered ones are what gRPC wants instead
+		grpc.MaxRecvMsgSize(p.maxMessage()),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
+		grpc.ForceServerCodecV2(rawCodec{}),
+		// A registered decompressor would have the responses compressed too, which Java's are not.
+		grpc.RPCDecompressor(deferredGzip{}), //nolint:staticcheck // registered ones are what gRPC wants instead
 		grpc.MaxHeaderListSize(longestMetadata),
 		grpc.MaxConcurrentStreams(mostStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: ms(p.config.GrpcClientIdle)}),
 		// Clients of all languages ping, more often than gRPC allows by default.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(p.recoverUnary, p.judgeUnary), grpc.ChainStreamInterceptor(p.recoverStream, p.judgeStream),
+		grpc.ChainUnaryInterceptor(p.recoverUnary, p.judgeUnary), grpc.ChainStreamInterceptor(p.meterStream, p.recoverStream, p.judgeStream),
 	)
+	s := meteredServer{server, p}
 	v2.Register(s, p)
 	healthv1.RegisterHealthServer(s, health.NewServer())
 	channelz.RegisterChannelzServiceToServer(s)
 	options := reflection.ServerOptions{Services: s, DescriptorResolver: resolver}
 	reflectionv1.RegisterServerReflectionServer(s, reflection.NewServerV1(options))
 	reflectionv1alpha.RegisterServerReflectionServer(s, reflection.NewServer(options))
-	return s, nil
+	return server, nil
 }
 
 // recoverUnary and recoverStream keep a panic in one request from ending the proxy.
@@ -110,10 +114,12 @@ type front struct {
 	mode    remoting.TLSMode
 	config  *tls.Config
 	running context.Context
+	budget  *budget.Budget
+	log     *slog.Logger
 }
 
 func (p *Proxy) newFront() (*front, error) {
-	f := &front{running: p.running, mode: map[string]remoting.TLSMode{"disabled": remoting.TLSDisabled, "enforcing": remoting.TLSEnforcing}[p.config.TLSMode]}
+	f := &front{running: p.running, budget: p.budget, log: p.log, mode: map[string]remoting.TLSMode{"disabled": remoting.TLSDisabled, "enforcing": remoting.TLSEnforcing}[p.config.TLSMode]}
 	if f.mode == remoting.TLSDisabled {
 		return f, nil
 	}
@@ -135,7 +141,10 @@ func (p *Proxy) newFront() (*front, error) {
 }
 
 // frontInfo is the credentials.AuthInfo of a connection, which says nothing about the client.
-type frontInfo struct{ credentials.CommonAuthInfo }
+type frontInfo struct {
+	credentials.CommonAuthInfo
+	conn *meteredConn
+}
 
 func (frontInfo) AuthType() string { return "rocketmq" }
 
@@ -144,12 +153,18 @@ func (frontInfo) AuthType() string { return "rocketmq" }
 // before it tells the others that it ends.
 func (f *front) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	begun := context.AfterFunc(f.running, func() { nc.Close() })
+	account := f.budget.Open(grpcConnCost, func() {
+		f.log.Warn("connection closed", "remote", nc.RemoteAddr(), "err", budget.ErrEvicted)
+		nc.Close() //nolint:errcheck // gRPC sees the error
+	})
 	inner, err := remoting.Unwrap(nc, f.mode, f.config)
 	if err != nil {
 		begun()
+		account.Close()
 		return nil, nil, err
 	}
-	return &greeting{inner, greetingBytes, begun}, frontInfo{}, nil
+	conn := newMeteredConn(inner, account)
+	return &greeting{conn, greetingBytes, begun}, frontInfo{conn: conn}, nil
 }
 
 // greetingBytes are the preface of HTTP/2 and the header of the first frame.

@@ -253,7 +253,7 @@ func (s *session) send(ctx context.Context, r *remoting.Request) {
 // lock sends a request to the broker of the queues in its body.
 func (s *session) lock(ctx context.Context, r *remoting.Request) {
 	var body protocol.LockBatchBody
-	if err := protocol.Unmarshal(r.Body, &body); err != nil || len(body.MQSet) == 0 {
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil || len(body.MQSet) == 0 {
 		r.Error(protocol.RespSystemError, "the request names no queue")
 		return
 	}
@@ -264,7 +264,7 @@ func (s *session) lock(ctx context.Context, r *remoting.Request) {
 // a broker of the topic in its body. The broker is chosen at random, as the client would choose it.
 func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 	var body protocol.QueryAssignmentBody
-	if err := protocol.Unmarshal(r.Body, &body); err != nil {
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
@@ -375,7 +375,7 @@ func (s *session) members(ctx context.Context, r *remoting.Request) {
 // not ask for routes again soon.
 func (s *session) learnSubscriptions(ctx context.Context, r *remoting.Request) {
 	var beat protocol.HeartbeatData
-	if r.Code != protocol.CodeHeartBeat || protocol.Unmarshal(r.Body, &beat) != nil {
+	if r.Code != protocol.CodeHeartBeat || protocol.UnmarshalRequest(r.Body, &beat) != nil {
 		return
 	}
 	for _, c := range beat.ConsumerDataSet {

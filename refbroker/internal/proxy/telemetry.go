@@ -25,12 +25,17 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 		return s.Send(&v2.TelemetryCommand{Status: statusOf(err)})
 	}
 	commands, ended := make(chan *v2.TelemetryCommand, mostCommands), make(chan error, 1)
+	responses := make(chan *v2.TelemetryCommand) // unbuffered: a client that does not read them is not read from
 	defer p.clients.left(c.id, commands)
-	go func() { ended <- p.listen(s, &c, commands) }() // until this method returns at the latest
+	go func() { ended <- p.listen(s, &c, commands, responses) }() // until this method returns at the latest
 	for {
 		select {
 		case command := <-commands:
 			if err := s.Send(command); err != nil {
+				return err
+			}
+		case response := <-responses:
+			if err := s.Send(response); err != nil {
 				return err
 			}
 		case err := <-ended:
@@ -56,7 +61,7 @@ func sendRest(s v2.MessagingService_TelemetryServer, commands chan *v2.Telemetry
 }
 
 // listen reads what a client sends until the stream ends.
-func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, commands chan *v2.TelemetryCommand) (err error) {
+func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand) (err error) {
 	defer p.recovered("Telemetry", &err)
 	for {
 		said, err := s.Recv()
@@ -68,7 +73,7 @@ func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, command
 		}
 		if err := p.admit(s.Context(), said); err != nil {
 			select {
-			case commands <- &v2.TelemetryCommand{Status: statusOf(err)}:
+			case responses <- &v2.TelemetryCommand{Status: statusOf(err)}:
 			case <-s.Context().Done():
 			}
 			return nil
@@ -81,7 +86,7 @@ func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, command
 			return telemetryError(err)
 		}
 		select {
-		case commands <- &v2.TelemetryCommand{Status: ok(), Command: &v2.TelemetryCommand_Settings{Settings: answer}}:
+		case responses <- &v2.TelemetryCommand{Status: ok(), Command: &v2.TelemetryCommand_Settings{Settings: answer}}:
 		case <-s.Context().Done():
 			return s.Context().Err()
 		}

@@ -36,6 +36,7 @@ func (s *Store) getKept(q *GetQuery, cq *queue, res *GetResult) bool {
 			res.Status = Found
 			res.Messages++
 			res.Bytes += len(r.Bytes)
+			res.Copied += len(r.Bytes)
 			res.Offsets = append(res.Offsets, r.QueueOffset)
 			res.Segments = append(res.Segments, r.Bytes)
 		}

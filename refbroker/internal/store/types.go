@@ -188,6 +188,7 @@ type GetResult struct {
 	Status         GetStatus
 	Next, Min, Max int64    // queue offsets: to ask for next, and the bounds of the queue
 	Segments       [][]byte // views of the log, records back to back, valid until Release
+	Copied         int      // how many bytes of Segments are on the heap instead: those of compacted topics
 	Offsets        []int64  // in the queue, of the first message of each record
 	Messages       int
 	Bytes          int

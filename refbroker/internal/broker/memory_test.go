@@ -1,0 +1,153 @@
+package broker
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+const smallBudget = 2 << 20
+
+func withSmallBudget(c *Config) { c.Memory.MaxRequestMemory = smallBudget }
+
+// flood sends n copies of a request on a connection of its own. The channel gets the response codes.
+func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan int32) {
+	p.t.Helper()
+	c, codes := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute}), make(chan int32, n)
+	p.t.Cleanup(func() { c.Close() })
+	for range n {
+		err := c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
+			if err == nil {
+				codes <- resp.Code
+			}
+		})
+		if err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	return c, codes
+}
+
+func (p *peer) heldPolls() int {
+	return int(p.b.holds.count.Load() + p.b.popping.popWaits.count.Load() + p.b.popping.popNotices.count.Load())
+}
+
+// wantReleased closes the peer's client, and waits until nothing is left in the budget.
+func (p *peer) wantReleased() {
+	p.t.Helper()
+	p.c.Close()
+	eventually(p.t, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
+}
+
+func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
+	t.Parallel()
+	body, pop := make([]byte, 1000), popFields("g", "T", "queueId", "1", "pollTime", "3600000")
+	for name, cmd := range map[string]*protocol.Command{
+		"pull":         {Code: protocol.CodePullMessage, Header: pullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
+		"pop":          {Code: protocol.CodePopMessage, Fields: pop, Body: body},
+		"notification": {Code: protocol.CodeNotification, Fields: pop, Body: body},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := startPeer(t, withSmallBudget)
+			p.send("T", 0, "m", "")
+			const n = 100
+			abuser, codes := p.flood(1, cmd)
+			eventually(t, "the first poll held", func() bool { return p.heldPolls() == 1 })
+			for range n {
+				abuser.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(*protocol.Command, error) {})
+			}
+			conn, _ := abuser.Conn(p.b.Addr())
+			eventually(t, "polls held or refused", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
+			if used := p.b.transport.Budget.Used(); used > smallBudget/2 || len(codes) > 0 {
+				t.Errorf("%d bytes are used; the first poll was answered: %t", used, len(codes) > 0)
+			}
+			p.send("T", 0, "another client is served", "")
+			abuser.Close()
+			p.wantReleased()
+		})
+	}
+}
+
+func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.send("T", 0, "m", "")
+	const n = 4 * crowdedQueue
+	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", "T", 1, 0, time.Hour, "never")})
+	eventually(t, "pulls held or refused", func() bool { return len(codes)+p.heldPolls() == n })
+	held := p.heldPolls()
+	if most := crowdedQueue + p.b.config().PullThreads; held < crowdedQueue || held > most {
+		t.Fatalf("%d pulls are held, want %d to %d", held, crowdedQueue, most)
+	}
+	if code := <-codes; code != protocol.RespSystemBusy {
+		t.Errorf("the others get code %d", code)
+	}
+	other := p.goPull(pullHeader("other", "T", 1, 0, time.Hour, "*"))
+	p.held(int64(held) + 1)
+	p.send("T", 1, "m", "")
+	if got := <-other; got.code != protocol.RespSuccess {
+		t.Errorf("another client's pull of that queue gets code %d", got.code)
+	}
+	if left := p.heldPolls(); left != 0 {
+		t.Errorf("%d pulls stay in a crowded queue, whose filters every message would evaluate", left)
+	}
+}
+
+func TestBatchReservesWhatItDecodesTo(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, withSmallBudget)
+	batch := func(count int, shared string) *protocol.Command {
+		h := sendHeader("T", 0, props("shared", shared))
+		h.Batch = true
+		var body []byte
+		for range count {
+			body = protocol.AppendBatchItem(body, 0, []byte("m"), "")
+		}
+		return p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+	}
+	if resp := batch(100, strings.Repeat("x", 30_000)); !strings.Contains(resp.Remark, "maxRequestMemoryBytes") {
+		t.Errorf("a batch of 32 KB that grows to 3 MB: code %d, %s", resp.Code, resp.Remark)
+	}
+	if resp := batch(100, "x"); resp.Code != protocol.RespSuccess {
+		t.Errorf("an ordinary batch: code %d, %s", resp.Code, resp.Remark)
+	}
+	p.wantReleased()
+}
+
+func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	beat := protocol.HeartbeatData{ClientID: "c"}
+	for i := range maxGroups + 1 {
+		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
+	}
+	if resp := p.call(protocol.CodeHeartBeat, nil, &beat); resp.Code != protocol.RespSystemError {
+		t.Errorf("too many groups: code %d", resp.Code)
+	}
+	beat.ProducerDataSet = beat.ProducerDataSet[:1000]
+	p.ok(protocol.CodeHeartBeat, nil, &beat)
+	p.beat(p.c, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
+	conn := p.b.clients.replyTo("c")
+	eventually(t, "only the groups charged", func() bool { return conn.Owed() == 0 && conn.Account().Held() < 1<<20 })
+	if held := conn.Account().Held(); held < 1000*memberCost+100_000 {
+		t.Errorf("the connection is charged %d bytes", held)
+	}
+	p.wantReleased()
+}
+
+func TestBudgetSettingIsChecked(t *testing.T) {
+	t.Parallel()
+	cfg := DefaultConfig()
+	cfg.Memory.MaxRequestMemory = 256
+	if _, err := New(cfg, testLog(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
+		t.Errorf("a budget of 256 bytes: %v", err)
+	}
+	if resp := startPeer(t).call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Code != protocol.RespInvalidParameter {
+		t.Errorf("a change at run time: code %d", resp.Code)
+	}
+}
