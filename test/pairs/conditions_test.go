@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"rmqbench/refbroker"
@@ -115,9 +117,24 @@ func (c *cell) failOver() {
 	}
 	c.must(c.cluster.Kill(c.master))
 	c.oldMaster, c.killedAt = c.master, time.Now()
+	c.reservePort(c.oldMaster)
 	master, err := c.cluster.Master(c.ctx, brokerName)
 	c.must(err)
 	c.master = master.Addr
+}
+
+// reservePort binds the port of a dead broker until the cell ends. Otherwise a broker of another
+// cell could get the port, and serve those who have a stale route. The socket does not listen, so
+// connections are refused as they are by a dead process.
+func (c *cell) reservePort(addr string) {
+	at := netip.MustParseAddrPort(addr)
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	c.must(err)
+	c.cleanups = append(c.cleanups, func() { _ = syscall.Close(fd) })
+	c.must(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}); err != nil {
+		c.t.Logf("the port of the old master is already in use again: %v", err)
+	}
 }
 
 // failOverBefore is failOver for a message that the broker delivers by itself when it is due.
