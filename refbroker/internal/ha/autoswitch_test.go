@@ -321,6 +321,8 @@ func TestExpiredLog(t *testing.T) {
 	a.st.DeleteExpired()
 	eventually(t, "the first files expire", func() bool { return a.st.MinPhysical() > stopped })
 	eventually(t, "only the last file is left", func() bool { return a.st.MaxPhysical()-a.st.MinPhysical() < testFileSize })
+	// The cleaner moves the queues' first offsets only after it has deleted the files.
+	eventually(t, "the queues begin in that file", func() bool { return len(a.bodies(0)) > 0 && len(a.bodies(1)) > 0 })
 
 	b.follow(4, a)
 	d := c.node(t, set{id: 3})
