@@ -254,7 +254,7 @@ func TestLockExpiry(t *testing.T) {
 		}
 		for i, s := range steps {
 			time.Sleep(s.after)
-			if got := l.lock("g", s.client, q); len(got) != s.want {
+			if got, _ := l.lock("g", s.client, q); len(got) != s.want {
 				t.Errorf("step %d: %s holds %d queues, want %d", i, s.client, len(got), s.want)
 			}
 		}
@@ -262,11 +262,11 @@ func TestLockExpiry(t *testing.T) {
 			t.Error("held is wrong")
 		}
 		l.unlock("g", "a", q) // not a's
-		if got := l.lock("g", "a", q); len(got) != 0 {
+		if got, _ := l.lock("g", "a", q); len(got) != 0 {
 			t.Error("another's lock was given back")
 		}
 		l.unlock("g", "b", q)
-		if got := l.lock("g", "a", q); len(got) != 2 {
+		if got, _ := l.lock("g", "a", q); len(got) != 2 {
 			t.Error("locks were not given back")
 		}
 		time.Sleep(lockLife + time.Second)

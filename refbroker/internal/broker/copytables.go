@@ -311,6 +311,7 @@ func (o *offsets) takeOver(f *protocol.ConsumerOffsetTable) {
 		o.committed[k], o.dirty = queues, true
 	}
 	o.takeLight(f.LmqOffsetTable)
+	o.recount()
 	if f.DataVersion != nil && *f.DataVersion != o.version {
 		o.version, o.dirty = *f.DataVersion, true
 	}

@@ -29,6 +29,18 @@ type filterData struct {
 	compiled *filter.Filter
 }
 
+// filterSize estimates the bytes of a filter in memory. Most of them are its compiled expression.
+func filterSize(topic, group, expression string) int {
+	return 768 + 2*(len(topic)+len(group)) + 16*len(expression)
+}
+
+func (d *filterData) size() int {
+	if d == nil {
+		return 0
+	}
+	return filterSize(d.Topic, d.ConsumerGroup, d.Expression)
+}
+
 // groupFilters are the filters of a topic by group, never changed.
 type groupFilters map[string]*filterData
 
@@ -48,6 +60,7 @@ type consumerFilters struct {
 	mu      sync.RWMutex
 	topics  map[string]groupFilters
 	dirty   bool
+	size    int // sum of filterSize
 }
 
 func newConsumerFilters(fs vfs.FS, cfg func() *Config, log *slog.Logger) (*consumerFilters, error) {
@@ -107,6 +120,7 @@ func (t *consumerFilters) set(topic, group string, d *filterData) {
 	if groups == nil {
 		groups = groupFilters{}
 	}
+	t.size += d.size() - groups[group].size()
 	if groups[group] = d; d == nil {
 		delete(groups, group)
 	}
@@ -117,18 +131,31 @@ func (t *consumerFilters) set(topic, group string, d *filterData) {
 }
 
 // register takes the filters from the subscriptions of a group. The group's filters for
-// other topics are dead from now on.
-func (t *consumerFilters) register(group string, subs []protocol.SubscriptionData) {
+// other topics are dead from now on. It returns errFilterLimit if it had to leave out a filter.
+func (t *consumerFilters) register(group string, subs []protocol.SubscriptionData) (err error) {
 	t.changes.Lock()
 	defer t.changes.Unlock()
 	for i := range subs {
 		if s := &subs[i]; !isTagType(s.ExpressionType) && s.SubString != "" {
-			t.registerOne(group, s)
+			if t.fits(group, s) {
+				t.registerOne(group, s)
+			} else {
+				err = errFilterLimit
+			}
 		}
 	}
 	t.bury(group, func(topic string) bool {
 		return !slices.ContainsFunc(subs, func(s protocol.SubscriptionData) bool { return s.Topic == topic })
 	})
+	return err
+}
+
+// fits reports whether maxFilterBytes leaves room for the filter of a subscription.
+func (t *consumerFilters) fits(group string, s *protocol.SubscriptionData) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	growth := filterSize(s.Topic, group, s.SubString) - t.topics[s.Topic][group].size()
+	return growth <= 0 || t.size+growth <= maxFilterBytes
 }
 
 // registerOne stores the filter of a subscription, unless there is one with a newer version. An
@@ -254,7 +281,7 @@ func (t *consumerFilters) file() *protocol.ConsumerFilterTable {
 // it. The groups in the file are dead until they come back.
 func (t *consumerFilters) load() error {
 	return loadJSON(t.fs, t.path, func(f *protocol.ConsumerFilterTable) {
-		topics := map[string]groupFilters{}
+		topics, size := map[string]groupFilters{}, 0
 		for topic, groups := range f.FilterDataByTopic {
 			if groups == nil {
 				continue
@@ -272,9 +299,10 @@ func (t *consumerFilters) load() error {
 				}
 				d.Topic, d.ConsumerGroup = topic, group
 				topics[topic][group] = t.loaded(d)
+				size += topics[topic][group].size()
 			}
 		}
-		t.topics = topics
+		t.topics, t.size = topics, size
 	})
 }
 

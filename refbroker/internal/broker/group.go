@@ -56,21 +56,18 @@ func (g *groups) get(name string) *protocol.SubscriptionGroupConfig {
 	return found
 }
 
-// find returns a group. If it does not exist, find creates it if the settings allow that,
-// else it returns nil.
+// find returns a group. If it does not exist, find creates it if the settings and
+// maxAutoGroups allow that, else it returns nil.
 func (g *groups) find(name string) *protocol.SubscriptionGroupConfig {
 	if c := g.get(name); c != nil {
 		return c
 	}
-	if !g.cfg().AutoCreateSubscription && !isSystemGroup(name) {
-		return nil
-	}
-	if name == "" || len(name) > protocol.MaxGroupName || protocol.HasIllegalRune(name) {
+	if !g.mayCreate(name) {
 		return nil
 	}
 	var made *protocol.SubscriptionGroupConfig
 	g.change(func() bool {
-		if made = g.table[name]; made != nil {
+		if made = g.table[name]; made != nil || len(g.table) >= maxAutoGroups {
 			return false
 		}
 		c := protocol.NewSubscriptionGroupConfig(strings.Clone(name))
@@ -79,6 +76,12 @@ func (g *groups) find(name string) *protocol.SubscriptionGroupConfig {
 		return true
 	})
 	return made
+}
+
+// mayCreate reports whether the settings and the name allow creating a group automatically.
+func (g *groups) mayCreate(name string) bool {
+	return (g.cfg().AutoCreateSubscription || isSystemGroup(name)) &&
+		name != "" && len(name) <= protocol.MaxGroupName && !protocol.HasIllegalRune(name)
 }
 
 // change calls f, which changes the table. If f reports a change, it gets a new version

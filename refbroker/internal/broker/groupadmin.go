@@ -78,7 +78,7 @@ func (ad *administration) groupConfig(r *remoting.Request) {
 	name := f.String("group")
 	g := ad.groups.find(name)
 	if g == nil {
-		r.Error(protocol.RespSubscriptionGroupNotExist, "No group in this broker. group: "+name)
+		r.Error(protocol.RespSubscriptionGroupNotExist, ad.groups.whyMissing(name, "No group in this broker. group: "+name))
 		return
 	}
 	replyJSON(r, g)

@@ -34,14 +34,21 @@ func (m *membership) heartbeat(r *remoting.Request) {
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
 	member := client{id: data.ClientID, user: strings.Clone(user), conn: r.Conn, language: r.Language, version: r.Version, seen: m.now()}
 	changed, created := data.HeartbeatFingerprint == 0, false
+	refusal := "" // reported at the end, so that the client stays in its other groups
 	for i := range data.ConsumerDataSet {
-		other, isNew := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
+		other, isNew, err := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
+		if err != nil {
+			refusal = "group " + data.ConsumerDataSet[i].GroupName + ": " + err.Error()
+		}
 		changed, created = changed || other, created || isNew
 	}
 	for _, p := range data.ProducerDataSet {
 		m.clients.registerProducer(p.GroupName, member)
 	}
 	resp := r.Response()
+	if refusal != "" {
+		resp.Code, resp.Remark = protocol.RespSystemError, refusal
+	}
 	resp.Fields = protocol.Fields{
 		{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"},
 		{Key: "IS_SUB_CHANGE", Value: strconv.FormatBool(changed)},
@@ -58,10 +65,10 @@ func (m *membership) heartbeat(r *remoting.Request) {
 
 // joinConsumers adds a client to a consumer group, and creates the group's retry topic.
 // changed says whether the group's last heartbeat had another fingerprint, created whether
-// the topic is new.
-func (m *membership) joinConsumers(member client, data *protocol.HeartbeatData, c *protocol.ConsumerData) (changed, created bool) {
+// the topic is new. err names the limit that has kept out the group or one of its filters.
+func (m *membership) joinConsumers(member client, data *protocol.HeartbeatData, c *protocol.ConsumerData) (changed, created bool, err error) {
 	if m.config().RejectPullConsumerEnable && c.ConsumeType == consumeActively {
-		return false, false
+		return false, false, nil
 	}
 	last, known := m.clients.fingerprintOf(c.GroupName)
 	keep := data.HeartbeatFingerprint != 0 && data.WithoutSub
@@ -70,7 +77,10 @@ func (m *membership) joinConsumers(member client, data *protocol.HeartbeatData, 
 	changed = known && last != data.HeartbeatFingerprint || !known && keep
 	g := m.groups.find(c.GroupName)
 	if g == nil {
-		return changed, false
+		if m.groups.atLimit(c.GroupName) {
+			err = errGroupLimit
+		}
+		return changed, false, err
 	}
 	ordered := false
 	for i := range c.SubscriptionDataSet {
@@ -80,12 +90,12 @@ func (m *membership) joinConsumers(member client, data *protocol.HeartbeatData, 
 	_, created = m.topics.retry(g, ordered, unitFlag(false, c.UnitMode))
 	notify := g.NotifyConsumerIDsChangedEnable
 	if !keep { // before the subscriptions, because pulls with a subscription look for its filter
-		m.filters.register(c.GroupName, c.SubscriptionDataSet)
+		err = m.filters.register(c.GroupName, c.SubscriptionDataSet)
 	}
 	if m.clients.register(member, c, data.HeartbeatFingerprint, keep, notify) {
 		m.log.Debug("consumer group changed", "group", c.GroupName, "client", member.id, "remote", member.conn.Remote())
 	}
-	return changed, created
+	return changed, created, err
 }
 
 // unregisterClient handles UNREGISTER_CLIENT.

@@ -15,6 +15,9 @@ import (
 // rocketmq.broker.rebalance.lockMaxLiveTime.
 const lockLife = 60 * time.Second
 
+// lockSweepPeriod is the minimum time between two sweeps of the locks.
+const lockSweepPeriod = 10 * time.Second
+
 // queueLocks are the locks of ordered consumers on queues. They are only in memory: after a
 // restart the consumers take them again.
 type queueLocks struct {
@@ -22,6 +25,8 @@ type queueLocks struct {
 
 	mu     sync.Mutex
 	groups map[string]map[queueKey]lockHolder
+	size   int // estimated bytes; released locks count until the next sweep
+	swept  time.Time
 }
 
 // queueKey names a queue of any broker.
@@ -41,26 +46,66 @@ func newQueueLocks(now func() time.Time) *queueLocks {
 
 func (h lockHolder) expired(now time.Time) bool { return now.Sub(h.renewed) > lockLife }
 
+// Estimated bytes in memory of a group's map and of a lock, without their strings.
+const groupLocksSize, lockSize = 800, 200
+
+func (q queueKey) size(client string) int {
+	return lockSize + len(q.topic) + len(q.broker) + len(client)
+}
+
 // lock takes or renews the locks on those queues that no other client holds, and returns
-// these queues.
-func (l *queueLocks) lock(group, client string, queues []queueKey) []queueKey {
+// these queues. If maxLockBytes has kept out some of them, it also returns errLockLimit.
+func (l *queueLocks) lock(group, client string, queues []queueKey) (got []queueKey, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	held := l.groups[group]
-	if held == nil {
-		held = map[queueKey]lockHolder{}
-		l.groups[strings.Clone(group)] = held
+	if now.Sub(l.swept) >= lockSweepPeriod {
+		l.sweep(now)
 	}
-	var got []queueKey
+	held := l.groups[group]
 	for _, q := range queues {
-		if h, ok := held[q]; ok && h.client != client && !h.expired(now) {
+		growth := q.size(client)
+		if h, ok := held[q]; ok {
+			if h.client != client && !h.expired(now) {
+				continue
+			}
+			growth -= q.size(h.client)
+		} else if held == nil {
+			growth += groupLocksSize + len(group)
+		}
+		if l.size+growth > maxLockBytes {
+			err = errLockLimit
 			continue
 		}
+		if held == nil {
+			held = map[queueKey]lockHolder{}
+			l.groups[strings.Clone(group)] = held
+		}
+		l.size += growth
 		held[q] = lockHolder{client: client, renewed: now}
 		got = append(got, q)
 	}
-	return got
+	return got, err
+}
+
+// sweep removes expired locks and computes size again. It builds new maps, because a map keeps
+// the memory of deleted entries. The caller holds mu.
+func (l *queueLocks) sweep(now time.Time) {
+	groups, size := map[string]map[queueKey]lockHolder{}, 0
+	for group, held := range l.groups {
+		valid := map[queueKey]lockHolder{}
+		for q, h := range held {
+			if !h.expired(now) {
+				valid[q] = h
+				size += q.size(h.client)
+			}
+		}
+		if len(valid) > 0 {
+			groups[group] = valid
+			size += groupLocksSize + len(group)
+		}
+	}
+	l.groups, l.size, l.swept = groups, size, now
 }
 
 // unlock releases the locks that client holds on queues.
@@ -106,8 +151,13 @@ func (b *Broker) lockQueues(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
+	got, err := b.locks.lock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
+	if err != nil && len(got) == 0 { // otherwise the client has to learn which locks it holds
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
 	held := []protocol.MessageQueue{}
-	for _, q := range b.locks.lock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet)) {
+	for _, q := range got {
 		held = append(held, protocol.MessageQueue{Topic: q.topic, BrokerName: q.broker, QueueID: q.id})
 	}
 	if b.config().LockInStrictMode && !body.OnlyThisBroker {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/internal/store"
@@ -51,6 +52,9 @@ type offsets struct {
 	version   protocol.DataVersion
 	commits   int64
 	dirty     bool
+
+	committedCount, pulledCount int         // offsets in committed and in pulled
+	full                        atomic.Bool // see admit; written under mu
 }
 
 func newOffsets(fs vfs.FS, cfg *Config) *offsets {
@@ -70,13 +74,24 @@ func newOffsets(fs vfs.FS, cfg *Config) *offsets {
 	return o
 }
 
-func put(table map[offsetKey]map[int32]int64, k offsetKey, queue int32, offset int64) {
+// put stores an offset, and reports whether the table had none for the queue.
+func put(table map[offsetKey]map[int32]int64, k offsetKey, queue int32, offset int64) (added bool) {
 	queues := table[k]
 	if queues == nil {
 		queues = map[int32]int64{}
 		table[k.clone()] = queues
 	}
+	had := len(queues)
 	queues[queue] = offset
+	return len(queues) > had
+}
+
+// putCommitted stores a committed offset. The caller holds mu.
+func (o *offsets) putCommitted(k offsetKey, queue int32, offset int64) {
+	if put(o.committed, k, queue, offset) {
+		o.committedCount++
+		o.updateFull()
+	}
 }
 
 // commit stores the offset of a group in a queue, even if it is smaller than the last one.
@@ -86,9 +101,10 @@ func (o *offsets) commit(k offsetKey, queue int32, offset int64) {
 	o.dirty = true
 	if o.isLight(k) {
 		o.light[k.clone()] = offset
+		o.updateFull()
 		return
 	}
-	put(o.committed, k, queue, offset)
+	o.putCommitted(k, queue, offset)
 	if o.commits++; o.commits%o.step == 0 {
 		o.version.Next(o.version.StateVersion, time.Now().UnixMilli())
 	}
@@ -98,7 +114,10 @@ func (o *offsets) commit(k offsetKey, queue int32, offset int64) {
 func (o *offsets) notePull(k offsetKey, queue int32, next int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	put(o.pulled, k, queue, next)
+	if put(o.pulled, k, queue, next) {
+		o.pulledCount++
+		o.updateFull()
+	}
 }
 
 // query returns the pending reset of a queue, else the committed offset, else -1.
@@ -134,7 +153,7 @@ func (o *offsets) setReset(k offsetKey, queue int32, offset int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	put(o.reset, k, queue, offset)
-	put(o.committed, k, queue, offset)
+	o.putCommitted(k, queue, offset)
 	o.dirty = true
 	o.version.Next(o.version.StateVersion, time.Now().UnixMilli())
 }
@@ -216,7 +235,10 @@ func (o *offsets) copyTo(topic, from, to string) (copied bool) {
 	if !ok {
 		return false
 	}
-	o.committed[offsetKey{topic, to}.clone()] = maps.Clone(queues)
+	k := offsetKey{topic, to}.clone()
+	o.committedCount += len(queues) - len(o.committed[k])
+	o.committed[k] = maps.Clone(queues)
+	o.updateFull()
 	o.dirty = true
 	return true
 }
@@ -231,6 +253,7 @@ func (o *offsets) drop(match func(offsetKey) bool) {
 	}
 	maps.DeleteFunc(o.light, func(k offsetKey, _ int64) bool { return match(k) })
 	o.dirty = o.dirty || len(o.committed)+len(o.light) < had
+	o.recount()
 }
 
 // dropTopic removes the offsets of a deleted topic. Online groups keep pulling from their
@@ -320,6 +343,7 @@ func (o *offsets) loadFrom(path string) (found bool, err error) {
 			}
 		}
 		o.takeLight(f.LmqOffsetTable)
+		o.recount()
 		if f.DataVersion != nil {
 			o.version = *f.DataVersion
 		}

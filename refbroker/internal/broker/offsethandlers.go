@@ -25,18 +25,25 @@ func (b *Broker) updateConsumerOffset(r *remoting.Request) {
 		}
 		queue, offset = part.QueueID, statictopic.Physical(part, offset)
 	}
+	t := b.topics.get(k.topic)
 	switch {
 	case b.groups.get(k.group) == nil:
 		r.Error(protocol.RespSubscriptionGroupNotExist, "Group "+k.group+" not exist!")
-	case b.topics.get(k.topic) == nil:
+	case t == nil:
 		r.Error(protocol.RespTopicNotExist, "Topic "+k.topic+" not exist!")
 	case f.Err() != nil:
 		r.Error(protocol.RespInvalidParameter, f.Err().Error()+", topic is "+k.topic)
+	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && b.offsets.query(k, queue) < 0 && b.store.MaxOffset(k.topic, queue) <= 0:
+		r.Error(protocol.RespInvalidParameter, illegalQueue(r, t, queue)) // a queue that the topic once had is accepted
 	case b.config().UseServerSideResetOffset && b.offsets.hasReset(k, queue):
 		resp := r.Response()
 		resp.Remark = "Offset has been previously reset"
 		r.Reply(resp)
 	default:
+		if err := b.offsets.admit(k, queue); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
 		b.offsets.commit(k, queue, offset)
 		r.Reply(r.Response())
 	}

@@ -258,9 +258,12 @@ func (p *popping) popTarget(r *remoting.Request, name, group string, queue int32
 	g = p.groups.find(group)
 	switch {
 	case g == nil:
-		return nil, nil, protocol.RespSubscriptionGroupNotExist, noGroup(group)
+		return nil, nil, protocol.RespSubscriptionGroupNotExist, p.groups.whyMissing(group, noGroup(group))
 	case !g.ConsumeEnable:
 		return nil, nil, protocol.RespNoPermission, "subscription group no permission, " + group
+	}
+	if err := p.offsets.admit(offsetKey{name, group}, queue); err != nil {
+		return nil, nil, protocol.RespSystemError, err.Error()
 	}
 	return t, g, protocol.RespSuccess, ""
 }

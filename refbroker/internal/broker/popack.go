@@ -187,7 +187,7 @@ func (c *ackCall) find(topic, group string, queue, revive int32) (int32, string)
 	case queue < 0 || queue >= t.ReadQueueNums && c.p.store.MaxOffset(t.TopicName, queue) <= 0: // it may have been taken away since the pop
 		return protocol.RespMessageIllegal, illegalQueue(c.r, t, queue)
 	case g == nil:
-		return protocol.RespSubscriptionGroupNotExist, noGroup(group)
+		return protocol.RespSubscriptionGroupNotExist, c.p.groups.whyMissing(group, noGroup(group))
 	case revive != popInOrder && (revive < 0 || revive >= c.p.reviveQueues()):
 		return protocol.RespMessageIllegal, fmt.Sprintf("there is no revive queue %d", revive)
 	}

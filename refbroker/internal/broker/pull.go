@@ -152,6 +152,9 @@ func (c *pullCall) resolve() (int32, string) {
 			h.QueueID, h.Topic, c.topic.ReadQueueNums, c.r.Conn.Remote())
 	}
 	c.key = offsetKey{c.topic.TopicName, c.group.GroupName}
+	if err := c.b.offsets.admit(c.key, h.QueueID); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
 	return c.subscribe()
 }
 
@@ -171,7 +174,7 @@ func (c *pullCall) checkBroker() (int32, string) {
 func (c *pullCall) check() (int32, string) {
 	switch h := &c.h; {
 	case c.group == nil:
-		return protocol.RespSubscriptionGroupNotExist, noGroup(h.ConsumerGroup)
+		return protocol.RespSubscriptionGroupNotExist, c.b.groups.whyMissing(h.ConsumerGroup, noGroup(h.ConsumerGroup))
 	case !c.group.ConsumeEnable:
 		return c.forbid(forbiddenGroup, "subscription group no permission, "+h.ConsumerGroup)
 	case c.topic == nil:

@@ -93,7 +93,7 @@ func (c *backCall) run() (res *store.PutResult, code int32, remark string) {
 	b, cfg := c.b, c.b.config()
 	g := b.groups.find(c.group)
 	if g == nil {
-		return nil, protocol.RespSubscriptionGroupNotExist, "subscription group not exist, " + c.group + " " + seeFAQ
+		return nil, protocol.RespSubscriptionGroupNotExist, b.groups.whyMissing(c.group, "subscription group not exist, "+c.group+" "+seeFAQ)
 	}
 	if cfg.BrokerPermission&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending message is forbidden"

@@ -166,6 +166,9 @@ func (c *sendCall) badTopic() string {
 func (c *sendCall) createTopic() (int32, string) {
 	flag := int32(0)
 	retry := isRetryTopic(c.h.Topic)
+	if c.b.topics.atLimit() && (!retry || c.b.groups.get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
+		return protocol.RespTopicNotExist, "topic " + c.h.Topic + ": " + errTopicLimit.Error()
+	}
 	if c.h.UnitMode {
 		flag = unitFlag(!retry, retry)
 	}
@@ -279,7 +282,7 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (int32, string) {
 	group, _, _ := strings.Cut(strings.TrimPrefix(m.Topic, protocol.PrefixRetry), "+")
 	g := c.b.groups.find(group)
 	if g == nil {
-		return protocol.RespSubscriptionGroupNotExist, "subscription group not exist, " + group + " " + seeFAQ
+		return protocol.RespSubscriptionGroupNotExist, c.b.groups.whyMissing(group, "subscription group not exist, "+group+" "+seeFAQ)
 	}
 	limit := g.RetryMaxTimes
 	if c.r.Version >= versionMaxReconsume && c.h.HasMaxReconsumeTimes {

@@ -19,8 +19,9 @@ type stats struct {
 
 	system func(topic string) bool
 
-	mu   sync.RWMutex
-	gets map[offsetKey]*getStat
+	mu       sync.RWMutex
+	gets     map[offsetKey]*getStat
+	overflow getStat // shared by the pairs beyond maxOffsetPairs, and never reported
 
 	history history
 	days    days
@@ -94,6 +95,9 @@ func (s *stats) of(k offsetKey) *getStat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.gets[k]
+	if g == nil && len(s.gets) >= maxOffsetPairs {
+		return &s.overflow
+	}
 	if g == nil {
 		g = &getStat{}
 		s.gets[k.clone()] = g

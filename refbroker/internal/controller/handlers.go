@@ -50,6 +50,10 @@ func (c *Controller) heartbeat(r *remoting.Request) {
 		return
 	}
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
+	if err := c.admitHeartbeat(who); err != nil {
+		r.Error(protocol.RespControllerInvalidRequest, err.Error())
+		return
+	}
 	if c.live.beat(&h, r.Conn) {
 		c.appeared(who)
 	}
@@ -104,6 +108,9 @@ func (c *Controller) applyBrokerID(r *remoting.Request) *protocol.Command {
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
+	if err := c.admitID(&q); err != nil {
+		return fail(protocol.RespControllerInvalidRequest, err.Error())
+	}
 	addr, _, _ := strings.Cut(q.CheckCode, ";")
 	o, err := c.propose(&event{Broker: q.BrokerName, Apply: &applyID{q.ClusterName, q.BrokerID, replica{addr, q.CheckCode}}})
 	if err != nil {
@@ -116,6 +123,9 @@ func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
 	var q protocol.ControllerRegisterRequest
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
+	}
+	if len(q.BrokerAddress) > maxNameBytes {
+		return fail(protocol.RespControllerInvalidRequest, errLongName.Error())
 	}
 	e := &register{ID: q.BrokerID, Addr: q.BrokerAddress}
 	if votes := c.leading(); votes != nil {

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,7 +64,7 @@ func (l *liveness) beat(h *protocol.BrokerHeartbeat, conn *remoting.Conn) (appea
 	p := l.live[who]
 	if p == nil {
 		p, appeared = &pulse{}, true
-		l.live[who] = p
+		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p // do not retain the header
 		delete(l.lost, who)
 	}
 	*p = pulse{

@@ -25,7 +25,9 @@ func (n *NameServer) putKV(r *remoting.Request) *protocol.Command {
 	if !ok3 {
 		return fail(protocol.RespSystemError, "value is null")
 	}
-	n.kv.put(strings.Clone(namespace), strings.Clone(key), strings.Clone(value))
+	if err := n.kv.put(strings.Clone(namespace), strings.Clone(key), strings.Clone(value)); err != nil {
+		return refuse(err)
+	}
 	n.log.Info("key-value put", "namespace", namespace, "key", key, "value", value, "remote", r.Conn.Remote())
 	return success(nil)
 }
@@ -68,7 +70,9 @@ func (n *NameServer) registerTopic(r *remoting.Request) *protocol.Command {
 			return refuse(err)
 		}
 	}
-	n.table.addTopic(topic, route.QueueDatas)
+	if err := n.table.addTopic(topic, route.QueueDatas); err != nil {
+		return refuse(err)
+	}
 	return success(nil)
 }
 

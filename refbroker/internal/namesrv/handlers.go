@@ -112,6 +112,9 @@ func (n *NameServer) registerBroker(r *remoting.Request) *protocol.Command {
 	if err := f.Err(); err != nil {
 		return refuse(err)
 	}
+	if max(len(reg.key.cluster), len(reg.key.addr), len(reg.name), len(reg.haAddr), len(reg.zone)) > maxNameBytes {
+		return refuse(errLongName)
+	}
 	if sum != 0 && int32(crc32.ChecksumIEEE(r.Body)&0x7FFFFFFF) != sum {
 		n.log.Warn("registration damaged", "broker", reg.name, "remote", r.Conn.Remote())
 		return fail(protocol.RespSystemError, "crc32 not match")
@@ -121,9 +124,9 @@ func (n *NameServer) registerBroker(r *remoting.Request) *protocol.Command {
 		return refuse(err)
 	}
 	reg.topics, reg.filters = body.TopicConfigs, body.FilterServerList
-	master, change, ok := n.table.register(&reg)
-	if !ok {
-		return fail(protocol.RespSystemError, "register broker failed")
+	master, change, err := n.table.register(&reg)
+	if err != nil {
+		return refuse(err)
 	}
 	if r.Conn.Closed() { // the connection may have ended before the broker was in the table
 		n.lost(r.Conn)

@@ -62,14 +62,19 @@ func (k *kv) namespace(namespace string) map[string]string {
 	return maps.Clone(k.table[namespace])
 }
 
-func (k *kv) put(namespace, key, value string) {
+// put stores a value, unless that would grow the table beyond maxKVBytes.
+func (k *kv) put(namespace, key, value string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if growth := k.growth(namespace, key, value); growth > 0 && k.size()+growth > maxKVBytes {
+		return errKVLimit
+	}
 	if k.table[namespace] == nil {
 		k.table[namespace] = map[string]string{}
 	}
 	k.table[namespace][key] = value
 	k.save()
+	return nil
 }
 
 func (k *kv) delete(namespace, key string) {

@@ -1,6 +1,7 @@
 package namesrv
 
 import (
+	"errors"
 	"maps"
 	"time"
 
@@ -12,6 +13,10 @@ const (
 	masterID       = 0
 	defaultTimeout = 120 * time.Second // for a broker that does not send a timeout
 )
+
+// errNotRegistered refuses a request with a single topic from a broker that is not registered yet.
+// The text is Java's.
+var errNotRegistered = errors.New("register broker failed")
 
 // registration is one REGISTER_BROKER request.
 type registration struct {
@@ -43,21 +48,24 @@ type registered struct {
 	isNew              bool // the broker was not in the table, or had another id
 }
 
-// register adds a broker and its topics to the table. ok is false if the request has only a
-// single topic, and the broker itself is not registered yet.
-func (t *table) register(r *registration) (_ registered, _ *minChange, ok bool) {
+// register adds a broker and its topics to the table. It returns errNotRegistered or
+// errRouteLimit if it refuses the request.
+func (t *table) register(r *registration) (_ registered, _ *minChange, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if err := t.reserve(t.growth(r)); err != nil {
+		return registered{}, nil, err
+	}
 	g, first := t.group(r)
 	before := maps.Clone(g.BrokerAddrs)
 	moveAddress(g.BrokerAddrs, r)
 	if t.conflicts(g, r) {
 		delete(t.live, r.key)
-		return registered{}, nil, true
+		return registered{}, nil, nil
 	}
 	old, known := g.BrokerAddrs[r.id]
 	if !known && len(r.topics.TopicConfigTable) == 1 {
-		return registered{}, nil, false
+		return registered{}, nil, errNotRegistered
 	}
 	g.BrokerAddrs[r.id] = r.key.addr
 	first = first || old == ""
@@ -68,7 +76,7 @@ func (t *table) register(r *registration) (_ registered, _ *minChange, ok bool) 
 	t.setLive(r)
 	answer := t.master(g, r)
 	answer.isNew = before[r.id] != r.key.addr
-	return answer, t.minAfterRegister(before, r), true
+	return answer, t.minAfterRegister(before, r), nil
 }
 
 // group returns the brokers with r's name, and whether r is the first one.

@@ -22,6 +22,9 @@ type table struct {
 	live     map[brokerKey]*liveBroker
 	filters  map[brokerKey][]string
 	mappings map[string]map[string]protocol.TopicQueueMappingInfo // topic, broker name
+
+	size     int // estimated bytes; removed entries count until reserve measures again
+	measured time.Time
 }
 
 // brokerKey identifies a broker process.
@@ -157,17 +160,23 @@ func (t *table) ofCluster(cluster string) *protocol.TopicList {
 }
 
 // addTopic adds a topic to registered brokers. If one of them is not registered, it does nothing.
-func (t *table) addTopic(topic string, queues []protocol.QueueData) {
+func (t *table) addTopic(topic string, queues []protocol.QueueData) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	growth := 0
 	for _, q := range queues {
 		if t.groups[q.BrokerName] == nil {
-			return
+			return nil
 		}
+		growth += t.routeGrowth(topic, q.BrokerName)
+	}
+	if err := t.reserve(growth); err != nil {
+		return err
 	}
 	for _, q := range queues {
 		t.setQueues(topic, q)
 	}
+	return nil
 }
 
 func (t *table) setQueues(topic string, q protocol.QueueData) {

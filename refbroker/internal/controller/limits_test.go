@@ -1,0 +1,51 @@
+package controller
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"rmqbench/refbroker/protocol"
+)
+
+func TestBrokerLimits(t *testing.T) {
+	t.Parallel()
+	g := newTrio(t, 1, nil)
+	c := g.nodes[g.leader()]
+	const refused = protocol.RespControllerInvalidRequest
+	apply := func(name string, want int32) {
+		t.Helper()
+		q := protocol.ApplyBrokerIDRequest{ClusterName: "c", BrokerName: name, BrokerID: firstID, CheckCode: "a:1;1"}
+		if code := g.ask(protocol.CodeControllerApplyBrokerID, &q, nil, nil, nil); code != want {
+			t.Errorf("id for %.10s: code %d, want %d", name, code, want)
+		}
+	}
+	beat := func(name string, want int32) {
+		t.Helper()
+		h := protocol.BrokerHeartbeat{ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds()}
+		if code := g.ask(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != want {
+			t.Errorf("heartbeat of %.10s: code %d, want %d", name, code, want)
+		}
+	}
+	apply(strings.Repeat("x", maxNameBytes+1), refused)
+	beat(strings.Repeat("x", maxNameBytes+1), refused)
+	apply("b", 0)
+
+	full := &set{Cluster: "c", Replicas: map[int64]replica{}}
+	c.live.mu.Lock()
+	for i := range maxBrokers {
+		full.Replicas[int64(i)] = replica{}
+		c.live.lost[identity{name: strconv.Itoa(i)}] = loss{}
+	}
+	c.live.mu.Unlock()
+	tables := c.votes.Load().tables
+	tables.mu.Lock()
+	tables.sets["full"] = full
+	tables.mu.Unlock()
+
+	apply("new", refused)
+	apply("b", 0)
+	beat("new", refused)
+	beat("b", 0)
+	beat("new", 0) // the registered broker has made room
+}
