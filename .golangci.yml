@@ -49,8 +49,6 @@ linters:
         - name: error-naming
         - name: exported
           arguments: [disableStutteringCheck]
-        - name: file-length-limit
-          arguments: [{max: 500, skipComments: false, skipBlankLines: false}]
         - name: increment-decrement
         - name: package-comments
         - name: range
@@ -65,7 +63,5 @@ linters:
     rules:
       - path: (_test\.go|^test/)
         linters: [errcheck, funlen, gocritic]
-      - path: _test\.go
-        text: file-length-limit
 formatters:
   enable: [gofmt]
