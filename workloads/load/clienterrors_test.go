@@ -85,3 +85,24 @@ func TestRefusedDuringSetup(t *testing.T) {
 		}
 	})
 }
+
+// laggingAdmin always reports a lag of one message. Like a real client, it fails once ctx has ended.
+type laggingAdmin struct{ driver.Admin }
+
+func (laggingAdmin) Lag(ctx context.Context, _, _ string) (int64, error) { return 1, ctx.Err() }
+
+// A lag that remains after the drain, as it may with a tag filter, is not a failed request.
+func TestRemainingLagIsNoClientError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := configOf(newTarget(), simplePlan(50, time.Second))
+		cfg.Admin = laggingAdmin{cfg.Admin}
+		run, err := Run(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if reasons := strings.Join(run.Verdict.Reasons, "\n"); strings.Contains(reasons, string(opQueryLag)) {
+			t.Errorf("the target responded to every request, but the verdict says: %s", reasons)
+		}
+	})
+}

@@ -242,10 +242,10 @@ func (e *engine) lookBehind() {
 // lastLag asks for the lag of a group whose members have left. While there is a lag, it
 // asks again, until the time until.
 func (e *engine) lastLag(c *workloads.Consumer, until time.Time) (lag int64, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lagTimeout)
-	defer cancel()
 	for {
+		ctx, cancel := context.WithTimeout(context.Background(), lagTimeout)
 		lag, err = e.cfg.Admin.Lag(ctx, e.names.of(c.Name), e.names.of(c.Topic))
+		cancel()
 		if err != nil || lag == 0 || c.Broadcast || e.end.why != "" || e.clock.Now().After(until) {
 			return lag, err
 		}
