@@ -19,13 +19,10 @@ import (
 // BaselineSchema names the format of a baseline file.
 const BaselineSchema = "rmqbench.baseline/v3"
 
-// olderBaseline is that of baselines with the same names for other figures: warm-ups
-// were part of them, and delayed messages a backlog.
-const olderBaseline = "rmqbench.baseline/v1"
-
-// dueTimeBaseline is the schema of baselines whose rates are by due time (see
-// Run.RatesByDueTime). They have rates only of closed loops; one without rates is still valid.
-const dueTimeBaseline = "rmqbench.baseline/v2"
+// olderBaselines are the schemas whose metrics have the same names but other definitions. In v1 they
+// include warm-ups. In v2 rates are by due time (see Run.RatesByDueTime), percentiles have another
+// rank, and counts that were not checked are 0.
+var olderBaselines = []string{"rmqbench.baseline/v1", "rmqbench.baseline/v2"}
 
 // Baseline is what later runs are compared with: the values of several runs, one
 // for each metric and run, in a file that people read, edit and review. To exclude
@@ -102,9 +99,8 @@ type BaselineMetric struct {
 // ErrBaseline reports a file that is not a baseline, or is damaged.
 var ErrBaseline = errors.New("not a baseline that this rmqbench can read")
 
-// ErrOlderBaseline reports a baseline of an older version, which measured some of
-// the figures in another way.
-var ErrOlderBaseline = errors.New("made by an older rmqbench, which measured some of its figures otherwise: make it anew with --update")
+// ErrOlderBaseline reports a baseline of an older version, which defined some metrics differently.
+var ErrOlderBaseline = errors.New("made by an older rmqbench, which defined some metrics differently: regenerate it with --update")
 
 // NewBaseline makes a baseline from the runs of one series.
 func NewBaseline(recs []*Record) *Baseline {
@@ -420,36 +416,14 @@ func ReadBaseline(path string) (*Baseline, error) {
 	if err := b.check(); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrBaseline, err)
 	}
-	if b.Schema == olderBaseline || b.Schema == dueTimeBaseline && slices.ContainsFunc(b.Metrics, BaselineMetric.isRate) {
+	if b.Schema != BaselineSchema {
 		return b, fmt.Errorf("%s: %w", path, ErrOlderBaseline)
 	}
-	b.forgetFailed()
 	return b, nil
 }
 
-// forgetFailed removes the p99 of runs in which too many sends failed for one. Baselines of
-// old versions have it, from the answered messages alone (see forgetFailed of runs).
-func (b *Baseline) forgetFailed() {
-	const tooMany = 0.015 // rounding included
-	at := func(name string) int {
-		return slices.IndexFunc(b.Metrics, func(m BaselineMetric) bool { return m.Name == name })
-	}
-	for _, m := range b.Metrics {
-		of, sends := strings.CutSuffix(m.Name, ".send.p99")
-		failed := at(of + ".send.errorRate")
-		if !sends || failed < 0 || at(of+".reply.errorRate") >= 0 { // requests fail as sends, but have no time among them
-			continue
-		}
-		for run, share := range b.Metrics[failed].Numbers() {
-			if share > tooMany {
-				m.Values[run] = nil
-			}
-		}
-	}
-}
-
 func (b *Baseline) check() error {
-	if !slices.Contains([]string{BaselineSchema, dueTimeBaseline, olderBaseline}, b.Schema) {
+	if b.Schema != BaselineSchema && !slices.Contains(olderBaselines, b.Schema) {
 		return fmt.Errorf("its schema is %q, wanted %q", b.Schema, BaselineSchema)
 	}
 	if len(b.Metrics) == 0 {

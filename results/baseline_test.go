@@ -83,31 +83,12 @@ func TestBaselineRoundTrip(t *testing.T) {
 	}
 }
 
-// TestFailedInOlderBaselines: an older baseline does not hold the p99 of the lucky against runs
-// that have none.
-func TestFailedInOlderBaselines(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "b.json")
-	text := `{"schema":"rmqbench.baseline/v2","runs":[{},{}],"metrics":[{"name":"rush.send.p50","better":"lower","values":[1,1]},
-		{"name":"rush.send.p99","better":"lower","values":[7,8]},{"name":"rush.send.errorRate","better":"lower","values":[0.01,0.02]}]}`
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	b, err := ReadBaseline(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p50, p99 := b.Metrics[0].Numbers(), b.Metrics[1].Numbers(); p50[1] != 1 || p99[0] != 7 || !math.IsNaN(p99[1]) {
-		t.Errorf("p50 %v, p99 %v", p50, p99)
-	}
-}
-
 func TestDamagedBaselines(t *testing.T) {
 	t.Parallel()
-	const whole = `{"schema":"rmqbench.baseline/v2","runs":[{},{}],"metrics":[{"name":"a","better":"lower","values":[1,2]}]}`
+	const whole = `{"schema":"rmqbench.baseline/v3","runs":[{},{}],"metrics":[{"name":"a","better":"lower","values":[1,2]}]}`
 	for name, c := range map[string][2]string{
 		"torn":         {whole, `{"schema"`},
-		"other schema": {"baseline/v2", "baseline/v9"},
+		"other schema": {"baseline/v3", "baseline/v9"},
 		"no metrics":   {`{"name":"a","better":"lower","values":[1,2]}`, ""},
 		"a value less": {"[1,2]", "[1]"},
 		"no direction": {"lower", "neither"},

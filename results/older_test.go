@@ -182,8 +182,8 @@ func TestRatesOfV1AreNotThroughput(t *testing.T) {
 	}
 }
 
-// A baseline has the throughput of the busiest phase. One of v2 is refused if it has rates, and
-// its successor gains them.
+// A baseline has the throughput of the busiest phase. One of v2 is refused, and its successor
+// gains the rates.
 func TestThroughputInBaselines(t *testing.T) {
 	t.Parallel()
 	phase := func(name string, from, planned int64) Phase {
@@ -192,15 +192,15 @@ func TestThroughputInBaselines(t *testing.T) {
 		return p
 	}
 	b := NewBaseline([]*Record{{Run: Run{Phases: []Phase{phase("rush", 0, 600), phase("calm", 1000, 200)}}}})
-	for name, want := range map[string]error{"rush.send.rate": ErrOlderBaseline, "rush.send.errorRate": nil} {
+	for _, name := range []string{"rush.send.rate", "rush.send.errorRate"} {
 		path := filepath.Join(t.TempDir(), "old.json")
 		text := `{"schema":"rmqbench.baseline/v2","runs":[{}],"metrics":[{"name":"` + name + `","better":"higher","values":[600]}]}`
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		old, err := ReadBaseline(path)
-		if !errors.Is(err, want) {
-			t.Fatalf("v2 with %s: %v, want %v", name, err, want)
+		if !errors.Is(err, ErrOlderBaseline) {
+			t.Fatalf("v2 with %s: %v", name, err)
 		}
 		next := *b
 		next.Metrics = slices.Clone(b.Metrics)
