@@ -75,9 +75,12 @@ func TestFaultByCommands(t *testing.T) {
 			_ = syscall.Kill(n, syscall.SIGKILL)
 		}
 	})
+	// The command waits for the end of the process. Until then it holds its port and the
+	// store's lock, and a broker that is started meanwhile exits at once.
+	kill := fmt.Sprintf("kill -9 %d; while kill -0 %[1]d 2>/dev/null; do sleep 0.05; done", node.PID)
 	profile := filepath.Join(dir, "staging.yaml")
 	text := fmt.Sprintf("{name: staging, kind: external, namesrv: [%q], nodes: [{name: one, role: broker, address: %q, kill: %q, start: %q}]}\n",
-		cluster.NameServers()[0], node.Address, fmt.Sprintf("kill -9 %d", node.PID), fmt.Sprintf("HOME=%s %s & echo $! >%s", node.Data, node.Command, pid))
+		cluster.NameServers()[0], node.Address, kill, fmt.Sprintf("HOME=%s %s & echo $! >%s", node.Data, node.Command, pid))
 	if err := os.WriteFile(profile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
