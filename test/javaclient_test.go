@@ -4,6 +4,7 @@ package test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -78,6 +79,14 @@ func TestJavaStaticTopic(t *testing.T) {
 				// Consumers that wait at a Java broker learn of the move only when they have waited for long enough.
 				newFolder(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
+			// Java's broker reports a successful start even if its first registration has failed.
+			answered(t, func() error {
+				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
+				if !bytes.Contains(out, []byte("broker-a")) || !bytes.Contains(out, []byte("broker-b")) {
+					return errors.Join(fmt.Errorf("a broker has not registered:\n%s", out), err)
+				}
+				return nil
+			})
 			mappings := t.TempDir() // where mqadmin keeps them
 			cmd := javaClient(t, peer, "StaticTopics", names)
 			cmd.Args = slices.Insert(cmd.Args, 1, "-Djava.io.tmpdir="+mappings)
