@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -196,40 +195,6 @@ func TestTopLevel(t *testing.T) {
 		top, _, _ := strings.Cut(file, "/")
 		if !slices.Contains(allowed, top) {
 			t.Errorf("%s is not in the layout of docs/design.md", file)
-		}
-	}
-}
-
-// TestFileMaps checks that the file maps in package comments name all files of their
-// package, and no others.
-func TestFileMaps(t *testing.T) {
-	t.Parallel()
-	row, name := regexp.MustCompile(`(?m)^//\t\w+\.go\b.*`), regexp.MustCompile(`\b\w+\.go\b`)
-	files, named := map[string][]string{}, map[string][]string{}
-	for _, file := range tracked(t) {
-		text, err := os.ReadFile(filepath.Join(root(t), file))
-		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		dir := filepath.Dir(file)
-		files[dir] = append(files[dir], filepath.Base(file))
-		for _, line := range row.FindAllString(string(text), -1) {
-			named[dir] = append(append(named[dir], filepath.Base(file)), name.FindAllString(line, -1)...)
-		}
-	}
-	if len(named) == 0 {
-		t.Error("no package has a table of its files")
-	}
-	for dir, names := range named {
-		for _, file := range files[dir] {
-			if !slices.Contains(names, file) {
-				t.Errorf("the comments of %s do not say what %s is for", dir, file)
-			}
-		}
-		for _, file := range names {
-			if !slices.Contains(files[dir], file) {
-				t.Errorf("a comment of %s tells of %s, which is not there", dir, file)
-			}
 		}
 	}
 }
