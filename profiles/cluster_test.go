@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -257,6 +258,10 @@ func TestTargetsByRole(t *testing.T) {
 // Once the leader has answered, a frozen controller delays nothing.
 func TestFrozenController(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testFrozenController)
+}
+
+func testFrozenController(t *testing.T) {
 	var why error // the question to the frozen one ended
 	v := &view{controllers: []string{"frozen", "leader"}}
 	v.ask = func(ctx context.Context, address string, _ int32, _ map[string]string) (map[string]string, []byte, error) {
@@ -293,9 +298,11 @@ func TestSettle(t *testing.T) {
 func TestSettleSeesDeath(t *testing.T) {
 	t.Parallel()
 	p, _ := Load("go-single")
+	dir := t.TempDir()
 	_, err := p.Start(t.Context(), Options{
-		Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=short"},
+		Dir: dir, Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=short"},
 		Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+			firstTime(dir, "polled") // the broker exits now
 			return nil, nil, errors.New("nobody there")
 		},
 	})

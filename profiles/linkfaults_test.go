@@ -15,7 +15,7 @@ import (
 )
 
 // talk acts as a node that answers each line with the same line. There are two
-// exceptions. For "call ADDRESS" it calls another node and answers with the result. For
+// exceptions. For "call ADDRESS" or "try ADDRESS" it calls another node and answers with the result. For
 // "write" it answers once a MiB is on its disk.
 func talk(l net.Listener) {
 	for {
@@ -27,9 +27,9 @@ func talk(l net.Listener) {
 			defer conn.Close()
 			for s := bufio.NewScanner(conn); s.Scan(); {
 				answer := s.Text()
-				if address, ok := strings.CutPrefix(answer, "call "); ok {
+				if verb, address, ok := strings.Cut(answer, " "); ok && dialBounds[verb] > 0 {
 					answer = "ok"
-					if _, err := call(address, "hello"); err != nil {
+					if _, err := callWithin(address, "hello", dialBounds[verb]); err != nil {
 						answer = strings.ReplaceAll(err.Error(), "\n", " ")
 					}
 				}
@@ -45,16 +45,22 @@ func talk(l net.Listener) {
 }
 
 const (
-	// callBound is how long a connection may take, and an answer that should not come:
-	// the kernel connects also on a busy machine, and every cut link has to be waited for.
-	callBound = 2 * time.Second
+	// callBound is how long to wait for a connection or an answer that should not come.
+	callBound = time.Second
 	// answerBound is how long an answer may take that should come.
 	answerBound = time.Minute
 )
 
+// dialBounds has the time limit for a connection that should succeed ("call") or fail ("try").
+var dialBounds = map[string]time.Duration{"call": answerBound, "try": callBound}
+
 // call makes a connection, sends a line and returns how long the answer took.
 func call(address, line string) (time.Duration, error) {
-	conn, err := net.DialTimeout("tcp", address, callBound)
+	return callWithin(address, line, answerBound)
+}
+
+func callWithin(address, line string, dialBound time.Duration) (time.Duration, error) {
+	conn, err := net.DialTimeout("tcp", address, dialBound)
 	if err != nil {
 		return 0, err
 	}
@@ -68,8 +74,8 @@ func ask(conn net.Conn, line string) (time.Duration, error) {
 
 func askWithin(conn net.Conn, line string, bound time.Duration) (time.Duration, error) {
 	begin := time.Now()
-	_ = conn.SetDeadline(begin.Add(bound))
 	fmt.Fprintln(conn, line)
+	_ = conn.SetReadDeadline(time.Now().Add(bound))
 	got, err := bufio.NewReader(conn).ReadString('\n')
 	if err == nil && strings.TrimSpace(got) != line {
 		err = errors.New(strings.TrimSpace(got))
@@ -97,9 +103,9 @@ func linked(t *testing.T) Cluster {
 }
 
 // between makes one node call another, and returns "ok" or the error.
-func between(t *testing.T, c Cluster, from, to string) string {
+func between(t *testing.T, c Cluster, verb, from, to string) string {
 	t.Helper()
-	_, err := call(node(c, from).Address, "call "+node(c, to).Address)
+	_, err := call(node(c, from).Address, verb+" "+node(c, to).Address)
 	if err == nil {
 		t.Fatal("the node gave the question back")
 	}
@@ -115,7 +121,7 @@ func TestPartition(t *testing.T) {
 	t.Parallel()
 	c := linked(t)
 	broker := node(c, "broker-a").Address
-	if got := between(t, c, "broker-a", "namesrv"); got != "ok" {
+	if got := between(t, c, "call", "broker-a", "namesrv"); got != "ok" {
 		t.Fatalf("before: %s", got)
 	}
 	old, err := net.Dial("tcp", broker)
@@ -132,7 +138,7 @@ func TestPartition(t *testing.T) {
 		t.Errorf("effect %+v", e)
 	}
 	for _, ends := range [][2]string{{"broker-a", "namesrv"}, {"namesrv", "broker-a"}} {
-		if got := between(t, c, ends[0], ends[1]); !strings.Contains(got, "timeout") {
+		if got := between(t, c, "try", ends[0], ends[1]); !strings.Contains(got, "timeout") {
 			t.Errorf("%s → %s: %s", ends[0], ends[1], got)
 		}
 	}
@@ -142,13 +148,13 @@ func TestPartition(t *testing.T) {
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := between(t, c, "broker-a", "namesrv"); got != "ok" {
+	if got := between(t, c, "call", "broker-a", "namesrv"); got != "ok" {
 		t.Errorf("healed: %s", got)
 	}
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := call(broker, "x"); !isTimeout(err) {
+	if _, err := callWithin(broker, "x", callBound); !isTimeout(err) {
 		t.Errorf("a new connection: %v", err)
 	}
 	if _, err := askWithin(old, "x", callBound); !isTimeout(err) {
@@ -249,8 +255,8 @@ func TestLoss(t *testing.T) {
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Loss, Target: "broker-a", Way: faults.In, Share: 0.3}); err != nil {
 		t.Fatal(err)
 	}
-	slow, all := 0, 40
-	for range all {
+	slow, all := 0, 0
+	for ; (slow == 0 || slow == all) && all < 100; all++ {
 		took, err := ask(conn, "x") // several losses in a row double the wait each time
 		if err != nil {
 			t.Fatal(err)
@@ -259,7 +265,7 @@ func TestLoss(t *testing.T) {
 			slow++
 		}
 	}
-	if slow == 0 || slow == all { // 0.7^40: one in a million
+	if slow == 0 || slow == all {
 		t.Errorf("%d of %d questions were slow", slow, all)
 	}
 }

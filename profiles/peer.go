@@ -272,7 +272,7 @@ func runTool(ctx context.Context, program string, args []string, env ...string) 
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.SysProcAttr = childAttr()
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = outputTimeout
 	err := cmd.Run()
 	if ctx.Err() != nil {
 		return out.String(), context.Cause(ctx)

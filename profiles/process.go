@@ -50,6 +50,10 @@ func childAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
+// outputTimeout is how long to read the output of a process after it has exited. A grandchild may
+// keep the pipe open. A shorter limit would lose the last lines on an overloaded machine.
+const outputTimeout = 10 * time.Second
+
 // process is a node that was started.
 type process struct {
 	node  Node
@@ -80,7 +84,7 @@ func startProcess(s *spawner, node Node, argv, env []string, again bool) (*proce
 	p.cmd.Env, p.cmd.Dir = append(os.Environ(), env...), node.Data
 	p.cmd.Stdout, p.cmd.Stderr = p.log, p.log
 	p.cmd.SysProcAttr = childAttr()
-	p.cmd.WaitDelay = time.Second // do not wait for a grandchild that has the pipe open
+	p.cmd.WaitDelay = outputTimeout
 	p.began = time.Now()
 	if err := s.start(p.cmd); err != nil {
 		_ = file.Close()

@@ -127,8 +127,7 @@ func TestDownHasNoProcess(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
 	go func() { over <- fault(ctx, c, faults.Kill, "broker-a", time.Hour) }()
-	for node(c, "broker-a").PID != 0 {
-	}
+	waitUntil(func() bool { return node(c, "broker-a").PID == 0 })
 	other := fault(t.Context(), c, faults.Freeze, "broker-a", time.Millisecond)
 	if other == nil || !strings.Contains(other.Error(), "another fault of broker-a is not over") {
 		t.Errorf("two faults at once: %v", other)
@@ -166,8 +165,7 @@ func TestFreeze(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	over := make(chan error)
 	go func() { over <- fault(ctx, c, faults.Freeze, "broker-a", time.Hour) }()
-	for state(pid) != "T" {
-	}
+	waitUntil(func() bool { return state(pid) == "T" })
 	cancel(errors.New("enough"))
 	if err := <-over; err == nil || !strings.Contains(err.Error(), "freeze broker-a: interrupted: enough") {
 		t.Error(err)
@@ -195,8 +193,7 @@ func restartAndFreeze(c Cluster) error {
 	}
 	pid := node(c, "broker-a").PID
 	go func() { _ = fault(ctx, c, faults.Freeze, "broker-a", time.Hour) }()
-	for state(pid) != "T" {
-	}
+	waitUntil(func() bool { return state(pid) == "T" })
 	return nil
 }
 
@@ -216,8 +213,7 @@ func TestStopDuringFault(t *testing.T) {
 			before := node(c, "broker-a").PID
 			over := make(chan error)
 			go func() { over <- f(c) }()
-			for node(c, "broker-a").PID != 0 && state(before) != "T" {
-			}
+			waitUntil(func() bool { return node(c, "broker-a").PID == 0 || state(before) == "T" })
 			if err := c.Stop(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -274,8 +270,7 @@ func TestDeathAfterRestart(t *testing.T) {
 	over := make(chan error)
 	go func() { over <- fault(t.Context(), c, faults.Freeze, "broker-a", time.Hour) }()
 	pid := node(c, "broker-a").PID
-	for state(pid) != "T" {
-	}
+	waitUntil(func() bool { return state(pid) == "T" })
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}

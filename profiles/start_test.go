@@ -44,10 +44,9 @@ func TestMain(m *testing.M) {
 // playNode listens where its config file says, as a node does, and behaves as
 // the mode wants.
 func playNode(mode string, args []string) int {
-	role, conf := args[0], readProperties(args[len(args)-1])
+	role, conf, dir := args[0], readProperties(args[len(args)-1]), filepath.Dir(args[len(args)-1])
 	if mode == "late" && role == RoleBroker {
-		for taken := filepath.Join(filepath.Dir(args[len(args)-1]), "taken"); !exists(taken); {
-		}
+		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
 	}
 	port, _ := strconv.Atoi(conf["listenPort"])
 	for _, o := range portOffsets[role] {
@@ -67,11 +66,11 @@ func playNode(mode string, args []string) int {
 	case mode == "fail" && role == RoleBroker:
 		fmt.Println("store is locked by another broker")
 		return 3
-	case mode == "lostrace" && role == RoleBroker && firstTime(filepath.Dir(args[len(args)-1]), "lost"):
+	case mode == "lostrace" && role == RoleBroker && firstTime(dir, "lost"):
 		fmt.Println("listen tcp: bind: address already in use")
 		return 1
 	case mode == "silent" && role == RoleBroker,
-		mode == "silentagain" && role == RoleBroker && !firstTime(filepath.Dir(args[len(args)-1]), "lost"):
+		mode == "silentagain" && role == RoleBroker && !firstTime(dir, "lost"):
 		select {}
 	}
 	fmt.Printf("The %s %v boot success. serializeType=JSON\n", role, os.Getenv("GOMAXPROCS"))
@@ -79,10 +78,18 @@ func playNode(mode string, args []string) int {
 	case mode == "stubborn":
 		select {}
 	case mode == "short" && role == RoleBroker:
+		waitUntil(func() bool { return exists(filepath.Join(dir, "polled")) })
 		return 0
 	}
 	<-term
 	return 0
+}
+
+// waitUntil polls until done returns true. The timeout of the test binary bounds it.
+func waitUntil(done func() bool) {
+	for !done() {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 func exists(file string) bool {
@@ -314,9 +321,7 @@ func TestInterruptedStart(t *testing.T) {
 	opt := Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=silent"}}
 	go func() {
 		// The broker's log exists once its process does.
-		for _, err := os.Stat(filepath.Join(opt.Dir, "broker-a.log")); err != nil; {
-			_, err = os.Stat(filepath.Join(opt.Dir, "broker-a.log"))
-		}
+		waitUntil(func() bool { return exists(filepath.Join(opt.Dir, "broker-a.log")) })
 		cancel()
 	}()
 	if _, err := p.Start(ctx, opt); !errors.Is(err, context.Canceled) {
