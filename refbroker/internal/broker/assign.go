@@ -83,6 +83,14 @@ func (b *Broker) setRequestMode(r *remoting.Request) {
 		r.Error(protocol.RespInvalidParameter, "the mode is neither PULL nor POP")
 		return
 	}
+	if b.topics.get(mode.Topic) == nil {
+		r.Error(protocol.RespTopicNotExist, "topic["+mode.Topic+"] not exist")
+		return
+	}
+	if b.groups.find(mode.ConsumerGroup) == nil {
+		r.Error(protocol.RespSubscriptionGroupNotExist, b.groups.whyMissing(mode.ConsumerGroup, "subscription group does not exist"))
+		return
+	}
 	if err := b.modes.set(mode); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return

@@ -43,6 +43,8 @@ func TestNothingToChange(t *testing.T) {
 		{protocol.CodeResetMasterFlushOffset, fields("masterFlushOffset", "5"), nil},
 		{protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte("g=many\n")},
 		{protocol.CodeRemoveColdDataFlowCtrConfig, nil, []byte("typo")},
+		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "typo", ConsumerGroup: "g", Mode: "POP"}},
+		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "no group", Mode: "POP"}},
 		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: "PUSH"}},
 		{protocol.CodeUpdateAndCreateTopic, fields("topic", "%LMQ%t", "readQueueNums", "4", "writeQueueNums", "4", "perm", "6"), nil},
 		{protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &light},
