@@ -166,7 +166,6 @@ var harmless = regexp.MustCompile(strings.Join([]string{
 	"Over index file capacity", "is full, trying to create another one", "The commitlog files are deleted, and delete",
 	"cache is not working on BCQ",                                                                            // of any compacted queue: it lacks the file that is written to
 	"files of a compacted queue do not belong together",                                                      // Java left them so, see package compact
-	"delayed message is not delivered yet.* retry=50ms .*SERVICE_NOT_AVAILABLE",                              // a first attempt, which the broker repeats
 	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`, // slow disks and machines
 }, "|"))
 

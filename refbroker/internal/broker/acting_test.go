@@ -150,14 +150,16 @@ func TestPopActingMaster(t *testing.T) {
 	master.kill()
 	eventually(t, "the slave acts", func() bool { return slave.b.popping.revivers.Load() != nil })
 
+	began := time.Now()
 	slave.popAll("G", "T", 4, func(m *protocol.Message, info *protocol.PopInfo) {
 		if m.Body[0] == 'a' {
 			slave.ok(protocol.CodeAckMessage, ackFields("G", "T", info), nil)
 		}
 	}, "invisibleTime", "1000")
+	ackedLate := time.Since(began) >= time.Second // then acknowledged messages may be redelivered too
 	other.revived("%RETRY%G_T", 2)
 	other.popAll("G", "T", 2, func(m *protocol.Message, info *protocol.PopInfo) {
-		if m.Body[0] != 'b' || info.Retry == protocol.PopNormal || m.ReconsumeTimes != 1 {
+		if m.Body[0] != 'b' && !ackedLate || info.Retry == protocol.PopNormal || m.ReconsumeTimes != 1 {
 			t.Errorf("%s comes again, delivered %d times before, %s", m.Body, m.ReconsumeTimes, info)
 		}
 	})

@@ -38,6 +38,7 @@ type Broker struct {
 	// The role.
 	changing   sync.Mutex  // held while the role changes
 	masterRole string      // ASYNC_MASTER or SYNC_MASTER: the role when the broker is master
+	promoting  atomic.Bool // the master's services are starting; clients still see a slave
 	leaving    atomic.Bool // the broker is handing over to another master
 
 	// What serves requests.
@@ -52,6 +53,7 @@ type Broker struct {
 
 	cleanAfter    time.Duration // see store.Options
 	roleWait      time.Duration // how long Start waits for a role from the controllers
+	handOverWait  time.Duration // limits a handover
 	configVersion atomic.Int64  // how often the settings were changed at run time
 
 	// The start and the end.
@@ -87,13 +89,14 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{
-		core:      core{live: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS, now: time.Now},
-		transport: transport,
-		pools:     newPools(&cfg),
-		roleWait:  bootWait,
-		orphaned:  make(chan struct{}, 1),
-		ready:     make(chan struct{}),
-		stop:      make(chan struct{}),
+		core:         core{live: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS, now: time.Now},
+		transport:    transport,
+		pools:        newPools(&cfg),
+		roleWait:     bootWait,
+		handOverWait: handOverWait,
+		orphaned:     make(chan struct{}, 1),
+		ready:        make(chan struct{}),
+		stop:         make(chan struct{}),
 	}
 	b.live.Check = checkNext(&cfg)
 	b.access = newAccessControl(&cfg, log)

@@ -42,7 +42,7 @@ func (o outlet) Settle(res *store.PutResult) {
 // Stage is the first half of Append. A message for another broker is already stored there
 // when Stage returns.
 func (o outlet) Stage(m *protocol.Message) store.PutResult {
-	if !o.b.isSlave() {
+	if o.b.promoting.Load() || !o.b.isSlave() { // in this order: promoting is cleared after the role is set
 		if _, enough := o.b.need(); !enough {
 			return store.PutResult{Status: store.InSyncReplicasNotEnough}
 		}

@@ -143,7 +143,12 @@ func TestFlowControl(t *testing.T) {
 					return p.b.store.Busy()
 				})
 			}
-			got := p.b.flowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: time.Now().Add(-tc.waited)})
+			var got string
+			eventually(t, "a call during which the test does not stall", func() bool {
+				began := time.Now()
+				got = p.b.flowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: began.Add(-tc.waited)})
+				return time.Since(began) < 5*time.Millisecond
+			})
 			close(release)
 			if tc.want == "" && got != "" || !strings.HasPrefix(got, tc.want) {
 				t.Errorf("%q, want %q", got, tc.want)

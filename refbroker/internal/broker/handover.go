@@ -28,7 +28,7 @@ func (r *replicas) handOver() {
 		return
 	}
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), handOverWait)
+	ctx, cancel := context.WithTimeout(context.Background(), b.handOverWait)
 	defer cancel()
 	err := errNoSuccessor
 	if r.awaitMember(ctx) {
@@ -76,7 +76,7 @@ func (r *replicas) resign() {
 	}
 	ctx, cancel := until(b.stop)
 	defer cancel()
-	ctx, cancel = context.WithTimeout(ctx, handOverWait)
+	ctx, cancel = context.WithTimeout(ctx, b.handOverWait)
 	defer cancel()
 	b.log.Warn("handing over", "broker", b.Name(), "because", broken)
 	if err := r.appoint(ctx, complete); err != nil {

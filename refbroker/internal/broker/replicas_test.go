@@ -246,6 +246,7 @@ func TestRestartInTurn(t *testing.T) {
 	old, next := startWith(t, g.join()), startWith(t, g.join())
 	old.send("T", 0, "m0", "")
 	eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
+	old.b.handOverWait = time.Minute // the replica may be slow to catch up
 	old.close()
 	eventually(t, "another master", next.leads)
 	next.holds(numbered(0, 1))

@@ -181,6 +181,8 @@ func (b *Broker) turnBack() {
 // beginLead begins a term as master.
 func (b *Broker) beginLead(epoch int32) error {
 	b.turnBack()
+	b.promoting.Store(true)
+	defer b.promoting.Store(false)
 	t := newTerm(true, masterID, epoch)
 	if err := b.beginDuties(t); err != nil {
 		return fmt.Errorf("become master: %w", err)
