@@ -136,7 +136,7 @@ var refused = []struct {
 	},
 		"config file cannot be read and there is no topics.json.bak: ROOT/config/topics.json:"},
 	{"unreadable topics.json and .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "}") },
-		"mend one of them, or remove both to start without their content"},
+		"repair one of them, or remove both to start without their content"},
 	{"root is a file", func(b *badStore) { b.remove(""); b.write("", "x") },
 		"ROOT: not a directory; move away what is in its place, or set storePathRootDir"},
 	{"commitlog is a file", func(b *badStore) { b.remove("commitlog"); b.write("commitlog", "x") },

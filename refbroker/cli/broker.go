@@ -15,6 +15,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/proxy"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/vfs"
 )
 
 type brokerFlags struct {
@@ -124,7 +125,7 @@ func brokerStartError(err error, where string) error {
 		return usagef("the store is in use: %w; stop the other broker or set storePathRootDir in the file given with -c", err)
 	case errors.Is(err, store.ErrConfig):
 		return usagef("%w; mend it in %s", err, where)
-	case errors.Is(err, store.ErrFolder), errors.Is(err, broker.ErrPlace):
+	case errors.Is(err, vfs.ErrRepairable), errors.Is(err, broker.ErrPlace):
 		return usagef("%w", err)
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.EEXIST),
 		errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):

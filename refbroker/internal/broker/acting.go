@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -22,7 +23,7 @@ type acting struct {
 	upstream    *upstream
 	beginDuties func(*term) error    // starts a master's background work
 	view        atomic.Pointer[view] // nil without acting masters
-	viewBell    chan struct{}        // says that the view has changed
+	viewWakeup  chan struct{}        // says that the view has changed
 }
 
 // view is what the name servers know about the living brokers of the group.
@@ -33,7 +34,7 @@ type view struct {
 
 // watchGroup updates the view, and starts and ends acting as master, until stop is closed.
 func (a *acting) watchGroup(stop <-chan struct{}) {
-	ctx, cancel := until(stop)
+	ctx, cancel := task.Until(stop)
 	defer cancel()
 	var acting *term
 	defer func() {
@@ -49,7 +50,7 @@ func (a *acting) watchGroup(stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		case <-a.viewBell:
+		case <-a.viewWakeup:
 		case <-time.After(time.Duration(a.config().SyncBrokerMemberGroupPeriod) * time.Millisecond):
 		}
 	}
@@ -123,7 +124,7 @@ func (a *acting) beat() {
 
 // leastChanged handles NOTIFY_MIN_BROKER_ID_CHANGE.
 func (a *acting) leastChanged(r *remoting.Request) {
-	ring(a.viewBell)
+	task.Notify(a.viewWakeup)
 	r.Reply(r.Response())
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -57,11 +59,11 @@ func (m *requestModes) set(mode protocol.MessageRequestMode) error {
 
 // save writes the file. The caller holds mu.
 func (m *requestModes) save() error {
-	return saveJSON(m.fs, m.path, &protocol.MessageRequestModeTable{MessageRequestModeMap: m.table})
+	return jsonfile.Save(m.fs, m.path, &protocol.MessageRequestModeTable{MessageRequestModeMap: m.table})
 }
 
 func (m *requestModes) load() error {
-	return loadJSON(m.fs, m.path, func(f *protocol.MessageRequestModeTable) {
+	return jsonfile.Load(m.fs, m.path, func(f *protocol.MessageRequestModeTable) {
 		if f.MessageRequestModeMap != nil {
 			m.table = f.MessageRequestModeMap
 		}
@@ -313,7 +315,7 @@ func (t *routes) refresh(topic string) <-chan struct{} {
 
 // ask gets the queues of a topic from the name servers. If none answers, the known ones stay.
 func (t *routes) ask(topic string, known *knownRoute) {
-	ctx, cancel := until(t.b.stop)
+	ctx, cancel := task.Until(t.b.stop)
 	defer cancel()
 	route, err := t.fetch(ctx, topic)
 	t.mu.Lock()

@@ -259,11 +259,11 @@ func BenchmarkPopWaits(b *testing.B) {
 		b.Run(fmt.Sprint(groups), func(b *testing.B) {
 			w := newPopWaits(br.popping, false)
 			for i := range groups {
-				patientPoller{w, popLook{p: br.popping, k: offsetKey{"T", fmt.Sprint("group-", i)}, queue: -1}}.wake()
+				patientPoller{w, popLook{p: br.popping, k: offsetKey{"T", fmt.Sprint("group-", i)}, queue: -1}}.Wake()
 			}
 			for b.Loop() {
 				w.arrived(&store.Arrival{Topic: "T"})
-				w.ready.wait()
+				w.ready.Wait()
 			}
 			w.close()
 		})
@@ -276,7 +276,7 @@ type patientPoller struct {
 	look popLook
 }
 
-func (x patientPoller) wake()                      { x.w.hold(x, x.look, time.Now().Add(time.Hour), 1) }
+func (x patientPoller) Wake()                      { x.w.hold(x, x.look, time.Now().Add(time.Hour), 1) }
 func (x patientPoller) request() *remoting.Request { return &remoting.Request{Conn: &remoting.Conn{}} }
 func (x patientPoller) filter() any                { return nil }
 func (x patientPoller) wants(*store.Arrival) bool  { return true }

@@ -14,6 +14,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -140,7 +141,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	}
 	b.names.apart.Store(true) // until the broker has a role
 	b.upstream = newUpstream(&b.core)
-	b.acting = &acting{core: &b.core, upstream: b.upstream, beginDuties: b.beginDuties, viewBell: make(chan struct{}, 1)}
+	b.acting = &acting{core: &b.core, upstream: b.upstream, beginDuties: b.beginDuties, viewWakeup: make(chan struct{}, 1)}
 	b.upstream.acts = b.acting.acts
 	b.routes = newRoutes(b)
 	b.topics.changed = b.names.changed
@@ -313,18 +314,7 @@ func (b *Broker) logUnsaved(what string, err error) {
 
 // every calls f at an interval until the broker stops.
 func (b *Broker) every(interval time.Duration, f func()) {
-	b.wg.Go(func() {
-		t := time.NewTicker(interval)
-		defer t.Stop()
-		for {
-			select {
-			case <-b.stop:
-				return
-			case <-t.C:
-				f()
-			}
-		}
-	})
+	b.wg.Go(func() { task.Every(b.stop, interval, f) })
 }
 
 // Kill ends the broker as if its process had been killed: connections break, requests

@@ -38,7 +38,7 @@ func TestColdReads(t *testing.T) {
 	var got *pulled
 	eventually(t, "the end of the wait", func() bool {
 		over, _ := p.b.holds.expired(time.Now().Add(coldWait))
-		p.b.holds.ready.add(over...)
+		p.b.holds.ready.Add(over...)
 		select {
 		case got = <-held:
 			return true

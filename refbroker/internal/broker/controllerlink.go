@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -18,9 +19,9 @@ import (
 // connection for nothing else. When that connection ends, the controller knows that the broker was
 // killed.
 type controllerLink struct {
-	r    *replicas
-	addr string
-	bell chan struct{} // rung to send a heartbeat at once
+	r      *replicas
+	addr   string
+	wakeup chan struct{} // notified to send a heartbeat at once
 
 	mu    sync.Mutex // one heartbeat at a time
 	conn  atomic.Pointer[remoting.Conn]
@@ -37,7 +38,7 @@ func (r *replicas) controllers() []*controllerLink {
 // locate finds the controllers, and begins to send heartbeats to new ones. It must not be called
 // concurrently.
 func (r *replicas) locate() {
-	ctx, cancel := until(r.b.stop)
+	ctx, cancel := task.Until(r.b.stop)
 	defer cancel()
 	ctx, cancel = context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -63,7 +64,7 @@ func (r *replicas) meet(listed []string) {
 		if slices.ContainsFunc(r.links, func(l *controllerLink) bool { return l.addr == addr }) {
 			continue
 		}
-		l := &controllerLink{r: r, addr: addr, bell: make(chan struct{}, 1)}
+		l := &controllerLink{r: r, addr: addr, wakeup: make(chan struct{}, 1)}
 		r.links = append(r.links, l)
 		r.b.wg.Go(l.run)
 	}
@@ -116,7 +117,7 @@ func (r *replicas) forget(l *controllerLink) bool {
 
 // run sends heartbeats until the broker stops, or the controller is gone for good.
 func (l *controllerLink) run() {
-	ctx, cancel := until(l.r.b.stop)
+	ctx, cancel := task.Until(l.r.b.stop)
 	defer cancel()
 	for {
 		if err := l.beat(ctx); err != nil && ctx.Err() == nil {
@@ -129,7 +130,7 @@ func (l *controllerLink) run() {
 		select {
 		case <-l.r.b.stop:
 			return
-		case <-l.bell:
+		case <-l.wakeup:
 		case <-time.After(l.r.b.config().controllerInterval()):
 		}
 	}
@@ -165,14 +166,14 @@ func (l *controllerLink) beat(ctx context.Context) error {
 		return err
 	}
 	l.watch.on(conn, func() {
-		ring(l.bell)
-		ring(l.r.bell) // this controller now takes the broker for dead, and may elect another master
+		task.Notify(l.wakeup)
+		task.Notify(l.r.wakeup) // this controller now takes the broker for dead, and may elect another master
 	})
 	if m.IsLeader {
 		l.r.leads(l.addr, "")
 	}
 	if !until.IsZero() && l.r.lease.answered(l.addr, until, m.IsLeader) {
-		ring(l.r.bell)
+		task.Notify(l.r.wakeup)
 	}
 	return nil
 }

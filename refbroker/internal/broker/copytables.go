@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/timer"
 	"rmqbench/refbroker/protocol"
 )
@@ -88,7 +89,7 @@ func (g *groups) isVersion(v versions) bool {
 // It also does not while it acts as master: the offsets of the consumers are here then, and those of
 // a master that only the name servers have lost are old.
 func (u *upstream) copyTables(stop <-chan struct{}) {
-	ctx, cancel := until(stop)
+	ctx, cancel := task.Until(stop)
 	defer cancel()
 	complaint := ""
 	for {

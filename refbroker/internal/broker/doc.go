@@ -73,7 +73,7 @@
 //	static.go              static topics (topicQueueMapping.json); staticclean.go: their old parts
 //	staticsend.go          sends to them; staticpull.go: pulls; staticoffset.go: offsets
 //	lightqueue.go          light message queues, which have no topic of their own
-//	names.go               names that clients may use; jsonfile.go: reading and writing the files
+//	names.go               names that clients may use
 //	limits.go              how far clients can grow the tables
 //	rocksdb.go             refusing tables that Java has in RocksDB
 //

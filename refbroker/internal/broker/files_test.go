@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -192,7 +192,7 @@ func TestTopicsInRocksDB(t *testing.T) {
 			t.Errorf("a new folder: %v", err)
 		}
 		write(filepath.Join(folder, "CURRENT"))
-		if err := checkFolder(vfs.OS, dir); !errors.Is(err, store.ErrFolder) || !strings.Contains(err.Error(), "in RocksDB") {
+		if err := checkFolder(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) || !strings.Contains(err.Error(), "in RocksDB") {
 			t.Errorf("%s: %v", folder, err)
 		}
 		write("topics.json")
@@ -203,7 +203,7 @@ func TestTopicsInRocksDB(t *testing.T) {
 		if err := os.Chtimes(filepath.Join(dir, "topics.json"), before, before); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkFolder(vfs.OS, dir); !errors.Is(err, store.ErrFolder) {
+		if err := checkFolder(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) {
 			t.Errorf("%s, with files from before: %v", folder, err)
 		}
 	}
@@ -248,7 +248,7 @@ func TestCommitDuringCopy(t *testing.T) {
 	o.commit(first, 0, 1)
 	o.commit(offsetKey{"T", "2"}, 0, 1)
 	turn := 0
-	for range inTurns(o.mu.RLocker(), o.committed) {
+	for range task.RangeLocked(o.mu.RLocker(), o.committed) {
 		if turn++; turn == 2 {
 			if got := o.committed[first][0]; got != 2 {
 				t.Errorf("the offset is %d when the second entry is copied", got)

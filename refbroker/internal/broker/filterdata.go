@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/filter"
-	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -259,7 +259,7 @@ func (t *consumerFilters) clean() {
 // save writes the file if something changed.
 func (t *consumerFilters) save() error {
 	t.clean()
-	return store.SaveChanged(&t.mu, &t.dirty, func() error { return saveJSON(t.fs, t.path, t.file()) })
+	return jsonfile.SaveIfDirty(&t.mu, &t.dirty, func() error { return jsonfile.Save(t.fs, t.path, t.file()) })
 }
 
 // file returns the content of the file.
@@ -280,7 +280,7 @@ func (t *consumerFilters) file() *protocol.ConsumerFilterTable {
 // load reads the file. If the bit maps now have another layout, it ignores all filters in
 // it. The groups in the file are dead until they come back.
 func (t *consumerFilters) load() error {
-	return loadJSON(t.fs, t.path, func(f *protocol.ConsumerFilterTable) {
+	return jsonfile.Load(t.fs, t.path, func(f *protocol.ConsumerFilterTable) {
 		topics, size := map[string]groupFilters{}, 0
 		for topic, groups := range f.FilterDataByTopic {
 			if groups == nil {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -20,7 +22,7 @@ type groups struct {
 	cfg    func() *Config
 	failed func(what string, err error)
 
-	changing changes[func() bool] // held during a change, until the file is written
+	changing task.Batcher[func() bool] // held during a change, until the file is written
 
 	mu        sync.RWMutex
 	table     map[string]*protocol.SubscriptionGroupConfig
@@ -87,7 +89,7 @@ func (g *groups) mayCreate(name string) bool {
 // change calls f, which changes the table. If f reports a change, it gets a new version
 // and is saved.
 func (g *groups) change(f func() bool) {
-	all := g.changing.join(f)
+	all := g.changing.Join(f)
 	defer g.changing.Unlock()
 	changed := false
 	g.mu.Lock()
@@ -106,7 +108,7 @@ func (g *groups) change(f func() bool) {
 // save writes the file.
 func (g *groups) save() {
 	table := g.snapshot()
-	if err := saveJSON(g.fs, g.path, &table); err != nil {
+	if err := jsonfile.Save(g.fs, g.path, &table); err != nil {
 		g.failed("subscription groups", err)
 	}
 }
@@ -191,7 +193,7 @@ func (g *groups) snapshot() protocol.SubscriptionGroupTable {
 
 // load reads the file.
 func (g *groups) load() error {
-	return loadJSON(g.fs, g.path, func(f *protocol.SubscriptionGroupTable) {
+	return jsonfile.Load(g.fs, g.path, func(f *protocol.SubscriptionGroupTable) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		for name, c := range f.SubscriptionGroupTable {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -74,7 +75,7 @@ func (r *replicas) resign() {
 	if len(complete) == 0 {
 		return
 	}
-	ctx, cancel := until(b.stop)
+	ctx, cancel := task.Until(b.stop)
 	defer cancel()
 	ctx, cancel = context.WithTimeout(ctx, b.handOverWait)
 	defer cancel()

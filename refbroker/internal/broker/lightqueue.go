@@ -3,6 +3,7 @@ package broker
 import (
 	"strings"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -31,7 +32,7 @@ func (o *offsets) lightTable() map[string]int64 {
 		return nil
 	}
 	table := map[string]int64{}
-	for k, at := range inTurns(o.mu.RLocker(), o.light) {
+	for k, at := range task.RangeLocked(o.mu.RLocker(), o.light) {
 		table[k.String()] = at
 	}
 	return table

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
 )
 
 // LocateSettings say how the broker finds name servers and controllers other than by the addresses
@@ -124,7 +125,7 @@ func (c *Config) alone() bool { return len(addresses(c.NamesrvAddr)) == 0 && !c.
 func (n *nameServers) update(stop <-chan struct{}) {
 	n.locating.Lock()
 	defer n.locating.Unlock()
-	ctx, cancel := until(stop)
+	ctx, cancel := task.Until(stop)
 	defer cancel()
 	ctx, cancel = context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -137,7 +138,7 @@ func (r *replicas) verifyLog(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-r.bell:
+		case <-r.wakeup:
 		case <-time.After(replicasRetry):
 		}
 	}
@@ -150,7 +151,7 @@ func (r *replicas) verifyLog(ctx context.Context) error {
 func (r *replicas) startHeartbeats() {
 	r.muted.Store(false)
 	for _, l := range r.controllers() {
-		ring(l.bell)
+		task.Notify(l.wakeup)
 	}
 }
 

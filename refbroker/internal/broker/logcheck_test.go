@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -110,7 +111,7 @@ func (w warnings) WithAttrs([]slog.Attr) slog.Handler       { return w }
 
 func (w warnings) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == w.message {
-		ring(w.seen)
+		task.Notify(w.seen)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -31,7 +32,7 @@ type holds struct {
 	closed bool
 	alarm  chan struct{}
 
-	ready wakeList[*pullCall]
+	ready task.WakeList[*pullCall]
 }
 
 type holdKey struct {
@@ -66,7 +67,6 @@ func (d *deadlines) Pop() any {
 const (
 	holdRecheck = 5 * time.Second
 	holdTick    = 20 * time.Millisecond // a request is answered at most this late after its deadline
-	wakeWorkers = 8
 	// If more than crowdedQueue requests wait for a queue, a message wakes them whatever their
 	// filters, and a connection that has more than as many unanswered requests may add none.
 	crowdedQueue = 256
@@ -102,7 +102,7 @@ func (w *holds) crowded(key holdKey) bool {
 
 // wakeBefore wakes the requests for a queue whose offset is before end.
 func (w *holds) wakeBefore(key holdKey, end int64) {
-	w.ready.add(w.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
+	w.ready.Add(w.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
 }
 
 // pause keeps a request for a time, whatever arrives meanwhile.
@@ -115,7 +115,7 @@ func (w *holds) keep(c *pullCall, wait time.Duration, key *holdKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
-		w.ready.add(c)
+		w.ready.Add(c)
 		return
 	}
 	w.count.Add(1)
@@ -125,14 +125,7 @@ func (w *holds) keep(c *pullCall, wait time.Duration, key *holdKey) {
 	}
 	heap.Push(&w.due, c)
 	if w.due[0] == c {
-		ring(w.alarm)
-	}
-}
-
-func ring(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		task.Notify(w.alarm)
 	}
 }
 
@@ -166,7 +159,7 @@ func (w *holds) dropOrphans() {
 	for _, c := range orphans {
 		w.remove(c)
 	}
-	w.ready.add(orphans...)
+	w.ready.Add(orphans...)
 }
 
 // takeIf takes out the requests for a queue that match.
@@ -212,12 +205,12 @@ func (w *holds) arrived(a store.Arrival) {
 	crowded := len(w.queues[key]) > crowdedQueue
 	taken := w.takeLocked(key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.wants(&a)) })
 	w.mu.Unlock()
-	w.ready.add(taken...)
+	w.ready.Add(taken...)
 }
 
 // wakeGroup runs the requests of a group for a queue again, after its offset was reset.
 func (w *holds) wakeGroup(key holdKey, group string) {
-	w.ready.add(w.takeIf(key, func(c *pullCall) bool { return c.key.group == group })...)
+	w.ready.Add(w.takeIf(key, func(c *pullCall) bool { return c.key.group == group })...)
 }
 
 // wakeTopic runs all requests for a topic again.
@@ -226,7 +219,7 @@ func (w *holds) wakeTopic(topic string) {
 	defer w.mu.Unlock()
 	for key := range w.queues {
 		if key.topic == topic {
-			w.ready.add(w.takeLocked(key, func(*pullCall) bool { return true })...)
+			w.ready.Add(w.takeLocked(key, func(*pullCall) bool { return true })...)
 		}
 	}
 }
@@ -249,7 +242,7 @@ func (w *holds) watch(stop <-chan struct{}) {
 			w.lookAgain()
 		}
 		over, next := w.expired(now)
-		w.ready.add(over...)
+		w.ready.Add(over...)
 		timer.Reset(max(min(max(next, holdTick), time.Until(recheck)), 0))
 	}
 }
@@ -297,19 +290,19 @@ func (w *holds) limits() map[holdKey]int64 {
 func (w *holds) close() {
 	w.mu.Lock()
 	w.closed = true
-	w.ready.add(w.due...)
+	w.ready.Add(w.due...)
 	w.count.Add(-int64(len(w.due)))
 	w.due = nil
 	clear(w.queues)
 	w.mu.Unlock()
-	w.ready.wait()
+	w.ready.Wait()
 }
 
 // checkOrphaned has the polls of conn dropped if it has ended. Call it when conn ends, and after
 // holding one of its requests, because it may have ended just before.
 func (b *Broker) checkOrphaned(conn *remoting.Conn) {
 	if conn.Closed() && conn.Owed() > 0 {
-		ring(b.orphaned)
+		task.Notify(b.orphaned)
 	}
 }
 
@@ -330,61 +323,5 @@ func (b *Broker) dropOrphanedPolls() {
 			return
 		case <-time.After(5 * holdTick):
 		}
-	}
-}
-
-// wakeList runs woken requests on a few goroutines, which exist only while there are such requests.
-type wakeList[T interface{ wake() }] struct {
-	mu      sync.Mutex
-	calls   []T
-	running int
-	idle    chan struct{} // closed when nothing runs any more; nil: nobody waits for that
-}
-
-func (l *wakeList[T]) add(calls ...T) {
-	if len(calls) == 0 {
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.calls = append(l.calls, calls...)
-	for range min(len(calls), wakeWorkers-l.running) {
-		l.running++
-		go l.work()
-	}
-}
-
-// wait returns when no request runs. Requests may be added meanwhile and afterwards,
-// because clients pull again as soon as they are answered.
-func (l *wakeList[T]) wait() {
-	l.mu.Lock()
-	if l.running == 0 {
-		l.mu.Unlock()
-		return
-	}
-	if l.idle == nil {
-		l.idle = make(chan struct{})
-	}
-	idle := l.idle
-	l.mu.Unlock()
-	<-idle
-}
-
-func (l *wakeList[T]) work() {
-	for {
-		l.mu.Lock()
-		if len(l.calls) == 0 {
-			if l.running--; l.running == 0 && l.idle != nil {
-				close(l.idle)
-				l.idle = nil
-			}
-			l.mu.Unlock()
-			return
-		}
-		c := l.calls[0]
-		clear(l.calls[:1])
-		l.calls = l.calls[1:]
-		l.mu.Unlock()
-		c.wake()
 	}
 }

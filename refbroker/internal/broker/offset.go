@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -302,7 +303,7 @@ func (o *offsets) restart(topic string, queue int32, online []string) {
 func (o *offsets) file() protocol.ConsumerOffsetTable {
 	version := o.dataVersion()
 	f := protocol.ConsumerOffsetTable{DataVersion: &version, OffsetTable: map[string]map[int32]int64{}}
-	for k, queues := range inTurns(o.mu.RLocker(), o.committed) {
+	for k, queues := range task.RangeLocked(o.mu.RLocker(), o.committed) {
 		f.OffsetTable[k.String()] = maps.Clone(queues)
 	}
 	f.LmqOffsetTable = o.lightTable()
@@ -313,12 +314,12 @@ func (o *offsets) file() protocol.ConsumerOffsetTable {
 func (o *offsets) save() error {
 	o.saving.Lock()
 	defer o.saving.Unlock()
-	return store.SaveChanged(&o.mu, &o.dirty, func() error {
+	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error {
 		f := o.file()
 		if err := o.before(); err != nil {
 			return err
 		}
-		return saveJSON(o.fs, o.path, &f)
+		return jsonfile.Save(o.fs, o.path, &f)
 	})
 }
 
@@ -333,7 +334,7 @@ func (o *offsets) load() error {
 }
 
 func (o *offsets) loadFrom(path string) (found bool, err error) {
-	err = loadJSON(o.fs, path, func(f *protocol.ConsumerOffsetTable) {
+	err = jsonfile.Load(o.fs, path, func(f *protocol.ConsumerOffsetTable) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		found = true

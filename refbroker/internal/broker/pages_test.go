@@ -154,9 +154,7 @@ func TestCreateTogether(t *testing.T) {
 		})
 	}
 	eventually(t, "all clients wait", func() bool {
-		table.changing.mu.Lock()
-		defer table.changing.mu.Unlock()
-		return len(table.changing.waiting) == 20
+		return table.changing.Len() == 20
 	})
 	table.changing.Unlock()
 	clients.Wait()

@@ -331,8 +331,8 @@ func (c *popCall) run() {
 	}
 }
 
-// wake is called when there may be messages for a waiting pop, or its time is over.
-func (c *popCall) wake() { c.run() }
+// Wake is called when there may be messages for a waiting pop, or its time is over.
+func (c *popCall) Wake() { c.run() }
 
 func (c *popCall) request() *remoting.Request { return c.r }
 

@@ -401,7 +401,7 @@ func TestPopLarge(t *testing.T) {
 // askedPoller counts how often it is asked.
 type askedPoller struct{ asked *int }
 
-func (a askedPoller) wake()                      {}
+func (a askedPoller) Wake()                      {}
 func (a askedPoller) request() *remoting.Request { return &remoting.Request{Conn: &remoting.Conn{}} }
 func (a askedPoller) filter() any                { return a.asked }
 func (a askedPoller) wants(*store.Arrival) bool  { *a.asked++; return false }

@@ -116,11 +116,11 @@ func (p *popping) notification(r *remoting.Request) {
 	c := &noticeCall{r: r, end: popEnd(now, born, wait), look: popLook{
 		p: p, k: offsetKey{t.TopicName, g.GroupName}, queue: max(queue, -1), order: f.BoolOr("order", false), attempt: f.StringOr("attemptId", ""),
 	}}
-	c.wake()
+	c.Wake()
 }
 
-// wake answers, or continues to wait.
-func (c *noticeCall) wake() {
+// Wake answers, or continues to wait.
+func (c *noticeCall) Wake() {
 	c.runs++
 	has := c.look.any()
 	full := false

@@ -8,7 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -260,13 +261,13 @@ func (o *orders) clean() {
 
 // save writes the file if something changed.
 func (o *orders) save() error {
-	return store.SaveChanged(&o.mu, &o.dirty, func() error { return saveJSON(o.fs, o.path, o.file()) })
+	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error { return jsonfile.Save(o.fs, o.path, o.file()) })
 }
 
 // file returns the content of the file.
 func (o *orders) file() *protocol.PopOrderTable {
 	f := &protocol.PopOrderTable{Table: map[string]map[int32]*protocol.PopOrder{}}
-	for k, p := range inTurns(&o.mu, o.table) {
+	for k, p := range task.RangeLocked(&o.mu, o.table) {
 		queues := f.Table[k.String()]
 		if queues == nil {
 			queues = map[int32]*protocol.PopOrder{}
@@ -281,7 +282,7 @@ func (o *orders) file() *protocol.PopOrderTable {
 
 // load reads the file.
 func (o *orders) load() error {
-	return loadJSON(o.fs, o.path, func(f *protocol.PopOrderTable) {
+	return jsonfile.Load(o.fs, o.path, func(f *protocol.PopOrderTable) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		for name, queues := range f.Table {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -29,7 +30,7 @@ type popWaits struct {
 	topics map[string]map[*popLine]bool // the lines that messages of a topic can wake
 	closed bool
 
-	ready wakeList[*popWait]
+	ready task.WakeList[*popWait]
 }
 
 // popLine holds the requests of one group for one queue, or for any, in the order of their arrival.
@@ -48,13 +49,13 @@ type popWait struct {
 
 // poller is a request that can wait.
 type poller interface {
-	wake()
+	Wake()
 	wants(a *store.Arrival) bool // like filter and request, called while the request waits
 	filter() any                 // requests with the same filter want the same messages; nil: all messages
 	request() *remoting.Request
 }
 
-func (x *popWait) wake() { x.poller.wake() }
+func (x *popWait) Wake() { x.poller.Wake() }
 
 func newPopWaits(p *popping, newest bool) *popWaits {
 	return &popWaits{p: p, newest: newest, lines: map[popKey]*popLine{}, topics: map[string]map[*popLine]bool{}}
@@ -207,7 +208,7 @@ func (w *popWaits) run(line *popLine, i int) {
 			}
 		}
 	}
-	w.ready.add(x)
+	w.ready.Add(x)
 }
 
 // dropOrphans runs the requests whose connection has ended, which ends them.
@@ -321,5 +322,5 @@ func (w *popWaits) close() {
 		}
 	}
 	w.mu.Unlock()
-	w.ready.wait()
+	w.ready.Wait()
 }

@@ -120,8 +120,8 @@ func (c *pullCall) run() {
 	c.answer(body)
 }
 
-// wake is called when there may be messages for a waiting pull, or its time is over.
-func (c *pullCall) wake() {
+// Wake is called when there may be messages for a waiting pull, or its time is over.
+func (c *pullCall) Wake() {
 	if c.r.Conn.Closed() { // reading might consume an offset reset that nobody would get
 		c.r.Ignore()
 		return

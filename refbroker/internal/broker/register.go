@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -44,10 +45,10 @@ type nameServers struct {
 
 // link is one name server.
 type link struct {
-	n    *nameServers
-	addr string
-	bell chan struct{}
-	end  context.CancelFunc
+	n      *nameServers
+	addr   string
+	wakeup chan struct{}
+	end    context.CancelFunc
 
 	mu      sync.Mutex
 	all     bool     // all topics are to be registered
@@ -77,7 +78,7 @@ var errNoNameServer = errors.New("no name server")
 func (n *nameServers) open(addrs []string, stop <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if stopped(stop) {
+	if task.Stopped(stop) {
 		return
 	}
 	var links []*link
@@ -109,8 +110,8 @@ func at(links []*link, addr string) *link {
 }
 
 func (n *nameServers) begin(addr string, stop <-chan struct{}) *link {
-	l := &link{n: n, addr: addr, bell: make(chan struct{}, 1), all: true, asked: 1, joining: true}
-	ctx, cancel := until(stop)
+	l := &link{n: n, addr: addr, wakeup: make(chan struct{}, 1), all: true, asked: 1, joining: true}
+	ctx, cancel := task.Until(stop)
 	l.end = cancel
 	n.wg.Go(func() {
 		defer cancel()
@@ -132,7 +133,7 @@ func (n *nameServers) changed(names ...string) {
 		l.asked++
 		l.names = append(l.names, names...)
 		l.mu.Unlock()
-		ring(l.bell)
+		task.Notify(l.wakeup)
 	}
 }
 
@@ -143,7 +144,7 @@ func (n *nameServers) everything() {
 		l.asked++
 		l.all = true
 		l.mu.Unlock()
-		ring(l.bell)
+		task.Notify(l.wakeup)
 	}
 }
 
@@ -196,7 +197,7 @@ func (l *link) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.bell:
+		case <-l.wakeup:
 		case <-timer.C:
 			l.mu.Lock()
 			l.all = true
@@ -312,7 +313,7 @@ func (l *link) send(ctx context.Context, cmd *protocol.Command) error {
 		l.mu.Lock()
 		l.all = true
 		l.mu.Unlock()
-		ring(l.bell)
+		task.Notify(l.wakeup)
 	})
 	l.n.answered(resp)
 	return nil

@@ -237,12 +237,12 @@ func TestNameServerHangsUp(t *testing.T) {
 	n := &nameServers{client: client, timeout: time.Minute, request: func([]string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeRegisterBroker}
 	}}
-	l := &link{n: n, addr: hangUp(t), bell: make(chan struct{}, 1), all: true}
+	l := &link{n: n, addr: hangUp(t), wakeup: make(chan struct{}, 1), all: true}
 	if err := l.register(t.Context()); err == nil {
 		t.Error("it has registered the broker")
 	}
 	client.Close() // waits until all have learned of the end of the connection
-	if len(l.bell) > 0 {
+	if len(l.wakeup) > 0 {
 		t.Error("the next attempt comes at once")
 	}
 }
@@ -356,7 +356,7 @@ func TestRegisteredPermission(t *testing.T) {
 func TestChangeWhileRegistering(t *testing.T) {
 	t.Parallel()
 	n, told := &nameServers{}, []string(nil)
-	l := &link{n: n, bell: make(chan struct{}, 1)}
+	l := &link{n: n, wakeup: make(chan struct{}, 1)}
 	n.links = []*link{l}
 	n.request = func(names []string) *protocol.Command {
 		if told = names; len(names) == 1 {

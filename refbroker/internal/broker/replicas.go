@@ -13,6 +13,7 @@ import (
 
 	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -26,7 +27,7 @@ type replicas struct {
 	lease      *lease
 	id         atomic.Int64 // the permanent id from the controllers; 0: none yet
 	replicated bool         // the store had epochs when it was opened
-	bell       chan struct{}
+	wakeup     chan struct{}
 	known      map[string][]string // only for locate, as is located
 	located    []string            // what the settings last said, with DNS
 
@@ -42,7 +43,7 @@ type replicas struct {
 
 	unverified atomic.Bool   // the log may lack acknowledged messages; see logcheck.go
 	muted      atomic.Bool   // no heartbeats are sent, so that the controllers do not elect this replica
-	setChanged chan struct{} // rung when the SyncStateSet may have changed
+	setChanged chan struct{} // notified when the SyncStateSet may have changed
 
 	doubled atomic.Bool // there seems to be another living broker with this one's id
 	copied  chan error  // receives an error when that is certain
@@ -54,7 +55,7 @@ var errDoubled = errors.New("another broker has this one's id")
 func newReplicas(b *Broker, cfg *Config) *replicas {
 	return &replicas{
 		b: b, identity: newIdentity(b.fs, cfg), lease: newLease(cfg), known: map[string][]string{},
-		bell: make(chan struct{}, 1), role: make(chan struct{}), copied: make(chan error, 1), setChanged: make(chan struct{}, 1),
+		wakeup: make(chan struct{}, 1), role: make(chan struct{}), copied: make(chan error, 1), setChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -106,7 +107,7 @@ func (r *replicas) open() {
 }
 
 // hasRole reports whether the controllers have given the broker a role.
-func (r *replicas) hasRole() bool { return stopped(r.role) }
+func (r *replicas) hasRole() bool { return task.Stopped(r.role) }
 
 // leave tells the controllers, by ending the connections, that the broker has stopped.
 func (r *replicas) leave() {
@@ -142,7 +143,7 @@ const replicasRetry = 200 * time.Millisecond
 
 // run registers the broker and then keeps asking who is master.
 func (r *replicas) run() {
-	ctx, cancel := until(r.b.stop)
+	ctx, cancel := task.Until(r.b.stop)
 	defer cancel()
 	registered, complaint := false, ""
 	single := time.Now() // the last time without a sign of another broker with this id
@@ -178,7 +179,7 @@ func (r *replicas) run() {
 		select {
 		case <-r.b.stop:
 			return
-		case <-r.bell:
+		case <-r.wakeup:
 		case <-time.After(pause):
 		}
 	}
@@ -225,11 +226,11 @@ func (r *replicas) leads(addr, old string) {
 	}
 	r.mu.Unlock()
 	if changed && addr != "" {
-		ring(r.bell)
+		task.Notify(r.wakeup)
 	}
 	if changed && addr == "" {
 		for _, l := range r.controllers() {
-			ring(l.bell)
+			task.Notify(l.wakeup)
 		}
 	}
 }
@@ -325,7 +326,7 @@ func (r *replicas) elect(ctx context.Context) error {
 	leader := r.leading()
 	for _, l := range r.controllers() {
 		if l.addr != leader {
-			ring(l.bell)
+			task.Notify(l.wakeup)
 			continue
 		}
 		if err := l.beat(ctx); err != nil {
@@ -434,7 +435,7 @@ func (r *replicas) take(m *protocol.MasterInfo, set *protocol.SyncStateSet) erro
 	r.epoch = m.MasterEpoch
 	if len(set.SyncStateSet) > 0 {
 		r.b.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch)
-		ring(r.setChanged)
+		task.Notify(r.setChanged)
 	}
 	r.first.Do(func() { close(r.role) })
 	return nil
@@ -442,12 +443,12 @@ func (r *replicas) take(m *protocol.MasterInfo, set *protocol.SyncStateSet) erro
 
 // changeSet asks the controllers for another SyncStateSet.
 func (r *replicas) changeSet(want []int64) error {
-	ctx, cancel := until(r.b.stop)
+	ctx, cancel := task.Until(r.b.stop)
 	defer cancel()
 	known, epoch := r.b.ha.SyncStateSet()
 	epoch, err := r.alterSet(ctx, r.b.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
 	if err != nil {
-		ring(r.bell) // there is a newer set or another master
+		task.Notify(r.wakeup) // there is a newer set or another master
 		// With other codes the set has changed. So it has if it is the wanted one already, and this broker
 		// does not know it yet: an earlier request has succeeded, and its answer was lost.
 		if protocol.Refused(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
@@ -457,7 +458,7 @@ func (r *replicas) changeSet(want []int64) error {
 		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
 	}
 	r.b.ha.SetSyncStateSet(want, epoch)
-	ring(r.setChanged)
+	task.Notify(r.setChanged)
 	r.b.log.Info("replicas in sync", "broker", r.b.Name(), "ids", want, "epoch", epoch)
 	return nil
 }

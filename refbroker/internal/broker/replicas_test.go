@@ -227,14 +227,14 @@ func TestControllerHangsUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &controllerLink{r: b.replicas, addr: cfg.ControllerAddr, bell: make(chan struct{}, 1)}
+	l := &controllerLink{r: b.replicas, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
 	if err := l.beat(t.Context()); err == nil {
 		t.Error("it has answered")
 	}
 	if err := b.Close(); err != nil { // waits until all have learned of the end of the connection
 		t.Error(err)
 	}
-	if len(l.bell) > 0 || len(b.replicas.bell) > 0 {
+	if len(l.wakeup) > 0 || len(b.replicas.wakeup) > 0 {
 		t.Error("the next heartbeat comes at once")
 	}
 }

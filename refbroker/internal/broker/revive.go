@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -111,7 +112,7 @@ func (p *popping) settled(stop <-chan struct{}) int64 {
 	now := p.now().UnixMilli()
 	p.awaitDispatch(stop)
 	end := p.store.MaxOffset(topicTimer, 0)
-	for p.timer.Progress().LastTimerQueueOffset < end && !pause(stop) {
+	for p.timer.Progress().LastTimerQueueOffset < end && task.Sleep(stop, 2*time.Millisecond) {
 	}
 	read := p.timer.Progress().LastReadTimeMs
 	p.awaitDispatch(stop)
@@ -120,26 +121,7 @@ func (p *popping) settled(stop <-chan struct{}) int64 {
 
 // awaitDispatch waits until all messages in the log are in their queues.
 func (c *core) awaitDispatch(stop <-chan struct{}) {
-	for end := c.store.MaxPhysical(); c.store.Stats().Dispatched < end && !pause(stop); {
-	}
-}
-
-// pause waits a moment, and reports whether to stop.
-func pause(stop <-chan struct{}) bool {
-	select {
-	case <-stop:
-		return true
-	case <-time.After(2 * time.Millisecond):
-		return false
-	}
-}
-
-func stopped(stop <-chan struct{}) bool {
-	select {
-	case <-stop:
-		return true
-	default:
-		return false
+	for end := c.store.MaxPhysical(); c.store.Stats().Dispatched < end && task.Sleep(stop, 2*time.Millisecond); {
 	}
 }
 
@@ -154,7 +136,7 @@ func (v *reviver) run(settled int64, stop <-chan struct{}) error {
 		settled = min(settled, v.seen)
 	}
 	done := int64(-1)
-	for len(v.points) > 0 && !stopped(stop) { // after stop, settled may be wrong, and another master continues
+	for len(v.points) > 0 && !task.Stopped(stop) { // after stop, settled may be wrong, and another master continues
 		p := v.points[0]
 		if p.Due()+reviveMargin >= settled {
 			break
@@ -192,7 +174,7 @@ func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 	topic := v.p.pops.revive
 	defer v.res.Release()
 	for v.next < v.p.store.MaxOffset(topic, v.queue) {
-		if v.enough() || stopped(stop) {
+		if v.enough() || task.Stopped(stop) {
 			return true, nil
 		}
 		v.p.store.Get(store.GetQuery{Group: reviveGroup, Topic: topic, Queue: v.queue, Offset: v.next, MaxMessages: max(1, v.most/20)}, &v.res)

@@ -12,6 +12,7 @@ import (
 
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -36,7 +37,7 @@ func newTerm(leads bool, id int64, epoch int32) *term {
 
 // end ends the term, and waits for its goroutines. It may be called again.
 func (t *term) end() {
-	if !stopped(t.stop) {
+	if !task.Stopped(t.stop) {
 		close(t.stop)
 	}
 	t.wg.Wait()
@@ -240,7 +241,7 @@ var errClosing = errors.New("the broker is shutting down")
 // or controllers. Nothing was changed. The text says what to do.
 var ErrPlace = errors.New("the broker cannot take its place")
 
-func (b *Broker) closing() bool { return b.leaving.Load() || stopped(b.stop) }
+func (b *Broker) closing() bool { return b.leaving.Load() || task.Stopped(b.stop) }
 
 // announce shows the new role in the settings and tells it to the name servers.
 func (b *Broker) announce(began time.Time) {
@@ -299,13 +300,13 @@ func (b *Broker) roleChanged(q *remoting.Request) {
 	// With access control, anybody may have sent the request, because it is not signed. And a replica
 	// that has just started may have to verify its log first. So ask the controllers.
 	if b.access.on() || !b.replicas.hasRole() || b.replicas.unverified.Load() {
-		ring(b.replicas.bell)
+		task.Notify(b.replicas.wakeup)
 		q.Reply(q.Response())
 		return
 	}
 	if err := b.replicas.take(&m, setOf(q.Body)); err != nil && !errors.Is(err, errClosing) {
 		b.log.Error("role could not be changed, will try again", "master", m.MasterAddress, "epoch", m.MasterEpoch, "err", err)
-		ring(b.replicas.bell)
+		task.Notify(b.replicas.wakeup)
 	}
 	q.Reply(q.Response())
 }

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -58,9 +60,9 @@ type delayStore interface {
 
 // level is a delay level with its queue; level 1 has queue 0.
 type level struct {
-	delay time.Duration
-	next  atomic.Int64  // offset in the queue
-	bell  chan struct{} // a message has come
+	delay  time.Duration
+	next   atomic.Int64  // offset in the queue
+	wakeup chan struct{} // a message has come
 }
 
 const (
@@ -80,7 +82,7 @@ func newSchedule(fs vfs.FS, cfg *Config, log *slog.Logger) (*schedule, error) {
 		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	for i := range s.levels {
-		s.levels[i].delay, s.levels[i].bell = delays[i], make(chan struct{}, 1)
+		s.levels[i].delay, s.levels[i].wakeup = delays[i], make(chan struct{}, 1)
 	}
 	return s, nil
 }
@@ -101,7 +103,7 @@ func (s *schedule) divert(m *protocol.Message, properties []byte, delayLevel int
 // arrived wakes the level of a message. It is called by the store's dispatch.
 func (s *schedule) arrived(a store.Arrival) {
 	if a.Topic == protocol.TopicSchedule && int(a.Queue) < len(s.levels) {
-		ring(s.levels[a.Queue].bell)
+		task.Notify(s.levels[a.Queue].wakeup)
 	}
 }
 
@@ -138,14 +140,14 @@ func (s *schedule) run(i int, stop <-chan struct{}) {
 			failures = 0
 		}
 		timer.Reset(wait)
-		bell := s.levels[i].bell
+		wakeup := s.levels[i].wakeup
 		if wait > 0 && err != nil {
-			bell = nil
+			wakeup = nil
 		}
 		select {
 		case <-stop:
 			return
-		case <-bell:
+		case <-wakeup:
 		case <-timer.C:
 		}
 	}
@@ -158,7 +160,7 @@ const idleWait = time.Minute
 // returns the time until the next one is due.
 func (s *schedule) deliverDue(i int, stop <-chan struct{}) (time.Duration, error) {
 	l := &s.levels[i]
-	for !stopped(stop) {
+	for !task.Stopped(stop) {
 		d := delivery{s: s, level: i, at: l.next.Load()}
 		err := d.run()
 		if d.pending && !s.kept(d.end, stop) {
@@ -338,18 +340,18 @@ func (s *schedule) file() protocol.DelayOffsetTable {
 // messages must be on disk before it. Otherwise, if the machine crashes and the log loses
 // them, they would not be delivered again.
 func (s *schedule) save() error {
-	return store.SaveChanged(&s.mu, &s.dirty, func() error {
+	return jsonfile.SaveIfDirty(&s.mu, &s.dirty, func() error {
 		f := s.file()
 		if err := s.store.Flush(); err != nil {
 			return err
 		}
-		return saveJSON(s.fs, s.path, &f)
+		return jsonfile.Save(s.fs, s.path, &f)
 	})
 }
 
 // load reads the file.
 func (s *schedule) load() error {
-	return loadJSON(s.fs, s.path, func(f *protocol.DelayOffsetTable) {
+	return jsonfile.Load(s.fs, s.path, func(f *protocol.DelayOffsetTable) {
 		s.loaded = f.OffsetTable
 		for n, at := range f.OffsetTable {
 			if n >= 1 && int(n) <= len(s.levels) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -27,7 +28,7 @@ type upstream struct {
 }
 
 func newUpstream(c *core) *upstream {
-	return &upstream{core: c, leader: leader{bell: make(chan struct{}, 1)}, rivalWait: 500 * time.Millisecond}
+	return &upstream{core: c, leader: leader{wakeup: make(chan struct{}, 1)}, rivalWait: 500 * time.Millisecond}
 }
 
 // run keeps the slave connected to its master and copies tables, until stop is closed.
@@ -44,7 +45,7 @@ type leader struct {
 	addr     string // for requests; empty: unknown
 	reported string // HA address that a name server sent with it
 	checked  string // the address that was found to be of the same group
-	bell     chan struct{}
+	wakeup   chan struct{}
 
 	lives   atomic.Bool  // the slave is copying its log
 	flushed atomic.Int64 // its flushed offset, from mqadmin or the master itself
@@ -66,7 +67,7 @@ func (l *leader) moved(addr string) {
 		return
 	}
 	l.addr, l.reported, l.checked = addr, "", ""
-	ring(l.bell)
+	task.Notify(l.wakeup)
 }
 
 // address returns the master's address for requests. It is "" while the address is unknown,
@@ -92,7 +93,7 @@ func (l *leader) report(addr, haAddr string, elected bool) {
 		return
 	}
 	l.addr, l.reported = addr, haAddr
-	ring(l.bell)
+	task.Notify(l.wakeup)
 }
 
 // resetMasterFlushed handles RESET_MASTER_FLUSH_OFFSET of mqadmin.
@@ -119,7 +120,7 @@ const (
 // findLeader connects the slave to its master, and does so again whenever the
 // connection is lost, until stop is closed.
 func (u *upstream) findLeader(stop <-chan struct{}) {
-	ctx, cancel := until(stop)
+	ctx, cancel := task.Until(stop)
 	defer cancel()
 	pause, complaint := seekFirst, ""
 	for {
@@ -139,7 +140,7 @@ func (u *upstream) findLeader(stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		case <-u.leader.bell:
+		case <-u.leader.wakeup:
 			pause = seekFirst
 		case <-time.After(pause):
 		}
@@ -149,19 +150,6 @@ func (u *upstream) findLeader(stop <-chan struct{}) {
 // masterServes reports whether there is a master that consumers can ask. One that lives, but has lost
 // the name servers, cannot be found by them: they would be sent back to this slave.
 func (u *upstream) masterServes() bool { return u.leader.lives.Load() && !u.acts() }
-
-// until returns a context that ends with stop.
-func until(stop <-chan struct{}) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() {
-		select {
-		case <-stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
-}
 
 // whoLeads returns the master's address for requests, and its HA address. Either is "" if
 // it is not known.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"
@@ -94,7 +95,7 @@ func (t *topics) saveMappings() {
 		return
 	}
 	all, version := t.details()
-	if err := saveJSON(t.fs, t.mappings.path, &protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}); err != nil {
+	if err := jsonfile.Save(t.fs, t.mappings.path, &protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}); err != nil {
 		t.failed("mappings of static topics", err)
 		return
 	}
@@ -103,7 +104,7 @@ func (t *topics) saveMappings() {
 
 // loadMappings reads the file. The topics must have been loaded before.
 func (t *topics) loadMappings() error {
-	return loadJSON(t.fs, t.mappings.path, func(file *protocol.TopicQueueMappingTable) {
+	return jsonfile.Load(t.fs, t.mappings.path, func(file *protocol.TopicQueueMappingTable) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.replaceMappings(file.TopicQueueMappingInfoMap, file.DataVersion)

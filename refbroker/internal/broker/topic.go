@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -35,7 +37,7 @@ type topics struct {
 	changed func(names ...string)
 	failed  func(what string, err error)
 
-	changing changes[func() (names []string, changed bool)] // held during a change, until the file is written
+	changing task.Batcher[func() (names []string, changed bool)] // held during a change, until the file is written
 
 	mu      sync.RWMutex
 	table   map[string]*topic
@@ -144,7 +146,7 @@ func (t *topics) hasBatchQueues(name string) bool {
 // change calls f, which changes the table, and returns the names of the topics to register.
 // If f reports a change, the table gets a new version and is saved.
 func (t *topics) change(f func() (names []string, changed bool)) {
-	all := t.changing.join(f)
+	all := t.changing.Join(f)
 	defer t.changing.Unlock()
 	var names []string
 	changed := false
@@ -346,7 +348,7 @@ func (t *topics) save() {
 	t.saveMappings()
 	all, version := t.snapshot()
 	file := protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}
-	if err := saveJSON(t.fs, t.path, &file); err != nil {
+	if err := jsonfile.Save(t.fs, t.path, &file); err != nil {
 		t.failed("topics", err)
 	}
 }
@@ -354,7 +356,7 @@ func (t *topics) save() {
 // load reads the files.
 func (t *topics) load() error {
 	t.lost.Store(true)
-	err := loadJSON(t.fs, t.path, func(file *protocol.TopicConfigTable) {
+	err := jsonfile.Load(t.fs, t.path, func(file *protocol.TopicConfigTable) {
 		t.lost.Store(false)
 		t.mu.Lock()
 		defer t.mu.Unlock()

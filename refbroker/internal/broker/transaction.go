@@ -12,6 +12,7 @@ import (
 
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/timer"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -43,11 +44,11 @@ type transactions struct {
 	once    [64]sync.Mutex // by UNIQ_KEY: held from the check whether a half message has ended until its end is stored
 	writing sync.Mutex     // held while end records are written
 
-	mu    sync.Mutex
-	ops   map[int32]*opBatch   // by queue of the half topic
-	ended map[halfKey]struct{} // ended half messages that the check has not passed yet
-	moved map[halfKey]*int64   // for half messages that were put back: the offset of the last copy, which all copies share
-	bell  chan struct{}        // rung when a batch is full
+	mu     sync.Mutex
+	ops    map[int32]*opBatch   // by queue of the half topic
+	ended  map[halfKey]struct{} // ended half messages that the check has not passed yet
+	moved  map[halfKey]*int64   // for half messages that were put back: the offset of the last copy, which all copies share
+	wakeup chan struct{}        // notified when a batch is full
 }
 
 // halfKey is the position of a half message.
@@ -69,7 +70,7 @@ const (
 
 func newTransactions(b *Broker) *transactions {
 	t := &transactions{
-		b: b, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, bell: make(chan struct{}, 1),
+		b: b, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
 	}
 	var err error
 	t.metrics, err = timer.OpenCounts(b.fs, filepath.Join(b.config().configDir(), "transactionMetrics"), "transactionCount")
@@ -348,7 +349,7 @@ func (t *transactions) end(key halfKey) {
 	}
 	batch.text = append(strconv.AppendInt(batch.text, key.offset, 10), ',')
 	if len(batch.text) > t.b.config().TransactionOpMsgMaxSize {
-		ring(t.bell)
+		task.Notify(t.wakeup)
 	}
 }
 
@@ -372,7 +373,7 @@ func (t *transactions) runOps(stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		case <-t.bell:
+		case <-t.wakeup:
 		case <-time.After(interval):
 		}
 		t.saved(t.writeOps(interval))

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -30,7 +31,7 @@ func (u *upstream) hearOf(topic string) {
 	if u.leader.address() == "" { // while the broker starts, unknown topics are deleted ones
 		return
 	}
-	ctx, cancel := until(u.term.Load().stop)
+	ctx, cancel := task.Until(u.term.Load().stop)
 	defer cancel()
 	for end := time.Now().Add(topicPatience); ctx.Err() == nil && time.Now().Before(end); time.Sleep(seekFirst) {
 		addr := u.leader.address()

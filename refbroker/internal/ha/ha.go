@@ -181,7 +181,7 @@ func (n *Node) open(cfg *Config) (err error) {
 // grown wakes the senders of all links. The store calls it when the log has grown.
 func (n *Node) grown() {
 	for _, l := range *n.links.Load() {
-		l.wake.Ring()
+		l.wake.Notify()
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 )
 
 // maxLinks limits the connections to a master, from slaves or from anybody else.
@@ -25,7 +25,7 @@ type link struct {
 	addr  string
 	hello hello // of auto-switch
 
-	wake store.Bell
+	wake task.Signal
 	over atomic.Bool
 	next atomic.Int64 // offset of the next byte to send
 	ack  atomic.Int64 // where the slave's log ends; -1 before its first report
@@ -78,7 +78,7 @@ func (n *Node) enter(conn net.Conn) bool {
 		n.complain(conn.RemoteAddr(), "a slave was refused: there are too many connections", nil)
 		return false
 	}
-	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: store.NewBell()}
+	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal()}
 	l.ack.Store(-1)
 	n.conns[l] = struct{}{}
 	n.wg.Go(func() {
@@ -136,7 +136,7 @@ func (n *Node) leave(l *link) {
 func (l *link) close() {
 	l.over.Store(true)
 	l.conn.Close()
-	l.wake.Ring()
+	l.wake.Notify()
 }
 
 // serve reads a slave's reports until the connection ends, and returns the reason.

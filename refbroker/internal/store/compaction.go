@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/compact"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -80,7 +82,7 @@ func (c *compaction) load() error {
 	if c.topics == nil {
 		return nil
 	}
-	err := LoadJSON(c.s.fs, c.positionsPath(), func(text []byte) error {
+	err := jsonfile.LoadBytes(c.s.fs, c.positionsPath(), func(text []byte) error {
 		var file compactionPositions
 		if err := protocol.Unmarshal(text, &file); err != nil {
 			return err
@@ -146,7 +148,7 @@ func (c *compaction) read(q *queue) (*compact.Log, error) {
 	folders.RecordsSize, folders.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
 	kept, err := compact.Open(folders, c.s.logger)
 	if errors.Is(err, compact.ErrFiles) {
-		err = mendable(err)
+		err = vfs.Repairable(err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open compacted queue %d of %s: %w", q.id, q.topic, err)
@@ -376,7 +378,7 @@ func (c *compaction) compact(ctx context.Context, q *queue) error {
 
 // save writes position-checkpoint. If it is lost, the next compaction reads more keys.
 func (c *compaction) save() error {
-	return SaveJSON(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.done) == 0, QueueOffsetMap: c.done}))
+	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.done) == 0, QueueOffsetMap: c.done}))
 }
 
 // drop lets go of the files of queues that are not in the table any more.

@@ -150,7 +150,7 @@ func TestCompaction(t *testing.T) {
 	}
 	file := filepath.Join(dir, compactionRecords, "C/0", fileName(0))
 	must(t, os.Rename(file, file+".old"))
-	if _, err := tryOpen(t, compactedConfig(dir), Options{Compacted: justC}); !errors.Is(err, ErrFolder) {
+	if _, err := tryOpen(t, compactedConfig(dir), Options{Compacted: justC}); !errors.Is(err, vfs.ErrRepairable) {
 		t.Errorf("opened with a file that does not belong there: %v", err)
 	}
 	must(t, os.Rename(file+".old", file))

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -37,7 +38,7 @@ type dispatcher struct {
 
 	pause  time.Duration // between attempts to write
 	limit  func() int64  // readers may see the log up to it
-	bell   Bell
+	wakeup task.Signal
 	at     atomic.Int64 // the log is dispatched up to here
 	short  atomic.Int64 // the last limit that ended within a record: nothing to do until it moves
 	pieces func() bool  // limits may end within a record
@@ -95,7 +96,7 @@ func (l *roundLock) hold(ctx context.Context, pause time.Duration) bool {
 
 // run dispatches until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
-	for d.bell.Wait(d.behind, ctx.Done(), nil) {
+	for d.wakeup.Wait(d.behind, ctx.Done(), nil) {
 		for d.behind() && ctx.Err() == nil {
 			d.round(ctx)
 		}
@@ -469,6 +470,6 @@ func (d *dispatcher) insistIndex(ctx context.Context, err error, m *protocol.Mes
 
 func (s *Store) wakeDispatch() {
 	if s.syncMode {
-		s.dispatch.bell.Ring()
+		s.dispatch.wakeup.Notify()
 	}
 }

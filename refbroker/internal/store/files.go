@@ -12,15 +12,11 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// ErrFolder says that something in the store's folder does not belong to a store
-// with these settings. The error names the file and what to do.
-var ErrFolder = errors.New("store folder")
-
 // folderError is a sentence about a file: what is wrong, and what to do.
 type folderError struct{ path, problem, remedy string }
 
 func (e *folderError) Error() string        { return e.path + " " + e.problem + "; " + e.remedy }
-func (e *folderError) Is(target error) bool { return target == ErrFolder }
+func (e *folderError) Is(target error) bool { return target == vfs.ErrRepairable }
 
 // foundFile is a file of a sequence, named by the offset of its first byte.
 type foundFile struct {
@@ -100,15 +96,6 @@ var queueSizes = map[string]string{
 func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
 	return findFiles(fsys, size, queueSizes[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
 }
-
-// mendable marks an error of a store's folder as one that names a file and says
-// what to do: errors.Is(err, ErrFolder).
-func mendable(err error) error { return mendableError{err} }
-
-type mendableError struct{ error }
-
-func (e mendableError) Is(target error) bool { return target == ErrFolder }
-func (e mendableError) Unwrap() error        { return e.error }
 
 // missingBetween says that a sequence has a gap.
 func missingBetween(before, after foundFile, size int64) error {

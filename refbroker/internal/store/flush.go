@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"rmqbench/refbroker/internal/task"
 )
 
 // flusher makes the log durable.
@@ -22,7 +24,7 @@ type flusher struct {
 	live   func() *Config // see Store
 	log    *commitLog
 	times  *checkpoint
-	bell   Bell
+	wakeup task.Signal
 	broken func() bool
 	failed func(error) // tells the waiters, too
 	done   func()      // something became durable
@@ -60,7 +62,7 @@ func (f *flusher) dirty() bool { return f.log.wrote.Load() > f.log.flushed.Load(
 
 // runSync is the loop of SYNC_FLUSH.
 func (f *flusher) runSync(ctx context.Context) {
-	for f.bell.Wait(f.dirty, ctx.Done(), nil) {
+	for f.wakeup.Wait(f.dirty, ctx.Done(), nil) {
 		for f.dirty() && ctx.Err() == nil {
 			f.once()
 		}
@@ -74,13 +76,13 @@ func (f *flusher) runAsync(ctx context.Context) {
 	thorough, hurried := time.Now(), false
 	for {
 		cfg := f.live()
-		f.bell.asleep.Store(!cfg.FlushCommitLogTimed && (cfg.WakeFlushWhenPutMessage || f.log.pool != nil))
+		woken := f.wakeup.Arm(!cfg.FlushCommitLogTimed && (cfg.WakeFlushWhenPutMessage || f.log.pool != nil))
 		select {
 		case <-ctx.Done():
 			return
 		case <-interval.C:
 			interval.Reset(ms(cfg.FlushIntervalCommitLog))
-		case <-f.bell.rung:
+		case <-woken:
 		case <-f.hurry:
 			hurried = true
 		}

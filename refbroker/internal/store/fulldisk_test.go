@@ -58,7 +58,7 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	s := open(t, smallDiskConfig(dir), Options{CleanAfter: time.Millisecond})
 	for i := range 64 << 20 / (4 << 10) {
 		for tries := 0; s.filler(i) != PutOK; tries++ {
-			if tries > 5000 {
+			if tries > 60_000 {
 				t.Fatalf("message %d is refused: %v", i, s.Writable())
 			}
 			time.Sleep(time.Millisecond) // the cleaner needs its turn

@@ -53,7 +53,7 @@ func (s *Store) OnGrowth(f func()) {
 // with Everything.
 func (s *Store) Confirm(end int64) {
 	if s.gate.Swap(end) < end {
-		s.dispatch.bell.Ring()
+		s.dispatch.wakeup.Notify()
 	}
 }
 

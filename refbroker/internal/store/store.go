@@ -70,6 +70,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 )
 
@@ -210,13 +211,13 @@ func (s *Store) build(opt *Options) {
 		mu:  newRoundLock(),
 		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
 		arrived: opt.Arrived, bitMap: s.bitMap(opt), multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
-		limit: s.confirmed, pieces: s.inPieces, bell: NewBell(), pause: time.Second,
+		limit: s.confirmed, pieces: s.inPieces, wakeup: task.NewSignal(), pause: time.Second,
 	}
 	s.compacts = newCompaction(s, opt)
 	s.log.written = s.wroteLog
 	s.flush = &flusher{
 		waiters: Waiters{Late: FlushDiskTimeout},
-		live:    s.live, log: s.log, bell: NewBell(), failed: s.fail, hurry: make(chan struct{}, 1),
+		live:    s.live, log: s.log, wakeup: task.NewSignal(), failed: s.fail, hurry: make(chan struct{}, 1),
 		broken: func() bool { return s.broken.Load() != nil },
 		done:   s.wakeDispatch,
 	}
@@ -320,9 +321,9 @@ func (s *Store) confirmed() int64 {
 // wroteLog tells those who follow the log that it has grown.
 func (s *Store) wroteLog() {
 	if !s.syncMode {
-		s.dispatch.bell.Ring()
+		s.dispatch.wakeup.Notify()
 	}
-	s.flush.bell.Ring()
+	s.flush.wakeup.Notify()
 	if grown := s.grown.Load(); grown != nil {
 		(*grown)()
 	}

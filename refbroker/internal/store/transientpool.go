@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"rmqbench/refbroker/internal/task"
 )
 
 // With transientStorePoolEnable a message counts as stored when it is in
@@ -25,7 +27,7 @@ type pool struct {
 	fastFail bool // no new file without a buffer
 	bytes    int64
 	wake     bool // every append wakes the loop
-	bell     Bell
+	wakeup   task.Signal
 	err      error // of the last copy, guarded by the lock of appends
 }
 
@@ -37,7 +39,7 @@ func (l *commitLog) usePool(cfg *Config) {
 	l.pool = &pool{
 		size: cfg.TransientStorePoolSize, fastFail: cfg.FastFailIfNoBufferInStorePool,
 		bytes: int64(cfg.TransientStorePoolSize) * cfg.MappedFileSizeCommitLog,
-		wake:  cfg.WakeCommitWhenPutMessage, bell: NewBell(),
+		wake:  cfg.WakeCommitWhenPutMessage, wakeup: task.NewSignal(),
 	}
 	l.keepFree = pooledGroups
 }
@@ -46,7 +48,7 @@ func (l *commitLog) usePool(cfg *Config) {
 func (p *pool) took(l *commitLog, began time.Time, res *PutResult) {
 	l.counts.add(1, int64(res.Count), int64(res.Size), began)
 	if p.wake {
-		p.bell.Ring()
+		p.wakeup.Notify()
 	}
 }
 
@@ -117,13 +119,12 @@ func (s *Store) commitLoop(ctx context.Context) {
 				last = time.Now()
 			}
 		}
-		l.pool.bell.asleep.Store(true)
 		select {
 		case <-ctx.Done():
 			return
 		case <-interval.C:
 			interval.Reset(ms(cfg.CommitIntervalCommitLog))
-		case <-l.pool.bell.rung:
+		case <-l.pool.wakeup.Arm(true):
 		}
 	}
 }

@@ -30,7 +30,7 @@ func quietPool(t *testing.T) Config {
 func openPool(t *testing.T, cfg Config, opt Options) *testStore {
 	t.Helper()
 	s := open(t, cfg, opt)
-	for !s.log.pool.bell.asleep.Load() {
+	for !s.log.pool.wakeup.Armed() {
 		runtime.Gosched()
 	}
 	return s
@@ -294,16 +294,4 @@ func TestPoolOfAMasterThatStopsInstead(t *testing.T) {
 		t.Error("a clean stop, and its messages are not copied")
 	}
 	equal(t, open(t, s.cfg, Options{}).bodies("T", 0, 0), want)
-}
-
-// TestBellUnheard: a ring that nobody heard does not hold up the next one.
-func TestBellUnheard(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(*testing.T) { // which ends when everybody waits
-		b := NewBell()
-		for range 2 {
-			b.asleep.Store(true) // by a loop that its ticker wakes
-			b.Ring()
-		}
-	})
 }

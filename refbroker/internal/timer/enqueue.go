@@ -20,7 +20,7 @@ func (t *Timer) runEnqueue() {
 	defer wait.Stop()
 	pause := retryFirst
 	for {
-		var bell <-chan struct{}
+		var wakeup <-chan struct{}
 		delay := time.Duration(t.precision) * time.Millisecond
 		n, err := t.enqueue()
 		switch {
@@ -31,13 +31,13 @@ func (t *Timer) runEnqueue() {
 		case n == enqueueBatch:
 			delay, pause = 0, retryFirst
 		default:
-			bell, pause = t.bell, retryFirst
+			wakeup, pause = t.wakeup, retryFirst
 		}
 		wait.Reset(delay)
 		select {
 		case <-t.stop:
 			return
-		case <-bell:
+		case <-wakeup:
 		case <-wait.C:
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"unicode/utf16"
 
-	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -39,7 +39,7 @@ type Count struct {
 // error says that neither can be read; the counts are empty then, and can be used.
 func OpenCounts(fsys vfs.FS, path, field string) (*Counts, error) {
 	c := &Counts{fs: fsys, path: path, field: field, table: map[string]Count{}}
-	err := store.LoadJSON(fsys, path, func(b []byte) (err error) {
+	err := jsonfile.LoadBytes(fsys, path, func(b []byte) (err error) {
 		version, table, err := c.parse(b)
 		if err == nil {
 			c.version, c.table = version, table
@@ -141,7 +141,7 @@ func (c *Counts) JSON() []byte {
 
 // Save writes the file if anything changed.
 func (c *Counts) Save() error {
-	return store.SaveChanged(&c.mu, &c.dirty, func() error { return store.SaveJSON(c.fs, c.path, escape(c.JSON())) })
+	return jsonfile.SaveIfDirty(&c.mu, &c.dirty, func() error { return jsonfile.SaveBytes(c.fs, c.path, escape(c.JSON())) })
 }
 
 // escape writes what is beyond ASCII as \uXXXX, as Java does here.

@@ -141,7 +141,7 @@ type Timer struct {
 	enqueued     rate
 	dequeued     rate
 
-	bell   chan struct{} // a message has come
+	wakeup chan struct{} // a message has come
 	stop   chan struct{}
 	loops  sync.WaitGroup
 	closed bool // guarded by mu
@@ -162,7 +162,7 @@ func Open(opt Options) (*Timer, error) {
 	set := opt.Settings()
 	t := &Timer{
 		opt: opt, log: opt.Log, precision: set.TimerPrecisionMs, window: set.TimerRollWindowSlot * set.TimerPrecisionMs,
-		bell: make(chan struct{}, 1), stop: make(chan struct{}), following: opt.Slave,
+		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), following: opt.Slave,
 	}
 	if err := t.open(set); err != nil {
 		t.release()
@@ -233,7 +233,7 @@ func (t *Timer) Close() (err error) {
 // Arrived tells that the timer topic has a new message.
 func (t *Timer) Arrived() {
 	select {
-	case t.bell <- struct{}{}:
+	case t.wakeup <- struct{}{}:
 	default:
 	}
 }

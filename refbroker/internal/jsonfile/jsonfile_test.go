@@ -1,4 +1,4 @@
-package store
+package jsonfile
 
 import (
 	"errors"
@@ -7,11 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 )
 
-func TestLoadJSON(t *testing.T) {
+func TestLoadBytes(t *testing.T) {
 	t.Parallel()
 	const missing = "\x00"
 	for _, row := range []struct {
@@ -31,14 +30,14 @@ func TestLoadJSON(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			path := filepath.Join(storetest.TempDir(t), "topics.json")
+			path := filepath.Join(t.TempDir(), "topics.json")
 			for name, content := range map[string]string{path: row.file, path + ".bak": row.bak} {
 				if content != missing {
 					os.WriteFile(name, []byte(content), 0o644)
 				}
 			}
 			got := ""
-			err := LoadJSON(vfs.OS, path, func(b []byte) error {
+			err := LoadBytes(vfs.OS, path, func(b []byte) error {
 				if string(b) == "bad" {
 					return errors.New("not JSON")
 				}
@@ -62,11 +61,11 @@ func TestLoadJSON(t *testing.T) {
 	}
 }
 
-func TestSaveJSONKeepsTheOneBefore(t *testing.T) {
+func TestSaveBytesKeepsBackup(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(storetest.TempDir(t), "topics.json")
+	path := filepath.Join(t.TempDir(), "topics.json")
 	for _, content := range []string{"one", "two", "three"} {
-		if err := SaveJSON(vfs.OS, path, []byte(content)); err != nil {
+		if err := SaveBytes(vfs.OS, path, []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,7 +81,7 @@ func TestSaveJSONKeepsTheOneBefore(t *testing.T) {
 			}
 			return nil
 		})
-		if err := SaveJSON(bad, path, []byte("four")); !errors.Is(err, errBroken) {
+		if err := SaveBytes(bad, path, []byte("four")); !errors.Is(err, errBroken) {
 			t.Errorf("%v fails: %v", failing, err)
 		}
 		if b, _ := os.ReadFile(path); string(b) != "three" {
@@ -92,52 +91,29 @@ func TestSaveJSONKeepsTheOneBefore(t *testing.T) {
 	}
 }
 
-// TestSaveJSONOutlivesPower: names are on the disk soon, because somebody syncs something;
-// the content is there before.
-func TestSaveJSONOutlivesPower(t *testing.T) {
+// TestSaveBytesSurvivesPowerLoss: any sync of the directory makes the new name durable, so the
+// content must be durable before the rename.
+func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	disk, path := vfs.NewDisk(1, 0), "/config/topics.json"
 	must(t, vfs.MakeDirs(disk, "/config"))
 	for _, content := range []string{"one", "two"} {
-		must(t, SaveJSON(disk, path, []byte(content)))
+		must(t, SaveBytes(disk, path, []byte(content)))
 	}
 	must(t, disk.SyncDir("/config"))
 	disk.CrashHard()
 	got := ""
-	must(t, LoadJSON(disk, path, func(b []byte) error { got = string(b); return nil }))
-	equal(t, got, "two")
+	must(t, LoadBytes(disk, path, func(b []byte) error { got = string(b); return nil }))
+	if got != "two" {
+		t.Errorf("loaded %q after the crash", got)
+	}
 }
 
-func TestConfigCheck(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		name   string
-		change func(c *Config)
-		ok     bool
-	}{
-		{"defaults", func(c *Config) {}, true},
-		{"no root", func(c *Config) { c.StorePathRootDir = "" }, false},
-		{"comma in the root", func(c *Config) { c.StorePathRootDir = "/some,where" }, false},
-		{"comma in the root, log elsewhere", func(c *Config) { c.StorePathRootDir, c.StorePathCommitLog = "/some,where", "/log" }, true},
-		{"unknown flush", func(c *Config) { c.FlushDiskType = "LAZY" }, false},
-		{"tiny log file", func(c *Config) { c.MappedFileSizeCommitLog = 100 }, false},
-		{"no queue file", func(c *Config) { c.MappedFileSizeConsumeQueue = 0 }, false},
-		{"no slots", func(c *Config) { c.MaxHashSlotNum = 0 }, false},
-		{"no entries", func(c *Config) { c.MaxIndexNum = 1 }, false},
-		{"no interval", func(c *Config) { c.FlushIntervalCommitLog = 0 }, false},
-		{"bad delay", func(c *Config) { c.MessageDelayLevel = "1s 5x" }, false},
-		{"delay without number", func(c *Config) { c.MessageDelayLevel = "s" }, false},
-	} {
-		c := DefaultConfig()
-		c.StorePathRootDir = "/somewhere"
-		row.change(&c)
-		if err := c.Check(); (err == nil) != row.ok {
-			t.Errorf("%s: %v", row.name, err)
-		}
-	}
-	c := DefaultConfig()
-	c.StorePathRootDir, c.MappedFileSizeConsumeQueue = "/a", 61
-	if err := c.Check(); err != nil || c.MappedFileSizeConsumeQueue != 80 || c.StorePathCommitLog != "/a/commitlog" {
-		t.Errorf("%+v %v", c, err)
+var errBroken = errors.New("the disk broke")
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
