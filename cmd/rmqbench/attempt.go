@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,6 +33,7 @@ type attempt struct {
 	observe *observer // nil: the run itself tells the user the result
 
 	dir    string
+	suffix string       // see randomSuffix
 	run    *results.Run // what is known so far
 	writer *results.Writer
 	log    *slog.Logger
@@ -104,13 +106,15 @@ func (a *attempt) finish(problem error) error {
 func (a *attempt) prepare() error {
 	now := time.Now()
 	id := results.ID(now, a.plan.Name, a.profile.Name)
-	a.dir = a.out
+	a.dir, a.suffix = a.out, randomSuffix()
 	if a.dir == "" {
 		dir, err := results.NewDir(results.DefaultRoot, id)
 		if err != nil {
 			return fmt.Errorf("making a folder for the run: %w; name one that can be written with --out", err)
 		}
 		a.dir, id = dir, filepath.Base(dir)
+	} else { // no directory reserves the name, and baselines and exports identify runs by it
+		id += "-" + a.suffix
 	}
 	a.run = a.record()
 	a.run.ID, a.run.Started = id, now.UTC()
@@ -320,8 +324,11 @@ func (a *attempt) runID() string {
 	if a.part.RunID != "" {
 		return a.part.RunID
 	}
-	return fmt.Sprintf("%s-%x", a.run.Started.Format("20060102T150405"), os.Getpid()&0xfff|int(a.run.Started.UnixNano()/1000&0xfff)<<12)
+	return a.run.Started.Format("20060102T150405") + "-" + a.suffix
 }
+
+// randomSuffix distinguishes runs that start in the same second.
+func randomSuffix() string { return fmt.Sprintf("%06x", rand.N(1<<24)) }
 
 // adopt takes what the engine measured and keeps what only the command knows.
 func (a *attempt) adopt(measured *results.Run) {

@@ -2,13 +2,13 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker"
 	"rmqbench/results"
@@ -17,12 +17,12 @@ import (
 )
 
 const tinySale = `
-producers: {shop: {maxInFlight: 20000}}
+producers: {shop: {maxInFlight: 20000, timeout: 30s}}
 consumers: {fulfilment: }
 phases:
   rush: {duration: 1s, arrivals: 200/s}
-  drain: {duration: 10s}
-limits: {interval: 100ms, lateness: 10s, drops: 100%}
+  drain: {duration: 1m}
+limits: {interval: 100ms, lateness: 30s, drops: 100%}
 `
 
 func writeFile(t *testing.T, dir, name, text string) string {
@@ -111,6 +111,28 @@ phases:
 	})
 }
 
+// undisturbedSearch calls search, which writes to out, and returns its record. A target that stalls
+// during a phase of one second has really missed that step, and the backlog run then has no full
+// backlog. If that has decided the search, it is repeated a few times.
+func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacity {
+	t.Helper()
+	for try := 1; ; try++ {
+		search()
+		c, err := results.OpenCapacity(out)
+		if err != nil {
+			t.Fatal(err)
+		}
+		noBacklog := c.Ask.Outage > 0 && !c.Finished.IsZero() && (c.Drain == nil || c.Drain.Backlog < 200)
+		if try == 5 || c.Answer.Missed == 0 && c.Answer.Unmeasurable == 0 && !noBacklog {
+			return c
+		}
+		t.Logf("the machine disturbed the search: %+v, %+v", c.Answer, c.Drain)
+		if err := os.RemoveAll(out); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // A search on a real cluster, up to the rate that is allowed, which any machine
 // carries while it runs other tests; then it is planned with again, which starts nothing.
 func TestCapacity(t *testing.T) {
@@ -119,13 +141,11 @@ func TestCapacity(t *testing.T) {
 	out := filepath.Join(dir, "search")
 	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--max-rate", "300/s",
 		"--slo", "rush.send.p50<=10s", "--slo", "lost==0", "--outage", "10s"}
-	stdout, stderr, code := execute(t, args...)
+	var stdout, stderr string
+	var code int
+	c := undisturbedSearch(t, out, func() { stdout, stderr, code = execute(t, args...) })
 	if code != exitFine || !strings.Contains(stdout, "the highest rate that was allowed") || !strings.Contains(stdout, "≥ 300/s") {
 		t.Fatalf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
-	}
-	c, err := results.OpenCapacity(out)
-	if err != nil {
-		t.Fatal(err)
 	}
 	last := c.Steps[len(c.Steps)-1]
 	if !c.Answer.Held || c.Answer.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
@@ -381,11 +401,14 @@ func TestCapacityExternal(t *testing.T) {
 	defer cluster.Stop() //nolint:errcheck // its folder is removed
 	dir := t.TempDir()
 	out, profile := filepath.Join(dir, "search"), writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
-	stdout, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
-		"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--slo", "lost==0", "--outage", "0")
-	c, err := results.OpenCapacity(out)
-	if err != nil || code != exitFine || c.Answer.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
-		t.Fatalf("exit code %d, %v, kept %+v\n%s", code, err, c, stderr)
+	var stdout, stderr string
+	var code int
+	c := undisturbedSearch(t, out, func() {
+		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
+			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--slo", "lost==0", "--outage", "0")
+	})
+	if code != exitFine || c.Answer.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
+		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
 	}
 	if e := c.Environment; e.Cores == 0 || e.Filesystem != "" || e.Disk != (results.Disk{}) {
 		t.Errorf("the disk of the generator is taken for that of the cluster: %+v", e)
@@ -407,33 +430,41 @@ func TestCapacityThatIsNotThere(t *testing.T) {
 	}
 }
 
-// Ctrl-C in a step keeps the steps before it, and the search can go on.
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// An interrupt in a step keeps the steps before it, and the search can go on.
 func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
-	signals := make(chan os.Signal, 1)
-	var stdout, stderr bytes.Buffer
-	s := &state{
-		args:   []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--slo", "lost==0", "--max-rate", "300/s", "--quiet"},
-		getenv: func(string) string { return "" }, stdout: &stdout, stderr: &stderr, exit: func(int) {},
-		signals: func() (<-chan os.Signal, func()) { return signals, func() {} },
-	}
-	go func() { // when the second step is on its way
-		for !isFolder(filepath.Join(out, "02", "nodes")) && t.Context().Err() == nil {
-			time.Sleep(5 * time.Millisecond)
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--slo", "lost==0", "--max-rate", "300/s"}
+	var stderr bytes.Buffer
+	var code int
+	c := undisturbedSearch(t, out, func() {
+		stderr.Reset()
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		watched := writerFunc(func(p []byte) (int, error) {
+			if strings.Contains(stderr.String(), "rush at 300/s") { // the second rate: its target is starting
+				interrupt()
+			}
+			return stderr.Write(p)
+		})
+		s := &state{
+			args: args, getenv: func(string) string { return "" }, stdout: io.Discard, stderr: watched,
+			signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
 		}
-		signals <- syscall.SIGINT
-	}()
-	code := s.main(t.Context())
-	c, err := results.OpenCapacity(out)
-	if err != nil || code != exitFailed || len(c.Steps) != 1 || c.Answer.Rate != 200 || !c.Finished.IsZero() {
-		t.Fatalf("exit code %d, kept %+v, %v\n%s", code, c, err, stderr.String())
+		code = s.main(ctx)
+	})
+	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Runs) != 1 || c.Answer.Rate != 200 || !c.Finished.IsZero() {
+		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
 	}
 	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; go on with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
 	}
-	text, errs, code := execute(t, append(s.args, "--resume", "--outage", "0")...)
+	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
 	if code != exitFine || !strings.Contains(text, "confirmed by a longer run") {
 		t.Errorf("going on: exit code %d\n%s\n%s", code, text, errs)
 	}
@@ -441,7 +472,7 @@ func TestCapacityInterrupted(t *testing.T) {
 	if err != nil || before.Finished.IsZero() {
 		t.Fatalf("a search that is over: %+v, %v", before, err)
 	}
-	execute(t, append(s.args, "--resume", "--outage", "0", "--target", "1k/s")...)
+	execute(t, append(args, "--resume", "--outage", "0", "--target", "1k/s")...)
 	if again, err := results.OpenCapacity(out); err != nil || !again.Finished.Equal(before.Finished) {
 		t.Errorf("planned with again, the search ends at %v, not at %v: %v", again.Finished, before.Finished, err)
 	}

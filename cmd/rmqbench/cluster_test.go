@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +14,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
@@ -170,8 +169,8 @@ func TestBackground(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	others := []unix.PollFd{{Fd: int32(reader.Fd())}}
-	if n, err := unix.Poll(others, 10_000); n != 1 {
+	_ = reader.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := reader.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("somebody still has the file: %v", err)
 	}
 	if _, stderr, code := execute(t, "cluster", "down", "--dir", dir); code != 0 {

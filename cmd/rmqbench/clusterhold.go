@@ -389,7 +389,7 @@ func (u *up) whySilent() string {
 
 // answers reports whether the process that holds the cluster is there.
 func (u *up) answers(ctx context.Context) bool {
-	d := net.Dialer{Timeout: 2 * time.Second}
+	d := net.Dialer{Timeout: 10 * time.Second}
 	conn, err := d.DialContext(ctx, "tcp", u.Control)
 	if err == nil {
 		conn.Close()

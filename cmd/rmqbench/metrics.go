@@ -52,7 +52,7 @@ func (m *metrics) close() error {
 	if m == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	err := m.server.Shutdown(ctx)
 	if served := <-m.served; !errors.Is(served, http.ErrServerClosed) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"rmqbench/results"
@@ -351,6 +352,24 @@ func TestUnsavedResult(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "keeping the result in "+dir) || !strings.Contains(said.String(), "4,321") {
 		t.Errorf("%v; the report: %s", err, said.String())
 	}
+}
+
+// Runs that start in the same second differ in their ID and in the names they use on the target.
+func TestRunIDsAreUnique(t *testing.T) {
+	t.Parallel()
+	j, err := secretJob("", "go-single", "wire")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) { // the clock does not advance
+		first, second := &attempt{job: j, out: t.TempDir()}, &attempt{job: j, out: t.TempDir()}
+		if err := errors.Join(first.prepare(), second.prepare(), first.writer.Close(), second.writer.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if first.run.ID == second.run.ID || first.runID() == second.runID() {
+			t.Errorf("IDs %s and %s, on the target %s and %s", first.run.ID, second.run.ID, first.runID(), second.runID())
+		}
+	})
 }
 
 // TestBegun: a run whose generator is killed has what was planned of its phases.
