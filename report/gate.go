@@ -51,6 +51,8 @@ type Gate struct {
 	notes       []string          // sentences about the baseline, such as what was in force for it and is another now
 	thresholds  []gateThreshold
 	metrics     []gateMetric
+
+	medianDetectable float64 // the minimum detectable change that half of the metrics reach
 }
 
 // gateThreshold is one demand of the workload over all runs.
@@ -263,6 +265,9 @@ func (g *Gate) judgeMetrics() {
 	for i, e := range effects {
 		g.metrics[i].effect = e
 	}
+	if all := g.byDetectable(); len(all) > 0 {
+		g.medianDetectable = all[len(all)/2].effect.Detectable
+	}
 	g.sayTooFew()
 	if names := g.missing(); len(names) > 0 && (g.ofOneKind() || g.nothingMeasured()) {
 		g.refusals = append(g.refusals, func(l Language) string {
@@ -331,17 +336,28 @@ func (g *Gate) checksNothing() bool { return g.base == nil && len(g.thresholds) 
 // minEffect returns the smallest change of a metric that counts, as a share.
 func (g *Gate) minEffect(m gateMetric) float64 { return cmp.Or(m.MinEffect, g.opt.MinEffect) }
 
-// isInconclusive reports whether a regression of a metric was neither shown nor ruled out. A
-// gate passes on evidence that nothing became worse, not for lack of evidence. Metrics that
+// grossEffect returns the size of a regression that a passing gate must have ruled out, as a
+// share: ten times the minimum effect, but at most a doubling unless the minimum effect is larger.
+// The minimum effect itself cannot serve, because ten quiet runs rarely rule out 10% in a p99.
+func grossEffect(minEffect float64) float64 { return max(minEffect, min(10*minEffect, 1)) }
+
+// isInconclusive reports whether the runs are no evidence against a regression of a metric. That
+// is so if its interval allows for a gross regression, or lies wholly beyond the minimum effect
+// without the permutation test confirming it, or if the runs as a whole are too noisy. Metrics that
 // one side lacks are left to missing, and the drain rate is absent when consumers kept up.
 func (g *Gate) isInconclusive(m gateMetric) bool {
+	e, limit := m.effect, g.minEffect(m)
 	switch {
-	case m.effect.Word.Differs(), !measured(m.now), !measured(m.Numbers()):
+	case e.Word.Differs(), !measured(m.now), !measured(m.Numbers()):
 		return false
-	case m.effect.Word == stats.TooFew && strings.HasSuffix(m.Name, ".drainRate"):
+	case e.Word == stats.TooFew && strings.HasSuffix(m.Name, ".drainRate"):
+		return false
+	case e.RulesOutWorse(m.Direction(), limit):
 		return false
 	}
-	return !m.effect.RulesOutWorse(m.Direction(), g.minEffect(m))
+	gross := grossEffect(limit)
+	return !e.RulesOutWorse(m.Direction(), gross) || e.ShowsWorse(m.Direction(), limit) ||
+		min(e.Detectable, g.medianDetectable) > gross
 }
 
 // inconclusive returns the metrics for which isInconclusive holds, the largest change first.

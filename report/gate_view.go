@@ -138,6 +138,8 @@ func (g *Gate) numbers() []number {
 			top.Note = g.l.say("%s; from too few runs to tell it from noise", top.Note)
 		case g.isInconclusive(worst):
 			top.Note = g.l.say("%s; inconclusive", top.Note)
+		case !top.Bad && change >= g.minEffect(worst):
+			top.Note = g.l.say("%s; within the noise", top.Note)
 		case !top.Bad:
 			top.Note = g.l.say("%s; that is too little to count", top.Note)
 		}
@@ -159,17 +161,19 @@ func (g *Gate) numbers() []number {
 // sharpness says how large a regression has to be to be found.
 func (g *Gate) sharpness() number {
 	n := number{Label: g.l.say("Minimum detectable change"), Value: none}
-	all, _ := g.moving()
-	all = slices.DeleteFunc(all, func(m gateMetric) bool { return m.effect.Base == 0 || math.IsInf(m.effect.Other, 1) }) // no change of those is a share
-	if len(all) == 0 {
-		return n
-	}
-	slices.SortStableFunc(all, func(a, b gateMetric) int { return cmp.Compare(a.effect.Detectable, b.effect.Detectable) })
-	if middle := all[len(all)/2].effect.Detectable; !math.IsInf(middle, 1) {
-		n.Value = changeOf(g.l, 1+middle)
+	if all := g.byDetectable(); len(all) > 0 && !math.IsInf(g.medianDetectable, 1) {
+		n.Value = changeOf(g.l, 1+g.medianDetectable)
 		n.Note = g.l.say("in half of the metrics, four times in five; in the noisiest, %s, %s", clean(all[len(all)-1].Name), detectable(g.l, all[len(all)-1].effect))
 	}
 	return n
+}
+
+// byDetectable returns the metrics whose change is a share, the least noisy first.
+func (g *Gate) byDetectable() []gateMetric {
+	all, _ := g.moving()
+	all = slices.DeleteFunc(all, func(m gateMetric) bool { return m.effect.Base == 0 || math.IsInf(m.effect.Other, 1) })
+	slices.SortStableFunc(all, func(a, b gateMetric) int { return cmp.Compare(a.effect.Detectable, b.effect.Detectable) })
+	return all
 }
 
 func detectable(l Language, e stats.Effect) string {
@@ -208,7 +212,8 @@ func (g *Gate) sections(everything bool) []section {
 	all = append(all, section{ID: "how", Title: g.l.say("How this is decided"), Lead: []string{g.l.say(
 		"A change counts when it is at least %s, its interval excludes “no change”, and chance does not explain it: if the runs are dealt out at random to before and now, any metric stands out as much in fewer than %s of the ways.",
 		Percent(g.opt.MinEffect), Percent(1-gateConfidence)),
-		g.l.say("The gate passes only if the 95%% interval of every metric rules out a regression of that size.")}})
+		g.l.say("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
+			Percent(grossEffect(g.opt.MinEffect)))}})
 	return all
 }
 
@@ -231,8 +236,11 @@ func (g *Gate) moving() (metrics []gateMetric, still []string) {
 
 // result is the verdict on a metric, short enough for a column.
 func (g *Gate) result(m gateMetric) string {
-	if m.effect.Word == stats.Inconclusive && !g.isInconclusive(m) { // it may have become better
-		return g.l.say("✓ not worse")
+	if m.effect.Word == stats.Inconclusive && !g.isInconclusive(m) {
+		if m.effect.RulesOutWorse(m.Direction(), g.minEffect(m)) { // it may have become better
+			return g.l.say("✓ not worse")
+		}
+		return g.l.say("~ within the noise")
 	}
 	return map[stats.Word]string{
 		stats.Worse: g.l.say("▼ worse"), stats.Better: g.l.say("▲ better"), stats.NoDifference: "=",

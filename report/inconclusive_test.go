@@ -3,10 +3,14 @@ package report
 import (
 	"bytes"
 	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 
@@ -29,9 +33,11 @@ func runsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 }
 
 var (
-	quietP99s  = []float64{10, 10.1, 9.9, 10.05, 9.95, 10}
-	noisyP99s  = []float64{5, 42, 82, 9, 20, 14}
-	slowerP99s = []float64{6, 206, 18, 95, 44, 31} // than noisyP99s, by 121% in the median
+	quietP99s    = []float64{10, 10.1, 9.9, 10.05, 9.95, 10}
+	ordinaryP99s = []float64{9, 11, 10, 12, 9.5, 10.5}
+	widerP99s    = []float64{6, 15, 10, 13, 7.5, 10.5}
+	noisyP99s    = []float64{5, 42, 82, 9, 20, 14}
+	slowerP99s   = []float64{6, 206, 18, 95, 44, 31} // than noisyP99s, by 121% in the median
 )
 
 func TestNoisyGateIsInconclusive(t *testing.T) {
@@ -44,6 +50,8 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 		{"quiet", quietP99s, quietP99s, false},
 		{"noisy and slower", noisyP99s, slowerP99s, true},
 		{"noisy and the same", noisyP99s, noisyP99s, true},
+		{"only +150% is detectable", widerP99s, widerP99s, true},
+		{"ordinary noise", ordinaryP99s, ordinaryP99s, false},
 		{"noisy, but surely not slower", quietP99s, []float64{8, 9.5, 9.9, 8.5, 10.1, 9}, false},
 		{"no thresholds and no baseline", nil, quietP99s, true},
 	} {
@@ -67,6 +75,65 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 			if says != c.inconclusive {
 				t.Errorf("%s: inconclusive is %t in %s", c.name, says, form)
 			}
+		}
+	}
+}
+
+// The committed baseline has the noise of an ordinary machine. Each trial draws both sides from its runs.
+func TestGateWithCommittedBaseline(t *testing.T) {
+	t.Parallel()
+	committed, err := results.ReadBaseline("../results/baselines/flashsale.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	// resample raises each latency's ratio to its median to the power of noise, and multiplies it by slower.
+	resample := func(noise, slower float64) *results.Baseline {
+		b := *committed
+		b.Metrics = slices.Clone(b.Metrics)
+		runs := make([]int, len(b.Runs))
+		for i := range runs {
+			runs[i] = random.IntN(len(runs))
+		}
+		for i := range b.Metrics {
+			m := &b.Metrics[i]
+			values := m.Numbers()
+			median := stats.Median(values)
+			m.Values = nil
+			for _, run := range runs {
+				v := values[run]
+				if m.Unit == "us" {
+					v = median * math.Pow(v/median, noise) * slower
+				}
+				m.Values = append(m.Values, &v)
+			}
+		}
+		return &b
+	}
+	const trials = 20
+	for _, c := range []struct {
+		name          string
+		noise, slower float64
+		want          GateStatus
+	}{
+		{"unchanged", 1, 1, GatePassed},
+		{"50% slower", 1, 1.5, GateFailed},
+		{"six times as noisy", 6, 1, GateInconclusive},
+	} {
+		hits := 0
+		for range trials {
+			g := &Gate{l: English, opt: GateOptions{MinEffect: 0.1}, base: resample(c.noise, 1), now: resample(c.noise, c.slower)}
+			g.judgeMetrics()
+			g.decide()
+			if g.Status == c.want {
+				hits++
+			}
+			if g.Status == GatePassed && (c.want != GatePassed || !strings.HasPrefix(g.sharpness().Value, "+")) {
+				t.Errorf("%s: passed with a minimum detectable change of %s", c.name, g.sharpness().Value)
+			}
+		}
+		if hits < trials-1 {
+			t.Errorf("%s: status %d in %d of %d trials", c.name, c.want, hits, trials)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestMetrics(t *testing.T) {
 		"rush.readers.receive.rate": 17.1, "rush.readers.receive.errorRate": 0.1, "rush.receive.rate": 18, "rush.receive.errorRate": 0.1,
 		"rush.delivery.rate": 1.5, "rush.delivery.errorRate": 0.25, "rush.told by the broker.receive.rate": 0, "rush.catchUp": 1.5e6, "rush.drainRate": 400,
 		"rush.send.offeredRate": 20, "rush.receive.offeredRate": 19, "rush.readers.receive.offeredRate": 19, "rush.delivery.offeredRate": 2,
-		"lost": 2, "duplicated": 0, "outOfOrder": 0, "corrupt": 0, "failed": 5, "unknown": 7, "acked": 193,
+		"lost": 2, "duplicated": 0, "corrupt": 0, "failed": 5, "unknown": 7, "acked": 193,
 		"kill.server": 70_000, "kill.client": math.Inf(1), "nodes.cpuPerMessage": 5000, "nodes.peakAnonBytes": 12, "lag.max": 12,
 		"replication.p50": 3, "replication.p99": 70, "replication.max": 900, "replication.catchUp": 2e6,
 	}

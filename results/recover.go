@@ -147,6 +147,9 @@ func (r *Record) recoverLedger() {
 	}
 	r.Run.Ledger, _ = state.Figures(func(int) bool { return false })
 	r.Run.Ledger.Groups, r.Run.Ledger.Violations = list(r.Run.Ledger.Groups), list(r.Run.Ledger.Violations)
+	for i := range r.Run.Ledger.Groups {
+		r.Run.Ledger.Groups[i].Unordered = true // the saved ledger does not say whether order was checked
+	}
 	r.LedgerAsOf = state.Saved
 }
 

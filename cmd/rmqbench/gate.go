@@ -64,7 +64,7 @@ func newGate(s *state) *cobra.Command {
 			"it, and prints what changes. A single run cannot prove a regression, ten can.\n\n" +
 			"In GitHub Actions, problems are shown beside the change and in the summary of the job.\n\n" +
 			"Exit codes: 0 passed, 99 a threshold failed or something became worse, 98 these runs cannot\n" +
-			"be judged, 97 inconclusive (too noisy to rule out a regression of --min-effect, or nothing to\n" +
+			"be judged, 97 inconclusive (too noisy to rule out even a gross regression, or nothing to\n" +
 			"check), 2 wrong usage or input.",
 		Example: "  rmqbench gate results/runs/flashsale\n" +
 			"  rmqbench run flashsale.yaml --repeat 10 --out runs\n" +

@@ -75,6 +75,14 @@ func (e Effect) RulesOutWorse(better results.Direction, minEffect float64) bool 
 	return e.High < 1+minEffect
 }
 
+// ShowsWorse reports whether the whole interval is a change for the worse of minEffect or more.
+func (e Effect) ShowsWorse(better results.Direction, minEffect float64) bool {
+	if better == results.Higher {
+		return e.High <= 1/(1+minEffect)
+	}
+	return e.Low >= 1+minEffect
+}
+
 // Options say what counts as a difference. The zero value has usable defaults.
 type Options struct {
 	Better     results.Direction
