@@ -32,7 +32,7 @@ func TestClientGoAccess(t *testing.T) {
 		{Code: protocol.CodeAuthCreateACL, Fields: protocol.Fields{{Key: "subject", Value: "User:alice"}}, Body: []byte(`{"policies":[{"entries":[
 			{"resource":"Topic:Access","actions":["Pub","Sub","Get"],"decision":"Allow"},{"resource":"Group:g","actions":["Sub"],"decision":"Allow"}]}]}`)},
 	} {
-		if resp, err := root.Invoke(t.Context(), c.Brokers()[0].Addr, &cmd); err != nil || resp.Code != protocol.RespSuccess {
+		if resp, err := root.Invoke(t.Context(), c.Brokers()[0].Addr, &cmd); err != nil || resp.Status != protocol.RespSuccess {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 	}

@@ -79,7 +79,7 @@ func TestClientGoTransactions(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
 	soon := &protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("transactionTimeOut=1")}
-	if resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, soon); err != nil || resp.Code != protocol.RespSuccess {
+	if resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, soon); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("%+v, %v", resp, err)
 	}
 	if got := in.wait(t, 2); !slices.Equal(got, []string{"commit later", "commit now"}) {

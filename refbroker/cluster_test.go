@@ -45,7 +45,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 }
 
 // ask sends a request and returns the answer, which must be a success.
-func ask(t *testing.T, addr string, code int32, kv ...string) *protocol.Command {
+func ask(t *testing.T, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
@@ -57,8 +57,8 @@ func ask(t *testing.T, addr string, code int32, kv ...string) *protocol.Command 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp.Code != protocol.RespSuccess {
-		t.Fatalf("request %d: code %d %s", code, resp.Code, resp.Remark)
+	if resp.Status != protocol.RespSuccess {
+		t.Fatalf("request %d: code %d %s", code, resp.Status, resp.Remark)
 	}
 	return resp
 }
@@ -89,7 +89,7 @@ func TestLongMessage(t *testing.T) {
 	resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageHeader{
 		ProducerGroup: "P", Topic: "Popped", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
 	}})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("%v %+v", err, resp)
 	}
 	popUntil(t, c, func(m *protocol.Message) (ack, done bool) {

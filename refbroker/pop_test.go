@@ -27,7 +27,7 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 	}
 	for end := false; !end; {
 		resp, err := client.Invoke(t.Context(), master.Addr, pop)
-		if err != nil || resp.Code != protocol.RespSuccess && resp.Code != protocol.RespPollingTimeout {
+		if err != nil || resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPollingTimeout {
 			t.Fatalf("pop: %v %+v", err, resp)
 		}
 		var h protocol.PopMessageResponse
@@ -96,6 +96,6 @@ func sendTo(t *testing.T, c *refbroker.Cluster, topic, body string) {
 		resp, err := client.Invoke(t.Context(), master.Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageHeader{
 			ProducerGroup: "P", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
 		}})
-		return err == nil && resp.Code == protocol.RespSuccess
+		return err == nil && resp.Status == protocol.RespSuccess
 	})
 }

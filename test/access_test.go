@@ -75,7 +75,7 @@ func verdicts(t *testing.T, addr string) []string {
 			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, BornTimestamp: time.Now().UnixMilli(),
 		}}
 	}
-	about := func(code int32, kv ...string) *protocol.Command {
+	about := func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		c := &protocol.Command{Code: code}
 		for i := 0; i < len(kv); i += 2 {
 			c.Fields.Set(kv[i], kv[i+1])
@@ -115,10 +115,10 @@ func verdicts(t *testing.T, addr string) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if answer.Code == protocol.RespSuccess { // Java has forgotten a remark there
+		if answer.Status == protocol.RespSuccess { // Java has forgotten a remark there
 			answer.Remark = ""
 		}
-		said = append(said, fmt.Sprintf("%s %v by %s: %d %s", protocol.RequestName(q.cmd.Code), q.cmd.Fields, q.user, answer.Code, answer.Remark))
+		said = append(said, fmt.Sprintf("%s %v by %s: %d %s", q.cmd.Code.Name(), q.cmd.Fields, q.user, answer.Status, answer.Remark))
 		client.Close()
 	}
 	return said

@@ -112,7 +112,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 		if err != nil {
 			n.t.Fatal(err)
 		}
-		if resp.Code != protocol.RespSuccess && resp.Code != protocol.RespPullRetryImmediately {
+		if resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately {
 			return values, count, next
 		}
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {

@@ -317,11 +317,11 @@ func (n *node) fillOrder() {
 		if err != nil {
 			n.t.Fatal(err)
 		}
-		if resp.Code == protocol.RespSuccess {
+		if resp.Status == protocol.RespSuccess {
 			return
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("pop in order: code %d, %s", resp.Code, resp.Remark)
+			n.t.Fatalf("pop in order: code %d, %s", resp.Status, resp.Remark)
 		}
 		time.Sleep(50 * time.Millisecond) // until the messages are dispatched; no request tells when
 	}

@@ -115,7 +115,7 @@ func (g *javaPair) await(what string, f func(protocol.ReplicasInfo) bool) (r pro
 	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		for _, addr := range g.controllers {
 			resp, err := g.client.Invoke(g.t.Context(), addr, cmd)
-			if err != nil || resp.Code != 0 {
+			if err != nil || resp.Status != 0 {
 				continue
 			}
 			var info protocol.BrokerReplicasInfo

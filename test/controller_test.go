@@ -76,7 +76,7 @@ func (r *replica) kill() {
 }
 
 // ask asks the controller, which may still be looking for a leader.
-func (r *replica) ask(t *testing.T, controller string, code int32, header, body any) *protocol.Command {
+func (r *replica) ask(t *testing.T, controller string, code protocol.RequestCode, header, body any) *protocol.Command {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {
@@ -84,10 +84,10 @@ func (r *replica) ask(t *testing.T, controller string, code int32, header, body 
 	}
 	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		resp, err := r.client.Invoke(t.Context(), controller, cmd)
-		if err == nil && resp.Code == 0 {
+		if err == nil && resp.Status == 0 {
 			return resp
 		}
-		if time.Now().After(deadline) || err == nil && resp.Code != protocol.RespControllerNotLeader {
+		if time.Now().After(deadline) || err == nil && resp.Status != protocol.RespControllerNotLeader {
 			t.Fatalf("request %d: %+v, %v", code, resp, errors.Join(err))
 		}
 	}

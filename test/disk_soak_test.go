@@ -48,8 +48,8 @@ func TestSoakFullDisk(t *testing.T) {
 			}
 		})
 		n := f.start(java)
-		if resp := n.sendOnce("x"); resp.Code != protocol.RespSuccess {
-			t.Fatalf("%s: code %d, %s", n, resp.Code, resp.Remark)
+		if resp := n.sendOnce("x"); resp.Status != protocol.RespSuccess {
+			t.Fatalf("%s: code %d, %s", n, resp.Status, resp.Remark)
 		}
 		ballast := filepath.Join(f.dir, "ballast")
 		if err := os.WriteFile(ballast, make([]byte, 15<<20), 0o644); err != nil {
@@ -75,15 +75,15 @@ func TestSoakFullDisk(t *testing.T) {
 }
 
 // until sends until the answer has a code.
-func (n *node) until(code int32) *protocol.Command {
+func (n *node) until(code protocol.ResponseCode) *protocol.Command {
 	n.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		resp := n.sendOnce("x")
-		if resp.Code == code {
+		if resp.Status == code {
 			return resp
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("%s: code %d, %s", n, resp.Code, resp.Remark)
+			n.t.Fatalf("%s: code %d, %s", n, resp.Status, resp.Remark)
 		}
 	}
 }

@@ -186,7 +186,7 @@ func (g *cgo) deadLetters(t *testing.T, group string, want int) {
 			last = err.Error()
 			return false
 		}
-		last = fmt.Sprintf("code %d, %v, %s", resp.Code, resp.Fields, resp.Remark)
+		last = fmt.Sprintf("code %d, %v, %s", resp.Status, resp.Fields, resp.Remark)
 		return slices.Contains(resp.Fields, protocol.Field{Key: "offset", Value: fmt.Sprint(want)})
 	})
 }
@@ -393,7 +393,7 @@ func cgoRewind(t *testing.T, g *cgo) {
 		Code: protocol.CodeInvokeBrokerToResetOffset, Language: protocol.LanguageGo, Version: protocol.Version,
 		Fields: fieldsOf("topic", topic, "group", group, "timestamp", "0", "isForce", "true"),
 	})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("reset: %v, %+v", err, resp)
 	}
 	begin := time.Now()

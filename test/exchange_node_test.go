@@ -205,14 +205,14 @@ func (n *node) ok(cmd *protocol.Command) *protocol.Command {
 	if err != nil {
 		n.t.Fatalf("%v\n%s", err, n.said)
 	}
-	if resp.Code != protocol.RespSuccess {
-		n.t.Fatalf("%s broker, request %d %v: code %d, %s", n, cmd.Code, cmd.Fields, resp.Code, resp.Remark)
+	if resp.Status != protocol.RespSuccess {
+		n.t.Fatalf("%s broker, request %d %v: code %d, %s", n, cmd.Code, cmd.Fields, resp.Status, resp.Remark)
 	}
 	return resp
 }
 
 // ask sends a request that has to succeed, of keys and values, and reads the body of the answer.
-func ask[T any](n *node, code int32, kv ...string) (body T) {
+func ask[T any](n *node, code protocol.RequestCode, kv ...string) (body T) {
 	n.t.Helper()
 	resp := n.ok(&protocol.Command{Code: code, Fields: fieldsOf(kv...)})
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {

@@ -79,12 +79,12 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	if err != nil {
 		n.t.Fatalf("%v\n%s", err, n.said)
 	}
-	if resp.Code == protocol.RespPollingTimeout {
+	if resp.Status == protocol.RespPollingTimeout {
 		return nil, nil
 	}
 	var h protocol.PopMessageResponse
-	if err := h.Decode(resp.Fields); err != nil || resp.Code != protocol.RespSuccess {
-		n.t.Fatalf("%s broker, pop: code %d, %s, %v", n, resp.Code, resp.Remark, err)
+	if err := h.Decode(resp.Fields); err != nil || resp.Status != protocol.RespSuccess {
+		n.t.Fatalf("%s broker, pop: code %d, %s, %v", n, resp.Status, resp.Remark, err)
 	}
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := h.Info(m, "broker-a")

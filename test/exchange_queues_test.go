@@ -118,7 +118,7 @@ func (l *queueLedger) refused(n *node) {
 		if err != nil {
 			n.t.Fatal(err)
 		}
-		l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(resp.Code))
+		l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(int32(resp.Status)))
 	}
 	h := (&message{topic: batchesTopic, props: map[string]string{"UNIQ_KEY": "u", "DELAY": "1"}}).header()
 	h.Batch = true
@@ -126,7 +126,7 @@ func (l *queueLedger) refused(n *node) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(resp.Code))
+	l.stored["refused"] = append(l.stored["refused"], fmt.Sprint(int32(resp.Status)))
 }
 
 func (l *queueLedger) batch(n *node, name string, m message, count int) {
@@ -249,7 +249,7 @@ func (n *node) queueAnswers() map[string][]string {
 	return all
 }
 
-func (n *node) offset(code int32, topic string, queue int32) int64 {
+func (n *node) offset(code protocol.RequestCode, topic string, queue int32) int64 {
 	n.t.Helper()
 	resp, err := n.call(&protocol.Command{Code: code, Fields: fieldsOf("topic", topic, "queueId", fmt.Sprint(queue))})
 	if err != nil {
@@ -283,12 +283,12 @@ func (n *node) pullAnswer(topic string, queue int32, at int64, many int32, tags 
 		b = b[size:]
 	}
 	var h protocol.PullMessageResponse
-	if resp.Code != protocol.RespTopicNotExist {
+	if resp.Status != protocol.RespTopicNotExist {
 		if err := h.Decode(resp.Fields); err != nil {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: %v", n, topic, queue, at, err)
 		}
 	}
-	return fmt.Sprintf("pull %d×%d %s: code %d next %d min %d max %d bytes %d %x", at, many, tags, resp.Code,
+	return fmt.Sprintf("pull %d×%d %s: code %d next %d min %d max %d bytes %d %x", at, many, tags, resp.Status,
 		h.NextBeginOffset, h.MinOffset, h.MaxOffset, len(resp.Body), crc32.ChecksumIEEE(resp.Body))
 }
 

@@ -106,7 +106,7 @@ func (n *node) checkRecord(r *record, queue []record, complain func(string, ...a
 		complain("%v: checksum of the body", r)
 	}
 	id := protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", strconv.FormatInt(r.PhysicalOffset, 10))}
-	if resp, err := n.call(&id); err != nil || resp.Code != protocol.RespSuccess || crc32.ChecksumIEEE(resp.Body) != r.Bytes {
+	if resp, err := n.call(&id); err != nil || resp.Status != protocol.RespSuccess || crc32.ChecksumIEEE(resp.Body) != r.Bytes {
 		complain("%v: by id: %v %v", r, err, resp)
 	}
 	n.checkTime(r, queue, complain)
@@ -125,7 +125,7 @@ func (n *node) checkKey(r *record, key string, unique bool, complain func(string
 		f = append(f, fieldsOf(protocol.FieldUniqueKeyQuery, "true")...)
 	}
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeQueryMessage, Fields: f})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		complain("%v: by key %s: %v %v", r, key, err, resp)
 		return
 	}
@@ -156,7 +156,7 @@ func (n *node) checkTime(r *record, queue []record, complain func(string, ...any
 	}
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeSearchOffsetByTimestamp, Fields: fieldsOf(
 		"topic", r.Topic, "queueId", fmt.Sprint(r.QueueID), "timestamp", fmt.Sprint(r.StoreTimestamp))})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		complain("%v: by time: %v %v", r, err, resp)
 		return
 	}

@@ -273,7 +273,7 @@ func (n *node) awaitReadable(id string) int64 {
 	}
 	n.await(func() string {
 		resp, err := n.call(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", fmt.Sprint(at))})
-		if err != nil || resp.Code != protocol.RespSuccess {
+		if err != nil || resp.Status != protocol.RespSuccess {
 			return "message " + id
 		}
 		return ""

@@ -217,7 +217,7 @@ func (s *siege) send(ctx context.Context, addr string) {
 		resp, err := client.Invoke(ctx, addr, &protocol.Command{
 			Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body), Language: protocol.LanguageGo, Version: protocol.Version,
 		})
-		if err != nil || resp.Code != protocol.RespSuccess {
+		if err != nil || resp.Status != protocol.RespSuccess {
 			time.Sleep(2 * time.Millisecond) // a slave, or a broker that is gone
 			continue
 		}

@@ -97,14 +97,14 @@ func (s *filterScript) checkConfigs() {
 	s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: "n >"})
 	for _, body := range []string{"", "{}", `{"clientId":"c","group":"g"}`, `{"subscriptionData":{}}`} {
 		resp := s.answer(&protocol.Command{Code: protocol.CodeCheckClientConfig, Body: []byte(body)})
-		s.say("check body %s: code %d %q", body, resp.Code, resp.Remark)
+		s.say("check body %s: code %d %q", body, resp.Status, resp.Remark)
 	}
 }
 
 func (s *filterScript) checkConfig(sub protocol.SubscriptionData) {
 	resp := s.answer(&protocol.Command{Code: protocol.CodeCheckClientConfig,
 		Body: protocol.Marshal(&protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &sub})})
-	s.say("check %.40q: code %d %q", sub.SubString, resp.Code, resp.Remark)
+	s.say("check %.40q: code %d %q", sub.SubString, resp.Status, resp.Remark)
 }
 
 func (s *filterScript) answer(cmd *protocol.Command) *protocol.Command {
@@ -190,7 +190,7 @@ func (s *filterScript) pull(h *protocol.PullMessageHeader) {
 	var answer protocol.PullMessageResponse
 	answer.Decode(resp.Fields) //nolint:errcheck // refusals have none
 	s.say("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
-		resp.Code, resp.Remark, answer.NextBeginOffset, pulledBodies(s.t, resp))
+		resp.Status, resp.Remark, answer.NextBeginOffset, pulledBodies(s.t, resp))
 }
 
 func pulledBodies(t *testing.T, resp *protocol.Command) []string {
@@ -219,8 +219,8 @@ func (s *filterScript) longPoll() {
 		SysFlag: protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
 	for {
 		resp := s.answer(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
-		if bodies := pulledBodies(s.t, resp); len(bodies) > 0 || resp.Code != protocol.RespPullRetryImmediately {
-			s.say("long poll: code %d %v", resp.Code, bodies)
+		if bodies := pulledBodies(s.t, resp); len(bodies) > 0 || resp.Status != protocol.RespPullRetryImmediately {
+			s.say("long poll: code %d %v", resp.Status, bodies)
 			return
 		}
 		var answer protocol.PullMessageResponse

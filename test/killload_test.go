@@ -267,8 +267,8 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 		if at >= header.MaxOffset {
 			return at
 		}
-		if resp.Code != protocol.RespSuccess || header.MinOffset != 0 {
-			c.t.Fatalf("pull of queue %d from %d: code %d %s, min %d, max %d", queue, at, resp.Code, resp.Remark, header.MinOffset, header.MaxOffset)
+		if resp.Status != protocol.RespSuccess || header.MinOffset != 0 {
+			c.t.Fatalf("pull of queue %d from %d: code %d %s, min %d, max %d", queue, at, resp.Status, resp.Remark, header.MinOffset, header.MaxOffset)
 		}
 		err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if m.QueueOffset != at || m.QueueID != int32(queue) || !m.VerifyBody() {
@@ -345,7 +345,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 			return nil
 		})
 		if err != nil || found != 1 {
-			c.t.Errorf("key %s: code %d %s, found %d times, %v", keyOf(u), resp.Code, resp.Remark, found, err)
+			c.t.Errorf("key %s: code %d %s, found %d times, %v", keyOf(u), resp.Status, resp.Remark, found, err)
 		}
 	}
 }

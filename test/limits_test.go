@@ -122,14 +122,14 @@ func limitTranscript(n *node) (said []string) {
 			continue
 		}
 		remark := resp.Remark
-		if resp.Code == protocol.RespSystemError {
+		if resp.Status == protocol.RespSystemError {
 			remark = "" // where Java has the text of an exception
 		}
 		if i := strings.Index(remark, "Producer: "); i >= 0 {
 			remark = remark[:i]
 		}
 		at, _ := resp.Fields.Get("queueOffset")
-		said = append(said, fmt.Sprintf("%s: code %d %q, offset %s", s.name, resp.Code, remark, at))
+		said = append(said, fmt.Sprintf("%s: code %d %q, offset %s", s.name, resp.Status, remark, at))
 	}
 	return said
 }

@@ -116,7 +116,7 @@ func (w *twins) join(groups ...string) (leave func()) {
 		resp, err := member.Invoke(w.t.Context(), addr, &protocol.Command{
 			Code: protocol.CodeHeartBeat, Language: protocol.LanguageCPP, Version: oldest, Body: protocol.Marshal(&beat),
 		})
-		if err != nil || resp.Code != protocol.RespSuccess {
+		if err != nil || resp.Status != protocol.RespSuccess {
 			w.t.Fatalf("heartbeat: %v %v", resp, err)
 		}
 	}

@@ -81,20 +81,20 @@ type refuser struct {
 
 // take notes an answer; one that the load does not know is an error.
 func (r *refuser) take(name string, resp *protocol.Command) {
-	if resp.Code == protocol.RespSuccess {
+	if resp.Status == protocol.RespSuccess {
 		return
 	}
 	remark := oneLine(resp.Remark)
-	key := fmt.Sprintf("%d\t%s", resp.Code, sameRefusal(remark))
+	key := fmt.Sprintf("%d\t%s", resp.Status, sameRefusal(remark))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen[key] {
 		return
 	}
 	r.seen[key] = true
-	r.t.Logf("%s: %d\t%s", name, resp.Code, remark)
+	r.t.Logf("%s: %d\t%s", name, resp.Status, remark)
 	if !r.known[key] {
-		r.t.Errorf("%s: %d %q is not in %s", name, resp.Code, remark, refusalFile)
+		r.t.Errorf("%s: %d %q is not in %s", name, resp.Status, remark, refusalFile)
 	}
 }
 
@@ -105,7 +105,7 @@ func (r *refuser) refuse(name string, cmd *protocol.Command) {
 	switch {
 	case err != nil:
 		r.t.Errorf("%s: %v", name, err)
-	case resp.Code == protocol.RespSuccess:
+	case resp.Status == protocol.RespSuccess:
 		r.t.Errorf("%s: the broker took it", name)
 	default:
 		r.take(name, resp)

@@ -19,7 +19,7 @@ const replyTopic = "DefaultCluster_REPLY_TOPIC"
 type replier struct {
 	*node
 	pushes  chan *protocol.Command
-	verdict chan int32 // how the client answers the next push
+	verdict chan protocol.ResponseCode // how the client answers the next push
 }
 
 // TestReplies sends replies to refbroker and checks the responses, the pushes and the
@@ -30,7 +30,7 @@ func TestReplies(t *testing.T) {
 }
 
 func checkReplies(n *node) {
-	r := &replier{node: n, pushes: make(chan *protocol.Command, 100), verdict: make(chan int32, 1)}
+	r := &replier{node: n, pushes: make(chan *protocol.Command, 100), verdict: make(chan protocol.ResponseCode, 1)}
 	r.client.Handle(protocol.CodePushReplyMessageToClient, func(q *remoting.Request) {
 		r.pushes <- &protocol.Command{Fields: slices.Clone(q.Fields), Body: slices.Clone(q.Body)}
 		q.Error(<-r.verdict, "of the test")
@@ -69,8 +69,8 @@ func (r *replier) answers() {
 	const to = protocol.PropReplyToClient
 	for n, tc := range []struct {
 		props   []string
-		verdict int32 // of the client; negative: it is not asked
-		code    int32
+		verdict protocol.ResponseCode // of the client; negative: it is not asked
+		code    protocol.ResponseCode
 		remark  string
 	}{
 		{[]string{to, "asks"}, 0, 0, ""},
@@ -84,8 +84,8 @@ func (r *replier) answers() {
 		resp := r.reply(n%2 == 0, tc.props...)
 		var out protocol.SendMessageResponse
 		err := out.Decode(resp.Fields)
-		if err != nil || resp.Code != tc.code || resp.Remark != tc.remark || out.QueueOffset != int64(n) || len(out.MsgID) != 32 || !out.TraceOn || out.Region != "DefaultRegion" {
-			r.t.Errorf("reply with %q: %d %q, %v %v, want %d %q, offset %d", tc.props, resp.Code, resp.Remark, resp.Fields, err, tc.code, tc.remark, n)
+		if err != nil || resp.Status != tc.code || resp.Remark != tc.remark || out.QueueOffset != int64(n) || len(out.MsgID) != 32 || !out.TraceOn || out.Region != "DefaultRegion" {
+			r.t.Errorf("reply with %q: %d %q, %v %v, want %d %q, offset %d", tc.props, resp.Status, resp.Remark, resp.Fields, err, tc.code, tc.remark, n)
 		}
 	}
 	if n := len(r.pushes); n != 2 {

@@ -84,7 +84,7 @@ func each[T any](all []T, f func(T) error) error {
 
 // tell sends a request to the chosen brokers. It prints done, with %s for the address,
 // for each broker that succeeds.
-func (c *call) tell(slaves bool, done string, code int32, fields protocol.Fields, body []byte) error {
+func (c *call) tell(slaves bool, done string, code protocol.RequestCode, fields protocol.Fields, body []byte) error {
 	addrs, err := c.chosen(slaves)
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func getBrokerConfig(c *call) error {
 }
 
 // clean returns a command that sends a request without fields to all chosen brokers.
-func clean(code int32) func(*call) error {
+func clean(code protocol.RequestCode) func(*call) error {
 	return func(c *call) error {
 		addrs, err := c.everywhere()
 		if err != nil {

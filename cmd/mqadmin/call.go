@@ -118,12 +118,12 @@ func (g given) yes(short string, def bool) bool {
 }
 
 // ask asks one node. Any answer but success is a *protocol.Refusal.
-func (c *call) ask(addr string, code int32, fields protocol.Fields, body []byte) (*protocol.Command, error) {
+func (c *call) ask(addr string, code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
 	return c.invoke(addr, &protocol.Command{Code: code, Fields: fields, Body: body}, succeeded)
 }
 
 // askFor is ask with a longer timeout.
-func (c *call) askFor(limit time.Duration, addr string, code int32, fields protocol.Fields) (*protocol.Command, error) {
+func (c *call) askFor(limit time.Duration, addr string, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
 	patient := *c
 	var done context.CancelFunc
 	patient.ctx, done = context.WithTimeout(c.ctx, limit)
@@ -132,16 +132,16 @@ func (c *call) askFor(limit time.Duration, addr string, code int32, fields proto
 }
 
 // succeeded is the only code that ask expects.
-var succeeded = map[int32]string{protocol.RespSuccess: ""}
+var succeeded = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
 // invoke sends a command to one node. An answer with an unexpected code is a *protocol.Refusal.
-func (c *call) invoke(addr string, cmd *protocol.Command, expected map[int32]string) (*protocol.Command, error) {
+func (c *call) invoke(addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
 	_ = c.out.Flush() // whoever waits sees what is known so far; an error is still there at the end
 	resp, err := c.client.Invoke(c.ctx, addr, cmd)
 	if err != nil {
 		return nil, fmt.Errorf("asking %w", err) // it begins with the address
 	}
-	if _, ok := expected[resp.Code]; !ok {
+	if _, ok := expected[resp.Status]; !ok {
 		return nil, fmt.Errorf("%s refuses with %w", addr, resp.Err())
 	}
 	return resp, nil
@@ -167,7 +167,7 @@ func (c *call) namesKnown() error {
 
 // askNames asks the name servers, one after the other until one answers, which is asked first
 // next time: a machine that is off costs seconds for each question.
-func (c *call) askNames(code int32, fields protocol.Fields, body []byte) (*protocol.Command, error) {
+func (c *call) askNames(code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
 	if err := c.namesKnown(); err != nil {
 		return nil, err
 	}

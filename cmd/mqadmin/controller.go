@@ -54,7 +54,7 @@ func (c *call) controllerMetadata() (*protocol.ControllerMetadata, error) {
 }
 
 // askLeader sends a request to the leader of the controllers.
-func (c *call) askLeader(code int32, fields protocol.Fields, body []byte) (*protocol.Command, error) {
+func (c *call) askLeader(code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
 	m, err := c.controllerMetadata()
 	if err != nil {
 		return nil, err

@@ -72,7 +72,7 @@ func join(t *testing.T, addr string) (leave func()) {
 			}},
 		}),
 	})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("heartbeat: %v %v", resp, err)
 	}
 	return member.Close
@@ -223,7 +223,7 @@ func TestResetForCPP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := answering(t, map[int32]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
+	names := answering(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{BrokerName: "a", BrokerAddrs: map[int64]string{0: broker.String()}}},
 	}})
 	out, code := execute(t, "resetOffsetByTime -g shop -t Orders -s 0 --cplus -n "+names)

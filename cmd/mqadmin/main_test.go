@@ -201,7 +201,7 @@ func TestEndedWhileItWaits(t *testing.T) {
 }
 
 // answering starts a server that has an answer for each of these requests, and returns its address.
-func answering(t *testing.T, answers map[int32]any) string {
+func answering(t *testing.T, answers map[protocol.RequestCode]any) string {
 	t.Helper()
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
@@ -227,7 +227,7 @@ func answering(t *testing.T, answers map[int32]any) string {
 func TestOneBrokerDown(t *testing.T) {
 	t.Parallel()
 	queue := protocol.MessageQueue{Topic: "Orders", BrokerName: "up"}
-	up := answering(t, map[int32]any{
+	up := answering(t, map[protocol.RequestCode]any{
 		protocol.CodeGetTopicStatsInfo:         &protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{queue: {MaxOffset: 5}}},
 		protocol.CodeGetConsumeStats:           &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{queue: {BrokerOffset: 5, ConsumerOffset: 2}}},
 		protocol.CodeInvokeBrokerToResetOffset: &protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{queue: 1}},
@@ -245,7 +245,7 @@ func TestOneBrokerDown(t *testing.T) {
 		writes := map[string]int32{"down": 1000, "up": 1}[name] // so that messages are for the one that is down
 		route.QueueDatas = append(route.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: writes, Perm: 6})
 	}
-	names := answering(t, map[int32]any{
+	names := answering(t, map[protocol.RequestCode]any{
 		protocol.CodeGetRouteInfoByTopic:           &route,
 		protocol.CodeGetBrokerClusterInfo:          &protocol.ClusterInfo{BrokerAddrTable: brokers, ClusterAddrTable: map[string][]string{"C": {"down", "up"}}},
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{protocol.PrefixRetry + "shop", "Orders"}},
@@ -280,7 +280,7 @@ func TestOneNameServerDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	up := answering(t, map[int32]any{
+	up := answering(t, map[protocol.RequestCode]any{
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{"Orders", "Returns"}},
 		protocol.CodeGetRouteInfoByTopic:           &protocol.TopicRouteData{},
 	})

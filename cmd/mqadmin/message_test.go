@@ -129,7 +129,7 @@ func eager(t *testing.T, addr string) {
 	t.Helper()
 	member := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(member.Close)
-	for code, answer := range map[int32]any{
+	for code, answer := range map[protocol.RequestCode]any{
 		protocol.CodeGetConsumerRunningInfo: &protocol.ConsumerRunningInfo{Properties: map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY"}},
 		protocol.CodeConsumeMessageDirectly: &protocol.ConsumeDirectlyResult{AutoCommit: true, ConsumeResult: "CR_SUCCESS"},
 	} {
@@ -145,7 +145,7 @@ func eager(t *testing.T, addr string) {
 			SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "broker-a", SubString: "*", ExpressionType: protocol.ExpressionTag}},
 		}},
 	})})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("heartbeat: %v %v", resp, err)
 	}
 }
@@ -187,7 +187,7 @@ func TestNoProgress(t *testing.T) {
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
 	s.Handle(protocol.CodePullMessage, func(r *remoting.Request) {
-		r.Reply(&protocol.Command{Code: protocol.RespPullRetryImmediately, Fields: fields("suggestWhichBrokerId", "0", "nextBeginOffset", "1", "minOffset", "0", "maxOffset", "5")})
+		r.Reply(&protocol.Command{Status: protocol.RespPullRetryImmediately, Fields: fields("suggestWhichBrokerId", "0", "nextBeginOffset", "1", "minOffset", "0", "maxOffset", "5")})
 	})
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {

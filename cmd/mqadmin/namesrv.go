@@ -42,7 +42,7 @@ func (c *call) eachName(f func(addr string) error) error {
 
 // tellNames sends a request to every name server, because name servers do not share
 // changes.
-func (c *call) tellNames(code int32, fields protocol.Fields) error {
+func (c *call) tellNames(code protocol.RequestCode, fields protocol.Fields) error {
 	return c.eachName(func(addr string) error {
 		_, err := c.ask(addr, code, fields, nil)
 		return err
@@ -86,7 +86,7 @@ func deleteKV(c *call) error {
 }
 
 // writePerm returns a command that has the name servers add or wipe the permission to write to a broker.
-func writePerm(verb string, code int32) func(*call) error {
+func writePerm(verb string, code protocol.RequestCode) func(*call) error {
 	return func(c *call) error {
 		name := c.given["b"]
 		return c.eachName(func(addr string) error {
@@ -144,7 +144,7 @@ func removeBroker(c *call) error {
 }
 
 // tellContainer waits longer than for other answers: brokers start and stop meanwhile.
-func (c *call) tellContainer(what string, code int32, fields protocol.Fields) error {
+func (c *call) tellContainer(what string, code protocol.RequestCode, fields protocol.Fields) error {
 	_, err := c.askFor(4*askTimeout, c.given["c"], code, fields)
 	if err == nil {
 		c.printf("%s %s success\n", what, c.given["c"])

@@ -124,7 +124,7 @@ func (c *call) offsetAt(addr, topic, queue string, at int64) (int64, error) {
 }
 
 // offset asks for an offset of a queue; about are the fields of the request.
-func (c *call) offset(addr string, code int32, about ...string) (int64, error) {
+func (c *call) offset(addr string, code protocol.RequestCode, about ...string) (int64, error) {
 	resp, err := c.ask(addr, code, fields(about...), nil)
 	if err != nil {
 		return 0, err

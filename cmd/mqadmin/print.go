@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"rmqbench/refbroker/protocol"
 	"time"
 )
 
@@ -41,7 +43,7 @@ func (c *call) every(seconds int64, f func() error) error {
 }
 
 // config asks a node for its settings, which come as lines key=value.
-func (c *call) config(addr string, code int32) (map[string]string, error) {
+func (c *call) config(addr string, code protocol.RequestCode) (map[string]string, error) {
 	resp, err := c.ask(addr, code, nil, nil)
 	if err != nil {
 		return nil, err
@@ -57,7 +59,7 @@ func (c *call) config(addr string, code int32) (map[string]string, error) {
 
 // set has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
 // setting that it does not have, and Java's of a value that it cannot read.
-func (c *call) set(addr string, change, show int32) error {
+func (c *call) set(addr string, change, show protocol.RequestCode) error {
 	key, value := c.given["k"], c.given["v"]
 	if _, err := c.ask(addr, change, nil, []byte(key+"="+value+"\n")); err != nil {
 		return err
@@ -74,7 +76,7 @@ func (c *call) set(addr string, change, show int32) error {
 }
 
 // printConfigs prints the settings of several nodes, each below its address.
-func (c *call) printConfigs(addrs []string, code int32) error {
+func (c *call) printConfigs(addrs []string, code protocol.RequestCode) error {
 	return each(addrs, func(addr string) error {
 		all, err := c.config(addr, code)
 		if err == nil {

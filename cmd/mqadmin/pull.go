@@ -26,7 +26,7 @@ func (c *call) span(q queue, since, until string) (from, to int64, err error) {
 }
 
 // bound returns the offset at the time of a flag, or without it the one that code asks for.
-func (c *call) bound(q queue, short string, code int32) (int64, error) {
+func (c *call) bound(q queue, short string, code protocol.RequestCode) (int64, error) {
 	number := strconv.Itoa(int(q.QueueID))
 	if c.has(short) {
 		return c.offsetAt(q.addr, q.Topic, number, c.moment(short))
@@ -42,7 +42,7 @@ type pulled struct {
 }
 
 // pullStatuses are the answers that tell where to go on.
-var pullStatuses = map[int32]string{
+var pullStatuses = map[protocol.ResponseCode]string{
 	protocol.RespSuccess:              "FOUND",
 	protocol.RespPullRetryImmediately: "NO_MATCHED_MSG",
 	protocol.RespPullNotFound:         "NO_NEW_MSG",
@@ -66,8 +66,8 @@ func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, e
 	if err := head.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.addr, err)
 	}
-	p := &pulled{status: pullStatuses[resp.Code], next: head.NextBeginOffset}
-	if resp.Code != protocol.RespSuccess {
+	p := &pulled{status: pullStatuses[resp.Status], next: head.NextBeginOffset}
+	if resp.Status != protocol.RespSuccess {
 		return p, nil
 	}
 	all, err := messages(resp.Body)

@@ -27,7 +27,7 @@ func (s *sent) String() string {
 }
 
 // sendStatuses are the answers of a broker that has the message.
-var sendStatuses = map[int32]string{
+var sendStatuses = map[protocol.ResponseCode]string{
 	protocol.RespSuccess:           "SEND_OK",
 	protocol.RespFlushDiskTimeout:  "FLUSH_DISK_TIMEOUT",
 	protocol.RespFlushSlaveTimeout: "FLUSH_SLAVE_TIMEOUT",
@@ -75,7 +75,7 @@ func (c *call) sendAsIs(to queue, group string, m *message) (*sent, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := sent{to: to, id: m.id(), status: sendStatuses[resp.Code]}
+	s := sent{to: to, id: m.id(), status: sendStatuses[resp.Status]}
 	return &s, s.Decode(resp.Fields)
 }
 

@@ -43,7 +43,7 @@ func (s *shop) ask(queue int32, cmd *protocol.Command) *protocol.Command {
 		if resp, err = s.client.Invoke(s.t.Context(), route.BrokerDatas[at].BrokerAddrs[0], cmd); err != nil {
 			s.t.Fatal(err)
 		}
-		if resp.Code != protocol.RespNotLeaderForQueue {
+		if resp.Status != protocol.RespNotLeaderForQueue {
 			return resp
 		}
 	}
@@ -61,8 +61,8 @@ func (s *shop) send(count int, last int64) {
 			resp := s.ask(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageHeader{
 				ProducerGroup: "P", Topic: "Static", DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, BornTimestamp: time.Now().UnixMilli(),
 			}})
-			if resp.Code != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
-				s.t.Fatalf("send to queue %d: %d %s", queue, resp.Code, resp.Remark)
+			if resp.Status != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
+				s.t.Fatalf("send to queue %d: %d %s", queue, resp.Status, resp.Remark)
 			}
 			s.sent[queue] = append(s.sent[queue], body)
 		}
@@ -79,7 +79,7 @@ func (s *shop) consume(group string, knows int) {
 	for queue := range int32(2) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
 		offset := int64(0)
-		if resp := s.ask(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Code == protocol.RespSuccess {
+		if resp := s.ask(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
 			f := protocol.FieldReader{Fields: resp.Fields}
 			offset = f.Int64("offset")
 		}
@@ -98,7 +98,7 @@ func (s *shop) consume(group string, knows int) {
 				})
 			}
 			if err != nil {
-				s.t.Fatalf("pull from %d: %d %s, %v", offset, resp.Code, resp.Remark, err)
+				s.t.Fatalf("pull from %d: %d %s, %v", offset, resp.Status, resp.Remark, err)
 			}
 			offset = h.NextBeginOffset
 		}

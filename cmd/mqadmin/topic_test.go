@@ -36,7 +36,7 @@ func TestTopics(t *testing.T) {
 // A topic may be in several clusters.
 func TestClustersOfTopic(t *testing.T) {
 	t.Parallel()
-	names := answering(t, map[int32]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
+	names := answering(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{Cluster: "west", BrokerName: "a"}, {Cluster: "east", BrokerName: "b"}, {Cluster: "west", BrokerName: "c"}},
 	}})
 	transcript(t, names, nil, []step{{"topicClusterList -t Orders", 0, exactly("east\nwest\n")}})

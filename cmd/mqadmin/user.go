@@ -123,7 +123,7 @@ func deleteUser(c *call) error {
 }
 
 // found asks a broker for what may not exist: then the answer is empty, and so is what is returned.
-func found[T any](c *call, addr string, code int32, f ...string) (v T, err error) {
+func found[T any](c *call, addr string, code protocol.RequestCode, f ...string) (v T, err error) {
 	resp, err := c.ask(addr, code, fields(f...), nil)
 	if err != nil || len(resp.Body) == 0 {
 		return v, err
@@ -226,7 +226,7 @@ func copyUser(c *call) error {
 }
 
 // grant returns a command that creates or updates an access control list.
-func grant(verb string, code int32) func(*call) error {
+func grant(verb string, code protocol.RequestCode) func(*call) error {
 	return func(c *call) error {
 		if err := c.words("a", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List", "All"); err != nil {
 			return err

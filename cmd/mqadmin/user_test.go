@@ -65,13 +65,13 @@ func keeper(t *testing.T) string {
 	var mu sync.Mutex
 	for _, kind := range []struct {
 		key                             string
-		create, update, drop, get, list int32
+		create, update, drop, get, list protocol.RequestCode
 	}{
 		{"username", protocol.CodeAuthCreateUser, protocol.CodeAuthUpdateUser, protocol.CodeAuthDeleteUser, protocol.CodeAuthGetUser, protocol.CodeAuthListUser},
 		{"subject", protocol.CodeAuthCreateACL, protocol.CodeAuthUpdateACL, protocol.CodeAuthDeleteACL, protocol.CodeAuthGetACL, protocol.CodeAuthListACL},
 	} {
 		kept := map[string][]byte{}
-		handle := func(code int32, answer func(key string, body []byte) []byte) {
+		handle := func(code protocol.RequestCode, answer func(key string, body []byte) []byte) {
 			s.Handle(code, func(r *remoting.Request) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -94,7 +94,7 @@ func keeper(t *testing.T) string {
 			return slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))
 		})
 	}
-	for _, code := range []int32{protocol.CodeUpdateAndCreateACLConfig, protocol.CodeDeleteACLConfig, protocol.CodeUpdateGlobalWhiteAddrsConfig} {
+	for _, code := range []protocol.RequestCode{protocol.CodeUpdateAndCreateACLConfig, protocol.CodeDeleteACLConfig, protocol.CodeUpdateGlobalWhiteAddrsConfig} {
 		s.Handle(code, func(r *remoting.Request) { r.Reply(r.Response()) })
 	}
 	addr, err := s.Listen("127.0.0.1:0")

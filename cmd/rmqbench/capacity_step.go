@@ -72,7 +72,7 @@ func (w *witness) look(ctx context.Context, cluster profiles.Cluster) {
 func clusterInfo(ctx context.Context, client *remoting.Client, nameServers []string) (info protocol.ClusterInfo) {
 	for _, ns := range nameServers {
 		answer, err := client.Invoke(ctx, ns, &protocol.Command{Code: protocol.CodeGetBrokerClusterInfo})
-		if err == nil && answer.Code == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &info) == nil {
+		if err == nil && answer.Status == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &info) == nil {
 			return info
 		}
 	}

@@ -52,7 +52,7 @@ var binaryHash = sync.OnceValue(func() string {
 })
 
 // settingsCodes ask a node of each role for its settings, all of them.
-var settingsCodes = map[string]int32{
+var settingsCodes = map[string]protocol.RequestCode{
 	profiles.RoleBroker:     protocol.CodeGetBrokerConfig,
 	profiles.RoleNameServer: protocol.CodeGetNamesrvConfig,
 	profiles.RoleController: protocol.CodeGetControllerConfig,

@@ -24,14 +24,14 @@ func TestContainer(t *testing.T) {
 	}
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
-	ask := func(addr string, code, want int32, fields ...protocol.Field) string {
+	ask := func(addr string, code protocol.RequestCode, want protocol.ResponseCode, fields ...protocol.Field) string {
 		t.Helper()
 		resp, err := client.Invoke(context.Background(), addr, &protocol.Command{Code: code, Fields: fields})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if resp.Code != want {
-			t.Errorf("request %d: code %d %s, want %d", code, resp.Code, resp.Remark, want)
+		if resp.Status != want {
+			t.Errorf("request %d: code %d %s, want %d", code, resp.Status, resp.Remark, want)
 		}
 		return resp.Remark + string(resp.Body)
 	}

@@ -31,14 +31,14 @@ const (
 )
 
 // bind adds the binding to the other fields of a request.
-func (w *signer) bind(code int32, fields Fields, now time.Time) Fields {
+func (w *signer) bind(code RequestCode, fields Fields, now time.Time) Fields {
 	fields = slices.DeleteFunc(fields, func(f Field) bool { return f.Key <= fieldBinding }) // a proxy signs the fields of its clients
 	w.sort(fields)
 	return append(fields, Field{fieldBinding, string(w.binding(code, now.Unix()))})
 }
 
 // binding returns the value of fieldBinding for w.sorted. It overwrites w.text.
-func (w *signer) binding(code int32, unix int64) []byte {
+func (w *signer) binding(code RequestCode, unix int64) []byte {
 	w.text = w.text[:0]
 	for _, f := range w.sorted {
 		if f.Key != fieldBinding {

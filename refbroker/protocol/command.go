@@ -84,7 +84,8 @@ func VersionName(version int32) string {
 
 // Command is a remoting command: a request or a response.
 type Command struct {
-	Code     int32
+	Code     RequestCode  // of a request; 0 in a response
+	Status   ResponseCode // of a response; the wire has one field for both codes
 	Language Language
 	Version  int32
 	Opaque   int32
@@ -98,6 +99,23 @@ type Command struct {
 
 // IsResponse reports whether c answers a request.
 func (c *Command) IsResponse() bool { return c.Flag&FlagResponse != 0 }
+
+// WireCode returns the code as it is encoded: Status for a response, Code for a request.
+func (c *Command) WireCode() int32 {
+	if c.IsResponse() {
+		return int32(c.Status)
+	}
+	return int32(c.Code)
+}
+
+// setWireCode sets Code or Status, depending on Flag.
+func (c *Command) setWireCode(code int32) {
+	if c.IsResponse() {
+		c.Status = ResponseCode(code)
+	} else {
+		c.Code = RequestCode(code)
+	}
+}
 
 // IsOneway reports whether the sender of c wants no response.
 func (c *Command) IsOneway() bool { return c.Flag&FlagOneway != 0 }
@@ -134,7 +152,7 @@ func (f *Fields) Set(key, value string) {
 // AnswersWithFields reports whether answers to requests with a code always have extFields, if
 // only an empty object, as RocketMQ's do. Some clients look for a field before they look at
 // the code of the answer, and fail without the object.
-func AnswersWithFields(code int32) bool {
+func AnswersWithFields(code RequestCode) bool {
 	switch code {
 	case CodeSendMessage, CodeSendMessageV2, CodeSendBatchMessage, CodePullMessage, CodeLitePullMessage,
 		CodeQueryMessage, CodeQueryConsumerOffset, CodeUpdateConsumerOffset, CodeSearchOffsetByTimestamp,

@@ -156,7 +156,7 @@ func TestBinaryHeaderBytes(t *testing.T) {
 func TestJSONHeaderIsStandard(t *testing.T) {
 	t.Parallel()
 	c := Command{
-		Code: 10, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 1, Remark: "a\"\x01\u2028\\<é\n",
+		Status: 10, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 1, Remark: "a\"\x01\u2028\\<é\n",
 		Header: &SendMessageResponse{MsgID: "M", QueueID: 3, QueueOffset: 9, TraceOn: true},
 	}
 	frame, err := AppendCommand(nil, &c, MaxFrame)
@@ -222,7 +222,7 @@ func TestAppendCommandRefusesLargeFrames(t *testing.T) {
 
 func TestPopCodesOfBinaryHeader(t *testing.T) {
 	t.Parallel()
-	for _, code := range []int32{CodePopMessage, CodeAckMessage, CodeBatchAckMessage, CodePeekMessage,
+	for _, code := range []RequestCode{CodePopMessage, CodeAckMessage, CodeBatchAckMessage, CodePeekMessage,
 		CodeChangeMessageInvisibleTime, CodeNotification, CodePollingInfo, CodePopRollback, CodeSendMessage, 3449, 3542} {
 		var c Command
 		frame, _ := AppendCommand(nil, &Command{Code: code, Encoding: Binary}, MaxFrame)
@@ -231,9 +231,9 @@ func TestPopCodesOfBinaryHeader(t *testing.T) {
 		}
 	}
 	var c Command
-	frame, _ := AppendCommand(nil, &Command{Code: 3442, Flag: FlagResponse, Encoding: Binary}, MaxFrame)
-	if err := DecodeCommand(frame[4:], &c); err != nil || c.Code != 3442 {
-		t.Errorf("response 3442 came back as %d, %v", c.Code, err)
+	frame, _ := AppendCommand(nil, &Command{Status: 3442, Flag: FlagResponse, Encoding: Binary}, MaxFrame)
+	if err := DecodeCommand(frame[4:], &c); err != nil || c.Status != 3442 {
+		t.Errorf("response 3442 came back as %d, %v", c.Status, err)
 	}
 }
 
@@ -276,7 +276,7 @@ func TestCommandRoundTrip(t *testing.T) {
 	text := rapid.String()
 	rapid.Check(t, func(t *rapid.T) {
 		c := Command{
-			Code: int32(rapid.Int16().Draw(t, "code")), Version: int32(rapid.Int16().Draw(t, "version")),
+			Status: ResponseCode(rapid.Int16().Draw(t, "code")), Version: int32(rapid.Int16().Draw(t, "version")),
 			Language: Language(rapid.IntRange(0, 13).Draw(t, "language")),
 			Opaque:   rapid.Int32().Draw(t, "opaque"), Flag: rapid.Int32().Draw(t, "flag") | FlagResponse,
 			Remark: text.Draw(t, "remark"), Encoding: Encoding(rapid.IntRange(0, 1).Draw(t, "encoding")),

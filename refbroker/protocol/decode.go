@@ -60,14 +60,12 @@ func decodeBinaryHeader(b []byte, c *Command) error {
 	if len(b) < binaryFixed {
 		return fmt.Errorf("%w: binary header of %d bytes", ErrBadFrame, len(b))
 	}
-	c.Code = int32(int16(binary.BigEndian.Uint16(b)))
 	c.Language = Language(b[2])
 	c.Version = int32(int16(binary.BigEndian.Uint16(b[3:])))
 	c.Opaque = int32(binary.BigEndian.Uint32(b[5:]))
 	c.Flag = int32(binary.BigEndian.Uint32(b[9:]))
-	if !c.IsResponse() {
-		c.Code = wideCode(c.Code)
-	}
+	c.setWireCode(int32(int16(binary.BigEndian.Uint16(b))))
+	c.Code = wideCode(c.Code)
 	remark := binary.BigEndian.Uint32(b[13:])
 	b = b[17:]
 	if uint64(remark) > uint64(len(b)-4) {
@@ -79,7 +77,7 @@ func decodeBinaryHeader(b []byte, c *Command) error {
 
 // wideCode restores the request codes of the POP family, which the binary header
 // truncates to 16 bits.
-func wideCode(code int32) int32 {
+func wideCode(code RequestCode) RequestCode {
 	const gap = 200050 - 3442
 	switch wide := code + gap; wide {
 	case CodePopMessage, CodeAckMessage, CodeBatchAckMessage, CodePeekMessage,
@@ -141,12 +139,12 @@ func alias(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) 
 // white space, unknown members skipped.
 func decodeJSONHeader(b []byte, c *Command) error {
 	s := scanner{b: b}
-	fields := false
+	code, fields := int32(0), false
 	c.Language = LanguageJava // if the header names none
 	err := s.object(func(key string) bool {
 		switch key {
 		case "code":
-			c.Code = s.int32()
+			code = s.int32()
 		case "language":
 			c.Language = parseLanguage(s.text())
 		case "version":
@@ -167,6 +165,7 @@ func decodeJSONHeader(b []byte, c *Command) error {
 	if err != nil {
 		return fmt.Errorf("%w: JSON header: %w", ErrBadFrame, err)
 	}
+	c.setWireCode(code)
 	if !fields {
 		c.Fields = nil
 	}

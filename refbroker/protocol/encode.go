@@ -64,7 +64,7 @@ func AppendHead(dst []byte, c *Command, bodyLen, limit int) ([]byte, error) {
 	header := len(dst) - start - prefixBytes
 	size := prefixBytes + header + bodyLen
 	if header > maxHeaderLen || size > limit {
-		return dst[:start], fmt.Errorf("encode command %d of %d bytes: %w", c.Code, size, ErrFrameTooLarge)
+		return dst[:start], fmt.Errorf("encode command %d of %d bytes: %w", c.WireCode(), size, ErrFrameTooLarge)
 	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(size-lengthBytes))
 	binary.BigEndian.PutUint32(dst[start+4:], uint32(c.Encoding)<<24|uint32(header))
@@ -73,7 +73,7 @@ func AppendHead(dst []byte, c *Command, bodyLen, limit int) ([]byte, error) {
 
 func appendJSONHeader(dst []byte, c *Command) []byte {
 	dst = append(dst, `{"code":`...)
-	dst = strconv.AppendInt(dst, int64(c.Code), 10)
+	dst = strconv.AppendInt(dst, int64(c.WireCode()), 10)
 	if c.Fields != nil || c.Header != nil {
 		dst = append(dst, `,"extFields":{`...)
 		dst = appendFields(dst, c)
@@ -95,7 +95,7 @@ func appendJSONHeader(dst []byte, c *Command) []byte {
 }
 
 func appendBinaryHeader(dst []byte, c *Command) []byte {
-	dst = binary.BigEndian.AppendUint16(dst, uint16(c.Code))
+	dst = binary.BigEndian.AppendUint16(dst, uint16(c.WireCode()))
 	dst = append(dst, byte(c.Language))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(c.Version))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(c.Opaque))

@@ -21,9 +21,9 @@ import (
 type golden struct {
 	File     string
 	From, To string
-	Kind     string // request, oneway or response
-	Request  int32  // code of the request, or of the one answered
-	Code     int32
+	Kind     string      // request, oneway or response
+	Request  RequestCode // code of the request, or of the one answered
+	Code     ResponseCode
 	Encoding string
 
 	frame []byte // whole, with its length
@@ -69,8 +69,8 @@ func TestGoldenFrames(t *testing.T) {
 			t.Errorf("%s: FrameSize %d, %v", g.name(), n, err)
 		}
 		c := g.command(t)
-		if c.Code != g.Code || c.IsResponse() != (g.Kind == "response") || c.IsOneway() != (g.Kind == "oneway") {
-			t.Errorf("%s: code %d, flag %d", g.name(), c.Code, c.Flag)
+		if c.WireCode() != int32(g.Code) || c.IsResponse() != (g.Kind == "response") || c.IsOneway() != (g.Kind == "oneway") {
+			t.Errorf("%s: code %d, flag %d", g.name(), c.Status, c.Flag)
 		}
 		again, err := AppendCommand(nil, c, MaxFrame)
 		if err != nil {
@@ -148,15 +148,15 @@ func TestGoldenHeaders(t *testing.T) {
 		var h typed
 		c := g.command(t)
 		switch {
-		case g.Kind == "response" && !slices.Contains([]int32{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
+		case g.Kind == "response" && !slices.Contains([]ResponseCode{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
 			continue
-		case slices.Contains([]int32{10, 310, 320, 324, 325}, g.Request) && g.Kind == "response":
+		case slices.Contains([]RequestCode{10, 310, 320, 324, 325}, g.Request) && g.Kind == "response":
 			h = new(SendMessageResponse)
-		case slices.Contains([]int32{10, 310, 320, 324, 325}, g.Request):
+		case slices.Contains([]RequestCode{10, 310, 320, 324, 325}, g.Request):
 			h = new(SendMessageHeader)
-		case slices.Contains([]int32{11, 361}, g.Request) && g.Kind == "response":
+		case slices.Contains([]RequestCode{11, 361}, g.Request) && g.Kind == "response":
 			h = new(PullMessageResponse)
-		case slices.Contains([]int32{11, 361}, g.Request):
+		case slices.Contains([]RequestCode{11, 361}, g.Request):
 			h = new(PullMessageHeader)
 		case g.Request == CodePopMessage && g.Kind == "request":
 			h = new(PopMessageHeader)
@@ -253,8 +253,8 @@ func TestGoldenMessages(t *testing.T) {
 }
 
 func holdsMessages(g *golden) bool {
-	answers := []int32{CodePullMessage, CodeLitePullMessage, CodeQueryMessage, CodeViewMessageByID, CodePopMessage}
-	requests := []int32{CodeCheckTransactionState, CodeConsumeMessageDirectly}
+	answers := []RequestCode{CodePullMessage, CodeLitePullMessage, CodeQueryMessage, CodeViewMessageByID, CodePopMessage}
+	requests := []RequestCode{CodeCheckTransactionState, CodeConsumeMessageDirectly}
 	if g.Kind == "response" {
 		return slices.Contains(answers, g.Request)
 	}
@@ -262,7 +262,7 @@ func holdsMessages(g *golden) bool {
 }
 
 // bodyTypes are the bodies by code: of requests, and of answers as the negative code.
-var bodyTypes = map[int32]any{
+var bodyTypes = map[RequestCode]any{
 	CodeUpdateAndCreateTopicList: TopicConfigList{}, CodeHeartBeat: HeartbeatData{},
 	CodeLockBatchMQ: LockBatchBody{}, CodeUnlockBatchMQ: LockBatchBody{}, CodeCheckClientConfig: CheckClientBody{},
 	CodeUpdateAndCreateSubscriptionGroup: SubscriptionGroupConfig{}, CodeResetConsumerClientOffset: ResetOffsetBody{},
@@ -293,12 +293,12 @@ var bodyTypes = map[int32]any{
 }
 
 // uncaptured are the bodies that did not occur in the captured session.
-var uncaptured = []int32{
+var uncaptured = []RequestCode{
 	CodeBatchAckMessage, -CodeGetSubscriptionGroupConfig,
 }
 
 // otherBodies are bodies of codes that are text, raw messages or binary.
-var otherBodies = []int32{
+var otherBodies = []RequestCode{
 	CodeSendMessage, CodeSendMessageV2, CodeSendBatchMessage, CodeSendReplyMessage, CodeSendReplyMessageV2,
 	CodePushReplyMessageToClient, CodeUpdateBrokerConfig, -CodeGetBrokerConfig, CodeUpdateNamesrvConfig,
 	-CodeGetNamesrvConfig, -CodeGetTimerCheckPoint, -CodeGetTimerMetrics, -CodeGetColdDataFlowCtrInfo, -CodeCleanUnusedTopic,
@@ -308,7 +308,7 @@ var otherBodies = []int32{
 // may change or be lost.
 func TestGoldenBodies(t *testing.T) {
 	t.Parallel()
-	seen := map[int32]bool{}
+	seen := map[RequestCode]bool{}
 	for _, g := range goldens(t) {
 		c := g.command(t)
 		code := g.Request
@@ -464,7 +464,7 @@ func TestGoldenCoverage(t *testing.T) {
 	t.Parallel()
 	have := map[string]bool{}
 	for _, g := range goldens(t) {
-		have[fmt.Sprint(g.From, " ", g.Kind, " ", g.Request, " ", g.Encoding)] = true
+		have[fmt.Sprint(g.From, " ", g.Kind, " ", int32(g.Request), " ", g.Encoding)] = true
 	}
 	want := []string{
 		"java client 4 request 10 json", "java client 4 request 10 rocketmq", "client-go request 10 json",

@@ -95,7 +95,7 @@ func TestSendForms(t *testing.T) {
 	other.Topic, other.ProducerGroup, other.Batch = "other", "other", false
 	v1, v2 := throughWire(t, fullSend.V1(), JSON), throughWire(t, &fullSend, JSON)
 	for _, tt := range []struct {
-		code   int32
+		code   RequestCode
 		fields Fields
 	}{
 		{CodeSendMessage, append(v1, throughWire(t, &other, JSON)...)}, {CodeSendReplyMessage, v1}, {CodeSendMessageV2, append(v2, throughWire(t, other.V1(), JSON)...)},
@@ -103,7 +103,7 @@ func TestSendForms(t *testing.T) {
 	} {
 		var got SendMessageHeader
 		if err := got.DecodeOf(tt.code, tt.fields); err != nil || got != fullSend {
-			t.Errorf("%s: %+v, %v", RequestName(tt.code), got, err)
+			t.Errorf("%s: %+v, %v", tt.code.Name(), got, err)
 		}
 	}
 }

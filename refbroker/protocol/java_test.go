@@ -168,7 +168,7 @@ func asJavaSees(c *protocol.Command) any {
 		}
 	}
 	return map[string]any{
-		"code": float64(c.Code), "language": c.Language.String(), "version": float64(c.Version), "opaque": float64(c.Opaque),
+		"code": float64(c.WireCode()), "language": c.Language.String(), "version": float64(c.Version), "opaque": float64(c.Opaque),
 		"flag": float64(c.Flag), "remark": c.Remark, "fields": fields, "body": base64.StdEncoding.EncodeToString(c.Body),
 	}
 }

@@ -82,7 +82,7 @@ func (h *SendMessageHeader) Decode(fields Fields) error { return h.decode(fields
 
 // DecodeOf is Decode for a request with any send code, which decides the form. It ignores
 // fields of the other form. So access control and the handler cannot see different topics.
-func (h *SendMessageHeader) DecodeOf(code int32, fields Fields) error {
+func (h *SendMessageHeader) DecodeOf(code RequestCode, fields Fields) error {
 	return h.decode(fields, code != CodeSendMessage && code != CodeSendReplyMessage)
 }
 

@@ -10,7 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-const codeBatched int32 = 11
+const codeBatched protocol.RequestCode = 11
 
 // putOff answers after its batch.
 type putOff struct {

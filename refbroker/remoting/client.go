@@ -63,7 +63,7 @@ func NewClient(opts ClientOptions) *Client {
 
 // Handle sets the handler for requests with a code that servers send to the client. Call
 // it before the client sends anything.
-func (cl *Client) Handle(code int32, h Handler, opts ...RouteOption) {
+func (cl *Client) Handle(code protocol.RequestCode, h Handler, opts ...RouteOption) {
 	cl.routes.handle(code, h, opts...)
 }
 

@@ -141,7 +141,7 @@ func TestRequestsTooLargeToDecodeAreRefused(t *testing.T) {
 	t.Parallel()
 	g, b := startWithBudget(t, nil)
 	resp, err := g.invoke(codeEcho, strings.Repeat("x", 300<<10))
-	if err != nil || resp.Code != protocol.RespSystemError || !strings.Contains(resp.Remark, "maxRequestMemoryBytes") {
+	if err != nil || resp.Status != protocol.RespSystemError || !strings.Contains(resp.Remark, "maxRequestMemoryBytes") {
 		t.Errorf("a body that may decode to more than the budget: %v, %.200v", err, resp)
 	}
 	g.mustEcho("the connection goes on")
@@ -149,7 +149,7 @@ func TestRequestsTooLargeToDecodeAreRefused(t *testing.T) {
 
 	g = start(t, ServerOptions{}, ClientOptions{}, nil)
 	resp, err = g.client.Invoke(t.Context(), g.addr, &protocol.Command{Code: codeEcho, Remark: strings.Repeat("x", maxRequestHeader)})
-	if err != nil || resp.Code != protocol.RespSystemError {
+	if err != nil || resp.Status != protocol.RespSystemError {
 		t.Errorf("a long header: %v, %.200v", err, resp)
 	}
 }

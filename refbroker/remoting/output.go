@@ -130,7 +130,7 @@ func (c *Conn) send(out *protocol.Command, body part) {
 	}
 	parts := len(o.parts)
 	if err := o.append(out, body); err != nil {
-		*out = protocol.Command{Code: protocol.RespSystemError, Remark: err.Error(), Opaque: out.Opaque, Flag: out.Flag,
+		*out = protocol.Command{Status: protocol.RespSystemError, Remark: err.Error(), Opaque: out.Opaque, Flag: out.Flag,
 			Language: out.Language, Version: out.Version, Encoding: out.Encoding}
 		o.append(out, part{}) //nolint:errcheck // a few bytes always fit
 	}

@@ -23,10 +23,10 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // Codes of the servers in these tests.
 const (
-	codeEcho   int32 = 1000 // answers with the request's body
-	codeLater  int32 = 1001 // is answered when the test says so
-	codePanics int32 = 1002
-	codeInline int32 = 10 // echo in the reader
+	codeEcho   protocol.RequestCode = 1000 // answers with the request's body
+	codeLater  protocol.RequestCode = 1001 // is answered when the test says so
+	codePanics protocol.RequestCode = 1002
+	codeInline protocol.RequestCode = 10 // echo in the reader
 )
 
 // rig is a server with handlers for the codes above, and a client.
@@ -70,7 +70,7 @@ func echo(r *Request) {
 	r.Reply(resp)
 }
 
-func (g *rig) invoke(code int32, body string) (*protocol.Command, error) {
+func (g *rig) invoke(code protocol.RequestCode, body string) (*protocol.Command, error) {
 	return g.client.Invoke(context.Background(), g.addr, &protocol.Command{Code: code, Body: []byte(body)})
 }
 
@@ -175,9 +175,9 @@ func TestBusy(t *testing.T) {
 		err := g.client.Go(g.addr, &protocol.Command{Code: 5}, func(resp *protocol.Command, err error) {
 			if err != nil {
 				t.Error(err)
-				resp = &protocol.Command{Code: -1}
+				resp = &protocol.Command{Status: -1}
 			}
-			codes <- &protocol.Command{Code: resp.Code, Remark: strings.Clone(resp.Remark)}
+			codes <- &protocol.Command{Status: resp.Status, Remark: strings.Clone(resp.Remark)}
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -192,13 +192,13 @@ func TestBusy(t *testing.T) {
 		t.Errorf("%s holds %d", pool.Name(), pool.Cap())
 	}
 	send()
-	if c := <-codes; c.Code != protocol.RespSystemBusy || !strings.HasPrefix(c.Remark, "[OVERLOAD]") {
-		t.Errorf("the fourth is answered %d %s", c.Code, c.Remark)
+	if c := <-codes; c.Status != protocol.RespSystemBusy || !strings.HasPrefix(c.Remark, "[OVERLOAD]") {
+		t.Errorf("the fourth is answered %d %s", c.Status, c.Remark)
 	}
 	close(leave)
 	for range 3 {
-		if c := <-codes; c.Code != 0 {
-			t.Errorf("one of the others is answered %d %s", c.Code, c.Remark)
+		if c := <-codes; c.Status != 0 {
+			t.Errorf("one of the others is answered %d %s", c.Status, c.Remark)
 		}
 	}
 	eventually(t, "the pool is idle", func() bool { return pool.Len() == 0 && pool.HeadWait() == 0 })
@@ -211,16 +211,16 @@ func TestMaxWait(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) { entered <- true; <-leave; echo(r) }, On(pool))
 	})
-	codes := make(chan int32, 10)
+	codes := make(chan protocol.ResponseCode, 10)
 	for i := range 3 {
 		err := g.client.Go(g.addr, &protocol.Command{Code: 5}, func(resp *protocol.Command, err error) {
 			if err != nil {
 				t.Error(err)
-				resp = &protocol.Command{Code: -1}
-			} else if resp.Code != 0 && !strings.HasPrefix(resp.Remark, "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: ") {
+				resp = &protocol.Command{Status: -1}
+			} else if resp.Status != 0 && !strings.HasPrefix(resp.Remark, "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: ") {
 				t.Errorf("remark %q", resp.Remark)
 			}
-			codes <- resp.Code
+			codes <- resp.Status
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -248,7 +248,7 @@ func TestOneway(t *testing.T) {
 	})
 	c := g.raw()
 	var all []byte
-	for i, code := range []int32{5, 6, 7, 4711, codePanics} {
+	for i, code := range []protocol.RequestCode{5, 6, 7, 4711, codePanics} {
 		all = append(all, frame(t, protocol.Command{Code: code, Opaque: int32(i), Flag: protocol.FlagOneway})...)
 	}
 	all = append(all, frame(t, protocol.Command{Code: codeInline, Opaque: 99})...)
@@ -271,11 +271,11 @@ func TestUnknownCodeAndPanic(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	resp, err := g.invoke(4711, "")
-	if err != nil || resp.Code != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
+	if err != nil || resp.Status != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
 		t.Errorf("%+v, %v", resp, err)
 	}
 	resp, err = g.invoke(codePanics, "")
-	if err != nil || resp.Code != protocol.RespSystemError {
+	if err != nil || resp.Status != protocol.RespSystemError {
 		t.Errorf("%+v, %v", resp, err)
 	}
 	g.mustEcho("alive")
@@ -456,7 +456,7 @@ func TestManyCallersOfOneConnection(t *testing.T) {
 			defer wg.Done()
 			for j := range 40 {
 				want := fmt.Sprint(i, j, strings.Repeat("x", i*j))
-				if resp, err := g.invoke([]int32{codeEcho, codeInline}[j%2], want); err != nil || string(resp.Body) != want {
+				if resp, err := g.invoke([]protocol.RequestCode{codeEcho, codeInline}[j%2], want); err != nil || string(resp.Body) != want {
 					t.Errorf("%d %d: %v", i, j, err)
 				}
 			}

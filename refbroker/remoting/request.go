@@ -66,9 +66,9 @@ func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release f
 }
 
 // Error answers r with an error code and a remark.
-func (r *Request) Error(code int32, remark string) {
+func (r *Request) Error(code protocol.ResponseCode, remark string) {
 	resp := r.Response()
-	resp.Code, resp.Remark = code, remark
+	resp.Status, resp.Remark = code, remark
 	r.Reply(resp)
 }
 
@@ -82,7 +82,7 @@ func (r *Request) Ignore() {
 func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 	claimed := r.claim()
 	if answered := r.Conn.routes.answered; answered != nil && claimed {
-		answered(r, resp.Code)
+		answered(r, resp.Status)
 	}
 	if !claimed || r.IsOneway() {
 		if release != nil {

@@ -34,16 +34,16 @@ const lowCodes = 512
 // routes finds the handler of a code. All handlers are set before the first request.
 type routes struct {
 	low      [lowCodes]*route
-	high     map[int32]*route
+	high     map[protocol.RequestCode]*route
 	fallback *route
 	pool     *Pool // of routes that name none
-	answered func(r *Request, code int32)
+	answered func(r *Request, code protocol.ResponseCode)
 	guard    func(*Request) error
 }
 
 func newRoutes(pool *Pool) *routes {
 	return &routes{
-		high:     map[int32]*route{},
+		high:     map[protocol.RequestCode]*route{},
 		fallback: &route{handler: notSupported, inline: true, recycled: true},
 		pool:     pool,
 	}
@@ -61,7 +61,7 @@ func (t *routes) newRoute(h Handler, opts []RouteOption) *route {
 	return r
 }
 
-func (t *routes) handle(code int32, h Handler, opts ...RouteOption) {
+func (t *routes) handle(code protocol.RequestCode, h Handler, opts ...RouteOption) {
 	r := t.newRoute(h, opts)
 	if code >= 0 && code < lowCodes {
 		t.low[code] = r
@@ -70,7 +70,7 @@ func (t *routes) handle(code int32, h Handler, opts ...RouteOption) {
 	}
 }
 
-func (t *routes) lookup(code int32) *route {
+func (t *routes) lookup(code protocol.RequestCode) *route {
 	var r *route
 	if code >= 0 && code < lowCodes {
 		r = t.low[code]

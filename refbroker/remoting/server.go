@@ -49,11 +49,13 @@ func NewServer(opts ServerOptions) *Server {
 }
 
 // Handles reports whether Handle set a handler for a code.
-func (s *Server) Handles(code int32) bool { return s.routes.lookup(code) != s.routes.fallback }
+func (s *Server) Handles(code protocol.RequestCode) bool {
+	return s.routes.lookup(code) != s.routes.fallback
+}
 
 // Handle sets the handler of a request code. Without an option it runs on the server's
 // own pool. Call it before Listen.
-func (s *Server) Handle(code int32, h Handler, opts ...RouteOption) {
+func (s *Server) Handle(code protocol.RequestCode, h Handler, opts ...RouteOption) {
 	s.routes.handle(code, h, opts...)
 }
 
@@ -76,7 +78,7 @@ func (s *Server) Guard(f func(*Request) error) { s.routes.guard = f }
 // OnAnswer calls f with every request and the code of its answer, before the answer is
 // sent. For one-way requests f gets the code too, although no answer is sent. Call
 // OnAnswer before Listen.
-func (s *Server) OnAnswer(f func(r *Request, code int32)) { s.routes.answered = f }
+func (s *Server) OnAnswer(f func(r *Request, code protocol.ResponseCode)) { s.routes.answered = f }
 
 // Listen starts to serve on addr, host:port. It returns the address; if the port was 0,
 // with the port that the system chose.

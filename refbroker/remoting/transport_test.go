@@ -97,7 +97,7 @@ func TestSegments(t *testing.T) {
 	}
 	free := func() { freed.Add(1) }
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		for code, opts := range map[int32][]RouteOption{5: nil, 6: {Inline()}} {
+		for code, opts := range map[protocol.RequestCode][]RouteOption{5: nil, 6: {Inline()}} {
 			g.server.Handle(code, func(r *Request) {
 				size := int(binary.BigEndian.Uint32(r.Body))
 				r.ReplySegments(&protocol.Command{Remark: "r"}, [][]byte{mapped[:size/3], nil, mapped[size/3 : size]}, free)
@@ -105,7 +105,7 @@ func TestSegments(t *testing.T) {
 		}
 	})
 	sizes := []int{0, 1, 100, copyBelow - 1, copyBelow, copyBelow + 1, 20000, len(mapped)}
-	for _, code := range []int32{5, 6} {
+	for _, code := range []protocol.RequestCode{5, 6} {
 		freed.Store(0)
 		done := make(chan bool, 1000)
 		for i := range 10 * len(sizes) {
@@ -140,8 +140,8 @@ func TestSegmentsTooLarge(t *testing.T) {
 		})
 		g.server.Handle(6, func(r *Request) { r.Reply(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}) })
 	})
-	for _, code := range []int32{5, 6} {
-		if resp, err := g.invoke(code, ""); err != nil || resp.Code != protocol.RespSystemError || !strings.Contains(resp.Remark, "frame too large") {
+	for _, code := range []protocol.RequestCode{5, 6} {
+		if resp, err := g.invoke(code, ""); err != nil || resp.Status != protocol.RespSystemError || !strings.Contains(resp.Remark, "frame too large") {
 			t.Errorf("code %d: %+v, %v", code, resp, err)
 		}
 	}
@@ -465,7 +465,7 @@ func TestIgnoredRequest(t *testing.T) {
 		g.server.Handle(6, (*Request).Ignore, Inline())
 	})
 	c := g.raw()
-	for i, code := range []int32{5, 6, codeInline} {
+	for i, code := range []protocol.RequestCode{5, 6, codeInline} {
 		if _, err := c.Write(frame(t, protocol.Command{Code: code, Opaque: int32(i)})); err != nil {
 			t.Fatal(err)
 		}

@@ -78,7 +78,7 @@ func (h History) Next(p *Part) *Part {
 // Pull is the answer to a pull from a part: the response code, and offsets that are either
 // those of the part or logical.
 type Pull struct {
-	Code           int32
+	Code           protocol.ResponseCode
 	Next, Min, Max int64
 }
 

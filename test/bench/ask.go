@@ -216,9 +216,9 @@ func pulls(topic string, queue int32, from, to int64, round bool) asking {
 			if err := answer.Decode(resp.Fields); err != nil {
 				return 0, fmt.Errorf("pull of queue %d: %w", queue, err)
 			}
-			if resp.Code != protocol.RespSuccess || answer.NextBeginOffset <= header.QueueOffset {
+			if resp.Status != protocol.RespSuccess || answer.NextBeginOffset <= header.QueueOffset {
 				return 0, fmt.Errorf("pull of queue %d from %d: the broker answered %d %s, next %d",
-					queue, header.QueueOffset, resp.Code, resp.Remark, answer.NextBeginOffset)
+					queue, header.QueueOffset, resp.Status, resp.Remark, answer.NextBeginOffset)
 			}
 			n := answer.NextBeginOffset - header.QueueOffset
 			if int64(len(resp.Body)) < n*backlogSize {
@@ -255,8 +255,8 @@ func lookUpLoop() asking {
 			return &cmd
 		},
 		take: func(resp *protocol.Command) (int64, error) {
-			if resp.Code != protocol.RespSuccess || len(resp.Body) < backlogSize {
-				return 0, fmt.Errorf("look-up of key %s: the broker answered %d %s with %d bytes", fields[1].Value, resp.Code, resp.Remark, len(resp.Body))
+			if resp.Status != protocol.RespSuccess || len(resp.Body) < backlogSize {
+				return 0, fmt.Errorf("look-up of key %s: the broker answered %d %s with %d bytes", fields[1].Value, resp.Status, resp.Remark, len(resp.Body))
 			}
 			return 1, nil
 		},

@@ -122,10 +122,10 @@ func (t *target) topic(ctx context.Context, name string, queues int) error {
 }
 
 // ask puts one question to the broker.
-func (t *target) ask(ctx context.Context, code int32, fields protocol.Fields) (*protocol.Command, error) {
+func (t *target) ask(ctx context.Context, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
 	resp, err := t.client.Invoke(ctx, t.broker.Address, &protocol.Command{Code: code, Fields: fields})
-	if err == nil && resp.Code != protocol.RespSuccess {
-		err = fmt.Errorf("request %d: the broker answered %d %s", code, resp.Code, resp.Remark)
+	if err == nil && resp.Status != protocol.RespSuccess {
+		err = fmt.Errorf("request %d: the broker answered %d %s", code, resp.Status, resp.Remark)
 	}
 	return resp, err
 }

@@ -39,13 +39,13 @@ func sender(name string) string {
 
 // golden describes one recorded frame; index.json lists them.
 type golden struct {
-	File     string `json:"file"`
-	From     string `json:"from"`
-	To       string `json:"to"`
-	Kind     string `json:"kind"`    // request, oneway or response
-	Request  int32  `json:"request"` // code of the request, or of the one answered
-	Code     int32  `json:"code"`
-	Encoding string `json:"encoding"`
+	File     string               `json:"file"`
+	From     string               `json:"from"`
+	To       string               `json:"to"`
+	Kind     string               `json:"kind"`    // request, oneway or response
+	Request  protocol.RequestCode `json:"request"` // code of the request, or of the one answered
+	Code     int32                `json:"code"`
+	Encoding string               `json:"encoding"`
 
 	frame []byte
 }
@@ -147,7 +147,7 @@ func (p *proxy) serve(l net.Listener) {
 			client.Close()
 			continue
 		}
-		c := &conversation{proxy: p, client: p.rec.getLabel(), asked: [2]map[int32]int32{{}, {}}}
+		c := &conversation{proxy: p, client: p.rec.getLabel(), asked: [2]map[int32]protocol.RequestCode{{}, {}}}
 		p.wg.Go(func() { c.pump(client, server, 0) })
 		p.wg.Go(func() { c.pump(server, client, 1) })
 	}
@@ -158,7 +158,7 @@ type conversation struct {
 	*proxy
 	client string
 	mu     sync.Mutex
-	asked  [2]map[int32]int32 // by direction of the request: opaque → code
+	asked  [2]map[int32]protocol.RequestCode // by direction of the request: opaque → code
 }
 
 // pump copies whole frames until either side is gone.
@@ -192,7 +192,7 @@ func (c *conversation) record(frame []byte, direction int) {
 	if err := protocol.DecodeCommand(bytes.Clone(frame[4:]), &cmd); err != nil {
 		fmt.Fprintln(os.Stderr, c.client, c.name, err)
 	}
-	g := golden{From: c.client, To: c.name, Kind: "request", Request: cmd.Code, Code: cmd.Code, Encoding: "json"}
+	g := golden{From: c.client, To: c.name, Kind: "request", Request: cmd.Code, Code: cmd.WireCode(), Encoding: "json"}
 	if binary.BigEndian.Uint32(frame[4:])>>24 == uint32(protocol.Binary) {
 		g.Encoding = "rocketmq"
 	}

@@ -45,10 +45,10 @@ func call(addr string, c *protocol.Command) (*protocol.Command, error) {
 // registered reports whether the name server knows the broker and its topics.
 func (s *session) registered() bool {
 	c, err := call(s.namesrv, request(protocol.CodeGetRouteInfoByTopic, protocol.Version, protocol.Fields{{Key: "topic", Value: "TBW102"}}))
-	return err == nil && c.Code == protocol.RespSuccess
+	return err == nil && c.Status == protocol.RespSuccess
 }
 
-func request(code, version int32, fields protocol.Fields) *protocol.Command {
+func request(code protocol.RequestCode, version int32, fields protocol.Fields) *protocol.Command {
 	return &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: version, Opaque: 1, Fields: fields}
 }
 

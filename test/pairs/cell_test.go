@@ -131,7 +131,7 @@ func (c *cell) startCluster() {
 }
 
 // command makes a request from keys and values.
-func command(code int32, body []byte, fields ...string) *protocol.Command {
+func command(code protocol.RequestCode, body []byte, fields ...string) *protocol.Command {
 	cmd := &protocol.Command{Code: code, Body: body}
 	for pair := range slices.Chunk(fields, 2) {
 		cmd.Fields.Set(pair[0], pair[1])
@@ -142,11 +142,11 @@ func command(code int32, body []byte, fields ...string) *protocol.Command {
 // invoke sends a request. A response other than success is a *protocol.Refusal.
 func (c *cell) invoke(from *remoting.Client, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	resp, err := from.Invoke(c.ctx, addr, cmd)
-	if err == nil && resp.Code != protocol.RespSuccess {
-		err = &protocol.Refusal{Code: resp.Code, Remark: resp.Remark}
+	if err == nil && resp.Status != protocol.RespSuccess {
+		err = &protocol.Refusal{Code: resp.Status, Remark: resp.Remark}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s to %s: %w", protocol.RequestName(cmd.Code), addr, err)
+		return nil, fmt.Errorf("%s to %s: %w", cmd.Code.Name(), addr, err)
 	}
 	return resp, nil
 }

@@ -189,7 +189,7 @@ func (c *cell) checkACL() {
 	if c.proxy {
 		addr = c.cluster.RemotingProxy()
 	}
-	for _, code := range []int32{protocol.CodePullMessage, protocol.CodePopMessage} {
+	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodePopMessage} {
 		_, err = c.invoke(from, addr, command(code, nil, "consumerGroup", consumerGroup, "topic", topic, "bname", brokerName))
 		c.wantRefusal("a read without the right Sub", err, protocol.RespNoPermission, "has no permission to access Group:"+consumerGroup)
 	}
@@ -198,7 +198,7 @@ func (c *cell) checkACL() {
 	}
 }
 
-func (c *cell) wantRefusal(what string, err error, code int32, remark string) {
+func (c *cell) wantRefusal(what string, err error, code protocol.ResponseCode, remark string) {
 	c.t.Helper()
 	if !protocol.Refused(err, code) || !strings.Contains(err.Error(), remark) {
 		c.t.Errorf("%s: error %v, want code %d with %q", what, err, code, remark)

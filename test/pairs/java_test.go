@@ -50,12 +50,12 @@ type agentCommand struct {
 
 // agentEvent is a delivery if Consumer is set, and otherwise the result of a command.
 type agentEvent struct {
-	ID       int64      `json:"id"`
-	Consumer int64      `json:"consumer"`
-	Delivery delivery   `json:"delivery"`
-	Sent     sendResult `json:"sent"`
-	Error    string     `json:"error"`
-	Code     int32      `json:"code"` // the broker's response code, if it caused the error
+	ID       int64                 `json:"id"`
+	Consumer int64                 `json:"consumer"`
+	Delivery delivery              `json:"delivery"`
+	Sent     sendResult            `json:"sent"`
+	Error    string                `json:"error"`
+	Code     protocol.ResponseCode `json:"code"` // the broker's response code, if it caused the error
 }
 
 // startAgent starts the JVM. It exits when its input ends, even if this process is killed.

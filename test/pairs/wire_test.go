@@ -81,8 +81,8 @@ func (p *wireProducer) send(ctx context.Context, m message) (sendResult, error) 
 		switch {
 		case r.Outcome == driver.Acked:
 			return sendResult{Offset: r.Offset}, nil
-		case r.Code != protocol.RespSuccess:
-			return sendResult{}, &protocol.Refusal{Code: r.Code, Remark: r.Remark}
+		case r.Code != 0:
+			return sendResult{}, &protocol.Refusal{Code: protocol.ResponseCode(r.Code), Remark: r.Remark}
 		}
 		return sendResult{}, fmt.Errorf("%v: %s", r.Outcome, r.Remark)
 	}

@@ -111,12 +111,12 @@ func (q *queue) answer(p *pulling) {
 	resp := &protocol.PullMessageResponse{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
 	if h.QueueOffset < 0 || h.QueueOffset > int64(len(q.slots)) {
 		resp.NextBeginOffset = min(max(0, h.QueueOffset), int64(len(q.slots)))
-		p.r.Reply(&protocol.Command{Code: protocol.RespPullOffsetMoved, Header: resp})
+		p.r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: resp})
 		return
 	}
 	body := q.read(h, &resp.NextBeginOffset)
 	if len(body) == 0 && h.SysFlag&protocol.PullSuspend == 0 && resp.NextBeginOffset > h.QueueOffset {
-		p.r.Reply(&protocol.Command{Code: protocol.RespPullRetryImmediately, Header: resp})
+		p.r.Reply(&protocol.Command{Status: protocol.RespPullRetryImmediately, Header: resp})
 		return
 	}
 	if len(body) > 0 {
@@ -166,7 +166,7 @@ func (q *queue) expire(now time.Time) {
 			left = append(left, p)
 			continue
 		}
-		p.r.Reply(&protocol.Command{Code: protocol.RespPullNotFound, Header: &protocol.PullMessageResponse{
+		p.r.Reply(&protocol.Command{Status: protocol.RespPullNotFound, Header: &protocol.PullMessageResponse{
 			NextBeginOffset: p.header.QueueOffset, MaxOffset: int64(len(q.slots)),
 		}})
 	}

@@ -56,7 +56,7 @@ func startTarget(f fault) (*target, error) {
 		locks: map[protocol.MessageQueue]string{}, swaps: map[string]*swapping{},
 	}
 	t.server = remoting.NewServer(remoting.ServerOptions{Log: slog.New(slog.DiscardHandler)})
-	for _, code := range []int32{protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
+	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 		t.server.Handle(code, t.send, remoting.Inline()) // in the order in which they come
 	}
 	for code, handle := range t.handlers() {
@@ -79,8 +79,8 @@ func (t *target) Close() {
 	t.loops.Wait()
 }
 
-func (t *target) handlers() map[int32]remoting.Handler {
-	return map[int32]remoting.Handler{
+func (t *target) handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeGetRouteInfoByTopic: t.route, protocol.CodeGetBrokerClusterInfo: t.cluster,
 		protocol.CodeGetBrokerRuntimeInfo: t.runtimeInfo,
 		protocol.CodePullMessage:          t.pull, protocol.CodeLitePullMessage: t.pull, protocol.CodeConsumerSendMsgBack: t.sendBack,

@@ -36,8 +36,8 @@ func (p *peer) ask(c *protocol.Command) *protocol.Command {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	if resp.Code != protocol.RespSuccess && resp.Code != protocol.RespPullNotFound {
-		p.t.Fatalf("code %d answered: %d %s", c.Code, resp.Code, resp.Remark)
+	if resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullNotFound {
+		p.t.Fatalf("code %d answered: %d %s", c.Code, resp.Status, resp.Remark)
 	}
 	return resp
 }

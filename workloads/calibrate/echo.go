@@ -94,7 +94,7 @@ func handleEcho(s *remoting.Server, address func() string) {
 		})})
 	})
 	s.Handle(protocol.CodeHeartBeat, func(r *remoting.Request) { r.Reply(&protocol.Command{}) })
-	for _, code := range []int32{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
+	for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
 			resp.Header = stored

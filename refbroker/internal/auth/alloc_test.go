@@ -19,7 +19,7 @@ func TestCheckAllocates(t *testing.T) {
 	} {
 		cmd, failed := signedBy("alice", c), error(nil)
 		if n := testing.AllocsPerRun(200, func() { failed = g.Check(t.Context(), cmd, here) }); n > 0 || failed != nil {
-			t.Errorf("%s: %v allocations, %v", protocol.RequestName(c.Code), n, failed)
+			t.Errorf("%s: %v allocations, %v", c.Code.Name(), n, failed)
 		}
 	}
 }

@@ -176,7 +176,7 @@ func (g *Gate) said(name string, from netip.Addr, err error) error {
 	return err
 }
 
-func has(list map[string]bool, code int32) bool {
+func has(list map[string]bool, code protocol.RequestCode) bool {
 	return len(list) > 0 && list[strconv.Itoa(int(code))]
 }
 

@@ -263,7 +263,7 @@ func TestGate(t *testing.T) {
 			got = err.Error()
 		}
 		if got != tt.want {
-			t.Errorf("%s %v: %q, want %q", protocol.RequestName(tt.cmd.Code), tt.cmd.Fields, got, tt.want)
+			t.Errorf("%s %v: %q, want %q", tt.cmd.Code.Name(), tt.cmd.Fields, got, tt.want)
 		}
 	}
 	if NewGate(&Settings{}, "C", nil, nil) != nil {
@@ -276,7 +276,7 @@ func TestNeeds(t *testing.T) {
 	t.Parallel()
 	body := func(v any) []byte { return protocol.Marshal(v) }
 	for _, tt := range []struct {
-		code   int32
+		code   protocol.RequestCode
 		fields protocol.Fields
 		body   []byte
 		want   string
@@ -330,7 +330,7 @@ func TestNeeds(t *testing.T) {
 			got = append(got, strings.Join(names, ",")+" "+needs[i].resource())
 		}
 		if all := strings.Join(got, "; "); all != tt.want || err != nil {
-			t.Errorf("%s %v needs %q, want %q, %v", protocol.RequestName(tt.code), tt.fields, all, tt.want, err)
+			t.Errorf("%s %v needs %q, want %q, %v", tt.code.Name(), tt.fields, all, tt.want, err)
 		}
 	}
 }

@@ -166,7 +166,7 @@ var (
 // DefaultAuthorizationContextBuilder. If the body names the resources, the request is in
 // bodyNeeds. All other requests are allowed to every known user. The last ones in the table
 // have no rule in Java.
-var requests = map[int32]asked{
+var requests = map[protocol.RequestCode]asked{
 	protocol.CodeSendMessage:                     {actPub, []field{ofTopic, lightV1}},
 	protocol.CodeSendMessageV2:                   {actPub, []field{{"b", topicKind, required}, lightV2}},
 	protocol.CodeSendBatchMessage:                {actPub, []field{{"b", topicKind, required}, lightV2}},

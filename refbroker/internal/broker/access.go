@@ -31,8 +31,8 @@ func newAccessControl(cfg *Config, log *slog.Logger) *accessControl {
 }
 
 // handlers are the requests about users and their rights, by code.
-func (a *accessControl) handlers() map[int32]remoting.Handler {
-	return map[int32]remoting.Handler{
+func (a *accessControl) handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeAuthCreateUser: a.createUser,
 		protocol.CodeAuthUpdateUser: a.updateUser,
 		protocol.CodeAuthDeleteUser: a.deleteUser,

@@ -39,11 +39,11 @@ func TestAccess(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, guarded)
 	root, alice := p.as("root"), p.as("alice")
-	refused := func(p *peer, code int32, want string) {
+	refused := func(p *peer, code protocol.ResponseCode, want string) {
 		t.Helper()
 		got := p.trySend(sendHeader("T", 0, ""), "m")
-		if got.Code != code || !strings.Contains(got.Remark, want) {
-			t.Errorf("code %d %s, want %d %s", got.Code, got.Remark, code, want)
+		if got.Status != code || !strings.Contains(got.Remark, want) {
+			t.Errorf("code %d %s, want %d %s", got.Status, got.Remark, code, want)
 		}
 	}
 	refused(p, protocol.RespNoPermission, "username cannot be null.")
@@ -70,15 +70,15 @@ func TestAccess(t *testing.T) {
 	}
 	const withheld = "User:alice has no permission to access Topic:Other from 127.0.0.1, no matched policies."
 	vip := fmt.Sprintf("127.0.0.1:%d", p.b.listen.Port()-2)
-	if a, err := p.c.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil || a.Code != protocol.RespNoPermission {
+	if a, err := p.c.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil || a.Status != protocol.RespNoPermission {
 		t.Errorf("the other port: %+v, %v", a, err)
 	}
 	for _, tt := range []struct {
 		by   *peer
-		code int32
+		code protocol.RequestCode
 		f    protocol.Fields
 		body any
-		want int32
+		want protocol.ResponseCode
 		said string
 	}{
 		{alice, protocol.CodeAuthGetUser, fields("username", "alice"), nil, 0, `{"userStatus":"enable","userType":"Normal","username":"alice"}`},
@@ -107,8 +107,8 @@ func TestAccess(t *testing.T) {
 		{root, protocol.CodeUpdateBrokerConfig, nil, []byte("authenticationEnabled=false\n"), protocol.RespInvalidParameter, "do not change at run time"},
 	} {
 		got := tt.by.call(tt.code, tt.f, tt.body)
-		if said := got.Remark + string(got.Body); got.Code != tt.want || !strings.Contains(said, tt.said) || tt.said == "" && said != "" {
-			t.Errorf("%s %v: code %d %s, want %d %s", protocol.RequestName(tt.code), tt.f, got.Code, said, tt.want, tt.said)
+		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) || tt.said == "" && said != "" {
+			t.Errorf("%s %v: code %d %s, want %d %s", tt.code.Name(), tt.f, got.Status, said, tt.want, tt.said)
 		}
 	}
 	refused(alice, protocol.RespNoPermission, "no matched policies.")
@@ -127,9 +127,9 @@ func TestUsersOfOpenBroker(t *testing.T) {
 	p := startPeer(t)
 	p.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
 	for _, by := range []*peer{p, p.as("node")} {
-		for _, code := range []int32{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
+		for _, code := range []protocol.RequestCode{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
 			if got := string(by.ok(code, fields("username", "alice"), nil).Body); !strings.Contains(got, `"password":"alice-secret"`) {
-				t.Errorf("%s: %s", protocol.RequestName(code), got)
+				t.Errorf("%s: %s", code.Name(), got)
 			}
 		}
 	}
@@ -145,9 +145,9 @@ func checkFree(t *testing.T, s *remoting.Server) {
 		"topicConfigList":[{"topicName":"T"}],"groupName":"g","groupConfigList":[{"groupName":"g"}]}`)
 	all := fields("topic", "T", "b", "T", "group", "g", "consumerGroup", "g")
 	var free []string
-	for code := range int32(300_000) {
+	for code := range protocol.RequestCode(300_000) {
 		if s.Handles(code) && gate.Check(t.Context(), &protocol.Command{Code: code, Fields: all, Body: body}, netip.Addr{}) == nil {
-			free = append(free, protocol.RequestName(code))
+			free = append(free, code.Name())
 		}
 	}
 	want := []string{
@@ -187,8 +187,8 @@ func TestQueryOfOthers(t *testing.T) {
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},
 	}}})
 	root.send("BB", 0, "m", props(protocol.PropKeys, "k"))
-	query := func(by *peer, topic string) int32 {
-		return by.call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Code
+	query := func(by *peer, topic string) protocol.ResponseCode {
+		return by.call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}
 	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
 	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {

@@ -102,7 +102,7 @@ func (c *sendCall) answer() {
 		out.MsgID = c.batchIDs()
 	}
 	resp := c.r.Response()
-	resp.Code, _ = storedCode(c.res.Status)
+	resp.Status, _ = storedCode(c.res.Status)
 	resp.Header = out
 	c.m.Body = nil
 	clear(c.batch)

@@ -67,8 +67,8 @@ func TestActingMaster(t *testing.T) {
 		return slices.ContainsFunc([]int32{0, 1, 2, 3}, func(q int32) bool { return other.b.store.MaxOffset("Only", q) == 1 })
 	})
 	eventually(t, "the half message on the other broker", func() bool { return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1 })
-	if resp := slave.trySend(sendHeader("T", 0, ""), "m"); resp.Code != protocol.RespServiceNotAvailable {
-		t.Errorf("a send to the acting slave: code %d %s", resp.Code, resp.Remark)
+	if resp := slave.trySend(sendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
+		t.Errorf("a send to the acting slave: code %d %s", resp.Status, resp.Remark)
 	}
 
 	if got := slave.pop("G", "T"); got.code != protocol.RespPollingTimeout {
@@ -98,7 +98,7 @@ func TestMasterLostByNames(t *testing.T) {
 	eventually(t, "the slave has it all", func() bool {
 		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.topics.get("T") != nil && slave.b.groups.get("reader") != nil
 	})
-	if resp, err := master.c.Invoke(t.Context(), names.Addr().String(), master.b.identified(protocol.CodeUnregisterBroker)); err != nil || resp.Code != protocol.RespSuccess {
+	if resp, err := master.c.Invoke(t.Context(), names.Addr().String(), master.b.identified(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
 	eventually(t, "the slave acts", func() bool { return slave.b.upstream.acts() })

@@ -9,8 +9,8 @@ import (
 )
 
 // adminHandlers are the requests of Java's default processor, by code.
-func (b *Broker) adminHandlers() map[int32]remoting.Handler {
-	all := map[int32]remoting.Handler{
+func (b *Broker) adminHandlers() map[protocol.RequestCode]remoting.Handler {
+	all := map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeUpdateAndCreateStaticTopic:  b.updateStaticTopic,
 		protocol.CodeUpdateBrokerConfig:          b.updateConfig,
 		protocol.CodeGetBrokerConfig:             b.showConfig,
@@ -53,8 +53,8 @@ type administration struct {
 }
 
 // handlers are these requests, by code.
-func (ad *administration) handlers() map[int32]remoting.Handler {
-	return map[int32]remoting.Handler{
+func (ad *administration) handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeUpdateAndCreateTopic:                 ad.updateTopic,
 		protocol.CodeUpdateAndCreateTopicList:             ad.updateTopicList,
 		protocol.CodeDeleteTopicInBroker:                  ad.deleteTopic,

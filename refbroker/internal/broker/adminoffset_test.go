@@ -42,8 +42,8 @@ func TestResetOffset(t *testing.T) {
 		p.held(2)
 		resp := reset(tc.kv...)
 		var body protocol.ResetOffsetBody
-		if err := protocol.Unmarshal(resp.Body, &body); err != nil || resp.Code != 0 {
-			t.Fatalf("%s: code %d %s, %v", tc.name, resp.Code, resp.Remark, err)
+		if err := protocol.Unmarshal(resp.Body, &body); err != nil || resp.Status != 0 {
+			t.Fatalf("%s: code %d %s, %v", tc.name, resp.Status, resp.Remark, err)
 		}
 		if got := body.OffsetTable[protocol.MessageQueue{Topic: "T", BrokerName: "broker-t", QueueID: 1}]; got != tc.want {
 			t.Errorf("%s: answer says %d, want %d", tc.name, got, tc.want)
@@ -62,15 +62,15 @@ func TestResetOffset(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		f    protocol.Fields
-		code int32
+		code protocol.ResponseCode
 	}{
 		"topic":  {fields("topic", "nowhere", "group", "g", "timestamp", "0"), 17},
 		"group":  {fields("topic", "T", "group", "nobody", "timestamp", "0"), 26},
 		"offset": {fields("topic", "T", "group", "g", "timestamp", "0", "queueId", "1", "offset", "9"), 1},
 		"time":   {fields("topic", "T", "group", "g"), 1},
 	} {
-		if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, tc.f, nil); resp.Code != tc.code {
-			t.Errorf("bad %s: code %d %s, want %d", name, resp.Code, resp.Remark, tc.code)
+		if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, tc.f, nil); resp.Status != tc.code {
+			t.Errorf("bad %s: code %d %s, want %d", name, resp.Status, resp.Remark, tc.code)
 		}
 	}
 }
@@ -83,8 +83,8 @@ func TestResetOnTheClientsSide(t *testing.T) {
 	p.pullAll("T", 0, 1)
 	p.b.groups.find("g")
 	f := fields("topic", "T", "group", "g", "timestamp", "-1", "isForce", "true")
-	if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Code != protocol.RespConsumerNotOnline {
-		t.Errorf("nobody online: code %d %s", resp.Code, resp.Remark)
+	if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Status != protocol.RespConsumerNotOnline {
+		t.Errorf("nobody online: code %d %s", resp.Status, resp.Remark)
 	}
 	told := make(chan string, 1)
 	c := p.member().c
@@ -153,7 +153,7 @@ func TestConsumeStats(t *testing.T) {
 	if s := span.ConsumeTimeSpanSet[0]; s.ConsumeTimeStamp != all[1].StoreTimestamp || s.MaxTimeStamp != all[4].StoreTimestamp || s.DelayTime < 0 {
 		t.Errorf("time span %+v", s)
 	}
-	for code, want := range map[int32]string{
+	for code, want := range map[protocol.RequestCode]string{
 		protocol.CodeQueryTopicConsumeByWho: `"g"`, protocol.CodeQueryTopicsByConsumer: `"T"`,
 		protocol.CodeQueryConsumeQueue: `"maxQueueIndex":5`, protocol.CodeQueryCorrectionOffset: `"0":2`,
 	} {
@@ -167,9 +167,9 @@ func TestConsumeStats(t *testing.T) {
 	if want := `"0":9223372036854775807`; !strings.Contains(string(correction.Body), want) {
 		t.Errorf("correction for a group that is behind: %s has no %s", correction.Body, want)
 	}
-	for _, code := range []int32{protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig} {
-		if resp := p.call(code, fields("topic", "nowhere", "group", "g"), nil); resp.Code != protocol.RespTopicNotExist {
-			t.Errorf("request %d for an unknown topic: code %d", code, resp.Code)
+	for _, code := range []protocol.RequestCode{protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig} {
+		if resp := p.call(code, fields("topic", "nowhere", "group", "g"), nil); resp.Status != protocol.RespTopicNotExist {
+			t.Errorf("request %d for an unknown topic: code %d", code, resp.Status)
 		}
 	}
 	for _, row := range []struct{ topic, queue, want string }{
@@ -177,8 +177,8 @@ func TestConsumeStats(t *testing.T) {
 		{"T", "1", "1@T is not exist!"}, // no message yet
 	} {
 		f := fields("topic", row.topic, "queueId", row.queue, "index", "0", "count", "3")
-		if resp := p.call(protocol.CodeQueryConsumeQueue, f, nil); resp.Code != protocol.RespSystemError || resp.Remark != row.want {
-			t.Errorf("queue %s of %s: code %d %q, want %q", row.queue, row.topic, resp.Code, resp.Remark, row.want)
+		if resp := p.call(protocol.CodeQueryConsumeQueue, f, nil); resp.Status != protocol.RespSystemError || resp.Remark != row.want {
+			t.Errorf("queue %s of %s: code %d %q, want %q", row.queue, row.topic, resp.Status, resp.Remark, row.want)
 		}
 	}
 	p.ok(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "copy", "topic", "T", "offline", "true"), nil)
@@ -249,8 +249,8 @@ func TestDeleteTopic(t *testing.T) {
 		t.Error("something of the topic is left")
 	}
 	for _, name := range []string{"", "TBW102", "rmq_sys_x"} {
-		if resp := p.call(protocol.CodeDeleteTopicInBroker, fields("topic", name), nil); resp.Code != protocol.RespInvalidParameter {
-			t.Errorf("delete %q: code %d", name, resp.Code)
+		if resp := p.call(protocol.CodeDeleteTopicInBroker, fields("topic", name), nil); resp.Status != protocol.RespInvalidParameter {
+			t.Errorf("delete %q: code %d", name, resp.Status)
 		}
 	}
 	p.send("T", 0, "again", "")
@@ -268,7 +268,7 @@ func TestTopicAttributes(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		change string
-		code   int32
+		code   protocol.ResponseCode
 		want   map[string]string
 	}{
 		{"-message.type", 1, nil}, // there is no topic yet
@@ -284,8 +284,8 @@ func TestTopicAttributes(t *testing.T) {
 		{"-message.type", 0, map[string]string{"cleanup.policy": "DELETE"}},
 	} {
 		resp := update(tc.change)
-		if resp.Code != tc.code {
-			t.Errorf("%s: code %d %s, want %d", tc.change, resp.Code, resp.Remark, tc.code)
+		if resp.Status != tc.code {
+			t.Errorf("%s: code %d %s, want %d", tc.change, resp.Status, resp.Remark, tc.code)
 		}
 		if tc.want != nil {
 			if diff := cmp.Diff(tc.want, p.b.topics.get("T").Attributes); diff != "" {
@@ -294,10 +294,10 @@ func TestTopicAttributes(t *testing.T) {
 		}
 	}
 	// As mqadmin updateTopicList sends them, the attributes of a list are changes too.
-	list := func(attributes string) int32 {
+	list := func(attributes string) protocol.ResponseCode {
 		body := `{"topicConfigList":[{"attributes":{` + attributes + `},"order":false,"perm":6,"readQueueNums":2,` +
 			`"topicFilterType":"SINGLE_TAG","topicName":"T","topicSysFlag":0,"writeQueueNums":2}]}`
-		return p.call(protocol.CodeUpdateAndCreateTopicList, nil, []byte(body)).Code
+		return p.call(protocol.CodeUpdateAndCreateTopicList, nil, []byte(body)).Status
 	}
 	if code := list(`"+message.type":"FIFO"`); code != 0 {
 		t.Errorf("list: code %d", code)
@@ -306,14 +306,14 @@ func TestTopicAttributes(t *testing.T) {
 	if diff := cmp.Diff(want, p.b.topics.get("T").Attributes); diff != "" {
 		t.Errorf("list: %s", diff)
 	}
-	for change, code := range map[string]int32{`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter} {
+	for change, code := range map[string]protocol.ResponseCode{`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter} {
 		if got := list(change); got != code {
 			t.Errorf("list with %s: code %d, want %d", change, got, code)
 		}
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("enableMixedMessageType=true\n"))
-	if resp := update("+message.type=MIXED"); resp.Code != 0 {
-		t.Errorf("enableMixedMessageType: code %d %s", resp.Code, resp.Remark)
+	if resp := update("+message.type=MIXED"); resp.Status != 0 {
+		t.Errorf("enableMixedMessageType: code %d %s", resp.Status, resp.Remark)
 	}
 }
 
@@ -337,10 +337,10 @@ func TestNotBuilt(t *testing.T) {
 		return `{"cgColdReadThreshold":3145728,"configTable":` + table + `,"globalAcc":0,"globalColdReadThreshold":104857600,"runtimeTable":{}}`
 	}
 	for _, row := range []struct {
-		code       int32
+		code       protocol.RequestCode
 		f          protocol.Fields
 		body       string
-		want       int32
+		want       protocol.ResponseCode
 		wantRemark string
 		wantBody   string
 	}{
@@ -359,8 +359,8 @@ func TestNotBuilt(t *testing.T) {
 		{code: protocol.CodeUpdateAndCreateTopic, f: topicFields("MULTI_TAG")},
 	} {
 		got := p.call(row.code, row.f, []byte(row.body))
-		if got.Code != row.want || !strings.Contains(got.Remark, row.wantRemark) || string(got.Body) != row.wantBody {
-			t.Errorf("%s: code %d %q %s, want %+v", protocol.RequestName(row.code), got.Code, got.Remark, got.Body, row)
+		if got.Status != row.want || !strings.Contains(got.Remark, row.wantRemark) || string(got.Body) != row.wantBody {
+			t.Errorf("%s: code %d %q %s, want %+v", row.code.Name(), got.Status, got.Remark, got.Body, row)
 		}
 	}
 }
@@ -373,11 +373,11 @@ func topicFields(filterType string) protocol.Fields {
 func TestGroupNames(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	for name, want := range map[string]int32{"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1} {
+	for name, want := range map[string]protocol.ResponseCode{"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1} {
 		c := protocol.NewSubscriptionGroupConfig(name)
 		resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &c)
-		if resp.Code != want || (p.b.groups.get(name) != nil) != (want == 0) {
-			t.Errorf("%q: code %d %s, want %d", name, resp.Code, resp.Remark, want)
+		if resp.Status != want || (p.b.groups.get(name) != nil) != (want == 0) {
+			t.Errorf("%q: code %d %s, want %d", name, resp.Status, resp.Remark, want)
 		}
 	}
 }
@@ -389,12 +389,12 @@ func TestGroupAttributes(t *testing.T) {
 	plain, odd := protocol.NewSubscriptionGroupConfig("plain"), protocol.NewSubscriptionGroupConfig("odd")
 	odd.Attributes["+a"] = "b"
 	list := protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{plain, odd}}
-	for code, body := range map[int32]any{
+	for code, body := range map[protocol.RequestCode]any{
 		protocol.CodeUpdateAndCreateSubscriptionGroup: &odd, protocol.CodeUpdateAndCreateSubscriptionGroupList: &list,
 	} {
 		resp := p.call(code, nil, body)
-		if resp.Code != protocol.RespSystemError || resp.Remark != "unsupported key: a" {
-			t.Errorf("%s: code %d %q", protocol.RequestName(code), resp.Code, resp.Remark)
+		if resp.Status != protocol.RespSystemError || resp.Remark != "unsupported key: a" {
+			t.Errorf("%s: code %d %q", code.Name(), resp.Status, resp.Remark)
 		}
 	}
 	if p.b.groups.get("odd") != nil || p.b.groups.get("plain") != nil {
@@ -435,8 +435,8 @@ func TestRelay(t *testing.T) {
 		t.Errorf("status %s, want %s", resp.Body, want)
 	}
 	resp = p.call(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "b"), nil)
-	if resp.Code != 1 || resp.Remark != "The Consumer <g> <b> not online" {
-		t.Errorf("offline consumer: code %d %s", resp.Code, resp.Remark)
+	if resp.Status != 1 || resp.Remark != "The Consumer <g> <b> not online" {
+		t.Errorf("offline consumer: code %d %s", resp.Status, resp.Remark)
 	}
 }
 
@@ -453,8 +453,8 @@ func TestConnections(t *testing.T) {
 		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" || body.ConsumeType != consumePassively {
 		t.Errorf("%+v", body)
 	}
-	if resp := p.call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Code != protocol.RespConsumerNotOnline {
-		t.Errorf("nobody: code %d", resp.Code)
+	if resp := p.call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Status != protocol.RespConsumerNotOnline {
+		t.Errorf("nobody: code %d", resp.Status)
 	}
 	p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	if got := string(p.ok(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"), nil).Body); !strings.Contains(got, `"clientId":"p"`) {
@@ -517,10 +517,10 @@ func TestDays(t *testing.T) {
 func TestMostQueues(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	for n, want := range map[string]int32{"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter} {
+	for n, want := range map[string]protocol.ResponseCode{"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter} {
 		f := fields("topic", "Wide", "defaultTopic", "TBW102", "readQueueNums", n, "writeQueueNums", n, "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")
-		if resp := p.call(protocol.CodeUpdateAndCreateTopic, f, nil); resp.Code != want {
-			t.Errorf("%s queues: code %d %s, want %d", n, resp.Code, resp.Remark, want)
+		if resp := p.call(protocol.CodeUpdateAndCreateTopic, f, nil); resp.Status != want {
+			t.Errorf("%s queues: code %d %s, want %d", n, resp.Status, resp.Remark, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ type caller struct{ *remoting.Client }
 const askTimeout = 3 * time.Second
 
 // ask sends a request and decodes the body of the answer into body, unless that is nil.
-func (c caller) ask(ctx context.Context, addr string, code int32, fields protocol.Fields, body any) error {
+func (c caller) ask(ctx context.Context, addr string, code protocol.RequestCode, fields protocol.Fields, body any) error {
 	resp, err := c.call(ctx, addr, &protocol.Command{Code: code, Fields: fields})
 	if err != nil || body == nil {
 		return err

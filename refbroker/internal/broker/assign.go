@@ -363,7 +363,7 @@ func (t *routes) fetch(ctx context.Context, topic string) (*protocol.TopicRouteD
 		if err != nil {
 			continue
 		}
-		if resp.Code == protocol.RespTopicNotExist {
+		if resp.Status == protocol.RespTopicNotExist {
 			return nil, nil
 		}
 		var route protocol.TopicRouteData

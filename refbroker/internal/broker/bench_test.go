@@ -62,7 +62,7 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 			h := sendHeader("Bench", int32(i%4), "")
 			cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: h, Body: body}
 			done := func(resp *protocol.Command, err error) {
-				if err != nil || resp.Code != 0 {
+				if err != nil || resp.Status != 0 {
 					b.Error(err, resp)
 				}
 				<-slots
@@ -104,7 +104,7 @@ func BenchmarkPull(b *testing.B) {
 	benchSend(b, br.Addr(), []*remoting.Client{c}, 16, held, make([]byte, 1024))
 	done := make(chan int, 1)
 	callback := func(resp *protocol.Command, err error) {
-		if err != nil || resp.Code != 0 {
+		if err != nil || resp.Status != 0 {
 			b.Error(err, resp)
 		}
 		done <- len(resp.Body)
@@ -144,8 +144,8 @@ func BenchmarkPop(b *testing.B) {
 	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: popFields("g", "Bench", "pollTime", "10000")}
 	acks := make(chan error, 32)
 	acked := func(resp *protocol.Command, err error) {
-		if err == nil && resp.Code != 0 {
-			err = fmt.Errorf("code %d: %s", resp.Code, resp.Remark)
+		if err == nil && resp.Status != 0 {
+			err = fmt.Errorf("code %d: %s", resp.Status, resp.Remark)
 		}
 		acks <- err
 	}
@@ -157,7 +157,7 @@ func BenchmarkPop(b *testing.B) {
 		if err == nil {
 			err = h.Decode(resp.Fields)
 		}
-		if err != nil || resp.Code != 0 {
+		if err != nil || resp.Status != 0 {
 			b.Fatal(err, resp)
 		}
 		before := n

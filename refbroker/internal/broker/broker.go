@@ -410,7 +410,7 @@ func (b *Broker) serve() {
 // route sets the handlers of the requests that both ports serve.
 func (b *Broker) route(s *remoting.Server) {
 	p := &b.pools
-	for code, h := range map[int32]remoting.Handler{
+	for code, h := range map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeSendMessage: b.send, protocol.CodeSendMessageV2: b.send, protocol.CodeSendBatchMessage: b.send,
 		protocol.CodeAckMessage: b.popping.ackHandler((*ackCall).ackMessage), protocol.CodeBatchAckMessage: b.popping.ackHandler((*ackCall).ackBatch),
 		protocol.CodeChangeMessageInvisibleTime: b.popping.ackHandler((*ackCall).changeInvisible),
@@ -418,7 +418,7 @@ func (b *Broker) route(s *remoting.Server) {
 	} {
 		s.Handle(code, h, remoting.Inline())
 	}
-	for pool, handlers := range map[*remoting.Pool]map[int32]remoting.Handler{
+	for pool, handlers := range map[*remoting.Pool]map[protocol.RequestCode]remoting.Handler{
 		p.send: {protocol.CodeConsumerSendMsgBack: b.sendBack, protocol.CodeRecallMessage: b.recall},
 		p.consumers: {
 			protocol.CodeGetConsumerListByGroup: b.membership.consumerList,

@@ -124,7 +124,7 @@ func fields(kv ...string) protocol.Fields {
 }
 
 // call sends a request on the client's connection and returns the answer.
-func (p *peer) call(code int32, f protocol.Fields, body any) *protocol.Command {
+func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
 	p.t.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
 	switch v := body.(type) {
@@ -147,11 +147,11 @@ func (p *peer) invoke(cmd *protocol.Command) *protocol.Command {
 }
 
 // ok is call for requests that must succeed.
-func (p *peer) ok(code int32, f protocol.Fields, body any) *protocol.Command {
+func (p *peer) ok(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
 	p.t.Helper()
 	resp := p.call(code, f, body)
-	if resp.Code != protocol.RespSuccess {
-		p.t.Fatalf("request %d: code %d, %s", code, resp.Code, resp.Remark)
+	if resp.Status != protocol.RespSuccess {
+		p.t.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
 	}
 	return resp
 }
@@ -176,8 +176,8 @@ func (p *peer) trySend(h *protocol.SendMessageHeader, body string) *protocol.Com
 func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponse {
 	p.t.Helper()
 	resp := p.trySend(sendHeader(topic, queue, props), body)
-	if resp.Code != protocol.RespSuccess {
-		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Code, resp.Remark)
+	if resp.Status != protocol.RespSuccess {
+		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
 	eventually(p.t, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponse
@@ -202,7 +202,7 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 
 // pulled is the answer to a pull.
 type pulled struct {
-	code     int32
+	code     protocol.ResponseCode
 	remark   string
 	h        protocol.PullMessageResponse
 	messages []protocol.Message
@@ -218,7 +218,7 @@ func (m *pulled) bodies() []string {
 
 func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
 	t.Helper()
-	p := &pulled{code: resp.Code, remark: resp.Remark}
+	p := &pulled{code: resp.Status, remark: resp.Remark}
 	p.h.Decode(resp.Fields) //nolint:errcheck // errors have no header
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		p.messages = append(p.messages, *m)
@@ -448,8 +448,8 @@ func TestPorts(t *testing.T) {
 	p.send("T", 0, "m", "")
 	vip := "127.0.0.1:" + strconv.Itoa(int(p.b.listen.Port())-2)
 	for _, tc := range []struct {
-		code int32
-		want int32
+		code protocol.RequestCode
+		want protocol.ResponseCode
 	}{
 		{protocol.CodeGetMaxOffset, protocol.RespSuccess},
 		{protocol.CodePullMessage, protocol.RespRequestCodeNotSupported},
@@ -461,8 +461,8 @@ func TestPorts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if resp.Code != tc.want {
-			t.Errorf("code %d on the VIP port: %d %s, want %d", tc.code, resp.Code, resp.Remark, tc.want)
+		if resp.Status != tc.want {
+			t.Errorf("code %d on the VIP port: %d %s, want %d", tc.code, resp.Status, resp.Remark, tc.want)
 		}
 	}
 }

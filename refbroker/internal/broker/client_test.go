@@ -45,7 +45,7 @@ func (m *member) told(t *testing.T, group string) {
 func (p *peer) consumers(group string) []string {
 	p.t.Helper()
 	resp := p.call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", group), nil)
-	if resp.Code != 0 {
+	if resp.Status != 0 {
 		return nil
 	}
 	var list protocol.ConsumerList
@@ -87,11 +87,11 @@ func TestMembership(t *testing.T) {
 	eventually(t, "b gone", func() bool { return slices.Equal(p.consumers("g"), []string{"a"}) })
 
 	cmd := &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("clientID", "a", "consumerGroup", "g")}
-	if resp, err := a.c.Invoke(t.Context(), p.b.Addr(), cmd); err != nil || resp.Code != 0 {
+	if resp, err := a.c.Invoke(t.Context(), p.b.Addr(), cmd); err != nil || resp.Status != 0 {
 		t.Fatal(resp, err)
 	}
-	if resp := p.call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", "g"), nil); resp.Code != 1 {
-		t.Errorf("list of an empty group: code %d", resp.Code)
+	if resp := p.call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", "g"), nil); resp.Status != 1 {
+		t.Errorf("list of an empty group: code %d", resp.Status)
 	}
 	select {
 	case <-a.changed:
@@ -280,7 +280,7 @@ func TestLockRequests(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	queues := []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1}}
-	lock := func(code int32, client string) []protocol.MessageQueue {
+	lock := func(code protocol.RequestCode, client string) []protocol.MessageQueue {
 		resp := p.ok(code, nil, &protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, MQSet: queues})
 		var result protocol.LockBatchResult
 		if len(resp.Body) > 0 {
@@ -310,7 +310,7 @@ func TestStrictLocks(t *testing.T) {
 	master := startPeer(t, of(names, strict))
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); strict(c) }))
 	eventually(t, "the name server to know both", func() bool { return len(master.b.upstream.others(t.Context())) == 1 })
-	ask := func(p *peer, code int32, client string, alone bool) int {
+	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
 		body := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t"}}}
 		if resp := p.ok(code, nil, &body); len(resp.Body) > 0 {
@@ -395,8 +395,8 @@ func TestQueryAssignment(t *testing.T) {
 		t.Errorf("pop: %s", got)
 	}
 	resp := p.call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: modePop})
-	if resp.Code != protocol.RespNoPermission {
-		t.Errorf("retry topic: code %d", resp.Code)
+	if resp.Status != protocol.RespNoPermission {
+		t.Errorf("retry topic: code %d", resp.Status)
 	}
 	p.send("U", 0, "m", "")
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("namesrvAddr=127.0.0.1:1\n")) // where nobody listens, and no test can

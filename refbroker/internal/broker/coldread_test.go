@@ -23,7 +23,7 @@ func TestColdReads(t *testing.T) {
 		p.send("T", 0, "m", "")
 	}
 	p.beat(p.c, "c", "pushed", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
-	pull := func(group string, code int32, messages int) {
+	pull := func(group string, code protocol.ResponseCode, messages int) {
 		t.Helper()
 		if got := p.pull(pullHeader(group, "T", 0, 0, 0, "*")); got.code != code || len(got.messages) != messages {
 			t.Errorf("%s: code %d %s, %d messages; want %d, %d", group, got.code, got.remark, len(got.messages), code, messages)

@@ -29,7 +29,7 @@ func (b *Broker) olderMessages(topic string, queue int32, offset int64) (records
 	if err != nil {
 		return nil, 0, err
 	}
-	switch resp.Code {
+	switch resp.Status {
 	case protocol.RespSuccess, protocol.RespPullRetryImmediately, protocol.RespPullNotFound, protocol.RespPullOffsetMoved:
 		return olderIn(resp, offset)
 	}

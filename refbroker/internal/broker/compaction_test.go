@@ -51,7 +51,7 @@ func TestCompactedTopic(t *testing.T) {
 func TestOlderIn(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
-		code             int32
+		code             protocol.ResponseCode
 		next, most, want int64
 	}{
 		{protocol.RespPullNotFound, 7, 7, store.Everything},
@@ -59,7 +59,7 @@ func TestOlderIn(t *testing.T) {
 		{protocol.RespPullOffsetMoved, 8, 9, 8},
 		{protocol.RespPullOffsetMoved, 0, 0, store.Everything},
 	} {
-		resp := &protocol.Command{Code: row.code, Fields: fields("suggestWhichBrokerId", "0", "minOffset", "0",
+		resp := &protocol.Command{Status: row.code, Fields: fields("suggestWhichBrokerId", "0", "minOffset", "0",
 			"nextBeginOffset", number(row.next), "maxOffset", number(row.most))}
 		if _, next, err := olderIn(resp, 7); next != row.want || err != nil {
 			t.Errorf("%+v: goes on at %d, %v", row, next, err)

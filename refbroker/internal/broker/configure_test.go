@@ -34,8 +34,8 @@ func TestRefusedSettings(t *testing.T) {
 		{"timerFlushIntervalMs=0", "timerFlushIntervalMs is 0, want at least 1"},
 	} {
 		resp := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("traceOn=false\n"+tc.setting+"\n"))
-		if resp.Code != protocol.RespInvalidParameter || !strings.Contains(resp.Remark, tc.remark) {
-			t.Errorf("%s: code %d %s", tc.setting, resp.Code, resp.Remark)
+		if resp.Status != protocol.RespInvalidParameter || !strings.Contains(resp.Remark, tc.remark) {
+			t.Errorf("%s: code %d %s", tc.setting, resp.Status, resp.Remark)
 		}
 	}
 	if _, err := os.Stat(path); !os.IsNotExist(err) || !p.b.config().TraceOn {

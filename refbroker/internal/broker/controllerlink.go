@@ -94,7 +94,7 @@ var errWidened = errors.New("the controllers behind this address are asked at th
 // askMetadata asks a controller who leads, and who else there is.
 func askMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.ControllerMetadata, err error) {
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
-	if err == nil && resp.Code == protocol.RespSuccess {
+	if err == nil && resp.Status == protocol.RespSuccess {
 		err = protocol.DecodeHeader(resp.Fields, &m)
 	}
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // copied is a table that slaves copy from their master.
 type copied struct {
 	what string
-	code int32
+	code protocol.RequestCode
 	take func(body []byte) error
 }
 

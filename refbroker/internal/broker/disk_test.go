@@ -59,13 +59,13 @@ func TestFullDiskRemark(t *testing.T) {
 	t.Parallel()
 	p, fsys := startUsed(t)
 	send := func() *protocol.Command { return p.trySend(sendHeader("T", 0, ""), "x") }
-	until := func(code int32) *protocol.Command {
+	until := func(code protocol.ResponseCode) *protocol.Command {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-			if resp := send(); resp.Code == code {
+			if resp := send(); resp.Status == code {
 				return resp
 			} else if time.Now().After(deadline) {
-				t.Fatalf("code %d, %s", resp.Code, resp.Remark)
+				t.Fatalf("code %d, %s", resp.Status, resp.Remark)
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func TestBusyDisk(t *testing.T) {
 	defer other.Close()
 	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("hangs")}
 	err := other.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
-		if err != nil || resp.Code != 0 {
+		if err != nil || resp.Status != 0 {
 			hung <- fmt.Sprint(err, resp)
 		}
 		close(hung)
@@ -61,12 +61,12 @@ func TestBusyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.Busy)
-	if resp := p.trySend(sendHeader("T", 0, ""), "refused"); resp.Code != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
-		t.Errorf("code %d %q", resp.Code, resp.Remark)
+	if resp := p.trySend(sendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
+		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	back := fields("group", "g", "offset", "0", "delayLevel", "0")
-	if resp := p.call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Code != 2 || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
-		t.Errorf("sent back: code %d %q", resp.Code, resp.Remark)
+	if resp := p.call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
+		t.Errorf("sent back: code %d %q", resp.Status, resp.Remark)
 	}
 	hold.Store(false)
 	close(release)
@@ -100,7 +100,7 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	cmd := &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0")}
-	if resp, err := p.c.Invoke(ctx, p.b.Addr(), cmd); err != nil || resp.Code != protocol.RespSuccess {
+	if resp, err := p.c.Invoke(ctx, p.b.Addr(), cmd); err != nil || resp.Status != protocol.RespSuccess {
 		t.Error(resp, err)
 	}
 }
@@ -133,7 +133,7 @@ func TestFlowControl(t *testing.T) {
 			}
 			p, hold, release := startHanging(t, cfg)
 			if tc.busy {
-				eventually(t, "the first message", func() bool { return p.trySend(sendHeader("T", 0, ""), "first").Code == protocol.RespSuccess })
+				eventually(t, "the first message", func() bool { return p.trySend(sendHeader("T", 0, ""), "first").Status == protocol.RespSuccess })
 				hold.Store(true)
 				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("hangs")}
 				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may refuse the first ones
@@ -179,15 +179,15 @@ func TestPoolOfBuffersEmpty(t *testing.T) {
 		t.Errorf("remainHowManyDataToCommit is %q of an empty log", got)
 	}
 	resp := &protocol.Command{}
-	for i := 0; i < 200 && resp.Code == 0; i++ {
+	for i := 0; i < 200 && resp.Status == 0; i++ {
 		resp = p.trySend(sendHeader("T", 0, ""), strings.Repeat("x", 1000))
 	}
 	left("0")
 	if got := p.runtimeInfo()["remainHowManyDataToCommit"]; !strings.HasSuffix(got, " KiB") {
 		t.Errorf("remainHowManyDataToCommit is %q", got)
 	}
-	if resp.Code != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
-		t.Errorf("code %d %q", resp.Code, resp.Remark)
+	if resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
+		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 }
 

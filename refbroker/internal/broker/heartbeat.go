@@ -47,7 +47,7 @@ func (m *membership) heartbeat(r *remoting.Request) {
 	}
 	resp := r.Response()
 	if refusal != "" {
-		resp.Code, resp.Remark = protocol.RespSystemError, refusal
+		resp.Status, resp.Remark = protocol.RespSystemError, refusal
 	}
 	resp.Fields = protocol.Fields{
 		{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"},

@@ -8,7 +8,7 @@ import (
 
 // putInner appends a batch as one record, which consumers unpack (Java's inner batch). The
 // topic has queue.type=BatchCQ. The store adds INNER_BASE.
-func (c *sendCall) putInner(queue int32) (int32, string) {
+func (c *sendCall) putInner(queue int32) (protocol.ResponseCode, string) {
 	cfg := c.b.config()
 	count, err := protocol.BatchCount(c.r.Body)
 	if err != nil || count == 0 {

@@ -26,8 +26,8 @@ func TestInnerBatch(t *testing.T) {
 		}
 		resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 		var out protocol.SendMessageResponse
-		if err := out.Decode(resp.Fields); resp.Code != protocol.RespSuccess || err != nil {
-			t.Fatalf("code %d %s, %v", resp.Code, resp.Remark, err)
+		if err := out.Decode(resp.Fields); resp.Status != protocol.RespSuccess || err != nil {
+			t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 		}
 		return out
 	}
@@ -50,7 +50,7 @@ func TestInnerBatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := protocol.DecodeMessage(resp.Body, &m); err != nil {
-			t.Fatalf("pull from %d: code %d %s, %v", offset, resp.Code, resp.Remark, err)
+			t.Fatalf("pull from %d: code %d %s, %v", offset, resp.Status, resp.Remark, err)
 		}
 		return out, m
 	}
@@ -75,7 +75,7 @@ func TestInnerBatch(t *testing.T) {
 		t.Errorf("its body holds %d messages, %v", n, err)
 	}
 	refused := p.trySend(sendHeader("B", 0, props("INNER_NUM", "2")), "b")
-	if refused.Code != protocol.RespMessageIllegal {
-		t.Errorf("a single message that claims to be two: code %d", refused.Code)
+	if refused.Status != protocol.RespMessageIllegal {
+		t.Errorf("a single message that claims to be two: code %d", refused.Status)
 	}
 }

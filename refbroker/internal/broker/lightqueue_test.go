@@ -15,8 +15,8 @@ import (
 func TestLightQueueOffsets(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	commit := func(p *peer, group, topic, offset string) int32 {
-		return p.call(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Code
+	commit := func(p *peer, group, topic, offset string) protocol.ResponseCode {
+		return p.call(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Status
 	}
 	p := startWith(t, cfg)
 	p.send("T", 0, "x", "")
@@ -34,8 +34,8 @@ func TestLightQueueOffsets(t *testing.T) {
 			t.Errorf("commit %v: code %d", c, code)
 		}
 	}
-	if resp := p.trySend(sendHeader("%LMQ%a/b", 0, ""), "x"); resp.Code != protocol.RespInvalidParameter {
-		t.Errorf("send to a queue without a possible name: code %d", resp.Code)
+	if resp := p.trySend(sendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
+		t.Errorf("send to a queue without a possible name: code %d", resp.Status)
 	}
 	p.b.topics.update(protocol.NewTopicConfig("%LMQ%a"))
 	p.b.groups.update(protocol.NewSubscriptionGroupConfig("%LMQ%g"))

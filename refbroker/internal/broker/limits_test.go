@@ -32,7 +32,7 @@ func TestExtremeTimes(t *testing.T) {
 	const huge = "9223372036854775807"
 	for _, tc := range []struct {
 		name, value string
-		want        int32
+		want        protocol.ResponseCode
 	}{
 		{protocol.PropTimerDelaySec, huge, 13},
 		{protocol.PropTimerDelaySec, "18446744073709552", 13}, // 384 ms after a wrap
@@ -40,8 +40,8 @@ func TestExtremeTimes(t *testing.T) {
 		{protocol.PropTimerDeliverMs, huge, 13},
 		{protocol.PropTimerDelaySec, "-9223372036854776", 0},
 	} {
-		if resp := p.trySend(sendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Code != tc.want {
-			t.Errorf("%s=%s: code %d, want %d", tc.name, tc.value, resp.Code, tc.want)
+		if resp := p.trySend(sendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Status != tc.want {
+			t.Errorf("%s=%s: code %d, want %d", tc.name, tc.value, resp.Status, tc.want)
 		}
 	}
 	p.send("T", 0, "m", "")
@@ -53,8 +53,8 @@ func TestExtremeTimes(t *testing.T) {
 		t.Errorf("pop with extreme poll times: code %d", got.code)
 	}
 	info := p.pop("h", "T").info[0]
-	if resp := p.call(protocol.CodeChangeMessageInvisibleTime, ackFields("h", "T", &info, "invisibleTime", huge), nil); resp.Code != 13 {
-		t.Errorf("change to the largest invisible time: code %d", resp.Code)
+	if resp := p.call(protocol.CodeChangeMessageInvisibleTime, ackFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
+		t.Errorf("change to the largest invisible time: code %d", resp.Status)
 	}
 	p.pop("ordered", "T", "order", "true", "invisibleTime", huge)
 	if got := p.pop("ordered", "T", "order", "true"); len(got.messages) > 0 {

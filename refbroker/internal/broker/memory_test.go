@@ -15,14 +15,14 @@ const smallBudget = 2 << 20
 func withSmallBudget(c *Config) { c.Memory.MaxRequestMemory = smallBudget }
 
 // flood sends n copies of a request on a connection of its own. The channel gets the response codes.
-func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan int32) {
+func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan protocol.ResponseCode) {
 	p.t.Helper()
-	c, codes := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute}), make(chan int32, n)
+	c, codes := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute}), make(chan protocol.ResponseCode, n)
 	p.t.Cleanup(func() { c.Close() })
 	for range n {
 		err := c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 			if err == nil {
-				codes <- resp.Code
+				codes <- resp.Status
 			}
 		})
 		if err != nil {
@@ -111,10 +111,10 @@ func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 		return p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 	}
 	if resp := batch(100, strings.Repeat("x", 30_000)); !strings.Contains(resp.Remark, "maxRequestMemoryBytes") {
-		t.Errorf("a batch of 32 KB that grows to 3 MB: code %d, %s", resp.Code, resp.Remark)
+		t.Errorf("a batch of 32 KB that grows to 3 MB: code %d, %s", resp.Status, resp.Remark)
 	}
-	if resp := batch(100, "x"); resp.Code != protocol.RespSuccess {
-		t.Errorf("an ordinary batch: code %d, %s", resp.Code, resp.Remark)
+	if resp := batch(100, "x"); resp.Status != protocol.RespSuccess {
+		t.Errorf("an ordinary batch: code %d, %s", resp.Status, resp.Remark)
 	}
 	p.wantReleased()
 }
@@ -126,8 +126,8 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	for i := range maxGroups + 1 {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
 	}
-	if resp := p.call(protocol.CodeHeartBeat, nil, &beat); resp.Code != protocol.RespSystemError {
-		t.Errorf("too many groups: code %d", resp.Code)
+	if resp := p.call(protocol.CodeHeartBeat, nil, &beat); resp.Status != protocol.RespSystemError {
+		t.Errorf("too many groups: code %d", resp.Status)
 	}
 	beat.ProducerDataSet = beat.ProducerDataSet[:1000]
 	p.ok(protocol.CodeHeartBeat, nil, &beat)
@@ -147,7 +147,7 @@ func TestBudgetSettingIsChecked(t *testing.T) {
 	if _, err := New(cfg, testLog(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
 		t.Errorf("a budget of 256 bytes: %v", err)
 	}
-	if resp := startPeer(t).call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Code != protocol.RespInvalidParameter {
-		t.Errorf("a change at run time: code %d", resp.Code)
+	if resp := startPeer(t).call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
+		t.Errorf("a change at run time: code %d", resp.Status)
 	}
 }

@@ -102,13 +102,13 @@ func (m *metrics) put(topic, kind string, res *store.PutResult) {
 }
 
 // answered counts an answered request.
-func (m *metrics) answered(r *remoting.Request, code int32) {
+func (m *metrics) answered(r *remoting.Request, code protocol.ResponseCode) {
 	result := "success"
 	if r.IsOneway() {
 		result = "oneway"
 	}
 	took := time.Since(r.Arrived)
-	m.calls.WithLabelValues("remoting", strings.ToLower(protocol.RequestName(r.Code)), strings.ToLower(protocol.ResponseName(code)),
+	m.calls.WithLabelValues("remoting", strings.ToLower(r.Code.Name()), strings.ToLower(code.Name()),
 		strconv.FormatBool(held(r)), result).Observe(float64(took.Milliseconds()))
 }
 

@@ -139,8 +139,8 @@ func TestMetricsOfAnyName(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	p.send("orders", 0, "body", props(protocol.PropRetryTopic, "\xff"))
 	failed := p.pullAll("orders", 0, 1)[0]
-	if resp := p.sendBack(&failed, "G", -1); resp.Code != protocol.RespSuccess {
-		t.Errorf("send back: %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&failed, "G", -1); resp.Status != protocol.RespSuccess {
+		t.Errorf("send back: %d %s", resp.Status, resp.Remark)
 	}
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
 	p.send(topicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))

@@ -26,7 +26,7 @@ func TestNothingToChange(t *testing.T) {
 	}
 	light := protocol.NewSubscriptionGroupConfig("%LMQ%g")
 	for _, tt := range []struct {
-		code int32
+		code protocol.RequestCode
 		f    protocol.Fields
 		body any
 	}{
@@ -49,8 +49,8 @@ func TestNothingToChange(t *testing.T) {
 		{protocol.CodeUpdateAndCreateTopic, fields("topic", "%LMQ%t", "readQueueNums", "4", "writeQueueNums", "4", "perm", "6"), nil},
 		{protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &light},
 	} {
-		if got := p.call(tt.code, tt.f, tt.body); got.Code == protocol.RespSuccess || got.Remark == "" {
-			t.Errorf("%s %v %+v: code %d %q", protocol.RequestName(tt.code), tt.f, tt.body, got.Code, got.Remark)
+		if got := p.call(tt.code, tt.f, tt.body); got.Status == protocol.RespSuccess || got.Remark == "" {
+			t.Errorf("%s %v %+v: code %d %q", tt.code.Name(), tt.f, tt.body, got.Status, got.Remark)
 		}
 	}
 }

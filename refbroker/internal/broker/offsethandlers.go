@@ -112,9 +112,9 @@ func replyNumber(r *remoting.Request, key string, n int64) {
 
 // figure is a number about a queue that clients ask for.
 type figure struct {
-	code  int32 // of the request
-	ms    int64 // SEARCH_OFFSET_BY_TIMESTAMP: the time
-	upper bool  // … and whether it is the upper boundary
+	code  protocol.RequestCode // of the request
+	ms    int64                // SEARCH_OFFSET_BY_TIMESTAMP: the time
+	upper bool                 // … and whether it is the upper boundary
 }
 
 // key returns the name of the field with the answer.

@@ -75,7 +75,7 @@ type versions struct {
 // longTable is a table that a slave copies in pages.
 type longTable[T any] struct {
 	pages
-	code  int32
+	code  protocol.RequestCode
 	known func(versions) bool // whether this broker has that version
 	len   func(*T) int
 	take  func(*T)

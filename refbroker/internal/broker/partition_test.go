@@ -105,7 +105,7 @@ func TestPartition(t *testing.T) {
 	refused := 0
 	for i := 0; !next.leads(); i++ {
 		body := fmt.Sprint("m", i)
-		if resp := old.trySend(sendHeader("T", 0, ""), body); resp.Code == protocol.RespSuccess {
+		if resp := old.trySend(sendHeader("T", 0, ""), body); resp.Status == protocol.RespSuccess {
 			acked = append(acked, body)
 		} else {
 			refused++
@@ -116,7 +116,7 @@ func TestPartition(t *testing.T) {
 		}
 	}
 	for i := range 20 { // the old one does not know yet
-		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Code == protocol.RespSuccess {
+		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Errorf("message %d was acknowledged after another master was elected", i)
 		}
 		refused++
@@ -135,7 +135,7 @@ func TestPartition(t *testing.T) {
 	}
 	between.cut.Store(false)
 	for i := 0; old.leads(); i++ { // its controller answers heartbeats again, before it says who is master
-		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Code == protocol.RespSuccess {
+		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Fatalf("message %d after the partition was acknowledged by the old master", i)
 		}
 	}

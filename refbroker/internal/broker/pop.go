@@ -216,7 +216,7 @@ func popEnd(now time.Time, born, wait int64) time.Time {
 }
 
 // resolve finds the topic, the group, and the filter for the messages that are wanted.
-func (c *popCall) resolve() (code int32, remark string) {
+func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
 	c.topic, c.group, code, remark = c.p.popTarget(c.r, c.h.Topic, c.h.ConsumerGroup, c.h.QueueID)
 	if code != protocol.RespSuccess {
 		return code, remark
@@ -225,7 +225,7 @@ func (c *popCall) resolve() (code int32, remark string) {
 }
 
 // check refuses a request that is late or wrong in itself, or for a broker without a timer.
-func (c *popCall) check(now int64) (int32, string) {
+func (c *popCall) check(now int64) (protocol.ResponseCode, string) {
 	cfg, h := c.p.config(), &c.h
 	switch {
 	case now-h.BornTime-h.PollTime > 500:
@@ -241,7 +241,7 @@ func (c *popCall) check(now int64) (int32, string) {
 }
 
 // popTarget finds topic and group of a request of the POP family, or says why it is refused.
-func (p *popping) popTarget(r *remoting.Request, name, group string, queue int32) (t *topic, g *protocol.SubscriptionGroupConfig, code int32, remark string) {
+func (p *popping) popTarget(r *remoting.Request, name, group string, queue int32) (t *topic, g *protocol.SubscriptionGroupConfig, code protocol.ResponseCode, remark string) {
 	cfg := p.config()
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
 		return nil, nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden"
@@ -274,7 +274,7 @@ func illegalQueue(r *remoting.Request, t *topic, queue int32) string {
 }
 
 // subscribe makes a filter of the request's expression.
-func (c *popCall) subscribe() (int32, string) {
+func (c *popCall) subscribe() (protocol.ResponseCode, string) {
 	sub := c.p.clients.inlineSubscription(c.key(), c.h.Expression, c.h.ExpressionType)
 	if sub == nil || !isTagType(sub.ExpressionType) && sub.inline == nil {
 		return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
@@ -436,9 +436,9 @@ func (c *popCall) found() {
 }
 
 // reply answers without messages, but with the header, which clients need in any case.
-func (c *popCall) reply(code int32, remark string) {
+func (c *popCall) reply(code protocol.ResponseCode, remark string) {
 	resp := c.r.Response()
-	resp.Code, resp.Remark, resp.Header = code, remark, &c.out
+	resp.Status, resp.Remark, resp.Header = code, remark, &c.out
 	c.r.Reply(resp)
 }
 

@@ -33,7 +33,7 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 
 // popped is the answer to a pop.
 type popped struct {
-	code     int32
+	code     protocol.ResponseCode
 	remark   string
 	h        protocol.PopMessageResponse
 	messages []protocol.Message
@@ -56,7 +56,7 @@ func (p *peer) pop(group, topic string, more ...string) *popped {
 
 func (p *peer) popped(resp *protocol.Command) *popped {
 	p.t.Helper()
-	got := &popped{code: resp.Code, remark: resp.Remark}
+	got := &popped{code: resp.Status, remark: resp.Remark}
 	if err := got.h.Decode(resp.Fields); err != nil {
 		p.t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestPop(t *testing.T) {
 				t.Errorf("%v come again after %s", again, took)
 			}
 			for stat, want := range map[string]string{"BROKER_ACK_NUMS": "6", "BROKER_CK_NUMS": ""} {
-				if resp := p.call(protocol.CodeViewBrokerStatsData, fields("statsName", stat, "statsKey", "DefaultCluster"), nil); resp.Code != 0 {
+				if resp := p.call(protocol.CodeViewBrokerStatsData, fields("statsName", stat, "statsKey", "DefaultCluster"), nil); resp.Status != 0 {
 					t.Errorf("%s (%s): %s", stat, want, resp.Remark)
 				}
 			}
@@ -185,9 +185,9 @@ func TestPopRefusals(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name string
-		code int32
+		code protocol.RequestCode
 		f    protocol.Fields
-		want int32
+		want protocol.ResponseCode
 	}{
 		{"too many messages", protocol.CodePopMessage, popFields("g", "T", "maxMsgNums", "33"), 29},
 		{"no messages", protocol.CodePopMessage, popFields("g", "T", "maxMsgNums", "0"), 29},
@@ -212,8 +212,8 @@ func TestPopRefusals(t *testing.T) {
 		{"change without a time", protocol.CodeChangeMessageInvisibleTime, ack(), 1},
 		{"batch of nothing", protocol.CodeBatchAckMessage, nil, 208},
 	} {
-		if resp := p.call(tc.code, tc.f, nil); resp.Code != tc.want || resp.Remark == "" && tc.want != 208 && tc.want != 0 {
-			t.Errorf("%s: code %d %q, want %d", tc.name, resp.Code, resp.Remark, tc.want)
+		if resp := p.call(tc.code, tc.f, nil); resp.Status != tc.want || resp.Remark == "" && tc.want != 208 && tc.want != 0 {
+			t.Errorf("%s: code %d %q, want %d", tc.name, resp.Status, resp.Remark, tc.want)
 		}
 	}
 	if got := p.pop("h", "T"); len(got.messages) != 1 {
@@ -438,8 +438,8 @@ func TestPopLooks(t *testing.T) {
 		t.Errorf("peek: %q", bodies)
 	}
 	p.popAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {})
-	if resp := p.call(protocol.CodePeekMessage, popFields("G", "T"), nil); resp.Code != protocol.RespPullNotFound {
-		t.Errorf("peek after the last message: code %d %s", resp.Code, resp.Remark)
+	if resp := p.call(protocol.CodePeekMessage, popFields("G", "T"), nil); resp.Status != protocol.RespPullNotFound {
+		t.Errorf("peek after the last message: code %d %s", resp.Status, resp.Remark)
 	}
 	if has := notice("0"); has != "false" {
 		t.Errorf("no messages: hasMsg %s", has)
@@ -479,8 +479,8 @@ func TestPopChanges(t *testing.T) {
 			t.Errorf("%s is known by time %s, popped at %d", m.Body, at, info.PopTime)
 		}
 	}, "invisibleTime", "1000")
-	if resp := p.call(protocol.CodeBatchAckMessage, nil, &batch); resp.Code != protocol.RespMessageIllegal {
-		t.Errorf("a batch whose first queue does not exist: code %d %s", resp.Code, resp.Remark)
+	if resp := p.call(protocol.CodeBatchAckMessage, nil, &batch); resp.Status != protocol.RespMessageIllegal {
+		t.Errorf("a batch whose first queue does not exist: code %d %s", resp.Status, resp.Remark)
 	}
 	eventually(t, "the time of all four", func() bool { return p.b.popping.settled(nil) > due+reviveMargin })
 	p.revived("%RETRY%G_T", 1)

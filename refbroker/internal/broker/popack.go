@@ -40,7 +40,7 @@ const ackCheckpoint = 1000
 
 // ackHandler makes a handler from f. f may write records for the revive topic with put. It
 // returns a code and, if that is not success, the reason.
-func (p *popping) ackHandler(f func(*ackCall) (code int32, remark string)) remoting.Handler {
+func (p *popping) ackHandler(f func(*ackCall) (code protocol.ResponseCode, remark string)) remoting.Handler {
 	return func(r *remoting.Request) {
 		s := scratchOf(r)
 		if s.ack == nil {
@@ -56,7 +56,7 @@ func (p *popping) ackHandler(f func(*ackCall) (code int32, remark string)) remot
 	}
 }
 
-func (c *ackCall) run(f func(*ackCall) (code int32, remark string)) {
+func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark string)) {
 	code, remark := protocol.RespServiceNotAvailable, c.p.mayPop()
 	if remark == "" {
 		code, remark = f(c)
@@ -130,7 +130,7 @@ func (c *ackCall) Stored(store.Status) {
 }
 
 // ackMessage handles ACK_MESSAGE.
-func (c *ackCall) ackMessage() (int32, string) {
+func (c *ackCall) ackMessage() (protocol.ResponseCode, string) {
 	f := protocol.FieldReader{Fields: c.r.Fields}
 	if code, remark := c.target(&f); code != protocol.RespSuccess {
 		return code, remark
@@ -154,7 +154,7 @@ func (c *ackCall) ackOne() {
 
 // target reads which message a request is about, and finds its queue. The topic in the
 // request is the one that holds the message, which may be a retry topic.
-func (c *ackCall) target(f *protocol.FieldReader) (code int32, remark string) {
+func (c *ackCall) target(f *protocol.FieldReader) (code protocol.ResponseCode, remark string) {
 	topic, group, queue, offset := f.String("topic"), f.String("consumerGroup"), f.Int32("queueId"), f.Int64("offset")
 	text := f.String("extraInfo")
 	err := f.Err()
@@ -179,7 +179,7 @@ func (c *ackCall) target(f *protocol.FieldReader) (code int32, remark string) {
 }
 
 // find sets c.key. Its strings stay valid after the request.
-func (c *ackCall) find(topic, group string, queue, revive int32) (int32, string) {
+func (c *ackCall) find(topic, group string, queue, revive int32) (protocol.ResponseCode, string) {
 	t, g := c.p.topics.get(topic), c.p.groups.find(group)
 	switch {
 	case t == nil:
@@ -197,7 +197,7 @@ func (c *ackCall) find(topic, group string, queue, revive int32) (int32, string)
 
 // inOrder acknowledges a message of a pop in order that began at start. The group's offset
 // moves to the first message that is not acknowledged.
-func (c *ackCall) inOrder(offset, start, popTime int64) (int32, string) {
+func (c *ackCall) inOrder(offset, start, popTime int64) (protocol.ResponseCode, string) {
 	p, k := c.p, c.key
 	q := p.pops.queue(k)
 	q.order.Lock()
@@ -229,7 +229,7 @@ func (c *ackCall) inOrder(offset, start, popTime int64) (int32, string) {
 }
 
 // ackBatch handles BATCH_ACK_MESSAGE, messages of any number of pops.
-func (c *ackCall) ackBatch() (int32, string) {
+func (c *ackCall) ackBatch() (protocol.ResponseCode, string) {
 	var body protocol.BatchAckBody
 	if len(c.r.Body) > 0 {
 		if err := protocol.UnmarshalRequest(c.r.Body, &body); err != nil {
@@ -250,7 +250,7 @@ func (c *ackCall) ackBatch() (int32, string) {
 
 // ackPop acknowledges messages of one pop. It ignores messages that the queue does not
 // have, and pops from topics that no longer exist.
-func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (int32, string) {
+func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.ResponseCode, string) {
 	retry, err := strconv.ParseInt(a.Retry, 10, 32)
 	if err != nil || retry < 0 || retry > int64(protocol.PopRetryV2) {
 		return protocol.RespSystemError, fmt.Sprintf("retry of a batch is %q, want 0, 1 or 2", a.Retry)
@@ -308,7 +308,7 @@ func offsetsOf(a *protocol.BatchAck, least, most int64) (offsets []int64, ok boo
 
 // changeInvisible handles CHANGE_MESSAGE_INVISIBLETIME. The message gets a checkpoint of
 // its own, and is acknowledged in the old one.
-func (c *ackCall) changeInvisible() (int32, string) {
+func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	f := protocol.FieldReader{Fields: c.r.Fields}
 	invisible := protocol.ClampMillis(f.Int64("invisibleTime"))
 	if code, remark := c.target(&f); code != protocol.RespSuccess {

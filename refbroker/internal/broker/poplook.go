@@ -50,7 +50,7 @@ func (p *popping) peek(r *remoting.Request) {
 	resp.Header = &protocol.PopMessageResponse{RestNum: c.rest}
 	if resp.Remark = store.Found.String(); c.body.messages == 0 {
 		c.body.release()
-		resp.Code, resp.Remark = protocol.RespPullNotFound, store.NoMessageInQueue.String()
+		resp.Status, resp.Remark = protocol.RespPullNotFound, store.NoMessageInQueue.String()
 		r.Reply(resp)
 		return
 	}

@@ -89,8 +89,8 @@ func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 func (m *popModel) handle(p *peer, body string, info *protocol.PopInfo, dice int) {
 	switch {
 	case dice < 7:
-		if resp := p.call(protocol.CodeAckMessage, ackFields("G", "T", info), nil); resp.Code != 0 {
-			p.t.Errorf("ack of %s: code %d %s", body, resp.Code, resp.Remark)
+		if resp := p.call(protocol.CodeAckMessage, ackFields("G", "T", info), nil); resp.Status != 0 {
+			p.t.Errorf("ack of %s: code %d %s", body, resp.Status, resp.Remark)
 		}
 	case dice < 8:
 		p.call(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", info, "invisibleTime", "300"), nil)

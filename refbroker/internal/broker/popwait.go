@@ -115,7 +115,7 @@ const (
 // hold keeps a request until there is something for it, or until end. The request may
 // be answered before hold returns. If the code is not success, it says why the request
 // may not wait.
-func (w *popWaits) hold(p poller, look popLook, end time.Time, runs int) (code int32) {
+func (w *popWaits) hold(p poller, look popLook, end time.Time, runs int) (code protocol.ResponseCode) {
 	left := time.Until(end)
 	if left <= 0 {
 		return protocol.RespPollingTimeout
@@ -148,7 +148,7 @@ func (w *popWaits) hold(p poller, look popLook, end time.Time, runs int) (code i
 }
 
 // refuses returns the code of why one more request may not wait, or success. The caller holds mu.
-func (w *popWaits) refuses(k popKey) int32 {
+func (w *popWaits) refuses(k popKey) protocol.ResponseCode {
 	cfg := w.p.config()
 	line := w.lines[k]
 	switch {

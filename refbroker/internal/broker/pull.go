@@ -100,7 +100,7 @@ func (c *pullCall) run() {
 	c.out = protocol.PullMessageResponse{}
 	if code, remark := c.resolve(); code != protocol.RespSuccess {
 		resp := c.r.Response()
-		resp.Code, resp.Remark = code, remark
+		resp.Status, resp.Remark = code, remark
 		if c.out.ForbiddenType != 0 {
 			resp.Header = &c.out
 		}
@@ -132,7 +132,7 @@ func (c *pullCall) Wake() {
 
 // resolve finds the group, the topic, the part of a static topic, and the subscription. It
 // refuses what Java refuses, in Java's order.
-func (c *pullCall) resolve() (int32, string) {
+func (c *pullCall) resolve() (protocol.ResponseCode, string) {
 	h := &c.h
 	if code, remark := c.checkBroker(); code != protocol.RespSuccess {
 		return code, remark
@@ -159,7 +159,7 @@ func (c *pullCall) resolve() (int32, string) {
 }
 
 // checkBroker refuses pulls that the settings forbid.
-func (c *pullCall) checkBroker() (int32, string) {
+func (c *pullCall) checkBroker() (protocol.ResponseCode, string) {
 	cfg := c.b.config()
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
 		return c.forbid(forbiddenBroker, fmt.Sprintf("the broker[%s] pulling message is forbidden", cfg.BrokerIP1))
@@ -171,7 +171,7 @@ func (c *pullCall) checkBroker() (int32, string) {
 }
 
 // check refuses a group or a topic that is missing, or may not be read.
-func (c *pullCall) check() (int32, string) {
+func (c *pullCall) check() (protocol.ResponseCode, string) {
 	switch h := &c.h; {
 	case c.group == nil:
 		return protocol.RespSubscriptionGroupNotExist, c.b.groups.whyMissing(h.ConsumerGroup, noGroup(h.ConsumerGroup))
@@ -185,13 +185,13 @@ func (c *pullCall) check() (int32, string) {
 	return protocol.RespSuccess, ""
 }
 
-func (c *pullCall) forbid(kind int32, remark string) (int32, string) {
+func (c *pullCall) forbid(kind int32, remark string) (protocol.ResponseCode, string) {
 	c.out.ForbiddenType = kind
 	return protocol.RespNoPermission, remark
 }
 
 // subscribe finds the subscription, in the request or in the heartbeats.
-func (c *pullCall) subscribe() (int32, string) {
+func (c *pullCall) subscribe() (protocol.ResponseCode, string) {
 	h := &c.h
 	cfg := c.b.config()
 	c.sql = sqlFilter{topic: h.Topic, filters: c.b.filters, retry: cfg.FilterSupportRetry}
@@ -210,7 +210,7 @@ func (c *pullCall) subscribe() (int32, string) {
 }
 
 // subscribed finds the subscription in the heartbeats.
-func (c *pullCall) subscribed() (int32, string) {
+func (c *pullCall) subscribed() (protocol.ResponseCode, string) {
 	h := &c.h
 	sub, model, online := c.b.clients.subscriptionOf(h.ConsumerGroup, h.Topic)
 	switch {
@@ -230,7 +230,7 @@ func (c *pullCall) subscribed() (int32, string) {
 }
 
 // filtered finds the filter for a subscription from the heartbeats.
-func (c *pullCall) filtered() (int32, string) {
+func (c *pullCall) filtered() (protocol.ResponseCode, string) {
 	if isTagType(c.sub.ExpressionType) {
 		return protocol.RespSuccess, ""
 	}
@@ -289,7 +289,7 @@ func (c *pullCall) read(res *store.GetResult) {
 }
 
 // pullCode returns the response code for a status. moved says whether the request had an offset.
-func pullCode(s store.GetStatus, moved bool) int32 {
+func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
 	switch s {
 	case store.Found:
 		return protocol.RespSuccess
@@ -330,7 +330,7 @@ func (c *pullCall) answer(body *pullBody) {
 	}
 	c.b.stats.gotMessages(c.key, int64(res.Messages), int64(res.Bytes), code == protocol.RespSuccess)
 	resp := c.r.Response()
-	resp.Code, resp.Remark, resp.Header = code, res.Status.String(), &c.out
+	resp.Status, resp.Remark, resp.Header = code, res.Status.String(), &c.out
 	if code != protocol.RespSuccess {
 		body.release()
 		c.r.Reply(resp)
@@ -362,7 +362,7 @@ const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting
 //
 // One that has read everything waits here. If it was sent to a master that has just come back, it
 // would ask this slave again and again, until it has learnt the new route after up to half a minute.
-func (c *pullCall) answerOfSlave(res *store.GetResult, code int32) int32 {
+func (c *pullCall) answerOfSlave(res *store.GetResult, code protocol.ResponseCode) protocol.ResponseCode {
 	serves := c.b.upstream.masterServes()
 	if c.b.config().OffsetCheckInSlave || !serves && res.Status == store.OffsetTooSmall {
 		return code

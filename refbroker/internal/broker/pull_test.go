@@ -27,7 +27,7 @@ func TestPullOutcomes(t *testing.T) {
 		queue      int32
 		offset     int64
 		expression string
-		code       int32
+		code       protocol.ResponseCode
 		remark     string
 		next       int64
 		messages   int
@@ -70,7 +70,7 @@ func TestPullRefusals(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		h         *protocol.PullMessageHeader
-		code      int32
+		code      protocol.ResponseCode
 		forbidden int32
 	}{
 		{"illegal group", pullHeader("a b", "T", 0, 0, 0, "*"), 26, 0},
@@ -102,21 +102,21 @@ func TestPullFields(t *testing.T) {
 	p.send("T", 0, "m", "")
 	p.pullAll("T", 0, 1)
 	required := []string{"consumerGroup", "g", "topic", "T", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4"}
-	if resp := p.call(protocol.CodePullMessage, fields(required...), nil); resp.Code != 0 {
-		t.Errorf("without the optional fields: code %d %s", resp.Code, resp.Remark)
+	if resp := p.call(protocol.CodePullMessage, fields(required...), nil); resp.Status != 0 {
+		t.Errorf("without the optional fields: code %d %s", resp.Status, resp.Remark)
 	}
 	for i := 0; i < len(required); i += 2 {
 		left := append(append([]string(nil), required[:i]...), required[i+2:]...)
-		if resp := p.call(protocol.CodePullMessage, fields(left...), nil); resp.Code != 1 || !strings.Contains(resp.Remark, required[i]) {
-			t.Errorf("without %s: code %d %q", required[i], resp.Code, resp.Remark)
+		if resp := p.call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 || !strings.Contains(resp.Remark, required[i]) {
+			t.Errorf("without %s: code %d %q", required[i], resp.Status, resp.Remark)
 		}
 	}
 	for _, bad := range []string{"queueId=2147483648", "queueId=abc", "queueOffset=", "maxMsgNums=x", "sysFlag=1.5",
 		"commitOffset=abc", "suspendTimeoutMillis=9223372036854775808", "subVersion=-"} {
 		key, value, _ := strings.Cut(bad, "=")
 		resp := p.call(protocol.CodePullMessage, fields(append(required[:len(required):len(required)], key, value)...), nil)
-		if resp.Code != 1 || !strings.Contains(resp.Remark, key) {
-			t.Errorf("%s: code %d %q", bad, resp.Code, resp.Remark)
+		if resp.Status != 1 || !strings.Contains(resp.Remark, key) {
+			t.Errorf("%s: code %d %q", bad, resp.Status, resp.Remark)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protoco
 			GroupName: group, ConsumeType: consumePassively, MessageModel: model, SubscriptionDataSet: subs,
 		}}}),
 	})
-	if err != nil || resp.Code != 0 {
+	if err != nil || resp.Status != 0 {
 		p.t.Fatalf("heartbeat of %s: %v, %+v", id, err, resp)
 	}
 	return resp
@@ -331,23 +331,23 @@ func TestQueryOffset(t *testing.T) {
 	p.pullAll("T", 0, 1)
 	base := []string{"consumerGroup", "new", "topic", "T", "queueId", "0"}
 	resp := p.call(protocol.CodeQueryConsumerOffset, fields(base...), nil)
-	if at, _ := resp.Fields.Get("offset"); resp.Code != 0 || at != "0" {
-		t.Errorf("code %d, offset %s; want 0, 0", resp.Code, at)
+	if at, _ := resp.Fields.Get("offset"); resp.Status != 0 || at != "0" {
+		t.Errorf("code %d, offset %s; want 0, 0", resp.Status, at)
 	}
 	resp = p.call(protocol.CodeQueryConsumerOffset, fields(append(base, "setZeroIfNotFound", "false")...), nil)
-	if resp.Code != protocol.RespQueryNotFound || resp.Fields == nil {
-		t.Errorf("code %d, fields %#v; want 22 and an empty object", resp.Code, resp.Fields)
+	if resp.Status != protocol.RespQueryNotFound || resp.Fields == nil {
+		t.Errorf("code %d, fields %#v; want 22 and an empty object", resp.Status, resp.Fields)
 	}
 	for name, tc := range map[string]struct {
 		f    protocol.Fields
-		code int32
+		code protocol.ResponseCode
 	}{
 		"unknown group": {fields("consumerGroup", "nobody", "topic", "T", "queueId", "0", "commitOffset", "1"), 26},
 		"unknown topic": {fields("consumerGroup", "reader", "topic", "U", "queueId", "0", "commitOffset", "1"), 17},
 		"no offset":     {fields("consumerGroup", "reader", "topic", "T", "queueId", "0"), 29},
 	} {
-		if resp := p.call(protocol.CodeUpdateConsumerOffset, tc.f, nil); resp.Code != tc.code {
-			t.Errorf("commit of %s: code %d %s, want %d", name, resp.Code, resp.Remark, tc.code)
+		if resp := p.call(protocol.CodeUpdateConsumerOffset, tc.f, nil); resp.Status != tc.code {
+			t.Errorf("commit of %s: code %d %s, want %d", name, resp.Status, resp.Remark, tc.code)
 		}
 	}
 }
@@ -365,7 +365,7 @@ func TestOffsetsOfQueues(t *testing.T) {
 	later := strconv.FormatInt(all[2].StoreTimestamp+1000, 10)
 	for _, tc := range []struct {
 		name  string
-		code  int32
+		code  protocol.RequestCode
 		extra []string
 		key   string
 		want  string
@@ -398,15 +398,15 @@ func TestQueries(t *testing.T) {
 			t.Errorf("key %s: code %d, %d messages", key, got.code, len(got.messages))
 		}
 	}
-	if resp := query("k3"); resp.Code != protocol.RespQueryNotFound || !strings.Contains(resp.Remark, "can not find message") {
-		t.Errorf("unknown key: code %d %s", resp.Code, resp.Remark)
+	if resp := query("k3"); resp.Status != protocol.RespQueryNotFound || !strings.Contains(resp.Remark, "can not find message") {
+		t.Errorf("unknown key: code %d %s", resp.Status, resp.Remark)
 	}
 	_, at, _ := protocol.ParseOffsetMsgID(sent.MsgID)
 	got := decodePulled(t, p.call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
 	if got.code != 0 || len(got.messages) != 1 || got.bodies()[0] != "wanted" {
 		t.Errorf("by id: code %d, %v", got.code, got.bodies())
 	}
-	if resp := p.call(protocol.CodeViewMessageByID, fields("offset", "123456"), nil); resp.Code != 1 {
-		t.Errorf("no message there: code %d", resp.Code)
+	if resp := p.call(protocol.CodeViewMessageByID, fields("offset", "123456"), nil); resp.Status != 1 {
+		t.Errorf("no message there: code %d", resp.Status)
 	}
 }

@@ -43,7 +43,7 @@ func (b *Broker) queryMessage(r *remoting.Request) {
 	})
 	resp.Header = &queryHeader{last, phys}
 	if len(records) == 0 {
-		resp.Code, resp.Remark = protocol.RespQueryNotFound, "can not find message, maybe time range not correct"
+		resp.Status, resp.Remark = protocol.RespQueryNotFound, "can not find message, maybe time range not correct"
 	}
 	resp.Body = records
 	r.Reply(resp)

@@ -57,9 +57,9 @@ func (c *recallCall) Stored(s store.Status) {
 func (c *recallCall) refuse() { c.answer(protocol.RespSystemError, "recall failed, execute error") }
 
 // answer names the region too: without it, clients write no trace of the recall.
-func (c *recallCall) answer(code int32, remark string, more ...protocol.Field) {
+func (c *recallCall) answer(code protocol.ResponseCode, remark string, more ...protocol.Field) {
 	resp := c.r.Response()
-	resp.Code, resp.Remark = code, remark
+	resp.Status, resp.Remark = code, remark
 	resp.Fields = append(more, protocol.Field{Key: protocol.PropMsgRegion, Value: c.b.config().RegionID})
 	c.r.Reply(resp)
 }
@@ -72,7 +72,7 @@ type recallCall struct {
 }
 
 // check makes Java's checks in Java's order.
-func (c *recallCall) check() (code int32, remark string) {
+func (c *recallCall) check() (code protocol.ResponseCode, remark string) {
 	cfg, now, fence := c.b.config(), c.b.now().UnixMilli(), c.b.fence()
 	switch {
 	case !cfg.RecallMessageEnable:

@@ -397,7 +397,7 @@ func (b *Broker) registration(names []string) *protocol.Command {
 }
 
 // identified makes a command with the fields that identify this broker.
-func (c *core) identified(code int32) *protocol.Command {
+func (c *core) identified(code protocol.RequestCode) *protocol.Command {
 	cfg := c.config()
 	return &protocol.Command{
 		Code: code,

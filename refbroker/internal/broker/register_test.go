@@ -46,7 +46,7 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 	resp, err := p.c.Invoke(context.Background(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeGetRouteInfoByTopic, Version: protocol.Version, Fields: fields("topic", topic),
 	})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		return nil
 	}
 	var data protocol.TopicRouteData
@@ -189,10 +189,10 @@ func TestBlackHoleNameServer(t *testing.T) {
 	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second) // a second for each group would be 100
 	defer cancel()
-	ask := func(code int32, body any) string {
+	ask := func(code protocol.RequestCode, body any) string {
 		t.Helper()
 		resp, err := p.c.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
-		if err != nil || resp.Code != protocol.RespSuccess {
+		if err != nil || resp.Status != protocol.RespSuccess {
 			t.Fatal(resp, err)
 		}
 		return string(resp.Body)
@@ -346,8 +346,8 @@ func TestRegisteredPermission(t *testing.T) {
 	p.send("T", 0, "m", "")
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
 	eventually(t, "a route with perm 4", func() bool { got := p.route(names, "T"); return len(got) == 1 && got[0].Perm == 4 })
-	if resp := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Code != protocol.RespNoPermission {
-		t.Errorf("blacklisted key: code %d", resp.Code)
+	if resp := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
+		t.Errorf("blacklisted key: code %d", resp.Status)
 	}
 }
 

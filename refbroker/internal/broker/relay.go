@@ -75,7 +75,7 @@ func (ad *administration) relay(r *remoting.Request, fields protocol.Fields, bod
 		r.Error(protocol.RespSystemError, fmt.Sprintf("invoke consumer <%s> <%s> Exception: %v", group, id, err))
 	default:
 		resp := r.Response()
-		resp.Code, resp.Remark, resp.Fields, resp.Body = answer.Code, answer.Remark, answer.Fields, answer.Body
+		resp.Status, resp.Remark, resp.Fields, resp.Body = answer.Status, answer.Remark, answer.Fields, answer.Body
 		r.Reply(resp)
 	}
 }
@@ -115,8 +115,8 @@ func askStatus(conn *remoting.Conn, topic, group string) (map[protocol.MessageQu
 	if err != nil {
 		return nil, err
 	}
-	if answer.Code != protocol.RespSuccess || len(answer.Body) == 0 {
-		return nil, fmt.Errorf("answer has code %d and %d bytes: %s", answer.Code, len(answer.Body), answer.Remark)
+	if answer.Status != protocol.RespSuccess || len(answer.Body) == 0 {
+		return nil, fmt.Errorf("answer has code %d and %d bytes: %s", answer.Status, len(answer.Body), answer.Remark)
 	}
 	var status protocol.ConsumerStatusBody
 	err = protocol.UnmarshalRequest(answer.Body, &status)

@@ -34,8 +34,8 @@ func TestReplayedNodeRequest(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, guarded)
 	captured := p.capture(&protocol.Command{Code: protocol.CodeGetAllTopicConfig})
-	if got := p.invoke(captured); got.Code != protocol.RespSuccess {
-		t.Fatalf("the request itself: code %d %s", got.Code, got.Remark)
+	if got := p.invoke(captured); got.Status != protocol.RespSuccess {
+		t.Fatalf("the request itself: code %d %s", got.Status, got.Remark)
 	}
 	renamed := slices.Clone(captured.Fields) // keys are not signed
 	for i := range renamed {
@@ -44,8 +44,8 @@ func TestReplayedNodeRequest(t *testing.T) {
 		}
 	}
 	for _, f := range []protocol.Fields{captured.Fields, renamed} {
-		if got := p.call(protocol.CodeAuthListUser, f, nil); got.Code != protocol.RespNoPermission {
-			t.Errorf("replayed as listUser with %q: code %d %s", f, got.Code, got.Body)
+		if got := p.call(protocol.CodeAuthListUser, f, nil); got.Status != protocol.RespNoPermission {
+			t.Errorf("replayed as listUser with %q: code %d %s", f, got.Status, got.Body)
 		}
 	}
 	got := p.invoke(p.capture(&protocol.Command{Code: protocol.CodeAuthGetUser, Fields: fields("username", "root")}))
@@ -62,13 +62,13 @@ func TestReplayedNodeRequest(t *testing.T) {
 func TestPasswordsNeedProof(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, guarded, func(c *Config) {
-		c.Access.Authorization, c.Access.AuthenticationWhitelist = false, number(protocol.CodeAuthListUser)+","+number(protocol.CodeAuthCreateUser)
+		c.Access.Authorization, c.Access.AuthenticationWhitelist = false, number(int32(protocol.CodeAuthListUser))+","+number(int32(protocol.CodeAuthCreateUser))
 	})
 	for _, f := range []protocol.Fields{nil, fields(protocol.FieldAccessKey, "root")} {
 		if got := string(p.ok(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {
 			t.Errorf("listUser with %v: %s", f, got)
 		}
-		if p.call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Code == protocol.RespSuccess {
+		if p.call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Status == protocol.RespSuccess {
 			t.Errorf("createUser with %v creates a superuser", f)
 		}
 	}
@@ -86,8 +86,8 @@ func TestSignatureIsNotRelayed(t *testing.T) {
 	})
 	eve.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
 	p.as("root").ok(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "c"), nil)
-	if got := p.call(protocol.CodeAuthListUser, <-seen, nil); got.Code != protocol.RespNoPermission {
-		t.Errorf("replayed as listUser: code %d %s", got.Code, got.Body)
+	if got := p.call(protocol.CodeAuthListUser, <-seen, nil); got.Status != protocol.RespNoPermission {
+		t.Errorf("replayed as listUser: code %d %s", got.Status, got.Body)
 	}
 }
 
@@ -95,12 +95,12 @@ func TestSignatureIsNotRelayed(t *testing.T) {
 func TestRequireBinding(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, guarded, func(c *Config) { c.Access.RequireBinding = true })
-	if got := p.as("node").call(protocol.CodeAuthListUser, nil, nil); got.Code != protocol.RespNoPermission {
-		t.Errorf("a plain signature: code %d %s", got.Code, got.Body)
+	if got := p.as("node").call(protocol.CodeAuthListUser, nil, nil); got.Status != protocol.RespNoPermission {
+		t.Errorf("a plain signature: code %d %s", got.Status, got.Body)
 	}
 	create := &protocol.Command{Code: protocol.CodeAuthCreateUser, Fields: fields("username", "alice", "empty", ""), Body: []byte(`{"password":"alice-secret"}`)}
-	if got := p.invoke(p.capture(create)); got.Code != protocol.RespSuccess {
-		t.Errorf("a bound signature: code %d %s", got.Code, got.Remark)
+	if got := p.invoke(p.capture(create)); got.Status != protocol.RespSuccess {
+		t.Errorf("a bound signature: code %d %s", got.Status, got.Remark)
 	}
 	p.as("alice").ok(protocol.CodeGetBrokerRuntimeInfo, nil, nil)
 }

@@ -198,7 +198,7 @@ func TestServiceOfControllers(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
-	answerWith(follower, map[int32]any{
+	answerWith(follower, map[protocol.RequestCode]any{
 		protocol.CodeBrokerHeartbeat:           struct{}{},
 		protocol.CodeControllerGetMetadataInfo: protocol.ControllerMetadata{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
 	})
@@ -277,7 +277,7 @@ func TestMasterWithoutADisk(t *testing.T) {
 	old.inSync(2)
 	old.send("T", 0, "m0", "")
 	broken.Store(true)
-	if code := old.trySend(sendHeader("T", 1, ""), "lost").Code; code == protocol.RespSuccess {
+	if code := old.trySend(sendHeader("T", 1, ""), "lost").Status; code == protocol.RespSuccess {
 		t.Error("a message was acknowledged that is not on the disk")
 	}
 	eventually(t, "another master", next.leads)
@@ -295,7 +295,7 @@ func TestFence(t *testing.T) {
 	p := startWith(t, g.join(func(c *Config) {
 		c.ControllerHeartbeatTimeout, c.SlaveTimeout, c.AllAckInSyncStateSet = 60_000, 50, false
 	}))
-	eventually(t, "a lease", func() bool { return p.trySend(sendHeader("T", 0, ""), "m0").Code == protocol.RespSuccess })
+	eventually(t, "a lease", func() bool { return p.trySend(sendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess })
 	m := p.pullAll("T", 0, 1)[0]
 	if err := g.controller.Close(); err != nil {
 		t.Fatal(err)
@@ -303,19 +303,19 @@ func TestFence(t *testing.T) {
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who never answers
 	eventually(t, "no acknowledgement", func() bool {
-		code := p.trySend(sendHeader("T", 0, ""), "m").Code
+		code := p.trySend(sendHeader("T", 0, ""), "m").Status
 		if code == protocol.RespServiceNotAvailable {
 			t.Fatal("the master acknowledged alone for as long as its lease went on")
 		}
 		return code == protocol.RespFlushSlaveTimeout
 	})
-	if got := p.sendBack(&m, "g", 3); got.Code != protocol.RespSystemError {
-		t.Errorf("a message that was sent back, and that the next master may lack: code %d", got.Code)
+	if got := p.sendBack(&m, "g", 3); got.Status != protocol.RespSystemError {
+		t.Errorf("a message that was sent back, and that the next master may lack: code %d", got.Status)
 	}
 	p.b.replicas.lease.sends(0) // it has run out
 	eventually(t, "the fence", func() bool {
 		resp := p.trySend(sendHeader("T", 0, ""), "m")
-		return resp.Code == protocol.RespServiceNotAvailable && strings.Contains(resp.Remark, "lost its controllers")
+		return resp.Status == protocol.RespServiceNotAvailable && strings.Contains(resp.Remark, "lost its controllers")
 	})
 }
 

@@ -37,7 +37,7 @@ type replyCall struct {
 }
 
 // prepare checks the reply like a send, and makes the message.
-func (c *replyCall) prepare() (code int32, remark string) {
+func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
 	if err := c.h.DecodeOf(c.r.Code, c.r.Fields); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
@@ -82,8 +82,8 @@ func (c *replyCall) push() string {
 	switch {
 	case err != nil:
 		c.b.log.Warn("reply cannot be pushed to the client", "client", id, "err", err)
-	case answer.Code != protocol.RespSuccess:
-		c.b.log.Warn("client refuses a reply", "client", id, "code", answer.Code, "remark", answer.Remark)
+	case answer.Status != protocol.RespSuccess:
+		c.b.log.Warn("client refuses a reply", "client", id, "code", answer.Status, "remark", answer.Remark)
 	default:
 		return ""
 	}
@@ -133,7 +133,7 @@ func (c *replyCall) respond(failure string, stored bool) {
 			c.refuse(protocol.RespSystemError, failure)
 			return
 		}
-		resp.Code, resp.Remark = protocol.RespSystemError, failure
+		resp.Status, resp.Remark = protocol.RespSystemError, failure
 	}
 	out := &protocol.SendMessageResponse{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	if stored {

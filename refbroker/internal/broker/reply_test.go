@@ -24,7 +24,7 @@ type requester struct {
 
 // requester makes a client with producers of the groups, which answers every
 // reply with a code.
-func (p *peer) requester(id string, code int32, groups ...string) *requester {
+func (p *peer) requester(id string, code protocol.ResponseCode, groups ...string) *requester {
 	p.t.Helper()
 	q := &requester{peer: p, c: p.member().c, pushes: make(chan *protocol.Command, 10)}
 	q.c.Handle(protocol.CodePushReplyMessageToClient, func(r *remoting.Request) {
@@ -45,12 +45,12 @@ func (q *requester) beat(id string, groups ...string) {
 	q.do(protocol.CodeHeartBeat, nil, protocol.Marshal(&data))
 }
 
-func (q *requester) do(code int32, f protocol.Fields, body []byte) {
+func (q *requester) do(code protocol.RequestCode, f protocol.Fields, body []byte) {
 	q.t.Helper()
 	resp, err := q.c.Invoke(context.Background(), q.b.Addr(), &protocol.Command{
 		Code: code, Version: protocol.Version, Language: protocol.LanguageGo, Fields: f, Body: body,
 	})
-	if err != nil || resp.Code != 0 {
+	if err != nil || resp.Status != 0 {
 		q.t.Fatalf("request %d: %v, %+v", code, err, resp)
 	}
 }
@@ -81,8 +81,8 @@ func TestReply(t *testing.T) {
 		h.SysFlag, h.Flag, h.ReconsumeTimes = protocol.SysFlagCompressed, 7, 2
 		resp := p.reply(v2, h, "answer")
 		var out protocol.SendMessageResponse
-		if err := out.Decode(resp.Fields); err != nil || resp.Code != 0 || resp.Remark != "" {
-			t.Fatalf("%d %q, %v", resp.Code, resp.Remark, err)
+		if err := out.Decode(resp.Fields); err != nil || resp.Status != 0 || resp.Remark != "" {
+			t.Fatalf("%d %q, %v", resp.Status, resp.Remark, err)
 		}
 		stored := p.pullAll(replyTopic, 0, n+1)[n]
 		want := protocol.SendMessageResponse{
@@ -129,7 +129,7 @@ func TestReplyAnswers(t *testing.T) {
 	for _, tc := range []struct {
 		name, body string
 		h          *protocol.SendMessageHeader
-		code       int32
+		code       protocol.ResponseCode
 		remark     string
 		id         bool // the answer has one, which is not "0"
 	}{
@@ -149,8 +149,8 @@ func TestReplyAnswers(t *testing.T) {
 	} {
 		resp := p.reply(true, tc.h, tc.body)
 		id, _ := resp.Fields.Get("msgId")
-		if resp.Code != tc.code || resp.Remark != tc.remark || tc.id != (len(id) > 1) || resp.Code == 0 && id == "" {
-			t.Errorf("%s: %d %q, id %q, want %d %q", tc.name, resp.Code, resp.Remark, id, tc.code, tc.remark)
+		if resp.Status != tc.code || resp.Remark != tc.remark || tc.id != (len(id) > 1) || resp.Status == 0 && id == "" {
+			t.Errorf("%s: %d %q, id %q, want %d %q", tc.name, resp.Status, resp.Remark, id, tc.code, tc.remark)
 		}
 		if region, _ := resp.Fields.Get(protocol.PropMsgRegion); region != "DefaultRegion" {
 			t.Errorf("%s: answer %v", tc.name, resp.Fields)
@@ -158,12 +158,12 @@ func TestReplyAnswers(t *testing.T) {
 	}
 	other := replyHeader("takes")
 	other.QueueID = 1
-	if resp := p.reply(false, other, "b"); resp.Code != protocol.RespInvalidParameter {
-		t.Errorf("no such queue: %d %q", resp.Code, resp.Remark)
+	if resp := p.reply(false, other, "b"); resp.Status != protocol.RespInvalidParameter {
+		t.Errorf("no such queue: %d %q", resp.Status, resp.Remark)
 	}
 	leaves.do(protocol.CodeUnregisterClient, fields("clientID", "leaves", "producerGroup", "Q"), nil)
-	if resp := p.reply(false, replyHeader("leaves"), "b"); resp.Code != 1 {
-		t.Errorf("to a client without producers: %d %q", resp.Code, resp.Remark)
+	if resp := p.reply(false, replyHeader("leaves"), "b"); resp.Status != 1 {
+		t.Errorf("to a client without producers: %d %q", resp.Status, resp.Remark)
 	}
 	p.b.clients.mu.RLock()
 	defer p.b.clients.mu.RUnlock()
@@ -179,8 +179,8 @@ func TestReplyNotStored(t *testing.T) {
 	asks := p.requester("asks", 0, "P")
 	for _, tc := range []struct{ to, id string }{{"asks", "0"}, {"nobody", ""}} {
 		resp := p.reply(true, replyHeader(tc.to), "b")
-		if id, _ := resp.Fields.Get("msgId"); id != tc.id || (resp.Code == 0) != (tc.id != "") {
-			t.Errorf("to %s: %d %q, id %q, want %q", tc.to, resp.Code, resp.Remark, id, tc.id)
+		if id, _ := resp.Fields.Get("msgId"); id != tc.id || (resp.Status == 0) != (tc.id != "") {
+			t.Errorf("to %s: %d %q, id %q, want %q", tc.to, resp.Status, resp.Remark, id, tc.id)
 		}
 	}
 	if n := p.b.store.MaxOffset(replyTopic, 0); n != 0 || len(asks.pushes) != 1 {

@@ -13,8 +13,8 @@ type reports struct {
 }
 
 // handlers are the requests for reports, by code.
-func (rp *reports) handlers() map[int32]remoting.Handler {
-	return map[int32]remoting.Handler{
+func (rp *reports) handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeGetBrokerRuntimeInfo:        rp.runtimeInfo,
 		protocol.CodeViewBrokerStatsData:         rp.brokerStats,
 		protocol.CodeGetTopicStatsInfo:           rp.topicStats,

@@ -60,7 +60,7 @@ type resetQuery struct {
 }
 
 // resetTable returns the new offset of each queue.
-func (ad *administration) resetTable(q *resetQuery) (map[int32]int64, int32, string) {
+func (ad *administration) resetTable(q *resetQuery) (map[int32]int64, protocol.ResponseCode, string) {
 	t := ad.topics.get(q.k.topic)
 	switch {
 	case ad.isSlave():

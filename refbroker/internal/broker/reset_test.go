@@ -112,7 +112,7 @@ func TestMasterMoves(t *testing.T) {
 }
 
 // answerWith sets the headers with which a server answers requests, by their codes.
-func answerWith(s *remoting.Server, headers map[int32]any) {
+func answerWith(s *remoting.Server, headers map[protocol.RequestCode]any) {
 	for code, header := range headers {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
@@ -132,7 +132,7 @@ func underJava(t *testing.T) (b *Broker, asked *atomic.Bool) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { java.Close() })
-	answerWith(java, map[int32]any{
+	answerWith(java, map[protocol.RequestCode]any{
 		protocol.CodeBrokerHeartbeat:           struct{}{},
 		protocol.CodeControllerGetMetadataInfo: protocol.ControllerMetadata{IsLeader: true},
 		protocol.CodeControllerGetNextBrokerID: protocol.NextBrokerIDResult{NextBrokerID: 2},

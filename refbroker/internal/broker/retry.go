@@ -89,7 +89,7 @@ type backCall struct {
 }
 
 // run stores the message. The answer has to wait for res, unless that is nil.
-func (c *backCall) run() (res *store.PutResult, code int32, remark string) {
+func (c *backCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	b, cfg := c.b, c.b.config()
 	g := b.groups.find(c.group)
 	if g == nil {

@@ -32,8 +32,8 @@ func TestSendBack(t *testing.T) {
 	m := p.pullAll("T", 0, 1)[0]
 
 	began := time.Now()
-	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "1"); resp.Code != 0 {
-		t.Fatalf("send back: code %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "1"); resp.Status != 0 {
+		t.Fatalf("send back: code %d %s", resp.Status, resp.Remark)
 	}
 	again := p.pullAll("%RETRY%g", 0, 1)[0]
 	if d := time.Since(began); d < 950*time.Millisecond {
@@ -54,8 +54,8 @@ func TestSendBack(t *testing.T) {
 		}
 	}
 
-	if resp := p.sendBack(&again, "g", 0, "maxReconsumeTimes", "1"); resp.Code != 0 {
-		t.Fatalf("send back again: code %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&again, "g", 0, "maxReconsumeTimes", "1"); resp.Status != 0 {
+		t.Fatalf("send back again: code %d %s", resp.Status, resp.Remark)
 	}
 	dead := p.pullAll("%DLQ%g", 0, 1)[0]
 	topic, _ := protocol.Property(dead.Properties, "RETRY_TOPIC")
@@ -75,7 +75,7 @@ func TestSendBack(t *testing.T) {
 		t.Errorf("a group of four retry queues has %+v", c.TopicConfig)
 	}
 	g.RetryQueueNums = mostQueues + 1
-	if resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g); resp.Code == 0 {
+	if resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g); resp.Status == 0 {
 		t.Error("a group has more retry queues than a topic may have")
 	}
 }
@@ -90,24 +90,24 @@ func TestSendBackRefusals(t *testing.T) {
 		protocol.NewSubscriptionGroupConfig("of/Java")) // which checks no name
 	p.send("T", 0, "m", "")
 	m := p.pullAll("T", 0, 1)[0]
-	if resp := p.sendBack(&m, "unknown", 0); resp.Code != 26 {
-		t.Errorf("unknown group: code %d", resp.Code)
+	if resp := p.sendBack(&m, "unknown", 0); resp.Status != 26 {
+		t.Errorf("unknown group: code %d", resp.Status)
 	}
-	if resp := p.sendBack(&m, "of/Java", 0); resp.Code != 1 {
-		t.Errorf("group without a possible retry topic: code %d", resp.Code)
+	if resp := p.sendBack(&m, "of/Java", 0); resp.Status != 1 {
+		t.Errorf("group without a possible retry topic: code %d", resp.Status)
 	}
-	if resp := p.sendBack(&m, "none", 0); resp.Code != 0 || p.b.topics.get("%RETRY%none") != nil {
-		t.Errorf("group without retries: code %d", resp.Code)
+	if resp := p.sendBack(&m, "none", 0); resp.Status != 0 || p.b.topics.get("%RETRY%none") != nil {
+		t.Errorf("group without retries: code %d", resp.Status)
 	}
-	if resp := p.sendBack(&protocol.Message{PhysicalOffset: 1 << 40}, "g", 0); resp.Code != 1 || !strings.Contains(resp.Remark, "look message by offset failed") {
-		t.Errorf("no such message: code %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&protocol.Message{PhysicalOffset: 1 << 40}, "g", 0); resp.Status != 1 || !strings.Contains(resp.Remark, "look message by offset failed") {
+		t.Errorf("no such message: code %d %s", resp.Status, resp.Remark)
 	}
-	if resp := p.sendBack(&m, "g", -1); resp.Code != 0 {
-		t.Errorf("negative level: code %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&m, "g", -1); resp.Status != 0 {
+		t.Errorf("negative level: code %d %s", resp.Status, resp.Remark)
 	}
 	p.pullAll("%DLQ%g", 0, 1)
-	if resp := p.sendBack(&m, long, -1); resp.Code != 0 {
-		t.Fatalf("group with the longest name: code %d %s", resp.Code, resp.Remark)
+	if resp := p.sendBack(&m, long, -1); resp.Status != 0 {
+		t.Fatalf("group with the longest name: code %d %s", resp.Status, resp.Remark)
 	}
 	p.pullAll(dlqTopic(long), 0, 1)
 }
@@ -119,13 +119,13 @@ func TestSendToRetryTopic(t *testing.T) {
 	p := startPeer(t)
 	h := sendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
 	h.ReconsumeTimes, h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = 4, 3, true
-	if resp := p.trySend(h, "often"); resp.Code != 0 {
-		t.Fatalf("code %d %s", resp.Code, resp.Remark)
+	if resp := p.trySend(h, "often"); resp.Status != 0 {
+		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
 	p.b.locks.lock("ordered", "c1", []queueKey{{"T", "broker-t", 0}})
 	h = sendHeader("%RETRY%ordered", 0, "")
-	if resp := p.trySend(h, "ordered"); resp.Code != 0 {
-		t.Fatalf("code %d %s", resp.Code, resp.Remark)
+	if resp := p.trySend(h, "ordered"); resp.Status != 0 {
+		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
 	dead := p.pullAll("%DLQ%g", 0, 1)[0]
 	if delay, _ := protocol.Property(dead.Properties, "DELAY"); delay != "-1" || string(dead.Body) != "often" {
@@ -234,7 +234,7 @@ func TestRestoreOfForeignRecords(t *testing.T) {
 func TestStatusCodes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	want := map[store.Status]int32{
+	want := map[store.Status]protocol.ResponseCode{
 		store.PutOK: 0, store.FlushDiskTimeout: 10, store.SlaveNotAvailable: 11, store.FlushSlaveTimeout: 12,
 		store.ServiceNotAvailable: 14, store.CreateMappedFileFailed: 1, store.MessageIllegal: 13,
 		store.PropertiesSizeExceeded: 13, store.PageCacheBusy: 2, store.UnknownError: 1, store.InSyncReplicasNotEnough: 1,

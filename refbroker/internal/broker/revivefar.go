@@ -48,9 +48,9 @@ func (p *popping) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*proto
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", errAway, err)
-	case resp.Code == protocol.RespPullNotFound, resp.Code == protocol.RespPullOffsetMoved:
+	case resp.Status == protocol.RespPullNotFound, resp.Status == protocol.RespPullOffsetMoved:
 		return nil, store.ErrNotFound
-	case resp.Code != protocol.RespSuccess:
+	case resp.Status != protocol.RespSuccess:
 		return nil, resp.Err()
 	}
 	m := &protocol.Message{}

@@ -105,7 +105,7 @@ func (b *Broker) send(r *remoting.Request) {
 
 // resolve finds the topic, or creates it, and the part of a static topic. It refuses what
 // Java refuses, in Java's order.
-func (c *sendCall) resolve() (int32, string) {
+func (c *sendCall) resolve() (protocol.ResponseCode, string) {
 	c.topic = c.b.topics.get(c.h.Topic)
 	if code, remark := c.check(); code != protocol.RespSuccess {
 		return code, remark
@@ -124,7 +124,7 @@ func (c *sendCall) resolve() (int32, string) {
 }
 
 // check makes the checks that come before a missing topic is created. Until then c.topic is nil.
-func (c *sendCall) check() (int32, string) {
+func (c *sendCall) check() (protocol.ResponseCode, string) {
 	cfg := c.b.config()
 	if at := cfg.StartAcceptSendRequest; at > 0 && time.Now().UnixMilli() < at {
 		return protocol.RespSystemError, "broker unable to service, until " + time.UnixMilli(at).Format("2006-01-02 15:04:05,000")
@@ -142,7 +142,7 @@ func (c *sendCall) check() (int32, string) {
 }
 
 // checkQueue refuses a queue that the topic does not have.
-func (c *sendCall) checkQueue() (int32, string) {
+func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
 	if limit := max(c.topic.WriteQueueNums, c.topic.ReadQueueNums); c.h.QueueID >= limit {
 		return protocol.RespInvalidParameter, fmt.Sprintf("request queueId[%d] is illegal, %s Producer: %s",
 			c.h.QueueID, describeTopic(&c.topic.TopicConfig), c.r.Conn.Remote())
@@ -163,7 +163,7 @@ func (c *sendCall) badTopic() string {
 }
 
 // createTopic creates a missing topic from its template.
-func (c *sendCall) createTopic() (int32, string) {
+func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 	flag := int32(0)
 	retry := isRetryTopic(c.h.Topic)
 	if c.b.topics.atLimit() && (!retry || c.b.groups.get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
@@ -198,7 +198,7 @@ func randomQueue(queues int32) int32 {
 }
 
 // putOne appends the message of a request without batch.
-func (c *sendCall) putOne() (int32, string) {
+func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	cfg := c.b.config()
 	m := &c.m
 	c.fill(m)
@@ -236,7 +236,7 @@ func (c *sendCall) putOne() (int32, string) {
 }
 
 // divert changes the topic of a message that consumers must not see yet to the one where it waits.
-func (c *sendCall) divert(m *protocol.Message) (int32, string) {
+func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
 	if c.half {
 		c.text = divertHalf(m, c.text, c.props.uniqKey)
 		return protocol.RespSuccess, ""
@@ -275,7 +275,7 @@ func (c *sendCall) fill(m *protocol.Message) {
 // retryOrDLQ is for messages to retry topics. If a message was tried too often, or comes
 // from a group that consumes in order, retryOrDLQ changes its topic to the group's dead
 // letter queue.
-func (c *sendCall) retryOrDLQ(m *protocol.Message) (int32, string) {
+func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, string) {
 	if !isRetryTopic(m.Topic) {
 		return protocol.RespSuccess, ""
 	}
@@ -304,7 +304,7 @@ const versionMaxReconsume = 121
 
 // outcome converts the store's status to a response code. RespSuccess means that the
 // messages are in the log.
-func (c *sendCall) outcome() (int32, string) {
+func (c *sendCall) outcome() (protocol.ResponseCode, string) {
 	if _, ok := storedCode(c.res.Status); ok {
 		return protocol.RespSuccess, ""
 	}
@@ -312,7 +312,7 @@ func (c *sendCall) outcome() (int32, string) {
 }
 
 // storedCode returns the response code for a status. ok is false if the message is not in the log.
-func storedCode(s store.Status) (int32, bool) {
+func storedCode(s store.Status) (protocol.ResponseCode, bool) {
 	switch s {
 	case store.PutOK:
 		return protocol.RespSuccess, true
@@ -327,7 +327,7 @@ func storedCode(s store.Status) (int32, bool) {
 }
 
 // refusal returns the code and the remark for a status with which nothing was written.
-func (c *core) refusal(s store.Status) (int32, string) {
+func (c *core) refusal(s store.Status) (protocol.ResponseCode, string) {
 	switch s {
 	case store.ServiceNotAvailable:
 		return protocol.RespServiceNotAvailable, "service not available now. It may be caused by one of the following reasons: " +
@@ -345,7 +345,7 @@ func (c *core) refusal(s store.Status) (int32, string) {
 }
 
 // timerRefusal returns the code and the remark for a message that the timer does not accept.
-func timerRefusal(cfg *Config, s store.Status) (int32, string) {
+func timerRefusal(cfg *Config, s store.Status) (protocol.ResponseCode, string) {
 	switch s {
 	case store.WheelTimerMsgIllegal:
 		return protocol.RespMessageIllegal, fmt.Sprintf("timer message illegal, the delay time should not be bigger than the max delay %dms; "+
@@ -403,11 +403,11 @@ func (c *sendCall) batchIDs() string {
 
 // refuse answers with an error. The header still has the fields that clients read before
 // they look at the code.
-func (c *sendCall) refuse(code int32, remark string) {
+func (c *sendCall) refuse(code protocol.ResponseCode, remark string) {
 	c.leave()
 	cfg := c.b.config()
 	resp := c.r.Response()
-	resp.Code, resp.Remark = code, remark
+	resp.Status, resp.Remark = code, remark
 	resp.Fields = protocol.Fields{
 		{Key: protocol.PropMsgRegion, Value: cfg.RegionID},
 		{Key: protocol.PropTraceOn, Value: strconv.FormatBool(cfg.TraceOn)},

@@ -25,7 +25,7 @@ func TestSendRefusals(t *testing.T) {
 		name   string
 		h      *protocol.SendMessageHeader
 		body   string
-		code   int32
+		code   protocol.ResponseCode
 		remark string
 	}{
 		{"no body", sendHeader("", 0, ""), "", 1, "body"},
@@ -49,8 +49,8 @@ func TestSendRefusals(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			resp := p.trySend(tc.h, tc.body)
-			if resp.Code != tc.code || !strings.Contains(resp.Remark, tc.remark) {
-				t.Errorf("code %d %q, want %d %q", resp.Code, resp.Remark, tc.code, tc.remark)
+			if resp.Status != tc.code || !strings.Contains(resp.Remark, tc.remark) {
+				t.Errorf("code %d %q, want %d %q", resp.Status, resp.Remark, tc.code, tc.remark)
 			}
 			if v, _ := resp.Fields.Get("TRACE_ON"); v != "true" {
 				t.Errorf("fields %v have no TRACE_ON", resp.Fields)
@@ -73,8 +73,8 @@ func withTemplate(name string) *protocol.SendMessageHeader {
 func TestSendBeforeAllowed(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
-	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Code != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
-		t.Errorf("code %d %q", resp.Code, resp.Remark)
+	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
+		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 }
 
@@ -84,8 +84,8 @@ func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
 	p.b.topics.update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
-	if resp := p.trySend(sendHeader("Ord", 0, ""), "b"); resp.Code != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
-		t.Errorf("ordered topic: code %d %q", resp.Code, resp.Remark)
+	if resp := p.trySend(sendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
+		t.Errorf("ordered topic: code %d %q", resp.Status, resp.Remark)
 	}
 	p.send("Any", 0, "b", "")
 }
@@ -116,8 +116,8 @@ func TestAutoCreatedTopics(t *testing.T) {
 func TestNoAutoCreation(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.AutoCreateTopicEnable = false })
-	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Code != protocol.RespTopicNotExist {
-		t.Errorf("code %d %q", resp.Code, resp.Remark)
+	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
+		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	p.send("%RETRY%g", 0, "b", "") // always there
 }
@@ -160,8 +160,8 @@ func TestBatch(t *testing.T) {
 	}
 	resp := send(h, body)
 	var got protocol.SendMessageResponse
-	if err := got.Decode(resp.Fields); err != nil || resp.Code != 0 {
-		t.Fatalf("code %d %s, %v", resp.Code, resp.Remark, err)
+	if err := got.Decode(resp.Fields); err != nil || resp.Status != 0 {
+		t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 	}
 	ids := strings.Split(got.MsgID, ",")
 	all := p.pullAll("T", 2, 3)
@@ -182,8 +182,8 @@ func TestBatch(t *testing.T) {
 	delayed := sendHeader("T", 0, props("DELAY", "1"))
 	delayed.Batch = true
 	for name, resp := range map[string]*protocol.Command{"retry topic": send(retry, body), "delay": send(delayed, body)} {
-		if resp.Code != protocol.RespMessageIllegal {
-			t.Errorf("%s: code %d %s, want 13", name, resp.Code, resp.Remark)
+		if resp.Status != protocol.RespMessageIllegal {
+			t.Errorf("%s: code %d %s, want 13", name, resp.Status, resp.Remark)
 		}
 	}
 	// Each message gets a copy of the header's properties, which may be more than there is memory.
@@ -193,11 +193,11 @@ func TestBatch(t *testing.T) {
 	}
 	wide := sendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
 	wide.Batch = true
-	if resp := send(wide, many); resp.Code != protocol.RespMessageIllegal {
-		t.Errorf("gigabytes of properties: code %d %s, want 13", resp.Code, resp.Remark)
+	if resp := send(wide, many); resp.Status != protocol.RespMessageIllegal {
+		t.Errorf("gigabytes of properties: code %d %s, want 13", resp.Status, resp.Remark)
 	}
-	if resp := send(h, body[:len(body)-1]); resp.Code != protocol.RespSystemError || !strings.Contains(resp.Remark, "batch") {
-		t.Errorf("cut off: code %d %s, want 1", resp.Code, resp.Remark)
+	if resp := send(h, body[:len(body)-1]); resp.Status != protocol.RespSystemError || !strings.Contains(resp.Remark, "batch") {
+		t.Errorf("cut off: code %d %s, want 1", resp.Status, resp.Remark)
 	}
 }
 
@@ -212,8 +212,8 @@ func TestBatchIDs(t *testing.T) {
 	}
 	h := sendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
 	h.Batch = true
-	if resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Code != 0 {
-		t.Fatalf("code %d %s", resp.Code, resp.Remark)
+	if resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Status != 0 {
+		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
 	all := p.pullAll("T", 1, 2)
 	for i, want := range []string{"first", "second"} {
@@ -238,7 +238,7 @@ func TestSyncFlush(t *testing.T) {
 			switch {
 			case err != nil:
 				done <- err.Error()
-			case resp.Code != protocol.RespSuccess:
+			case resp.Status != protocol.RespSuccess:
 				done <- resp.Remark
 			default:
 				done <- ""

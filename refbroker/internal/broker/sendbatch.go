@@ -11,7 +11,7 @@ import (
 )
 
 // putBatch appends the messages of a batch, all or none.
-func (c *sendCall) putBatch() (int32, string) {
+func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if isRetryTopic(c.h.Topic) {
 		return protocol.RespMessageIllegal, "batch request does not support retry group " + c.h.Topic
 	}
@@ -112,7 +112,7 @@ func (c *sendCall) inner() bool { return c.topic.batchCQ && c.props.uniqKey != "
 
 // longBatch refuses a batch that is too long. The code is Java's, where it is an exception,
 // unless the batch is stored as one record.
-func (c *sendCall) longBatch(cfg *Config) (int32, string) {
+func (c *sendCall) longBatch(cfg *Config) (protocol.ResponseCode, string) {
 	if c.inner() {
 		return protocol.RespMessageIllegal, illegalMessage(cfg)
 	}

@@ -62,8 +62,8 @@ func TestSlave(t *testing.T) {
 	})
 	master.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
 	eventually(t, "no offset of a deleted topic on the slave", func() bool { return slave.b.offsets.query(offsetKey{"T2", "reader"}, 0) == -1 })
-	if got := slave.trySend(sendHeader("T", 1, ""), "four"); got.Code != protocol.RespSystemBusy {
-		t.Errorf("a send to the slave: code %d %s", got.Code, got.Remark)
+	if got := slave.trySend(sendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
+		t.Errorf("a send to the slave: code %d %s", got.Status, got.Remark)
 	}
 	if !master.b.ha.Status().Master || slave.b.ha.Status().Master {
 		t.Error("who is master?")
@@ -98,7 +98,7 @@ func (p *peer) correctsNoOffset() {
 	for _, row := range []struct {
 		queue    int32
 		at, next int64
-		code     int32
+		code     protocol.ResponseCode
 		check    string // offsetCheckInSlave
 	}{
 		{1, 9, 9, protocol.RespPullNotFound, "false"},
@@ -195,24 +195,24 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = RoleSyncMaster, 2, 50 })
-	if got := p.trySend(sendHeader("T", 0, ""), "alone"); got.Code != protocol.RespFlushSlaveTimeout {
-		t.Errorf("code %d %s, want %d", got.Code, got.Remark, protocol.RespFlushSlaveTimeout)
+	if got := p.trySend(sendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
+		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
 	p.send("T", 0, "does not wait", props(protocol.PropWait, "false"))
 	got := p.pullAll("T", 0, 2)
 	if string(got[0].Body) != "alone" {
 		t.Errorf("stored %s", got[0].Body)
 	}
-	if got := p.sendBack(&got[0], "g", 3); got.Code != protocol.RespSuccess {
-		t.Errorf("sent back: code %d %s, and the consumer stores it once more", got.Code, got.Remark)
+	if got := p.sendBack(&got[0], "g", 3); got.Status != protocol.RespSuccess {
+		t.Errorf("sent back: code %d %s, and the consumer stores it once more", got.Status, got.Remark)
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC_MASTER\n"))
 	p.send("T", 0, "asynchronous", "")
-	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC\n")); got.Code != protocol.RespInvalidParameter {
-		t.Errorf("a role that is none: code %d", got.Code)
+	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC\n")); got.Status != protocol.RespInvalidParameter {
+		t.Errorf("a role that is none: code %d", got.Status)
 	}
-	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=SLAVE\n")); got.Code != protocol.RespInvalidParameter {
-		t.Errorf("a master becomes slave by a setting: code %d %s", got.Code, got.Remark)
+	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=SLAVE\n")); got.Status != protocol.RespInvalidParameter {
+		t.Errorf("a master becomes slave by a setting: code %d %s", got.Status, got.Remark)
 	}
 }
 
@@ -239,8 +239,8 @@ func TestLeavingMaster(t *testing.T) {
 	if p.b.kept(store.FlushSlaveTimeout) {
 		t.Error("the successor may lack a recall, and it is acknowledged")
 	}
-	if got := p.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Code != protocol.RespServiceNotAvailable {
-		t.Errorf("a recall: code %d %s", got.Code, got.Remark)
+	if got := p.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Status != protocol.RespServiceNotAvailable {
+		t.Errorf("a recall: code %d %s", got.Status, got.Remark)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	resp, err := p.c.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: back})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
 	eventually(t, "both that were sent back", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 2) == 2 })
@@ -297,7 +297,7 @@ func TestForeignMaster(t *testing.T) {
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
 		Fields: fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.haAddr),
 	})
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
 	startPeer(t, of(names, func(c *Config) { c.BrokerName = "own" }))

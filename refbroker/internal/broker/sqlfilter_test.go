@@ -54,7 +54,7 @@ func TestSQLPull(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		h      *protocol.PullMessageHeader
-		code   int32
+		code   protocol.ResponseCode
 		bodies string
 	}{
 		{"heartbeat", heard("joined", "T", 0, 5, 0), 0, "m0 m4 m5"},
@@ -106,7 +106,7 @@ func TestCheckClientConfig(t *testing.T) {
 	for _, tc := range []struct {
 		p      *peer
 		sub    protocol.SubscriptionData
-		code   int32
+		code   protocol.ResponseCode
 		remark string
 	}{
 		{on, sqlSub("T", "a > 1", 1), 0, ""},
@@ -117,17 +117,17 @@ func TestCheckClientConfig(t *testing.T) {
 		{off, sqlSub("T", "a > 1", 1), 1, "The broker does not support consumer to filter message by SQL92"},
 	} {
 		resp := tc.p.call(protocol.CodeCheckClientConfig, nil, &protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &tc.sub})
-		if resp.Code != tc.code || resp.Remark != tc.remark {
-			t.Errorf("%s: code %d, %q; want %d, %q", tc.sub.SubString, resp.Code, resp.Remark, tc.code, tc.remark)
+		if resp.Status != tc.code || resp.Remark != tc.remark {
+			t.Errorf("%s: code %d, %q; want %d, %q", tc.sub.SubString, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	for _, body := range []any{nil, &protocol.CheckClientBody{ClientID: "c"}} {
-		if resp := on.call(protocol.CodeCheckClientConfig, nil, body); resp.Code != 0 {
-			t.Errorf("no subscription in %v: code %d %s", body, resp.Code, resp.Remark)
+		if resp := on.call(protocol.CodeCheckClientConfig, nil, body); resp.Status != 0 {
+			t.Errorf("no subscription in %v: code %d %s", body, resp.Status, resp.Remark)
 		}
 	}
-	if resp := on.call(protocol.CodeCheckClientConfig, nil, []byte("{")); resp.Code != 1 {
-		t.Errorf("half a body: code %d", resp.Code)
+	if resp := on.call(protocol.CodeCheckClientConfig, nil, []byte("{")); resp.Status != 1 {
+		t.Errorf("half a body: code %d", resp.Status)
 	}
 }
 

@@ -201,7 +201,7 @@ func physicalOnly(fields protocol.Fields) bool {
 }
 
 // notLeader returns the answer to a request about a queue that another broker leads.
-func notLeader(m *mapping, queue int32) (int32, string) {
+func notLeader(m *mapping, queue int32) (protocol.ResponseCode, string) {
 	return protocol.RespNotLeaderForQueue, fmt.Sprintf("%s does not lead queue %d of static topic %s", m.BrokerName, queue, m.Topic)
 }
 

@@ -78,7 +78,7 @@ func (s *pair) place(p *statictopic.Plan) {
 }
 
 // figure asks for a number about a queue of T.
-func (p *peer) figure(code int32, about ...string) int64 {
+func (p *peer) figure(code protocol.RequestCode, about ...string) int64 {
 	p.t.Helper()
 	resp := p.ok(code, fields(append([]string{"topic", "T", "consumerGroup", "g"}, about...)...), nil)
 	key := "offset"
@@ -107,14 +107,14 @@ func TestStaticTopic(t *testing.T) {
 	a.ok(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
 	refused := func(p *peer, when string) {
 		t.Helper()
-		if got := p.trySend(sendHeader("T", 1, ""), "m"); got.Code != protocol.RespNotLeaderForQueue {
-			t.Errorf("%s: a send is answered with %d %s", when, got.Code, got.Remark)
+		if got := p.trySend(sendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+			t.Errorf("%s: a send is answered with %d %s", when, got.Status, got.Remark)
 		}
 		if got := p.pull(pullHeader("g", "T", 1, 0, 0, "*")); got.code != protocol.RespNotLeaderForQueue {
 			t.Errorf("%s: a pull is answered with %d %s", when, got.code, got.remark)
 		}
 	}
-	pulled := func(offset int64, code int32, next int64, delta int64, bodies int) {
+	pulled := func(offset int64, code protocol.ResponseCode, next int64, delta int64, bodies int) {
 		t.Helper()
 		got := b.pull(pullHeader("g", "T", 1, offset, 0, "*"))
 		if got.code != code || got.h.NextBeginOffset != next || got.h.OffsetDelta != delta || len(got.messages) != bodies {
@@ -181,13 +181,13 @@ func TestSilentPart(t *testing.T) {
 	about := func(topic string) protocol.Fields {
 		return fields("topic", topic, "consumerGroup", "g", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4")
 	}
-	for _, code := range []int32{protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset} {
+	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset} {
 		eventually(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
 			b.b.routes.mu.Lock()
 			b.b.routes.masters["broker-a"] = knownMaster{addr.String(), time.Now().Add(time.Hour)}
 			b.b.routes.mu.Unlock()
-			answer := make(chan int32, 1)
-			go func() { answer <- b.call(code, about("T"), nil).Code }()
+			answer := make(chan protocol.ResponseCode, 1)
+			go func() { answer <- b.call(code, about("T"), nil).Status }()
 			r := <-asked
 			b.call(code, about("O"), nil)
 			r.Reply(&protocol.Command{Fields: fields("offset", "0", "nextBeginOffset", "0", "minOffset", "0", "maxOffset", "0", "suggestWhichBrokerId", "0")})
@@ -246,8 +246,8 @@ func TestMappingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	p = startWith(t, cfg)
-	if got := p.trySend(sendHeader("T", 0, ""), "m"); got.Code != protocol.RespNotLeaderForQueue {
-		t.Errorf("a message for another broker's queue is answered with %d %s", got.Code, got.Remark)
+	if got := p.trySend(sendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+		t.Errorf("a message for another broker's queue is answered with %d %s", got.Status, got.Remark)
 	}
 }
 
@@ -258,8 +258,8 @@ func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponse) {
 	if res := (outlet{a.b.store, a.b}).Append(&late); res.Status != store.PutOK {
 		s.t.Errorf("a delayed message: %s", res.Status)
 	}
-	if resp := a.end(half, protocol.SysFlagCommit); resp.Code != protocol.RespSuccess {
-		s.t.Errorf("a transaction: code %d %s", resp.Code, resp.Remark)
+	if resp := a.end(half, protocol.SysFlagCommit); resp.Status != protocol.RespSuccess {
+		s.t.Errorf("a transaction: code %d %s", resp.Status, resp.Remark)
 	}
 	for _, c := range []struct {
 		queue  int32
@@ -280,7 +280,7 @@ func (s *pair) checkFigures(a, b *peer) {
 	began := b.figure(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false") // of the new part: it has the same number
 	for _, c := range []struct {
 		name  string
-		code  int32
+		code  protocol.RequestCode
 		about []string
 		want  int64
 	}{
@@ -296,8 +296,8 @@ func (s *pair) checkFigures(a, b *peer) {
 			s.t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	if got := b.call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"), nil); got.Code != protocol.RespQueryNotFound {
-		s.t.Errorf("offset of a new group: code %d %v", got.Code, got.Fields)
+	if got := b.call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"), nil); got.Status != protocol.RespQueryNotFound {
+		s.t.Errorf("offset of a new group: code %d %v", got.Status, got.Fields)
 	}
 	for _, c := range []struct {
 		offset   int64
@@ -327,7 +327,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 				resp, err := a.c.Invoke(context.Background(), a.b.Addr(), &protocol.Command{
 					Code: protocol.CodeSendMessageV2, Version: protocol.Version, Header: sendHeader("T", 0, ""), Body: []byte("m"),
 				})
-				if err != nil || resp.Code != protocol.RespSuccess {
+				if err != nil || resp.Status != protocol.RespSuccess {
 					return
 				}
 				acked.Add(1)

@@ -9,7 +9,7 @@ import (
 )
 
 // toPart directs a pull from a logical queue to the part that has its offset.
-func (c *pullCall) toPart() (int32, string) {
+func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	h, m := &c.h, c.topic.mapping
 	if physicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
@@ -42,12 +42,12 @@ func (c *pullCall) forward() {
 		c.r.Error(protocol.RespSystemError, fmt.Sprintf("pull from %s, which has these messages: %v", c.part.BrokerName, err))
 		return
 	}
-	code := c.toLogical(resp.Code, true)
+	code := c.toLogical(resp.Status, true)
 	if code == protocol.RespPullNotFound && c.later() {
 		return
 	}
 	answer := c.r.Response()
-	answer.Code, answer.Remark = code, resp.Remark
+	answer.Status, answer.Remark = code, resp.Remark
 	c.out.SuggestWhichBrokerID = c.suggest(false)
 	answer.Header, answer.Body = &c.out, resp.Body
 	c.r.Reply(answer)
@@ -81,7 +81,7 @@ func (c *pullCall) later() bool {
 // toLogical changes the answer of the part to one of the logical queue, and returns its code.
 // whole says that the broker has all messages of the part. If not, the consumer is not sent on
 // to the next one.
-func (c *pullCall) toLogical(code int32, whole bool) int32 {
+func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.ResponseCode {
 	a := statictopic.Pull{Code: code, Next: c.out.NextBeginOffset, Min: c.out.MinOffset, Max: c.out.MaxOffset}
 	if whole {
 		a = c.history.Answer(c.part, c.h.QueueOffset, a)

@@ -10,7 +10,7 @@ import (
 
 // toPart directs a message for a logical queue to its last part. If the producer leaves the
 // choice to the broker, it is a queue that the broker leads.
-func (c *sendCall) toPart() (int32, string) {
+func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	if physicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}

@@ -13,8 +13,8 @@ import (
 
 func wantRefusal(t *testing.T, what string, resp *protocol.Command, limit error) {
 	t.Helper()
-	if resp.Code == protocol.RespSuccess || !strings.Contains(resp.Remark, limit.Error()) {
-		t.Errorf("%s: code %d, remark %q, want %q", what, resp.Code, resp.Remark, limit)
+	if resp.Status == protocol.RespSuccess || !strings.Contains(resp.Remark, limit.Error()) {
+		t.Errorf("%s: code %d, remark %q, want %q", what, resp.Status, resp.Remark, limit)
 	}
 }
 
@@ -100,9 +100,9 @@ func TestFullTablesRefuseOnlyNewEntries(t *testing.T) {
 	pull := func(group string) *protocol.Command {
 		return p.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader(group, "T", 0, 0, 0, "*")})
 	}
-	for queue, want := range map[string]int32{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
-		if resp := commit("g", queue); resp.Code != want {
-			t.Errorf("commit to queue %s: code %d, want %d", queue, resp.Code, want)
+	for queue, want := range map[string]protocol.ResponseCode{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
+		if resp := commit("g", queue); resp.Status != want {
+			t.Errorf("commit to queue %s: code %d, want %d", queue, resp.Status, want)
 		}
 	}
 
@@ -119,7 +119,7 @@ func TestFullTablesRefuseOnlyNewEntries(t *testing.T) {
 	if got := p.pop("h", "T"); got.code != protocol.RespSystemError {
 		t.Errorf("pop: code %d", got.code)
 	}
-	if a, b := commit("g", "0"), pull("g"); a.Code != 0 || b.Code != 0 {
+	if a, b := commit("g", "0"), pull("g"); a.Status != 0 || b.Status != 0 {
 		t.Errorf("existing offset: commit %q, pull %q", a.Remark, b.Remark)
 	}
 	p.b.offsets.drop(func(k offsetKey) bool { return k.topic == "X" })

@@ -89,9 +89,9 @@ func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) 
 }
 
 // byOffset returns the requests that name a message by its physical offset, by code.
-func (p *peer) byOffset(queueOffset, phys int64) map[int32]protocol.Fields {
+func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protocol.Fields {
 	id := protocol.OffsetMsgID(p.b.storeHost, phys)
-	return map[int32]protocol.Fields{
+	return map[protocol.RequestCode]protocol.Fields{
 		protocol.CodeEndTransaction:         endFields("P", queueOffset, phys, protocol.SysFlagRollback, false),
 		protocol.CodeViewMessageByID:        fields("offset", number(phys)),
 		protocol.CodeConsumerSendMsgBack:    fields("group", "g", "offset", number(phys), "delayLevel", "1"),
@@ -116,8 +116,8 @@ func TestForgedRecord(t *testing.T) {
 				t.Fatalf("%s: the forgery does not look like a record: %v", name, err)
 			}
 			for code, f := range p.byOffset(pending.QueueOffset, phys) {
-				if got := eve.call(code, f, nil); got.Code != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
-					t.Errorf("%s of a forged record of %s %s: code %d %s", protocol.RequestName(code), topic, name, got.Code, got.Remark)
+				if got := eve.call(code, f, nil); got.Status != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
+					t.Errorf("%s of a forged record of %s %s: code %d %s", code.Name(), topic, name, got.Status, got.Remark)
 				}
 			}
 		}
@@ -136,19 +136,19 @@ func TestRecordOfOtherTenant(t *testing.T) {
 	eve, root := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*"), p.as("root")
 	half := root.half("pay", "m")
 	for code, f := range p.byOffset(half.QueueOffset, p.place(half)) {
-		if got := eve.call(code, f, nil); got.Code != protocol.RespNoPermission {
-			t.Errorf("%s: code %d %s", protocol.RequestName(code), got.Code, got.Remark)
+		if got := eve.call(code, f, nil); got.Status != protocol.RespNoPermission {
+			t.Errorf("%s: code %d %s", code.Name(), got.Status, got.Remark)
 		}
 	}
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, topicTimer} {
 		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", topic, 0, 0, 0, "*")}
-		if got := eve.invoke(pull); got.Code != protocol.RespNoPermission {
-			t.Errorf("pull from %s: code %d %s", topic, got.Code, got.Remark)
+		if got := eve.invoke(pull); got.Status != protocol.RespNoPermission {
+			t.Errorf("pull from %s: code %d %s", topic, got.Status, got.Remark)
 		}
 	}
 	skip := fields("topic", protocol.TopicHalf, "consumerGroup", groupTransactions, "queueId", "0", "commitOffset", "1")
-	if got := eve.call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Code != protocol.RespNoPermission {
-		t.Errorf("moving the offset of the transaction check: code %d %s", got.Code, got.Remark)
+	if got := eve.call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Status != protocol.RespNoPermission {
+		t.Errorf("moving the offset of the transaction check: code %d %s", got.Status, got.Remark)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestPropertiesThatNameOtherMessages(t *testing.T) {
 		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
 		topic := "pay" + number(at)
 		p.send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
-		if p.trySend(sendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Code != protocol.RespSuccess {
+		if p.trySend(sendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
 			continue // the time has passed on a busy machine
 		}
 		p.send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))

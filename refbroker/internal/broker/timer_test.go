@@ -78,7 +78,7 @@ func TestTimerRefusals(t *testing.T) {
 		name   string
 		p      *peer
 		props  string
-		code   int32
+		code   protocol.ResponseCode
 		remark string
 	}{
 		{"too far", p, props(protocol.PropTimerDelaySec, "101"), 13, illegal},
@@ -90,14 +90,14 @@ func TestTimerRefusals(t *testing.T) {
 		{"been through it", off, props(protocol.PropTimerDelaySec, "1", protocol.PropTimerOutMs, "5"), 0, ""},
 	} {
 		resp := tc.p.trySend(sendHeader("T", 0, tc.props), "b")
-		if resp.Code != tc.code || resp.Remark != tc.remark {
-			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Code, resp.Remark, tc.code, tc.remark)
+		if resp.Status != tc.code || resp.Remark != tc.remark {
+			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=false\n"))
 	resp := p.trySend(sendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
-	if resp.Code != 1 || resp.Remark != "accurate timer message is not enabled, timerWheelEnable is false" {
-		t.Errorf("turned off while it runs: %d %q", resp.Code, resp.Remark)
+	if resp.Status != 1 || resp.Remark != "accurate timer message is not enabled, timerWheelEnable is false" {
+		t.Errorf("turned off while it runs: %d %q", resp.Status, resp.Remark)
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
@@ -111,8 +111,8 @@ func TestTimerRefusals(t *testing.T) {
 	}
 	resp = p.trySend(sendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 and less than 4, trigger random flow control"
-	if resp.Code != 1 || resp.Remark != congested {
-		t.Errorf("full slot: %d %q", resp.Code, resp.Remark)
+	if resp.Status != 1 || resp.Remark != congested {
+		t.Errorf("full slot: %d %q", resp.Status, resp.Remark)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestRecallRefusals(t *testing.T) {
 	name := p.b.Name()
 	for _, tc := range []struct {
 		topic, handle string
-		code          int32
+		code          protocol.ResponseCode
 		remark        string
 	}{
 		{"nowhere", handle("T", name, future), 17, "recall failed, the topic[nowhere] not exist"},
@@ -168,16 +168,16 @@ func TestRecallRefusals(t *testing.T) {
 		{"T", handle("T", name, future), 0, ""},
 	} {
 		resp := p.call(protocol.CodeRecallMessage, fields("topic", tc.topic, "recallHandle", tc.handle), nil)
-		if resp.Code != tc.code || resp.Remark != tc.remark {
-			t.Errorf("%+v: %d %q", tc, resp.Code, resp.Remark)
+		if resp.Status != tc.code || resp.Remark != tc.remark {
+			t.Errorf("%+v: %d %q", tc, resp.Status, resp.Remark)
 		}
 		if region, _ := resp.Fields.Get(protocol.PropMsgRegion); region != "DefaultRegion" { // for the trace
 			t.Errorf("%+v: region %q", tc, region)
 		}
 	}
 	closed := startPeer(t)
-	if resp := closed.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Code != 16 {
-		t.Errorf("without recallMessageEnable: %d %q", resp.Code, resp.Remark)
+	if resp := closed.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Status != 16 {
+		t.Errorf("without recallMessageEnable: %d %q", resp.Status, resp.Remark)
 	}
 }
 

@@ -59,7 +59,7 @@ const adminRouteWait = 3 * time.Second
 
 // checkTopic returns the code and the reason if a topic cannot be created or changed as
 // requested. Its attributes are still in the form of changes.
-func (ad *administration) checkTopic(c *protocol.TopicConfig) (int32, string) {
+func (ad *administration) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, string) {
 	if remark := badTopicName(c.TopicName); remark != "" {
 		return protocol.RespInvalidParameter, remark
 	}

@@ -155,7 +155,7 @@ func (b *Broker) endTransaction(r *remoting.Request) {
 func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 
 // end ends the transaction. The answer has to wait for res, unless that is nil.
-func (c *endCall) end() (res *store.PutResult, code int32, remark string) {
+func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	c.t.ending.RLock()
 	defer c.t.ending.RUnlock()
 	_, half, err := c.t.b.access.resolve(c.t.b.store, c.r, c.phys, auth.EndTransaction)
@@ -177,7 +177,7 @@ func (c *endCall) end() (res *store.PutResult, code int32, remark string) {
 // once ends the transaction of a half message, unless it has already ended. A client that
 // got no answer in time sends its request again, maybe while the first one still waits
 // for replicas.
-func (c *endCall) once(half *protocol.Message) (res *store.PutResult, code int32, remark string) {
+func (c *endCall) once(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	alone := &c.t.once[uint64(protocol.TagsCode(uniq))%uint64(len(c.t.once))]
 	alone.Lock()
@@ -221,7 +221,7 @@ func (t *transactions) lookHalf(phys int64, m *protocol.Message) error {
 var errNoHalf = errors.New("no half message is there")
 
 // check makes Java's checks in Java's order.
-func (c *endCall) check(half *protocol.Message) (int32, string) {
+func (c *endCall) check(half *protocol.Message) (protocol.ResponseCode, string) {
 	age := c.t.b.now().UnixMilli() - half.BornTimestamp
 	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
 	if !c.checked && immunity != "" && age > immunityTime(immunity, c.t.b.config().TransactionTimeOut) {
@@ -249,7 +249,7 @@ func immunityTime(text string, timeout int64) int64 {
 
 // commit stores a half message under its own topic, or as a delayed message if it has a
 // delay level or a time. As in Java, its other properties stay.
-func (t *transactions) commit(half *protocol.Message, phys int64) (res *store.PutResult, code int32, remark string) {
+func (t *transactions) commit(half *protocol.Message, phys int64) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	m := *half
 	if !restoreTopic(&m) {
 		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
@@ -320,7 +320,7 @@ func (b *Broker) whenKept(res *store.PutResult, w store.Waiter) {
 }
 
 // endRefusal returns the code and the remark for a commit that was not stored.
-func endRefusal(b *Broker, s store.Status) (int32, string) {
+func endRefusal(b *Broker, s store.Status) (protocol.ResponseCode, string) {
 	switch s {
 	case store.CreateMappedFileFailed:
 		return protocol.RespSystemError, "Create mapped file failed."

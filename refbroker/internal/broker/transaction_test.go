@@ -59,8 +59,8 @@ func TestTransaction(t *testing.T) {
 		h       protocol.SendMessageResponse
 		verdict int32
 	}{{first, protocol.SysFlagCommit}, {first, protocol.SysFlagCommit}, {second, protocol.SysFlagRollback}} {
-		if resp := p.end(step.h, step.verdict); resp.Code != 0 {
-			t.Errorf("end: %d %s", resp.Code, resp.Remark)
+		if resp := p.end(step.h, step.verdict); resp.Status != 0 {
+			t.Errorf("end: %d %s", resp.Status, resp.Remark)
 		}
 	}
 	m := p.until("T", 1)[0]
@@ -106,8 +106,8 @@ func TestEndBeforeReplicas(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.b.store.Confirm(0)
-	if resp := p.end(p.half("T", "quick"), protocol.SysFlagCommit); resp.Code != 0 {
-		t.Errorf("end: %d %s", resp.Code, resp.Remark)
+	if resp := p.end(p.half("T", "quick"), protocol.SysFlagCommit); resp.Status != 0 {
+		t.Errorf("end: %d %s", resp.Status, resp.Remark)
 	}
 	p.b.store.Confirm(store.Everything)
 	p.until("T", 1)
@@ -119,10 +119,10 @@ func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = RoleSyncMaster, 2, 1000 })
 	h := p.half("T", "once", protocol.PropWait, "false")
-	first := make(chan int32, 1)
-	go func() { first <- p.end(h, protocol.SysFlagCommit).Code }()
+	first := make(chan protocol.ResponseCode, 1)
+	go func() { first <- p.end(h, protocol.SysFlagCommit).Status }()
 	eventually(t, "the commit", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
-	if again, code := p.end(h, protocol.SysFlagCommit).Code, <-first; again != 0 || code != 0 {
+	if again, code := p.end(h, protocol.SysFlagCommit).Status, <-first; again != 0 || code != 0 {
 		t.Errorf("codes %d and %d", code, again)
 	}
 	p.send("T", 0, "the next", props(protocol.PropWait, "false"))
@@ -179,8 +179,8 @@ func TestTransactionLater(t *testing.T) {
 		h := p.half("T", tc[0], tc...)
 		n := int(p.b.store.MaxOffset("T", 0))
 		begin := time.Now()
-		if resp := p.end(h, protocol.SysFlagCommit); resp.Code != 0 {
-			t.Fatalf("end: %d %s", resp.Code, resp.Remark)
+		if resp := p.end(h, protocol.SysFlagCommit); resp.Status != 0 {
+			t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 		}
 		ms := p.until("T", n+1)
 		if took := time.Since(begin); took < 800*time.Millisecond || string(ms[n].Body) != tc[0] {
@@ -224,7 +224,7 @@ func TestEndRefusals(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		f      protocol.Fields
-		code   int32
+		code   protocol.ResponseCode
 		remark string
 	}{
 		{"other group", endFields("Q", h.QueueOffset, p.place(h), protocol.SysFlagCommit, false), 1, "The producer group wrong"},
@@ -236,14 +236,14 @@ func TestEndRefusals(t *testing.T) {
 		{"no offset", fields("producerGroup", "P", "commitLogOffset", "1", "commitOrRollback", "8"), 1, "tranStateTableOffset"},
 	} {
 		resp := p.call(protocol.CodeEndTransaction, tc.f, nil)
-		if resp.Code != tc.code || !strings.Contains(resp.Remark, tc.remark) {
-			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Code, resp.Remark, tc.code, tc.remark)
+		if resp.Status != tc.code || !strings.Contains(resp.Remark, tc.remark) {
+			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	closed := startPeer(t, func(c *Config) { c.RejectTransactionMessage = true })
 	resp := closed.trySend(sendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
-	if resp.Code != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
-		t.Errorf("rejectTransactionMessage: %d %q", resp.Code, resp.Remark)
+	if resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
+		t.Errorf("rejectTransactionMessage: %d %q", resp.Status, resp.Remark)
 	}
 }
 
@@ -279,7 +279,7 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
 		Body: protocol.Marshal(&protocol.HeartbeatData{ClientID: "producer", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}),
 	})
-	if err != nil || resp.Code != 0 {
+	if err != nil || resp.Status != 0 {
 		p.t.Fatalf("heartbeat: %v, %+v", err, resp)
 	}
 	return asked
@@ -360,8 +360,8 @@ func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
 		id := protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
 		return p.call(protocol.CodeResumeCheckHalfMessage, fields("topic", protocol.TopicMaxChecks, "msgId", id), nil)
 	}
-	if resp := resume(given); resp.Code != 0 {
-		p.t.Fatalf("resume: code %d %s", resp.Code, resp.Remark)
+	if resp := resume(given); resp.Status != 0 {
+		p.t.Fatalf("resume: code %d %s", resp.Status, resp.Remark)
 	}
 	again := p.givenUp(2)[1]
 	for range 4 {
@@ -381,8 +381,8 @@ func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
 	if n := p.b.transactions.metrics.Of("T"); n != 0 {
 		p.t.Errorf("%d transactions are open after another check", n)
 	}
-	if resp := resume(&p.until("T", 1)[0]); resp.Code != protocol.RespSystemError {
-		p.t.Errorf("resume a committed message: code %d", resp.Code)
+	if resp := resume(&p.until("T", 1)[0]); resp.Status != protocol.RespSystemError {
+		p.t.Errorf("resume a committed message: code %d", resp.Status)
 	}
 }
 
@@ -394,7 +394,7 @@ func TestNoRoomForChecks(t *testing.T) {
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	for n := 32_767; ; n -= 10 {
 		full := props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", "filler", strings.Repeat("x", n))
-		if p.trySend(sendHeader("T", 0, full), "full").Code == 0 {
+		if p.trySend(sendHeader("T", 0, full), "full").Status == 0 {
 			break
 		}
 	}
@@ -427,8 +427,8 @@ func TestImmunity(t *testing.T) {
 	for range 5 {
 		p.check()
 	}
-	if resp := p.end(h, protocol.SysFlagCommit); resp.Code != 0 {
-		t.Fatalf("end: %d %s", resp.Code, resp.Remark)
+	if resp := p.end(h, protocol.SysFlagCommit); resp.Status != 0 {
+		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
 	p.end(h, protocol.SysFlagCommit) // and once more, as a client does that got no answer
 	p.settled()
@@ -447,8 +447,8 @@ func TestTransactionsAfterKill(t *testing.T) {
 	for _, done := range []protocol.SendMessageResponse{
 		p.half("T", "committed", protocol.PropUniqKey, "twice"), p.half("T", "delayed", protocol.PropDelay, "18"), p.half("T", "timed", protocol.PropTimerDelaySec, "3600"),
 	} {
-		if resp := p.end(done, protocol.SysFlagCommit); resp.Code != 0 {
-			t.Fatalf("end: %d %s", resp.Code, resp.Remark)
+		if resp := p.end(done, protocol.SysFlagCommit); resp.Status != 0 {
+			t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 		}
 	}
 	p.half("T", "open", protocol.PropUniqKey, "twice") // another message all the same

@@ -263,7 +263,7 @@ func (c *Controller) handle(cfg Config) {
 	})
 }
 
-type handlers map[int32]func(*remoting.Request) *protocol.Command
+type handlers map[protocol.RequestCode]func(*remoting.Request) *protocol.Command
 
 func (c *Controller) handleOn(pool *remoting.Pool, all handlers) {
 	for code, h := range all {

@@ -197,7 +197,7 @@ func (g *trio) addr(i int) string {
 }
 
 // ask asks the leader and decodes the answer's header and body.
-func (g *trio) ask(code int32, header, body, result, resultBody any) int32 {
+func (g *trio) ask(code protocol.RequestCode, header, body, result, resultBody any) protocol.ResponseCode {
 	g.t.Helper()
 	cmd := &protocol.Command{Code: code}
 	if header != nil {
@@ -210,7 +210,7 @@ func (g *trio) ask(code int32, header, body, result, resultBody any) int32 {
 	await(g.t, fmt.Sprintf("answer to %d", code), func() bool {
 		var err error
 		resp, err = g.client.Invoke(context.Background(), g.addr(g.leader()), cmd)
-		return err == nil && resp.Code != protocol.RespControllerNotLeader
+		return err == nil && resp.Status != protocol.RespControllerNotLeader
 	})
 	if result != nil {
 		if err := protocol.DecodeHeader(resp.Fields, result); err != nil {
@@ -222,7 +222,7 @@ func (g *trio) ask(code int32, header, body, result, resultBody any) int32 {
 			g.t.Error(err)
 		}
 	}
-	return resp.Code
+	return resp.Status
 }
 
 // fakeBroker speaks to the controllers as a broker does.
@@ -329,7 +329,7 @@ func (b *fakeBroker) toldOf(id int64) int32 {
 
 // elect makes a broker ask to be master. The answer may be lost with the leader. A broker
 // that asks again is told that it already is master.
-func (g *trio) elect(id int64) (m protocol.MasterInfo, code int32) {
+func (g *trio) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCode) {
 	g.t.Helper()
 	code = g.ask(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequest{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
 	if code == protocol.RespControllerMasterStillExist && m.MasterBrokerID == id {
@@ -510,7 +510,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 	one.kill()
 	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
 	resp, err := g.client.Invoke(t.Context(), g.addr(0), &protocol.Command{Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true\n")})
-	if err != nil || resp.Code != 0 {
+	if err != nil || resp.Status != 0 {
 		t.Fatalf("%+v, %v", resp, err)
 	}
 	two.toldOf(2)
@@ -522,7 +522,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 func TestNotLeader(t *testing.T) {
 	t.Parallel()
 	g := newTrio(t, 3, nil)
-	for code := range map[int32]bool{
+	for code := range map[protocol.RequestCode]bool{
 		protocol.CodeControllerAlterSyncStateSet: true, protocol.CodeControllerElectMaster: true, protocol.CodeControllerRegisterBroker: true,
 		protocol.CodeControllerGetReplicaInfo: true, protocol.CodeControllerGetSyncStateData: true, protocol.CodeCleanBrokerData: true,
 		protocol.CodeControllerGetNextBrokerID: true, protocol.CodeControllerApplyBrokerID: true,
@@ -535,7 +535,7 @@ func TestNotLeader(t *testing.T) {
 		}
 		await(t, fmt.Sprintf("%d to be refused by a follower", code), func() bool { // another one may lead at any time
 			resp, err := g.client.Invoke(t.Context(), g.addr((g.leader()+1)%3), cmd)
-			return err == nil && resp.Code == protocol.RespControllerNotLeader
+			return err == nil && resp.Status == protocol.RespControllerNotLeader
 		})
 	}
 	await(t, "all to know the leader", func() bool {
@@ -612,10 +612,10 @@ func TestBadRequests(t *testing.T) {
 	g.broker(1, 1)
 	name := protocol.Field{Key: "brokerName", Value: "b"}
 	for _, tc := range []struct {
-		code   int32
+		code   protocol.RequestCode
 		body   string
 		fields protocol.Fields
-		want   int32
+		want   protocol.ResponseCode
 	}{
 		{protocol.CodeBrokerHeartbeat, "", protocol.Fields{{Key: "clusterName", Value: "c"}, {Key: "brokerAddr", Value: "a"}, name}, protocol.RespControllerInvalidRequest},
 		{protocol.CodeBrokerHeartbeat, "", nil, protocol.RespSystemError},
@@ -633,7 +633,7 @@ func TestBadRequests(t *testing.T) {
 		{protocol.CodeSendMessage, "", nil, protocol.RespRequestCodeNotSupported},
 	} {
 		resp, err := g.client.Invoke(t.Context(), g.addr(g.leader()), &protocol.Command{Code: tc.code, Fields: tc.fields, Body: []byte(tc.body)})
-		if err != nil || resp.Code != tc.want || (resp.Remark == "") != (tc.want == 0) {
+		if err != nil || resp.Status != tc.want || (resp.Remark == "") != (tc.want == 0) {
 			t.Errorf("%d %q %v: %+v, %v; want code %d", tc.code, tc.body, tc.fields, resp, err, tc.want)
 		}
 	}

@@ -39,7 +39,7 @@ func (e *event) on(s *set) (*set, verdict) {
 	return s, refused(protocol.RespRequestCodeNotSupported, "an event that this version does not know")
 }
 
-func refused(code int32, format string, args ...any) verdict {
+func refused(code protocol.ResponseCode, format string, args ...any) verdict {
 	return verdict{code, fmt.Sprintf(format, args...)}
 }
 

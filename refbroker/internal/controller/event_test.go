@@ -50,7 +50,7 @@ func TestEvents(t *testing.T) {
 		before *set
 		event  event
 		after  *set // nil: as before
-		code   int32
+		code   protocol.ResponseCode
 	}{
 		{"first id", nil, event{Apply: &applyID{"c", 1, replica{"a:1", "a"}}}, first, 0},
 		{"second id first", nil, event{Apply: &applyID{"c", 2, replica{"a:1", "a"}}}, nil, 2014},

@@ -192,8 +192,8 @@ func (c *Controller) notify(name string, id int64, s *set, since time.Time) {
 		switch {
 		case err != nil:
 			log.Info("replica not reached", "err", err)
-		case resp.Code != protocol.RespSuccess:
-			log.Warn("replica did not change its role", "code", resp.Code, "remark", resp.Remark)
+		case resp.Status != protocol.RespSuccess:
+			log.Warn("replica did not change its role", "code", resp.Status, "remark", resp.Remark)
 		default:
 			log.Info(logChanged, "sinceLoss", time.Since(since))
 		}

@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-func fail(code int32, remark string) *protocol.Command {
-	return &protocol.Command{Code: code, Remark: remark}
+func fail(code protocol.ResponseCode, remark string) *protocol.Command {
+	return &protocol.Command{Status: code, Remark: remark}
 }
 
 // refuse answers a request that cannot be read.
@@ -27,7 +27,7 @@ func unable(err error) *protocol.Command {
 
 // answer makes the response for a verdict, with a header, and with a body if it is not nil.
 func answer(v verdict, header, body any) *protocol.Command {
-	cmd := &protocol.Command{Code: v.Code, Remark: v.Remark}
+	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark}
 	if header != nil {
 		cmd.Fields = protocol.HeaderFields(header)
 	}

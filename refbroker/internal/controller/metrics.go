@@ -53,8 +53,8 @@ func (c *Controller) startExporter() (err error) {
 }
 
 // answered counts an answered request.
-func (m *metrics) answered(r *remoting.Request, code int32) {
-	name, status := protocol.RequestName(r.Code), "success"
+func (m *metrics) answered(r *remoting.Request, code protocol.ResponseCode) {
+	name, status := r.Code.Name(), "success"
 	if r.Code == protocol.CodeBrokerHeartbeat {
 		name = "CONTROLLER_" + name
 	}

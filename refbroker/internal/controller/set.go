@@ -33,7 +33,7 @@ const firstID = 1
 
 // verdict is the answer to an event: a response code, and a reason unless it is success.
 type verdict struct {
-	Code   int32
+	Code   protocol.ResponseCode
 	Remark string
 }
 

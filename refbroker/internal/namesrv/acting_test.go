@@ -70,7 +70,7 @@ func (g *rig) addrs(topic string) map[int64]string {
 	resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic="+topic, "acceptStandardJsonOnly=true")
 	var route protocol.TopicRouteData
 	if err := protocol.Unmarshal(resp.Body, &route); err != nil || len(route.BrokerDatas) == 0 {
-		g.t.Fatalf("route of %s: code %d %s %v", topic, resp.Code, resp.Body, err)
+		g.t.Fatalf("route of %s: code %d %s %v", topic, resp.Status, resp.Body, err)
 	}
 	return route.BrokerDatas[0].BrokerAddrs
 }

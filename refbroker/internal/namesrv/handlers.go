@@ -16,8 +16,8 @@ const faq = "\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for furth
 
 func success(body []byte) *protocol.Command { return &protocol.Command{Body: body} }
 
-func fail(code int32, remark string) *protocol.Command {
-	return &protocol.Command{Code: code, Remark: remark}
+func fail(code protocol.ResponseCode, remark string) *protocol.Command {
+	return &protocol.Command{Status: code, Remark: remark}
 }
 
 // refuse answers a request whose fields cannot be read.

@@ -187,7 +187,7 @@ func (n *NameServer) handle(cfg Config) {
 		n.server.HandleRest(n.getRoute, rest)
 		return
 	}
-	for code, h := range map[int32]func(*remoting.Request) *protocol.Command{
+	for code, h := range map[protocol.RequestCode]func(*remoting.Request) *protocol.Command{
 		protocol.CodePutKVConfig:                   n.putKV,
 		protocol.CodeGetKVConfig:                   n.getKV,
 		protocol.CodeDeleteKVConfig:                n.deleteKV,

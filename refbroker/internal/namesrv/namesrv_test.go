@@ -63,12 +63,12 @@ func startConfig(t *testing.T, cfg Config) *rig {
 }
 
 // call sends a request with fields "key=value" and returns the answer.
-func (g *rig) call(code int32, body string, fields ...string) *protocol.Command {
+func (g *rig) call(code protocol.RequestCode, body string, fields ...string) *protocol.Command {
 	g.t.Helper()
 	return g.callVersion(477, code, []byte(body), fields...)
 }
 
-func (g *rig) callVersion(version, code int32, body []byte, fields ...string) *protocol.Command {
+func (g *rig) callVersion(version int32, code protocol.RequestCode, body []byte, fields ...string) *protocol.Command {
 	g.t.Helper()
 	cmd := &protocol.Command{Code: code, Version: version, Body: body, Fields: protocol.Fields{}}
 	for _, f := range fields {
@@ -83,11 +83,11 @@ func (g *rig) callVersion(version, code int32, body []byte, fields ...string) *p
 }
 
 // body calls and wants success with this body.
-func (g *rig) body(want string, code int32, fields ...string) {
+func (g *rig) body(want string, code protocol.RequestCode, fields ...string) {
 	g.t.Helper()
 	resp := g.call(code, "", fields...)
-	if resp.Code != 0 || string(resp.Body) != want {
-		g.t.Errorf("code %d %v\n got %d %q %s\nwant %s", code, fields, resp.Code, resp.Remark, resp.Body, want)
+	if resp.Status != 0 || string(resp.Body) != want {
+		g.t.Errorf("code %d %v\n got %d %q %s\nwant %s", code, fields, resp.Status, resp.Remark, resp.Body, want)
 	}
 }
 
@@ -132,8 +132,8 @@ func (g *rig) register(b broker) *protocol.Command {
 func (g *rig) mustRegister(bs ...broker) {
 	g.t.Helper()
 	for _, b := range bs {
-		if resp := g.register(b); resp.Code != 0 {
-			g.t.Fatalf("register %s: %d %s", b.addr, resp.Code, resp.Remark)
+		if resp := g.register(b); resp.Status != 0 {
+			g.t.Fatalf("register %s: %d %s", b.addr, resp.Status, resp.Remark)
 		}
 	}
 }
@@ -176,14 +176,14 @@ func TestRouteDialects(t *testing.T) {
 		{"old client that asks for it", 317, []string{"topic=T", "acceptStandardJsonOnly=true"}, standard},
 	} {
 		resp := g.callVersion(tc.version, protocol.CodeGetRouteInfoByTopic, nil, tc.fields...)
-		if resp.Code != 0 || string(resp.Body) != tc.want {
-			t.Errorf("%s: %d\n got %s\nwant %s", tc.name, resp.Code, resp.Body, tc.want)
+		if resp.Status != 0 || string(resp.Body) != tc.want {
+			t.Errorf("%s: %d\n got %s\nwant %s", tc.name, resp.Status, resp.Body, tc.want)
 		}
 	}
 	for _, fields := range [][]string{{"topic=none"}, {}} {
 		resp := g.call(protocol.CodeGetRouteInfoByTopic, "", fields...)
-		if resp.Code != protocol.RespTopicNotExist || !strings.HasPrefix(resp.Remark, "No topic route info in name server for the topic: n") {
-			t.Errorf("%v: %d %s", fields, resp.Code, resp.Remark)
+		if resp.Status != protocol.RespTopicNotExist || !strings.HasPrefix(resp.Remark, "No topic route info in name server for the topic: n") {
+			t.Errorf("%v: %d %s", fields, resp.Status, resp.Remark)
 		}
 	}
 }
@@ -192,12 +192,12 @@ func TestWaitForService(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *Config) { c.NeedWaitForService = true })
 	g.mustRegister(brokerA)
-	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Code != 1 || resp.Remark != "name server not ready" {
-		t.Errorf("%d %s", resp.Code, resp.Remark)
+	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 1 || resp.Remark != "name server not ready" {
+		t.Errorf("%d %s", resp.Status, resp.Remark)
 	}
 	g.call(protocol.CodeUpdateNamesrvConfig, "waitSecondsForService=0")
-	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Code != 0 {
-		t.Errorf("after the wait: %d %s", resp.Code, resp.Remark)
+	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 0 {
+		t.Errorf("after the wait: %d %s", resp.Status, resp.Remark)
 	}
 }
 
@@ -223,12 +223,12 @@ func TestLists(t *testing.T) {
 		protocol.CodeGetBrokerMemberGroup, "clusterName=C", "brokerName=z")
 
 	g.call(protocol.CodeUpdateNamesrvConfig, "enableAllTopicList=false\nenableTopicList=false")
-	for _, code := range []int32{
+	for _, code := range []protocol.RequestCode{
 		protocol.CodeGetAllTopicListFromNameServer, protocol.CodeGetTopicsByCluster, protocol.CodeGetUnitTopicList,
 		protocol.CodeGetHasUnitSubTopicList, protocol.CodeGetHasUnitSubUnunitTopicList,
 	} {
-		if resp := g.call(code, "", "cluster=C"); resp.Code != 1 || resp.Remark != "disable" {
-			t.Errorf("code %d disabled: %d %s", code, resp.Code, resp.Remark)
+		if resp := g.call(code, "", "cluster=C"); resp.Status != 1 || resp.Remark != "disable" {
+			t.Errorf("code %d disabled: %d %s", code, resp.Status, resp.Remark)
 		}
 	}
 }
@@ -237,8 +237,8 @@ func TestLists(t *testing.T) {
 func (g *rig) perms(topic string) string {
 	g.t.Helper()
 	resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic="+topic)
-	if resp.Code != 0 {
-		return fmt.Sprintf("code %d", resp.Code)
+	if resp.Status != 0 {
+		return fmt.Sprintf("code %d", resp.Status)
 	}
 	var d protocol.TopicRouteData
 	if err := protocol.Unmarshal(resp.Body, &d); err != nil {
@@ -288,7 +288,7 @@ func TestTopicRequests(t *testing.T) {
 	}
 	for _, step := range []struct {
 		do          string
-		code        int32
+		code        protocol.RequestCode
 		body        string
 		fields      []string
 		topic, want string
@@ -303,8 +303,8 @@ func TestTopicRequests(t *testing.T) {
 		{"delete everywhere", protocol.CodeDeleteTopicInNamesrv, ``, []string{"topic=N"}, "N", "code 17"},
 		{"delete the unknown", protocol.CodeDeleteTopicInNamesrv, ``, []string{"topic=Q"}, "Q", "code 17"},
 	} {
-		if resp := g.call(step.code, step.body, step.fields...); resp.Code != 0 {
-			t.Errorf("%s: %d %s", step.do, resp.Code, resp.Remark)
+		if resp := g.call(step.code, step.body, step.fields...); resp.Status != 0 {
+			t.Errorf("%s: %d %s", step.do, resp.Status, resp.Remark)
 		}
 		if got := g.perms(step.topic); got != step.want {
 			t.Errorf("%s: %s is %s, want %s", step.do, step.topic, got, step.want)
@@ -319,7 +319,7 @@ func TestRegistrationRules(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
 		steps []broker
-		code  int32 // of the last
+		code  protocol.ResponseCode // of the last
 		addrs string
 		perms map[string]string
 	}{
@@ -346,8 +346,8 @@ func TestRegistrationRules(t *testing.T) {
 			g := start(t, nil)
 			for i, b := range tc.steps {
 				resp := g.register(b)
-				if i == len(tc.steps)-1 && resp.Code != tc.code {
-					t.Errorf("answer %d %s, want %d", resp.Code, resp.Remark, tc.code)
+				if i == len(tc.steps)-1 && resp.Status != tc.code {
+					t.Errorf("answer %d %s, want %d", resp.Status, resp.Remark, tc.code)
 				}
 			}
 			g.body(`{"brokerMemberGroup":{"brokerAddrs":`+tc.addrs+`,"brokerName":"a","cluster":"C"}}`,
@@ -378,8 +378,8 @@ func TestRegisterConflict(t *testing.T) {
 		{other, 2, brokerA.addr}, // of an earlier term: refused, with success
 		{other, 3, other.addr},
 	} {
-		if resp := g.call(protocol.CodeRegisterBroker, body(step.state), step.b.fields()...); resp.Code != 0 {
-			t.Errorf("%+v: %d %s", step, resp.Code, resp.Remark)
+		if resp := g.call(protocol.CodeRegisterBroker, body(step.state), step.b.fields()...); resp.Status != 0 {
+			t.Errorf("%+v: %d %s", step, resp.Status, resp.Remark)
 		}
 		g.body(`{"brokerMemberGroup":{"brokerAddrs":{0:"`+step.want+`"},"brokerName":"a","cluster":"C"}}`,
 			protocol.CodeGetBrokerMemberGroup, "clusterName=C", "brokerName=a")
@@ -466,8 +466,8 @@ func TestRegisterBodies(t *testing.T) {
 		{"before 3.0.11: topics only", 28, protocol.Marshal(&old), brokerD, "V",
 			`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.4:10911"},"brokerName":"d","cluster":"D","enableActingMaster":false}],"filterServerTable":{},` + queues("d") + `}`},
 	} {
-		if resp := g.callVersion(tc.version, protocol.CodeRegisterBroker, tc.body, tc.b.fields()...); resp.Code != 0 {
-			t.Errorf("%s: %d %s", tc.name, resp.Code, resp.Remark)
+		if resp := g.callVersion(tc.version, protocol.CodeRegisterBroker, tc.body, tc.b.fields()...); resp.Status != 0 {
+			t.Errorf("%s: %d %s", tc.name, resp.Status, resp.Remark)
 			continue
 		}
 		g.body(tc.want, protocol.CodeGetRouteInfoByTopic, "topic="+tc.topic)
@@ -475,8 +475,8 @@ func TestRegisterBodies(t *testing.T) {
 	// A static topic that is deleted may come back as an ordinary one.
 	g.call(protocol.CodeDeleteTopicInNamesrv, "", "topic=T")
 	g.mustRegister(brokerA)
-	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Code != 0 || bytes.Contains(resp.Body, []byte("topicQueueMappingByBroker")) {
-		t.Errorf("after its deletion the topic is static still: %d %s", resp.Code, resp.Body)
+	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 0 || bytes.Contains(resp.Body, []byte("topicQueueMappingByBroker")) {
+		t.Errorf("after its deletion the topic is static still: %d %s", resp.Status, resp.Body)
 	}
 }
 
@@ -489,7 +489,7 @@ func TestRegisterRefuses(t *testing.T) {
 		name   string
 		body   string
 		fields []string
-		code   int32
+		code   protocol.ResponseCode
 		remark string
 	}{
 		{"good sum", good, append(brokerA.fields(), fmt.Sprintf("bodyCrc32=%d", sum)), 0, ""},
@@ -502,8 +502,8 @@ func TestRegisterRefuses(t *testing.T) {
 		{"bad id", good, []string{"clusterName=C", "brokerName=a", "brokerAddr=x:1", "brokerId=x"}, 1, "brokerId"},
 	} {
 		resp := g.call(protocol.CodeRegisterBroker, tc.body, tc.fields...)
-		if resp.Code != tc.code || !strings.Contains(resp.Remark, tc.remark) {
-			t.Errorf("%s: %d %q", tc.name, resp.Code, resp.Remark)
+		if resp.Status != tc.code || !strings.Contains(resp.Remark, tc.remark) {
+			t.Errorf("%s: %d %q", tc.name, resp.Status, resp.Remark)
 		}
 	}
 }
@@ -517,8 +517,8 @@ func TestUnregister(t *testing.T) {
 	g := start(t, nil)
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1}
 	g.mustRegister(brokerA, slave, brokerB)
-	if resp := g.call(protocol.CodeUnregisterBroker, "", brokerA.fields()...); resp.Code != 0 {
-		t.Fatalf("%d %s", resp.Code, resp.Remark)
+	if resp := g.call(protocol.CodeUnregisterBroker, "", brokerA.fields()...); resp.Status != 0 {
+		t.Fatalf("%d %s", resp.Status, resp.Remark)
 	}
 	eventually(t, "the master leaves, its name stays with the slave", func() bool {
 		return len(g.ns.table.members("C", "a").BrokerAddrs) == 1
@@ -621,14 +621,14 @@ func TestHeartbeatKeepsAlive(t *testing.T) {
 	key := brokerKey{"C", brokerA.addr}
 	past := time.Now().Add(-time.Hour)
 	for _, beat := range []struct {
-		code int32
+		code protocol.RequestCode
 		body string
 	}{{protocol.CodeBrokerHeartbeat, ""}, {protocol.CodeQueryDataVersion, `{"counter":1,"stateVersion":0,"timestamp":1}`}} {
 		g.ns.table.mu.Lock()
 		g.ns.table.live[key].updated = past
 		g.ns.table.mu.Unlock()
-		if resp := g.call(beat.code, beat.body, brokerA.fields()...); resp.Code != 0 {
-			t.Errorf("%d: %d %s", beat.code, resp.Code, resp.Remark)
+		if resp := g.call(beat.code, beat.body, brokerA.fields()...); resp.Status != 0 {
+			t.Errorf("%d: %d %s", beat.code, resp.Status, resp.Remark)
 		}
 		g.ns.table.mu.RLock()
 		if updated := g.ns.table.live[key].updated; !updated.After(past) {
@@ -636,7 +636,7 @@ func TestHeartbeatKeepsAlive(t *testing.T) {
 		}
 		g.ns.table.mu.RUnlock()
 	}
-	if resp := g.call(protocol.CodeBrokerHeartbeat, "", brokerB.fields()...); resp.Code != 0 {
-		t.Errorf("of an unknown broker: %d", resp.Code)
+	if resp := g.call(protocol.CodeBrokerHeartbeat, "", brokerB.fields()...); resp.Status != 0 {
+		t.Errorf("of an unknown broker: %d", resp.Status)
 	}
 }

@@ -42,29 +42,29 @@ func TestKV(t *testing.T) {
 	cfg := testConfig(t)
 	g := startConfig(t, cfg)
 	put := func(fields ...string) *protocol.Command { return g.call(protocol.CodePutKVConfig, "", fields...) }
-	if resp := put("namespace=N", "key=k", "value=v"); resp.Code != 0 {
-		t.Fatalf("%d %s", resp.Code, resp.Remark)
+	if resp := put("namespace=N", "key=k", "value=v"); resp.Status != 0 {
+		t.Fatalf("%d %s", resp.Status, resp.Remark)
 	}
 	put("namespace=N", "key=k", "value=w")
 	put("namespace=N", "key=l", "value=x")
-	if resp := put("namespace=N", "value=x"); resp.Code != 1 || resp.Remark != "namespace or key is null" {
-		t.Errorf("without a key: %d %s", resp.Code, resp.Remark)
+	if resp := put("namespace=N", "value=x"); resp.Status != 1 || resp.Remark != "namespace or key is null" {
+		t.Errorf("without a key: %d %s", resp.Status, resp.Remark)
 	}
 	if v, _ := g.call(protocol.CodeGetKVConfig, "", "namespace=N", "key=k").Fields.Get("value"); v != "w" {
 		t.Errorf("value %s", v)
 	}
 	for _, fields := range [][]string{{"namespace=N", "key=none"}, {"namespace=M", "key=k"}} {
-		if resp := g.call(protocol.CodeGetKVConfig, "", fields...); resp.Code != protocol.RespQueryNotFound {
-			t.Errorf("%v: %d %s", fields, resp.Code, resp.Remark)
+		if resp := g.call(protocol.CodeGetKVConfig, "", fields...); resp.Status != protocol.RespQueryNotFound {
+			t.Errorf("%v: %d %s", fields, resp.Status, resp.Remark)
 		}
 	}
 	g.body(`{"table":{"k":"w","l":"x"}}`, protocol.CodeGetKVListByNamespace, "namespace=N")
-	if resp := g.call(protocol.CodeGetKVListByNamespace, "", "namespace=M"); resp.Code != protocol.RespQueryNotFound {
-		t.Errorf("unknown namespace: %d", resp.Code)
+	if resp := g.call(protocol.CodeGetKVListByNamespace, "", "namespace=M"); resp.Status != protocol.RespQueryNotFound {
+		t.Errorf("unknown namespace: %d", resp.Status)
 	}
 	for _, fields := range [][]string{{"namespace=N", "key=l"}, {"namespace=M", "key=l"}} {
-		if resp := g.call(protocol.CodeDeleteKVConfig, "", fields...); resp.Code != 0 {
-			t.Errorf("delete %v: %d", fields, resp.Code)
+		if resp := g.call(protocol.CodeDeleteKVConfig, "", fields...); resp.Status != 0 {
+			t.Errorf("delete %v: %d", fields, resp.Status)
 		}
 	}
 	if data, _ := os.ReadFile(cfg.KVConfigPath); string(data) != `{"configTable":{"N":{"k":"w"}}}` {
@@ -148,13 +148,13 @@ func TestConfig(t *testing.T) {
 			t.Errorf("lacks %q:\n%s", want, lines)
 		}
 	}
-	for body, code := range map[string]int32{
+	for body, code := range map[string]protocol.ResponseCode{
 		"": 0, "enableTopicList=false": 0, "unknown=1": 29, "unknown=1\nenableTopicList=false": 0, "scanNotActiveBrokerInterval=x": 29,
 		"kvConfigPath=/x": 16, "enableTopicList=true\nconfigStorePath=/x": 16, "rocketmqHome=/": 16, "configBlackList=": 16,
 		`a=\u12`: 1,
 	} {
-		if resp := g.call(protocol.CodeUpdateNamesrvConfig, body); resp.Code != code {
-			t.Errorf("%q: %d %s, want %d", body, resp.Code, resp.Remark, code)
+		if resp := g.call(protocol.CodeUpdateNamesrvConfig, body); resp.Status != code {
+			t.Errorf("%q: %d %s, want %d", body, resp.Status, resp.Remark, code)
 		}
 	}
 	lines = string(g.call(protocol.CodeGetNamesrvConfig, "").Body)
@@ -169,8 +169,8 @@ func TestConfig(t *testing.T) {
 func TestUnknownCode(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
-	if resp := g.call(4711, ""); resp.Code != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
-		t.Errorf("%d %q", resp.Code, resp.Remark)
+	if resp := g.call(4711, ""); resp.Status != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
+		t.Errorf("%d %q", resp.Status, resp.Remark)
 	}
 }
 
@@ -193,8 +193,8 @@ func TestClusterTest(t *testing.T) {
 	if got := g.perms("none"); got != "code 17" {
 		t.Errorf("none is %s", got)
 	}
-	if resp := g.register(brokerB); resp.Code != protocol.RespTopicNotExist {
-		t.Errorf("register answered %d: it is taken for a route lookup", resp.Code)
+	if resp := g.register(brokerB); resp.Status != protocol.RespTopicNotExist {
+		t.Errorf("register answered %d: it is taken for a route lookup", resp.Status)
 	}
 }
 

@@ -158,7 +158,7 @@ func TestAccessOfRelay(t *testing.T) {
 		}
 		return a
 	}
-	if a := ask(nil, "T"); a.Code != protocol.RespNoPermission || a.Remark != "username cannot be null." {
+	if a := ask(nil, "T"); a.Status != protocol.RespNoPermission || a.Remark != "username cannot be null." {
 		t.Errorf("nobody: %+v", a)
 	}
 	go func() {
@@ -173,7 +173,7 @@ func TestAccessOfRelay(t *testing.T) {
 	if a := ask(alice, "T"); a.Remark != "of the broker" {
 		t.Errorf("alice: %+v", a)
 	}
-	if a := ask(alice, "other"); a.Code != protocol.RespNoPermission {
+	if a := ask(alice, "other"); a.Status != protocol.RespNoPermission {
 		t.Errorf("alice, about another topic: %+v", a)
 	}
 }
@@ -234,7 +234,7 @@ func TestMessagesOfOthers(t *testing.T) {
 		f.next(protocol.CodeViewMessageByID, "offset", "7").Error(protocol.RespServiceNotAvailable, "no master any more")
 	}()
 	back, err := client.Invoke(t.Context(), p.RemotingAddr(), sentBack())
-	if after, asking := route(); err != nil || back.Code != protocol.RespSystemError || !asking && !after.After(before) {
+	if after, asking := route(); err != nil || back.Status != protocol.RespSystemError || !asking && !after.After(before) {
 		t.Errorf("a broker that is no master any more: %+v, %v; the old route stays", back, err)
 	}
 	a, err := alice.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})

@@ -16,7 +16,7 @@ import (
 var errNoBroker = refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
 // tell sends a request about a popped message to the broker of the message.
-func (p *Proxy) tell(ctx context.Context, h *handle, code int32, fields protocol.Fields) (*protocol.Command, error) {
+func (p *Proxy) tell(ctx context.Context, h *handle, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
 	addr, err := p.brokerAddr(ctx, h.BrokerName)
 	if isGone(err) {
 		return nil, errNoBroker

@@ -25,25 +25,25 @@ const patience = 2 * time.Second
 
 // ask sends a request to a broker or name server, and returns its answer. A code other than
 // success, and not in fine, is an error.
-func (p *Proxy) ask(ctx context.Context, addr string, cmd *protocol.Command, fine ...int32) (*protocol.Command, error) {
+func (p *Proxy) ask(ctx context.Context, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.patience)
 	defer cancel()
 	return p.askLong(ctx, addr, cmd, fine...)
 }
 
 // askLong is ask for as long as ctx allows.
-func (p *Proxy) askLong(ctx context.Context, addr string, cmd *protocol.Command, fine ...int32) (*protocol.Command, error) {
+func (p *Proxy) askLong(ctx context.Context, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
 	return askOver(ctx, p.client, addr, cmd, fine...)
 }
 
-func askOver(ctx context.Context, client *remoting.Client, addr string, cmd *protocol.Command, fine ...int32) (*protocol.Command, error) {
+func askOver(ctx context.Context, client *remoting.Client, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
 	resp, err := client.Invoke(ctx, addr, cmd)
 	return checked(resp, err, fine...)
 }
 
 // checked returns an error for an answer with a code other than success, and not in fine.
-func checked(resp *protocol.Command, err error, fine ...int32) (*protocol.Command, error) {
-	if err == nil && resp.Code != protocol.RespSuccess && !slices.Contains(fine, resp.Code) {
+func checked(resp *protocol.Command, err error, fine ...protocol.ResponseCode) (*protocol.Command, error) {
+	if err == nil && resp.Status != protocol.RespSuccess && !slices.Contains(fine, resp.Status) {
 		return nil, resp.Err()
 	}
 	return resp, err
@@ -61,7 +61,7 @@ func (p *Proxy) suspect(err error, names ...string) {
 
 // staleRouteCodes are the response codes that may mean that a request belongs on another broker.
 // A master that has become a slave rejects sends with SYSTEM_BUSY.
-var staleRouteCodes = []int32{protocol.RespSystemBusy, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue}
+var staleRouteCodes = []protocol.ResponseCode{protocol.RespSystemBusy, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue}
 
 // relayRoute returns the route of a topic for a remoting client. If a broker has no master in it,
 // one may be elected at any moment, so the route is refreshed for the next request. No error would

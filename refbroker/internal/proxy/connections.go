@@ -20,7 +20,7 @@ func (s *session) connections(ctx context.Context, r *remoting.Request) {
 	}
 	var theirs protocol.ConsumerConnection
 	answer, _ := s.askAny(ctx, r)
-	if answer != nil && answer.Code == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &theirs) == nil {
+	if answer != nil && answer.Status == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &theirs) == nil {
 		body.ConnectionSet = append(body.ConnectionSet, theirs.ConnectionSet...)
 		maps.Copy(body.SubscriptionTable, theirs.SubscriptionTable)
 	}

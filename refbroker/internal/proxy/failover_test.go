@@ -34,12 +34,12 @@ func startAfterFailover(t *testing.T, stale map[int64]string) *Proxy {
 }
 
 // respondAll responds with code to all requests that the fake leaves to the test.
-func respondAll(f *fake, code int32) {
+func respondAll(f *fake, code protocol.ResponseCode) {
 	go func() {
 		for {
 			select {
 			case r := <-f.requests:
-				r.Reply(&protocol.Command{Code: code, Header: &protocol.SendMessageResponse{MsgID: "7F00000100002A9F0000000000000000"}})
+				r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponse{MsgID: "7F00000100002A9F0000000000000000"}})
 			case <-f.t.Context().Done():
 				return
 			}
@@ -68,7 +68,7 @@ func TestRequestsAfterFailover(t *testing.T) {
 	slave, emptySlave := startFake(t), startFake(t)
 	respondAll(emptySlave, protocol.RespPullNotFound)
 	respondAll(slave, protocol.RespSystemBusy) // as brokers reject sends while they are slaves
-	relayed := func(code int32, kv ...string) func(*testing.T, *Proxy) func() bool {
+	relayed := func(code protocol.RequestCode, kv ...string) func(*testing.T, *Proxy) func() bool {
 		return func(t *testing.T, p *Proxy) func() bool {
 			client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 			t.Cleanup(client.Close)
@@ -78,7 +78,7 @@ func TestRequestsAfterFailover(t *testing.T) {
 				if code == protocol.CodeGetRouteInfoByTopic && protocol.Unmarshal(resp.Body, &route) == nil {
 					return route.BrokerDatas[0].BrokerAddrs[0] != ""
 				}
-				return resp.Code == protocol.RespSuccess
+				return resp.Status == protocol.RespSuccess
 			}
 		}
 	}

@@ -64,21 +64,21 @@ func (f *fake) route(r *remoting.Request) {
 }
 
 // next returns the next request, which must have a code, and fields with these values.
-func (f *fake) next(code int32, kv ...string) *remoting.Request {
+func (f *fake) next(code protocol.RequestCode, kv ...string) *remoting.Request {
 	f.t.Helper()
 	select {
 	case r := <-f.requests:
 		if r.Code != code {
-			f.t.Fatalf("got %s %v, want %s", protocol.RequestName(r.Code), r.Fields, protocol.RequestName(code))
+			f.t.Fatalf("got %s %v, want %s", r.Code.Name(), r.Fields, code.Name())
 		}
 		for i := 0; i < len(kv); i += 2 {
 			if v, _ := r.Fields.Get(kv[i]); v != kv[i+1] {
-				f.t.Errorf("%s has %s %q, want %q", protocol.RequestName(code), kv[i], v, kv[i+1])
+				f.t.Errorf("%s has %s %q, want %q", code.Name(), kv[i], v, kv[i+1])
 			}
 		}
 		return r
 	case <-time.After(late):
-		f.t.Fatalf("no %s came", protocol.RequestName(code))
+		f.t.Fatalf("no %s came", code.Name())
 		return nil
 	}
 }

@@ -164,12 +164,12 @@ func receiving(topic, group string) *v2.ReceiveMessageRequest {
 }
 
 // tell sends a request to a broker, which must succeed.
-func tell(t testing.TB, addr string, code int32, kv ...string) *protocol.Command {
+func tell(t testing.TB, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
 	t.Helper()
 	return tellBody(t, addr, code, nil, kv...)
 }
 
-func tellBody(t testing.TB, addr string, code int32, body []byte, kv ...string) *protocol.Command {
+func tellBody(t testing.TB, addr string, code protocol.RequestCode, body []byte, kv ...string) *protocol.Command {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 	defer client.Close()
@@ -178,7 +178,7 @@ func tellBody(t testing.TB, addr string, code int32, body []byte, kv ...string) 
 		cmd.Fields.Set(kv[i], kv[i+1])
 	}
 	resp, err := client.Invoke(context.Background(), addr, cmd)
-	if err != nil || resp.Code != protocol.RespSuccess {
+	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("request %d: %+v, %v", code, resp, err)
 	}
 	return resp

@@ -180,7 +180,7 @@ func TestUnwanted(t *testing.T) {
 	if got := <-answers; len(got.messages) != 1 || got.messages[0].SystemProperties.GetDeliveryAttempt() != 3 {
 		t.Errorf("%+v", got)
 	}
-	seen := map[int32]int{}
+	seen := map[protocol.RequestCode]int{}
 	for range 3 {
 		r := <-f.requests
 		seen[r.Code]++
@@ -308,7 +308,7 @@ func TestSendOutcomes(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
-	for code, want := range map[int32]v2.Code{
+	for code, want := range map[protocol.ResponseCode]v2.Code{
 		protocol.RespFlushDiskTimeout: v2.Code_MASTER_PERSISTENCE_TIMEOUT, protocol.RespFlushSlaveTimeout: v2.Code_SLAVE_PERSISTENCE_TIMEOUT,
 		protocol.RespSlaveNotAvailable: v2.Code_HA_NOT_AVAILABLE, protocol.RespSystemBusy: v2.Code_TOO_MANY_REQUESTS,
 		protocol.RespSystemError: v2.Code_INTERNAL_SERVER_ERROR, protocol.RespRequestCodeNotSupported: v2.Code_NOT_IMPLEMENTED,

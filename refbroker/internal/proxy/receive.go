@@ -234,7 +234,7 @@ func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error
 	case err != nil:
 		p.suspect(err, q.Topic, q.BrokerName)
 		return nil, fmt.Errorf("receive from %s: %w", q.BrokerName, err)
-	case resp.Code != protocol.RespSuccess:
+	case resp.Status != protocol.RespSuccess:
 		return nil, nil
 	}
 	var header protocol.PopMessageResponse

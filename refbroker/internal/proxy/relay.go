@@ -31,7 +31,7 @@ type relay struct {
 type relaying func(s *session, ctx context.Context, r *remoting.Request)
 
 // Requests that name their broker.
-var relayed = []int32{
+var relayed = []protocol.RequestCode{
 	protocol.CodePullMessage, protocol.CodeLitePullMessage, protocol.CodePopMessage, protocol.CodeAckMessage, protocol.CodeBatchAckMessage,
 	protocol.CodeChangeMessageInvisibleTime, protocol.CodeConsumerSendMsgBack, protocol.CodeEndTransaction, protocol.CodeRecallMessage,
 	protocol.CodeUpdateConsumerOffset, protocol.CodeQueryConsumerOffset, protocol.CodeSearchOffsetByTimestamp, protocol.CodeGetMaxOffset,
@@ -39,7 +39,7 @@ var relayed = []int32{
 }
 
 // Requests that brokers send to clients.
-var fromBrokers = []int32{
+var fromBrokers = []protocol.RequestCode{
 	protocol.CodeCheckTransactionState, protocol.CodeNotifyConsumerIDsChanged, protocol.CodeResetConsumerClientOffset,
 	protocol.CodeGetConsumerStatusFromClient, protocol.CodeGetConsumerRunningInfo, protocol.CodeConsumeMessageDirectly,
 	protocol.CodePushReplyMessageToClient,
@@ -94,7 +94,7 @@ func (p *Proxy) startRelay(encrypted *tls.Config, who *protocol.Credentials) err
 	return err
 }
 
-func (r *relay) handle(pool *remoting.Pool, f relaying, codes ...int32) {
+func (r *relay) handle(pool *remoting.Pool, f relaying, codes ...protocol.RequestCode) {
 	for _, code := range codes {
 		r.server.Handle(code, func(q *remoting.Request) {
 			ctx, cancel := context.WithDeadline(context.Background(), q.Arrived.Add(r.patience(&q.Command)))

@@ -14,8 +14,8 @@ import (
 )
 
 // asking returns a function that sends requests with the given fields to the relay of a proxy.
-func asking(t *testing.T, client *remoting.Client, p *Proxy) func(code int32, kv ...string) *protocol.Command {
-	return func(code int32, kv ...string) *protocol.Command {
+func asking(t *testing.T, client *remoting.Client, p *Proxy) func(code protocol.RequestCode, kv ...string) *protocol.Command {
+	return func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		t.Helper()
 		cmd := &protocol.Command{Code: code, Version: 449}
 		for i := 0; i < len(kv); i += 2 {
@@ -39,33 +39,33 @@ func TestRelay(t *testing.T) {
 	t.Cleanup(client.Close)
 	client.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) { r.Reply(&protocol.Command{Remark: "running"}) })
 	ask := asking(t, client, p)
-	for _, code := range []int32{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} { // the client may have asked for its routes on another connection
+	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} { // the client may have asked for its routes on another connection
 		go func() { f.next(code).Reply(&protocol.Command{Remark: "of the broker"}) }()
-		if a := ask(code); a.Code != protocol.RespSuccess || a.Remark != "of the broker" {
-			t.Fatalf("%s before there was a route: %+v", protocol.RequestName(code), a)
+		if a := ask(code); a.Status != protocol.RespSuccess || a.Remark != "of the broker" {
+			t.Fatalf("%s before there was a route: %+v", code.Name(), a)
 		}
 	}
-	if a := ask(protocol.CodeGetMaxOffset, "topic", "wide"); a.Code != protocol.RespVersionNotSupported {
+	if a := ask(protocol.CodeGetMaxOffset, "topic", "wide"); a.Status != protocol.RespVersionNotSupported {
 		t.Errorf("for one of two brokers without a name: %+v", a)
 	}
-	if a := ask(protocol.CodeGetRouteInfoByTopic, "topic", "missing"); a.Code != protocol.RespTopicNotExist {
+	if a := ask(protocol.CodeGetRouteInfoByTopic, "topic", "missing"); a.Status != protocol.RespTopicNotExist {
 		t.Errorf("route of a topic that is missing: %+v", a)
 	}
 	if a := ask(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `"brokerAddrs":{"0":"`+p.RemotingAddr()+`"}`) {
 		t.Errorf("route %s", a.Body)
 	}
-	if a := ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i", "DELAY\x011\x02"); a.Code != protocol.RespMessageIllegal {
+	if a := ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i", "DELAY\x011\x02"); a.Status != protocol.RespMessageIllegal {
 		t.Errorf("a delayed message to a plain topic: %+v", a)
 	}
 	for _, kv := range [][]string{{"topic", "T"}, {"topic", "T", "bname", "broker-a"}} { // it knows one broker by now
 		go func() {
-			f.next(protocol.CodeGetMaxOffset, "topic", "T").Reply(&protocol.Command{Code: 19, Remark: "so", Body: []byte("it is")})
+			f.next(protocol.CodeGetMaxOffset, "topic", "T").Reply(&protocol.Command{Status: 19, Remark: "so", Body: []byte("it is")})
 		}()
-		if a := ask(protocol.CodeGetMaxOffset, kv...); a.Code != 19 || a.Remark != "so" || string(a.Body) != "it is" {
+		if a := ask(protocol.CodeGetMaxOffset, kv...); a.Status != 19 || a.Remark != "so" || string(a.Body) != "it is" {
 			t.Errorf("answer %+v", a)
 		}
 	}
-	if a := ask(protocol.CodeGetMaxOffset, "bname", "missing"); a.Code != protocol.RespSystemError {
+	if a := ask(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
 		t.Errorf("for a broker that is missing: %+v", a)
 	}
 	if err := client.Oneway(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{{Key: "bname", Value: "broker-a"}}}); err != nil {
@@ -78,7 +78,7 @@ func TestRelay(t *testing.T) {
 		conns <- r.Conn
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"}}})
 	}()
-	if a := ask(protocol.CodeHeartBeat); a.Code != protocol.RespSuccess || len(a.Fields) > 0 { // what one broker has, another may lack
+	if a := ask(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 { // what one broker has, another may lack
 		t.Errorf("heartbeat: %+v", a)
 	}
 	known := <-conns
@@ -134,12 +134,12 @@ func TestConsumerList(t *testing.T) {
 		}()
 		a := ask(protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
 		var got protocol.ConsumerList
-		if a.Code == protocol.RespSuccess {
+		if a.Status == protocol.RespSuccess {
 			if err := protocol.Unmarshal(a.Body, &got); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if fmt.Sprint(got.ConsumerIDList) != want || (want == "[]") != (a.Code == protocol.RespSystemError) {
+		if fmt.Sprint(got.ConsumerIDList) != want || (want == "[]") != (a.Status == protocol.RespSystemError) {
 			t.Errorf("members %v, want %s: %+v", got.ConsumerIDList, want, a)
 		}
 	}
@@ -159,7 +159,7 @@ func TestRelayedTransaction(t *testing.T) {
 	})
 	ask := asking(t, client, p)
 	conns := make(chan *remoting.Conn, 2)
-	served := func(code int32, kv ...string) {
+	served := func(code protocol.RequestCode, kv ...string) {
 		t.Helper()
 		go func() {
 			r := <-f.requests
@@ -167,7 +167,7 @@ func TestRelayedTransaction(t *testing.T) {
 			r.Reply(&protocol.Command{Remark: "of the broker"})
 		}()
 		if a := ask(code, kv...); a.Remark != "of the broker" {
-			t.Fatalf("%s: %+v", protocol.RequestName(code), a)
+			t.Fatalf("%s: %+v", code.Name(), a)
 		}
 	}
 	ask(protocol.CodeGetRouteInfoByTopic, "topic", "wide") // now the client knows two brokers
@@ -188,7 +188,7 @@ func TestRelayIntroduces(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 	t.Cleanup(client.Close)
 	ask := asking(t, client, p)
-	served := func(code int32) *remoting.Conn {
+	served := func(code protocol.RequestCode) *remoting.Conn {
 		t.Helper()
 		conns := make(chan *remoting.Conn, 1)
 		go func() {
@@ -200,24 +200,24 @@ func TestRelayIntroduces(t *testing.T) {
 		return <-conns
 	}
 	for _, tc := range []struct {
-		last int32 // request before the broker starts again
-		want []int32
+		last protocol.RequestCode // request before the broker starts again
+		want []protocol.RequestCode
 	}{
-		{protocol.CodeHeartBeat, []int32{protocol.CodeHeartBeat, protocol.CodePullMessage}},
-		{protocol.CodeUnregisterClient, []int32{protocol.CodePullMessage}},
+		{protocol.CodeHeartBeat, []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodePullMessage}},
+		{protocol.CodeUnregisterClient, []protocol.RequestCode{protocol.CodePullMessage}},
 	} {
 		served(tc.last).Close()
 		pulled := make(chan *protocol.Command, 1)
 		pull := func() { pulled <- ask(protocol.CodePullMessage, "bname", "broker-a") }
 		go pull()
-		var got []int32
+		var got []protocol.RequestCode
 		for over := false; !over; {
 			select {
 			case r := <-f.requests:
 				got = append(got, r.Code)
 				done(r)
 			case a := <-pulled:
-				if over = a.Code == protocol.RespSuccess; !over { // it was sent before the proxy noticed the end of the connection
+				if over = a.Status == protocol.RespSuccess; !over { // it was sent before the proxy noticed the end of the connection
 					go pull()
 				}
 			}
@@ -254,7 +254,7 @@ func TestRelayToOldMaster(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 	t.Cleanup(client.Close)
 	ask := asking(t, client, p)
-	for end := time.Now().Add(late); ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a").Code != protocol.RespSuccess; {
+	for end := time.Now().Add(late); ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a").Status != protocol.RespSuccess; {
 		if time.Now().After(end) {
 			t.Fatal("the old master still gets the messages")
 		}
@@ -265,12 +265,12 @@ func TestRelayToOldMaster(t *testing.T) {
 func TestRelayWithoutRoutes(t *testing.T) {
 	t.Parallel()
 	names, down := startNames(t, nil)
-	down.Store(protocol.RespSystemError)
+	down.Store(int32(protocol.RespSystemError))
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 	t.Cleanup(client.Close)
 	cmd := &protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: "T"}}}
 	a, err := client.Invoke(t.Context(), startProxy(t, names, nil).RemotingAddr(), cmd)
-	if err != nil || a.Code != protocol.RespSystemError || !strings.Contains(a.Remark, "so it is") {
+	if err != nil || a.Status != protocol.RespSystemError || !strings.Contains(a.Remark, "so it is") {
 		t.Errorf("%+v, %v", a, err)
 	}
 }
@@ -340,11 +340,11 @@ func TestRelayToSilentBroker(t *testing.T) {
 		}
 	}
 	impatient := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayPatience = 50 * time.Millisecond })
-	for _, code := range []int32{protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup} {
+	for _, code := range []protocol.RequestCode{protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		body := protocol.Marshal(&protocol.LockBatchBody{MQSet: []protocol.MessageQueue{{BrokerName: "broker-a"}}})
-		if a, err := client.Invoke(ctx, impatient.RemotingAddr(), &protocol.Command{Code: code, Body: body}); err != nil || a.Code != protocol.RespSystemError {
-			t.Errorf("%s, which nobody answers: %+v, %v", protocol.RequestName(code), a, err)
+		if a, err := client.Invoke(ctx, impatient.RemotingAddr(), &protocol.Command{Code: code, Body: body}); err != nil || a.Status != protocol.RespSystemError {
+			t.Errorf("%s, which nobody answers: %+v, %v", code.Name(), a, err)
 		}
 		cancel()
 	}
@@ -364,18 +364,18 @@ func TestConnections(t *testing.T) {
 		go func() { f.next(protocol.CodeGetConsumerConnectionList, "consumerGroup", group).Reply(broker) }()
 		cmd := &protocol.Command{Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}}}
 		answer, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
-		if err != nil || answer.Code != broker.Code && answer.Code != protocol.RespSuccess {
+		if err != nil || answer.Status != broker.Status && answer.Status != protocol.RespSuccess {
 			t.Fatalf("%+v, %v", answer, err)
 		}
 		var body protocol.ConsumerConnection
-		if answer.Code == protocol.RespSuccess {
+		if answer.Status == protocol.RespSuccess {
 			if err := protocol.Unmarshal(answer.Body, &body); err != nil {
 				t.Fatal(err)
 			}
 		}
 		return body
 	}
-	offline := &protocol.Command{Code: protocol.RespConsumerNotOnline}
+	offline := &protocol.Command{Status: protocol.RespConsumerNotOnline}
 	got := list("g", offline)
 	if len(got.ConnectionSet) != 1 || got.ConnectionSet[0].ClientID != "push-1" || got.ConnectionSet[0].Language != protocol.LanguageJava ||
 		got.ConsumeType != "CONSUME_PASSIVELY" || got.SubscriptionTable["T"].SubString != "a||b" || len(got.SubscriptionTable) != 1 {

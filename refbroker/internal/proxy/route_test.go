@@ -53,7 +53,7 @@ func startNames(t *testing.T, brokers map[string]string) (addr string, down *ato
 	down = new(atomic.Int32)
 	s := remoting.NewServer(remoting.ServerOptions{})
 	s.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
-		if code := down.Load(); code != 0 {
+		if code := protocol.ResponseCode(down.Load()); code != 0 {
 			r.Error(code, "so it is")
 			return
 		}
@@ -110,7 +110,7 @@ func TestNoNameServer(t *testing.T) {
 			t.Fatalf("message %d did not reach the broker: %v", i, answer)
 		}
 		<-answers
-		down.Store(protocol.RespSystemError)
+		down.Store(int32(protocol.RespSystemError))
 	}
 }
 
@@ -124,7 +124,7 @@ func TestNameServerStartsAgain(t *testing.T) {
 		if _, err := p.fetchRoute(t.Context(), "T"); err != nil {
 			t.Fatal(err)
 		}
-		down.Store(protocol.RespTopicNotExist)
+		down.Store(int32(protocol.RespTopicNotExist))
 		p.nameServer.Load().conn.Close()
 	}
 }

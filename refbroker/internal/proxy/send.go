@@ -173,11 +173,11 @@ func (o *outgoing) command(to *target) *protocol.Command {
 // sent returns the result for each message.
 func (p *Proxy) sent(o *outgoing, to *target, resp *protocol.Command) ([]*v2.SendResultEntry, error) {
 	entries := make([]*v2.SendResultEntry, len(o.messages))
-	code := map[int32]v2.Code{
+	code := map[protocol.ResponseCode]v2.Code{
 		protocol.RespFlushDiskTimeout:  v2.Code_MASTER_PERSISTENCE_TIMEOUT,
 		protocol.RespFlushSlaveTimeout: v2.Code_SLAVE_PERSISTENCE_TIMEOUT,
 		protocol.RespSlaveNotAvailable: v2.Code_HA_NOT_AVAILABLE,
-	}[resp.Code]
+	}[resp.Status]
 	if code != 0 {
 		for i := range entries {
 			entries[i] = &v2.SendResultEntry{Status: status(code)}

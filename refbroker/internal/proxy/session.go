@@ -211,7 +211,7 @@ func (s *session) reply(name string, r *remoting.Request, answer *protocol.Comma
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no answer of %s: %v", name, err))
 		return
 	}
-	if slices.Contains(staleRouteCodes, answer.Code) {
+	if slices.Contains(staleRouteCodes, answer.Status) {
 		s.p.routes.doubt(name)
 	}
 	r.Reply(answer)
@@ -320,7 +320,7 @@ func (s *session) toAll(ctx context.Context, r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	agreed := slices.IndexFunc(answers, func(a *protocol.Command) bool { return a.Code == protocol.RespSuccess })
+	agreed := slices.IndexFunc(answers, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
 	answer := answers[max(agreed, 0)]
 	// A broker says in its fields that later heartbeats may leave out the subscriptions. Another
 	// one that starts again would not get them.
@@ -359,7 +359,7 @@ func (s *session) members(ctx context.Context, r *remoting.Request) {
 	var ids []string
 	for _, a := range answers {
 		var list protocol.ConsumerList
-		if a.Code == protocol.RespSuccess && protocol.Unmarshal(a.Body, &list) == nil {
+		if a.Status == protocol.RespSuccess && protocol.Unmarshal(a.Body, &list) == nil {
 			ids = append(ids, list.ConsumerIDList...)
 		}
 	}
@@ -412,7 +412,7 @@ func (s *session) askAny(ctx context.Context, r *remoting.Request) (answer *prot
 			err = failed
 			continue
 		}
-		if answer = said; answer.Code == protocol.RespSuccess {
+		if answer = said; answer.Status == protocol.RespSuccess {
 			break
 		}
 	}

@@ -49,7 +49,7 @@ func statusOf(err error) *v2.Status {
 }
 
 // codeOf translates a broker's code.
-func codeOf(code int32) v2.Code {
+func codeOf(code protocol.ResponseCode) v2.Code {
 	switch code {
 	case protocol.RespSuccess:
 		return v2.Code_OK

@@ -28,7 +28,7 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
 	t.Cleanup(client.Close)
 	ask := asking(t, client, p)
-	for topic, want := range map[string]int32{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
+	for topic, want := range map[string]protocol.ResponseCode{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
 		go func() {
 			r := <-f.requests
 			if r.Code == protocol.CodeViewMessageByID {
@@ -41,8 +41,8 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 			}
 			done(r)
 		}()
-		if got := ask(protocol.CodeEndTransaction, "commitLogOffset", "7", "bname", "broker-a"); got.Code != want {
-			t.Errorf("a transaction of %s: code %d %s, want %d", topic, got.Code, got.Remark, want)
+		if got := ask(protocol.CodeEndTransaction, "commitLogOffset", "7", "bname", "broker-a"); got.Status != want {
+			t.Errorf("a transaction of %s: code %d %s, want %d", topic, got.Status, got.Remark, want)
 		}
 	}
 
@@ -57,9 +57,9 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 	upstream := <-conns
-	for topic, want := range map[string]int32{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
+	for topic, want := range map[string]protocol.ResponseCode{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
 		check := &protocol.Command{Code: protocol.CodeCheckTransactionState, Body: protocol.AppendMessage(nil, &protocol.Message{Topic: topic})}
-		if got, err := upstream.Invoke(t.Context(), check); err != nil || got.Code != want {
+		if got, err := upstream.Invoke(t.Context(), check); err != nil || got.Status != want {
 			t.Errorf("a check of %s: %+v, %v, want code %d", topic, got, err, want)
 		}
 	}

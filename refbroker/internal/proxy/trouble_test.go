@@ -96,7 +96,7 @@ func TestAckAgain(t *testing.T) {
 	if code := <-acked; code != v2.Code_INTERNAL_SERVER_ERROR {
 		t.Errorf("the broker failed: %s", code)
 	}
-	down.Store(protocol.RespTopicNotExist) // the broker starts again, and is not known yet
+	down.Store(int32(protocol.RespTopicNotExist)) // the broker starts again, and is not known yet
 	p.routes.mu.Lock()
 	clear(p.routes.entries)
 	p.routes.mu.Unlock()
@@ -485,7 +485,7 @@ func TestGroupOfDeadBroker(t *testing.T) {
 		t.Errorf("without a broker: %+v", g)
 	}
 	p = startProxy(t, names, nil)
-	down.Store(protocol.RespTopicNotExist)
+	down.Store(int32(protocol.RespTopicNotExist))
 	if g, err := p.group(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "check rocketMQClusterName") {
 		t.Errorf("of a cluster that is missing: %+v, %v", g, err)
 	}

@@ -118,7 +118,7 @@ func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMe
 		resp, err := client.Invoke(context.Background(), addr, &protocol.Command{
 			Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version, Header: h, Body: []byte(body),
 		})
-		if err == nil && resp.Code == 0 {
+		if err == nil && resp.Status == 0 {
 			return
 		}
 		if last = err; err == nil {

@@ -35,10 +35,10 @@ type refused struct{ *protocol.Refusal }
 
 // refusal returns nil for an answer with success, and the error for any other.
 func refusal(resp *protocol.Command) error {
-	if resp.Code == protocol.RespSuccess {
+	if resp.Status == protocol.RespSuccess {
 		return nil
 	}
-	return refused{&protocol.Refusal{Code: resp.Code, Remark: strings.Clone(resp.Remark)}}
+	return refused{&protocol.Refusal{Code: resp.Status, Remark: strings.Clone(resp.Remark)}}
 }
 
 func (e refused) Unwrap() error { return e.Refusal }

@@ -49,7 +49,7 @@ func TestAccess(t *testing.T) {
 	if _, err := admin().CreateGroup(t.Context(), driver.GroupConfig{Name: "cg"}); err != nil {
 		t.Error(err)
 	}
-	if _, _, err := opts.Access.Ask(t.Context(), f.addr, protocol.CodeGetBrokerRuntimeInfo, nil); err != nil {
+	if _, _, err := opts.Access.Ask(t.Context(), f.addr, int32(protocol.CodeGetBrokerRuntimeInfo), nil); err != nil {
 		t.Error(err)
 	}
 	d, err := New(opts)
@@ -95,15 +95,15 @@ func TestRefusals(t *testing.T) {
 		refused protocol.Command
 		want    error
 	}{
-		{protocol.Command{Code: 16, Remark: "username cannot be null."}, driver.ErrStranger},
-		{protocol.Command{Code: 16, Remark: "User:bench is not found."}, driver.ErrStranger},
-		{protocol.Command{Code: 16, Remark: "User:bench is disabled."}, driver.ErrStranger},
-		{protocol.Command{Code: 16, Remark: "check signature failed."}, driver.ErrStranger},
-		{protocol.Command{Code: 16, Remark: "User:bench has no permission to access Topic:a from 10.0.0.1, no matched policies."}, driver.ErrForbidden},
-		{protocol.Command{Code: 1, Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"}, driver.ErrStranger},
-		{protocol.Command{Code: 1, Remark: "org.apache.rocketmq.acl.common.AclException: No default permission for topic=a, …"}, driver.ErrForbidden},
-		{protocol.Command{Code: 16, Remark: "the broker[10.0.0.1] sending message is forbidden"}, nil},
-		{protocol.Command{Code: 17, Remark: "topic[check signature failed] not exist"}, nil},
+		{protocol.Command{Status: 16, Remark: "username cannot be null."}, driver.ErrStranger},
+		{protocol.Command{Status: 16, Remark: "User:bench is not found."}, driver.ErrStranger},
+		{protocol.Command{Status: 16, Remark: "User:bench is disabled."}, driver.ErrStranger},
+		{protocol.Command{Status: 16, Remark: "check signature failed."}, driver.ErrStranger},
+		{protocol.Command{Status: 16, Remark: "User:bench has no permission to access Topic:a from 10.0.0.1, no matched policies."}, driver.ErrForbidden},
+		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"}, driver.ErrStranger},
+		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: No default permission for topic=a, …"}, driver.ErrForbidden},
+		{protocol.Command{Status: 16, Remark: "the broker[10.0.0.1] sending message is forbidden"}, nil},
+		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {
 		for _, target := range []error{driver.ErrStranger, driver.ErrForbidden} {
 			if err := refusal(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.Refused(err) {

@@ -19,7 +19,7 @@ func Ask(ctx context.Context, address string, code int32, fields map[string]stri
 func (a Access) Ask(ctx context.Context, address string, code int32, fields map[string]string) (answer map[string]string, body []byte, err error) {
 	client := a.Client()
 	defer client.Close()
-	cmd := &protocol.Command{Code: code}
+	cmd := &protocol.Command{Code: protocol.RequestCode(code)}
 	for key, value := range fields {
 		cmd.Fields = append(cmd.Fields, protocol.Field{Key: key, Value: value})
 	}

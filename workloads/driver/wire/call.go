@@ -54,7 +54,7 @@ func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageRespon
 		res.Outcome, res.Remark = outcomeOf(err), err.Error()
 		return res
 	}
-	res.Outcome, res.Code = driver.OutcomeOf(resp.Code), resp.Code
+	res.Outcome, res.Code = driver.OutcomeOf(int32(resp.Status)), int32(resp.Status)
 	if res.Outcome != driver.Acked && resp.Remark != "" {
 		res.Remark = strings.Clone(resp.Remark)
 	}

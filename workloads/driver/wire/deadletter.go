@@ -93,14 +93,14 @@ func (a *Admin) pull(ctx context.Context, q target, at int64) (*protocol.Command
 	if err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.Addr, err)
 	}
-	if !pulled(resp.Code) {
+	if !pulled(resp.Status) {
 		return nil, fmt.Errorf("pulling from %s: %w", q.Addr, refusal(resp))
 	}
 	return resp, nil
 }
 
 // pulled reports whether the answer to a pull says where to go on.
-func pulled(code int32) bool {
+func pulled(code protocol.ResponseCode) bool {
 	switch code {
 	case protocol.RespSuccess, protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved:
 		return true

@@ -26,7 +26,7 @@ type fakeCluster struct {
 	known    map[string]bool                      // groups created
 	offsets  map[string]int64                     // group|topic|queue
 	waiting  []*remoting.Request                  // pulls
-	seen     map[int32]int                        // requests by code
+	seen     map[protocol.RequestCode]int         // requests by code
 	answer   func(r *remoting.Request) bool       // true: dealt with
 	producer map[string]bool
 	locks    map[string]string // queue → client
@@ -50,7 +50,7 @@ func newFastCluster(t testing.TB) *fakeCluster {
 	t.Helper()
 	return startFakeCluster(t, remoting.ServerOptions{}, func(s *remoting.Server) {
 		header := &protocol.SendMessageResponse{StoreHost: fakeHost, TraceOn: true}
-		for _, code := range []int32{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
+		for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 			s.Handle(code, func(r *remoting.Request) {
 				resp := r.Response()
 				resp.Header = header
@@ -64,7 +64,7 @@ func startFakeCluster(t testing.TB, opts remoting.ServerOptions, handle func(*re
 	t.Helper()
 	f := &fakeCluster{
 		t: t, topics: map[string]*fakeTopic{}, groups: map[string]map[string]*remoting.Conn{}, known: map[string]bool{},
-		offsets: map[string]int64{}, seen: map[int32]int{}, producer: map[string]bool{},
+		offsets: map[string]int64{}, seen: map[protocol.RequestCode]int{}, producer: map[string]bool{},
 		locks: map[string]string{},
 	}
 	f.server = remoting.NewServer(opts)
@@ -95,7 +95,7 @@ func (f *fakeCluster) override(h func(r *remoting.Request) bool) {
 	f.answer = h
 }
 
-func (f *fakeCluster) count(code int32) int {
+func (f *fakeCluster) count(code protocol.RequestCode) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.seen[code]
@@ -117,7 +117,7 @@ func (f *fakeCluster) serve(r *remoting.Request) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	h := map[int32]func(*remoting.Request){
+	h := map[protocol.RequestCode]func(*remoting.Request){
 		protocol.CodeGetRouteInfoByTopic: f.route, protocol.CodeGetBrokerClusterInfo: f.cluster,
 		protocol.CodeSendMessageV2: f.send, protocol.CodePullMessage: f.pull, protocol.CodeHeartBeat: f.heartbeat,
 		protocol.CodeUnregisterClient: f.unregister, protocol.CodeGetConsumerListByGroup: f.members,
@@ -227,7 +227,7 @@ func (f *fakeCluster) pull(r *remoting.Request) {
 	switch {
 	case h.QueueOffset > end || h.QueueOffset < t.base:
 		resp.NextBeginOffset = t.base
-		r.Reply(&protocol.Command{Code: protocol.RespPullOffsetMoved, Header: resp})
+		r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: resp})
 	case h.QueueOffset == end:
 		f.waiting = append(f.waiting, r)
 	default:

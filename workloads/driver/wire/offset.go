@@ -8,7 +8,7 @@ import (
 )
 
 // askOffset asks the broker of q for an offset in it.
-func askOffset(ctx context.Context, cl *remoting.Client, q target, code int32, more ...protocol.Field) (int64, error) {
+func askOffset(ctx context.Context, cl *remoting.Client, q target, code protocol.RequestCode, more ...protocol.Field) (int64, error) {
 	fields := protocol.Fields{field("topic", q.Topic), intField("queueId", int64(q.QueueID)), field("bname", q.BrokerName)}
 	resp, err := invoke(ctx, cl, q.Addr, &protocol.Command{Code: code, Fields: append(fields, more...)})
 	if err != nil {

@@ -133,7 +133,7 @@ func (b *popped) complete(resp *protocol.Command, err error) {
 }
 
 func (b *popped) read(resp *protocol.Command) error {
-	switch resp.Code {
+	switch resp.Status {
 	case protocol.RespSuccess:
 	case protocol.RespPollingTimeout, protocol.RespPullNotFound:
 		return nil
@@ -228,7 +228,7 @@ func (b *popped) end(i int, failed error) {
 
 // tell sends the result of a message to the broker, without waiting for an answer. If
 // it gets lost, the message comes again.
-func (p *popper) tell(code int32, info *protocol.PopInfo, more ...protocol.Field) {
+func (p *popper) tell(code protocol.RequestCode, info *protocol.PopInfo, more ...protocol.Field) {
 	cmd := &protocol.Command{Code: code, Fields: append(info.Fields(p.c.cfg.Topic, p.c.cfg.Group), more...)}
 	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, stepTimeout, func(resp *protocol.Command, err error) {
 		if err == nil {

@@ -54,7 +54,7 @@ func TestPoppedMessagesExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &popped{p: &popper{c: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, answered: make(chan struct{})}
 		time.Sleep(pullSuspend)
-		b.complete(&protocol.Command{Code: protocol.RespPullNotFound}, nil)
+		b.complete(&protocol.Command{Status: protocol.RespPullNotFound}, nil)
 		for _, want := range []bool{true, false} {
 			if got := b.begin(); got != want {
 				t.Errorf("a message is handled: %v, want %v", got, want)

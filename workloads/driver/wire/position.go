@@ -74,7 +74,7 @@ func (a *Admin) committed(ctx context.Context, q target, group string) (int64, e
 }
 
 // askOffset asks for an offset in q.
-func (a *Admin) askOffset(ctx context.Context, q target, code int32, more ...protocol.Field) (int64, error) {
+func (a *Admin) askOffset(ctx context.Context, q target, code protocol.RequestCode, more ...protocol.Field) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepAdmin)
 	defer cancel()
 	return askOffset(ctx, a.client, q, code, more...)

@@ -60,7 +60,7 @@ type puller struct {
 // batch is one answer to a pull.
 type batch struct {
 	p        *puller
-	code     int32
+	code     protocol.ResponseCode
 	err      error
 	next     int64
 	buf      []byte
@@ -271,7 +271,7 @@ func (b *batch) complete(resp *protocol.Command, err error) {
 	}
 	b.err, b.code, b.buf, b.msgs, b.finished, b.left = err, 0, b.buf[:0], b.msgs[:0], b.finished[:0], 0
 	if err == nil {
-		b.code = resp.Code
+		b.code = resp.Status
 		b.read(resp)
 	}
 	if b.err == nil && b.code == protocol.RespPullOffsetMoved {
@@ -295,7 +295,7 @@ func (p *puller) resumption(next int64) int64 {
 }
 
 func (b *batch) read(resp *protocol.Command) {
-	if !pulled(resp.Code) {
+	if !pulled(resp.Status) {
 		b.err = refusal(resp)
 		return
 	}
@@ -304,7 +304,7 @@ func (b *batch) read(resp *protocol.Command) {
 	}
 	b.next = b.response.NextBeginOffset
 	b.response = protocol.PullMessageResponse{}
-	if resp.Code != protocol.RespSuccess {
+	if resp.Status != protocol.RespSuccess {
 		return
 	}
 	b.buf = append(b.buf, resp.Body...)

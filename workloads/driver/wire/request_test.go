@@ -41,7 +41,7 @@ func pushReply(t *testing.T, conn *remoting.Conn, id string) {
 		Code:   protocol.CodePushReplyMessageToClient,
 		Fields: protocol.Fields{field("properties", "CORRELATION_ID\x01"+id+"\x02MSG_TYPE\x01reply\x02")}, Body: []byte("yes"),
 	})
-	if err == nil && resp.Code != protocol.RespSuccess { // the producer may be gone: the reply was all that it waited for
+	if err == nil && resp.Status != protocol.RespSuccess { // the producer may be gone: the reply was all that it waited for
 		t.Errorf("a reply was answered with %v", resp)
 	}
 }

@@ -22,7 +22,7 @@ func endOf(r *remoting.Request) ended {
 }
 
 // halfCluster answers half messages with the outcome code, and ends with endCode.
-func halfCluster(t *testing.T, code, endCode int32) (*fakeCluster, chan ended) {
+func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluster, chan ended) {
 	t.Helper()
 	f, ends := newFakeCluster(t), make(chan ended, 10)
 	f.addTopic("orders", 1)
@@ -34,12 +34,12 @@ func halfCluster(t *testing.T, code, endCode int32) (*fakeCluster, chan ended) {
 				t.Errorf("half message %+v: %v", h, err)
 			}
 			id, _ := protocol.Property(h.Properties, protocol.PropUniqKey)
-			r.Reply(&protocol.Command{Code: code, Header: &protocol.SendMessageResponse{
+			r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponse{
 				StoreHost: fakeHost, PhysicalOffset: 700, QueueOffset: 7, TransactionID: id,
 			}})
 		case protocol.CodeEndTransaction:
 			ends <- endOf(r)
-			r.Reply(&protocol.Command{Code: endCode, Remark: "why"})
+			r.Reply(&protocol.Command{Status: endCode, Remark: "why"})
 		default:
 			return false
 		}
@@ -52,7 +52,7 @@ func TestTransactionOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name      string
-		code, end int32
+		code, end protocol.ResponseCode
 		action    driver.TxAction
 		want      driver.Outcome
 		flag      int64 // 0: not told
@@ -175,7 +175,7 @@ func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	}
 	t.Cleanup(func() { closeWithin(t, p) })
 	var elected atomic.Bool
-	held := make(chan int32, 10)
+	held := make(chan protocol.RequestCode, 10)
 	frozen.override(func(r *remoting.Request) bool {
 		switch {
 		case r.Code == protocol.CodeHeartBeat:

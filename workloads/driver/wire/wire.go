@@ -78,7 +78,7 @@ func (n *nameServers) failed(op driver.Op, err error) {
 	n.log.Debug("a request failed", "request", op, "error", err)
 	failure := driver.ClientError{Op: op, Text: err.Error()}
 	if r := (*protocol.Refusal)(nil); errors.As(err, &r) {
-		failure.Code, failure.Text = r.Code, r.Remark
+		failure.Code, failure.Text = int32(r.Code), r.Remark
 	}
 	if report := n.report.Load(); report != nil {
 		(*report)(failure)

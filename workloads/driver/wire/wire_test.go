@@ -169,9 +169,9 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-func code(n int32) func(*remoting.Request) bool {
+func code(n protocol.ResponseCode) func(*remoting.Request) bool {
 	return func(r *remoting.Request) bool {
-		resp := &protocol.Command{Code: n, Remark: "why"}
+		resp := &protocol.Command{Status: n, Remark: "why"}
 		if n >= 10 && n <= 12 {
 			resp.Header = &protocol.SendMessageResponse{StoreHost: fakeHost, QueueOffset: 5}
 		}
@@ -217,10 +217,10 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 // TestRefusalLooksUpTheRoute: whatever a broker refuses with, another may be master now.
 func TestRefusalLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
-	for code, want := range map[int32]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
+	for code, want := range map[protocol.ResponseCode]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
 		p := &producer{stale: make(chan struct{}, 1)}
 		c := &call{p: p, m: &driver.Message{}, to: outlet{master: &master{}}}
-		c.result(&protocol.Command{Code: code}, &protocol.SendMessageResponse{}, nil)
+		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponse{}, nil)
 		if asks := len(p.stale); asks != want {
 			t.Errorf("after code %d the producer asks %d times for a route", code, asks)
 		}
