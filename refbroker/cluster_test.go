@@ -86,7 +86,7 @@ func TestLongMessage(t *testing.T) {
 	body := bytes.Repeat([]byte("0123456789"), 2<<20)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
-	resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageHeader{
+	resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: "Popped", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
 	}})
 	if err != nil || resp.Status != protocol.RespSuccess {

@@ -30,7 +30,7 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 		if err != nil || resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPollingTimeout {
 			t.Fatalf("pop: %v %+v", err, resp)
 		}
-		var h protocol.PopMessageResponse
+		var h protocol.PopMessageResponseHeader
 		if err := h.Decode(resp.Fields); err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func sendTo(t *testing.T, c *refbroker.Cluster, topic, body string) {
 		if err != nil {
 			return false
 		}
-		resp, err := client.Invoke(t.Context(), master.Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageHeader{
+		resp, err := client.Invoke(t.Context(), master.Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "P", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
 		}})
 		return err == nil && resp.Status == protocol.RespSuccess

@@ -71,7 +71,7 @@ func TestAccessAlike(t *testing.T) {
 func verdicts(t *testing.T, addr string) []string {
 	t.Helper()
 	send := func(topic string) *protocol.Command {
-		return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("m"), Header: &protocol.SendMessageHeader{
+		return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("m"), Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, BornTimestamp: time.Now().UnixMilli(),
 		}}
 	}

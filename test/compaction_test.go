@@ -105,7 +105,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 	n.t.Helper()
 	values = map[string]string{}
 	for {
-		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: compactedTopic, QueueOffset: next, MaxMsgNums: 32,
 			SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 		}})
@@ -124,7 +124,7 @@ func (n *node) newest() (values map[string]string, count int, next int64) {
 			}
 			return nil
 		})
-		var h protocol.PullMessageResponse
+		var h protocol.PullMessageResponseHeader
 		if err == nil {
 			err = h.Decode(resp.Fields)
 		}

@@ -139,7 +139,7 @@ func (g *javaPair) leader() int {
 			if err != nil {
 				g.t.Fatal(err)
 			}
-			var m protocol.ControllerMetadata
+			var m protocol.GetMetaDataResponseHeader
 			if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 				g.t.Fatal(err)
 			}

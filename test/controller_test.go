@@ -46,14 +46,14 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 	}
 	r.addr = at.String()
 	t.Cleanup(func() { r.kill(); l.Close() })
-	r.ask(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequest{
+	r.ask(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, CheckCode: r.addr + ";1",
 	}, nil)
-	r.ask(t, controller, protocol.CodeControllerRegisterBroker, &protocol.ControllerRegisterRequest{
+	r.ask(t, controller, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, BrokerAddress: r.addr,
 	}, nil)
 	beat := func() {
-		h := protocol.BrokerHeartbeat{ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000}
+		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000}
 		r.ask(t, controller, protocol.CodeBrokerHeartbeat, &h, nil)
 	}
 	beat()
@@ -61,7 +61,7 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 		for ctx.Err() == nil {
 			select {
 			case <-time.After(time.Second):
-				_ = r.client.Oneway(controller, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeat{
+				_ = r.client.Oneway(controller, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
 					ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000})})
 			case <-ctx.Done():
 			}
@@ -98,8 +98,8 @@ func controllerTranscript(t *testing.T, a *mqadmin, addr string) {
 	t.Helper()
 	all := func(words ...string) []string { return words }
 	one, two := newReplica(t, addr, 1), newReplica(t, addr, 2)
-	one.ask(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequest{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
-	one.ask(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequest{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
+	one.ask(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
+	one.ask(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
 		&protocol.SyncStateSet{SyncStateSet: []int64{1, 2}, SyncStateSetEpoch: 1})
 
 	a.want(all("#ControllerGroup\tgroup1\n", "#ControllerLeaderId\tn0\n", "#ControllerLeaderAddress\t"+addr+"\n", "#Peer:\tn0:"+addr+"\n"),

@@ -91,7 +91,7 @@ func (n *node) until(code protocol.ResponseCode) *protocol.Command {
 // sendOnce sends a message and returns the answer, whatever it is.
 func (n *node) sendOnce(body string) *protocol.Command {
 	n.t.Helper()
-	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageHeader{
+	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: "Orders", DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
 	}})
 	if err != nil {

@@ -18,22 +18,22 @@ type message struct {
 	sysFlag, flag int32
 }
 
-func (m *message) header() *protocol.SendMessageHeader {
+func (m *message) header() *protocol.SendMessageRequestHeader {
 	var props []byte
 	for k, v := range m.props {
 		props = protocol.AppendProperty(props, k, v)
 	}
-	return &protocol.SendMessageHeader{ProducerGroup: "P", Topic: m.topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
+	return &protocol.SendMessageRequestHeader{ProducerGroup: "P", Topic: m.topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
 		QueueID: m.queue, BornTimestamp: time.Now().UnixMilli(), Properties: string(props), SysFlag: m.sysFlag, Flag: m.flag}
 }
 
 // send sends a message to addr and returns the answer.
-func (n *node) send(addr string, m message) protocol.SendMessageResponse {
+func (n *node) send(addr string, m message) protocol.SendMessageResponseHeader {
 	n.t.Helper()
 	here := *n
 	here.addr = addr
 	resp := here.ok(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
-	var h protocol.SendMessageResponse
+	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		n.t.Fatalf("%s broker, answer to a send: %v", n, err)
 	}
@@ -73,14 +73,14 @@ func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset)
 func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags string, f func(*protocol.Message, []byte)) {
 	n.t.Helper()
 	for at := extent.MinOffset; at < extent.MaxOffset; {
-		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+		resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: at, MaxMsgNums: 32,
 			SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag,
 		}})
 		if err != nil {
 			n.t.Fatal(err)
 		}
-		var h protocol.PullMessageResponse
+		var h protocol.PullMessageResponseHeader
 		if err := h.Decode(resp.Fields); err != nil || resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: code %d, %s %v", n, topic, queue, at, resp.Status, resp.Remark, err)
 		}

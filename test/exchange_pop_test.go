@@ -82,7 +82,7 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	if resp.Status == protocol.RespPollingTimeout {
 		return nil, nil
 	}
-	var h protocol.PopMessageResponse
+	var h protocol.PopMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil || resp.Status != protocol.RespSuccess {
 		n.t.Fatalf("%s broker, pop: code %d, %s, %v", n, resp.Status, resp.Remark, err)
 	}

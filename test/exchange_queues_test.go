@@ -149,7 +149,7 @@ func (l *queueLedger) one(n *node, name string, m message) {
 // differs from turn to turn: times and offsets.
 func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Command) {
 	n.t.Helper()
-	var h protocol.SendMessageResponse
+	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		n.t.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func (n *node) offset(code protocol.RequestCode, topic string, queue int32) int6
 // pullAnswer describes the answer to a pull, and notes the times of messages.
 func (n *node) pullAnswer(topic string, queue int32, at int64, many int32, tags string, times map[int64]bool) string {
 	n.t.Helper()
-	resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+	resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: at, MaxMsgNums: many,
 		SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag,
 	}})
@@ -282,7 +282,7 @@ func (n *node) pullAnswer(topic string, queue int32, at int64, many int32, tags 
 		times[m.StoreTimestamp] = true
 		b = b[size:]
 	}
-	var h protocol.PullMessageResponse
+	var h protocol.PullMessageResponseHeader
 	if resp.Status != protocol.RespTopicNotExist {
 		if err := h.Decode(resp.Fields); err != nil {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: %v", n, topic, queue, at, err)

@@ -42,7 +42,7 @@ type ledger struct {
 // half is a message of a transaction that is not ended.
 type half struct {
 	body string
-	sent protocol.SendMessageResponse
+	sent protocol.SendMessageResponseHeader
 }
 
 // sent is one acknowledged message.
@@ -143,7 +143,7 @@ func (l *ledger) sendPlain(n *node) {
 	}
 }
 
-func (l *ledger) acked(m *message, h protocol.SendMessageResponse) {
+func (l *ledger) acked(m *message, h protocol.SendMessageResponseHeader) {
 	l.plain = append(l.plain, sent{queue: queueName(m.topic, h.QueueID), offset: h.QueueOffset, body: m.body,
 		props: m.header().Properties, sysFlag: m.sysFlag, flag: m.flag})
 }
@@ -175,7 +175,7 @@ func (l *ledger) sendBatches(n *node) {
 			all = append(all, one)
 		}
 		resp := n.ok(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
-		var got protocol.SendMessageResponse
+		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
 		}
@@ -201,7 +201,7 @@ func (l *ledger) sendInner(n *node) {
 		}
 		m.sysFlag = protocol.SysFlagInnerBatch | protocol.SysFlagNeedUnwrapInner
 		resp := n.ok(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: []byte(m.body)})
-		var got protocol.SendMessageResponse
+		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
 		}

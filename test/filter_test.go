@@ -165,10 +165,10 @@ func (s *filterScript) dispatched(n int64) {
 func (s *filterScript) pulls() {
 	for _, group := range []string{"even", "broken", "tagged", "moving", "breaks", "leaves", "empty", "other", "nobody"} {
 		for _, version := range []int64{1, 2} {
-			s.pull(&protocol.PullMessageHeader{ConsumerGroup: group, Topic: filterTopic, SubVersion: version})
+			s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: group, Topic: filterTopic, SubVersion: version})
 		}
 	}
-	s.pull(&protocol.PullMessageHeader{ConsumerGroup: "even", Topic: "%RETRY%even", SubVersion: 1})
+	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: "%RETRY%even", SubVersion: 1})
 	for _, e := range []string{"n > 3", "n > 3.5", "n = 'x'", "n >", "", "missing IS NULL", "n > 'x'", "TAGS = 'T1'", "n BETWEEN 2 AND 4", "UNIQ_KEY > 5"} {
 		s.inline("SQL92", e)
 	}
@@ -179,15 +179,15 @@ func (s *filterScript) pulls() {
 }
 
 func (s *filterScript) inline(kind, expression string) {
-	s.pull(&protocol.PullMessageHeader{ConsumerGroup: "inline", Topic: filterTopic, Subscription: expression, ExpressionType: kind, SysFlag: protocol.PullSubscription})
+	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "inline", Topic: filterTopic, Subscription: expression, ExpressionType: kind, SysFlag: protocol.PullSubscription})
 }
 
 // pull pulls from the start and says which messages came.
-func (s *filterScript) pull(h *protocol.PullMessageHeader) {
+func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 	s.t.Helper()
 	h.MaxMsgNums = 32
 	resp := s.answer(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
-	var answer protocol.PullMessageResponse
+	var answer protocol.PullMessageResponseHeader
 	answer.Decode(resp.Fields) //nolint:errcheck // refusals have none
 	s.say("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
 		resp.Status, resp.Remark, answer.NextBeginOffset, pulledBodies(s.t, resp))
@@ -215,7 +215,7 @@ func (s *filterScript) longPoll() {
 			s.send(s.addr, message{topic: filterTopic, body: "late" + n, props: map[string]string{"n": n, "WAIT": "true"}})
 		}
 	})
-	h := &protocol.PullMessageHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32, SubVersion: 1,
+	h := &protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32, SubVersion: 1,
 		SysFlag: protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
 	for {
 		resp := s.answer(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
@@ -223,7 +223,7 @@ func (s *filterScript) longPoll() {
 			s.say("long poll: code %d %v", resp.Status, bodies)
 			return
 		}
-		var answer protocol.PullMessageResponse
+		var answer protocol.PullMessageResponseHeader
 		if err := answer.Decode(resp.Fields); err != nil {
 			s.t.Fatal(err)
 		}

@@ -240,11 +240,11 @@ func (s *sender) fillBatch(m *driver.Message) {
 }
 
 // pull asks for what a queue has from an offset on.
-func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header protocol.PullMessageResponse) {
+func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header protocol.PullMessageResponseHeader) {
 	c.t.Helper()
 	resp, err := c.client.Invoke(c.t.Context(), c.v.addr, &protocol.Command{
 		Code: protocol.CodePullMessage,
-		Header: &protocol.PullMessageHeader{
+		Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "reader", Topic: killTopic, QueueID: int32(queue), QueueOffset: from, MaxMsgNums: 32,
 			SysFlag: protocol.PullSubscription, Subscription: "*",
 		},

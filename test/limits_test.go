@@ -15,7 +15,7 @@ import (
 // badSend is a send that a broker may refuse.
 type badSend struct {
 	name  string
-	h     protocol.SendMessageHeader
+	h     protocol.SendMessageRequestHeader
 	body  string
 	batch bool
 }
@@ -30,20 +30,20 @@ const limitTopic, limitBody = "Limits", 64 << 10
 func badSends() []badSend {
 	uniq := "UNIQ_KEY\x017F000001000C18B4AAC27E3A5B6C0001\x02"
 	p := func(size int) string { return uniq + "p\x01" + strings.Repeat("v", size-len(uniq)-3) + "\x02" }
-	one := protocol.SendMessageHeader{Topic: limitTopic, Properties: uniq}
-	with := func(change func(h *protocol.SendMessageHeader)) protocol.SendMessageHeader {
+	one := protocol.SendMessageRequestHeader{Topic: limitTopic, Properties: uniq}
+	with := func(change func(h *protocol.SendMessageRequestHeader)) protocol.SendMessageRequestHeader {
 		h := one
 		change(&h)
 		return h
 	}
-	topic := func(name string) protocol.SendMessageHeader {
-		return with(func(h *protocol.SendMessageHeader) { h.Topic = name })
+	topic := func(name string) protocol.SendMessageRequestHeader {
+		return with(func(h *protocol.SendMessageRequestHeader) { h.Topic = name })
 	}
-	props := func(s string) protocol.SendMessageHeader {
-		return with(func(h *protocol.SendMessageHeader) { h.Properties = s })
+	props := func(s string) protocol.SendMessageRequestHeader {
+		return with(func(h *protocol.SendMessageRequestHeader) { h.Properties = s })
 	}
-	queue := func(id int32) protocol.SendMessageHeader {
-		return with(func(h *protocol.SendMessageHeader) { h.QueueID = id })
+	queue := func(id int32) protocol.SendMessageRequestHeader {
+		return with(func(h *protocol.SendMessageRequestHeader) { h.QueueID = id })
 	}
 	item := func(n, body int, properties string) string {
 		var b []byte

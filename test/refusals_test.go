@@ -118,7 +118,7 @@ const refusalTopic = "Orders"
 func refusedSend(topic, properties string, size int) *protocol.Command {
 	return &protocol.Command{
 		Code: protocol.CodeSendMessageV2, Body: []byte(strings.Repeat("b", size)),
-		Header: &protocol.SendMessageHeader{
+		Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "P", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
 			BornTimestamp: time.Now().UnixMilli(), Properties: properties,
 		},
@@ -135,12 +135,12 @@ func (r *refuser) sends() {
 	r.refuse("transaction", refusedSend(refusalTopic, "TRAN_MSG\x01true\x02", 1))
 	r.refuse("late timer", refusedSend(refusalTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(1000*time.Hour).UnixMilli()), 1))
 	queue := refusedSend(refusalTopic, "", 1)
-	queue.Header.(*protocol.SendMessageHeader).QueueID = 9
+	queue.Header.(*protocol.SendMessageRequestHeader).QueueID = 9
 	r.refuse("no queue", queue)
 	for name, size := range map[string]int{"%RETRY%nobody": 10, refusalTopic: 70_000} {
 		batch := refusedSend(name, "", 0)
 		batch.Code, batch.Body = protocol.CodeSendBatchMessage, protocol.AppendBatchItem(nil, 0, make([]byte, size), "")
-		batch.Header.(*protocol.SendMessageHeader).Batch = true
+		batch.Header.(*protocol.SendMessageRequestHeader).Batch = true
 		r.refuse("batch", batch)
 	}
 	r.refuse("no such request", &protocol.Command{Code: 9999, Fields: fieldsOf()})

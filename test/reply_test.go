@@ -49,7 +49,7 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	for i := 0; i < len(kv); i += 2 {
 		properties = protocol.AppendProperty(properties, kv[i], kv[i+1])
 	}
-	h := &protocol.SendMessageHeader{
+	h := &protocol.SendMessageRequestHeader{
 		ProducerGroup: "R", Topic: replyTopic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, SysFlag: protocol.SysFlagCompressed,
 		BornTimestamp: 1700000000000, Flag: 7, ReconsumeTimes: 2, Properties: string(properties),
 	}
@@ -82,7 +82,7 @@ func (r *replier) answers() {
 			r.verdict <- tc.verdict
 		}
 		resp := r.reply(n%2 == 0, tc.props...)
-		var out protocol.SendMessageResponse
+		var out protocol.SendMessageResponseHeader
 		err := out.Decode(resp.Fields)
 		if err != nil || resp.Status != tc.code || resp.Remark != tc.remark || out.QueueOffset != int64(n) || len(out.MsgID) != 32 || !out.TraceOn || out.Region != "DefaultRegion" {
 			r.t.Errorf("reply with %q: %d %q, %v %v, want %d %q, offset %d", tc.props, resp.Status, resp.Remark, resp.Fields, err, tc.code, tc.remark, n)

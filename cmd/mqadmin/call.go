@@ -117,7 +117,7 @@ func (g given) yes(short string, def bool) bool {
 	return def
 }
 
-// ask asks one node. Any answer but success is a *protocol.Refusal.
+// ask asks one node. Any answer but success is a *protocol.ResponseError.
 func (c *call) ask(addr string, code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
 	return c.invoke(addr, &protocol.Command{Code: code, Fields: fields, Body: body}, succeeded)
 }
@@ -134,7 +134,7 @@ func (c *call) askFor(limit time.Duration, addr string, code protocol.RequestCod
 // succeeded is the only code that ask expects.
 var succeeded = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
-// invoke sends a command to one node. An answer with an unexpected code is a *protocol.Refusal.
+// invoke sends a command to one node. An answer with an unexpected code is a *protocol.ResponseError.
 func (c *call) invoke(addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
 	_ = c.out.Flush() // whoever waits sees what is known so far; an error is still there at the end
 	resp, err := c.client.Invoke(c.ctx, addr, cmd)
@@ -174,7 +174,7 @@ func (c *call) askNames(code protocol.RequestCode, fields protocol.Fields, body 
 	var failed error
 	for range c.names {
 		resp, err := c.ask(c.names[c.first], code, fields, body)
-		if err == nil || protocol.Refused(err) {
+		if err == nil || protocol.IsResponseError(err) {
 			return resp, err
 		}
 		failed = errors.Join(failed, err)

@@ -14,7 +14,7 @@ import (
 // has it.
 func (c *call) homes(topic string) ([]string, error) {
 	route, err := c.route(topic)
-	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.Refused(err, protocol.RespTopicNotExist) {
+	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
 			"`consumerConnection -b` asks a proxy or broker directly): %w", group, err)
 	}
@@ -68,7 +68,7 @@ func (c *call) membersOfFlags() (protocol.ConsumerConnection, error) {
 func (c *call) membersAt(addr, group string) (protocol.ConsumerConnection, error) {
 	all, err := read[protocol.ConsumerConnection](c.ask(addr, protocol.CodeGetConsumerConnectionList, fields("consumerGroup", group), nil))
 	if err == nil && len(all.ConnectionSet) == 0 {
-		err = fmt.Errorf("%s refuses with %w", addr, &protocol.Refusal{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
+		err = fmt.Errorf("%s refuses with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
 	}
 	sortClients(all.ConnectionSet)
 	return all, err
@@ -82,7 +82,7 @@ func sortClients(all []protocol.Connection) {
 
 func consumerConnection(c *call) error {
 	all, err := c.membersOfFlags()
-	if !c.has("b") && protocol.Refused(err, protocol.RespConsumerNotOnline) {
+	if !c.has("b") && protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		return fmt.Errorf("%w; brokers do not know the gRPC clients of a proxy, so ask the proxy with -b", err)
 	}
 	if err != nil {

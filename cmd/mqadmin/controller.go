@@ -40,12 +40,12 @@ func (c *call) controllers() []string {
 }
 
 // controllerMetadata asks the controllers in turn, until one answers.
-func (c *call) controllerMetadata() (*protocol.ControllerMetadata, error) {
+func (c *call) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error) {
 	var failed error
 	for _, addr := range c.controllers() {
 		resp, err := c.ask(addr, protocol.CodeControllerGetMetadataInfo, nil, nil)
 		if err == nil {
-			var m protocol.ControllerMetadata
+			var m protocol.GetMetaDataResponseHeader
 			return &m, protocol.DecodeHeader(resp.Fields, &m)
 		}
 		failed = errors.Join(failed, err)
@@ -96,7 +96,7 @@ func updateControllerConfig(c *call) error {
 
 func electMaster(c *call) error {
 	cluster, name := c.given["c"], c.given["bn"]
-	resp, err := c.askLeader(protocol.CodeControllerElectMaster, protocol.HeaderFields(&protocol.ElectMasterRequest{
+	resp, err := c.askLeader(protocol.CodeControllerElectMaster, protocol.HeaderFields(&protocol.ElectMasterRequestHeader{
 		ClusterName: cluster, BrokerName: name, BrokerID: c.number("b", protocol.AnyBroker), Designate: true, InvokeTime: time.Now().UnixMilli(),
 	}), nil)
 	body, err := read[protocol.ElectMasterBody](resp, err)
@@ -119,7 +119,7 @@ func electMaster(c *call) error {
 
 func cleanBrokerMetadata(c *call) error {
 	name := c.given["bn"]
-	_, err := c.askLeader(protocol.CodeCleanBrokerData, protocol.HeaderFields(&protocol.CleanBrokerDataRequest{
+	_, err := c.askLeader(protocol.CodeCleanBrokerData, protocol.HeaderFields(&protocol.CleanControllerBrokerDataRequestHeader{
 		ClusterName: c.given["c"], BrokerName: name, BrokerIDs: c.given["b"], CleanLiving: c.has("l"), InvokeTime: time.Now().UnixMilli(),
 	}), nil)
 	if err == nil {

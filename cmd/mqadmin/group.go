@@ -248,7 +248,7 @@ func getConsumerConfig(c *call) error {
 	found := false
 	err = each(slices.Sorted(maps.Keys(info.BrokerAddrTable)), func(name string) error {
 		g, err := read[protocol.SubscriptionGroupConfig](c.ask(addrOf(info.BrokerAddrTable[name]), protocol.CodeGetSubscriptionGroupConfig, fields("group", c.given["g"]), nil))
-		if protocol.Refused(err, protocol.RespSubscriptionGroupNotExist) { // it need not be on all brokers
+		if protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist) { // it need not be on all brokers
 			return nil
 		}
 		if err != nil {

@@ -235,7 +235,7 @@ func TestOneBrokerDown(t *testing.T) {
 		protocol.CodeUpdateAndCreateTopic:      nil,
 		protocol.CodeQueryTopicConsumeByWho:    &protocol.GroupList{GroupList: []string{"shop"}},
 		protocol.CodeViewBrokerStatsData:       &protocol.BrokerStatsData{},
-		protocol.CodeSendMessageV2:             &protocol.SendMessageResponse{MsgID: "7F0000010000000100000000000000AA"},
+		protocol.CodeSendMessageV2:             &protocol.SendMessageResponseHeader{MsgID: "7F0000010000000100000000000000AA"},
 	})
 	brokers := map[string]protocol.BrokerData{}
 	route := protocol.TopicRouteData{}

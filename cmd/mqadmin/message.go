@@ -189,7 +189,7 @@ func (c *call) search(s *search) ([]message, error) {
 			return nil
 		}
 		resp, err := c.askFor(3*askTimeout, addrOf(b), protocol.CodeQueryMessage, request)
-		if protocol.Refused(err, protocol.RespQueryNotFound) {
+		if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 			return nil
 		}
 		if err != nil {

@@ -66,7 +66,7 @@ func (c *call) removeKV(namespace, key string) error {
 	entry := fields("namespace", namespace, "key", key)
 	mayHave := func(addr string) bool {
 		_, err := c.ask(addr, protocol.CodeGetKVConfig, entry, nil)
-		return !protocol.Refused(err, protocol.RespQueryNotFound)
+		return !protocol.IsResponseError(err, protocol.RespQueryNotFound)
 	}
 	if err := c.namesKnown(); err != nil {
 		return err

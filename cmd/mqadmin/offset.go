@@ -98,7 +98,7 @@ func (c *call) setOffset(addr, group, topic, queue string, offset int64) error {
 			"queueId", queue, "offset", strconv.FormatInt(offset, 10)), nil)
 		return err
 	}
-	if _, err := c.membersAt(addr, group); !protocol.Refused(err, protocol.RespConsumerNotOnline) {
+	if _, err := c.membersAt(addr, group); !protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		return errors.Join(err, fmt.Errorf("members of group %s may be online, and %s lets them reset offsets, which they can only do "+
 			"for whole topics: stop them first, or leave -b and -q out", group, addr))
 	}
@@ -150,7 +150,7 @@ func (c *call) resetOffsets(at int64) error {
 		return err
 	})
 	switch {
-	case protocol.Refused(err, protocol.RespConsumerNotOnline):
+	case protocol.IsResponseError(err, protocol.RespConsumerNotOnline):
 		return c.resetOffline(addrs, at)
 	case err != nil && len(done) == 0:
 		return err

@@ -60,7 +60,7 @@ func (c *call) offsetBrokers(group, topic string) ([]string, error) {
 		return c.homes(c.wayTo(topic))
 	}
 	addrs, err := c.homes(protocol.PrefixRetry + group)
-	if !protocol.Refused(err, protocol.RespTopicNotExist) {
+	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return addrs, err
 	}
 	info, err := c.clusterInfo()
@@ -148,7 +148,7 @@ func (c *call) owners(group string) (map[protocol.MessageQueue]string, error) {
 // unlessNothing returns err, or nil if err only says that there is nothing to report
 // about a group.
 func unlessNothing(err error) error {
-	if errors.Is(err, errBroadcast) || protocol.Refused(err, protocol.RespConsumerNotOnline, protocol.RespTopicNotExist) {
+	if errors.Is(err, errBroadcast) || protocol.IsResponseError(err, protocol.RespConsumerNotOnline, protocol.RespTopicNotExist) {
 		return nil
 	}
 	return err

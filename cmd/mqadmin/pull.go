@@ -55,14 +55,14 @@ func (p *pulled) ends() bool { return p.status == "NO_NEW_MSG" || p.status == "O
 // leaves out messages whose tag only has the same hash as a wanted one.
 func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, error) {
 	const batch = 32
-	resp, err := c.invoke(q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+	resp, err := c.invoke(q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: offset, MaxMsgNums: int32(min(batch, most)),
 		SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}}, pullStatuses)
 	if err != nil {
 		return nil, err
 	}
-	var head protocol.PullMessageResponse
+	var head protocol.PullMessageResponseHeader
 	if err := head.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.addr, err)
 	}

@@ -72,7 +72,7 @@ const newQueues = 4
 func (c *call) outlets(w wanted) ([]queue, error) {
 	w.perm = protocol.PermWrite
 	all, err := c.queues(w)
-	if !protocol.Refused(err, protocol.RespTopicNotExist) {
+	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return all, err
 	}
 	w.way = protocol.TopicAutoCreate

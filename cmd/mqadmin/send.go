@@ -14,7 +14,7 @@ import (
 
 // sent is what became of a message that its broker has taken.
 type sent struct {
-	protocol.SendMessageResponse
+	protocol.SendMessageResponseHeader
 	to     queue
 	status string // SEND_OK, or what the broker did not wait for long enough
 	id     string // that the sender gave
@@ -58,7 +58,7 @@ func (c *call) sendToAny(queues []queue, group string, m *message) (*sent, error
 		}
 		failed = errors.Join(failed, err)
 		queues = slices.DeleteFunc(slices.Clone(queues), func(q queue) bool { return q.BrokerName == to.BrokerName })
-		if len(queues) == 0 || protocol.Refused(err, protocol.RespMessageIllegal) { // by all
+		if len(queues) == 0 || protocol.IsResponseError(err, protocol.RespMessageIllegal) { // by all
 			break
 		}
 	}
@@ -67,7 +67,7 @@ func (c *call) sendToAny(queues []queue, group string, m *message) (*sent, error
 
 // sendAsIs sends a message with all that it has, its id included.
 func (c *call) sendAsIs(to queue, group string, m *message) (*sent, error) {
-	resp, err := c.invoke(to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageHeader{
+	resp, err := c.invoke(to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: newQueues, QueueID: to.QueueID,
 		SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
 		Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,

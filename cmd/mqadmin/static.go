@@ -162,7 +162,7 @@ func (c *call) mappings(topic string, brokers []protocol.BrokerData) (statictopi
 	known := statictopic.Brokers{}
 	return known, each(brokers, func(b protocol.BrokerData) error {
 		t, err := read[protocol.TopicConfigAndMapping](c.ask(addrOf(b), protocol.CodeGetTopicConfig, fields("topic", topic, "lo", "true"), nil))
-		if protocol.Refused(err, protocol.RespTopicNotExist) {
+		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil
 		}
 		known[b.BrokerName] = &t

@@ -55,10 +55,10 @@ func (s *shop) ask(queue int32, cmd *protocol.Command) *protocol.Command {
 func (s *shop) send(count int, last int64) {
 	s.t.Helper()
 	for queue := range int32(2) {
-		var h protocol.SendMessageResponse
+		var h protocol.SendMessageResponseHeader
 		for range count {
 			body := fmt.Sprintf("%d of %d", len(s.sent[queue]), queue)
-			resp := s.ask(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageHeader{
+			resp := s.ask(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 				ProducerGroup: "P", Topic: "Static", DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, BornTimestamp: time.Now().UnixMilli(),
 			}})
 			if resp.Status != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
@@ -85,11 +85,11 @@ func (s *shop) consume(group string, knows int) {
 		}
 		want, got := s.sent[queue][knows:], []string{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(want) && time.Now().Before(deadline); {
-			resp := s.ask(queue, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+			resp := s.ask(queue, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 				ConsumerGroup: group, Topic: "Static", QueueID: queue, QueueOffset: offset, MaxMsgNums: 2,
 				SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: 1000, Subscription: "*",
 			}})
-			var h protocol.PullMessageResponse
+			var h protocol.PullMessageResponseHeader
 			err := h.Decode(resp.Fields)
 			if err == nil {
 				err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {

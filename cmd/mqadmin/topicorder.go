@@ -68,7 +68,7 @@ func (c *call) orderOnBroker(addr string, t *topicRequest) error {
 		return fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", addr)
 	}
 	before, err := c.orderOf(t.Topic)
-	if err != nil && !protocol.Refused(err, protocol.RespQueryNotFound) {
+	if err != nil && !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return err
 	}
 	queues := fmt.Sprintf("%s:%d", name, t.WriteQueueNums)

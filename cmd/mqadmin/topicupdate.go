@@ -151,11 +151,11 @@ func (c *call) lacksTopic(topic string) bool {
 	masters, err := c.chosen(false)
 	mayHave := func(addr string) bool {
 		_, err := c.ask(addr, protocol.CodeGetTopicConfig, fields("topic", topic), nil)
-		return !protocol.Refused(err, protocol.RespTopicNotExist)
+		return !protocol.IsResponseError(err, protocol.RespTopicNotExist)
 	}
 	mayRoute := func(addr string) bool {
 		route, err := read[protocol.TopicRouteData](c.ask(addr, protocol.CodeGetRouteInfoByTopic, fields("topic", topic), nil))
-		return err != nil && !protocol.Refused(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.given["c"])
+		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.given["c"])
 	}
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.names, mayRoute)
 }

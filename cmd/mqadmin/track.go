@@ -85,10 +85,10 @@ func (c *call) track(m *message, group, home string) (state, reason string) {
 
 func unknown(err error) (state, reason string) {
 	state = "UNKNOWN"
-	if protocol.Refused(err, protocol.RespConsumerNotOnline) {
+	if protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		state = "NOT_ONLINE"
 	}
-	if no := (*protocol.Refusal)(nil); errors.As(err, &no) {
+	if no := (*protocol.ResponseError)(nil); errors.As(err, &no) {
 		return state, fmt.Sprintf("CODE:%d DESC:%s", no.Code, no.Remark)
 	}
 	return state, err.Error()

@@ -64,7 +64,7 @@ type traffic struct {
 func (c *call) traffic(addrs []string, name, key string) (sum traffic, err error) {
 	err = each(addrs, func(addr string) error {
 		data, err := read[protocol.BrokerStatsData](c.ask(addr, protocol.CodeViewBrokerStatsData, fields("statsName", name, "statsKey", key), nil))
-		if protocol.Refused(err, protocol.RespSystemError) {
+		if protocol.IsResponseError(err, protocol.RespSystemError) {
 			return nil
 		}
 		if data.StatsMinute != nil && data.StatsHour != nil && data.StatsDay != nil {

@@ -237,7 +237,7 @@ func grant(verb string, code protocol.RequestCode) func(*call) error {
 				Resource: resource, Actions: c.list("a"), SourceIPs: c.list("i"), Decision: c.given["d"],
 			})
 		}
-		list := protocol.AclInfo{Subject: c.given["s"], Policies: []protocol.PolicyInfo{policy}}
+		list := protocol.ACLInfo{Subject: c.given["s"], Policies: []protocol.PolicyInfo{policy}}
 		return c.tell(true, verb+" acl to %s success.\n", code, fields("subject", list.Subject), protocol.Marshal(&list))
 	}
 }
@@ -273,7 +273,7 @@ func deleteACL(c *call) error {
 // report success if they find nothing. If that question is refused, the request decides.
 func (c *call) deleteEntry(addr, subject, resource string) error {
 	request := fields("subject", subject, "resource", resource)
-	if list, err := found[protocol.AclInfo](c, addr, protocol.CodeAuthGetACL, "subject", subject); err == nil {
+	if list, err := found[protocol.ACLInfo](c, addr, protocol.CodeAuthGetACL, "subject", subject); err == nil {
 		kind, name, _ := strings.Cut(resource, ":")
 		policies := slices.DeleteFunc(list.Policies, func(p protocol.PolicyInfo) bool {
 			return !slices.ContainsFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool {
@@ -294,7 +294,7 @@ func (c *call) deleteEntry(addr, subject, resource string) error {
 
 const aclFormat = "%-16s  %-10s  %-22s  %-20s  %-24s  %-10s\n"
 
-func (c *call) printACLs(lists []protocol.AclInfo) {
+func (c *call) printACLs(lists []protocol.ACLInfo) {
 	c.printf(aclFormat, "#Subject", "#PolicyType", "#Resource", "#Actions", "#SourceIp", "#Decision")
 	for _, list := range lists {
 		if len(list.Policies) == 0 {
@@ -322,9 +322,9 @@ func getACL(c *call) error {
 		return err
 	}
 	return each(addrs, func(addr string) error {
-		list, err := found[protocol.AclInfo](c, addr, protocol.CodeAuthGetACL, "subject", c.given["s"])
+		list, err := found[protocol.ACLInfo](c, addr, protocol.CodeAuthGetACL, "subject", c.given["s"])
 		if list.Subject != "" {
-			c.printACLs([]protocol.AclInfo{list})
+			c.printACLs([]protocol.ACLInfo{list})
 		}
 		return err
 	})
@@ -336,7 +336,7 @@ func listACL(c *call) error {
 		return err
 	}
 	return each(addrs, func(addr string) error {
-		lists, err := found[[]protocol.AclInfo](c, addr, protocol.CodeAuthListACL, "subjectFilter", c.given["s"], "resourceFilter", c.given["r"])
+		lists, err := found[[]protocol.ACLInfo](c, addr, protocol.CodeAuthListACL, "subjectFilter", c.given["s"], "resourceFilter", c.given["r"])
 		if len(lists) > 0 {
 			c.printACLs(lists)
 		}
@@ -347,7 +347,7 @@ func listACL(c *call) error {
 func copyACL(c *call) error {
 	from, to, subjects := c.given["f"], c.given["t"], c.list("s")
 	if !c.has("s") {
-		lists, err := found[[]protocol.AclInfo](c, from, protocol.CodeAuthListACL)
+		lists, err := found[[]protocol.ACLInfo](c, from, protocol.CodeAuthListACL)
 		if err != nil {
 			return err
 		}
@@ -356,7 +356,7 @@ func copyACL(c *call) error {
 		}
 	}
 	return each(subjects, func(subject string) error {
-		list, err := found[protocol.AclInfo](c, from, protocol.CodeAuthGetACL, "subject", subject)
+		list, err := found[protocol.ACLInfo](c, from, protocol.CodeAuthGetACL, "subject", subject)
 		if err == nil && list.Subject == "" {
 			err = fmt.Errorf("%s has no access control list of %s", from, subject)
 		}

@@ -31,7 +31,7 @@ func awaitLead(t *testing.T, addr string) {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler)})
 	defer client.Close()
-	var m protocol.ControllerMetadata
+	var m protocol.GetMetaDataResponseHeader
 	for deadline := time.Now().Add(time.Minute); !m.IsLeader; time.Sleep(5 * time.Millisecond) {
 		resp, err := client.Invoke(t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 		if err == nil {
@@ -41,7 +41,7 @@ func awaitLead(t *testing.T, addr string) {
 			t.Fatalf("%+v, %v", m, err)
 		}
 	}
-	if want := (protocol.ControllerMetadata{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true, Peers: "n0:" + addr + ";"}); m != want {
+	if want := (protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true, Peers: "n0:" + addr + ";"}); m != want {
 		t.Errorf("%+v, want %+v", m, want)
 	}
 }

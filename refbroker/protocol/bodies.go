@@ -116,13 +116,13 @@ type UserInfo struct {
 	UserStatus string `json:"userStatus,omitempty"`
 }
 
-// AclInfo lists what a subject may do.
-type AclInfo struct {
+// ACLInfo lists what a subject may do.
+type ACLInfo struct {
 	Subject  string       `json:"subject"`
 	Policies []PolicyInfo `json:"policies"`
 }
 
-// PolicyInfo is one policy of an AclInfo.
+// PolicyInfo is one policy of an ACLInfo.
 type PolicyInfo struct {
 	PolicyType string            `json:"policyType,omitempty"`
 	Entries    []PolicyEntryInfo `json:"entries"`

@@ -66,7 +66,7 @@ var ErrBadRegistration = errors.New("bad registration body")
 // DecodeRegisterBrokerBody reads either form. The first byte tells which it is, because
 // brokers of 5.3 send compressed bodies that they call uncompressed. version is that of
 // the request: before 3.0.11 the body is only the table of topics, and the list of filter
-// servers is nil. A body that would take too much memory is refused with ErrExpands.
+// servers is nil. A body that would take too much memory is refused with ErrDecodedTooLarge.
 func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, error) {
 	b := &RegisterBrokerBody{FilterServerList: []string{}}
 	var err error
@@ -98,7 +98,7 @@ func inflatedSize(body []byte) (int, error) {
 		return 0, err
 	}
 	if n > maxRegistration {
-		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", ErrExpands, maxRegistration)
+		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", ErrDecodedTooLarge, maxRegistration)
 	}
 	return int(n), nil
 }

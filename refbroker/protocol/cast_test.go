@@ -168,11 +168,11 @@ func TestHeadersOfClientCPP(t *testing.T) {
 	if err := DecodeCommand(jsonFrame(header), &c); err != nil {
 		t.Fatal(err)
 	}
-	var got PullMessageHeader
+	var got PullMessageRequestHeader
 	if err := got.Decode(c.Fields); err != nil || c.Language != LanguageCPP || !json.Valid([]byte(header)) {
 		t.Fatal(err, c.Language)
 	}
-	want := PullMessageHeader{
+	want := PullMessageRequestHeader{
 		ConsumerGroup: "g", Topic: "T", QueueID: 3, QueueOffset: 9, MaxMsgNums: 32, SysFlag: 6, CommitOffset: 7,
 		SuspendTimeoutMillis: 15000, Subscription: "*", SubVersion: subVersion,
 	}

@@ -6,7 +6,7 @@
 //     write a whole frame, AppendHead writes one without its body.
 //   - Fields of a command: FieldReader reads any of them. The headers of sends and
 //     pulls, which every message needs, have types that do not allocate, such as
-//     SendMessageHeader. Those of rare requests are plain structs for HeaderFields
+//     SendMessageRequestHeader. Those of rare requests are plain structs for HeaderFields
 //     and DecodeHeader.
 //   - JSON bodies: the structs are in the body_*.go files. Unmarshal and Marshal read
 //     and write them. LenientJSON turns the output of fastjson into standard JSON.
@@ -149,10 +149,10 @@ func (f *Fields) Set(key, value string) {
 	*f = append(*f, Field{key, value})
 }
 
-// AnswersWithFields reports whether answers to requests with a code always have extFields, if
+// ResponseHasFields reports whether answers to requests with a code always have extFields, if
 // only an empty object, as RocketMQ's do. Some clients look for a field before they look at
 // the code of the answer, and fail without the object.
-func AnswersWithFields(code RequestCode) bool {
+func ResponseHasFields(code RequestCode) bool {
 	switch code {
 	case CodeSendMessage, CodeSendMessageV2, CodeSendBatchMessage, CodePullMessage, CodeLitePullMessage,
 		CodeQueryMessage, CodeQueryConsumerOffset, CodeUpdateConsumerOffset, CodeSearchOffsetByTimestamp,

@@ -127,7 +127,7 @@ func TestBinaryHeaderBytes(t *testing.T) {
 	t.Parallel()
 	c := Command{
 		Code: 11, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 2, Remark: "r",
-		Fields: Fields{{"k", "v"}, {"e", ""}}, Header: &PullMessageResponse{NextBeginOffset: -7},
+		Fields: Fields{{"k", "v"}, {"e", ""}}, Header: &PullMessageResponseHeader{NextBeginOffset: -7},
 		Body: []byte("B"), Encoding: Binary,
 	}
 	want := "\x00\x00\x00\xa2\x01\x00\x00\x9d" +
@@ -157,7 +157,7 @@ func TestJSONHeaderIsStandard(t *testing.T) {
 	t.Parallel()
 	c := Command{
 		Status: 10, Language: LanguageGo, Version: 477, Opaque: 5, Flag: 1, Remark: "a\"\x01\u2028\\<é\n",
-		Header: &SendMessageResponse{MsgID: "M", QueueID: 3, QueueOffset: 9, TraceOn: true},
+		Header: &SendMessageResponseHeader{MsgID: "M", QueueID: 3, QueueOffset: 9, TraceOn: true},
 	}
 	frame, err := AppendCommand(nil, &c, MaxFrame)
 	if err != nil {

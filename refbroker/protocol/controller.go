@@ -13,9 +13,9 @@ import (
 // assigned, from 1 on, which never changes. The other one is its id in routes, where the
 // master is 0.
 
-// ControllerMetadata is the answer to CONTROLLER_GET_METADATA_INFO. Any controller
+// GetMetaDataResponseHeader is the answer to CONTROLLER_GET_METADATA_INFO. Any controller
 // answers it, not only the leader.
-type ControllerMetadata struct {
+type GetMetaDataResponseHeader struct {
 	Group         string `field:"group,omitzero"`
 	LeaderID      string `field:"controllerLeaderId,omitzero"`      // empty: there is no leader
 	LeaderAddress string `field:"controllerLeaderAddress,omitzero"` // send all other requests there
@@ -24,7 +24,7 @@ type ControllerMetadata struct {
 }
 
 // Addresses returns the addresses in Peers.
-func (m *ControllerMetadata) Addresses() []string {
+func (m *GetMetaDataResponseHeader) Addresses() []string {
 	all := strings.FieldsFunc(m.Peers, func(r rune) bool { return r == ';' })
 	for i, peer := range all {
 		if _, addr, _ := strings.Cut(peer, ":"); strings.Contains(addr, ":") && !strings.HasPrefix(peer, "[") {
@@ -34,37 +34,37 @@ func (m *ControllerMetadata) Addresses() []string {
 	return all
 }
 
-// NextBrokerIDRequest is the header of CONTROLLER_GET_NEXT_BROKER_ID.
-type NextBrokerIDRequest struct {
+// GetNextBrokerIDRequestHeader is the header of CONTROLLER_GET_NEXT_BROKER_ID.
+type GetNextBrokerIDRequestHeader struct {
 	ClusterName string `field:"clusterName,omitzero"`
 	BrokerName  string `field:"brokerName,required"`
 }
 
-// NextBrokerIDResult is the answer to CONTROLLER_GET_NEXT_BROKER_ID.
-type NextBrokerIDResult struct {
+// GetNextBrokerIDResponseHeader is the answer to CONTROLLER_GET_NEXT_BROKER_ID.
+type GetNextBrokerIDResponseHeader struct {
 	ClusterName  string `field:"clusterName,omitzero"`
 	BrokerName   string `field:"brokerName,omitzero"`
-	NextBrokerID int64  `field:"nextBrokerId"` // free now; apply for it with ApplyBrokerIDRequest
+	NextBrokerID int64  `field:"nextBrokerId"` // free now; apply for it with ApplyBrokerIDRequestHeader
 }
 
-// ApplyBrokerIDRequest is the header of CONTROLLER_APPLY_BROKER_ID, with which a broker
+// ApplyBrokerIDRequestHeader is the header of CONTROLLER_APPLY_BROKER_ID, with which a broker
 // gets its permanent id. It may be repeated with the same check code.
-type ApplyBrokerIDRequest struct {
+type ApplyBrokerIDRequestHeader struct {
 	ClusterName string `field:"clusterName,omitzero"`
 	BrokerName  string `field:"brokerName,required"`
 	BrokerID    int64  `field:"appliedBrokerId,required"`
 	CheckCode   string `field:"registerCheckCode,required"` // "address;ms since 1970"
 }
 
-// ApplyBrokerIDResult is the answer to CONTROLLER_APPLY_BROKER_ID.
-type ApplyBrokerIDResult struct {
+// ApplyBrokerIDResponseHeader is the answer to CONTROLLER_APPLY_BROKER_ID.
+type ApplyBrokerIDResponseHeader struct {
 	ClusterName string `field:"clusterName,omitzero"`
 	BrokerName  string `field:"brokerName,omitzero"`
 }
 
-// ControllerRegisterRequest is the header of CONTROLLER_REGISTER_BROKER, with which a
+// RegisterBrokerToControllerRequestHeader is the header of CONTROLLER_REGISTER_BROKER, with which a
 // broker tells its address at each start.
-type ControllerRegisterRequest struct {
+type RegisterBrokerToControllerRequestHeader struct {
 	ClusterName   string `field:"clusterName,omitzero"`
 	BrokerName    string `field:"brokerName,required"`
 	BrokerID      int64  `field:"brokerId,required"`
@@ -72,9 +72,9 @@ type ControllerRegisterRequest struct {
 	InvokeTime    int64  `field:"invokeTime"` // ms since 1970
 }
 
-// ControllerRegisterResult is the answer to CONTROLLER_REGISTER_BROKER, with a
+// RegisterBrokerToControllerResponseHeader is the answer to CONTROLLER_REGISTER_BROKER, with a
 // SyncStateSet as body. The fields of the master are zero if no master is alive.
-type ControllerRegisterResult struct {
+type RegisterBrokerToControllerResponseHeader struct {
 	ClusterName       string `field:"clusterName,omitzero"`
 	BrokerName        string `field:"brokerName,omitzero"`
 	MasterBrokerID    int64  `field:"masterBrokerId,omitzero"`
@@ -83,36 +83,36 @@ type ControllerRegisterResult struct {
 	SyncStateSetEpoch int32  `field:"syncStateSetEpoch,omitzero"`
 }
 
-// ReplicaInfoRequest is the header of CONTROLLER_GET_REPLICA_INFO.
-type ReplicaInfoRequest struct {
+// GetReplicaInfoRequestHeader is the header of CONTROLLER_GET_REPLICA_INFO.
+type GetReplicaInfoRequestHeader struct {
 	BrokerName string `field:"brokerName,required"`
 }
 
-// ReplicaInfoResult is the answer to CONTROLLER_GET_REPLICA_INFO, with a
+// GetReplicaInfoResponseHeader is the answer to CONTROLLER_GET_REPLICA_INFO, with a
 // SyncStateSet as body.
-type ReplicaInfoResult struct {
+type GetReplicaInfoResponseHeader struct {
 	MasterBrokerID int64  `field:"masterBrokerId,omitzero"` // 0: there is no master
 	MasterAddress  string `field:"masterAddress,omitzero"`
 	MasterEpoch    int32  `field:"masterEpoch"`
 }
 
-// AlterSyncStateSetRequest is the header of CONTROLLER_ALTER_SYNC_STATE_SET. The body is
+// AlterSyncStateSetRequestHeader is the header of CONTROLLER_ALTER_SYNC_STATE_SET. The body is
 // a SyncStateSet with the new members and the epoch of the old set.
-type AlterSyncStateSetRequest struct {
+type AlterSyncStateSetRequestHeader struct {
 	BrokerName     string `field:"brokerName,required"`
 	MasterBrokerID int64  `field:"masterBrokerId,required"`
 	MasterEpoch    int32  `field:"masterEpoch,required"`
 	InvokeTime     int64  `field:"invokeTime"` // ms since 1970
 }
 
-// AlterSyncStateSetResult is the answer to CONTROLLER_ALTER_SYNC_STATE_SET,
+// AlterSyncStateSetResponseHeader is the answer to CONTROLLER_ALTER_SYNC_STATE_SET,
 // with the new SyncStateSet as body.
-type AlterSyncStateSetResult struct {
+type AlterSyncStateSetResponseHeader struct {
 	NewSyncStateSetEpoch int32 `field:"newSyncStateSetEpoch"`
 }
 
-// ElectMasterRequest is the header of CONTROLLER_ELECT_MASTER.
-type ElectMasterRequest struct {
+// ElectMasterRequestHeader is the header of CONTROLLER_ELECT_MASTER.
+type ElectMasterRequestHeader struct {
 	ClusterName string `field:"clusterName"`
 	BrokerName  string `field:"brokerName,required"`
 	BrokerID    int64  `field:"brokerId"` // the broker that asks, or that is to be master; or AnyBroker
@@ -120,7 +120,7 @@ type ElectMasterRequest struct {
 	InvokeTime  int64  `field:"invokeTime"` // ms since 1970
 }
 
-// AnyBroker in ElectMasterRequest means that any broker may become master.
+// AnyBroker in ElectMasterRequestHeader means that any broker may become master.
 const AnyBroker int64 = -1
 
 // MasterInfo names the master and its epoch. It is the answer to CONTROLLER_ELECT_MASTER,
@@ -133,8 +133,8 @@ type MasterInfo struct {
 	SyncStateSetEpoch int32  `field:"syncStateSetEpoch,omitzero"`
 }
 
-// CleanBrokerDataRequest is the header of CLEAN_BROKER_DATA.
-type CleanBrokerDataRequest struct {
+// CleanControllerBrokerDataRequestHeader is the header of CLEAN_BROKER_DATA.
+type CleanControllerBrokerDataRequestHeader struct {
 	ClusterName string `field:"clusterName,omitzero"`
 	BrokerName  string `field:"brokerName,required"`
 	BrokerIDs   string `field:"brokerControllerIdsToClean,omitzero"` // separated by ";"; empty: all
@@ -142,9 +142,9 @@ type CleanBrokerDataRequest struct {
 	InvokeTime  int64  `field:"invokeTime"` // ms since 1970
 }
 
-// BrokerHeartbeat is the header of BROKER_HEARTBEAT, which brokers send to controllers
+// BrokerHeartbeatRequestHeader is the header of BROKER_HEARTBEAT, which brokers send to controllers
 // and name servers. To decode one, start with NewBrokerHeartbeat.
-type BrokerHeartbeat struct {
+type BrokerHeartbeatRequestHeader struct {
 	ClusterName      string `field:"clusterName,required"`
 	BrokerAddr       string `field:"brokerAddr,required"`
 	BrokerName       string `field:"brokerName,required"`
@@ -157,6 +157,6 @@ type BrokerHeartbeat struct {
 }
 
 // NewBrokerHeartbeat returns the values that missing fields stand for.
-func NewBrokerHeartbeat() BrokerHeartbeat {
-	return BrokerHeartbeat{Epoch: -1, MaxOffset: -1, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
+func NewBrokerHeartbeat() BrokerHeartbeatRequestHeader {
+	return BrokerHeartbeatRequestHeader{Epoch: -1, MaxOffset: -1, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
 }

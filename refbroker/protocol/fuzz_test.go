@@ -62,8 +62,8 @@ func FuzzDecodeCommand(f *testing.F) {
 			t.Fatal(diff)
 		}
 		for _, h := range []interface{ Decode(Fields) error }{
-			new(SendMessageHeader), new(SendMessageResponse), new(PullMessageHeader), new(PullMessageResponse), new(PopMessageHeader),
-			new(PopMessageResponse), new(RegisterBrokerResult),
+			new(SendMessageRequestHeader), new(SendMessageResponseHeader), new(PullMessageRequestHeader), new(PullMessageResponseHeader), new(PopMessageRequestHeader),
+			new(PopMessageResponseHeader), new(RegisterBrokerResult),
 		} {
 			_ = h.Decode(c.Fields)
 		}

@@ -151,26 +151,26 @@ func TestGoldenHeaders(t *testing.T) {
 		case g.Kind == "response" && !slices.Contains([]ResponseCode{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
 			continue
 		case slices.Contains([]RequestCode{10, 310, 320, 324, 325}, g.Request) && g.Kind == "response":
-			h = new(SendMessageResponse)
+			h = new(SendMessageResponseHeader)
 		case slices.Contains([]RequestCode{10, 310, 320, 324, 325}, g.Request):
-			h = new(SendMessageHeader)
+			h = new(SendMessageRequestHeader)
 		case slices.Contains([]RequestCode{11, 361}, g.Request) && g.Kind == "response":
-			h = new(PullMessageResponse)
+			h = new(PullMessageResponseHeader)
 		case slices.Contains([]RequestCode{11, 361}, g.Request):
-			h = new(PullMessageHeader)
+			h = new(PullMessageRequestHeader)
 		case g.Request == CodePopMessage && g.Kind == "request":
-			h = new(PopMessageHeader)
+			h = new(PopMessageRequestHeader)
 		case g.Request == CodeRegisterBroker && g.Kind == "response":
 			h = new(RegisterBrokerResult)
 		case g.Request == CodePushReplyMessageToClient && g.Kind == "request":
-			h = new(ReplyMessageHeader)
+			h = new(ReplyMessageRequestHeader)
 		default:
 			continue
 		}
 		seen[reflect.TypeOf(h).String()]++
 		err := h.Decode(c.Fields)
 		var write Header = h
-		if s, ok := h.(*SendMessageHeader); ok && (g.Request == CodeSendMessage || g.Request == CodeSendReplyMessage) {
+		if s, ok := h.(*SendMessageRequestHeader); ok && (g.Request == CodeSendMessage || g.Request == CodeSendReplyMessage) {
 			write, err = s.V1(), s.DecodeOf(g.Request, c.Fields)
 		}
 		if err != nil {
@@ -268,7 +268,7 @@ var bodyTypes = map[RequestCode]any{
 	CodeUpdateAndCreateSubscriptionGroup: SubscriptionGroupConfig{}, CodeResetConsumerClientOffset: ResetOffsetBody{},
 	CodeUpdateAndCreateSubscriptionGroupList: SubscriptionGroupList{}, CodeQueryAssignment: QueryAssignmentBody{},
 	CodeSetMessageRequestMode: MessageRequestMode{}, CodeUpdateAndCreateStaticTopic: TopicQueueMappingDetail{},
-	CodeAuthCreateUser: UserInfo{}, CodeAuthCreateACL: AclInfo{}, CodeQueryDataVersion: DataVersion{},
+	CodeAuthCreateUser: UserInfo{}, CodeAuthCreateACL: ACLInfo{}, CodeQueryDataVersion: DataVersion{},
 	CodeBatchAckMessage: BatchAckBody{},
 
 	-CodeGetAllTopicConfig: TopicConfigTable{}, -CodeGetBrokerRuntimeInfo: KVTable{},

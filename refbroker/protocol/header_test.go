@@ -11,26 +11,26 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-var fullSend = SendMessageHeader{
+var fullSend = SendMessageRequestHeader{
 	ProducerGroup: "pg", Topic: "T", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: 2,
 	SysFlag: 1, BornTimestamp: 1700000000123, Flag: -5, Properties: "KEYS\x01k\x02", ReconsumeTimes: 3,
 	UnitMode: true, MaxReconsumeTimes: 16, HasMaxReconsumeTimes: true, Batch: true, BrokerName: "b",
 }
 
-var fullPull = PullMessageHeader{
+var fullPull = PullMessageRequestHeader{
 	ConsumerGroup: "g", Topic: "T", QueueID: 3, QueueOffset: 1 << 40, MaxMsgNums: 32,
 	SysFlag: PullSuspend | PullCommitOffset, CommitOffset: 99, SuspendTimeoutMillis: 15000,
 	Subscription: "a||b", SubVersion: 1700000000000, ExpressionType: ExpressionTag,
 	MaxMsgBytes: 100, RequestSource: 2, ProxyForwardClientID: "p", BrokerName: "b",
 }
 
-var fullPop = PopMessageHeader{
+var fullPop = PopMessageRequestHeader{
 	ConsumerGroup: "g", Topic: "T", QueueID: -1, MaxMsgNums: 32, InvisibleTime: 60000, PollTime: 15000, BornTime: 1700000000123,
 	InitMode: PopFromMax, ExpressionType: ExpressionSQL92, Expression: "n > 3", Order: true, AttemptID: "a", BrokerName: "b",
 }
 
-var pushedReply = ReplyMessageHeader{
-	SendMessageHeader: SendMessageHeader{
+var pushedReply = ReplyMessageRequestHeader{
+	SendMessageRequestHeader: SendMessageRequestHeader{
 		ProducerGroup: "pg", Topic: "C_REPLY_TOPIC", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: 2,
 		SysFlag: 1, BornTimestamp: 1700000000123, Flag: -5, Properties: "KEYS\x01k\x02", ReconsumeTimes: 3, UnitMode: true,
 	},
@@ -63,16 +63,16 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 		write        Header
 		want, decode typed
 	}{
-		{"send V2", &send, &send, &SendMessageHeader{Topic: "left over"}},
-		{"send response", &SendMessageResponse{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true},
-			&SendMessageResponse{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true}, &SendMessageResponse{}},
-		{"send response, id from its parts", &SendMessageResponse{StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"), PhysicalOffset: 255},
-			&SendMessageResponse{MsgID: "7F00000100002A9F00000000000000FF"}, &SendMessageResponse{}},
-		{"pull", &pull, &pull, &PullMessageHeader{}},
-		{"pull response", &PullMessageResponse{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8},
-			&PullMessageResponse{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8}, &PullMessageResponse{}},
-		{"pop", &pop, &pop, &PopMessageHeader{}},
-		{"pushed reply", &pushedReply, &pushedReply, &ReplyMessageHeader{BornHost: "left over"}},
+		{"send V2", &send, &send, &SendMessageRequestHeader{Topic: "left over"}},
+		{"send response", &SendMessageResponseHeader{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true},
+			&SendMessageResponseHeader{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true}, &SendMessageResponseHeader{}},
+		{"send response, id from its parts", &SendMessageResponseHeader{StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"), PhysicalOffset: 255},
+			&SendMessageResponseHeader{MsgID: "7F00000100002A9F00000000000000FF"}, &SendMessageResponseHeader{}},
+		{"pull", &pull, &pull, &PullMessageRequestHeader{}},
+		{"pull response", &PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8},
+			&PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8}, &PullMessageResponseHeader{}},
+		{"pop", &pop, &pop, &PopMessageRequestHeader{}},
+		{"pushed reply", &pushedReply, &pushedReply, &ReplyMessageRequestHeader{BornHost: "left over"}},
 		{"registration", &RegisterBrokerResult{"ha", "master"}, &RegisterBrokerResult{"ha", "master"}, &RegisterBrokerResult{}},
 	}
 	for _, tt := range tests {
@@ -101,7 +101,7 @@ func TestSendForms(t *testing.T) {
 		{CodeSendMessage, append(v1, throughWire(t, &other, JSON)...)}, {CodeSendReplyMessage, v1}, {CodeSendMessageV2, append(v2, throughWire(t, other.V1(), JSON)...)},
 		{CodeSendBatchMessage, v2}, {CodeSendReplyMessageV2, v2},
 	} {
-		var got SendMessageHeader
+		var got SendMessageRequestHeader
 		if err := got.DecodeOf(tt.code, tt.fields); err != nil || got != fullSend {
 			t.Errorf("%s: %+v, %v", tt.code.Name(), got, err)
 		}
@@ -115,7 +115,7 @@ func TestSendWithoutTemplate(t *testing.T) {
 	want := fullSend
 	want.ProducerGroup, want.DefaultTopic, want.DefaultTopicQueueNums = "", "", 0
 	fields := slices.DeleteFunc(throughWire(t, &want, Binary), func(f Field) bool { return f.Key == "d" })
-	var got SendMessageHeader
+	var got SendMessageRequestHeader
 	if err := got.Decode(fields); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -142,7 +142,7 @@ func TestSendHeaderNames(t *testing.T) {
 	if got := names(throughWire(t, h.V1(), JSON)); got != v1 {
 		t.Errorf("V1: %s", got)
 	}
-	var bare SendMessageHeader
+	var bare SendMessageRequestHeader
 	if got := names(throughWire(t, &bare, JSON)); got != "a b c d e f g h j k m" {
 		t.Errorf("without what is optional: %s", got)
 	}
@@ -150,10 +150,26 @@ func TestSendHeaderNames(t *testing.T) {
 
 func TestHeadersNameTheBadField(t *testing.T) {
 	t.Parallel()
-	send := func(fields Fields) (any, error) { var h SendMessageHeader; err := h.Decode(fields); return h, err }
-	pull := func(fields Fields) (any, error) { var h PullMessageHeader; err := h.Decode(fields); return h, err }
-	response := func(fields Fields) (any, error) { var h PullMessageResponse; err := h.Decode(fields); return h, err }
-	reply := func(fields Fields) (any, error) { var h ReplyMessageHeader; err := h.Decode(fields); return h, err }
+	send := func(fields Fields) (any, error) {
+		var h SendMessageRequestHeader
+		err := h.Decode(fields)
+		return h, err
+	}
+	pull := func(fields Fields) (any, error) {
+		var h PullMessageRequestHeader
+		err := h.Decode(fields)
+		return h, err
+	}
+	response := func(fields Fields) (any, error) {
+		var h PullMessageResponseHeader
+		err := h.Decode(fields)
+		return h, err
+	}
+	reply := func(fields Fields) (any, error) {
+		var h ReplyMessageRequestHeader
+		err := h.Decode(fields)
+		return h, err
+	}
 	sent := throughWire(t, &fullSend, Binary)
 	tests := []struct {
 		name   string
@@ -179,7 +195,7 @@ func TestHeadersNameTheBadField(t *testing.T) {
 		}
 	}
 	h, _ := send(append(sent[:len(sent):len(sent)], Field{"e", "two"}))
-	if got := h.(SendMessageHeader); got.Topic != "T" || got.BornTimestamp != fullSend.BornTimestamp || got.QueueID != 0 {
+	if got := h.(SendMessageRequestHeader); got.Topic != "T" || got.BornTimestamp != fullSend.BornTimestamp || got.QueueID != 0 {
 		t.Errorf("what could be read is lost: %+v", got)
 	}
 }
@@ -223,7 +239,7 @@ func TestControllerAddresses(t *testing.T) {
 		"a:1;b:2;":               {"a:1", "b:2"}, // jRaft
 		"n0:[::1]:1;[fd00::1]:2": {"[::1]:1", "[fd00::1]:2"},
 	} {
-		if got := (&ControllerMetadata{Peers: peers}).Addresses(); !slices.Equal(got, want) {
+		if got := (&GetMetaDataResponseHeader{Peers: peers}).Addresses(); !slices.Equal(got, want) {
 			t.Errorf("%q: %q, want %q", peers, got, want)
 		}
 	}

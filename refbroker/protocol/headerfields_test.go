@@ -16,8 +16,8 @@ func TestHeaderFields(t *testing.T) {
 	}{
 		{&MasterInfo{MasterBrokerID: 2, MasterAddress: "a:1", MasterEpoch: 3, SyncStateSetEpoch: 4},
 			Fields{{"masterBrokerId", "2"}, {"masterAddress", "a:1"}, {"masterEpoch", "3"}, {"syncStateSetEpoch", "4"}}},
-		{ReplicaInfoResult{MasterEpoch: 0}, Fields{{"masterEpoch", "0"}}},
-		{ElectMasterRequest{BrokerName: "b", BrokerID: AnyBroker, Designate: true},
+		{GetReplicaInfoResponseHeader{MasterEpoch: 0}, Fields{{"masterEpoch", "0"}}},
+		{ElectMasterRequestHeader{BrokerName: "b", BrokerID: AnyBroker, Designate: true},
 			Fields{{"clusterName", ""}, {"brokerName", "b"}, {"brokerId", "-1"}, {"designateElect", "true"}, {"invokeTime", "0"}}},
 	} {
 		if got := HeaderFields(tc.header); !cmp.Equal(got, tc.want) {
@@ -29,7 +29,7 @@ func TestHeaderFields(t *testing.T) {
 func TestDecodeHeader(t *testing.T) {
 	t.Parallel()
 	fields := Fields{{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset", "9223372036854775807"}, {"other", "x"}}
-	want := BrokerHeartbeat{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
+	want := BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
 		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
 	h := NewBrokerHeartbeat()
 	if err := DecodeHeader(fields, &h); err != nil || h != want {

@@ -45,7 +45,7 @@ var javaClasses = map[string]any{
 	"body.ConsumerConnection": protocol.ConsumerConnection{}, "body.ProducerConnection": protocol.ProducerConnection{},
 	"body.ResetOffsetBody": protocol.ResetOffsetBody{}, "body.ConsumerRunningInfo": protocol.ConsumerRunningInfo{},
 	"body.BrokerStatsData": protocol.BrokerStatsData{}, "body.ConsumeStatsList": protocol.ConsumeStatsList{}, "body.HARuntimeInfo": protocol.HARuntimeInfo{},
-	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{}, "body.AclInfo": protocol.AclInfo{},
+	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{}, "body.ACLInfo": protocol.ACLInfo{},
 }
 
 // oracle collects files for Java to read.

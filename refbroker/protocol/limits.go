@@ -6,8 +6,8 @@ import (
 	"reflect"
 )
 
-// ErrExpands means that a request would take too much memory when it is decoded.
-var ErrExpands = errors.New("too large when decoded")
+// ErrDecodedTooLarge means that a request would take too much memory when it is decoded.
+var ErrDecodedTooLarge = errors.New("too large when decoded")
 
 // DecodedLimit returns how many bytes of lists and tables a request body of size bytes may
 // decode to: eight times its size for small bodies, falling to twice its size for large ones.
@@ -39,7 +39,7 @@ func (c *Command) DecodedCost(header int) int64 {
 }
 
 // UnmarshalRequest is Unmarshal for a body that any peer may have sent. Before it decodes
-// anything, it refuses a body that exceeds DecodedLimit with an error that wraps ErrExpands.
+// anything, it refuses a body that exceeds DecodedLimit with an error that wraps ErrDecodedTooLarge.
 func UnmarshalRequest(body []byte, v any) error {
 	left := allowance(DecodedLimit(len(body)))
 	return unmarshal(body, v, &left)
@@ -54,7 +54,7 @@ const (
 	genericCost = 64 // a value or a key that is decoded into any
 )
 
-var errAllowance = fmt.Errorf("%w: it has too many elements", ErrExpands)
+var errAllowance = fmt.Errorf("%w: it has too many elements", ErrDecodedTooLarge)
 
 func (a *allowance) take(n int64) error {
 	if a == nil {

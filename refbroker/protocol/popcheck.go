@@ -47,8 +47,8 @@ type PopAck struct {
 	Topic       string  `json:"t"`
 }
 
-// MostPopped is how many messages fit into a checkpoint, which has a bit for each.
-const MostPopped = 32
+// MaxPopMessages is how many messages fit into a checkpoint, which has a bit for each.
+const MaxPopMessages = 32
 
 // Due returns when unacknowledged messages are delivered again, ms since 1970.
 func (c *PopCheckpoint) Due() int64 { return c.PopTime + c.InvisibleTime }
@@ -92,7 +92,7 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 		case "n":
 			c.Num = s.int32()
 		case "d":
-			c.Diffs = numbers[int32](&s, MostPopped)
+			c.Diffs = numbers[int32](&s, MaxPopMessages)
 		case "rp":
 			c.Attempts = strings.Clone(s.text())
 		default:
@@ -100,7 +100,7 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 		}
 		return !s.failed
 	})
-	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MostPopped || len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num)) {
+	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num)) {
 		err = errNoCheckpoint
 	}
 	return named("pop checkpoint", err)
@@ -115,7 +115,7 @@ func (a *PopAck) Decode(body []byte) error {
 		case "ao":
 			a.AckOffset = s.int64()
 		case "aol":
-			a.AckOffsets = numbers[int64](&s, MostPopped)
+			a.AckOffsets = numbers[int64](&s, MaxPopMessages)
 		default:
 			s.popped(key, &a.BrokerName, &a.Group, &a.Topic, &a.PopTime, &a.StartOffset, &a.QueueID)
 		}

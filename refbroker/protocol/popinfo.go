@@ -19,8 +19,8 @@ const (
 	PopRetryV2 = 2 // %RETRY%group+topic
 )
 
-// PopMessageHeader is the header of POP_MESSAGE.
-type PopMessageHeader struct {
+// PopMessageRequestHeader is the header of POP_MESSAGE.
+type PopMessageRequestHeader struct {
 	ConsumerGroup  string
 	Topic          string
 	QueueID        int32 // below 0: any
@@ -37,9 +37,9 @@ type PopMessageHeader struct {
 }
 
 // Decode fills h from fields. Errors wrap ErrBadField.
-func (h *PopMessageHeader) Decode(fields Fields) error {
+func (h *PopMessageRequestHeader) Decode(fields Fields) error {
 	f := FieldReader{Fields: fields}
-	*h = PopMessageHeader{
+	*h = PopMessageRequestHeader{
 		ConsumerGroup: f.String("consumerGroup"), Topic: f.String("topic"), QueueID: f.Int32("queueId"), MaxMsgNums: f.Int32("maxMsgNums"),
 		InvisibleTime: f.Int64("invisibleTime"), BornTime: f.Int64Or("bornTime", 0), PollTime: f.Int64("pollTime"), InitMode: f.Int32("initMode"),
 		ExpressionType: f.StringOr("expType", ""), Expression: f.StringOr("exp", ""),
@@ -49,7 +49,7 @@ func (h *PopMessageHeader) Decode(fields Fields) error {
 }
 
 // AppendTo writes h.
-func (h *PopMessageHeader) AppendTo(e *FieldEncoder) {
+func (h *PopMessageRequestHeader) AppendTo(e *FieldEncoder) {
 	e.String("consumerGroup", h.ConsumerGroup)
 	e.String("topic", h.Topic)
 	e.Int("queueId", int64(h.QueueID))
@@ -67,9 +67,9 @@ func (h *PopMessageHeader) AppendTo(e *FieldEncoder) {
 	e.String("bname", h.BrokerName)
 }
 
-// PopMessageResponse is the header of the answer to POP_MESSAGE (RocketMQ's
+// PopMessageResponseHeader is the header of the answer to POP_MESSAGE (RocketMQ's
 // PopMessageResponseHeader).
-type PopMessageResponse struct {
+type PopMessageResponseHeader struct {
 	PopTime         int64 // ms since 1970
 	InvisibleTime   int64 // ms
 	ReviveQueueID   int32
@@ -81,9 +81,9 @@ type PopMessageResponse struct {
 
 var popResponseRequired = []string{"popTime", "invisibleTime", "reviveQid", "restNum"}
 
-// Decode fills h from fields; see SendMessageHeader.Decode.
-func (h *PopMessageResponse) Decode(fields Fields) error {
-	*h = PopMessageResponse{}
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *PopMessageResponseHeader) Decode(fields Fields) error {
+	*h = PopMessageResponseHeader{}
 	d := headerFields{missing: 1<<len(popResponseRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
@@ -111,7 +111,7 @@ func (h *PopMessageResponse) Decode(fields Fields) error {
 }
 
 // AppendTo writes h. As in Java, orderCountInfo is written only after a pop in order.
-func (h *PopMessageResponse) AppendTo(e *FieldEncoder) {
+func (h *PopMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	e.Int("popTime", h.PopTime)
 	e.Int("invisibleTime", h.InvisibleTime)
 	e.Int("reviveQid", int64(h.ReviveQueueID))
@@ -236,7 +236,7 @@ func AppendPopRetryTopic(dst []byte, retry int32, topic, group string) []byte {
 // Info returns the PopInfo of a message of the answer. Messages from a retry topic have it
 // as a property, because the broker changed their topic. For the others it is made from
 // StartOffsetInfo, which has "retry queue offset" for each queue, joined by semicolons.
-func (h *PopMessageResponse) Info(m *Message, broker string) (PopInfo, error) {
+func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, error) {
 	if text, ok := Property(m.Properties, PropPopCK); ok {
 		return ParsePopInfo(text)
 	}

@@ -38,7 +38,7 @@ func TestPopInfo(t *testing.T) {
 // TestPopResponseInfo makes the PopInfo of each message that an answer holds.
 func TestPopResponseInfo(t *testing.T) {
 	t.Parallel()
-	var h PopMessageResponse
+	var h PopMessageResponseHeader
 	err := h.Decode(Fields{
 		{"popTime", "9"}, {"invisibleTime", "100"}, {"reviveQid", "4"}, {"restNum", "1"},
 		{"startOffsetInfo", "0 1 50;0 11 60;1 1 70"}, {"msgOffsetInfo", "0 1 51"},

@@ -15,8 +15,8 @@ const (
 	ExpressionSQL92 = "SQL92"
 )
 
-// PullMessageHeader is the header of PULL_MESSAGE and LITE_PULL_MESSAGE.
-type PullMessageHeader struct {
+// PullMessageRequestHeader is the header of PULL_MESSAGE and LITE_PULL_MESSAGE.
+type PullMessageRequestHeader struct {
 	ConsumerGroup        string
 	Topic                string
 	QueueID              int32
@@ -38,9 +38,9 @@ type PullMessageHeader struct {
 // only logs that.
 var pullRequired = []string{"consumerGroup", "topic", "queueId", "queueOffset", "maxMsgNums", "sysFlag"}
 
-// Decode fills h from fields; see SendMessageHeader.Decode.
-func (h *PullMessageHeader) Decode(fields Fields) error {
-	*h = PullMessageHeader{}
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *PullMessageRequestHeader) Decode(fields Fields) error {
+	*h = PullMessageRequestHeader{}
 	d := headerFields{missing: 1<<len(pullRequired) - 1}
 	for i := range fields {
 		h.set(&fields[i], &d)
@@ -48,7 +48,7 @@ func (h *PullMessageHeader) Decode(fields Fields) error {
 	return d.err(pullRequired)
 }
 
-func (h *PullMessageHeader) set(f *Field, d *headerFields) {
+func (h *PullMessageRequestHeader) set(f *Field, d *headerFields) {
 	switch f.Key {
 	case "consumerGroup":
 		h.ConsumerGroup = f.Value
@@ -79,7 +79,7 @@ func (h *PullMessageHeader) set(f *Field, d *headerFields) {
 	}
 }
 
-func (h *PullMessageHeader) setOptional(f *Field, d *headerFields) {
+func (h *PullMessageRequestHeader) setOptional(f *Field, d *headerFields) {
 	switch f.Key {
 	case "subscription":
 		h.Subscription = f.Value
@@ -97,7 +97,7 @@ func (h *PullMessageHeader) setOptional(f *Field, d *headerFields) {
 }
 
 // AppendTo writes h.
-func (h *PullMessageHeader) AppendTo(e *FieldEncoder) {
+func (h *PullMessageRequestHeader) AppendTo(e *FieldEncoder) {
 	e.String("consumerGroup", h.ConsumerGroup)
 	e.String("topic", h.Topic)
 	e.Int("queueId", int64(h.QueueID))
@@ -127,9 +127,9 @@ func (h *PullMessageHeader) AppendTo(e *FieldEncoder) {
 	}
 }
 
-// PullMessageResponse is the header of a pull response. Java clients need the first four
+// PullMessageResponseHeader is the header of a pull response. Java clients need the first four
 // fields in responses with the codes 0, 19, 20 and 21.
-type PullMessageResponse struct {
+type PullMessageResponseHeader struct {
 	SuggestWhichBrokerID int64
 	NextBeginOffset      int64
 	MinOffset            int64
@@ -142,9 +142,9 @@ type PullMessageResponse struct {
 
 var pullResponseRequired = []string{"suggestWhichBrokerId", "nextBeginOffset", "minOffset", "maxOffset"}
 
-// Decode fills h from fields; see SendMessageHeader.Decode.
-func (h *PullMessageResponse) Decode(fields Fields) error {
-	*h = PullMessageResponse{}
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *PullMessageResponseHeader) Decode(fields Fields) error {
+	*h = PullMessageResponseHeader{}
 	d := headerFields{missing: 1<<len(pullResponseRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
@@ -174,7 +174,7 @@ func (h *PullMessageResponse) Decode(fields Fields) error {
 }
 
 // AppendTo writes h.
-func (h *PullMessageResponse) AppendTo(e *FieldEncoder) {
+func (h *PullMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	e.Int("suggestWhichBrokerId", h.SuggestWhichBrokerID)
 	e.Int("nextBeginOffset", h.NextBeginOffset)
 	e.Int("minOffset", h.MinOffset)

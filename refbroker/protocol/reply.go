@@ -1,11 +1,11 @@
 package protocol
 
-// ReplyMessageHeader is the header of PUSH_REPLY_MESSAGE_TO_CLIENT, with which a broker
+// ReplyMessageRequestHeader is the header of PUSH_REPLY_MESSAGE_TO_CLIENT, with which a broker
 // passes a reply to the client that waits for it. The reply itself is the body. The header
 // has the fields of the replier's send in the V1 form, without MaxReconsumeTimes, Batch and
 // BrokerName.
-type ReplyMessageHeader struct {
-	SendMessageHeader
+type ReplyMessageRequestHeader struct {
+	SendMessageRequestHeader
 	BornHost       string // of the client that replied, host:port
 	StoreHost      string // of the broker, host:port
 	StoreTimestamp int64  // ms since 1970: when the broker got the reply
@@ -13,9 +13,9 @@ type ReplyMessageHeader struct {
 
 var replyRequired = append(sendKeysV1[:sendRequired:sendRequired], "bornHost", "storeHost", "storeTimestamp")
 
-// Decode fills h from fields; see SendMessageHeader.Decode.
-func (h *ReplyMessageHeader) Decode(fields Fields) error {
-	*h = ReplyMessageHeader{}
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
+	*h = ReplyMessageRequestHeader{}
 	d := headerFields{missing: 1<<len(replyRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
@@ -36,7 +36,7 @@ func (h *ReplyMessageHeader) Decode(fields Fields) error {
 }
 
 // decodeSent reads a field that was also in the replier's send.
-func (h *ReplyMessageHeader) decodeSent(f *Field, d *headerFields) {
+func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerFields) {
 	at := sendField(f.Key)
 	if len(f.Key) == 1 || at < 0 || at >= sendMaxReconsume { // the letters of V2 mean nothing here
 		return
@@ -48,7 +48,7 @@ func (h *ReplyMessageHeader) decodeSent(f *Field, d *headerFields) {
 }
 
 // AppendTo writes h.
-func (h *ReplyMessageHeader) AppendTo(e *FieldEncoder) {
+func (h *ReplyMessageRequestHeader) AppendTo(e *FieldEncoder) {
 	h.appendCommon(e, &sendKeysV1)
 	e.String("bornHost", h.BornHost)
 	e.String("storeHost", h.StoreHost)

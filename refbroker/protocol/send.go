@@ -2,10 +2,10 @@ package protocol
 
 import "net/netip"
 
-// SendMessageHeader is the header of a send request in both its forms: V1 with
+// SendMessageRequestHeader is the header of a send request in both its forms: V1 with
 // full names (SEND_MESSAGE, SEND_REPLY_MESSAGE) and V2 with letters
 // (SEND_MESSAGE_V2, SEND_BATCH_MESSAGE, SEND_REPLY_MESSAGE_V2).
-type SendMessageHeader struct {
+type SendMessageRequestHeader struct {
 	ProducerGroup         string
 	Topic                 string
 	DefaultTopic          string // template for a topic that does not exist yet
@@ -78,16 +78,16 @@ func sendField(key string) int {
 // Decode fills h from the fields of the V2 form. Strings point into fields. Decode reads
 // all fields that it can, and returns an error for the first one that is missing or
 // unreadable. The error wraps ErrBadField.
-func (h *SendMessageHeader) Decode(fields Fields) error { return h.decode(fields, true) }
+func (h *SendMessageRequestHeader) Decode(fields Fields) error { return h.decode(fields, true) }
 
 // DecodeOf is Decode for a request with any send code, which decides the form. It ignores
 // fields of the other form. So access control and the handler cannot see different topics.
-func (h *SendMessageHeader) DecodeOf(code RequestCode, fields Fields) error {
+func (h *SendMessageRequestHeader) DecodeOf(code RequestCode, fields Fields) error {
 	return h.decode(fields, code != CodeSendMessage && code != CodeSendReplyMessage)
 }
 
-func (h *SendMessageHeader) decode(fields Fields, letters bool) error {
-	*h = SendMessageHeader{}
+func (h *SendMessageRequestHeader) decode(fields Fields, letters bool) error {
+	*h = SendMessageRequestHeader{}
 	d := headerFields{missing: sendNeeded}
 	for i := range fields {
 		if at := sendField(fields[i].Key); at >= 0 && letters == (len(fields[i].Key) == 1) {
@@ -101,7 +101,7 @@ func (h *SendMessageHeader) decode(fields Fields, letters bool) error {
 	return d.err(sendKeysV1[:sendRequired])
 }
 
-func (h *SendMessageHeader) set(at int, f *Field, d *headerFields) {
+func (h *SendMessageRequestHeader) set(at int, f *Field, d *headerFields) {
 	switch at {
 	case sendGroup:
 		h.ProducerGroup = f.Value
@@ -135,16 +135,18 @@ func (h *SendMessageHeader) set(at int, f *Field, d *headerFields) {
 }
 
 // AppendTo writes h in the V2 form.
-func (h *SendMessageHeader) AppendTo(e *FieldEncoder) { h.appendTo(e, &sendKeysV2) }
+func (h *SendMessageRequestHeader) AppendTo(e *FieldEncoder) { h.appendTo(e, &sendKeysV2) }
 
 // V1 returns h as a header that is written in the V1 form.
-func (h *SendMessageHeader) V1() Header { return (*sendHeaderV1)(h) }
+func (h *SendMessageRequestHeader) V1() Header { return (*sendHeaderV1)(h) }
 
-type sendHeaderV1 SendMessageHeader
+type sendHeaderV1 SendMessageRequestHeader
 
-func (h *sendHeaderV1) AppendTo(e *FieldEncoder) { (*SendMessageHeader)(h).appendTo(e, &sendKeysV1) }
+func (h *sendHeaderV1) AppendTo(e *FieldEncoder) {
+	(*SendMessageRequestHeader)(h).appendTo(e, &sendKeysV1)
+}
 
-func (h *SendMessageHeader) appendTo(e *FieldEncoder, keys *sendKeys) {
+func (h *SendMessageRequestHeader) appendTo(e *FieldEncoder, keys *sendKeys) {
 	h.appendCommon(e, keys)
 	if h.HasMaxReconsumeTimes {
 		e.Int(keys[sendMaxReconsume], int64(h.MaxReconsumeTimes))
@@ -155,8 +157,8 @@ func (h *SendMessageHeader) appendTo(e *FieldEncoder, keys *sendKeys) {
 	}
 }
 
-// appendCommon writes the fields that ReplyMessageHeader has too.
-func (h *SendMessageHeader) appendCommon(e *FieldEncoder, keys *sendKeys) {
+// appendCommon writes the fields that ReplyMessageRequestHeader has too.
+func (h *SendMessageRequestHeader) appendCommon(e *FieldEncoder, keys *sendKeys) {
 	e.String(keys[sendGroup], h.ProducerGroup)
 	e.String(keys[sendTopic], h.Topic)
 	e.String(keys[sendDefaultTopic], h.DefaultTopic)
@@ -172,8 +174,8 @@ func (h *SendMessageHeader) appendCommon(e *FieldEncoder, keys *sendKeys) {
 	e.Bool(keys[sendUnitMode], h.UnitMode)
 }
 
-// SendMessageResponse is the header of the response to a send request.
-type SendMessageResponse struct {
+// SendMessageResponseHeader is the header of the response to a send request.
+type SendMessageResponseHeader struct {
 	// MsgID is the offset message id. For a batch it is the ids of all messages, joined
 	// by commas. If it is empty, AppendTo makes the id from StoreHost and
 	// PhysicalOffset, which saves the broker an allocation. Decode sets only MsgID.
@@ -192,9 +194,9 @@ type SendMessageResponse struct {
 
 var sendResponseRequired = []string{"msgId", "queueId", "queueOffset"}
 
-// Decode fills h from fields; see SendMessageHeader.Decode.
-func (h *SendMessageResponse) Decode(fields Fields) error {
-	*h = SendMessageResponse{}
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *SendMessageResponseHeader) Decode(fields Fields) error {
+	*h = SendMessageResponseHeader{}
 	d := headerFields{missing: 1<<len(sendResponseRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
@@ -223,7 +225,7 @@ func (h *SendMessageResponse) Decode(fields Fields) error {
 }
 
 // AppendTo writes h.
-func (h *SendMessageResponse) AppendTo(e *FieldEncoder) {
+func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	if h.MsgID != "" {
 		e.String("msgId", h.MsgID)
 	} else {

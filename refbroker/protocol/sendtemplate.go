@@ -5,12 +5,12 @@ import "encoding/binary"
 // SendTemplate makes the headers, in the V2 form, of many sends that differ only in the
 // fields of TemplateSend. For the binary encoding it encodes all other fields only once.
 type SendTemplate struct {
-	header SendMessageHeader
+	header SendMessageRequestHeader
 	pieces [5][]byte // the encoded bytes between the values that change; the properties come with their key
 }
 
 // NewSendTemplate returns a template for sends like h.
-func NewSendTemplate(h SendMessageHeader) *SendTemplate {
+func NewSendTemplate(h SendMessageRequestHeader) *SendTemplate {
 	h.Properties = ""
 	t := &SendTemplate{header: h}
 	e := FieldEncoder{encoding: Binary}
@@ -34,7 +34,7 @@ func NewSendTemplate(h SendMessageHeader) *SendTemplate {
 }
 
 // TemplateSend is the header of one send with a template. Its fields are those of
-// SendMessageHeader.
+// SendMessageRequestHeader.
 type TemplateSend struct {
 	*SendTemplate
 	QueueID       int32
@@ -43,7 +43,7 @@ type TemplateSend struct {
 	Properties    string
 }
 
-// AppendTo writes exactly the bytes that SendMessageHeader would write.
+// AppendTo writes exactly the bytes that SendMessageRequestHeader would write.
 func (s *TemplateSend) AppendTo(e *FieldEncoder) {
 	if e.encoding != Binary {
 		h := s.header

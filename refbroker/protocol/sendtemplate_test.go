@@ -14,7 +14,7 @@ func TestSendTemplate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text, number := rapid.String(), rapid.Int32()
 		draw := func(name string) string { return text.Draw(t, name) }
-		h := SendMessageHeader{
+		h := SendMessageRequestHeader{
 			ProducerGroup: draw("group"), Topic: draw("topic"), DefaultTopic: draw("default topic"), BrokerName: draw("broker"),
 			DefaultTopicQueueNums: number.Draw(t, "queues"),
 			Flag:                  number.Draw(t, "flag"), ReconsumeTimes: number.Draw(t, "reconsumed"), MaxReconsumeTimes: number.Draw(t, "max reconsume"),

@@ -32,7 +32,7 @@ func TestSign(t *testing.T) {
 		if name, _ := signed.Fields.Get(FieldAccessKey); name != "alice" || plain.Fields[1].Value != "bob" || !signed.SignedWith(right) {
 			t.Errorf("%s signs %+v", name, signed)
 		}
-		var back SendMessageHeader
+		var back SendMessageRequestHeader
 		if err := back.Decode(signed.Fields); err != nil || back != h {
 			t.Errorf("%+v, %v, want %+v", back, err, h)
 		}

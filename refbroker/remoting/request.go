@@ -123,7 +123,7 @@ func (r *Request) finish() {
 
 // address sets the fields of out that make it the answer to r.
 func (r *Request) address(out *protocol.Command) {
-	if out.Fields == nil && out.Header == nil && protocol.AnswersWithFields(r.Code) {
+	if out.Fields == nil && out.Header == nil && protocol.ResponseHasFields(r.Code) {
 		out.Fields = protocol.Fields{}
 	}
 	out.Opaque = r.Opaque

@@ -196,12 +196,12 @@ func (t *target) pullRound(ctx context.Context, length time.Duration) (sample, e
 
 // pulls pulls a queue from an offset to another, once or round and round.
 func pulls(topic string, queue int32, from, to int64, round bool) asking {
-	header := protocol.PullMessageHeader{
+	header := protocol.PullMessageRequestHeader{
 		ConsumerGroup: "bench", Topic: topic, QueueID: queue, QueueOffset: from, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 	}
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
-	var answer protocol.PullMessageResponse
+	var answer protocol.PullMessageResponseHeader
 	return asking{
 		next: func() *protocol.Command {
 			if header.QueueOffset >= to {

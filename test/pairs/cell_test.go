@@ -139,11 +139,11 @@ func command(code protocol.RequestCode, body []byte, fields ...string) *protocol
 	return cmd
 }
 
-// invoke sends a request. A response other than success is a *protocol.Refusal.
+// invoke sends a request. A response other than success is a *protocol.ResponseError.
 func (c *cell) invoke(from *remoting.Client, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	resp, err := from.Invoke(c.ctx, addr, cmd)
 	if err == nil && resp.Status != protocol.RespSuccess {
-		err = &protocol.Refusal{Code: resp.Status, Remark: resp.Remark}
+		err = &protocol.ResponseError{Code: resp.Status, Remark: resp.Remark}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s to %s: %w", cmd.Code.Name(), addr, err)

@@ -17,7 +17,7 @@ type client interface {
 
 type producer interface {
 	// send returns when the broker has responded or, for a request, when the reply has come.
-	// If the message is rejected, the error is a *protocol.Refusal.
+	// If the message is rejected, the error is a *protocol.ResponseError.
 	send(ctx context.Context, m message) (sendResult, error)
 	stop()
 }

@@ -69,7 +69,7 @@ func (c *cell) createUsers() {
 	for _, b := range c.cluster.Brokers() {
 		for user, entries := range rights {
 			info := protocol.UserInfo{Username: user, Password: password(user), UserType: "Normal"}
-			acl := protocol.AclInfo{Subject: "User:" + user, Policies: []protocol.PolicyInfo{{Entries: entries}}}
+			acl := protocol.ACLInfo{Subject: "User:" + user, Policies: []protocol.PolicyInfo{{Entries: entries}}}
 			c.operate(b.Addr, command(protocol.CodeAuthCreateUser, protocol.Marshal(&info), "username", user))
 			c.operate(b.Addr, command(protocol.CodeAuthCreateACL, protocol.Marshal(&acl), "subject", acl.Subject))
 		}
@@ -200,7 +200,7 @@ func (c *cell) checkACL() {
 
 func (c *cell) wantRefusal(what string, err error, code protocol.ResponseCode, remark string) {
 	c.t.Helper()
-	if !protocol.Refused(err, code) || !strings.Contains(err.Error(), remark) {
+	if !protocol.IsResponseError(err, code) || !strings.Contains(err.Error(), remark) {
 		c.t.Errorf("%s: error %v, want code %d with %q", what, err, code, remark)
 	}
 }

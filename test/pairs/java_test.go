@@ -134,7 +134,7 @@ func (j *javaClient) call(ctx context.Context, cmd agentCommand) (agentEvent, er
 	case e := <-result:
 		switch {
 		case e.Code != protocol.RespSuccess:
-			return e, &protocol.Refusal{Code: e.Code, Remark: e.Error}
+			return e, &protocol.ResponseError{Code: e.Code, Remark: e.Error}
 		case e.Error != "":
 			return e, errors.New(e.Error)
 		}

@@ -82,7 +82,7 @@ func (p *wireProducer) send(ctx context.Context, m message) (sendResult, error) 
 		case r.Outcome == driver.Acked:
 			return sendResult{Offset: r.Offset}, nil
 		case r.Code != 0:
-			return sendResult{}, &protocol.Refusal{Code: protocol.ResponseCode(r.Code), Remark: r.Remark}
+			return sendResult{}, &protocol.ResponseError{Code: protocol.ResponseCode(r.Code), Remark: r.Remark}
 		}
 		return sendResult{}, fmt.Errorf("%v: %s", r.Outcome, r.Remark)
 	}

@@ -37,7 +37,7 @@ type slot struct {
 // pulling is a pull that waits.
 type pulling struct {
 	r      *remoting.Request
-	header protocol.PullMessageHeader
+	header protocol.PullMessageRequestHeader
 	until  time.Time
 }
 
@@ -108,7 +108,7 @@ func (t *target) pull(r *remoting.Request) {
 // answer gives a pull what there is, or has it wait.
 func (q *queue) answer(p *pulling) {
 	h := &p.header
-	resp := &protocol.PullMessageResponse{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
+	resp := &protocol.PullMessageResponseHeader{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
 	if h.QueueOffset < 0 || h.QueueOffset > int64(len(q.slots)) {
 		resp.NextBeginOffset = min(max(0, h.QueueOffset), int64(len(q.slots)))
 		p.r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: resp})
@@ -129,7 +129,7 @@ func (q *queue) answer(p *pulling) {
 
 // read returns the records from an offset on, and moves next past them. Lost
 // ones are passed over; an empty slot ends it.
-func (q *queue) read(h *protocol.PullMessageHeader, next *int64) (body []byte) {
+func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []byte) {
 	filled := func(offset int64) bool { return offset < int64(len(q.slots)) && q.slots[offset].filled }
 	consumer := h.ConsumerGroup == groupName // the other reader is the read-back
 	serve := func(s *slot) {
@@ -166,7 +166,7 @@ func (q *queue) expire(now time.Time) {
 			left = append(left, p)
 			continue
 		}
-		p.r.Reply(&protocol.Command{Status: protocol.RespPullNotFound, Header: &protocol.PullMessageResponse{
+		p.r.Reply(&protocol.Command{Status: protocol.RespPullNotFound, Header: &protocol.PullMessageResponseHeader{
 			NextBeginOffset: p.header.QueueOffset, MaxOffset: int64(len(q.slots)),
 		}})
 	}

@@ -90,7 +90,7 @@ func (t *target) serveDue() (wait time.Duration, more bool) {
 
 // take stores a send and answers it, but for what the fault has in mind for it.
 func (t *target) take(w *waiting) {
-	var h protocol.SendMessageHeader
+	var h protocol.SendMessageRequestHeader
 	if err := h.DecodeOf(w.r.Code, w.r.Fields); err != nil {
 		wrong(w.r, err)
 		return
@@ -124,7 +124,7 @@ func (t *target) take(w *waiting) {
 }
 
 // takeBatch stores a batch as it ought to be.
-func (t *target) takeBatch(w *waiting, h *protocol.SendMessageHeader, q *queue) {
+func (t *target) takeBatch(w *waiting, h *protocol.SendMessageRequestHeader, q *queue) {
 	first := int64(len(q.slots))
 	err := protocol.DecodeBatch(w.r.Body, func(flag int32, body []byte, properties string) error {
 		t.books.Sends++
@@ -149,7 +149,7 @@ func (w *waiting) reply(q *queue, offset int64) {
 // replyUnrecorded is reply for a send whose offset is not that of one message in q.
 func (w *waiting) replyUnrecorded(q *queue, offset int64) {
 	resp := w.r.Response()
-	resp.Header = &protocol.SendMessageResponse{
+	resp.Header = &protocol.SendMessageResponseHeader{
 		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
 	}
 	w.r.Reply(resp)

@@ -46,7 +46,7 @@ func (p *peer) send(sequence int64, properties string) {
 	p.t.Helper()
 	body := make([]byte, 64)
 	load.Stamp(body, load.Identity{Sequence: sequence})
-	p.ask(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageHeader{
+	p.ask(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "g", Topic: "t", DefaultTopic: "t", Properties: properties,
 	}})
 }
@@ -54,7 +54,7 @@ func (p *peer) send(sequence int64, properties string) {
 // pull returns the messages from an offset on; it waits for the first one.
 func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 	p.t.Helper()
-	resp := p.ask(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+	resp := p.ask(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: "g", Topic: "t", QueueOffset: offset, MaxMsgNums: 32, SysFlag: protocol.PullSuspend,
 		SuspendTimeoutMillis: wait.Milliseconds(),
 	}})

@@ -105,4 +105,4 @@ func handleEcho(s *remoting.Server, address func() string) {
 
 // stored is the header of every response to a send. Its offset is -1, unknown: one and the same
 // offset for all messages would be a conflict to the ledger.
-var stored = &protocol.SendMessageResponse{MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true}
+var stored = &protocol.SendMessageResponseHeader{MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true}

@@ -208,7 +208,7 @@ func without(old []protocol.PolicyInfo, policy, resource string) ([]protocol.Pol
 }
 
 // ACL returns the list of a subject, or nil if it has none.
-func (u *Users) ACL(subject string) (*protocol.AclInfo, error) {
+func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	name, err := userOf(subject)
 	if err != nil {
 		return nil, err
@@ -220,19 +220,19 @@ func (u *Users) ACL(subject string) (*protocol.AclInfo, error) {
 	case len(user.Policies) == 0:
 		return nil, nil
 	}
-	return &protocol.AclInfo{Subject: subjectKey + name, Policies: user.Policies}, nil
+	return &protocol.ACLInfo{Subject: subjectKey + name, Policies: user.Policies}, nil
 }
 
 // ACLs returns the lists of all subjects that contain the text subject. Of each list it
 // returns the entries whose resource contains the text resource.
-func (u *Users) ACLs(subject, resource string) []protocol.AclInfo {
-	var all []protocol.AclInfo
+func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
+	var all []protocol.ACLInfo
 	for _, user := range u.List("") {
 		key := subjectKey + user.Username
 		if !strings.Contains(key, subject) {
 			continue
 		}
-		list := protocol.AclInfo{Subject: key}
+		list := protocol.ACLInfo{Subject: key}
 		for _, p := range user.Policies {
 			p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) })
 			if len(p.Entries) > 0 {

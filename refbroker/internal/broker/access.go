@@ -306,7 +306,7 @@ func replyList[T any](r *remoting.Request, all []T) {
 // grant handles AUTH_CREATE_ACL and AUTH_UPDATE_ACL, which do the same.
 func (a *accessControl) grant(r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
-	var list protocol.AclInfo
+	var list protocol.ACLInfo
 	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil || len(list.Policies) == 0 {
 		r.Error(protocol.RespSystemError, "The body of acl is null")
 		return

@@ -51,7 +51,7 @@ func TestAccess(t *testing.T) {
 	user := &protocol.UserInfo{Password: "alice-secret"}
 	root.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), user)
 	refused(alice, protocol.RespNoPermission, "User:alice has no permission to access Topic:T from 127.0.0.1, no matched policies.")
-	list := &protocol.AclInfo{Subject: "User:alice", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
+	list := &protocol.ACLInfo{Subject: "User:alice", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
 		{Resource: "Topic:T", Actions: []string{"Pub", "Get"}, Decision: "Allow"}, {Resource: "Cluster:*", Actions: []string{"All"}, Decision: "Allow"},
 		{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"},
 	}}}}
@@ -183,7 +183,7 @@ func TestQueryOfOthers(t *testing.T) {
 	p := startPeer(t, guarded)
 	root, alice := p.as("root"), p.as("alice")
 	root.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
-	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), &protocol.AclInfo{Policies: []protocol.PolicyInfo{{
+	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{{
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},
 	}}})
 	root.send("BB", 0, "m", props(protocol.PropKeys, "k"))

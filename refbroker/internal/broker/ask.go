@@ -26,7 +26,7 @@ func (c caller) ask(ctx context.Context, addr string, code protocol.RequestCode,
 	return nil
 }
 
-// call sends a request. An answer with another code than success is a *protocol.Refusal.
+// call sends a request. An answer with another code than success is a *protocol.ResponseError.
 func (c caller) call(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

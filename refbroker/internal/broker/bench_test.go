@@ -153,7 +153,7 @@ func BenchmarkPop(b *testing.B) {
 	b.ResetTimer()
 	for n := 0; n < b.N; {
 		resp, err := c.Invoke(b.Context(), br.Addr(), pop)
-		var h protocol.PopMessageResponse
+		var h protocol.PopMessageResponseHeader
 		if err == nil {
 			err = h.Decode(resp.Fields)
 		}

@@ -157,14 +157,14 @@ func (p *peer) ok(code protocol.RequestCode, f protocol.Fields, body any) *proto
 }
 
 // sendHeader is a send of body to a queue of a topic.
-func sendHeader(topic string, queue int32, props string) *protocol.SendMessageHeader {
-	return &protocol.SendMessageHeader{
+func sendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
+	return &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
 	}
 }
 
-func (p *peer) trySend(h *protocol.SendMessageHeader, body string) *protocol.Command {
+func (p *peer) trySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
 	p.t.Helper()
 	return p.invoke(&protocol.Command{
 		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
@@ -173,14 +173,14 @@ func (p *peer) trySend(h *protocol.SendMessageHeader, body string) *protocol.Com
 }
 
 // send returns when consumers see the message, which is a moment after its acknowledgement.
-func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponse {
+func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
 	p.t.Helper()
 	resp := p.trySend(sendHeader(topic, queue, props), body)
 	if resp.Status != protocol.RespSuccess {
 		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
 	eventually(p.t, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
-	var h protocol.SendMessageResponse
+	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		p.t.Fatal(err)
 	}
@@ -188,8 +188,8 @@ func (p *peer) send(topic string, queue int32, body, props string) protocol.Send
 }
 
 // pullHeader pulls all messages with the expression, waiting for wait.
-func pullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageHeader {
-	h := &protocol.PullMessageHeader{
+func pullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
+	h := &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
 	}
@@ -204,7 +204,7 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 type pulled struct {
 	code     protocol.ResponseCode
 	remark   string
-	h        protocol.PullMessageResponse
+	h        protocol.PullMessageResponseHeader
 	messages []protocol.Message
 }
 
@@ -230,7 +230,7 @@ func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
 	return p
 }
 
-func (p *peer) pull(h *protocol.PullMessageHeader) *pulled {
+func (p *peer) pull(h *protocol.PullMessageRequestHeader) *pulled {
 	p.t.Helper()
 	return decodePulled(p.t, p.invoke(&protocol.Command{
 		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,

@@ -22,7 +22,7 @@ func (b *Broker) olderMessages(topic string, queue int32, offset int64) (records
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	resp, err := b.client.Invoke(ctx, addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+	resp, err := b.client.Invoke(ctx, addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 	}})
@@ -39,7 +39,7 @@ func (b *Broker) olderMessages(topic string, queue int32, offset int64) (records
 // olderIn returns what a pull from an offset has brought. A master that finds nothing there may
 // have messages after it, or be unable to read its disk: only the end of the queue is the end.
 func olderIn(resp *protocol.Command, offset int64) (records []byte, next int64, err error) {
-	var h protocol.PullMessageResponse
+	var h protocol.PullMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		return nil, 0, err
 	}

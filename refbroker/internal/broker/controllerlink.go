@@ -92,7 +92,7 @@ func (l *controllerLink) widen(ctx context.Context, conn *remoting.Conn) bool {
 var errWidened = errors.New("the controllers behind this address are asked at their own")
 
 // askMetadata asks a controller who leads, and who else there is.
-func askMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.ControllerMetadata, err error) {
+func askMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMetaDataResponseHeader, err error) {
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 	if err == nil && resp.Status == protocol.RespSuccess {
 		err = protocol.DecodeHeader(resp.Fields, &m)
@@ -187,7 +187,7 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	}
 	cfg := b.config()
 	until := l.r.lease.sends(time.Duration(cfg.ControllerHeartbeatTimeout) * time.Millisecond)
-	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeat{
+	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerAddr: b.addr, BrokerName: cfg.BrokerName, BrokerID: id,
 		Epoch: b.lastEpoch(), MaxOffset: b.store.MaxPhysical(), ConfirmOffset: b.ha.Confirm(),
 		TimeoutMillis: cfg.ControllerHeartbeatTimeout, ElectionPriority: cfg.BrokerElectionPriority,

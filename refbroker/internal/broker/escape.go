@@ -119,7 +119,7 @@ func (b *Broker) sendTo(ctx context.Context, addr string, queue int32, m *protoc
 }
 
 // escapeHeader makes the header that sends a stored message. Its delay is over.
-func (b *Broker) escapeHeader(m *protocol.Message) *protocol.SendMessageHeader {
+func (b *Broker) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestHeader {
 	group, ok := protocol.Property(m.Properties, protocol.PropProducerGroup)
 	if !ok || group == "" {
 		group = fmt.Sprintf("InnerProducerGroup_%s_%d", b.Name(), b.term.Load().id)
@@ -129,7 +129,7 @@ func (b *Broker) escapeHeader(m *protocol.Message) *protocol.SendMessageHeader {
 		props = protocol.RemoveProperty(props, name)
 	}
 	props = string(protocol.AppendProperty([]byte(props), protocol.PropWait, "false"))
-	return &protocol.SendMessageHeader{
+	return &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: m.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 		SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp, Flag: m.Flag, Properties: props, ReconsumeTimes: m.ReconsumeTimes,
 	}

@@ -126,7 +126,7 @@ func (r *replicas) appoint(ctx context.Context, complete []int64) error {
 	cfg, err := r.b.config(), errNoSuccessor
 	for _, id := range complete {
 		var out protocol.MasterInfo
-		_, err = r.ask(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequest{
+		_, err = r.ask(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
 			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true, InvokeTime: time.Now().UnixMilli(),
 		}, nil, &out)
 		if err == nil && out.MasterBrokerID != r.id.Load() {

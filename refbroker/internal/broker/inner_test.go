@@ -15,7 +15,7 @@ func TestInnerBatch(t *testing.T) {
 	p.b.topics.update(protocol.TopicConfig{
 		TopicName: "B", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"queue.type": "BatchCQ"},
 	})
-	send := func(uniq string, n int) protocol.SendMessageResponse {
+	send := func(uniq string, n int) protocol.SendMessageResponseHeader {
 		var body []byte
 		for i := range n {
 			body = protocol.AppendBatchItem(body, 0, []byte(fmt.Sprint("item ", i)), "")
@@ -25,7 +25,7 @@ func TestInnerBatch(t *testing.T) {
 			h.Properties = props("UNIQ_KEY", uniq)
 		}
 		resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
-		var out protocol.SendMessageResponse
+		var out protocol.SendMessageResponseHeader
 		if err := out.Decode(resp.Fields); resp.Status != protocol.RespSuccess || err != nil {
 			t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 		}
@@ -40,8 +40,8 @@ func TestInnerBatch(t *testing.T) {
 	if got := send("last", 4); got.QueueOffset != 5 || got.BatchUniqID != "last" {
 		t.Errorf("last batch: %+v", got)
 	}
-	pull := func(offset int64) (out protocol.PullMessageResponse, m protocol.Message) {
-		h := &protocol.PullMessageHeader{
+	pull := func(offset int64) (out protocol.PullMessageResponseHeader, m protocol.Message) {
+		h := &protocol.PullMessageRequestHeader{
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: "B", QueueOffset: offset, MaxMsgNums: 1,
 			SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: 10_000, Subscription: "*",
 		}

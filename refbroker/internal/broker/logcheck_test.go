@@ -231,7 +231,7 @@ func TestReplicaNeverReturns(t *testing.T) {
 	t.Parallel()
 	for name, request := range map[string]*protocol.Command{
 		"cleanBrokerMetadata": {
-			Code: protocol.CodeCleanBrokerData, Fields: protocol.HeaderFields(&protocol.CleanBrokerDataRequest{BrokerName: "broker-t", BrokerIDs: "2"}),
+			Code: protocol.CodeCleanBrokerData, Fields: protocol.HeaderFields(&protocol.CleanControllerBrokerDataRequestHeader{BrokerName: "broker-t", BrokerIDs: "2"}),
 		},
 		"enableElectUncleanMaster": {Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true")},
 	} {

@@ -12,8 +12,8 @@ func TestNothingToChange(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
 	p.send("T", 0, "m", "")
 	p.ok(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
-	acl := func(policy string, resources ...string) *protocol.AclInfo {
-		list := &protocol.AclInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
+	acl := func(policy string, resources ...string) *protocol.ACLInfo {
+		list := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
 		for _, r := range resources {
 			list.Policies[0].Entries = append(list.Policies[0].Entries, protocol.PolicyEntryInfo{Resource: r, Actions: []string{"Pub"}, Decision: "Deny"})
 		}

@@ -73,7 +73,7 @@ func (s *PopSettings) retries() []int32 {
 }
 
 // readPop reads the header of POP_MESSAGE, and sets missing fields to their defaults.
-func readPop(h *protocol.PopMessageHeader, fields protocol.Fields, now int64) error {
+func readPop(h *protocol.PopMessageRequestHeader, fields protocol.Fields, now int64) error {
 	err := h.Decode(fields)
 	h.QueueID = max(h.QueueID, -1)
 	h.InvisibleTime, h.PollTime, h.BornTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime), protocol.ClampMillis(h.BornTime)
@@ -92,7 +92,7 @@ type popCall struct {
 	onePop
 
 	// The rest is written anew before it is read. Buffers keep their memory.
-	h                       protocol.PopMessageHeader
+	h                       protocol.PopMessageRequestHeader
 	busy                    []busyQueue
 	body                    *popBody
 	status                  store.Status // the error if messages were there but could not be popped
@@ -113,7 +113,7 @@ type onePop struct {
 	owned  retryFilter
 	end    time.Time // until when it may wait
 	runs   int       // how often it ran since it last moved an offset
-	out    protocol.PopMessageResponse
+	out    protocol.PopMessageResponseHeader
 }
 
 // popBody holds the popped messages until they are written to the connection.
@@ -230,8 +230,8 @@ func (c *popCall) check(now int64) (protocol.ResponseCode, string) {
 	switch {
 	case now-h.BornTime-h.PollTime > 500:
 		return protocol.RespPollingTimeout, "the broker[" + cfg.BrokerIP1 + "] pop message is timeout too much"
-	case h.MaxMsgNums > protocol.MostPopped || h.MaxMsgNums < 1:
-		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d", cfg.BrokerIP1, h.MaxMsgNums, protocol.MostPopped)
+	case h.MaxMsgNums > protocol.MaxPopMessages || h.MaxMsgNums < 1:
+		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d", cfg.BrokerIP1, h.MaxMsgNums, protocol.MaxPopMessages)
 	case c.p.timer == nil || !cfg.TimerWheelEnable:
 		return protocol.RespSystemError, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden because timerWheelEnable is false"
 	case len(protocol.PrefixRetry)+len(h.ConsumerGroup)+1+len(h.Topic) > protocol.MaxGroupName:
@@ -377,7 +377,7 @@ func (c *popCall) begin() {
 	}
 	c.body, c.status = newPopBody(), store.PutOK
 	c.starts, c.offsets, c.counts = c.starts[:0], c.offsets[:0], c.counts[:0]
-	c.out = protocol.PopMessageResponse{PopTime: c.p.now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
+	c.out = protocol.PopMessageResponseHeader{PopTime: c.p.now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
 }
 
 // popInOrder is in the place of the revive queue for pops in order, which have no checkpoint.

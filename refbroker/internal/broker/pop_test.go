@@ -35,7 +35,7 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 type popped struct {
 	code     protocol.ResponseCode
 	remark   string
-	h        protocol.PopMessageResponse
+	h        protocol.PopMessageResponseHeader
 	messages []protocol.Message
 	info     []protocol.PopInfo
 }

@@ -263,7 +263,7 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 	}
 	offsets, ok := offsetsOf(a, c.p.store.MinOffset(topic, a.QueueID), c.p.store.MaxOffset(topic, a.QueueID))
 	if !ok {
-		return protocol.RespMessageIllegal, fmt.Sprintf("a pop has %d messages at most", protocol.MostPopped)
+		return protocol.RespMessageIllegal, fmt.Sprintf("a pop has %d messages at most", protocol.MaxPopMessages)
 	}
 	c.p.stats.acknowledged(c.key.offsetKey, int64(len(offsets)))
 	if a.ReviveQueueID == popInOrder {
@@ -294,7 +294,7 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 func offsetsOf(a *protocol.BatchAck, least, most int64) (offsets []int64, ok bool) {
 	count := 0
 	for i, b := range a.BitSet {
-		if count += bits.OnesCount8(b); count > protocol.MostPopped {
+		if count += bits.OnesCount8(b); count > protocol.MaxPopMessages {
 			return nil, false
 		}
 		for ; b != 0; b &= b - 1 {

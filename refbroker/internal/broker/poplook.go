@@ -35,7 +35,7 @@ func (p *popping) peek(r *remoting.Request) {
 	if !ok {
 		return
 	}
-	c := peekCall{p: p, group: g.GroupName, most: min(int(most), protocol.MostPopped), body: newPopBody()}
+	c := peekCall{p: p, group: g.GroupName, most: min(int(most), protocol.MaxPopMessages), body: newPopBody()}
 	if queue >= 0 {
 		c.queue(t, queue)
 	} else {
@@ -47,7 +47,7 @@ func (p *popping) peek(r *remoting.Request) {
 		}
 	}
 	resp := r.Response()
-	resp.Header = &protocol.PopMessageResponse{RestNum: c.rest}
+	resp.Header = &protocol.PopMessageResponseHeader{RestNum: c.rest}
 	if resp.Remark = store.Found.String(); c.body.messages == 0 {
 		c.body.release()
 		resp.Status, resp.Remark = protocol.RespPullNotFound, store.NoMessageInQueue.String()

@@ -68,7 +68,7 @@ func (o *orders) until(p *protocol.PopOrder) int64 {
 // popped stores a pop, and appends to text how often its messages were delivered before. It
 // appends an entry for each such message, and one with the smallest number, for clients
 // that read only that.
-func (o *orders) popped(k popKey, h *protocol.PopMessageHeader, popTime int64, offsets []int64, text []byte) []byte {
+func (o *orders) popped(k popKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	old := o.table[k]

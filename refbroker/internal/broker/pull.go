@@ -29,8 +29,8 @@ type pullCall struct {
 	onePull
 
 	// The rest is written anew before it is read.
-	h   protocol.PullMessageHeader
-	out protocol.PullMessageResponse
+	h   protocol.PullMessageRequestHeader
+	out protocol.PullMessageResponseHeader
 }
 
 // onePull is the part of a pullCall that begins anew with each request.
@@ -97,7 +97,7 @@ func (b *Broker) pull(r *remoting.Request) {
 // run looks for messages, and then answers or waits. When a waiting pull is woken, run is
 // called once more.
 func (c *pullCall) run() {
-	c.out = protocol.PullMessageResponse{}
+	c.out = protocol.PullMessageResponseHeader{}
 	if code, remark := c.resolve(); code != protocol.RespSuccess {
 		resp := c.r.Response()
 		resp.Status, resp.Remark = code, remark
@@ -314,7 +314,7 @@ func (c *pullCall) answer(body *pullBody) {
 	if c.b.isSlave() {
 		code = c.answerOfSlave(res, code)
 	}
-	c.out = protocol.PullMessageResponse{
+	c.out = protocol.PullMessageResponseHeader{
 		NextBeginOffset: res.Next, MinOffset: res.Min, MaxOffset: res.Max,
 		TopicSysFlag: c.topic.TopicSysFlag, GroupSysFlag: c.group.GroupSysFlag,
 		SuggestWhichBrokerID: c.suggest(res.SuggestSlave),

@@ -60,7 +60,7 @@ func TestPullRefusals(t *testing.T) {
 	p.b.groups.update(off)
 	p.beat(p.c, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
 	p.b.groups.forbid("joined", "U", false)
-	sub := func(group, topic string, version int64) *protocol.PullMessageHeader {
+	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
 		h := pullHeader(group, topic, 0, 0, 0, "")
 		h.SysFlag, h.SubVersion = 0, version
 		return h
@@ -69,7 +69,7 @@ func TestPullRefusals(t *testing.T) {
 	sql.ExpressionType = protocol.ExpressionSQL92
 	for _, tc := range []struct {
 		name      string
-		h         *protocol.PullMessageHeader
+		h         *protocol.PullMessageRequestHeader
 		code      protocol.ResponseCode
 		forbidden int32
 	}{
@@ -137,7 +137,7 @@ func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protoco
 }
 
 // goPull starts a pull and returns where its answer goes.
-func (p *peer) goPull(h *protocol.PullMessageHeader) <-chan *pulled {
+func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *pulled {
 	p.t.Helper()
 	answer := make(chan *pulled, 1)
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}

@@ -251,7 +251,7 @@ func (l *link) register(ctx context.Context) error {
 	}
 	cmd, change := l.command(names, change)
 	err := l.send(ctx, cmd)
-	if !whole && protocol.Refused(err) { // the name server may have forgotten the broker
+	if !whole && protocol.IsResponseError(err) { // the name server may have forgotten the broker
 		err = l.send(ctx, l.n.request(nil))
 	}
 	l.mu.Lock()

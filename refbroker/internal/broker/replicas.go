@@ -156,7 +156,7 @@ func (r *replicas) run() {
 		} else {
 			err = r.poll(ctx)
 			registered = !errors.Is(err, errDoubled) &&
-				!protocol.Refused(err, protocol.RespControllerBrokerMetadataNotExist, protocol.RespControllerBrokerNeedToBeRegistered)
+				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist, protocol.RespControllerBrokerNeedToBeRegistered)
 		}
 		r.doubled.Store(errors.Is(err, errDoubled))
 		if !r.doubled.Load() {
@@ -201,7 +201,7 @@ func (r *replicas) ask(ctx context.Context, code protocol.RequestCode, header an
 		return nil, errNoController
 	}
 	resp, err := r.b.client.call(ctx, addr, &protocol.Command{Code: code, Fields: protocol.HeaderFields(header), Body: body})
-	if err != nil && !protocol.Refused(err) || protocol.Refused(err, protocol.RespControllerNotLeader) {
+	if err != nil && !protocol.IsResponseError(err) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		r.leads("", addr)
 	}
 	if resp != nil && result != nil {
@@ -243,15 +243,15 @@ func (r *replicas) register(ctx context.Context) error {
 		}
 	}
 	cfg := r.b.config()
-	var out protocol.ControllerRegisterResult
-	resp, err := r.ask(ctx, protocol.CodeControllerRegisterBroker, &protocol.ControllerRegisterRequest{
+	var out protocol.RegisterBrokerToControllerResponseHeader
+	resp, err := r.ask(ctx, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.id.Load(),
 		BrokerAddress: r.b.addr, InvokeTime: time.Now().UnixMilli(),
 	}, nil, &out)
-	if protocol.Refused(err, protocol.RespControllerBrokerNeedToBeRegistered) {
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerNeedToBeRegistered) {
 		return r.forgotten(fmt.Errorf("register: %w", err))
 	}
-	if protocol.Refused(err, protocol.RespControllerBrokerIDInvalid) {
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
 		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, one of the two has a copy of the other's folder: stop one of them, "+
 			"or start this one with an empty folder, into which it copies everything from the master", errDoubled, err)
 	}
@@ -292,9 +292,9 @@ func (r *replicas) apply(ctx context.Context) error {
 		return err
 	}
 	if id == 0 {
-		var next protocol.NextBrokerIDResult
+		var next protocol.GetNextBrokerIDResponseHeader
 		if _, err := r.ask(ctx, protocol.CodeControllerGetNextBrokerID,
-			&protocol.NextBrokerIDRequest{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName}, nil, &next); err != nil {
+			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName}, nil, &next); err != nil {
 			return fmt.Errorf("ask for an id: %w", err)
 		}
 		id, code = next.NextBrokerID, fmt.Sprintf("%s;%d", r.b.addr, time.Now().UnixMilli())
@@ -302,10 +302,10 @@ func (r *replicas) apply(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = r.ask(ctx, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequest{
+	_, err = r.ask(ctx, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, CheckCode: code,
 	}, nil, nil)
-	if protocol.Refused(err, protocol.RespControllerBrokerIDInvalid) { // another broker was faster
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) { // another broker was faster
 		return errors.Join(err, r.identity.drop())
 	}
 	if err != nil {
@@ -341,10 +341,10 @@ func (r *replicas) elect(ctx context.Context) error {
 func (r *replicas) propose(ctx context.Context, id int64, designate bool) error {
 	cfg := r.b.config()
 	var out protocol.MasterInfo
-	resp, err := r.ask(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequest{
+	resp, err := r.ask(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: designate, InvokeTime: time.Now().UnixMilli(),
 	}, nil, &out)
-	if err != nil && !protocol.Refused(err, protocol.RespControllerMasterStillExist) {
+	if err != nil && !protocol.IsResponseError(err, protocol.RespControllerMasterStillExist) {
 		return fmt.Errorf("elect a master: %w", err)
 	}
 	if out.MasterBrokerID == 0 {
@@ -386,8 +386,8 @@ func (r *replicas) poll(ctx context.Context) error {
 
 // master asks who is master. The id is 0 if there is none.
 func (r *replicas) master(ctx context.Context) (*protocol.MasterInfo, *protocol.SyncStateSet, error) {
-	var out protocol.ReplicaInfoResult
-	resp, err := r.ask(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.ReplicaInfoRequest{BrokerName: r.b.Name()}, nil, &out)
+	var out protocol.GetReplicaInfoResponseHeader
+	resp, err := r.ask(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: r.b.Name()}, nil, &out)
 	if err != nil {
 		return nil, nil, fmt.Errorf("ask who is master: %w", err)
 	}
@@ -451,8 +451,8 @@ func (r *replicas) changeSet(want []int64) error {
 		task.Notify(r.wakeup) // there is a newer set or another master
 		// With other codes the set has changed. So it has if it is the wanted one already, and this broker
 		// does not know it yet: an earlier request has succeeded, and its answer was lost.
-		if protocol.Refused(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
-			protocol.Refused(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
+		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
+			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
 			err = fmt.Errorf("%w: %w", ha.ErrRefused, err)
 		}
 		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
@@ -465,8 +465,8 @@ func (r *replicas) changeSet(want []int64) error {
 
 // alterSet sends ALTER_SYNC_STATE_SET, and returns the epoch of the new set. want has the epoch of the old one.
 func (r *replicas) alterSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
-	var out protocol.AlterSyncStateSetResult
-	_, err := r.ask(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequest{
+	var out protocol.AlterSyncStateSetResponseHeader
+	_, err := r.ask(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{
 		BrokerName: r.b.Name(), MasterBrokerID: r.id.Load(), MasterEpoch: masterEpoch, InvokeTime: time.Now().UnixMilli(),
 	}, protocol.Marshal(want), &out)
 	return out.NewSyncStateSetEpoch, err

@@ -200,7 +200,7 @@ func TestServiceOfControllers(t *testing.T) {
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
 	answerWith(follower, map[protocol.RequestCode]any{
 		protocol.CodeBrokerHeartbeat:           struct{}{},
-		protocol.CodeControllerGetMetadataInfo: protocol.ControllerMetadata{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
+		protocol.CodeControllerGetMetadataInfo: protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
 	})
 	p := startWith(t, g.join(func(c *Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
 	p.send("T", 0, "m", "")

@@ -93,8 +93,8 @@ func (c *replyCall) push() string {
 // pushed returns the request that the client gets.
 func (c *replyCall) pushed() *protocol.Command {
 	now := c.b.now().UnixMilli()
-	h := &protocol.ReplyMessageHeader{
-		SendMessageHeader: c.h, BornHost: c.r.Conn.Peer().String(), StoreHost: c.b.storeHost.String(), StoreTimestamp: now,
+	h := &protocol.ReplyMessageRequestHeader{
+		SendMessageRequestHeader: c.h, BornHost: c.r.Conn.Peer().String(), StoreHost: c.b.storeHost.String(), StoreTimestamp: now,
 	}
 	h.Properties = protocol.SetProperty(h.Properties, protocol.PropPushReplyTime, strconv.FormatInt(now, 10))
 	return &protocol.Command{
@@ -135,7 +135,7 @@ func (c *replyCall) respond(failure string, stored bool) {
 		}
 		resp.Status, resp.Remark = protocol.RespSystemError, failure
 	}
-	out := &protocol.SendMessageResponse{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
+	out := &protocol.SendMessageResponseHeader{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	if stored {
 		out.MsgID, out.QueueOffset = protocol.OffsetMsgID(c.b.storeHost, c.res.PhysicalOffset), c.res.QueueOffset
 	}

@@ -56,7 +56,7 @@ func (q *requester) do(code protocol.RequestCode, f protocol.Fields, body []byte
 }
 
 // reply sends a reply in one of the two forms.
-func (p *peer) reply(v2 bool, h *protocol.SendMessageHeader, body string) *protocol.Command {
+func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
 	p.t.Helper()
 	cmd := &protocol.Command{
 		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(), Body: []byte(body),
@@ -67,7 +67,7 @@ func (p *peer) reply(v2 bool, h *protocol.SendMessageHeader, body string) *proto
 	return p.invoke(cmd)
 }
 
-func replyHeader(to string, more ...string) *protocol.SendMessageHeader {
+func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
 	return sendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
 }
 
@@ -80,19 +80,19 @@ func TestReply(t *testing.T) {
 		h := replyHeader("asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
 		h.SysFlag, h.Flag, h.ReconsumeTimes = protocol.SysFlagCompressed, 7, 2
 		resp := p.reply(v2, h, "answer")
-		var out protocol.SendMessageResponse
+		var out protocol.SendMessageResponseHeader
 		if err := out.Decode(resp.Fields); err != nil || resp.Status != 0 || resp.Remark != "" {
 			t.Fatalf("%d %q, %v", resp.Status, resp.Remark, err)
 		}
 		stored := p.pullAll(replyTopic, 0, n+1)[n]
-		want := protocol.SendMessageResponse{
+		want := protocol.SendMessageResponseHeader{
 			MsgID: protocol.OffsetMsgID(p.b.storeHost, stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion", TraceOn: true,
 		}
 		if d := cmp.Diff(want, out, cmpopts.EquateComparable(netip.AddrPort{})); d != "" {
 			t.Errorf("answer: %s", d)
 		}
 		push := <-asks.pushes
-		var got protocol.ReplyMessageHeader
+		var got protocol.ReplyMessageRequestHeader
 		if err := got.Decode(push.Fields); err != nil || string(push.Body) != "answer" {
 			t.Errorf("pushed %q: %v", push.Body, err)
 		}
@@ -103,7 +103,7 @@ func TestReply(t *testing.T) {
 			t.Errorf("pushed properties: %s", d)
 		}
 		h.Properties = got.Properties
-		if d := cmp.Diff(*h, got.SendMessageHeader); d != "" || got.StoreHost != p.b.Addr() || got.BornHost != stored.BornHost.String() {
+		if d := cmp.Diff(*h, got.SendMessageRequestHeader); d != "" || got.StoreHost != p.b.Addr() || got.BornHost != stored.BornHost.String() {
 			t.Errorf("pushed: %s, %+v", d, got)
 		}
 		if stored.Properties != marked || stored.SysFlag != 0 || stored.Flag != 7 || string(stored.Body) != "answer" {
@@ -128,7 +128,7 @@ func TestReplyAnswers(t *testing.T) {
 	large := make([]byte, p.b.config().MaxMessageSize+1)
 	for _, tc := range []struct {
 		name, body string
-		h          *protocol.SendMessageHeader
+		h          *protocol.SendMessageRequestHeader
 		code       protocol.ResponseCode
 		remark     string
 		id         bool // the answer has one, which is not "0"
@@ -145,7 +145,7 @@ func TestReplyAnswers(t *testing.T) {
 		{"too late for the timer", "b", replyHeader("takes", protocol.PropTimerDelaySec, "999999999"), 0, "", false},
 		{"no level", "b", replyHeader("takes", protocol.PropDelay, "soon"), 1, "the property DELAY is no number, want the level of a delay", false},
 		{"no body", "", replyHeader("takes"), 1, "the message has no body", false},
-		{"any queue", "b", func() *protocol.SendMessageHeader { h := replyHeader("takes"); h.QueueID = -1; return h }(), 0, "", true},
+		{"any queue", "b", func() *protocol.SendMessageRequestHeader { h := replyHeader("takes"); h.QueueID = -1; return h }(), 0, "", true},
 	} {
 		resp := p.reply(true, tc.h, tc.body)
 		id, _ := resp.Fields.Get("msgId")

@@ -134,11 +134,11 @@ func underJava(t *testing.T) (b *Broker, asked *atomic.Bool) {
 	t.Cleanup(func() { java.Close() })
 	answerWith(java, map[protocol.RequestCode]any{
 		protocol.CodeBrokerHeartbeat:           struct{}{},
-		protocol.CodeControllerGetMetadataInfo: protocol.ControllerMetadata{IsLeader: true},
-		protocol.CodeControllerGetNextBrokerID: protocol.NextBrokerIDResult{NextBrokerID: 2},
+		protocol.CodeControllerGetMetadataInfo: protocol.GetMetaDataResponseHeader{IsLeader: true},
+		protocol.CodeControllerGetNextBrokerID: protocol.GetNextBrokerIDResponseHeader{NextBrokerID: 2},
 		protocol.CodeControllerApplyBrokerID:   struct{}{},
 		protocol.CodeControllerRegisterBroker:  struct{}{},
-		protocol.CodeControllerGetReplicaInfo:  protocol.ReplicaInfoResult{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
+		protocol.CodeControllerGetReplicaInfo:  protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
 	})
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { replyJSON(r, &protocol.HARuntimeInfo{Master: true}) })
 	asked = new(atomic.Bool)

@@ -228,7 +228,7 @@ func TestPopFromDeleted(t *testing.T) {
 	p.b.offsets.commit(k.offsetKey, 0, 7)
 	q.mu.Unlock()
 	<-deleted
-	late := &popCall{onePop: onePop{p: p.b.popping, topic: old, group: p.b.groups.get("G")}, h: protocol.PopMessageHeader{MaxMsgNums: 1}}
+	late := &popCall{onePop: onePop{p: p.b.popping, topic: old, group: p.b.groups.get("G")}, h: protocol.PopMessageRequestHeader{MaxMsgNums: 1}}
 	late.begin()
 	late.fromQueue(old, 0, 0)
 	late.body.release()

@@ -40,7 +40,7 @@ func (p *popping) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*proto
 	}
 	resp, err := p.client.Invoke(ctx, addr, &protocol.Command{
 		Code: protocol.CodePullMessage,
-		Header: &protocol.PullMessageHeader{
+		Header: &protocol.PullMessageRequestHeader{
 			ConsumerGroup: fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Name(), p.term.Load().id), Topic: ck.Topic, QueueID: ck.QueueID,
 			QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 		},

@@ -20,14 +20,14 @@ type sendCall struct {
 	oneSend
 
 	// The rest is written anew before it is read. Buffers keep their memory.
-	h     protocol.SendMessageHeader
+	h     protocol.SendMessageRequestHeader
 	props sendProps
 	text  []byte // properties as stored
 	m     protocol.Message
 	batch []protocol.Message
 	ends  []int // where the properties of each message in batch end in text
 	res   store.PutResult
-	out   protocol.SendMessageResponse
+	out   protocol.SendMessageResponseHeader
 }
 
 // oneSend is the part of a sendCall that begins anew with each request.
@@ -202,7 +202,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	cfg := c.b.config()
 	m := &c.m
 	c.fill(m)
-	c.out = protocol.SendMessageResponse{QueueID: m.QueueID}
+	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
 	c.props.read(c.h.Properties)
 	if !c.setAcks() {
 		return c.b.refusal(store.InSyncReplicasNotEnough)

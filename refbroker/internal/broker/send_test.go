@@ -23,7 +23,7 @@ func TestSendRefusals(t *testing.T) {
 	long := strings.Repeat("x", 128)
 	for _, tc := range []struct {
 		name   string
-		h      *protocol.SendMessageHeader
+		h      *protocol.SendMessageRequestHeader
 		body   string
 		code   protocol.ResponseCode
 		remark string
@@ -64,7 +64,7 @@ func TestSendRefusals(t *testing.T) {
 	}
 }
 
-func withTemplate(name string) *protocol.SendMessageHeader {
+func withTemplate(name string) *protocol.SendMessageRequestHeader {
 	h := sendHeader("new", 0, "")
 	h.DefaultTopic = name
 	return h
@@ -155,11 +155,11 @@ func TestBatch(t *testing.T) {
 	}
 	h := sendHeader("T", 2, props("b", "common"))
 	h.Batch = true
-	send := func(h *protocol.SendMessageHeader, body []byte) *protocol.Command {
+	send := func(h *protocol.SendMessageRequestHeader, body []byte) *protocol.Command {
 		return p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 	}
 	resp := send(h, body)
-	var got protocol.SendMessageResponse
+	var got protocol.SendMessageResponseHeader
 	if err := got.Decode(resp.Fields); err != nil || resp.Status != 0 {
 		t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 	}

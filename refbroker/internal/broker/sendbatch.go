@@ -17,7 +17,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	}
 	cfg := c.b.config()
 	queue := c.queue()
-	c.out = protocol.SendMessageResponse{QueueID: queue}
+	c.out = protocol.SendMessageResponseHeader{QueueID: queue}
 	c.props.read(c.h.Properties)
 	if len(c.r.Body) > cfg.MaxMessageSize {
 		return c.longBatch(cfg)

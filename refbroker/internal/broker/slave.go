@@ -267,7 +267,7 @@ func (u *upstream) checkLeader(ctx context.Context, addr string) error {
 		return nil
 	}
 	resp, err := u.client.call(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
-	if err != nil && !protocol.Refused(err) {
+	if err != nil && !protocol.IsResponseError(err) {
 		return err
 	}
 	if err == nil { // a master that does not show its settings is believed

@@ -19,7 +19,7 @@ func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
 }
 
 // heard is a pull that uses the subscription from the heartbeats.
-func heard(group, topic string, offset, version int64, wait time.Duration) *protocol.PullMessageHeader {
+func heard(group, topic string, offset, version int64, wait time.Duration) *protocol.PullMessageRequestHeader {
 	h := pullHeader(group, topic, 0, offset, wait, "")
 	h.SysFlag &^= protocol.PullSubscription
 	h.SubVersion = version
@@ -27,7 +27,7 @@ func heard(group, topic string, offset, version int64, wait time.Duration) *prot
 }
 
 // inline is a pull with its own expression.
-func inline(topic, expression string) *protocol.PullMessageHeader {
+func inline(topic, expression string) *protocol.PullMessageRequestHeader {
 	h := pullHeader("g", topic, 0, 0, 0, expression)
 	h.ExpressionType = protocol.ExpressionSQL92
 	return h
@@ -53,7 +53,7 @@ func TestSQLPull(t *testing.T) {
 	unknown.ExpressionType = "FOO"
 	for _, tc := range []struct {
 		name   string
-		h      *protocol.PullMessageHeader
+		h      *protocol.PullMessageRequestHeader
 		code   protocol.ResponseCode
 		bodies string
 	}{
@@ -91,7 +91,7 @@ func TestSQLOff(t *testing.T) {
 	p.send("T", 0, "m", "")
 	p.beat(p.c, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
 	const remark = "The broker does not support consumer to filter message by SQL92"
-	for _, h := range []*protocol.PullMessageHeader{heard("g", "T", 0, 5, 0), inline("T", "n > 3"), inline("T", "n >")} {
+	for _, h := range []*protocol.PullMessageRequestHeader{heard("g", "T", 0, 5, 0), inline("T", "n > 3"), inline("T", "n >")} {
 		if got := p.pull(h); got.code != 1 || got.remark != remark {
 			t.Errorf("code %d, %q", got.code, got.remark)
 		}

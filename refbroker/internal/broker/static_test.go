@@ -252,7 +252,7 @@ func TestMappingFile(t *testing.T) {
 }
 
 // checkLate: messages that the old leader kept back while their queue moved go to the new one.
-func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponse) {
+func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponseHeader) {
 	s.t.Helper()
 	late := protocol.Message{Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.storeHost, BornTimestamp: time.Now().UnixMilli()}
 	if res := (outlet{a.b.store, a.b}).Append(&late); res.Status != store.PutOK {

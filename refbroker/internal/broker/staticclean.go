@@ -72,7 +72,7 @@ func (b *Broker) moveOffsets(topic string, h statictopic.History) error {
 		if part, _, err = b.committed(k, h); err == nil && part == &h[0] {
 			err = b.commitIn(k, &h[1], h[1].StartOffset)
 		}
-		if err != nil && !protocol.Refused(err) { // a refusal means that the group was deleted
+		if err != nil && !protocol.IsResponseError(err) { // a refusal means that the group was deleted
 			return err
 		}
 		err = nil

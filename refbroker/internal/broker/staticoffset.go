@@ -145,7 +145,7 @@ func (b *Broker) committedIn(k offsetKey, part *statictopic.Part) (int64, error)
 		{Key: "consumerGroup", Value: k.group}, {Key: "topic", Value: k.topic}, {Key: "queueId", Value: number(part.QueueID)},
 		{Key: "setZeroIfNotFound", Value: "false"},
 	}})
-	if protocol.Refused(err, protocol.RespQueryNotFound) {
+	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
 	}
 	if err != nil {

@@ -20,7 +20,7 @@ func (p *peer) tenant(name string, entries ...string) *peer {
 	}
 	root := p.as("root")
 	root.ok(protocol.CodeAuthCreateUser, fields("username", name), &protocol.UserInfo{Password: name + "-secret"})
-	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:"+name), &protocol.AclInfo{Policies: []protocol.PolicyInfo{policy}})
+	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:"+name), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
 	return p.as(name)
 }
 
@@ -37,7 +37,7 @@ func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
 }
 
 // askAbout sends a transaction check for a half message, as the periodic check does.
-func (p *peer) askAbout(h protocol.SendMessageResponse) {
+func (p *peer) askAbout(h protocol.SendMessageResponseHeader) {
 	p.t.Helper()
 	var half protocol.Message
 	if err := p.b.transactions.lookHalf(p.place(h), &half); err != nil {
@@ -59,7 +59,7 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	if topic != "pay" {
 		t.Errorf("the check names topic %q, want pay", topic)
 	}
-	commit := func(h protocol.SendMessageResponse, topic string) {
+	commit := func(h protocol.SendMessageResponseHeader, topic string) {
 		f := append(endFields("P", h.QueueOffset, p.place(h), protocol.SysFlagCommit, true), fields("topic", topic)...)
 		alice.ok(protocol.CodeEndTransaction, f, nil)
 	}

@@ -17,13 +17,13 @@ import (
 )
 
 // half sends a half message of group P.
-func (p *peer) half(topic, body string, more ...string) protocol.SendMessageResponse {
+func (p *peer) half(topic, body string, more ...string) protocol.SendMessageResponseHeader {
 	p.t.Helper()
 	return p.send(topic, 0, body, props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
 }
 
 // place returns where a half message is in the log.
-func (p *peer) place(h protocol.SendMessageResponse) int64 {
+func (p *peer) place(h protocol.SendMessageResponseHeader) int64 {
 	p.t.Helper()
 	_, at, err := protocol.ParseOffsetMsgID(h.MsgID)
 	if err != nil {
@@ -33,7 +33,7 @@ func (p *peer) place(h protocol.SendMessageResponse) int64 {
 }
 
 // end ends the transaction of a half message.
-func (p *peer) end(h protocol.SendMessageResponse, verdict int32) *protocol.Command {
+func (p *peer) end(h protocol.SendMessageResponseHeader, verdict int32) *protocol.Command {
 	p.t.Helper()
 	return p.call(protocol.CodeEndTransaction, endFields("P", h.QueueOffset, p.place(h), verdict, false), nil)
 }
@@ -56,7 +56,7 @@ func TestTransaction(t *testing.T) {
 		t.Errorf("%d transactions are open, want 2", n)
 	}
 	for _, step := range []struct {
-		h       protocol.SendMessageResponse
+		h       protocol.SendMessageResponseHeader
 		verdict int32
 	}{{first, protocol.SysFlagCommit}, {first, protocol.SysFlagCommit}, {second, protocol.SysFlagRollback}} {
 		if resp := p.end(step.h, step.verdict); resp.Status != 0 {
@@ -143,7 +143,7 @@ func TestCheckBesideCommits(t *testing.T) {
 	})
 	asks, h := p.half("T", "waits for an answer", protocol.PropWait, "false"), p.half("T", "waits", protocol.PropWait, "false")
 	p.half("T", "open", protocol.PropWait, "false")
-	commit := func(h protocol.SendMessageResponse) *protocol.Command {
+	commit := func(h protocol.SendMessageResponseHeader) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.place(h), protocol.SysFlagCommit, false)}
 	}
 	err := p.c.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
@@ -216,7 +216,7 @@ func TestEndRefusals(t *testing.T) {
 	h := p.half("T", "b")
 	old := sendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
 	old.BornTimestamp = time.Now().UnixMilli() - 1000
-	var immune protocol.SendMessageResponse
+	var immune protocol.SendMessageResponseHeader
 	if err := immune.Decode(p.trySend(old, "b").Fields); err != nil {
 		t.Fatal(err)
 	}
@@ -444,7 +444,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.TransactionOpBatchInterval, cfg.TransactionCheckInterval = 3_600_000, 3_600_000
 	p := startWith(t, cfg)
-	for _, done := range []protocol.SendMessageResponse{
+	for _, done := range []protocol.SendMessageResponseHeader{
 		p.half("T", "committed", protocol.PropUniqKey, "twice"), p.half("T", "delayed", protocol.PropDelay, "18"), p.half("T", "timed", protocol.PropTimerDelaySec, "3600"),
 	} {
 		if resp := p.end(done, protocol.SysFlagCommit); resp.Status != 0 {

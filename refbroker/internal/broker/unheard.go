@@ -45,7 +45,7 @@ func (u *upstream) hearOf(topic string) {
 			u.topics.learn(&c)
 			return
 		}
-		if protocol.Refused(err) { // the topic was deleted meanwhile
+		if protocol.IsResponseError(err) { // the topic was deleted meanwhile
 			return
 		}
 	}

@@ -260,11 +260,11 @@ func (g *trio) broker(id, offset int64) *fakeBroker {
 	}
 	b.addr = at.String()
 	g.t.Cleanup(b.kill)
-	apply := protocol.ApplyBrokerIDRequest{ClusterName: "c", BrokerName: "b", BrokerID: id, CheckCode: b.addr + ";1"}
+	apply := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, CheckCode: b.addr + ";1"}
 	if code := g.ask(protocol.CodeControllerApplyBrokerID, &apply, nil, nil, nil); code != 0 {
 		g.t.Fatalf("apply for id %d: %d", id, code)
 	}
-	register := protocol.ControllerRegisterRequest{ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr}
+	register := protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr}
 	if code := g.ask(protocol.CodeControllerRegisterBroker, &register, nil, nil, nil); code != 0 {
 		g.t.Fatalf("register id %d: %d", id, code)
 	}
@@ -287,7 +287,7 @@ func (g *trio) broker(id, offset int64) *fakeBroker {
 
 // beat sends a heartbeat to every controller.
 func (b *fakeBroker) beat(timeout time.Duration) {
-	h := protocol.BrokerHeartbeat{
+	h := protocol.BrokerHeartbeatRequestHeader{
 		ClusterName: "c", BrokerName: "b", BrokerAddr: b.addr, BrokerID: b.id, Epoch: 1, MaxOffset: b.offset, TimeoutMillis: timeout.Milliseconds(),
 	}
 	for i := range b.g.cfgs {
@@ -331,7 +331,7 @@ func (b *fakeBroker) toldOf(id int64) int32 {
 // that asks again is told that it already is master.
 func (g *trio) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCode) {
 	g.t.Helper()
-	code = g.ask(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequest{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
+	code = g.ask(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
 	if code == protocol.RespControllerMasterStillExist && m.MasterBrokerID == id {
 		code = protocol.RespSuccess
 	}
@@ -342,13 +342,13 @@ func (g *trio) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCod
 func (g *trio) sync(ids ...int64) {
 	g.t.Helper()
 	await(g.t, fmt.Sprintf("%v in sync", ids), func() bool {
-		var info protocol.ReplicaInfoResult
+		var info protocol.GetReplicaInfoResponseHeader
 		var set protocol.SyncStateSet
-		g.ask(protocol.CodeControllerGetReplicaInfo, &protocol.ReplicaInfoRequest{BrokerName: "b"}, nil, &info, &set)
+		g.ask(protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: "b"}, nil, &info, &set)
 		if slices.Equal(set.SyncStateSet, ids) {
 			return true
 		}
-		q := protocol.AlterSyncStateSetRequest{BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch}
+		q := protocol.AlterSyncStateSetRequestHeader{BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch}
 		set.SyncStateSet = ids
 		return g.ask(protocol.CodeControllerAlterSyncStateSet, &q, &set, nil, nil) == protocol.RespSuccess
 	})
@@ -463,8 +463,8 @@ func TestRestart(t *testing.T) {
 			t.Error("it was still there")
 		}
 	}
-	var registered protocol.ControllerRegisterResult
-	g.ask(protocol.CodeControllerRegisterBroker, &protocol.ControllerRegisterRequest{ClusterName: "c", BrokerName: "b", BrokerID: 2, BrokerAddress: two.addr}, nil, &registered, nil)
+	var registered protocol.RegisterBrokerToControllerResponseHeader
+	g.ask(protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2, BrokerAddress: two.addr}, nil, &registered, nil)
 	if m, code := g.elect(2); registered.MasterBrokerID != 1 || code != protocol.RespControllerMasterStillExist || m.MasterAddress != one.addr {
 		t.Errorf("a replica that starts now finds %+v, and asks to be master: code %d, %+v", registered, code, m)
 	}
@@ -544,12 +544,12 @@ func TestNotLeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var m protocol.ControllerMetadata
+		var m protocol.GetMetaDataResponseHeader
 		if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("n0:%s;n1:%s;n2:%s;", g.addr(0), g.addr(1), g.addr(2))
-		return m == protocol.ControllerMetadata{Group: "group1", LeaderID: fmt.Sprintf("n%d", leader), LeaderAddress: g.addr(leader), Peers: want}
+		return m == protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: fmt.Sprintf("n%d", leader), LeaderAddress: g.addr(leader), Peers: want}
 	})
 }
 
@@ -572,12 +572,12 @@ func TestJRaftSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var m protocol.ControllerMetadata
+	var m protocol.GetMetaDataResponseHeader
 	if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 		t.Fatal(err)
 	}
 	host := g.cfgs[leader].BindAddress
-	want := protocol.ControllerMetadata{Group: "jRaft-Controller", LeaderID: host + ":9880", LeaderAddress: host + ":9770", IsLeader: true,
+	want := protocol.GetMetaDataResponseHeader{Group: "jRaft-Controller", LeaderID: host + ":9880", LeaderAddress: host + ":9770", IsLeader: true,
 		Peers: strings.ReplaceAll(g.cfgs[0].JRaftAddrs, ",", ";") + ";"}
 	if m != want {
 		t.Errorf("%+v, want %+v", m, want)

@@ -63,7 +63,7 @@ func (c *Controller) heartbeat(r *remoting.Request) {
 // metadata lists the controllers and names the leader. Any controller can answer it.
 func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 	g := c.group()
-	m := protocol.ControllerMetadata{Group: g.name}
+	m := protocol.GetMetaDataResponseHeader{Group: g.name}
 	for _, p := range g.peers {
 		if p.raft == p.addr {
 			m.Peers += p.id + ":"
@@ -79,7 +79,7 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 }
 
 func (c *Controller) nextBrokerID(r *remoting.Request) *protocol.Command {
-	var q protocol.NextBrokerIDRequest
+	var q protocol.GetNextBrokerIDRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -91,7 +91,7 @@ func (c *Controller) nextBrokerID(r *remoting.Request) *protocol.Command {
 	if s := votes.tables.get(q.BrokerName); s != nil {
 		next = s.NextID
 	}
-	return answer(fine, &protocol.NextBrokerIDResult{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
+	return answer(fine, &protocol.GetNextBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
 }
 
 // reader returns the consensus if this controller may answer from its tables.
@@ -104,7 +104,7 @@ func (c *Controller) reader() (*consensus, error) {
 }
 
 func (c *Controller) applyBrokerID(r *remoting.Request) *protocol.Command {
-	var q protocol.ApplyBrokerIDRequest
+	var q protocol.ApplyBrokerIDRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -116,11 +116,11 @@ func (c *Controller) applyBrokerID(r *remoting.Request) *protocol.Command {
 	if err != nil {
 		return unable(err)
 	}
-	return answer(o.verdict, &protocol.ApplyBrokerIDResult{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
+	return answer(o.verdict, &protocol.ApplyBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
 }
 
 func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
-	var q protocol.ControllerRegisterRequest
+	var q protocol.RegisterBrokerToControllerRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -137,7 +137,7 @@ func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
 	if err != nil {
 		return unable(err)
 	}
-	result := protocol.ControllerRegisterResult{ClusterName: q.ClusterName, BrokerName: q.BrokerName}
+	result := protocol.RegisterBrokerToControllerResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}
 	s := o.after
 	if o.verdict != fine {
 		return answer(o.verdict, &result, nil)
@@ -151,7 +151,7 @@ func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
 }
 
 func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
-	var q protocol.AlterSyncStateSetRequest
+	var q protocol.AlterSyncStateSetRequestHeader
 	var wanted protocol.SyncStateSet
 	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.UnmarshalRequest(r.Body, &wanted)); err != nil {
 		return refuse(err)
@@ -168,10 +168,10 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 		return unable(err)
 	}
 	if o.verdict != fine {
-		return answer(o.verdict, &protocol.AlterSyncStateSetResult{}, nil)
+		return answer(o.verdict, &protocol.AlterSyncStateSetResponseHeader{}, nil)
 	}
 	c.log.Info("replicas in sync", "broker", q.BrokerName, "ids", o.after.InSync, "before", o.before.InSync, "epoch", o.after.SetEpoch)
-	return answer(fine, &protocol.AlterSyncStateSetResult{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
+	return answer(fine, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
 }
 
 func (c *Controller) aliveIDs(votes *consensus, name string) []int64 {
@@ -185,7 +185,7 @@ func (c *Controller) aliveIDs(votes *consensus, name string) []int64 {
 }
 
 func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
-	q := protocol.ElectMasterRequest{BrokerID: protocol.AnyBroker}
+	q := protocol.ElectMasterRequestHeader{BrokerID: protocol.AnyBroker}
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -216,7 +216,7 @@ func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
 }
 
 func (c *Controller) replicaInfo(r *remoting.Request) *protocol.Command {
-	var q protocol.ReplicaInfoRequest
+	var q protocol.GetReplicaInfoRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -229,7 +229,7 @@ func (c *Controller) replicaInfo(r *remoting.Request) *protocol.Command {
 		return fail(protocol.RespControllerBrokerMetadataNotExist, "no broker of this name is known")
 	}
 	m := s.masterInfo()
-	return answer(fine, &protocol.ReplicaInfoResult{
+	return answer(fine, &protocol.GetReplicaInfoResponseHeader{
 		MasterBrokerID: m.MasterBrokerID, MasterAddress: m.MasterAddress, MasterEpoch: m.MasterEpoch,
 	}, s.syncState())
 }
@@ -255,7 +255,7 @@ func (c *Controller) syncStateData(r *remoting.Request) *protocol.Command {
 }
 
 func (c *Controller) cleanBrokerData(r *remoting.Request) *protocol.Command {
-	var q protocol.CleanBrokerDataRequest
+	var q protocol.CleanControllerBrokerDataRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}

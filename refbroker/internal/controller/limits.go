@@ -21,7 +21,7 @@ var (
 
 // admitID returns an error if a request for a broker id exceeds a limit. Concurrent requests can
 // exceed maxBrokers by one id each.
-func (c *Controller) admitID(q *protocol.ApplyBrokerIDRequest) error {
+func (c *Controller) admitID(q *protocol.ApplyBrokerIDRequestHeader) error {
 	if max(len(q.ClusterName), len(q.BrokerName), len(q.CheckCode)) > maxNameBytes {
 		return errLongName
 	}

@@ -15,14 +15,14 @@ func TestBrokerLimits(t *testing.T) {
 	const refused = protocol.RespControllerInvalidRequest
 	apply := func(name string, want protocol.ResponseCode) {
 		t.Helper()
-		q := protocol.ApplyBrokerIDRequest{ClusterName: "c", BrokerName: name, BrokerID: firstID, CheckCode: "a:1;1"}
+		q := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, CheckCode: "a:1;1"}
 		if code := g.ask(protocol.CodeControllerApplyBrokerID, &q, nil, nil, nil); code != want {
 			t.Errorf("id for %.10s: code %d, want %d", name, code, want)
 		}
 	}
 	beat := func(name string, want protocol.ResponseCode) {
 		t.Helper()
-		h := protocol.BrokerHeartbeat{ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds()}
+		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds()}
 		if code := g.ask(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != want {
 			t.Errorf("heartbeat of %.10s: code %d, want %d", name, code, want)
 		}

@@ -57,7 +57,7 @@ func newLiveness() *liveness {
 }
 
 // beat records a heartbeat. appeared is true if the broker was not alive before it.
-func (l *liveness) beat(h *protocol.BrokerHeartbeat, conn *remoting.Conn) (appeared bool) {
+func (l *liveness) beat(h *protocol.BrokerHeartbeatRequestHeader, conn *remoting.Conn) (appeared bool) {
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
 	l.mu.Lock()
 	defer l.mu.Unlock()

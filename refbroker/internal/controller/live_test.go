@@ -13,7 +13,7 @@ import (
 func TestLiveness(t *testing.T) {
 	t.Parallel()
 	beat := func(l *liveness, id int64, life time.Duration, conn *remoting.Conn) {
-		l.beat(&protocol.BrokerHeartbeat{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
+		l.beat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
 	}
 	one, two := identity{"c", "b", 1, ""}, identity{"c", "b", 2, ""}
 	dead := func(t *testing.T, l *liveness, who identity, want bool) {

@@ -41,7 +41,7 @@ func TestMetrics(t *testing.T) {
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
 	g := newTrio(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
-	h := protocol.BrokerHeartbeat{ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds()}
+	h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds()}
 	if code := g.ask(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != protocol.RespSuccess {
 		t.Fatalf("heartbeat: code %d", code)
 	}

@@ -90,7 +90,7 @@ func (p *Proxy) withList(ctx context.Context, addr, name string, answer *protoco
 	if err != nil {
 		return nil, err
 	}
-	var list protocol.AclInfo
+	var list protocol.ACLInfo
 	if len(resp.Body) > 0 {
 		if err := protocol.Unmarshal(resp.Body, &list); err != nil {
 			return nil, err

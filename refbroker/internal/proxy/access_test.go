@@ -32,7 +32,7 @@ func (f *fake) tellUser(name string, entries ...protocol.PolicyEntryInfo) {
 	}
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.UserInfo{Username: name, Password: name + "-secret", UserType: "Normal", UserStatus: "enable"})})
 	f.next(protocol.CodeAuthGetACL, "subject", "User:"+name).Reply(&protocol.Command{
-		Body: protocol.Marshal(&protocol.AclInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}),
+		Body: protocol.Marshal(&protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}),
 	})
 }
 
@@ -102,7 +102,7 @@ func (f *fake) knowing(known, failing string) {
 			case r.Code == protocol.CodeAuthGetUser:
 				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.UserInfo{Username: name, Password: "secret"})})
 			default:
-				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.AclInfo{Policies: []protocol.PolicyInfo{{PolicyType: "Custom"}}})})
+				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ACLInfo{Policies: []protocol.PolicyInfo{{PolicyType: "Custom"}}})})
 			}
 		case <-f.t.Context().Done():
 			return

@@ -15,10 +15,12 @@ import (
 
 // isGone reports whether a name server or broker has said that a name does not exist.
 func isGone(err error) bool {
-	return protocol.Refused(err, protocol.RespTopicNotExist, protocol.RespSubscriptionGroupNotExist)
+	return protocol.IsResponseError(err, protocol.RespTopicNotExist, protocol.RespSubscriptionGroupNotExist)
 }
 
-func isNoGroup(err error) bool { return protocol.Refused(err, protocol.RespSubscriptionGroupNotExist) }
+func isNoGroup(err error) bool {
+	return protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist)
+}
 
 // patience is how long a broker may take for a request that does not wait for messages.
 const patience = 2 * time.Second
@@ -52,7 +54,7 @@ func checked(resp *protocol.Command, err error, fine ...protocol.ResponseCode) (
 // suspect asks for routes again after an error that may come from an old route: the broker
 // may have died, is no longer the master, or has lost the queue of a static topic.
 func (p *Proxy) suspect(err error, names ...string) {
-	if isSilence(err) || protocol.Refused(err, staleRouteCodes...) {
+	if isSilence(err) || protocol.IsResponseError(err, staleRouteCodes...) {
 		for _, name := range names {
 			p.routes.doubt(name)
 		}
@@ -82,7 +84,7 @@ func isSilence(err error) bool {
 // cluster returns the route to all brokers. Each has a topic with the name of the cluster.
 func (p *Proxy) cluster(ctx context.Context) (*route, error) {
 	r, err := p.routes.get(ctx, p.config.ClusterName)
-	if protocol.Refused(err, protocol.RespTopicNotExist) {
+	if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return nil, fmt.Errorf("the name servers know no cluster %q; check rocketMQClusterName", p.config.ClusterName)
 	}
 	return r, err

@@ -39,7 +39,7 @@ func respondAll(f *fake, code protocol.ResponseCode) {
 		for {
 			select {
 			case r := <-f.requests:
-				r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponse{MsgID: "7F00000100002A9F0000000000000000"}})
+				r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponseHeader{MsgID: "7F00000100002A9F0000000000000000"}})
 			case <-f.t.Context().Done():
 				return
 			}

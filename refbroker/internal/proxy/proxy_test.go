@@ -253,7 +253,7 @@ func TestBatch(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{MsgID: "x,y", QueueOffset: 7}})
+	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y", QueueOffset: 7}})
 	answer := <-answers
 	entries := answer.GetEntries()
 	if len(entries) != 2 || entries[0].Offset != 7 || entries[1].Offset != 8 || !slices.Equal(ids, []string{entries[0].MessageId, entries[1].MessageId}) {
@@ -283,7 +283,7 @@ func TestBatchesOfGroup(t *testing.T) {
 			r := f.next(protocol.CodeSendBatchMessage)
 			name, _ := r.Fields.Get("n")
 			brokers <- strings.Clone(name)
-			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{MsgID: "x,y"}})
+			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y"}})
 		}
 	}()
 	for range cap(brokers) {
@@ -383,7 +383,7 @@ func TestFront(t *testing.T) {
 			if host, _ := protocol.Property(text, protocol.PropBornHost); !strings.HasPrefix(host, tc.host) {
 				t.Errorf("the message comes from %s, want %s", host, tc.host)
 			}
-			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{MsgID: "x"}})
+			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
 			if err := <-answers; err != nil {
 				t.Error(err)
 			}

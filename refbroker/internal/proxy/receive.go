@@ -81,7 +81,7 @@ func (p *Proxy) unreceived(q *popping, messages []received, all []*held) {
 
 // popping is a request for messages, with what the proxy needs to handle the answer.
 type popping struct {
-	protocol.PopMessageHeader
+	protocol.PopMessageRequestHeader
 	caller   caller
 	addr     string
 	left     time.Duration // until the caller gives up
@@ -100,7 +100,7 @@ func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*poppin
 	if err := checkTopicAndGroup(topic, group); err != nil {
 		return nil, err
 	}
-	q := &popping{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageHeader: protocol.PopMessageHeader{
+	q := &popping{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageRequestHeader: protocol.PopMessageRequestHeader{
 		ConsumerGroup: group.GetName(), Topic: topic.GetName(), MaxMsgNums: min(max(r.GetBatchSize(), 1), mostReceived),
 		InitMode: protocol.PopFromMax, AttemptID: r.GetAttemptId(),
 	}}
@@ -226,10 +226,10 @@ func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
 
 func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error) {
 	defer p.recovered("ReceiveMessage", &err)
-	cmd := &protocol.Command{Code: protocol.CodePopMessage, Header: &q.PopMessageHeader}
+	cmd := &protocol.Command{Code: protocol.CodePopMessage, Header: &q.PopMessageRequestHeader}
 	resp, err := p.askLong(ctx, q.addr, cmd, protocol.RespPollingTimeout, protocol.RespPullNotFound)
 	switch {
-	case protocol.Refused(err, protocol.RespPollingFull):
+	case protocol.IsResponseError(err, protocol.RespPollingFull):
 		return nil, refuse(v2.Code_TOO_MANY_REQUESTS, "polling full")
 	case err != nil:
 		p.suspect(err, q.Topic, q.BrokerName)
@@ -237,7 +237,7 @@ func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error
 	case resp.Status != protocol.RespSuccess:
 		return nil, nil
 	}
-	var header protocol.PopMessageResponse
+	var header protocol.PopMessageResponseHeader
 	if err := header.Decode(resp.Fields); err != nil {
 		return nil, err
 	}

@@ -227,7 +227,7 @@ func (p *Proxy) askNames(ctx context.Context, cmd *protocol.Command) (resp *prot
 	for i := range names {
 		one := &nameServer{at: (first + i) % len(names)}
 		resp, err = p.askName(ctx, one, names[one.at], cmd)
-		if err == nil || protocol.Refused(err, protocol.RespTopicNotExist) {
+		if err == nil || protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			p.nameServer.Store(one)
 			return resp, err
 		}

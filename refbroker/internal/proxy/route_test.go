@@ -33,7 +33,7 @@ func TestZone(t *testing.T) {
 	t.Cleanup(func() { _ = names.Close() })
 	for mode, want := range map[string]string{"true": "east true", "": "none none"} {
 		p := startProxy(t, at.String(), func(c *Config) { c.Zone, c.ZoneMode = "east", mode })
-		if _, err := p.fetchRoute(t.Context(), "T"); !protocol.Refused(err, protocol.RespTopicNotExist) {
+		if _, err := p.fetchRoute(t.Context(), "T"); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			t.Error(err)
 		}
 		if got := <-asked; got != want {

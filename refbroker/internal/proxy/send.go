@@ -145,7 +145,7 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 // each with its own properties.
 func (o *outgoing) command(to *target) *protocol.Command {
 	system := o.messages[0].GetSystemProperties()
-	h := &protocol.SendMessageHeader{
+	h := &protocol.SendMessageRequestHeader{
 		ProducerGroup: o.topic, Topic: o.topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, QueueID: to.queue,
 		BornTimestamp: bornAt(system), BrokerName: to.broker,
 	}
@@ -184,7 +184,7 @@ func (p *Proxy) sent(o *outgoing, to *target, resp *protocol.Command) ([]*v2.Sen
 		}
 		return entries, nil
 	}
-	var h protocol.SendMessageResponse
+	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("answer of %s to a message: %w", to.broker, err)
 	}

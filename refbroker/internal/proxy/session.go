@@ -233,7 +233,7 @@ func (s *session) broker(ctx context.Context, name string) (*remoting.Conn, erro
 
 // send is forward for sends. It refuses messages of a type that the topic does not accept.
 func (s *session) send(ctx context.Context, r *remoting.Request) {
-	var h protocol.SendMessageHeader
+	var h protocol.SendMessageRequestHeader
 	_ = h.DecodeOf(r.Code, r.Fields) // the broker refuses requests with missing fields
 	if h.Topic != "" {
 		if where, err := s.p.routes.get(ctx, h.Topic); err == nil {
@@ -432,7 +432,7 @@ func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (an
 func (s *session) route(ctx context.Context, r *remoting.Request) {
 	f := protocol.FieldReader{Fields: r.Fields}
 	where, err := s.p.relayRoute(ctx, f.String("topic"))
-	var said *protocol.Refusal
+	var said *protocol.ResponseError
 	switch {
 	case errors.As(err, &said):
 		r.Error(said.Code, said.Remark)

@@ -36,7 +36,7 @@ func statusOf(err error) *v2.Status {
 	}
 	code := v2.Code_INTERNAL_SERVER_ERROR
 	var refused *refusal
-	var answer *protocol.Refusal
+	var answer *protocol.ResponseError
 	switch {
 	case errors.As(err, &refused):
 		code = refused.code

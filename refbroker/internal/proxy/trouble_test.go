@@ -31,7 +31,7 @@ func holding(p *Proxy, client, broker string, messages int) {
 	for i := range all {
 		all[i].handle.PopInfo = protocol.PopInfo{PopTime: popNow(), InvisibleTime: 60_000, BrokerName: broker, QueueOffset: int64(i)}
 	}
-	p.clients.hold(&popping{PopMessageHeader: protocol.PopMessageHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
+	p.clients.hold(&popping{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
 }
 
 // seldom keeps the proxy from renewing by itself.
@@ -154,7 +154,7 @@ func TestCompressedRequests(t *testing.T) {
 		if string(r.Body) != body {
 			t.Errorf("the broker got %q", r.Body)
 		}
-		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{MsgID: "x"}})
+		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
 	case err := <-answers:
 		t.Fatalf("refused: %v", err)
 	}
@@ -177,7 +177,7 @@ func TestRestingBroker(t *testing.T) {
 		for {
 			select {
 			case r := <-f.requests:
-				r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{MsgID: "x"}})
+				r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
 			case <-t.Context().Done():
 				return
 			}

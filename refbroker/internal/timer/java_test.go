@@ -89,7 +89,7 @@ func sendGolden(t *testing.T) {
 	base := time.Now().Add(time.Minute).UnixMilli()
 	uniq := ""
 	for i := range goldenMessages {
-		h := &protocol.SendMessageHeader{ProducerGroup: "P", Topic: fmt.Sprint("T", i%3), DefaultTopic: "TBW102", DefaultTopicQueueNums: 4,
+		h := &protocol.SendMessageRequestHeader{ProducerGroup: "P", Topic: fmt.Sprint("T", i%3), DefaultTopic: "TBW102", DefaultTopicQueueNums: 4,
 			BornTimestamp: time.Now().UnixMilli()}
 		at := base + int64(i%7)*1000 + int64(i)
 		switch {
@@ -112,7 +112,7 @@ func sendGolden(t *testing.T) {
 }
 
 // send sends to a broker that may not be up yet.
-func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMessageHeader, body string) {
+func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMessageRequestHeader, body string) {
 	var last any
 	for end := time.Now().Add(60 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		resp, err := client.Invoke(context.Background(), addr, &protocol.Command{

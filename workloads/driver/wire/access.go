@@ -31,17 +31,17 @@ var (
 )
 
 // refused is a refusal of which errors.Is tells whether access control is the reason.
-type refused struct{ *protocol.Refusal }
+type refused struct{ *protocol.ResponseError }
 
 // refusal returns nil for an answer with success, and the error for any other.
 func refusal(resp *protocol.Command) error {
 	if resp.Status == protocol.RespSuccess {
 		return nil
 	}
-	return refused{&protocol.Refusal{Code: resp.Status, Remark: strings.Clone(resp.Remark)}}
+	return refused{&protocol.ResponseError{Code: resp.Status, Remark: strings.Clone(resp.Remark)}}
 }
 
-func (e refused) Unwrap() error { return e.Refusal }
+func (e refused) Unwrap() error { return e.ResponseError }
 
 // Is makes errors.Is work with driver.ErrStranger and driver.ErrForbidden.
 func (e refused) Is(target error) bool {

@@ -106,7 +106,7 @@ func TestRefusals(t *testing.T) {
 		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {
 		for _, target := range []error{driver.ErrStranger, driver.ErrForbidden} {
-			if err := refusal(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.Refused(err) {
+			if err := refusal(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
 				t.Errorf("%v is %q: %v", err, target, errors.Is(err, target))
 			}
 		}

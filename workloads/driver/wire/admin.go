@@ -53,7 +53,7 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exis
 	if err == nil {
 		return true, nil
 	}
-	if !protocol.Refused(err, protocol.RespTopicNotExist) {
+	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return false, err
 	}
 	masters, err := a.names.masters(ctx)
@@ -163,7 +163,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 		switch {
 		case errors.Is(err, driver.ErrStranger): // the other masters would say the same
 			return fmt.Errorf("broker %s: %w", name, err)
-		case err != nil && !protocol.Refused(err):
+		case err != nil && !protocol.IsResponseError(err):
 			failed = errors.Join(failed, fmt.Errorf("broker %s: %w", name, err))
 		}
 	}

@@ -15,7 +15,7 @@ func TestSendBatch(t *testing.T) {
 	f.addTopic("orders", 1)
 	bodies := make(chan []string, 1)
 	f.override(func(r *remoting.Request) bool {
-		var h protocol.SendMessageHeader
+		var h protocol.SendMessageRequestHeader
 		if r.Code != protocol.CodeSendBatchMessage {
 			return false
 		}
@@ -28,7 +28,7 @@ func TestSendBatch(t *testing.T) {
 			t.Errorf("batch %v: %v", h, err)
 		}
 		bodies <- got
-		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{StoreHost: fakeHost, QueueOffset: 7}})
+		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{StoreHost: fakeHost, QueueOffset: 7}})
 		return true
 	})
 	p, done := newProducer(t, open(t, f), patience)

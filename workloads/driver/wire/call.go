@@ -35,7 +35,7 @@ func (p *producer) callOf(m *driver.Message) *call {
 // complete receives the answer, in the reader of the connection. For a half message or
 // a request more follows.
 func (c *call) complete(resp *protocol.Command, err error) {
-	var answer protocol.SendMessageResponse
+	var answer protocol.SendMessageResponseHeader
 	res := c.result(resp, &answer, err)
 	switch {
 	case c.m.Transaction != driver.TxNone && len(c.m.Batch) == 0:
@@ -47,7 +47,7 @@ func (c *call) complete(resp *protocol.Command, err error) {
 	}
 }
 
-func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageResponse, err error) driver.Result {
+func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageResponseHeader, err error) driver.Result {
 	res := driver.Result{Broker: c.to.name, Queue: c.to.queue, Offset: -1}
 	if err != nil {
 		c.p.askRoute()

@@ -335,7 +335,7 @@ func TestNewMasterHasLess(t *testing.T) {
 		if r.Code != protocol.CodePullMessage || number(r, "queueOffset") != 20 || moved.Swap(true) {
 			return false
 		}
-		r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: &protocol.PullMessageResponse{NextBeginOffset: 10, MaxOffset: 10}})
+		r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: &protocol.PullMessageResponseHeader{NextBeginOffset: 10, MaxOffset: 10}})
 		return true
 	})
 	free := sync.OnceFunc(func() { close(release) })

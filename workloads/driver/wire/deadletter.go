@@ -23,7 +23,7 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 	}
 	for name, addr := range masters {
 		queues, err := a.extents(ctx, addr, protocol.PrefixDLQ+group)
-		if protocol.Refused(err, protocol.RespTopicNotExist) {
+		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			continue
 		}
 		for q, extent := range queues {
@@ -58,7 +58,7 @@ func (a *Admin) readQueue(ctx context.Context, q target, extent protocol.TopicOf
 		if err != nil {
 			return err
 		}
-		var header protocol.PullMessageResponse
+		var header protocol.PullMessageResponseHeader
 		if err := header.Decode(resp.Fields); err != nil {
 			return fmt.Errorf("queue %d: %w", q.QueueID, err)
 		}
@@ -86,7 +86,7 @@ func (a *Admin) readQueue(ctx context.Context, q target, extent protocol.TopicOf
 func (a *Admin) pull(ctx context.Context, q target, at int64) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepAdmin)
 	defer cancel()
-	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageHeader{
+	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: pullBatch,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}})

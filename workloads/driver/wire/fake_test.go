@@ -49,7 +49,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 func newFastCluster(t testing.TB) *fakeCluster {
 	t.Helper()
 	return startFakeCluster(t, remoting.ServerOptions{}, func(s *remoting.Server) {
-		header := &protocol.SendMessageResponse{StoreHost: fakeHost, TraceOn: true}
+		header := &protocol.SendMessageResponseHeader{StoreHost: fakeHost, TraceOn: true}
 		for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 			s.Handle(code, func(r *remoting.Request) {
 				resp := r.Response()
@@ -183,7 +183,7 @@ func (f *fakeCluster) cluster(r *remoting.Request) {
 }
 
 func (f *fakeCluster) send(r *remoting.Request) {
-	var h protocol.SendMessageHeader
+	var h protocol.SendMessageRequestHeader
 	if err := h.Decode(r.Fields); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
@@ -191,7 +191,7 @@ func (f *fakeCluster) send(r *remoting.Request) {
 	offset := f.append(strings.Clone(h.Topic), int(h.QueueID), protocol.Message{
 		Body: slices.Clone(r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
 	})
-	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{
+	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{
 		StoreHost: fakeHost, PhysicalOffset: offset, QueueID: h.QueueID, QueueOffset: offset, TraceOn: true,
 	}})
 }
@@ -212,7 +212,7 @@ func (f *fakeCluster) append(topic string, queue int, m protocol.Message) int64 
 }
 
 func (f *fakeCluster) pull(r *remoting.Request) {
-	var h protocol.PullMessageHeader
+	var h protocol.PullMessageRequestHeader
 	if err := h.Decode(r.Fields); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
@@ -223,7 +223,7 @@ func (f *fakeCluster) pull(r *remoting.Request) {
 	t := f.topics[h.Topic]
 	q := t.queues[h.QueueID]
 	end := t.base + int64(len(q))
-	resp := &protocol.PullMessageResponse{MinOffset: t.base, MaxOffset: end, NextBeginOffset: end}
+	resp := &protocol.PullMessageResponseHeader{MinOffset: t.base, MaxOffset: end, NextBeginOffset: end}
 	switch {
 	case h.QueueOffset > end || h.QueueOffset < t.base:
 		resp.NextBeginOffset = t.base

@@ -76,7 +76,7 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 // single broker that does not answer, perhaps only a slave, is no reason to fail.
 func (c *consumer) refused(failed []error) error {
 	err := errors.Join(failed...)
-	if protocol.Refused(err) || len(failed) == len(c.brokers()) {
+	if protocol.IsResponseError(err) || len(failed) == len(c.brokers()) {
 		return err
 	}
 	return nil

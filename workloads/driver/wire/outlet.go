@@ -44,7 +44,7 @@ func (p *producer) newOutlets(r *route) *outlets {
 }
 
 func (p *producer) newMaster(q *target) *master {
-	h := protocol.SendMessageHeader{
+	h := protocol.SendMessageRequestHeader{
 		ProducerGroup: p.cfg.Group, Topic: q.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: defaultQueueNums,
 		BrokerName: q.BrokerName,
 	}

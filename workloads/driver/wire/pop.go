@@ -105,7 +105,7 @@ func (p *popper) request() *popped {
 	if p.c.signs { // with access control, Java's broker does not accept 0 as "now"
 		born = time.Now().UnixMilli()
 	}
-	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageHeader{
+	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageRequestHeader{
 		ConsumerGroup: p.c.cfg.Group, Topic: p.c.cfg.Topic, QueueID: -1, MaxMsgNums: int32(p.c.cfg.PullBatch),
 		InvisibleTime: p.c.cfg.Invisible.Milliseconds(), PollTime: pullSuspend.Milliseconds(), BornTime: born, InitMode: mode,
 		ExpressionType: kind, Expression: text, BrokerName: p.broker,
@@ -140,7 +140,7 @@ func (b *popped) read(resp *protocol.Command) error {
 	default:
 		return refusal(resp)
 	}
-	var header protocol.PopMessageResponse
+	var header protocol.PopMessageResponseHeader
 	if err := header.Decode(resp.Fields); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (p *popper) deliver(b *popped) bool {
 func (p *popper) failed(err error) bool {
 	p.c.names.failed(driver.OpPop, err)
 	signal(p.c.beat)
-	if !protocol.Refused(err) && !errors.Is(err, remoting.ErrTimeout) {
+	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		signal(p.c.kick)
 	}
 	t := time.NewTimer(pullBackoff)

@@ -67,7 +67,7 @@ func (a *Admin) extents(ctx context.Context, addr, topic string) (map[protocol.M
 func (a *Admin) committed(ctx context.Context, q target, group string) (int64, error) {
 	at, err := a.askOffset(ctx, q, protocol.CodeQueryConsumerOffset,
 		field("consumerGroup", group), field("setZeroIfNotFound", "false"))
-	if protocol.Refused(err, protocol.RespQueryNotFound) {
+	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
 	}
 	return at, err

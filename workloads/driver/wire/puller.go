@@ -42,7 +42,7 @@ type puller struct {
 	moved   chan struct{} // another master has the queue
 	next    int64         // where the next pull begins; only for run
 	asked   *batch        // the outstanding pull; only for run
-	header  protocol.PullMessageHeader
+	header  protocol.PullMessageRequestHeader
 	answers chan *batch
 
 	previous atomic.Int64 // offset of the last message fetched, -1 none; restart reads it
@@ -68,7 +68,7 @@ type batch struct {
 	fetches  []driver.Fetch     // of each message
 	finished []bool
 	left     int
-	response protocol.PullMessageResponse
+	response protocol.PullMessageResponseHeader
 	done     remoting.Callback
 	state    atomic.Int32 // pullAsked, pullAnswered or pullVoid
 }
@@ -80,7 +80,7 @@ func newPuller(c *consumer, t target) *puller {
 	}
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)
-	p.header = protocol.PullMessageHeader{
+	p.header = protocol.PullMessageRequestHeader{
 		ConsumerGroup: c.cfg.Group, Topic: t.Topic, QueueID: t.QueueID, MaxMsgNums: int32(c.cfg.PullBatch),
 		SuspendTimeoutMillis: pullSuspend.Milliseconds(), ExpressionType: protocol.ExpressionTag, BrokerName: t.BrokerName,
 	}
@@ -206,7 +206,7 @@ func (p *puller) askCommitted() (int64, error) {
 	} else {
 		at, err := askOffset(ctx, p.c.client, q, protocol.CodeQueryConsumerOffset,
 			field("consumerGroup", p.c.cfg.Group), field("setZeroIfNotFound", "false"))
-		if !protocol.Refused(err, protocol.RespQueryNotFound) {
+		if !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 			return at, err
 		}
 	}
@@ -303,7 +303,7 @@ func (b *batch) read(resp *protocol.Command) {
 		return
 	}
 	b.next = b.response.NextBeginOffset
-	b.response = protocol.PullMessageResponse{}
+	b.response = protocol.PullMessageResponseHeader{}
 	if resp.Status != protocol.RespSuccess {
 		return
 	}
@@ -350,7 +350,7 @@ func (p *puller) failed(err error) {
 	if p.stopped() {
 		return
 	}
-	if protocol.Refused(err) {
+	if protocol.IsResponseError(err) {
 		signal(p.c.beat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
 		signal(p.c.beat)

@@ -43,7 +43,7 @@ func replyTo(m *protocol.Message, group string) (cmd *protocol.Command, ok bool)
 		return nil, false
 	}
 	props = appendUniqKey(protocol.AppendProperty(props, protocol.PropWait, "true"))
-	return &protocol.Command{Code: protocol.CodeSendReplyMessageV2, Header: &protocol.SendMessageHeader{
+	return &protocol.Command{Code: protocol.CodeSendReplyMessageV2, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: cluster + protocol.SuffixReplyTopic, DefaultTopic: protocol.TopicAutoCreate,
 		DefaultTopicQueueNums: defaultQueueNums, BornTimestamp: time.Now().UnixMilli(), Properties: string(props),
 	}}, true

@@ -19,7 +19,7 @@ func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fa
 		if r.Code != protocol.CodeSendMessageV2 {
 			return false
 		}
-		var h protocol.SendMessageHeader
+		var h protocol.SendMessageRequestHeader
 		if err := h.Decode(r.Fields); err != nil {
 			t.Error(err)
 		}
@@ -47,7 +47,7 @@ func pushReply(t *testing.T, conn *remoting.Conn, id string) {
 }
 
 func stored(r *remoting.Request) {
-	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponse{StoreHost: fakeHost, QueueOffset: 3}})
+	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{StoreHost: fakeHost, QueueOffset: 3}})
 }
 
 func TestRequests(t *testing.T) {

@@ -16,7 +16,7 @@ const scoutGroup = "rmqbench_scout"
 // Master asks for the route of topic, as a producer does.
 func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error) {
 	r, err := a.names.route(ctx, topic)
-	if protocol.Refused(err, protocol.RespTopicNotExist) { // no broker has it any more
+	if protocol.IsResponseError(err, protocol.RespTopicNotExist) { // no broker has it any more
 		return "", nil
 	}
 	if err != nil {
@@ -36,7 +36,7 @@ func (a *Admin) Leader(ctx context.Context, controller string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("leader of the controllers: %w", err)
 	}
-	var m protocol.ControllerMetadata
+	var m protocol.GetMetaDataResponseHeader
 	if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 		return "", fmt.Errorf("leader of the controllers: %w", err)
 	}
@@ -48,7 +48,7 @@ func (a *Admin) Replicas(ctx context.Context, controller, broker string) (driver
 	resp, err := invoke(ctx, a.client, controller, &protocol.Command{
 		Code: protocol.CodeControllerGetSyncStateData, Body: protocol.Marshal([]string{broker}),
 	})
-	if protocol.Refused(err, protocol.RespControllerNotLeader) {
+	if protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		return driver.Replicas{}, driver.ErrNotLeader
 	}
 	if err != nil {
@@ -76,7 +76,7 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 		return err
 	}
 	defer conn.Close()
-	header := protocol.SendMessageHeader{
+	header := protocol.SendMessageRequestHeader{
 		ProducerGroup: scoutGroup, Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
 		BornTimestamp: time.Now().UnixMilli(), BrokerName: broker, Properties: string(appendProperties(nil, "", "")),
 	}

@@ -52,7 +52,7 @@ type halfMessage struct {
 
 // settle commits or rolls back once the broker has the half message. Like RocketMQ's
 // client, it rolls back if the half message was not stored as safely as asked.
-func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponse) {
+func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponseHeader) {
 	action := c.m.Transaction
 	switch res.Outcome {
 	case driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:

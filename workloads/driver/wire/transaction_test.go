@@ -29,12 +29,12 @@ func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluste
 	f.override(func(r *remoting.Request) bool {
 		switch r.Code {
 		case protocol.CodeSendMessageV2:
-			var h protocol.SendMessageHeader
+			var h protocol.SendMessageRequestHeader
 			if err := h.Decode(r.Fields); err != nil || h.SysFlag != protocol.SysFlagPrepared {
 				t.Errorf("half message %+v: %v", h, err)
 			}
 			id, _ := protocol.Property(h.Properties, protocol.PropUniqKey)
-			r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponse{
+			r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponseHeader{
 				StoreHost: fakeHost, PhysicalOffset: 700, QueueOffset: 7, TransactionID: id,
 			}})
 		case protocol.CodeEndTransaction:

@@ -213,7 +213,7 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	_, err := invoke(ctx, p.c.client, *p.addr.Load(), &protocol.Command{
-		Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageHeader{
+		Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "CLIENT_INNER_PRODUCER", Topic: protocol.PrefixRetry + p.c.cfg.Group, DefaultTopic: protocol.TopicAutoCreate,
 			DefaultTopicQueueNums: defaultQueueNums, Flag: m.Flag, BornTimestamp: m.BornTimestamp, Properties: string(b),
 			ReconsumeTimes: m.ReconsumeTimes, MaxReconsumeTimes: int32(p.c.cfg.MaxReconsume), HasMaxReconsumeTimes: true,

@@ -77,7 +77,7 @@ func (n *nameServers) failed(op driver.Op, err error) {
 	}
 	n.log.Debug("a request failed", "request", op, "error", err)
 	failure := driver.ClientError{Op: op, Text: err.Error()}
-	if r := (*protocol.Refusal)(nil); errors.As(err, &r) {
+	if r := (*protocol.ResponseError)(nil); errors.As(err, &r) {
 		failure.Code, failure.Text = int32(r.Code), r.Remark
 	}
 	if report := n.report.Load(); report != nil {
@@ -142,7 +142,7 @@ func (n *nameServers) ask(ctx context.Context, cmd *protocol.Command) (*protocol
 	for left := len(n.addrs); left > 0 && (failed == nil || ctx.Err() == nil); left-- {
 		k := n.next.Load()
 		resp, err := n.askOne(ctx, n.addrs[k], left, cmd)
-		if err == nil || protocol.Refused(err) {
+		if err == nil || protocol.IsResponseError(err) {
 			return resp, err
 		}
 		n.next.CompareAndSwap(k, (k+1)%uint32(len(n.addrs)))

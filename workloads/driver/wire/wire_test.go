@@ -173,7 +173,7 @@ func code(n protocol.ResponseCode) func(*remoting.Request) bool {
 	return func(r *remoting.Request) bool {
 		resp := &protocol.Command{Status: n, Remark: "why"}
 		if n >= 10 && n <= 12 {
-			resp.Header = &protocol.SendMessageResponse{StoreHost: fakeHost, QueueOffset: 5}
+			resp.Header = &protocol.SendMessageResponseHeader{StoreHost: fakeHost, QueueOffset: 5}
 		}
 		r.Reply(resp)
 		return true
@@ -220,7 +220,7 @@ func TestRefusalLooksUpTheRoute(t *testing.T) {
 	for code, want := range map[protocol.ResponseCode]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
 		p := &producer{stale: make(chan struct{}, 1)}
 		c := &call{p: p, m: &driver.Message{}, to: outlet{master: &master{}}}
-		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponse{}, nil)
+		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponseHeader{}, nil)
 		if asks := len(p.stale); asks != want {
 			t.Errorf("after code %d the producer asks %d times for a route", code, asks)
 		}
@@ -305,7 +305,7 @@ func TestNewProducerErrors(t *testing.T) {
 		t.Error("an address without port was no error")
 	}
 	f := newFakeCluster(t)
-	if _, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{Topic: "missing"}); !protocol.Refused(err, protocol.RespTopicNotExist) {
+	if _, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{Topic: "missing"}); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		t.Errorf("error %v, want TOPIC_NOT_EXIST", err)
 	}
 }
