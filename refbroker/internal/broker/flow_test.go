@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -24,8 +25,8 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.fs = vfs.Inject(vfs.OS, func(op vfs.Op, path string) error {
-		if op == vfs.OpWrite && strings.Contains(path, "commitlog") && hold.Load() {
+	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpWrite && strings.Contains(path, "commitlog") && hold.Load() {
 			<-release
 		}
 		return nil
@@ -199,8 +200,8 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.fs = vfs.Inject(vfs.OS, func(op vfs.Op, path string) error {
-		if op == vfs.OpWrite && strings.Contains(path, "commitlog") {
+	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpWrite && strings.Contains(path, "commitlog") {
 			writes.Add(1)
 		}
 		return nil

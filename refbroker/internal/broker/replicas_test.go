@@ -20,6 +20,7 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"
@@ -262,8 +263,8 @@ func TestMasterWithoutADisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	var broken atomic.Bool
-	b.fs = vfs.Inject(vfs.OS, func(op vfs.Op, path string) error {
-		if op == vfs.OpSync && broken.Load() && strings.Contains(path, "commitlog") {
+	b.fs = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpSync && broken.Load() && strings.Contains(path, "commitlog") {
 			return syscall.EIO
 		}
 		return nil

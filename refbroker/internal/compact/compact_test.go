@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -150,7 +151,7 @@ func fill(l *Log, n int) error {
 
 func TestCompact(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	l := open(t, disk)
 	done := int64(-1)
 	for n := 10; n < 400; n += 37 {
@@ -188,7 +189,7 @@ func TestCompact(t *testing.T) {
 // TestAllDeleted: the first file is never left empty.
 func TestAllDeleted(t *testing.T) {
 	t.Parallel()
-	l := open(t, vfs.NewDisk(1, 0))
+	l := open(t, vfstest.NewDisk(1, 0))
 	for i := range 30 {
 		b := protocol.AppendMessage(nil, &protocol.Message{Topic: "T", Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
 		protocol.PatchMessage(b, int64(i), 0, 1)
@@ -211,7 +212,7 @@ func TestAllDeleted(t *testing.T) {
 // TestCompactAfterCut: a mark from before a cut does not bring back what a message deletes.
 func TestCompactAfterCut(t *testing.T) {
 	t.Parallel()
-	l := open(t, vfs.NewDisk(1, 0))
+	l := open(t, vfstest.NewDisk(1, 0))
 	if err := fill(l, 75); err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +232,7 @@ func TestCompactAfterCut(t *testing.T) {
 // TestCompactOnFullDisk: a compaction for which there is no room gives back what it has taken.
 func TestCompactOnFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	l := open(t, disk)
 	if err := fill(l, 60); err != nil {
 		t.Fatal(err)
@@ -257,11 +258,11 @@ func stride() int {
 // what was flushed is there, with the values that it had.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*vfs.Disk){"killed": (*vfs.Disk).Kill, "power cut": (*vfs.Disk).Crash, "only what was synced": (*vfs.Disk).CrashHard} {
+	for name, end := range map[string]func(*vfstest.Disk){"killed": (*vfstest.Disk).Kill, "power cut": (*vfstest.Disk).Crash, "only what was synced": (*vfstest.Disk).CrashHard} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for k := int64(0); ; k += int64(stride()) {
-				disk := vfs.NewDisk(uint64(k), 0.3)
+				disk := vfstest.NewDisk(uint64(k), 0.3)
 				disk.DieAfter(k)
 				flushed := life(disk)
 				ended := !disk.Down()
@@ -289,7 +290,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 
 // life adds messages, compacts twice, and opens the log again, until the disk goes down. It
 // returns how many messages were durable.
-func life(disk *vfs.Disk) (flushed int64) {
+func life(disk *vfstest.Disk) (flushed int64) {
 	l, err := Open(small(disk), slog.New(slog.DiscardHandler))
 	done := int64(-1)
 	for n := 5; err == nil && n <= 60; n += 5 {
@@ -309,7 +310,7 @@ func life(disk *vfs.Disk) (flushed int64) {
 func TestCut(t *testing.T) {
 	t.Parallel()
 	for _, at := range []int{0, 1, 11, 12, 29, 30, 31} {
-		disk := vfs.NewDisk(1, 0)
+		disk := vfstest.NewDisk(1, 0)
 		l := open(t, disk)
 		if err := errors.Join(fill(l, 30), l.Cut(int64(at))); err != nil {
 			t.Fatal(err)
@@ -329,7 +330,7 @@ func TestCut(t *testing.T) {
 // TestDamagedUnits: records whose units are damaged get them back.
 func TestDamagedUnits(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	if err := fill(open(t, disk), 8); err != nil {
 		t.Fatal(err)
 	}
@@ -351,19 +352,19 @@ func TestFoldersThatDoNotFit(t *testing.T) {
 	const first = "/00000000000000000000"
 	for _, row := range []struct {
 		name string
-		do   func(d *vfs.Disk) error
+		do   func(d *vfstest.Disk) error
 		want string
 	}{
-		{"no records", func(d *vfs.Disk) error { return d.Rename("/log/T/0", "/log/T/moved") }, "has no message that can be read"},
-		{"another name", func(d *vfs.Disk) error { _, err := d.Create("/log/T/0/notes"); return err }, "does not belong here"},
-		{"another size", func(d *vfs.Disk) error {
+		{"no records", func(d *vfstest.Disk) error { return d.Rename("/log/T/0", "/log/T/moved") }, "has no message that can be read"},
+		{"another name", func(d *vfstest.Disk) error { _, err := d.Create("/log/T/0/notes"); return err }, "does not belong here"},
+		{"another size", func(d *vfstest.Disk) error {
 			f, err := d.Open("/units/T/0" + first)
 			return errors.Join(err, f.Truncate(100))
 		}, "with compactionCqMappedFileSize they are 552"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			disk := vfs.NewDisk(1, 0)
+			disk := vfstest.NewDisk(1, 0)
 			if err := errors.Join(fill(open(t, disk), 40), row.do(disk)); err != nil {
 				t.Fatal(err)
 			}
@@ -382,7 +383,7 @@ func TestFoldersThatDoNotFit(t *testing.T) {
 // TestReadWhileCompacting is for the race detector.
 func TestReadWhileCompacting(t *testing.T) {
 	t.Parallel()
-	l := open(t, vfs.NewDisk(1, 0))
+	l := open(t, vfstest.NewDisk(1, 0))
 	stop, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for {
@@ -423,8 +424,8 @@ func TestNextWhileFilesAreReplaced(t *testing.T) {
 	t.Parallel()
 	var l *Log
 	removed := 0
-	l = open(t, vfs.Inject(vfs.NewDisk(1, 0), func(op vfs.Op, _ string) error {
-		if op != vfs.OpRemove {
+	l = open(t, vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, _ string) error {
+		if op != vfstest.OpRemove {
 			return nil
 		}
 		removed++
@@ -449,7 +450,7 @@ func TestNextWhileFilesAreReplaced(t *testing.T) {
 // nothing but its messages, without the two or three that are damaged.
 func TestDamageAnywhere(t *testing.T) {
 	t.Parallel()
-	whole := vfs.NewDisk(1, 0)
+	whole := vfstest.NewDisk(1, 0)
 	if err := fill(open(t, whole), 60); err != nil {
 		t.Fatal(err)
 	}

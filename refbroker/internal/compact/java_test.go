@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestJavaStopsWhileItReplacesFiles: wherever a Java broker stopped, the log has the newest
@@ -18,7 +19,7 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 	t.Parallel()
 	for _, reader := range []bool{false, true} {
 		for steps, done := 0, false; !done; steps++ {
-			var disk *vfs.Disk
+			var disk *vfstest.Disk
 			disk, done = stoppedJava(t, steps, reader)
 			for k := int64(0); ; k += 7 * int64(stride()) {
 				crashed := disk.Clone()
@@ -40,7 +41,7 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 }
 
 // wentOn checks a log of 100 messages, and gives it more.
-func wentOn(t *testing.T, disk *vfs.Disk) {
+func wentOn(t *testing.T, disk *vfstest.Disk) {
 	t.Helper()
 	l := open(t, disk)
 	if l.Next() != 100 {
@@ -63,9 +64,9 @@ func wentOn(t *testing.T, disk *vfs.Disk) {
 
 // stoppedJava returns a disk with 100 messages, of which a Java broker has compacted some. It
 // stopped after some steps of replacing the files; done says that those were all.
-func stoppedJava(t *testing.T, steps int, reader bool) (disk *vfs.Disk, done bool) {
+func stoppedJava(t *testing.T, steps int, reader bool) (disk *vfstest.Disk, done bool) {
 	t.Helper()
-	disk = vfs.NewDisk(uint64(steps), 0)
+	disk = vfstest.NewDisk(uint64(steps), 0)
 	l := open(t, disk)
 	if err := fill(l, 100); err != nil {
 		t.Fatal(err)
@@ -86,7 +87,7 @@ func stoppedJava(t *testing.T, steps int, reader bool) (disk *vfs.Disk, done boo
 
 // replaceLikeJava takes the first steps of what CompactionLog.replaceFiles does, durably. A
 // reader may have the second of the old files open. It reports whether those were all.
-func replaceLikeJava(disk *vfs.Disk, old []segment, steps int, reader bool) (done bool, _ error) {
+func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) (done bool, _ error) {
 	f := small(disk)
 	var all []func() error
 	for _, dir := range []string{f.Records, f.Units} { // "compacting" is called "new" here until now
@@ -127,7 +128,7 @@ func replaceLikeJava(disk *vfs.Disk, old []segment, steps int, reader bool) (don
 // it replaced others.
 func TestOldUnitsStay(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	l := open(t, disk)
 	if err := fill(l, 100); err != nil {
 		t.Fatal(err)
@@ -146,7 +147,7 @@ func TestOldUnitsStay(t *testing.T) {
 // TestJavaLeavesNothing: files without a message are not put in the place of others.
 func TestJavaLeavesNothing(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	file := path(small(disk).Records, 0)
 	if err := errors.Join(fill(open(t, disk), 5), disk.Rename(file, file+javaOld)); err != nil {
 		t.Fatal(err)

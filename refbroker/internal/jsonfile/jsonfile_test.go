@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 func TestLoadBytes(t *testing.T) {
@@ -74,8 +75,8 @@ func TestSaveBytesKeepsBackup(t *testing.T) {
 			t.Errorf("%s has %q, %v", name, b, err)
 		}
 	}
-	for _, failing := range []vfs.Op{vfs.OpCreate, vfs.OpWrite, vfs.OpRename} {
-		bad := vfs.Inject(vfs.OS, func(op vfs.Op, _ string) error {
+	for _, failing := range []vfstest.Op{vfstest.OpCreate, vfstest.OpWrite, vfstest.OpRename} {
+		bad := vfstest.Inject(vfs.OS, func(op vfstest.Op, _ string) error {
 			if op == failing {
 				return errBroken
 			}
@@ -95,7 +96,7 @@ func TestSaveBytesKeepsBackup(t *testing.T) {
 // content must be durable before the rename.
 func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	disk, path := vfs.NewDisk(1, 0), "/config/topics.json"
+	disk, path := vfstest.NewDisk(1, 0), "/config/topics.json"
 	must(t, vfs.MakeDirs(disk, "/config"))
 	for _, content := range []string{"one", "two"} {
 		must(t, SaveBytes(disk, path, []byte(content)))

@@ -15,6 +15,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -258,8 +259,8 @@ func TestManualRuns(t *testing.T) {
 func TestUndeletable(t *testing.T) {
 	t.Parallel()
 	var failing atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if failing.Load() && op == vfs.OpRemove {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if failing.Load() && op == vfstest.OpRemove {
 			return errors.New("no")
 		}
 		return nil
@@ -411,14 +412,14 @@ func TestFullQueueDisk(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
 	insists := make(chan struct{}, 1)
-	s, _ := cleanedStore(t, Options{FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
+	s, _ := cleanedStore(t, Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if !strings.Contains(path, "consumequeue") {
 			return nil
 		}
-		if op == vfs.OpRemove {
+		if op == vfstest.OpRemove {
 			full.Store(false)
 		}
-		if op == vfs.OpWrite && full.Load() {
+		if op == vfstest.OpWrite && full.Load() {
 			select {
 			case insists <- struct{}{}:
 			default:

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -22,7 +22,7 @@ func TestClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	ahead := 8 * time.Hour
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	cfg := smallConfig("/store")
 	store := func(ahead time.Duration) *testStore {
 		s, err := Open(cfg, Options{FS: disk, Host: testHost, Log: slog.New(slog.DiscardHandler)})
@@ -57,7 +57,7 @@ func TestClockIsSetBack(t *testing.T) {
 	stored(-time.Hour)
 	must(t, s.Close())
 
-	disk = vfs.NewDisk(2, 0)
+	disk = vfstest.NewDisk(2, 0)
 	s = store(-time.Minute)
 	must(t, s.Follow())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), log))
@@ -78,7 +78,7 @@ func TestClockIsSetBack(t *testing.T) {
 func TestKeysAfterTheClockWasWrong(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	s := clocked(t, vfs.NewDisk(1, 0), true, now)
+	s := clocked(t, vfstest.NewDisk(1, 0), true, now)
 	for i, ahead := range []time.Duration{-10 * time.Minute, -5 * time.Hour, 0} {
 		s.log.clock = func() time.Time { return now.Add(ahead) }
 		s.put(message("T", 0, "x", protocol.PropKeys, fmt.Sprint("k", i)))
@@ -94,8 +94,8 @@ func TestKeysAfterTheClockWasWrong(t *testing.T) {
 func TestUnitsAreVouchedForWhenWritten(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	fsys := vfs.Inject(vfs.NewDisk(1, 0), func(op vfs.Op, path string) error {
-		if full.Load() && op == vfs.OpWrite && strings.Contains(path, "/consumequeue/") {
+	fsys := vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, path string) error {
+		if full.Load() && op == vfstest.OpWrite && strings.Contains(path, "/consumequeue/") {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestCold: what is far from the end of the log counts as being on disk only, unless the page
 // cache had it when it was last asked.
 func TestCold(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.AccessMessageInMemoryHotRatio, cfg.TimerColdDataCheckIntervalMs, cfg.SampleSteps = 0, 0, 1
 	s := quiet(t, disk, cfg)
 	s.put(message("T", 0, strings.Repeat("x", 9000)))

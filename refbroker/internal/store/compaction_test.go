@@ -16,6 +16,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -304,8 +305,8 @@ func TestCompactedAgain(t *testing.T) {
 	t.Parallel()
 	var s *testStore
 	var deleting atomic.Bool
-	s = open(t, compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpRemove && strings.Contains(path, compactionRecords) && deleting.Swap(false) {
+	s = open(t, compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpRemove && strings.Contains(path, compactionRecords) && deleting.Swap(false) {
 			s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
 			s.compacts.takeAll(context.Background())
 		}
@@ -340,8 +341,8 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 // full and no topic gets messages any more.
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
-	s, disk := cleanedStore(t, Options{Compacted: func() []string { return []string{"T"} }, FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpMkdir && strings.Contains(path, compactionFolder) {
+	s, disk := cleanedStore(t, Options{Compacted: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpMkdir && strings.Contains(path, compactionFolder) {
 			return syscall.EIO
 		}
 		return nil

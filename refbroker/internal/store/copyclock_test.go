@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
 // clocked is a store without loops, whose clock stands.
-func clocked(t *testing.T, disk *vfs.Disk, index bool, at time.Time) *testStore {
+func clocked(t *testing.T, disk *vfstest.Disk, index bool, at time.Time) *testStore {
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = index
 	cfg.MappedFileSizeConsumeQueue, cfg.MaxIndexNum = 2000*cqUnitSize, 5000
@@ -29,7 +29,7 @@ func clocked(t *testing.T, disk *vfs.Disk, index bool, at time.Time) *testStore 
 // masterLog has twice n messages, the second half from an hour before the first,
 // and their ends.
 func masterLog(t *testing.T, at time.Time, n int) (log []byte, ends []int64) {
-	m := clocked(t, vfs.NewDisk(1, 0), true, at)
+	m := clocked(t, vfstest.NewDisk(1, 0), true, at)
 	for i := range 2 * n {
 		if i == n {
 			m.log.clock = func() time.Time { return at.Add(-time.Hour) }
@@ -49,7 +49,7 @@ func TestCrashOfACopy(t *testing.T) {
 	log, ends := masterLog(t, now.Add(-48*time.Hour), 200)
 	for seed := uint64(0); seed < 40; seed += stride {
 		r := rand.New(rand.NewPCG(seed, 1))
-		disk, index := vfs.NewDisk(seed, 0), seed%2 == 0
+		disk, index := vfstest.NewDisk(seed, 0), seed%2 == 0
 		s := clocked(t, disk, index, now)
 		s.put(message("T", 0, "lost"))
 		s.dispatch.drain(context.Background())

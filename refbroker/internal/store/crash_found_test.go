@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -21,7 +21,7 @@ import (
 // store was opened and closed, even if it could not be started in between.
 func TestStartThatFailed(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	s := quiet(t, disk, cfg)
 	for range 30 { // the log has several files
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
@@ -37,7 +37,7 @@ func TestStartThatFailed(t *testing.T) {
 // TestTornFirstEntryOfAnIndexFile: it is held against the file before, and made again.
 func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxIndexNum = 50
 	s := quiet(t, disk, cfg)
 	for i := range 60 {
@@ -61,7 +61,7 @@ func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	s := clocked(t, disk, false, now)
 	m := message("T", 0, "x")
 	s.put(m)
@@ -82,7 +82,7 @@ func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 // durable, is written again.
 func TestCheckpointInThePageCache(t *testing.T) {
 	t.Parallel()
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	open := func() *checkpoint {
 		c, err := openCheckpoint(disk, "/checkpoint")
 		must(t, err)
@@ -107,12 +107,12 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 	for _, unasked := range []bool{true, false} { // the system made the file durable, but not its name
 		empty := 0
 		for seed := uint64(0); seed < 120; seed += stride {
-			disk, cfg := vfs.NewDisk(seed, 0), smallConfig("/store")
+			disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
 			cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = seed%2 == 0, 1000
 			second := "/store/consumequeue/T/0/" + fileName(cfg.MappedFileSizeConsumeQueue)
 			failed := false
-			s := quiet(t, vfs.Inject(disk, func(op vfs.Op, path string) error {
-				if op != vfs.OpSync || path != second {
+			s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+				if op != vfstest.OpSync || path != second {
 					return nil
 				}
 				failed = true
@@ -153,10 +153,10 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 func TestQueueFileWithoutADurableName(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(0); seed < 200; seed += stride {
-		disk, cfg := vfs.NewDisk(seed, 0), smallConfig("/store")
+		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
 		fails := false
-		s := quiet(t, vfs.Inject(disk, func(op vfs.Op, path string) error {
-			if op == vfs.OpSyncDir && path == "/store/consumequeue/T/0" && fails {
+		s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+			if op == vfstest.OpSyncDir && path == "/store/consumequeue/T/0" && fails {
 				fails = false
 				return syscall.EIO
 			}
@@ -184,11 +184,11 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 // TestFolderWhoseNameWasNotDurable: the next attempt does not take it for durable.
 func TestFolderWhoseNameWasNotDurable(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = true, 5000
 	fails := false
-	s := quiet(t, vfs.Inject(disk, func(op vfs.Op, path string) error {
-		if op == vfs.OpSyncDir && path == "/store" && fails {
+	s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpSyncDir && path == "/store" && fails {
 			fails = false
 			return syscall.EIO
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -25,7 +26,7 @@ import (
 // a seed always takes the same way.
 type trial struct {
 	r     *rand.Rand
-	disk  *vfs.Disk
+	disk  *vfstest.Disk
 	model *model
 	cfg   Config
 
@@ -66,7 +67,7 @@ func (c trialCounts) String() string {
 
 // fault makes the n-th operation of a kind fail, and all after it with forever.
 type fault struct {
-	op      vfs.Op
+	op      vfstest.Op
 	n       int
 	forever bool
 	err     error
@@ -77,7 +78,7 @@ type fault struct {
 
 func newTrial(seed uint64) *trial {
 	r := rand.New(rand.NewPCG(seed, 1))
-	c := &trial{r: r, model: newModel(), disk: vfs.NewDisk(seed, []float64{0, 0.05, 0.5}[r.IntN(3)])}
+	c := &trial{r: r, model: newModel(), disk: vfstest.NewDisk(seed, []float64{0, 0.05, 0.5}[r.IntN(3)])}
 	c.cfg = crashConfig(r)
 	c.java = seed%8 == 4
 	if seed%2 == 1 {
@@ -165,7 +166,7 @@ func (c *trial) begin() error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, vfs.ErrDown) {
+		if !errors.Is(err, vfstest.ErrDown) {
 			return fmt.Errorf("open: %w", err)
 		}
 		c.counts.recoveryCrashes++
@@ -205,7 +206,7 @@ func crashOptions(fsys vfs.FS) Options {
 
 func (c *trial) open() (err error) {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	fsys := vfs.Inject(c.disk, c.ask)
+	fsys := vfstest.Inject(c.disk, c.ask)
 	if c.s, err = Open(c.cfg, crashOptions(fsys)); err == nil {
 		c.s.log.clock = func() time.Time { return time.Now().Add(c.skew) }
 	}
@@ -214,7 +215,7 @@ func (c *trial) open() (err error) {
 
 // ask ends the wait of whoever tries again on a disk that is down, and fails
 // what is to fail.
-func (c *trial) ask(op vfs.Op, path string) error {
+func (c *trial) ask(op vfstest.Op, path string) error {
 	if c.disk.Down() {
 		c.cancel()
 		return nil
@@ -225,7 +226,7 @@ func (c *trial) ask(op vfs.Op, path string) error {
 	}
 	if f.n--; f.n == 0 || f.n < 0 && f.forever {
 		f.hit = true
-		f.synced = f.synced || op == vfs.OpSync || op == vfs.OpSyncDir
+		f.synced = f.synced || op == vfstest.OpSync || op == vfstest.OpSyncDir
 		c.say("%v of %s fails", op, strings.TrimPrefix(path, "/store"))
 		return f.err
 	}
@@ -286,11 +287,11 @@ func (c *trial) load() {
 
 func (c *trial) newFault() *fault {
 	c.counts.faults++
-	ops := vfs.Ops()
+	ops := vfstest.Ops()
 	f := &fault{op: ops[c.r.IntN(len(ops))], n: 1 + c.r.IntN(30), forever: c.r.IntN(4) == 0, err: syscall.EIO}
-	if f.op == vfs.OpWrite {
+	if f.op == vfstest.OpWrite {
 		f.n = 1 + c.r.IntN(100)
-		f.err = vfs.Torn{N: c.r.IntN(2000), Err: syscall.ENOSPC}
+		f.err = vfstest.Torn{N: c.r.IntN(2000), Err: syscall.ENOSPC}
 	}
 	return f
 }
@@ -484,7 +485,7 @@ func (c *trial) end() error {
 
 // checkFault: after a failed sync the store must not take messages any more.
 func (c *trial) checkFault() error {
-	if c.fault == nil || !c.fault.hit || c.fault.op != vfs.OpSync || c.disk.Down() {
+	if c.fault == nil || !c.fault.hit || c.fault.op != vfstest.OpSync || c.disk.Down() {
 		return nil
 	}
 	last := c.did[len(c.did)-1]

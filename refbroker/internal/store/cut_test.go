@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // logged is a log that a test can read.
@@ -125,8 +125,8 @@ func TestCutThatCannotBeKept(t *testing.T) {
 	d := damagedStore(t, true)
 	d.log(d.last(3)+90, func(b []byte) { b[0] ^= 1 })
 	before := d.logBytes()
-	full := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpWrite && strings.Contains(path, "/"+cutFolder+"/") {
+	full := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpWrite && strings.Contains(path, "/"+cutFolder+"/") {
 			return errors.New("no space")
 		}
 		return nil

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestNextProcessDoubtsAFailedFlush: what the page cache still shows after a
@@ -18,10 +18,10 @@ func TestNextProcessDoubtsAFailedFlush(t *testing.T) {
 	for seed := range uint64(20) {
 		cfg := smallConfig("/store")
 		cfg.FlushDiskType = SyncFlush
-		disk := vfs.NewDisk(seed, 0)
+		disk := vfstest.NewDisk(seed, 0)
 		var failing atomic.Bool
-		s := open(t, cfg, Options{FS: vfs.Inject(disk, func(op vfs.Op, path string) error {
-			if op == vfs.OpSync && strings.HasSuffix(path, "commitlog/"+fileName(0)) && failing.Load() {
+		s := open(t, cfg, Options{FS: vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+			if op == vfstest.OpSync && strings.HasSuffix(path, "commitlog/"+fileName(0)) && failing.Load() {
 				return syscall.EIO
 			}
 			return nil
@@ -59,7 +59,7 @@ func TestNextProcessDoubtsAFailedFlush(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := disk.Stat("/store/abort"); err == nil || errors.Is(err, vfs.ErrDown) {
+		if _, err := disk.Stat("/store/abort"); err == nil || errors.Is(err, vfstest.ErrDown) {
 			t.Errorf("after a stop: %v", err)
 		}
 	}

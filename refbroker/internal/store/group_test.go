@@ -12,13 +12,14 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
 // logWrites counts the writes to the log, and fails those that fail says.
 func logWrites(n *atomic.Int64, fail func() error) vfs.FS {
-	return vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op != vfs.OpWrite || !onLog(path) {
+	return vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op != vfstest.OpWrite || !onLog(path) {
 			return nil
 		}
 		n.Add(1)
@@ -264,8 +265,8 @@ func TestRollFailsAndGoesOn(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if broken.Load() && op == vfs.OpCreate && onLog(path) {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if broken.Load() && op == vfstest.OpCreate && onLog(path) {
 			return errors.Join(errBroken, syscall.EMFILE)
 		}
 		return nil

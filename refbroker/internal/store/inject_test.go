@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store/storetest"
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -52,7 +52,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 		}
 	}()
 	var gone atomic.Bool // the process is over: later operations are the test's
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if i := n.Add(1); !gone.Load() && (i == k || forever && i > k) {
 			what.CompareAndSwap(nil, fmt.Sprint(op, " ", path))
 			return fmt.Errorf("%w at operation %d", errBroken, i)
@@ -133,8 +133,8 @@ func TestFailedFlushIsFinal(t *testing.T) {
 	cfg.FlushDiskType = SyncFlush
 	var broken atomic.Bool
 	var syncs atomic.Int64
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op != vfs.OpSync || filepath.Base(path) != fileName(0) || !onLog(path) || !broken.Load() {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op != vfstest.OpSync || filepath.Base(path) != fileName(0) || !onLog(path) || !broken.Load() {
 			return nil
 		}
 		syncs.Add(1)
@@ -163,8 +163,8 @@ func TestUnflushedIsUnread(t *testing.T) {
 	cfg.FlushDiskType, cfg.SyncFlushTimeout = SyncFlush, 20
 	hold := make(chan struct{})
 	var holding atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpSync && onLog(path) && holding.Load() {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpSync && onLog(path) && holding.Load() {
 			<-hold
 		}
 		return nil
@@ -189,8 +189,8 @@ func TestGroupCommit(t *testing.T) {
 	cfg.FlushDiskType = SyncFlush
 	inSync, hold := make(chan struct{}, 100), make(chan struct{})
 	var holding atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpSync && strings.HasSuffix(path, firstLogFile) && holding.Load() { // the next one is made ahead, and synced too
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpSync && strings.HasSuffix(path, firstLogFile) && holding.Load() { // the next one is made ahead, and synced too
 			inSync <- struct{}{}
 			<-hold
 		}
@@ -225,8 +225,8 @@ func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	var full atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if full.Load() && (op == vfs.OpWrite || op == vfs.OpCreate) {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if full.Load() && (op == vfstest.OpWrite || op == vfstest.OpCreate) {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -253,8 +253,8 @@ func TestDispatchInsists(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if broken.Load() && op == vfs.OpWrite && strings.Contains(path, "consumequeue") {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if broken.Load() && op == vfstest.OpWrite && strings.Contains(path, "consumequeue") {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestProgressEverySecond: what takes longer than a second says how far it is.
@@ -37,8 +37,8 @@ func TestRecoverySaysHowFarItIs(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, true)
 	log, text := logged()
-	slow := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpOpen && strings.Contains(path, "consumequeue/T/1") {
+	slow := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpOpen && strings.Contains(path, "consumequeue/T/1") {
 			time.Sleep(1100 * time.Millisecond)
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -81,7 +82,7 @@ func TestDispatchOfUnreadablePages(t *testing.T) {
 // TestFetch: readers have what is on disk only read into memory before they touch it.
 func TestFetch(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	s := quiet(t, disk, cfg)
 	s.put(message("T", 0, "x"))
 	s.allDurable()

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store/storetest"
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -510,8 +510,8 @@ func TestStopWhileOpening(t *testing.T) {
 		met := sync.OnceFunc(func() { close(stop) })
 		_, err := tryOpen(t, d.cfg, Options{
 			Stop: stop, BatchQueue: func(string) bool { met(); return false },
-			FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-				if op == vfs.OpOpen && strings.Contains(path, "consumequeue/T/") {
+			FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+				if op == vfstest.OpOpen && strings.Contains(path, "consumequeue/T/") {
 					t.Errorf("without %s: goes on with %s", gone, path)
 				}
 				return nil

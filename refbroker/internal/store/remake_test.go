@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -204,8 +205,8 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 func TestRemakeFails(t *testing.T) {
 	t.Parallel()
 	var knows, full atomic.Bool
-	fsys := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if full.Load() && op == vfs.OpWrite && strings.Contains(path, "/batchconsumequeue/") {
+	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if full.Load() && op == vfstest.OpWrite && strings.Contains(path, "/batchconsumequeue/") {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -238,8 +239,8 @@ func TestIndexCannotBeMadeAgain(t *testing.T) {
 	s.put(message("T", 0, "x", protocol.PropKeys, "k"))
 	must(t, s.settled().Close())
 	must(t, vfs.RemoveAll(vfs.OS, cfg.StorePathRootDir+"/index"))
-	broken := vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op == vfs.OpCreate && strings.Contains(path, "/index/") {
+	broken := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op == vfstest.OpCreate && strings.Contains(path, "/index/") {
 			return syscall.EMFILE
 		}
 		return nil

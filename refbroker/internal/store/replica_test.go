@@ -15,6 +15,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -143,9 +144,9 @@ func TestTruncateFails(t *testing.T) {
 	old, now, same, want := fork(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	for k := int64(1); ; k += stride {
-		disk := vfs.NewDisk(uint64(k), 0)
+		disk := vfstest.NewDisk(uint64(k), 0)
 		var left atomic.Int64
-		fsys := vfs.Inject(disk, func(vfs.Op, string) error {
+		fsys := vfstest.Inject(disk, func(vfstest.Op, string) error {
 			if left.Load() > 0 && left.Add(-1) == 0 {
 				return syscall.EMFILE
 			}
@@ -192,8 +193,8 @@ func TestTruncateOnAFullDisk(t *testing.T) {
 	old, now, same, want := fork(t)
 	var full atomic.Bool
 	insists := make(chan struct{}, 1)
-	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if op != vfs.OpWrite || !full.Load() || !strings.Contains(path, "consumequeue") {
+	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if op != vfstest.OpWrite || !full.Load() || !strings.Contains(path, "consumequeue") {
 			return nil
 		}
 		select {
@@ -262,13 +263,13 @@ func TestReplicaCrashes(t *testing.T) {
 }
 
 func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64, want [3][]string) (ended bool) {
-	disk := vfs.NewDisk(uint64(k), 0.05)
+	disk := vfstest.NewDisk(uint64(k), 0.05)
 	disk.DieAfter(k)
 	cfg := smallConfig("/store")
 	r := rand.New(rand.NewPCG(uint64(k), 2))
 	var life atomic.Pointer[testStore]
 	// Whoever tries again on a disk that is down is told that the store stops.
-	fsys := vfs.Inject(disk, func(vfs.Op, string) error {
+	fsys := vfstest.Inject(disk, func(vfstest.Op, string) error {
 		if s := life.Load(); s != nil && disk.Down() {
 			s.stop()
 		}
@@ -278,7 +279,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 		life.Store(s)
 		_ = replicaLife(s.Store, r, old, now, same)
 		ended = !disk.Down()
-		down := vfs.ErrDown
+		down := vfstest.ErrDown
 		s.broken.CompareAndSwap(nil, &down)
 		s.stop()
 		s.running.Wait()
@@ -415,8 +416,8 @@ func TestSlowCheckpoint(t *testing.T) {
 	hold, held := make(chan struct{}), make(chan struct{}, 1)
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
-	s := open(t, cfg, Options{FS: vfs.Inject(unsynced, func(op vfs.Op, path string) error {
-		if slow.Load() && op == vfs.OpSync && filepath.Base(path) == "checkpoint" {
+	s := open(t, cfg, Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+		if slow.Load() && op == vfstest.OpSync && filepath.Base(path) == "checkpoint" {
 			select {
 			case held <- struct{}{}:
 			default:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -31,7 +32,7 @@ func (s *testStore) allDurable() {
 }
 
 // spoil changes the magic code of a record.
-func spoil(t *testing.T, disk *vfs.Disk, size, phys int64) {
+func spoil(t *testing.T, disk *vfstest.Disk, size, phys int64) {
 	f, err := disk.Open("/store/commitlog/" + fileName(phys/size*size))
 	must(t, err)
 	_, err = f.WriteAt([]byte{0}, phys%size+5)
@@ -44,7 +45,7 @@ func spoil(t *testing.T, disk *vfs.Disk, size, phys int64) {
 func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 	t.Parallel()
 	for _, stop := range []bool{true, false} {
-		disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+		disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 		s := quiet(t, disk, cfg)
 		idle := message("T", 0, "b", protocol.PropKeys, "k")
 		s.put(message("T", 0, "a", protocol.PropKeys, "k"), idle)
@@ -68,7 +69,7 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 // TestDamagedRecordBeforeWhatIsReplayed: the messages after it keep their offsets.
 func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	s := quiet(t, disk, cfg)
 	size, n := s.LogFileSize(), int64(0)
 	var last *protocol.Message
@@ -96,14 +97,14 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
 	cfg.MappedFileSizeCommitLog = 64 << 10
-	m := quiet(t, vfs.NewDisk(1, 0), cfg)
+	m := quiet(t, vfstest.NewDisk(1, 0), cfg)
 	m.put(message("T", 0, "first"))
 	end := m.MaxPhysical()
 	m.put(message("T", 0, strings.Repeat("x", 30<<10)))
 	log := m.logBytes()
 	for seed := uint64(0); seed < 300; seed += stride {
 		r := rand.New(rand.NewPCG(seed, 1))
-		disk := vfs.NewDisk(seed, 0)
+		disk := vfstest.NewDisk(seed, 0)
 		s := quiet(t, disk, cfg)
 		must(t, s.Follow())
 		must(t, s.copyLog(r, log[:end+25<<10]))
@@ -134,23 +135,23 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 func TestSyncFailsBesideAnother(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
-		disk, cfg := vfs.NewDisk(seed, 0), smallConfig("/store")
+		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
 		cfg.MessageIndexEnable = false
 		var s *testStore
 		begun, beside, failed := false, false, false
-		fsys := vfs.Inject(disk, func(op vfs.Op, path string) error {
+		fsys := vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			b := strings.Contains(path, "/consumequeue/B/")
 			switch {
-			case begun && op == vfs.OpSync && strings.Contains(path, "/consumequeue/A/"):
+			case begun && op == vfstest.OpSync && strings.Contains(path, "/consumequeue/A/"):
 				begun, beside = false, true
 				ctx, stop := context.WithCancel(context.Background())
 				stop()
 				s.dispatch.round(ctx) // as another goroutine does
 				beside = false
-			case beside && b && op == vfs.OpSync && !failed:
+			case beside && b && op == vfstest.OpSync && !failed:
 				failed = true
 				return syscall.EIO
-			case beside && b && failed && op == vfs.OpWrite:
+			case beside && b && failed && op == vfstest.OpWrite:
 				return syscall.ENOSPC
 			}
 			return nil
@@ -180,11 +181,11 @@ func TestCrashWhereAFileBegins(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = false
-	m := quiet(t, vfs.NewDisk(1, 0), cfg)
+	m := quiet(t, vfstest.NewDisk(1, 0), cfg)
 	for m.MaxPhysical() < 2*m.LogFileSize() {
 		m.put(message("T", 0, "a"))
 	}
-	disk := vfs.NewDisk(1, 0)
+	disk := vfstest.NewDisk(1, 0)
 	s := quiet(t, disk, cfg)
 	must(t, s.Follow())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), m.logBytes()))
@@ -203,7 +204,7 @@ func TestSecondCrash(t *testing.T) {
 	cfg.MappedFileSizeConsumeQueue, cfg.MaxIndexNum = 2000*cqUnitSize, 5000
 	whole := 0
 	for seed := uint64(0); seed < 50; seed += stride {
-		disk := vfs.NewDisk(seed, 0)
+		disk := vfstest.NewDisk(seed, 0)
 		s := quiet(t, disk, cfg)
 		for i := range 1200 {
 			if s.put(message("T", 0, "a", protocol.PropKeys, "k")); i == 600 {
@@ -226,7 +227,7 @@ func TestSecondCrash(t *testing.T) {
 // which the first entry lies. Its key is found all the same.
 func TestHalfAnIndexEntry(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxHashSlotNum = 111
 	s := quiet(t, disk, cfg)
 	s.put(message("T", 0, "no key")) // else the rest of the entry is zero too
@@ -247,7 +248,7 @@ func TestHalfAnIndexEntry(t *testing.T) {
 // TestDamagedHeaderOfAnOlderIndexFile: its keys are found all the same.
 func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfs.NewDisk(1, 0), smallConfig("/store")
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxIndexNum = 50
 	s := quiet(t, disk, cfg)
 	for i := range 120 {

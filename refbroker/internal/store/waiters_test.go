@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestWaiters: telling many that wait is one look at each, and in their order.
@@ -41,7 +41,7 @@ func TestNobodyWaitsForABrokenStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := smallConfig("/store")
 		cfg.FlushDiskType = SyncFlush
-		s := quiet(t, vfs.NewDisk(1, 0), cfg)
+		s := quiet(t, vfstest.NewDisk(1, 0), cfg)
 		told := make(waitFor, 1)
 		s.Await(s.Append(message("T", 0, "x")).End, told)
 		s.fail(errBroken)

@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -295,7 +296,7 @@ func TestTornUnit(t *testing.T) {
 // were saved last. They are not counted again.
 func TestCountsOutlivePower(t *testing.T) {
 	t.Parallel()
-	disk, path := vfs.NewDisk(1, 0), "/config/timermetrics"
+	disk, path := vfstest.NewDisk(1, 0), "/config/timermetrics"
 	err := vfs.MakeDirs(disk, "/config")
 	c, unread := OpenCounts(disk, path, "timingCount")
 	for range 2 {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
 // TestRollOnSlave has a slave take over from a master whose message is further
@@ -27,7 +27,7 @@ func TestRollOnSlave(t *testing.T) {
 			w := newWorld(t, 1)
 			w.putAt(start+out, "m", "")
 			master := w.timer
-			w.disk = vfs.NewDisk(2, 0)
+			w.disk = vfstest.NewDisk(2, 0)
 			w.open()
 			slave := w.timer
 			slave.Rest()

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
-	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -164,7 +164,7 @@ type world struct {
 	t     *testing.T
 	r     *rand.Rand
 	now   int64
-	disk  *vfs.Disk
+	disk  *vfstest.Disk
 	store *logStore
 	timer *Timer // nil while it is down
 	set   Settings
@@ -174,7 +174,7 @@ type world struct {
 const start = int64(1_700_000_000_000)
 
 func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: start, disk: vfs.NewDisk(seed, 0.3), set: DefaultSettings()}
+	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: start, disk: vfstest.NewDisk(seed, 0.3), set: DefaultSettings()}
 	w.store = &logStore{t: t, now: &w.now}
 	w.set.MappedFileSizeTimerLog, w.set.TimerRollWindowSlot = 600, 20
 	w.open()

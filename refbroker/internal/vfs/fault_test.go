@@ -2,11 +2,14 @@ package vfs
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 )
+
+var pageSize = int64(pageBytes)
 
 // TestTouch: a page that is gone is an error that says where, at any place, and
 // what is there can be touched with any length and start.
@@ -31,7 +34,7 @@ func TestTouch(t *testing.T) {
 			t.Errorf("%d…%d: %v", part[0], part[1], err)
 		}
 	}
-	if err := Touch(path, m.Bytes(), 0); err == nil || !strings.HasPrefix(err.Error(), "byte 16384: ") {
+	if err := Touch(path, m.Bytes(), 0); err == nil || !strings.HasPrefix(err.Error(), fmt.Sprintf("byte %d: ", 4*pageSize)) {
 		t.Errorf("the first page that is gone: %v", err)
 	}
 }

@@ -179,32 +179,6 @@ func TestLockExcludes(t *testing.T) {
 	}
 }
 
-func TestWriteFileIsAllOrNothing(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "f")
-	if err := WriteFile(OS, path, []byte("old"), true); err != nil {
-		t.Fatal(err)
-	}
-	boom := errors.New("boom")
-	for _, failing := range []Op{OpWrite, OpTruncate, OpSync, OpRename, OpCreate} {
-		bad := Inject(OS, func(op Op, _ string) error {
-			if op == failing {
-				return boom
-			}
-			return nil
-		})
-		if failing == OpCreate {
-			os.Remove(path + ".tmp")
-		}
-		if err := WriteFile(bad, path, []byte("something new"), true); !errors.Is(err, boom) {
-			t.Errorf("%v fails: err is %v", failing, err)
-		}
-		if got, err := ReadFile(OS, path); err != nil || string(got) != "old" {
-			t.Errorf("%v fails: file has %q, %v", failing, got, err)
-		}
-	}
-}
-
 func TestRemoveAll(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -232,5 +206,14 @@ func TestUsage(t *testing.T) {
 	}
 	if _, err := OS.Usage("/no/such/folder"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing folder: %v", err)
+	}
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	for _, err := range errs {
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -1,9 +1,13 @@
-package vfs
+package vfstest
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 func TestInjectAsksForEverything(t *testing.T) {
@@ -11,7 +15,7 @@ func TestInjectAsksForEverything(t *testing.T) {
 	boom := errors.New("boom")
 	for _, failing := range Ops() {
 		d := NewDisk(1, 0)
-		must(t, WriteFile(d, "/f", []byte("data"), true), d.MkdirAll("/d"))
+		must(t, vfs.WriteFile(d, "/f", []byte("data"), true), d.MkdirAll("/d"))
 		on := true
 		bad := Inject(d, func(op Op, _ string) error {
 			if on && op == failing {
@@ -31,7 +35,7 @@ func TestInjectAsksForEverything(t *testing.T) {
 }
 
 // touchAll does each operation once.
-func touchAll(fsys FS, f File) map[Op]error {
+func touchAll(fsys vfs.FS, f vfs.File) map[Op]error {
 	got := map[Op]error{}
 	_, got[OpCreate] = fsys.Create("/new")
 	if f != nil {
@@ -66,6 +70,32 @@ func TestTornWrite(t *testing.T) {
 		}
 		if got := summary(d); got != "f="+"abcdef"[:n] {
 			t.Errorf("torn after %d leaves %s", n, got)
+		}
+	}
+}
+
+func TestWriteFileIsAllOrNothing(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "f")
+	if err := vfs.WriteFile(vfs.OS, path, []byte("old"), true); err != nil {
+		t.Fatal(err)
+	}
+	boom := errors.New("boom")
+	for _, failing := range []Op{OpWrite, OpTruncate, OpSync, OpRename, OpCreate} {
+		bad := Inject(vfs.OS, func(op Op, _ string) error {
+			if op == failing {
+				return boom
+			}
+			return nil
+		})
+		if failing == OpCreate {
+			os.Remove(path + ".tmp")
+		}
+		if err := vfs.WriteFile(bad, path, []byte("something new"), true); !errors.Is(err, boom) {
+			t.Errorf("%v fails: err is %v", failing, err)
+		}
+		if got, err := vfs.ReadFile(vfs.OS, path); err != nil || string(got) != "old" {
+			t.Errorf("%v fails: file has %q, %v", failing, got, err)
 		}
 	}
 }

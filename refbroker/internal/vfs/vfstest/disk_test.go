@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"bytes"
@@ -14,15 +14,17 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // script does the same random things to two file systems and returns what each
 // answered.
 type script struct {
-	fsys  FS
+	fsys  vfs.FS
 	root  string
 	said  []string
-	files map[string]File
+	files map[string]vfs.File
 }
 
 func (s *script) say(format string, args ...any) {
@@ -74,7 +76,7 @@ func (s *script) step(r *rand.Rand) {
 	}
 }
 
-func (s *script) keep(name string, f File, err error) {
+func (s *script) keep(name string, f vfs.File, err error) {
 	if err == nil {
 		if old := s.files[name]; old != nil {
 			old.Close()
@@ -121,7 +123,7 @@ func (s *script) content(dir string) {
 		if path := filepath.Join(dir, e.Name()); e.IsDir() {
 			s.content(path)
 		} else {
-			b, err := ReadFile(s.fsys, path)
+			b, err := vfs.ReadFile(s.fsys, path)
 			s.say("%x %s", b, reason(err))
 		}
 	}
@@ -136,8 +138,8 @@ func TestDiskIsAFileSystem(t *testing.T) {
 			t.Fatal(err)
 		}
 		scripts := []*script{
-			{fsys: OS, root: t.TempDir(), files: map[string]File{}},
-			{fsys: disk, root: "/root", files: map[string]File{}},
+			{fsys: vfs.OS, root: t.TempDir(), files: map[string]vfs.File{}},
+			{fsys: disk, root: "/root", files: map[string]vfs.File{}},
 		}
 		for _, s := range scripts {
 			r := rand.New(rand.NewPCG(seed, 0))
@@ -153,7 +155,7 @@ func TestDiskIsAFileSystem(t *testing.T) {
 	}
 }
 
-func mustWrite(t *testing.T, f File, b []byte, off int64) {
+func mustWrite(t *testing.T, f vfs.File, b []byte, off int64) {
 	t.Helper()
 	if _, err := f.WriteAt(b, off); err != nil {
 		t.Fatal(err)
@@ -389,7 +391,7 @@ func TestDieAfter(t *testing.T) {
 	for n := int64(0); ; n++ {
 		d := NewDisk(uint64(n), 0)
 		d.DieAfter(n)
-		err := WriteFile(d, "/f", []byte("data"), true)
+		err := vfs.WriteFile(d, "/f", []byte("data"), true)
 		if err == nil {
 			if n != 5 {
 				t.Errorf("%d operations, want create, truncate, write, sync, rename", n)
@@ -400,7 +402,7 @@ func TestDieAfter(t *testing.T) {
 			t.Errorf("operation %d: %v, then %v", n, err, again)
 		}
 		d.Kill()
-		must(t, WriteFile(d, "/f", []byte("data"), true))
+		must(t, vfs.WriteFile(d, "/f", []byte("data"), true))
 	}
 }
 
@@ -410,7 +412,7 @@ func TestFilesOfAnEarlierLife(t *testing.T) {
 	f := create(t, d, "/f")
 	must(t, f.Lock())
 	mustWrite(t, f, []byte("x"), 0)
-	if err := create(t, d, "/f").Lock(); !errors.Is(err, ErrLocked) {
+	if err := create(t, d, "/f").Lock(); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("second lock: %v", err)
 	}
 	d.Kill()
@@ -447,7 +449,7 @@ func TestSameSeedSameDisk(t *testing.T) {
 	images := [2]map[string][]byte{}
 	for i := range images {
 		d := NewDisk(7, 0.3)
-		s := &script{fsys: d, files: map[string]File{}}
+		s := &script{fsys: d, files: map[string]vfs.File{}}
 		r := rand.New(rand.NewPCG(7, 7))
 		for range 200 {
 			s.step(r)
@@ -458,4 +460,14 @@ func TestSameSeedSameDisk(t *testing.T) {
 	if d := cmp.Diff(images[0], images[1]); d != "" || len(images[0]) == 0 {
 		t.Errorf("images differ or are empty: %s", d)
 	}
+}
+
+func create(t *testing.T, fsys vfs.FS, path string) vfs.File {
+	t.Helper()
+	f, err := fsys.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	return f
 }

@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"io/fs"
@@ -7,10 +7,12 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // Create opens a file, a new one if it is missing.
-func (d *Disk) Create(path string) (File, error) {
+func (d *Disk) Create(path string) (vfs.File, error) {
 	if f, err := d.Open(path); err == nil {
 		return f, nil
 	}
@@ -34,7 +36,7 @@ func (d *Disk) Create(path string) (File, error) {
 }
 
 // Open opens an existing file.
-func (d *Disk) Open(path string) (File, error) {
+func (d *Disk) Open(path string) (vfs.File, error) {
 	n, err := d.look("open", path)
 	if err != nil {
 		return nil, err
@@ -190,13 +192,13 @@ func (d *Disk) SyncDir(path string) error {
 }
 
 // Usage reports the space of the disk.
-func (d *Disk) Usage(path string) (Usage, error) {
+func (d *Disk) Usage(path string) (vfs.Usage, error) {
 	if _, err := d.look("statfs", path); err != nil {
-		return Usage{}, err
+		return vfs.Usage{}, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return Usage{Total: d.limit, Used: d.used, Available: max(d.limit-d.used, 0)}, nil
+	return vfs.Usage{Total: d.limit, Used: d.used, Available: max(d.limit-d.used, 0)}, nil
 }
 
 func (n *node) info(name string) fs.FileInfo {

@@ -1,8 +1,10 @@
-package vfs
+package vfstest
 
 import (
 	"errors"
 	"io/fs"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // Op is a kind of operation that Inject can make fail.
@@ -58,12 +60,12 @@ func (t Torn) Unwrap() error { return t.Err }
 // path. A write that fails has written the first half of its bytes before, as on
 // a disk that becomes full, or as many as a Torn error says. On a Disk a Sync
 // that fails gives dirty pages up.
-func Inject(fsys FS, fail func(op Op, path string) error) FS {
+func Inject(fsys vfs.FS, fail func(op Op, path string) error) vfs.FS {
 	return &faultyFS{fsys, fail}
 }
 
 type faultyFS struct {
-	FS
+	vfs.FS
 	fail func(Op, string) error
 }
 
@@ -74,7 +76,7 @@ func (f *faultyFS) ask(op Op, path string) error {
 	return nil
 }
 
-func (f *faultyFS) Create(path string) (File, error) {
+func (f *faultyFS) Create(path string) (vfs.File, error) {
 	op := OpOpen
 	if _, err := f.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		op = OpCreate
@@ -85,15 +87,15 @@ func (f *faultyFS) Create(path string) (File, error) {
 	return f.wrap(path)(f.FS.Create(path))
 }
 
-func (f *faultyFS) Open(path string) (File, error) {
+func (f *faultyFS) Open(path string) (vfs.File, error) {
 	if err := f.ask(OpOpen, path); err != nil {
 		return nil, err
 	}
 	return f.wrap(path)(f.FS.Open(path))
 }
 
-func (f *faultyFS) wrap(path string) func(File, error) (File, error) {
-	return func(file File, err error) (File, error) {
+func (f *faultyFS) wrap(path string) func(vfs.File, error) (vfs.File, error) {
+	return func(file vfs.File, err error) (vfs.File, error) {
 		if err != nil {
 			return nil, err
 		}
@@ -144,7 +146,7 @@ func (f *faultyFS) SyncDir(path string) error {
 }
 
 type faultyFile struct {
-	File
+	vfs.File
 	fs   *faultyFS
 	path string
 }
@@ -201,7 +203,7 @@ func (f *faultyFile) Sync() error {
 	return f.File.Sync()
 }
 
-func (f *faultyFile) Map(n int64) (Mapping, error) {
+func (f *faultyFile) Map(n int64) (vfs.Mapping, error) {
 	if err := f.fs.ask(OpMap, f.path); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // fileNode is the content of a file: as it is seen, and as it is on the medium.
@@ -400,7 +402,7 @@ func (f *diskFile) Size() (size int64, err error) {
 func (f *diskFile) Lock() error {
 	return f.look("lock", func() error {
 		if by := f.node.lockedBy; by != nil && by != f {
-			return fmt.Errorf("%s: %w", f.path, ErrLocked)
+			return fmt.Errorf("%s: %w", f.path, vfs.ErrLocked)
 		}
 		f.node.lockedBy = f
 		return nil
@@ -421,7 +423,7 @@ func (f *diskFile) Close() error {
 }
 
 // Map returns a view of the cache itself, so that writes show in it at once.
-func (f *diskFile) Map(n int64) (m Mapping, err error) {
+func (f *diskFile) Map(n int64) (m vfs.Mapping, err error) {
 	err = f.look("mmap", func() error {
 		if n <= 0 || n > int64(len(f.node.data)) {
 			return syscall.EINVAL
