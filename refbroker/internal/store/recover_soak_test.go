@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -92,9 +90,9 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 func forget(t *testing.T, cfg Config) {
 	t.Helper()
 	for _, name := range (&testStore{t: t, Store: &Store{cfg: cfg}}).names("commitlog") {
-		f, err := os.Open(filepath.Join(cfg.StorePathRootDir, "commitlog", name))
+		f, err := vfs.OS.Open(filepath.Join(cfg.StorePathRootDir, "commitlog", name))
 		if err == nil {
-			err = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+			err = f.DropCache()
 			f.Close()
 		}
 		if err != nil {

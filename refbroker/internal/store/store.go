@@ -67,8 +67,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
@@ -150,15 +148,6 @@ func Open(cfg Config, opt Options) (*Store, error) {
 		return nil, errors.Join(err, s.release())
 	}
 	return s, nil
-}
-
-// memorySize is the memory of the machine, in bytes.
-func memorySize() int64 {
-	var info unix.Sysinfo_t
-	if err := unix.Sysinfo(&info); err != nil {
-		return 1 << 30
-	}
-	return int64(info.Totalram) * int64(info.Unit)
 }
 
 func (s *Store) path(name string) string { return filepath.Join(s.cfg.StorePathRootDir, name) }

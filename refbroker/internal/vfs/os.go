@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -52,7 +51,7 @@ func (osFS) Usage(path string) (Usage, error) {
 	if err := unix.Statfs(path, &st); err != nil {
 		return Usage{}, &fs.PathError{Op: "statfs", Path: path, Err: err}
 	}
-	size := st.Bsize
+	size := int64(st.Bsize) //nolint:unconvert // uint32 on macOS
 	return Usage{
 		Total:     int64(st.Blocks) * size,
 		Used:      int64(st.Blocks-st.Bfree) * size,
@@ -81,24 +80,6 @@ func (f *osFile) fail(op string, err error) error {
 	return &fs.PathError{Op: op, Path: f.Name(), Err: err}
 }
 
-func (f *osFile) Sync() error {
-	for {
-		err := unix.Fdatasync(int(f.Fd()))
-		if err != unix.EINTR {
-			return f.fail("fdatasync", err)
-		}
-	}
-}
-
-func (f *osFile) PunchHole(off, n int64) error {
-	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
-	err := unix.Fallocate(int(f.Fd()), mode, off, n)
-	if err == unix.EOPNOTSUPP {
-		return f.writeZeros(off, n)
-	}
-	return f.fail("fallocate", err)
-}
-
 // writeZeros writes only where there is something else: the files of a store are mostly holes, and
 // would take their full length on the disk.
 func (f *osFile) writeZeros(off, n int64) error {
@@ -115,15 +96,11 @@ func (f *osFile) writeZeros(off, n int64) error {
 	return nil
 }
 
-func (f *osFile) DropCache() error {
-	return f.fail("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-}
-
 // Lock uses an open file description lock: it excludes Java's record lock on
 // the same byte as well as a second Lock in this process, which a plain POSIX
 // lock would let through. Old systems, such as Linux 3.10, may have only the latter.
 func (f *osFile) Lock() error {
-	err := f.setLock(unix.F_OFD_SETLK, unix.F_WRLCK)
+	err := f.setLock(setOFDLock, unix.F_WRLCK)
 	if errors.Is(err, unix.EINVAL) {
 		err = f.setLock(unix.F_SETLK, unix.F_WRLCK)
 	}
@@ -142,7 +119,7 @@ func (f *osFile) setLock(cmd int, kind int16) error {
 // is being started has copies of all files until it runs its program.
 func (f *osFile) Close() error {
 	if f.locked {
-		_ = f.setLock(unix.F_OFD_SETLK, unix.F_UNLCK) // old systems do it when the file is closed
+		_ = f.setLock(setOFDLock, unix.F_UNLCK) // old systems do it when the file is closed
 	}
 	return f.File.Close()
 }
@@ -163,16 +140,8 @@ type osMapping []byte
 func (m osMapping) Bytes() []byte { return m }
 func (m osMapping) Unmap() error  { return unix.Munmap(m) }
 
-func (m osMapping) Load(off, n int64) {
-	_ = unix.Madvise(m[off-off%int64(pageBytes):off+n], unix.MADV_POPULATE_READ) // Linux 5.14
-}
-
-func (m osMapping) Resident(off int64) (bool, error) {
-	var page [1]byte // the lowest bit is the answer, the others are reserved
-	start := &m[off-off%int64(pageBytes)]
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(start)), 1, uintptr(unsafe.Pointer(&page[0])))
-	if errno != 0 {
-		return false, fmt.Errorf("mincore: %w", errno)
-	}
-	return page[0]&1 != 0, nil
+// NextData is lseek with SEEK_DATA; ENXIO says that there is none. It does not
+// matter that the file has one position for all: nothing else uses it.
+func (f *osFile) NextData(off int64) (int64, error) {
+	return unix.Seek(int(f.Fd()), off, unix.SEEK_DATA)
 }

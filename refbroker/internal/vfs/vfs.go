@@ -46,6 +46,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"syscall"
 )
 
 // ErrLocked is returned by File.Lock when another process, or another open
@@ -218,3 +219,31 @@ func RemoveAll(fsys FS, path string) error {
 	}
 	return nil
 }
+
+// NextData returns where the next data of f begins, at off or after it; size if only
+// a hole follows. A file that cannot tell counts as data everywhere.
+func NextData(f File, off, size int64) int64 {
+	if s, ok := f.(interface {
+		NextData(off int64) (int64, error)
+	}); ok {
+		switch at, err := s.NextData(off); {
+		case errors.Is(err, syscall.ENXIO):
+			return size
+		case err == nil:
+			return min(at, size)
+		}
+	}
+	return off
+}
+
+// ErrRepairable marks a problem in a store directory that the operator can fix, such as a damaged
+// config file or a file of the wrong size. Errors that match it name the file and the remedy.
+var ErrRepairable = errors.New("store directory")
+
+// Repairable returns err with the same text, marked so that it also matches ErrRepairable.
+func Repairable(err error) error { return repairableError{err} }
+
+type repairableError struct{ error }
+
+func (e repairableError) Is(target error) bool { return target == ErrRepairable }
+func (e repairableError) Unwrap() error        { return e.error }

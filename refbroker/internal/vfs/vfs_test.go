@@ -40,7 +40,8 @@ func TestMappingSeesWrites(t *testing.T) {
 		if got := m.Bytes()[off : off+5]; string(got) != "hello" {
 			t.Errorf("mapping has %q at %d", got, off)
 		}
-		if in, err := m.Resident(off); !in || err != nil {
+		m.Load(off, 5)
+		if in, err := m.Resident(off); !errors.Is(err, errors.ErrUnsupported) && (!in || err != nil) {
 			t.Errorf("what was just read at %d is said not to be in memory: %v, %v", off, in, err)
 		}
 	}
@@ -66,30 +67,6 @@ func TestDropCache(t *testing.T) {
 	}
 	if b, err := ReadFile(OS, f.(*osFile).Name()); err != nil || string(b) != "data" {
 		t.Errorf("file has %q, %v", b, err)
-	}
-}
-
-// TestLoad brings a part of a file back that is on the disk only.
-func TestLoad(t *testing.T) {
-	t.Parallel()
-	const far = 900_000 // the system reads ahead
-	f := create(t, OS, filepath.Join(t.TempDir(), "f"))
-	if _, err := f.WriteAt(make([]byte, 1<<20), 0); err != nil {
-		t.Fatal(err)
-	}
-	m, err := f.Map(1 << 20)
-	if err = errors.Join(err, f.Sync(), f.DropCache()); err != nil {
-		t.Fatal(err)
-	}
-	defer m.Unmap()
-	if unix.Madvise(m.Bytes()[:1], unix.MADV_POPULATE_READ) != nil {
-		return // before Linux 5.14
-	}
-	m.Load(far, 5000)
-	for _, off := range []int64{far, far + 4999} {
-		if in, err := m.Resident(off); !in || err != nil {
-			t.Errorf("byte %d is not in memory: %v", off, err)
-		}
 	}
 }
 
@@ -124,14 +101,6 @@ func TestHolesStay(t *testing.T) {
 	}
 	if used := info.Sys().(*syscall.Stat_t).Blocks * 512; info.Size() != size || used > size/2 {
 		t.Errorf("a file of %d bytes, all zero, takes %d", info.Size(), used)
-	}
-}
-
-// TestFolderThatCannotBeSynced: that is no failure of the disk.
-func TestFolderThatCannotBeSynced(t *testing.T) {
-	t.Parallel()
-	if err := OS.SyncDir("/proc"); err != nil { // Linux answers EINVAL there, as for folders of some networks
-		t.Error(err)
 	}
 }
 
@@ -215,5 +184,28 @@ func must(t *testing.T, errs ...error) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestNextData(t *testing.T) {
+	t.Parallel()
+	f := create(t, OS, filepath.Join(t.TempDir(), "f"))
+	const size = 8 << 20
+	if err := f.Truncate(size); err != nil {
+		t.Fatal(err)
+	}
+	if got := NextData(f, 0, size); got != size && got != 0 {
+		t.Errorf("empty file has data at %d", got)
+	}
+	if _, err := f.WriteAt([]byte("x"), 5<<20); err != nil {
+		t.Fatal(err)
+	}
+	for _, off := range []int64{0, 1 << 20, 5 << 20} {
+		if got := NextData(f, off, size); got > 5<<20 || got < off {
+			t.Errorf("data after %d is at %d, written was %d", off, got, 5<<20)
+		}
+	}
+	if got := NextData(struct{ File }{f}, 77, size); got != 77 {
+		t.Errorf("a file that cannot tell has data at %d", got)
 	}
 }
