@@ -48,7 +48,7 @@ running one it shows a moment.`,
 }
 
 // open opens the store in the folder that args name, or that the configuration file names.
-func (f *storeFlags) open(args []string) (*inspect.Folder, error) {
+func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 	cfg := inspect.DefaultSettings()
 	if f.configFile != "" {
 		cfg.StorePathRootDir, cfg.EnableLmq = filepath.Join(conf.Home(), "store"), false // as for a broker
@@ -164,13 +164,13 @@ func printReport(w io.Writer, r *inspect.Report) error {
 // dumpKinds are what dump prints.
 var dumpKinds = []struct {
 	use, short, example string
-	run                 func(d *inspect.Dump, f *inspect.Folder, out, errs io.Writer) error
+	run                 func(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) error
 }{
 	{"records", "Print records of the commit log, --from a byte of it", "--from 1024 --limit 20 --body", dumpRecords},
 	{"queue", "Print units of a consume queue, --from an offset of it", "--topic Orders --queue 0", dumpQueue},
-	{"index", "Print entries of the index, --from an entry's number", "--key 'Orders#42'", func(d *inspect.Dump, f *inspect.Folder, out, _ io.Writer) error { return d.Index(f, out) }},
-	{"checkpoint", "Print the checkpoint", "", func(d *inspect.Dump, f *inspect.Folder, out, _ io.Writer) error { return d.Checkpoint(f, out) }},
-	{"timer", "Print units of the timer log, --from a byte of it", "", func(d *inspect.Dump, f *inspect.Folder, out, _ io.Writer) error { return d.Timer(f, out) }},
+	{"index", "Print entries of the index, --from an entry's number", "--key 'Orders#42'", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Index(f, out) }},
+	{"checkpoint", "Print the checkpoint", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Checkpoint(f, out) }},
+	{"timer", "Print units of the timer log, --from a byte of it", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Timer(f, out) }},
 }
 
 func dumpCommand(f *storeFlags) *cobra.Command {
@@ -213,7 +213,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 	return dump
 }
 
-func dumpRecords(d *inspect.Dump, f *inspect.Folder, out, errs io.Writer) error {
+func dumpRecords(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) error {
 	end, why, err := d.Records(f, out)
 	if err == nil && why != nil {
 		_, err = fmt.Fprintf(errs, "the log ends at byte %d: %v\n", end, why)
@@ -221,7 +221,7 @@ func dumpRecords(d *inspect.Dump, f *inspect.Folder, out, errs io.Writer) error 
 	return err
 }
 
-func dumpQueue(d *inspect.Dump, f *inspect.Folder, out, _ io.Writer) error {
+func dumpQueue(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error {
 	if d.Topic == "" || d.Queue < 0 {
 		return usagef("which queue is not said: give --topic and --queue")
 	}

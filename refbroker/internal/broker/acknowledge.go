@@ -13,7 +13,7 @@ import (
 // Finish writes the message to the log, with those of all requests that were read together.
 // Then the answer waits for the disk and for the other replicas, if the settings ask for that.
 func (c *sendCall) Finish() {
-	c.b.store.Settle(&c.res)
+	c.b.store.FinishAppend(&c.res)
 	c.leave()
 	if code, remark := c.outcome(); code != protocol.RespSuccess {
 		c.refuse(code, remark)
@@ -21,7 +21,7 @@ func (c *sendCall) Finish() {
 	}
 	disk := (*flushing)(c)
 	if c.res.Pending {
-		c.b.store.Await(c.res.End, disk)
+		c.b.store.AwaitFlush(c.res.End, disk)
 	} else {
 		disk.Stored(c.res.Status)
 	}
@@ -49,7 +49,7 @@ func (f *flushing) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	c.res.Status = s
 	if acks := c.b.enough(c.acks); acks != 1 {
-		c.b.ha.Await(c.res.End, acks, (*replicating)(c))
+		c.b.ha.AwaitAcks(c.res.End, acks, (*replicating)(c))
 		return
 	}
 	c.stored()
@@ -119,7 +119,7 @@ func (b *Broker) need() (acks int, enough bool) {
 	if v := b.acting.view.Load(); v != nil {
 		alive = v.alive
 	}
-	return b.ha.Need(alive)
+	return b.ha.RequiredAcks(alive)
 }
 
 // enough returns how many replicas, including the master, have to store a message before it is

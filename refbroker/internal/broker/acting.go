@@ -99,7 +99,7 @@ func (a *acting) act(now *term, wanted bool) *term {
 		a.log.Info("no longer acting as master", "broker", a.Name())
 		now.end()
 		if a.timer != nil && a.isSlave() {
-			a.timer.Rest()
+			a.timer.Pause()
 		}
 		return nil
 	}

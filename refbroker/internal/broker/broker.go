@@ -204,21 +204,21 @@ func (b *Broker) start(ctx context.Context) error {
 	settings := cfg.Storage
 	settings.AccessMessageInMemoryMaxRatio = cfg.inMemory()
 	s, err := store.Open(settings, store.Options{
-		FS:         b.fs,
-		Log:        b.log,
-		Host:       b.storeHost,
-		Slave:      cfg.BrokerRole == RoleSlave,
-		Remake:     cfg.BrokerRole == RoleSlave,
-		Confirmed:  cfg.EnableControllerMode,
-		Settings:   func() *Storage { return &b.config().Storage },
-		CleanAfter: b.cleanAfter,
-		Expired:    b.expired,
-		Arrived:    b.arrived,
-		BitMap:     b.filters.bitMap,
-		BatchQueue: b.upstream.batchQueue,
-		Compacted:  b.topics.compacted,
-		Older:      b.olderMessages,
-		Stop:       ctx.Done(),
+		FS:              b.fs,
+		Log:             b.log,
+		Host:            b.storeHost,
+		Slave:           cfg.BrokerRole == RoleSlave,
+		Rebuild:         cfg.BrokerRole == RoleSlave,
+		RequireConfirm:  cfg.EnableControllerMode,
+		Settings:        func() *Storage { return &b.config().Storage },
+		FirstCleanDelay: b.cleanAfter,
+		OnExpired:       b.expired,
+		OnArrival:       b.arrived,
+		BitMap:          b.filters.bitMap,
+		IsBatchTopic:    b.upstream.batchQueue,
+		CompactedTopics: b.topics.compacted,
+		FetchCompacted:  b.olderMessages,
+		Stop:            ctx.Done(),
 	})
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func (b *Broker) load() error {
 func (b *Broker) arrived(a store.Arrival) {
 	b.schedule.arrived(a)
 	if a.Topic == topicTimer && b.timer != nil {
-		b.timer.Arrived()
+		b.timer.NotifyArrival()
 	}
 	if b.holds != nil { // not while the store recovers
 		b.holds.arrived(a)

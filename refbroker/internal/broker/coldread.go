@@ -89,7 +89,7 @@ func neverSlowed(group string) bool {
 // beginsCold reports whether the first message of a pull is on disk only.
 func (c *coldReads) beginsCold(p *pullCall) bool {
 	phys, _, _, ok := c.store.ConsumeQueueUnit(p.key.topic, p.h.QueueID, p.h.QueueOffset)
-	return ok && c.store.Cold(phys)
+	return ok && c.store.IsCold(phys)
 }
 
 // over reports whether a group may not read more in this period.
@@ -126,7 +126,7 @@ func (f *coldCounter) MatchUnit(tags int64, ext *store.ExtUnit) bool {
 
 // MatchRecord counts the record, and asks the other filter.
 func (f *coldCounter) MatchRecord(record []byte) bool {
-	if f.reads.store.Cold(int64(binary.BigEndian.Uint64(record[protocol.OffPhysicalOffset:]))) {
+	if f.reads.store.IsCold(int64(binary.BigEndian.Uint64(record[protocol.OffPhysicalOffset:]))) {
 		f.reads.count(f.group, int64(len(record)))
 	}
 	return f.other == nil || f.other.MatchRecord(record)

@@ -14,7 +14,7 @@ var errNoMaster = errors.New("the master is not known yet")
 // master's log, which it copies, begins after them.
 func (b *Broker) olderMessages(topic string, queue int32, offset int64) (records []byte, next int64, err error) {
 	if !b.isSlave() {
-		return nil, store.Everything, nil
+		return nil, store.NoLimit, nil
 	}
 	addr := b.upstream.leader.address()
 	if addr == "" {
@@ -44,7 +44,7 @@ func olderIn(resp *protocol.Command, offset int64) (records []byte, next int64, 
 		return nil, 0, err
 	}
 	if h.MaxOffset <= offset {
-		return nil, store.Everything, nil
+		return nil, store.NoLimit, nil
 	}
 	return resp.Body, h.NextBeginOffset, nil
 }

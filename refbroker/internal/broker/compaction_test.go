@@ -54,10 +54,10 @@ func TestOlderIn(t *testing.T) {
 		code             protocol.ResponseCode
 		next, most, want int64
 	}{
-		{protocol.RespPullNotFound, 7, 7, store.Everything},
+		{protocol.RespPullNotFound, 7, 7, store.NoLimit},
 		{protocol.RespPullNotFound, 7, 9, 7}, // it cannot read its disk
 		{protocol.RespPullOffsetMoved, 8, 9, 8},
-		{protocol.RespPullOffsetMoved, 0, 0, store.Everything},
+		{protocol.RespPullOffsetMoved, 0, 0, store.NoLimit},
 	} {
 		resp := &protocol.Command{Status: row.code, Fields: fields("suggestWhichBrokerId", "0", "minOffset", "0",
 			"nextBeginOffset", number(row.next), "maxOffset", number(row.most))}

@@ -253,7 +253,7 @@ func (rp *reports) consumeQueue(r *remoting.Request) {
 
 func describeUnit(u *store.Unit) protocol.ConsumeQueueData {
 	d := protocol.ConsumeQueueData{PhysicOffset: u.Phys, PhysicSize: u.Size, TagsCode: u.Tags}
-	if u.NoExt() {
+	if u.ExtLost() {
 		d.Msg = fmt.Sprint("Cq extend not exist!addr: ", u.Tags)
 	}
 	if u.Ext == nil {

@@ -189,7 +189,7 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	until := l.r.lease.sends(time.Duration(cfg.ControllerHeartbeatTimeout) * time.Millisecond)
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerAddr: b.addr, BrokerName: cfg.BrokerName, BrokerID: id,
-		Epoch: b.lastEpoch(), MaxOffset: b.store.MaxPhysical(), ConfirmOffset: b.ha.Confirm(),
+		Epoch: b.lastEpoch(), MaxOffset: b.store.MaxPhysical(), ConfirmOffset: b.ha.ConfirmOffset(),
 		TimeoutMillis: cfg.ControllerHeartbeatTimeout, ElectionPriority: cfg.BrokerElectionPriority,
 	})})
 	if err == nil {

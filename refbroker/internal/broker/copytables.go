@@ -54,7 +54,7 @@ func (u *upstream) copiedProgress() []copied {
 		{"delay offsets", protocol.CodeGetAllDelayOffset, takeJSON(u.schedule.takeOver)},
 	}
 	if u.timer != nil {
-		all = append(all, copied{"timer metrics", protocol.CodeGetTimerMetrics, u.timer.Metrics().Take},
+		all = append(all, copied{"timer metrics", protocol.CodeGetTimerMetrics, u.timer.Metrics().Replace},
 			copied{"timer checkpoint", protocol.CodeGetTimerCheckPoint, u.takeTimer})
 	}
 	return all
@@ -178,7 +178,7 @@ func (u *upstream) takeTimer(body []byte) error {
 	if err != nil {
 		return err
 	}
-	return u.timer.Follow(c)
+	return u.timer.SyncCheckpoint(c)
 }
 
 // takeTopics replaces the topics by the master's. It deletes the queues of topics in known that the
@@ -192,7 +192,7 @@ func (u *upstream) takeTopics(f *protocol.TopicConfigTable, known map[string]boo
 		}
 	}
 	for _, name := range turned {
-		if err := u.store.RemakeQueues(name); err != nil {
+		if err := u.store.RebuildQueues(name); err != nil {
 			u.log.Error("queues of the wrong kind cannot be made anew", "topic", name, "err", err)
 		}
 	}
@@ -339,7 +339,7 @@ func (u *upstream) takeTimerBack(body []byte) error {
 	if err != nil || c.LastReadTimeMs <= u.timer.Progress().LastReadTimeMs {
 		return err
 	}
-	return u.timer.Follow(c)
+	return u.timer.SyncCheckpoint(c)
 }
 
 func (o *offsets) dataVersion() protocol.DataVersion {

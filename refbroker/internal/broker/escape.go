@@ -23,25 +23,27 @@ type outlet struct {
 
 // Lookup also finds a message that is in its queue already, but is not confirmed any more, because a
 // replica has joined that lacks it. Schedule and timer would give it up.
-func (o outlet) Lookup(phys int64, f func(record []byte) error) error { return o.LookupOwn(phys, f) }
+func (o outlet) Lookup(phys int64, f func(record []byte) error) error {
+	return o.LookupUnconfirmed(phys, f)
+}
 
 // Append stores a message here or elsewhere.
 func (o outlet) Append(m *protocol.Message) store.PutResult {
-	res := o.Stage(m)
-	o.Settle(&res)
+	res := o.BeginAppend(m)
+	o.FinishAppend(&res)
 	return res
 }
 
-// Settle ends an append that Stage began.
-func (o outlet) Settle(res *store.PutResult) {
-	o.Store.Settle(res)
+// FinishAppend ends an append that Stage began.
+func (o outlet) FinishAppend(res *store.PutResult) {
+	o.Store.FinishAppend(res)
 	_, ok := storedCode(res.Status)
 	res.Pending = res.Pending || ok && res.End > 0 && o.b.replicas != nil
 }
 
-// Stage is the first half of Append. A message for another broker is already stored there
+// BeginAppend is the first half of Append. A message for another broker is already stored there
 // when Stage returns.
-func (o outlet) Stage(m *protocol.Message) store.PutResult {
+func (o outlet) BeginAppend(m *protocol.Message) store.PutResult {
 	if o.b.promoting.Load() || !o.b.isSlave() { // in this order: promoting is cleared after the role is set
 		if _, enough := o.b.need(); !enough {
 			return store.PutResult{Status: store.InSyncReplicasNotEnough}
@@ -50,7 +52,7 @@ func (o outlet) Stage(m *protocol.Message) store.PutResult {
 		if o.b.sentOn(m) {
 			return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
 		}
-		return o.Store.Stage(m)
+		return o.Store.BeginAppend(m)
 	}
 	if !o.b.escapes() {
 		return store.PutResult{Status: store.ServiceNotAvailable}
@@ -62,15 +64,15 @@ func (o outlet) Stage(m *protocol.Message) store.PutResult {
 	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
 }
 
-// Await calls w when a message is on disk and, if masters are elected, also on the required
+// AwaitFlush calls w when a message is on disk and, if masters are elected, also on the required
 // replicas. Otherwise the next master might deliver the message again, or lack it and take
 // it for delivered. Without elections neither can happen: a slave copies no offsets that
 // are ahead of its log, and a master's log is never cut off.
-func (o outlet) Await(end int64, w store.Waiter) {
+func (o outlet) AwaitFlush(end int64, w store.Waiter) {
 	if o.b.replicas != nil {
 		w = &onDisk{o.b, end, w}
 	}
-	o.Store.Await(end, w)
+	o.Store.AwaitFlush(end, w)
 }
 
 // onDisk waits for the replicas after the message is on disk.
@@ -82,7 +84,7 @@ type onDisk struct {
 
 func (d *onDisk) Stored(store.Status) {
 	acks, _ := d.b.need()
-	d.b.ha.Await(d.end, d.b.enough(acks), d.w)
+	d.b.ha.AwaitAcks(d.end, d.b.enough(acks), d.w)
 }
 
 // escapes reports whether this broker may store messages on others while it acts as master.

@@ -31,7 +31,7 @@ func (b *Broker) flowControl(r *remoting.Request) string {
 	switch {
 	case b.isSlave(), b.store.FreeBuffers() == 0:
 		return remarkReject
-	case b.store.Busy():
+	case b.store.IsPageCacheBusy():
 		if cfg.BrokerFastFailureEnable && waited >= sweepInterval {
 			return fmt.Sprintf(remarkBusy, waited.Milliseconds(), r.Conn.Owed())
 		}

@@ -61,7 +61,7 @@ func TestBusyDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the disk is busy", p.b.store.Busy)
+	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	if resp := p.trySend(sendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
@@ -97,7 +97,7 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 	if err := p.c.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the disk is busy", p.b.store.Busy)
+	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	cmd := &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0")}
@@ -141,7 +141,7 @@ func TestFlowControl(t *testing.T) {
 					if err := p.c.Oneway(p.b.Addr(), cmd); err != nil {
 						t.Fatal(err)
 					}
-					return p.b.store.Busy()
+					return p.b.store.IsPageCacheBusy()
 				})
 			}
 			var got string

@@ -52,7 +52,7 @@ func (ad *administration) storeGroups(r *remoting.Request, all ...protocol.Subsc
 // may use names that clients may not. Attributes are changes ("+key", "-key"), and RocketMQ
 // 5.3 has no keys for groups.
 func checkGroup(c *protocol.SubscriptionGroupConfig) string {
-	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.FolderName(name) {
+	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.IsValidDirName(name) {
 		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"
 	}
 	if c.RetryQueueNums > mostQueues {

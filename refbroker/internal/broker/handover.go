@@ -36,7 +36,7 @@ func (r *replicas) handOver() {
 		b.leaving.Store(true)
 		b.endDuties()
 		if err = b.awaitReplicas(ctx); err == nil {
-			err = r.appoint(ctx, b.ha.Complete())
+			err = r.appoint(ctx, b.ha.CaughtUpReplicas())
 		}
 	}
 	if err != nil {
@@ -67,11 +67,11 @@ const resignEvery = time.Second
 // controllers still get this broker's heartbeats, and would leave the group with it.
 func (r *replicas) resign() {
 	b := r.b
-	broken := b.store.Broken()
+	broken := b.store.FatalError()
 	if broken == nil || b.isSlave() || b.closing() {
 		return
 	}
-	complete := b.ha.Complete()
+	complete := b.ha.CaughtUpReplicas()
 	if len(complete) == 0 {
 		return
 	}
@@ -90,7 +90,7 @@ func (b *Broker) endDuties() {
 	b.changing.Lock()
 	defer b.changing.Unlock()
 	if b.timer != nil {
-		b.timer.Rest()
+		b.timer.Pause()
 	}
 	b.term.Load().end()
 	if err := b.transactions.writeOps(0); err != nil {

@@ -23,6 +23,6 @@ func (c *sendCall) putInner(queue int32) (protocol.ResponseCode, string) {
 	c.text = protocol.AppendProperty(c.text, protocol.PropInnerNum, strconv.Itoa(count))
 	m.Properties = alias(c.text)
 	c.out.BatchUniqID = c.props.uniqKey
-	c.res = c.b.store.Stage(m)
+	c.res = c.b.store.BeginAppend(m)
 	return c.outcome()
 }

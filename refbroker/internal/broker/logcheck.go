@@ -96,7 +96,7 @@ func (r *replicas) writeFlushMarks() {
 		case <-r.setChanged:
 		}
 		_, epoch := r.b.ha.SyncStateSet()
-		if epoch == written || r.unverified.Load() || r.b.store.Broken() != nil {
+		if epoch == written || r.unverified.Load() || r.b.store.FatalError() != nil {
 			continue
 		}
 		mark := flushMark{epoch, r.b.store.MaxPhysical()}

@@ -44,10 +44,10 @@ func TestMetricsCount(t *testing.T) {
 	p.end(p.half("orders", "half"), protocol.SysFlagCommit)
 	p.half("orders", "open")
 	p.send("later", 0, "body", props(protocol.PropTimerDelaySec, "3600"))
-	eventually(t, "the timer to know its message", func() bool { return p.b.timer.Metrics().Of("later") == 1 })
+	eventually(t, "the timer to know its message", func() bool { return p.b.timer.Metrics().Get("later") == 1 })
 	p.send("soon", 0, "body", props(protocol.PropTimerDelayMs, "300"))
 	p.until("soon", 1)
-	eventually(t, "the timer to forget the other one", func() bool { return p.b.timer.Metrics().Of("soon") == 0 })
+	eventually(t, "the timer to forget the other one", func() bool { return p.b.timer.Metrics().Get("soon") == 0 })
 	failed := p.pullAll("orders", 0, 6)[0] // they are in the queues
 	p.pullAll("orders", 1, 1)
 	p.sendBack(&failed, "G", -1)

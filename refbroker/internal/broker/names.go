@@ -47,7 +47,7 @@ func badTopicName(topic string) string {
 // same name exists, so it must be possible as the name of a folder. It must not contain
 // blanks, which separate the parts of message handles.
 func nodeName(name string) bool {
-	return store.FolderName(name) && len(name) <= protocol.MaxTopicName && !strings.Contains(name, " ")
+	return store.IsValidDirName(name) && len(name) <= protocol.MaxTopicName && !strings.Contains(name, " ")
 }
 
 // sendForbidden reports whether clients may not send to a topic.

@@ -64,7 +64,7 @@ func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark strin
 	switch {
 	case code != protocol.RespSuccess:
 		for i := range c.stored {
-			c.p.store.Settle(&c.stored[i])
+			c.p.store.FinishAppend(&c.stored[i])
 		}
 		c.r.Error(code, remark)
 	case c.apart:
@@ -84,7 +84,7 @@ func (c *ackCall) put(queue int32, due int64, tag string, what any) {
 		if c.apart {
 			res = c.p.outlet().Append(&c.note.m)
 		} else {
-			res = c.p.store.Stage(&c.note.m)
+			res = c.p.store.BeginAppend(&c.note.m)
 		}
 	}
 	c.p.metrics.revived(tag, c.ack.Group, c.ack.Topic, res.Status)
@@ -100,14 +100,14 @@ func (c *ackCall) Finish() {
 	var last store.PutResult
 	for i := range c.stored {
 		res := &c.stored[i]
-		c.p.store.Settle(res)
+		c.p.store.FinishAppend(res)
 		if _, ok := storedCode(res.Status); !ok && c.status == store.PutOK {
 			c.status = res.Status
 		}
 		last = *res
 	}
 	if c.status == store.PutOK && (last.Pending || c.p.b.replicas != nil && last.End > 0) {
-		c.p.outlet().Await(last.End, c)
+		c.p.outlet().AwaitFlush(last.End, c)
 		return
 	}
 	c.Stored(c.status)

@@ -426,7 +426,7 @@ func (r *replicas) take(m *protocol.MasterInfo, set *protocol.SyncStateSet) erro
 	default:
 		err = r.b.follow(m.MasterEpoch, r.id.Load(), m.MasterAddress)
 	}
-	if errors.Is(err, ha.ErrEpoch) {
+	if errors.Is(err, ha.ErrStaleEpoch) {
 		return r.forgotten(err)
 	}
 	if err != nil {
@@ -453,7 +453,7 @@ func (r *replicas) changeSet(want []int64) error {
 		// does not know it yet: an earlier request has succeeded, and its answer was lost.
 		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
 			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
-			err = fmt.Errorf("%w: %w", ha.ErrRefused, err)
+			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
 		}
 		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
 	}

@@ -179,7 +179,7 @@ func TestLostAnswer(t *testing.T) {
 	b, _ := underJava(t)
 	b.ha.SetSyncStateSet([]int64{2}, 1)
 	for _, want := range [][]int64{{2}, {1, 2}} {
-		if err := b.replicas.changeSet(want); err == nil || errors.Is(err, ha.ErrRefused) != (len(want) == 1) {
+		if err := b.replicas.changeSet(want); err == nil || errors.Is(err, ha.ErrRejected) != (len(want) == 1) {
 			t.Errorf("%v: %v", want, err)
 		}
 	}

@@ -105,7 +105,7 @@ func (c *backCall) run() (res *store.PutResult, code protocol.ResponseCode, rema
 		c.limit = g.RetryMaxTimes
 	}
 	name := retryTopic(g.GroupName)
-	if !store.FolderName(name) { // otherwise the message would be lost when its delay is over
+	if !store.IsValidDirName(name) { // otherwise the message would be lost when its delay is over
 		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] can be part of no topic", g.GroupName)
 	}
 	t, _ := b.topics.retry(g, c.keepOrder(name), unitFlag(false, c.unit))

@@ -105,11 +105,11 @@ func (b *Broker) checkPlace(cfg *Config) error {
 func (b *Broker) openReplication(cfg *Config) (err error) {
 	opt := ha.Options{
 		Log: b.log, FS: b.fs, AutoSwitch: cfg.EnableControllerMode,
-		Settings:  func() *Replication { return &b.config().Replication },
-		Truncated: b.truncated,
+		Settings:    func() *Replication { return &b.config().Replication },
+		OnTruncated: b.truncated,
 	}
 	if b.replicas != nil {
-		opt.ID, opt.ChangeSet = b.replicas.id.Load, b.replicas.changeSet
+		opt.ID, opt.AlterSyncStateSet = b.replicas.id.Load, b.replicas.changeSet
 	}
 	b.ha, err = ha.New(cfg.Replication, b.store, opt)
 	if err != nil {
@@ -133,7 +133,7 @@ func (b *Broker) truncated(end int64) {
 	if b.timer == nil {
 		return
 	}
-	if err := b.timer.Truncated(); err != nil {
+	if err := b.timer.HandleTruncation(); err != nil {
 		b.log.Error("the timer's files could not be cut off to match the log", "err", err)
 	}
 }
@@ -153,7 +153,7 @@ func (b *Broker) lead(epoch int32, before func()) error {
 		b.acting.restore()
 	}
 	before()
-	if err := b.ha.Lead(epoch); err != nil {
+	if err := b.ha.BecomeMaster(epoch); err != nil {
 		return fmt.Errorf("become master in epoch %d: %w", epoch, err)
 	}
 	b.upstream.makeUpTopics()
@@ -195,7 +195,7 @@ func (b *Broker) beginLead(epoch int32) error {
 // beginDuties starts the background work that only one broker of a group does.
 func (b *Broker) beginDuties(t *term) error {
 	if b.timer != nil {
-		if err := b.timer.Lead(); err != nil {
+		if err := b.timer.BecomeMaster(); err != nil {
 			return err
 		}
 	}
@@ -224,10 +224,10 @@ func (b *Broker) follow(epoch int32, id int64, master string) error {
 	b.term.Store(t) // from here on the broker accepts no messages
 	old.end()
 	if b.timer != nil && old.leads {
-		b.timer.Rest()
+		b.timer.Pause()
 	}
 	b.upstream.leader.forget(master)
-	if err := b.ha.Follow(epoch, ""); err != nil { // without an address, because findLeader first checks the master
+	if err := b.ha.BecomeSlave(epoch, ""); err != nil { // without an address, because findLeader first checks the master
 		return fmt.Errorf("become slave in epoch %d: %w", epoch, err)
 	}
 	t.wg.Go(func() { b.upstream.run(t.stop) })
@@ -274,7 +274,7 @@ func (b *Broker) closeStore() error {
 		err = errors.Join(b.offsets.save(), b.schedule.save(), b.filters.save(), b.popping.orders.save())
 	}
 	if b.replicas != nil && b.replicas.unverified.Load() {
-		b.store.StayInDoubt()
+		b.store.KeepAbortFile()
 	}
 	return errors.Join(err, b.store.Close())
 }

@@ -129,7 +129,7 @@ func (rp *reports) storeInfo(st *store.Stats) map[string]string {
 		"remainTransientStoreBufferNumbs": number(rp.store.FreeBuffers()),
 		"remainHowManyDataToFlush":        byteText(st.CommitLogMax - st.Flushed),
 	}
-	if staged, pooled := rp.store.Staged(); pooled {
+	if staged, pooled := rp.store.UncommittedBytes(); pooled {
 		info["remainHowManyDataToCommit"] = byteText(staged)
 	}
 	maps.Copy(info, rp.diskInfo())
@@ -139,7 +139,7 @@ func (rp *reports) storeInfo(st *store.Stats) map[string]string {
 // diskInfo describes the partitions of the store. As in Java, the free space includes the
 // part that only root may use.
 func (rp *reports) diskInfo() map[string]string {
-	use := rp.store.DiskUse()
+	use := rp.store.DiskUsage()
 	info := map[string]string{
 		"commitLogDiskRatio":    javaDouble(use.CommitLog),
 		"consumeQueueDiskRatio": javaDouble(use.ConsumeQueue),

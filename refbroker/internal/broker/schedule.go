@@ -54,7 +54,7 @@ type delayStore interface {
 	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
 	Lookup(phys int64, f func(record []byte) error) error
 	Append(m *protocol.Message) store.PutResult
-	Await(end int64, w store.Waiter)
+	AwaitFlush(end int64, w store.Waiter)
 	Flush() error
 }
 
@@ -185,7 +185,7 @@ const stopGrace = 200 * time.Millisecond
 func (s *schedule) kept(end int64, stop <-chan struct{}) bool {
 	for {
 		done := make(stored, 1)
-		s.store.Await(end, done)
+		s.store.AwaitFlush(end, done)
 		status := store.FlushSlaveTimeout
 		select {
 		case status = <-done:

@@ -86,7 +86,7 @@ func (f *fakeStore) Append(m *protocol.Message) store.PutResult {
 	return store.PutResult{End: int64(len(f.appended)), Count: 1, Pending: f.flush > 0}
 }
 
-func (f *fakeStore) Await(end int64, w store.Waiter) {
+func (f *fakeStore) AwaitFlush(end int64, w store.Waiter) {
 	before := f.s.levels[0].next.Load()
 	time.AfterFunc(f.flush, func() {
 		f.early = f.early || f.s.levels[0].next.Load() != before
@@ -259,8 +259,8 @@ func TestDelayOffsetsBehindLog(t *testing.T) {
 func TestDelayedBeforeReplicas(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.b.store.Confirm(0)
-	defer p.b.store.Confirm(store.Everything)
+	p.b.store.SetConfirmOffset(0)
+	defer p.b.store.SetConfirmOffset(store.NoLimit)
 	res := p.b.store.Append(&protocol.Message{Topic: protocol.TopicSchedule, Body: []byte("x"), BornHost: p.b.storeHost})
 	if err := p.b.schedule.store.Lookup(res.PhysicalOffset, func([]byte) error { return nil }); err != nil {
 		t.Error(err)

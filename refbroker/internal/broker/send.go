@@ -156,7 +156,7 @@ func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
 // badTopic is badTopicName, but accepts existing retry topics: those of POP have a "+"
 // in their name.
 func (c *sendCall) badTopic() string {
-	if c.topic != nil && isRetryTopic(c.h.Topic) && store.FolderName(c.h.Topic) {
+	if c.topic != nil && isRetryTopic(c.h.Topic) && store.IsValidDirName(c.h.Topic) {
 		return ""
 	}
 	return badTopicName(c.h.Topic)
@@ -231,7 +231,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	}
 	m.Properties = alias(c.text)
 	c.out.TransactionID = c.props.uniqKey
-	c.res = c.b.store.Stage(m)
+	c.res = c.b.store.BeginAppend(m)
 	return c.outcome()
 }
 
@@ -366,7 +366,7 @@ func illegalMessage(cfg *Config) string {
 }
 
 func (c *core) diskUse() string {
-	u := c.store.DiskUse()
+	u := c.store.DiskUsage()
 	return fmt.Sprintf("CL: %5.2f CQ: %5.2f INDEX: %5.2f", u.CommitLog, u.ConsumeQueue, u.Index)
 }
 

@@ -42,7 +42,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if err != nil {
 		return protocol.RespSystemError, err.Error() // an exception in Java
 	}
-	c.res = c.b.store.StageBatch(c.batch)
+	c.res = c.b.store.BeginAppendBatch(c.batch)
 	return c.outcome()
 }
 

@@ -51,7 +51,7 @@ func TestSlave(t *testing.T) {
 		size, _ := protocol.RecordSize(records)
 		return err == nil && next == 3 && len(records) > size && size > 0
 	})
-	if records, next, err := slave.b.olderMessages("T", 1, 3); len(records) > 0 || next != store.Everything || err != nil {
+	if records, next, err := slave.b.olderMessages("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
 		t.Errorf("after the last message: %d bytes, go on at %d, %v", len(records), next, err)
 	}
 	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
@@ -232,7 +232,7 @@ func TestLeavingMaster(t *testing.T) {
 	p.b.leaving.Store(true)
 	defer p.b.leaving.Store(false)
 	kept := make(stored, 1)
-	p.b.ha.Await(end, p.b.enough(0), kept)
+	p.b.ha.AwaitAcks(end, p.b.enough(0), kept)
 	if got := <-kept; got != store.FlushSlaveTimeout {
 		t.Errorf("the successor lacks the message, and it is answered with %s", got)
 	}

@@ -16,12 +16,12 @@ func (b *Broker) openTimer() (err error) {
 	}
 	b.timer, err = timer.Open(timer.Options{
 		FS: b.fs, Log: b.log, Root: b.config().StorePathRootDir, Store: outlet{b.store, b},
-		Settings: func() *timer.Settings { return &b.config().Settings },
-		Stored:   b.countDue,
-		Noted:    b.metrics.timed,
-		Left:     b.metrics.due,
-		Slave:    true, // until the first term begins
-		Kept:     func() int64 { return int64(b.config().FileReservedTime) * 3600_000 },
+		Settings:    func() *timer.Settings { return &b.config().Settings },
+		OnDelivered: b.countDue,
+		OnEnqueued:  b.metrics.timed,
+		OnDequeued:  b.metrics.due,
+		Slave:       true, // until the first term begins
+		Retention:   func() int64 { return int64(b.config().FileReservedTime) * 3600_000 },
 	})
 	return err
 }
@@ -75,7 +75,7 @@ func (c *core) divertTimer(call *timerCall, m *protocol.Message, properties []by
 	if c.timer == nil || !c.config().TimerWheelEnable {
 		return properties, 0, store.WheelTimerNotEnable
 	}
-	if c.timer.Broken() != nil {
+	if c.timer.FatalError() != nil {
 		return properties, 0, store.ServiceNotAvailable
 	}
 	now := c.now().UnixMilli()
@@ -86,7 +86,7 @@ func (c *core) divertTimer(call *timerCall, m *protocol.Message, properties []by
 	case at <= now:
 		return properties, 0, store.PutOK
 	}
-	if out = c.timer.SlotBefore(at); c.timer.Refuses(out) {
+	if out = c.timer.SlotBefore(at); c.timer.IsCongested(out) {
 		return properties, 0, store.WheelTimerFlowControl
 	}
 	var digits [20]byte
@@ -126,6 +126,6 @@ func (b *Broker) timerMetrics(r *remoting.Request) {
 // expired is called when files of the commit log were removed.
 func (b *Broker) expired(minPhysical int64) {
 	if b.timer != nil {
-		b.timer.Expired(minPhysical)
+		b.timer.DeleteExpired(minPhysical)
 	}
 }

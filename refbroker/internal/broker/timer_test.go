@@ -63,7 +63,7 @@ func TestTimer(t *testing.T) {
 	if took := time.Since(sent); took < time.Second {
 		t.Errorf("the last came after %v already", took)
 	}
-	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Of("T") == 0 })
+	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestTimerRefusals checks the answers to messages that the timer does not take.
@@ -139,7 +139,7 @@ func TestRecall(t *testing.T) {
 	if string(ms[0].Body) != "stays" || string(ms[1].Body) != "after" || p.b.store.MaxOffset("T", 0) != 2 {
 		t.Errorf("delivered %q and %q", ms[0].Body, ms[1].Body)
 	}
-	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Of("T") == 0 })
+	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
 // TestRecallRefusals checks the answers to requests that recall nothing.

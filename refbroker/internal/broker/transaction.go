@@ -203,7 +203,7 @@ func (c *endCall) once(half *protocol.Message) (res *store.PutResult, code proto
 // replicas do not have it yet. errNoHalf means that there is none. After another error there
 // may be one.
 func (t *transactions) lookHalf(phys int64, m *protocol.Message) error {
-	err := t.b.store.LookupOwn(phys, func(record []byte) error {
+	err := t.b.store.LookupUnconfirmed(phys, func(record []byte) error {
 		if _, err := protocol.DecodeMessage(slices.Clone(record), m); err != nil {
 			return fmt.Errorf("%w: %w", errNoHalf, err)
 		}
@@ -313,7 +313,7 @@ func (b *Broker) await(res *store.PutResult) store.Status {
 func (b *Broker) whenKept(res *store.PutResult, w store.Waiter) {
 	d := &onDisk{b, res.End, w}
 	if res.Pending {
-		b.store.Await(res.End, d)
+		b.store.AwaitFlush(res.End, d)
 		return
 	}
 	d.Stored(store.PutOK)

@@ -52,7 +52,7 @@ func TestTransaction(t *testing.T) {
 	if first.TransactionID != "uniq" || first.QueueID != 0 || second.QueueOffset != 1 {
 		t.Errorf("answers %+v, %+v", first, second)
 	}
-	if n := p.b.transactions.metrics.Of("T"); n != 2 {
+	if n := p.b.transactions.metrics.Get("T"); n != 2 {
 		t.Errorf("%d transactions are open, want 2", n)
 	}
 	for _, step := range []struct {
@@ -90,7 +90,7 @@ func TestTransaction(t *testing.T) {
 	if ends != "0,1," {
 		t.Errorf("records of ends: %q", ends)
 	}
-	if n, m := p.b.store.MaxOffset("T", 0), p.b.transactions.metrics.Of("T"); n != 1 || m != 0 {
+	if n, m := p.b.store.MaxOffset("T", 0), p.b.transactions.metrics.Get("T"); n != 1 || m != 0 {
 		t.Errorf("%d messages in the topic, %d transactions are open", n, m)
 	}
 	if got := p.runtimeInfo()["msgPutTotalTodayNow"]; got != "1" {
@@ -105,11 +105,11 @@ func TestTransaction(t *testing.T) {
 func TestEndBeforeReplicas(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.b.store.Confirm(0)
+	p.b.store.SetConfirmOffset(0)
 	if resp := p.end(p.half("T", "quick"), protocol.SysFlagCommit); resp.Status != 0 {
 		t.Errorf("end: %d %s", resp.Status, resp.Remark)
 	}
-	p.b.store.Confirm(store.Everything)
+	p.b.store.SetConfirmOffset(store.NoLimit)
 	p.until("T", 1)
 }
 
@@ -325,7 +325,7 @@ func TestTransactionCheck(t *testing.T) {
 		p.half("T", body)
 	}
 	p.check()
-	eventually(t, "the end of two transactions", func() bool { return p.b.transactions.metrics.Of("T") == 1 })
+	eventually(t, "the end of two transactions", func() bool { return p.b.transactions.metrics.Get("T") == 1 })
 	given := p.givenUp(1)[0]
 	times, _ := protocol.Property(given.Properties, protocol.PropTransactionChecks)
 	if string(given.Body) != "never knows" || times != "4" {
@@ -347,7 +347,7 @@ func TestTransactionCheck(t *testing.T) {
 	if n := p.b.store.MaxOffset("T", 0); n != 1 {
 		t.Errorf("%d messages were committed", n)
 	}
-	if n := p.b.transactions.metrics.Of("T"); n != 0 {
+	if n := p.b.transactions.metrics.Get("T"); n != 0 {
 		t.Errorf("%d transactions are open", n)
 	}
 	p.resumed(&given, asked)
@@ -378,7 +378,7 @@ func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
 		p.t.Errorf("given up again after %s checks", times)
 	}
 	p.settled()
-	if n := p.b.transactions.metrics.Of("T"); n != 0 {
+	if n := p.b.transactions.metrics.Get("T"); n != 0 {
 		p.t.Errorf("%d transactions are open after another check", n)
 	}
 	if resp := resume(&p.until("T", 1)[0]); resp.Status != protocol.RespSystemError {

@@ -78,7 +78,7 @@ func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map
 		return nil, err
 	}
 	to := l.files.below()
-	w := writer{Folders: &to}
+	w := writer{Dirs: &to}
 	var last Record
 	err := l.each(ctx, old, 0, func(r *Record) error {
 		last = *r

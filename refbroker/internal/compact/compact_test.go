@@ -39,8 +39,8 @@ func TestSizes(t *testing.T) {
 }
 
 // small has files that some ten messages fill.
-func small(fsys vfs.FS) Folders {
-	f := Folders{FS: fsys, Records: "/log/T/0", Units: "/units/T/0"}
+func small(fsys vfs.FS) Dirs {
+	f := Dirs{FS: fsys, Records: "/log/T/0", Units: "/units/T/0"}
 	f.RecordsSize, f.UnitsSize = Sizes(0, 12*unitSize)
 	return f
 }
@@ -220,7 +220,7 @@ func TestCompactAfterCut(t *testing.T) {
 	if done < 62 || done >= 93 { // where "rare" is deleted, and set again
 		t.Fatalf("compacted up to %d", done)
 	}
-	if err := errors.Join(err, l.Cut(0), fill(l, 90)); err != nil {
+	if err := errors.Join(err, l.Truncate(0), fill(l, 90)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := l.Compact(context.Background(), done); err != nil {
@@ -312,7 +312,7 @@ func TestCut(t *testing.T) {
 	for _, at := range []int{0, 1, 11, 12, 29, 30, 31} {
 		disk := vfstest.NewDisk(1, 0)
 		l := open(t, disk)
-		if err := errors.Join(fill(l, 30), l.Cut(int64(at))); err != nil {
+		if err := errors.Join(fill(l, 30), l.Truncate(int64(at))); err != nil {
 			t.Fatal(err)
 		}
 		for _, l := range []*Log{l, open(t, disk)} {

@@ -29,7 +29,7 @@ const (
 //     comes back that was deleted, from a compaction that was killed before.
 //   - An old file was open for a reader, and was not deleted.
 //   - Messages began a new file meanwhile. Old units may stay then.
-func (f *Folders) remake(log *slog.Logger) error {
+func (f *Dirs) remake(log *slog.Logger) error {
 	places, damaged, err := f.places(f.Records)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (f *Folders) remake(log *slog.Logger) error {
 }
 
 // leftByJava reports whether there is something that a Java broker has only while it replaces files.
-func (f *Folders) leftByJava() (bool, error) {
+func (f *Dirs) leftByJava() (bool, error) {
 	var waiting [2]int // new files
 	for i, dir := range []string{f.Records, f.Units} {
 		old, err := f.javaOld(dir)
@@ -78,7 +78,7 @@ func (f *Folders) leftByJava() (bool, error) {
 }
 
 // javaOld returns the old files in a folder.
-func (f *Folders) javaOld(dir string) (old []string, _ error) {
+func (f *Dirs) javaOld(dir string) (old []string, _ error) {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -101,7 +101,7 @@ type place struct {
 }
 
 // places finds the records in the files of a folder, without units, and counts damaged ones.
-func (f *Folders) places(dir string) (all []place, damaged int, _ error) {
+func (f *Dirs) places(dir string) (all []place, damaged int, _ error) {
 	in := *f
 	in.Records = dir
 	bases, err := in.list(dir, f.RecordsSize, "compactionMappedFileSize")
@@ -129,9 +129,9 @@ func (f *Folders) places(dir string) (all []place, damaged int, _ error) {
 }
 
 // copyAll writes records into new files, and returns where those end.
-func (f *Folders) copyAll(places []place) (end int64, _ error) {
+func (f *Dirs) copyAll(places []place) (end int64, _ error) {
 	to := f.below()
-	w := writer{Folders: &to}
+	w := writer{Dirs: &to}
 	for _, p := range places {
 		b := make([]byte, p.size)
 		if err := f.read(p.dir, p.base, p.at, b); err != nil {
@@ -149,7 +149,7 @@ func (f *Folders) copyAll(places []place) (end int64, _ error) {
 }
 
 // dropJava removes what Java has beside the files of the queue.
-func (f *Folders) dropJava() error {
+func (f *Dirs) dropJava() error {
 	for _, dir := range []string{f.Records, f.Units} {
 		old, err := f.javaOld(dir)
 		if err != nil {

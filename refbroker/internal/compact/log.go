@@ -48,7 +48,7 @@ var ErrClosed = errors.New("compacted queue is closed")
 // One goroutine adds messages while others read, and one compacts. The locks are taken in
 // the order in which they stand here.
 type Log struct {
-	files Folders
+	files Dirs
 	log   *slog.Logger
 
 	compacting sync.Mutex   // held while the files before the last pair are rewritten
@@ -192,9 +192,9 @@ func (l *Log) load(s *segment, offset int64, most int, bytes int64) ([]Record, i
 	return records, next, err
 }
 
-// Cut takes the messages from a queue offset on out of the log, because the queue has lost
+// Truncate takes the messages from a queue offset on out of the log, because the queue has lost
 // them and will have others there.
-func (l *Log) Cut(offset int64) error {
+func (l *Log) Truncate(offset int64) error {
 	l.interrupt()
 	defer l.compacting.Unlock()
 	l.adding.Lock()
@@ -212,7 +212,7 @@ func (l *Log) Cut(offset int64) error {
 	defer l.mu.Unlock()
 	l.segments, l.next = kept, min(l.next, offset)
 	l.added = l.next
-	l.tail = writer{Folders: &l.files, segments: slices.Clone(kept[max(len(kept)-1, 0):])}
+	l.tail = writer{Dirs: &l.files, segments: slices.Clone(kept[max(len(kept)-1, 0):])}
 	return nil
 }
 

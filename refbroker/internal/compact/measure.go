@@ -12,7 +12,7 @@ import (
 // others after it, it is damaged, and is made again from its record. Units at the end that
 // have no whole record are left out: a Java broker may have died before it wrote them. If the
 // commit log still has those messages, they come again.
-func (f *Folders) measure(base int64) (segment, error) {
+func (f *Dirs) measure(base int64) (segment, error) {
 	s := segment{base: base}
 	for mended := true; mended; {
 		err := f.follow(&s)
@@ -38,7 +38,7 @@ func (f *Folders) measure(base int64) (segment, error) {
 const lookAhead = 1024
 
 // follow takes in the next units of a segment, up to one that does not follow.
-func (f *Folders) follow(s *segment) error {
+func (f *Dirs) follow(s *segment) error {
 	for {
 		units, err := f.units(s.base, s.count, lookAhead)
 		if err != nil || len(units) == 0 {
@@ -55,13 +55,13 @@ func (f *Folders) follow(s *segment) error {
 }
 
 // possible reports whether a unit may come at some place after the last one of a segment.
-func (f *Folders) possible(s *segment, u *unit) bool {
+func (f *Dirs) possible(s *segment, u *unit) bool {
 	return u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize && (s.count == 0 || u.offset > s.last)
 }
 
 // mend makes damaged units again, and reports whether there were any. They may begin with the
 // last one that was taken in.
-func (f *Folders) mend(s *segment) (bool, error) {
+func (f *Dirs) mend(s *segment) (bool, error) {
 	for _, back := range []int64{0, 1} {
 		from := *s
 		if back > s.count {
@@ -93,7 +93,7 @@ func (f *Folders) mend(s *segment) (bool, error) {
 
 // between makes the units of the records between a segment and a later unit, if those fill
 // the place exactly.
-func (f *Folders) between(s segment, next *unit) (to segment, index []byte, _ error) {
+func (f *Dirs) between(s segment, next *unit) (to segment, index []byte, _ error) {
 	to = s
 	for to.base+to.end < next.at {
 		r, ok, err := f.recordAfter(&to)
@@ -115,7 +115,7 @@ func (f *Folders) between(s segment, next *unit) (to segment, index []byte, _ er
 
 // recordAfter reads what comes after the last record of a segment. ok says that it is one. It
 // has no Bytes if its length is impossible, as after the last record of a file.
-func (f *Folders) recordAfter(s *segment) (r Record, ok bool, _ error) {
+func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	var size [4]byte
 	if err := f.read(f.Records, s.base, s.end, size[:]); err != nil {
 		return r, false, err
@@ -133,7 +133,7 @@ func (f *Folders) recordAfter(s *segment) (r Record, ok bool, _ error) {
 }
 
 // whole reports whether the last unit of a segment has its record.
-func (f *Folders) whole(s *segment) (bool, error) {
+func (f *Dirs) whole(s *segment) (bool, error) {
 	units, err := f.units(s.base, s.count-1, 1)
 	if err != nil {
 		return false, err
@@ -148,7 +148,7 @@ func (f *Folders) whole(s *segment) (bool, error) {
 }
 
 // shorten leaves the first count units in a segment.
-func (f *Folders) shorten(s *segment, count int64) error {
+func (f *Dirs) shorten(s *segment, count int64) error {
 	if count == s.count {
 		return nil
 	}

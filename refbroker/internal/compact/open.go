@@ -19,7 +19,7 @@ import (
 var ErrFiles = errors.New("compacted queue")
 
 // odd is an error about a file. The remedy is for all who can do without the old messages.
-func (f *Folders) odd(file, format string, args ...any) error {
+func (f *Dirs) odd(file, format string, args ...any) error {
 	return fmt.Errorf("%w: %s %s; or move the folders %s and %s away, and the queue has only the messages that are still in the commit log",
 		ErrFiles, file, fmt.Sprintf(format, args...), f.Records, f.Units)
 }
@@ -29,7 +29,7 @@ var errMixed = errors.New("records and units do not belong together")
 
 // Open reads what the folders hold, of a Go or a Java broker and after any kind of stop.
 // Folders that do not exist are made with the first message.
-func Open(f Folders, log *slog.Logger) (*Log, error) {
+func Open(f Dirs, log *slog.Logger) (*Log, error) {
 	segments, err := f.segments()
 	if errors.Is(err, errMixed) {
 		log.Warn("files of a compacted queue do not belong together, as after a Java broker that compacted: they are made anew", "folder", f.Records)
@@ -41,7 +41,7 @@ func Open(f Folders, log *slog.Logger) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{files: f, log: log, segments: segments}
-	l.tail.Folders = &l.files
+	l.tail.Dirs = &l.files
 	if n := len(segments); n > 0 {
 		l.tail.segments = slices.Clone(segments[n-1:])
 		l.next = segments[n-1].last + 1
@@ -51,7 +51,7 @@ func Open(f Folders, log *slog.Logger) (*Log, error) {
 }
 
 // segments returns what the pairs hold, or errMixed.
-func (f *Folders) segments() ([]segment, error) {
+func (f *Dirs) segments() ([]segment, error) {
 	if err := f.finishSwitch(); err != nil {
 		return nil, fmt.Errorf("replace compacted files: %w", err)
 	}
@@ -80,7 +80,7 @@ func (f *Folders) segments() ([]segment, error) {
 
 // pairs returns the names that both folders have. A crash while a pair is made leaves one
 // file alone: it has no message that the commit log does not have, and is removed.
-func (f *Folders) pairs() ([]int64, error) {
+func (f *Dirs) pairs() ([]int64, error) {
 	if left, err := f.leftByJava(); left || err != nil {
 		return nil, cmp.Or(err, errMixed)
 	}
@@ -106,7 +106,7 @@ func (f *Folders) pairs() ([]int64, error) {
 }
 
 // list returns the names of the files in a folder. key is the setting behind their size.
-func (f *Folders) list(dir string, size int64, key string) ([]int64, error) {
+func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 	entries, err := f.FS.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -137,7 +137,7 @@ func (f *Folders) list(dir string, size int64, key string) ([]int64, error) {
 }
 
 // remove deletes a pair, or what there is of it.
-func (f *Folders) remove(base int64) error {
+func (f *Dirs) remove(base int64) error {
 	for _, dir := range []string{f.Units, f.Records} {
 		if err := vfs.RemoveAll(f.FS, path(dir, base)); err != nil {
 			return err
@@ -151,7 +151,7 @@ func (f *Folders) remove(base int64) error {
 
 // cut returns the segments without the messages from a queue offset on, and removes those
 // from the files.
-func (f *Folders) cut(segments []segment, offset int64) ([]segment, error) {
+func (f *Dirs) cut(segments []segment, offset int64) ([]segment, error) {
 	n := len(segments)
 	for ; n > 0 && segments[n-1].first >= offset; n-- {
 		if err := f.remove(segments[n-1].base); err != nil {
@@ -175,7 +175,7 @@ func (f *Folders) cut(segments []segment, offset int64) ([]segment, error) {
 
 // blank makes everything after the last message of a segment zero, durably: it must not come
 // back after other messages.
-func (f *Folders) blank(s *segment) error {
+func (f *Dirs) blank(s *segment) error {
 	for _, part := range []struct {
 		dir      string
 		at, size int64

@@ -11,8 +11,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Folders are where the files of one queue lie, and how long each of them is.
-type Folders struct {
+// Dirs are where the files of one queue lie, and how long each of them is.
+type Dirs struct {
 	FS          vfs.FS
 	Records     string // folder of the records
 	Units       string // folder of their units
@@ -135,10 +135,10 @@ func (s *segment) take(u *unit) {
 func path(dir string, base int64) string { return filepath.Join(dir, fmt.Sprintf("%020d", base)) }
 
 // holds reports whether a file can hold a record of a size.
-func (f *Folders) holds(size int) bool { return int64(size)+blankSize <= f.RecordsSize }
+func (f *Dirs) holds(size int) bool { return int64(size)+blankSize <= f.RecordsSize }
 
 // read fills b from a byte of a file on.
-func (f *Folders) read(dir string, base, at int64, b []byte) error {
+func (f *Dirs) read(dir string, base, at int64, b []byte) error {
 	file, err := f.FS.Open(path(dir, base))
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (f *Folders) read(dir string, base, at int64, b []byte) error {
 }
 
 // load returns messages of a segment as Log.Read does, and how many were damaged.
-func (f *Folders) load(s *segment, offset int64, most int, bytes int64) (records []Record, damaged int, next int64, err error) {
+func (f *Dirs) load(s *segment, offset int64, most int, bytes int64) (records []Record, damaged int, next int64, err error) {
 	next = offset
 	n, err := f.find(s, offset)
 	if err != nil {
@@ -182,7 +182,7 @@ func (f *Folders) load(s *segment, offset int64, most int, bytes int64) (records
 }
 
 // find returns the first unit of a segment whose message is at a queue offset or after it.
-func (f *Folders) find(s *segment, offset int64) (int64, error) {
+func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 	if offset <= s.first {
 		return 0, nil
 	}
@@ -207,7 +207,7 @@ func (f *Folders) find(s *segment, offset int64) (int64, error) {
 }
 
 // units returns up to most units from unit n on.
-func (f *Folders) units(base, n, most int64) ([]unit, error) {
+func (f *Dirs) units(base, n, most int64) ([]unit, error) {
 	b := make([]byte, min(most, f.UnitsSize/unitSize-n)*unitSize)
 	if err := f.read(f.Units, base, n*unitSize, b); err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (f *Folders) units(base, n, most int64) ([]unit, error) {
 
 // together returns the units at the beginning whose records lie one after the other in the
 // file: those with so many bytes, but always the first. It returns none if that one is damaged.
-func (f *Folders) together(s *segment, units []unit, bytes int64) []unit {
+func (f *Dirs) together(s *segment, units []unit, bytes int64) []unit {
 	for i := range units {
 		u := &units[i]
 		follows := u.at >= s.base && u.end() <= s.base+f.RecordsSize && u.size > 0 && (i == 0 || u.at == units[i-1].end())

@@ -17,14 +17,14 @@ const (
 )
 
 // below returns the folders for new files.
-func (f *Folders) below() Folders {
+func (f *Dirs) below() Dirs {
 	to := *f
 	to.Records, to.Units = filepath.Join(f.Records, newFolder), filepath.Join(f.Units, newFolder)
 	return to
 }
 
 // dropNew removes new files that were never put to use.
-func (f *Folders) dropNew() error {
+func (f *Dirs) dropNew() error {
 	to := f.below()
 	return errors.Join(vfs.RemoveAll(f.FS, to.Records), vfs.RemoveAll(f.FS, to.Units))
 }
@@ -54,13 +54,13 @@ func (l *Log) replace(kept []segment, boundary int64) error {
 
 // markSwitch writes the file switch. The new files, whose names end before end, are to take the
 // place of those whose names are before boundary.
-func (f *Folders) markSwitch(end, boundary int64) error {
+func (f *Dirs) markSwitch(end, boundary int64) error {
 	return vfs.WriteFile(f.FS, filepath.Join(f.Records, switchFile), fmt.Appendf(nil, "%d %d\n", end, boundary), true)
 }
 
 // finishSwitch does what the file switch says, or the rest of it, and removes the file.
 // Without it, new files are leftovers.
-func (f *Folders) finishSwitch() error {
+func (f *Dirs) finishSwitch() error {
 	marker := filepath.Join(f.Records, switchFile)
 	text, err := vfs.ReadFile(f.FS, marker)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,7 +88,7 @@ func (f *Folders) finishSwitch() error {
 }
 
 // takeNew removes the files from end to boundary, and moves the new ones up.
-func (f *Folders) takeNew(dir string, end, boundary int64) error {
+func (f *Dirs) takeNew(dir string, end, boundary int64) error {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 // writer adds records to the last of its segments, and begins new ones. What it has added
 // is durable after flush. The zero segments make it begin with the first file.
 type writer struct {
-	*Folders
+	*Dirs
 	segments []segment // those it has written to, with what is not written yet
 	waiting  []byte    // records that are not written yet
 	index    []byte    // their units
@@ -100,7 +100,7 @@ func (w *writer) seal() error {
 }
 
 // write puts bytes into a file, durably.
-func (f *Folders) write(dir string, base, at int64, b []byte) error {
+func (f *Dirs) write(dir string, base, at int64, b []byte) error {
 	file, err := f.FS.Open(path(dir, base))
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (f *Folders) write(dir string, base, at int64, b []byte) error {
 
 // create makes a file in its full length, or makes it empty. Its name is durable then, and
 // its length after the first write.
-func (f *Folders) create(dir string, base, size int64) error {
+func (f *Dirs) create(dir string, base, size int64) error {
 	if err := vfs.MakeDirs(f.FS, dir); err != nil {
 		return err
 	}

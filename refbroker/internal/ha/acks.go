@@ -32,7 +32,7 @@ func (a *acks) await(end int64, acks int, w store.Waiter) {
 // moved acknowledges the messages that enough replicas have by now.
 func (a *acks) moved() {
 	acks, covered := 0, int64(0)
-	a.list.Tell(store.PutOK, func(w *store.Waiting) bool {
+	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
 		if w.Acks != acks {
 			acks, covered = w.Acks, a.n.covered(w.Acks)
 		}
@@ -45,6 +45,6 @@ func (a *acks) moved() {
 func (a *acks) set(open bool) {
 	a.open.Store(open)
 	if !open {
-		a.list.Tell(store.FlushSlaveTimeout, store.Everybody)
+		a.list.Complete(store.FlushSlaveTimeout, store.AllWaiters)
 	}
 }

@@ -45,7 +45,7 @@ func (c *controller) asked(master int64, want []int64) error {
 	case silent:
 		return errors.New("no answer")
 	case same, slices.Contains(want, c.refuse):
-		return ErrRefused
+		return ErrRejected
 	}
 	return c.change(master, want)
 }
@@ -131,10 +131,10 @@ func failover(t *testing.T, cfg func(*store.Config)) {
 			t.Errorf("epochs of %d: %v, want %v", r.opt.ID(), got, want)
 		}
 	}
-	if err := a.Lead(1); !errors.Is(err, ErrEpoch) {
+	if err := a.BecomeMaster(1); !errors.Is(err, ErrStaleEpoch) {
 		t.Errorf("lead with an old epoch: %v", err)
 	}
-	if err := a.Follow(1, ""); !errors.Is(err, ErrEpoch) {
+	if err := a.BecomeSlave(1, ""); !errors.Is(err, ErrStaleEpoch) {
 		t.Errorf("follow with an old epoch: %v", err)
 	}
 	c.elect(t, 3, a, b, d)
@@ -167,11 +167,11 @@ func TestNothingLostWithAllAcks(t *testing.T) {
 		w := make(waiter, 1)
 		for range 200 {
 			end := master.put("m", 1)
-			acks, enough := master.Need(0)
+			acks, enough := master.RequiredAcks(0)
 			if !enough || acks != AllAcks {
 				t.Fatalf("need %d acks, enough: %v", acks, enough)
 			}
-			master.Await(end, acks, w)
+			master.AwaitAcks(end, acks, w)
 			if <-w == store.PutOK {
 				acked = end
 			}
@@ -212,9 +212,9 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	}
 	c.waitFor(t, 1, 2, 3)
 	w := make(waiter, 1)
-	confirmed := a.Confirm()
-	a.Await(a.put("m", 1), AllAcks, w)
-	if a.Confirm() != confirmed && slices.Contains(c.set(), 3) { // asked in this order: it may leave at any moment
+	confirmed := a.ConfirmOffset()
+	a.AwaitAcks(a.put("m", 1), AllAcks, w)
+	if a.ConfirmOffset() != confirmed && slices.Contains(c.set(), 3) { // asked in this order: it may leave at any moment
 		t.Error("consumers see what not all replicas have")
 	}
 	if wait := a.nextCheck(time.Now()); wait > 301*time.Millisecond && slices.Contains(c.set(), 3) { // in this order, too
@@ -246,7 +246,7 @@ func TestControllerDoesNotAnswer(t *testing.T) {
 	})
 	b.endFollower()
 	w := make(waiter, 1)
-	a.Await(a.put("m", 1), AllAcks, w)
+	a.AwaitAcks(a.put("m", 1), AllAcks, w)
 	if got := <-w; got != store.PutOK {
 		t.Error(got)
 	}

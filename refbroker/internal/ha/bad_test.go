@@ -152,7 +152,7 @@ func TestBadMaster(t *testing.T) {
 				_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
 				said <- struct{}{}
 			})
-			if err := slave.Follow(1, addr); err != nil {
+			if err := slave.BecomeSlave(1, addr); err != nil {
 				t.Fatal(err)
 			}
 			<-said
@@ -179,7 +179,7 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 		_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
 		attempts <- time.Now()
 	})
-	if err := slave.Follow(0, addr); err != nil {
+	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
 	began := <-attempts
@@ -209,7 +209,7 @@ func TestSilentPeers(t *testing.T) {
 		came <- struct{}{}
 		_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
 	})
-	if err := lonely.Follow(0, addr); err != nil {
+	if err := lonely.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
 	silent := dial(t, master.addr)
@@ -248,7 +248,7 @@ func TestFirstReport(t *testing.T) {
 			}
 			first <- binary.BigEndian.Uint64(b)
 		})
-		if err := slave.Follow(0, addr); err != nil {
+		if err := slave.BecomeSlave(0, addr); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-first; got != want {
@@ -277,7 +277,7 @@ func TestAnswersSignsOfLife(t *testing.T) {
 			_, err = conn.Write(alive)
 		}
 	})
-	if err := slave.Follow(0, addr); err != nil {
+	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the slave has reported again, and again", func() bool { return len(reports) >= 3 })

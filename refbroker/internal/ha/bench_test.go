@@ -80,7 +80,7 @@ func BenchmarkLag(b *testing.B) {
 			wait := master.load(row.senders, stop, &count, func(end int64) {
 				w := waiters.Get().(waiter)
 				began := time.Now()
-				master.Await(end, 2, w)
+				master.AwaitAcks(end, 2, w)
 				if s := <-w; s != store.PutOK {
 					b.Error(s)
 				}

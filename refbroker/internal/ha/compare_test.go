@@ -30,14 +30,14 @@ func TestAnotherLog(t *testing.T) {
 			mine := other.st.MaxPhysical()
 			other.stop()
 			copied := master.st.View(0, 1<<20)
-			if err := errors.Join(same.st.Follow(), same.st.Replicate(0, copied.Bytes)); err != nil {
+			if err := errors.Join(same.st.BecomeSlave(), same.st.Replicate(0, copied.Bytes)); err != nil {
 				t.Fatal(err)
 			}
 			copied.Release()
 			same.stop()
 
 			other = start(t, set{id: 2 * id, dir: other.dir})
-			if err := other.Follow(1, ""); err != nil {
+			if err := other.BecomeSlave(1, ""); err != nil {
 				t.Fatal(err)
 			}
 			refused := func(when string) {
@@ -75,7 +75,7 @@ func TestMasterLostTheEnd(t *testing.T) {
 	slave.endFollower()
 	slave.lead(0)
 	end := slave.put("m", 2)
-	if err := slave.Follow(0, ""); err != nil {
+	if err := slave.BecomeSlave(0, ""); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 { // the master's log becomes longer than the slave's
@@ -132,7 +132,7 @@ func TestSignOfLifeFirst(t *testing.T) {
 		_, _ = conn.Write(append(piece.appendTo(begin.appendTo(nil, false), false), log.Bytes...))
 		_, _ = io.Copy(io.Discard, conn)
 	})
-	if err := slave.Follow(0, addr); err != nil {
+	if err := slave.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
 	}
 	slave.sameAs(master)

@@ -76,7 +76,7 @@ func TestCutAnywhere(t *testing.T) {
 				}
 				return row.head + known + n%130
 			})
-			if err := slave.Follow(1, cut.addr); err != nil {
+			if err := slave.BecomeSlave(1, cut.addr); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, "400 cuts", func() bool { return cut.cuts.Load() >= 400 })
@@ -96,7 +96,7 @@ func TestLeadWithHalfARecord(t *testing.T) {
 		c.elect(t, 1, master)
 		master.put("m", 20)
 		cut := newCutter(t, master.addr, func(int64) int64 { return masterHandshake + epochSize + autoHeader + 1000 + 13*k })
-		if err := slave.Follow(1, cut.addr); err != nil {
+		if err := slave.BecomeSlave(1, cut.addr); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "some of the log", func() bool { return slave.st.MaxPhysical() > 1000 })

@@ -71,24 +71,24 @@ type Options struct {
 	ID func() int64
 	// Settings returns the current settings. With nil they are always those of New.
 	Settings func() *Config
-	// ChangeSet asks the controller to replace the SyncStateSet by want, and passes the
+	// AlterSyncStateSet asks the controller to replace the SyncStateSet by want, and passes the
 	// answer to SetSyncStateSet before it returns. An auto-switch master calls it when a
 	// slave has caught up, has fallen behind or has left. It may block. Until it returns,
 	// messages need the acknowledgement of the members of both sets, and also after an error that
-	// does not wrap ErrRefused: the controller may yet agree. After an error the node calls
+	// does not wrap ErrRejected: the controller may yet agree. After an error the node calls
 	// it again within checkSyncStateSetPeriod, with the set wanted by then.
-	ChangeSet func(want []int64) error
-	// Truncated is called after a slave has cut off the records from end on, because its
+	AlterSyncStateSet func(want []int64) error
+	// OnTruncated is called after a slave has cut off the records from end on, because its
 	// new master does not have them, and before it writes others in their place.
-	Truncated func(end int64)
+	OnTruncated func(end int64)
 }
 
 // Errors of Lead, Follow and others.
 var (
-	// ErrEpoch means that the epoch of a role is older than the last one in the log.
-	ErrEpoch = errors.New("epoch is older than the log's last one")
-	// ErrRefused means that the controller has left the SyncStateSet as it is.
-	ErrRefused = errors.New("the SyncStateSet stays as it is")
+	// ErrStaleEpoch means that the epoch of a role is older than the last one in the log.
+	ErrStaleEpoch = errors.New("epoch is older than the log's last one")
+	// ErrRejected means that the controller has left the SyncStateSet as it is.
+	ErrRejected = errors.New("the SyncStateSet stays as it is")
 	// ErrClosed means that the node was closed.
 	ErrClosed = errors.New("replication was shut down")
 )
@@ -152,7 +152,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 		conns: map[*link]struct{}{}, met: map[int64]bool{}, lostAt: math.MaxInt64,
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
-	n.acks.n, n.acks.list.Late = n, store.FlushSlaveTimeout
+	n.acks.n, n.acks.list.TimeoutStatus = n, store.FlushSlaveTimeout
 	n.links.Store(&[]*link{})
 	n.set.now.Store(&members{})
 	if err := n.open(&cfg); err != nil {
@@ -175,7 +175,7 @@ func (n *Node) open(cfg *Config) (err error) {
 			return err
 		}
 	}
-	return n.st.Follow()
+	return n.st.BecomeSlave()
 }
 
 // grown wakes the senders of all links. The store calls it when the log has grown.
@@ -185,12 +185,12 @@ func (n *Node) grown() {
 	}
 }
 
-// Need returns how many replicas, including the master, have to store the next message;
+// RequiredAcks returns how many replicas, including the master, have to store the next message;
 // pass the number to Await. enough is false if too few replicas are in sync: then the
 // message must be refused with IN_SYNC_REPLICAS_NOT_ENOUGH. Need is for a SYNC_MASTER,
 // and for messages whose property WAIT is not "false". With enableSlaveActingMaster,
 // alive is how many brokers of the group are alive, including the master; else it is 0.
-func (n *Node) Need(alive int) (acks int, enough bool) {
+func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 	cfg := n.cfg()
 	if n.opt.AutoSwitch {
 		if cfg.AllAckInSyncStateSet {
@@ -211,10 +211,10 @@ func (n *Node) Need(alive int) (acks int, enough bool) {
 	return acks, acks <= there
 }
 
-// Await calls w.Stored once, from any goroutine. It calls it with PutOK when acks
+// AwaitAcks calls w.Stored once, from any goroutine. It calls it with PutOK when acks
 // replicas, including the master, have the log up to end; acks may be AllAcks. It calls
 // it with FlushSlaveTimeout after slaveTimeout, or when this node is no longer master.
-func (n *Node) Await(end int64, acks int, w store.Waiter) { n.acks.await(end, acks, w) }
+func (n *Node) AwaitAcks(end int64, acks int, w store.Waiter) { n.acks.await(end, acks, w) }
 
 // SetSyncStateSet sets the SyncStateSet that the controller has sent: the ids of the
 // replicas that may be elected, and the epoch of the set. A set with a lower epoch than
@@ -230,10 +230,10 @@ func (n *Node) SetSyncStateSet(ids []int64, epoch int32) {
 // SyncStateSet returns the current SyncStateSet and its epoch.
 func (n *Node) SyncStateSet() (ids []int64, epoch int32) { return n.set.get() }
 
-// Confirm returns the confirmed offset. Consumers see only the log before it. With
+// ConfirmOffset returns the confirmed offset. Consumers see only the log before it. With
 // auto-switch and allAckInSyncStateSet, that is the part which all members of the
 // SyncStateSet have. BROKER_HEARTBEAT tells it to the controller.
-func (n *Node) Confirm() int64 { return n.st.Confirmed() }
+func (n *Node) ConfirmOffset() int64 { return n.st.ConfirmOffset() }
 
 // confirm updates the confirmed offset of an auto-switch master.
 func (n *Node) confirm() {
@@ -245,14 +245,14 @@ func (n *Node) confirm() {
 	if !n.leads.Load() {
 		return
 	}
-	end := int64(store.Everything)
+	end := int64(store.NoLimit)
 	if n.cfg().AllAckInSyncStateSet {
 		end = n.coveredByAll(*n.links.Load())
 	}
 	if end < 0 { // a member is not connected: the offset stays until it is back or removed
-		end = n.st.Confirmed()
+		end = n.st.ConfirmOffset()
 	}
-	n.st.Confirm(end)
+	n.st.SetConfirmOffset(end)
 }
 
 // Epoch is the term of a master, which wrote the log from Start to End. It is an element

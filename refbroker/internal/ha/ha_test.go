@@ -48,7 +48,7 @@ func TestAwait(t *testing.T) {
 		want store.Status
 	}{{0, store.PutOK}, {1, store.PutOK}, {2, store.FlushSlaveTimeout}} {
 		w := make(waiter, 1)
-		master.Await(end, row.acks, w)
+		master.AwaitAcks(end, row.acks, w)
 		if got := <-w; got != row.want {
 			t.Errorf("without slaves, %d acks: %v, want %v", row.acks, got, row.want)
 		}
@@ -61,18 +61,18 @@ func TestAwaitSlave(t *testing.T) {
 	master.lead(0)
 	w := make(waiter, 300)
 	for range 100 {
-		master.Await(master.put("m", 1), 2, w)
+		master.AwaitAcks(master.put("m", 1), 2, w)
 	}
 	slave.follow(0, master)
 	for range 200 {
-		master.Await(master.put("m", 1), 2, w)
+		master.AwaitAcks(master.put("m", 1), 2, w)
 	}
 	for range 300 {
 		if got := <-w; got != store.PutOK {
 			t.Fatal(got)
 		}
 	}
-	master.Await(master.put("m", 1), 3, w)
+	master.AwaitAcks(master.put("m", 1), 3, w)
 	master.Close()
 	if got := <-w; got != store.FlushSlaveTimeout {
 		t.Fatal(got)
@@ -87,7 +87,7 @@ func TestReplicationAllocatesNothing(t *testing.T) {
 	w := make(waiter, 1)
 	m := message("T", 0, "body")
 	put := func() {
-		master.Await(master.st.Append(m).End, 2, w)
+		master.AwaitAcks(master.st.Append(m).End, 2, w)
 		if got := <-w; got != store.PutOK {
 			t.Fatal(got)
 		}

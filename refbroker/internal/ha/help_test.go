@@ -60,7 +60,7 @@ func start(t testing.TB, s set) *replica {
 	if s.store != nil {
 		s.store(&storeCfg)
 	}
-	st, err := store.Open(storeCfg, store.Options{Log: log, Host: netip.MustParseAddrPort("127.0.0.1:10911"), CleanAfter: time.Millisecond})
+	st, err := store.Open(storeCfg, store.Options{Log: log, Host: netip.MustParseAddrPort("127.0.0.1:10911"), FirstCleanDelay: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func start(t testing.TB, s set) *replica {
 	if s.cfg != nil {
 		s.cfg(&cfg)
 	}
-	n, err := New(cfg, st, Options{Log: log, AutoSwitch: s.id != 0, ID: func() int64 { return s.id }, ChangeSet: s.change})
+	n, err := New(cfg, st, Options{Log: log, AutoSwitch: s.id != 0, ID: func() int64 { return s.id }, AlterSyncStateSet: s.change})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,14 +112,14 @@ func (w testWriter) Write(b []byte) (int, error) {
 
 func (r *replica) lead(epoch int32) {
 	r.t.Helper()
-	if err := r.Lead(epoch); err != nil {
+	if err := r.BecomeMaster(epoch); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
 func (r *replica) follow(epoch int32, master *replica) {
 	r.t.Helper()
-	if err := r.Follow(epoch, master.addr); err != nil {
+	if err := r.BecomeSlave(epoch, master.addr); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -121,7 +121,7 @@ func TestJavaMasterClassic(t *testing.T) {
 	t.Parallel()
 	o, r := startJava(t, 0), start(t, set{})
 	o.want("true", "lead", 0)
-	if err := r.Follow(0, o.addr); err != nil {
+	if err := r.BecomeSlave(0, o.addr); err != nil {
 		t.Fatal(err)
 	}
 	o.want("500", "put", 500, 600) // each is acknowledged by this slave
@@ -139,7 +139,7 @@ func TestJavaSlaveClassic(t *testing.T) {
 	o.want("true", "follow", 0, r.addr)
 	w := make(waiter, 1)
 	for range 10 {
-		r.Await(r.put("go", 100), 2, w)
+		r.AwaitAcks(r.put("go", 100), 2, w)
 		if got := <-w; got != 0 {
 			t.Fatal(got)
 		}
@@ -166,7 +166,7 @@ func TestJavaAutoSwitch(t *testing.T) {
 	o.want("true", "lead", 2)
 	o.want("200", "put", 200, 600)
 	r.put("lost", 100)
-	if err := r.Follow(2, o.addr); err != nil {
+	if err := r.BecomeSlave(2, o.addr); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "this slave has Java's log", func() bool { return strings.HasPrefix(o.ask("end"), fmt.Sprint(r.st.MaxPhysical(), " ")) })
@@ -211,7 +211,7 @@ func BenchmarkLagBesideJava(b *testing.B) {
 		m := message("T", 0, strings.Repeat("x", 1024))
 		for i := range took {
 			began := time.Now()
-			master.Await(master.st.Append(m).End, 2, w)
+			master.AwaitAcks(master.st.Append(m).End, 2, w)
 			if got := <-w; got != 0 {
 				b.Fatal(got)
 			}

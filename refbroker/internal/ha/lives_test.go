@@ -168,7 +168,7 @@ func (g *group) put(n int) {
 		if res.Status != store.PutOK {
 			g.t.Fatalf("append: %v after\n%s", res.Status, strings.Join(g.did, "\n"))
 		}
-		master.Await(res.End, AllAcks, w)
+		master.AwaitAcks(res.End, AllAcks, w)
 		if <-w == store.PutOK {
 			g.acked = append(g.acked, body)
 		}

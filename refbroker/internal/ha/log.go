@@ -20,24 +20,24 @@ type Log interface {
 	// OnGrowth has f called whenever the log has grown; nil ends that. f must be quick.
 	OnGrowth(f func())
 
-	// Lead lets the store take messages. First it brings the whole log into the queues
+	// BecomeMaster lets the store take messages. First it brings the whole log into the queues
 	// and calls begin with the end of the log. If begin fails, the store still follows.
-	Lead(ctx context.Context, begin func(end int64) error) error
-	// Follow ends that: from then on the log takes only what Replicate brings.
-	Follow() error
+	BecomeMaster(ctx context.Context, begin func(end int64) error) error
+	// BecomeSlave ends that: from then on the log takes only what Replicate brings.
+	BecomeSlave() error
 	// Replicate appends bytes of the master's log, which may end within a record. If at is
 	// not the end of this log, the error is store.ErrNotNext.
 	Replicate(at int64, b []byte) error
 	// Truncate cuts off what follows end, and keeps it aside.
 	Truncate(end int64) error
 
-	// Broken returns why the log takes nothing more until it is opened again, or nil.
-	Broken() error
+	// FatalError returns why the log takes nothing more until it is opened again, or nil.
+	FatalError() error
 
-	// Confirm lets consumers see the log up to end, or all of it with store.Everything.
-	Confirm(end int64)
-	// Confirmed returns the end of what consumers may see.
-	Confirmed() int64
+	// SetConfirmOffset lets consumers see the log up to end, or all of it with store.Everything.
+	SetConfirmOffset(end int64)
+	// ConfirmOffset returns the end of what consumers may see.
+	ConfirmOffset() int64
 
 	// StoppedCleanly reports whether the store was opened after a clean stop. Otherwise the
 	// log may lack records that slaves have.

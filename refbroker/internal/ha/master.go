@@ -281,7 +281,7 @@ func (l *link) send() error {
 		}
 		beat := ms(l.n.cfg().HaSendHeartbeatInterval)
 		rest := beat - time.Since(last)
-		if rest <= 0 || rested && l.n.opt.AutoSwitch && l.n.Confirm() != l.confirmed {
+		if rest <= 0 || rested && l.n.opt.AutoSwitch && l.n.ConfirmOffset() != l.confirmed {
 			if err := l.write(l.next.Load(), nil); err != nil {
 				return err
 			}
@@ -322,7 +322,7 @@ func (l *link) write(at int64, b []byte) error {
 	f := frame{offset: at, size: len(b)}
 	if auto {
 		e, _ := l.n.epochs.at(at)
-		l.confirmed = l.n.Confirm()
+		l.confirmed = l.n.ConfirmOffset()
 		f.epoch, f.epochStart, f.confirmed = e.Epoch, e.Start, l.confirmed
 	}
 	now := time.Now()

@@ -42,18 +42,18 @@ func (n *Node) mayBegin(epoch int32) error {
 	}
 	n.id.Store(n.opt.ID())
 	if last := max(n.epochs.last().Epoch, n.term); epoch < last {
-		return fmt.Errorf("%w: %d after %d", ErrEpoch, epoch, last)
+		return fmt.Errorf("%w: %d after %d", ErrStaleEpoch, epoch, last)
 	}
 	return nil
 }
 
-// Lead makes the broker the master. It disconnects from the old master, and cuts off an
+// BecomeMaster makes the broker the master. It disconnects from the old master, and cuts off an
 // incomplete record at the end of the log. When it returns, all messages of the log are in
 // their queues, and the store accepts new ones. epoch comes from the controller, and is 0
-// with classic HA. If it is lower than the last one in the log, the error is ErrEpoch. Lead
+// with classic HA. If it is lower than the last one in the log, the error is ErrStaleEpoch. Lead
 // may be called again on a master, with a higher epoch. With auto-switch, call
 // SetSyncStateSet before Lead.
-func (n *Node) Lead(epoch int32) error {
+func (n *Node) BecomeMaster(epoch int32) error {
 	n.role.Lock()
 	defer n.role.Unlock()
 	if err := n.mayBegin(epoch); err != nil {
@@ -61,7 +61,7 @@ func (n *Node) Lead(epoch int32) error {
 	}
 	n.endFollower()
 	n.acks.set(true) // before the first message
-	err := n.st.Lead(n.ctx, func(end int64) error {
+	err := n.st.BecomeMaster(n.ctx, func(end int64) error {
 		if n.epochs == nil {
 			return nil
 		}
@@ -80,7 +80,7 @@ func (n *Node) Lead(epoch int32) error {
 	n.mu.Unlock()
 	n.leads.Store(true)
 	n.confirm()
-	if n.opt.AutoSwitch && n.opt.ChangeSet != nil {
+	if n.opt.AutoSwitch && n.opt.AlterSyncStateSet != nil {
 		n.startSet()
 	}
 	n.log.Info("this broker is the master", "epoch", epoch, "end", n.st.MaxPhysical())
@@ -101,10 +101,10 @@ func (n *Node) startSet() {
 	}()
 }
 
-// Follow makes the broker a slave: the store then accepts messages only from the master.
+// BecomeSlave makes the broker a slave: the store then accepts messages only from the master.
 // master is the master's HA address, "host:port"; if it is "", the slave waits for
-// SetMaster. If epoch is lower than the last one in the log, the error is ErrEpoch.
-func (n *Node) Follow(epoch int32, master string) error {
+// SetMaster. If epoch is lower than the last one in the log, the error is ErrStaleEpoch.
+func (n *Node) BecomeSlave(epoch int32, master string) error {
 	n.role.Lock()
 	defer n.role.Unlock()
 	if err := n.mayBegin(epoch); err != nil {
@@ -116,7 +116,7 @@ func (n *Node) Follow(epoch int32, master string) error {
 	}
 	n.endFollower()
 	n.endLeading()
-	if err := n.st.Follow(); err != nil {
+	if err := n.st.BecomeSlave(); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
 	n.term = epoch
@@ -156,7 +156,7 @@ func (n *Node) endLeading() {
 	}
 	if n.opt.AutoSwitch { // the confirmed offset stays until a master sends a new one
 		n.confirming.Lock()
-		n.st.Confirm(n.st.Confirmed())
+		n.st.SetConfirmOffset(n.st.ConfirmOffset())
 		n.confirming.Unlock()
 	}
 	n.closeLinks()

@@ -131,7 +131,7 @@ func (f *follower) dial(address string) (net.Conn, func(), error) {
 
 // session copies the log over one connection until it ends, and returns the reason.
 func (f *follower) session(address string) error {
-	if err := f.n.st.Broken(); err != nil { // or the master would take this broker for one in sync
+	if err := f.n.st.FatalError(); err != nil { // or the master would take this broker for one in sync
 		return err
 	}
 	conn, end, err := f.dial(address)
@@ -157,7 +157,7 @@ func (f *follower) session(address string) error {
 	f.n.log.Info("connected to the master", "master", address, "end", begin)
 	for err == nil {
 		if err = s.step(); err == nil {
-			err = f.n.st.Broken()
+			err = f.n.st.FatalError()
 		}
 	}
 	f.worked = f.n.st.MaxPhysical() > begin
@@ -218,7 +218,7 @@ func (s *stream) handshake() error {
 		return err
 	}
 	err = n.agree(&w)
-	s.confirmed = n.Confirm()
+	s.confirmed = n.ConfirmOffset()
 	return err
 }
 
@@ -257,8 +257,8 @@ func (n *Node) agree(w *welcome) error {
 		if err := n.st.Truncate(same); err != nil {
 			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, and cannot be cut off there: %w", end, same, err)
 		}
-		if n.opt.Truncated != nil {
-			n.opt.Truncated(same)
+		if n.opt.OnTruncated != nil {
+			n.opt.OnTruncated(same)
 		}
 	}
 	return n.epochs.cut(same)
@@ -375,7 +375,7 @@ func (s *stream) take() error {
 	}
 	s.have = copy(s.buf, s.buf[p:s.have])
 	if s.auto && s.same == s.mine {
-		s.f.n.st.Confirm(s.confirmed)
+		s.f.n.st.SetConfirmOffset(s.confirmed)
 	}
 	return nil
 }
@@ -394,7 +394,7 @@ func (s *stream) write(run []byte) error {
 		return nil
 	}
 	err := s.f.n.st.Replicate(at, run)
-	if errors.Is(err, store.ErrNotNext) {
+	if errors.Is(err, store.ErrOffsetMismatch) {
 		return errNotAsked(err)
 	}
 	return err

@@ -61,8 +61,8 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// Complete returns the replicas of the SyncStateSet that are connected and have the whole log.
-func (n *Node) Complete() (ids []int64) {
+// CaughtUpReplicas returns the replicas of the SyncStateSet that are connected and have the whole log.
+func (n *Node) CaughtUpReplicas() (ids []int64) {
 	end := n.st.MaxPhysical()
 	for _, l := range *n.links.Load() {
 		if l.ack.Load() >= end && n.isInSync(l, end) {

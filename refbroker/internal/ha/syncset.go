@@ -165,9 +165,9 @@ func (n *Node) changeSet(want []int64) error {
 			}
 		}
 		if missing < 0 {
-			err := n.opt.ChangeSet(slices.Clone(want))
+			err := n.opt.AlterSyncStateSet(slices.Clone(want))
 			end := noAnswer
-			if err == nil || errors.Is(err, ErrRefused) {
+			if err == nil || errors.Is(err, ErrRejected) {
 				end = answered
 			}
 			n.endAsking(end)

@@ -136,7 +136,7 @@ func (l *recordLine) text() string {
 
 // Records prints records of the commit log. It returns where and why the log ends, as
 // Folder.Records does, for the caller to report on standard error.
-func (d *Dump) Records(f *Folder, to io.Writer) (end int64, why, err error) {
+func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 	p := d.printer(to)
 	from, err := f.startAt(d.From)
 	if err != nil {
@@ -154,7 +154,7 @@ func (d *Dump) Records(f *Folder, to io.Writer) (end int64, why, err error) {
 
 // startAt is where to begin so that a record at an offset is met: there, if one
 // starts there, else at the start of its file.
-func (f *Folder) startAt(at int64) (int64, error) {
+func (f *Directory) startAt(at int64) (int64, error) {
 	if at > f.log.end() {
 		return 0, fmt.Errorf("--from is %d, the commit log has bytes %d to %d", at, f.log.first(), f.log.end())
 	}
@@ -195,7 +195,7 @@ func (l *unitLine) text() string {
 }
 
 // Units prints the units of the queue that Topic and Queue name.
-func (d *Dump) Units(f *Folder, to io.Writer) error {
+func (d *Dump) Units(f *Directory, to io.Writer) error {
 	kind := plainQueues
 	if exists(f.path(batchQueues, d.Topic, strconv.Itoa(int(d.Queue)))) {
 		kind = batchQueues
@@ -253,7 +253,7 @@ func (l *entryLine) text() string {
 }
 
 // Index prints index entries, oldest first, those of Key only if it is given.
-func (d *Dump) Index(f *Folder, to io.Writer) error {
+func (d *Dump) Index(f *Directory, to io.Writer) error {
 	paths, err := f.indexes()
 	if err != nil {
 		return err
@@ -273,7 +273,7 @@ func (d *Dump) Index(f *Folder, to io.Writer) error {
 	return nil
 }
 
-func (d *Dump) entries(f *Folder, x *IndexFile, p *printer) error {
+func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
 	if info, err := x.file.Stat(); err != nil || info.Size() == 0 {
 		return err
 	} else if want := x.place(x.limit); info.Size() != want {
@@ -298,7 +298,7 @@ func (d *Dump) entries(f *Folder, x *IndexFile, p *printer) error {
 }
 
 // Checkpoint prints the checkpoint.
-func (d *Dump) Checkpoint(f *Folder, to io.Writer) error {
+func (d *Dump) Checkpoint(f *Directory, to io.Writer) error {
 	c, err := f.Checkpoint()
 	if err != nil {
 		return err
@@ -310,7 +310,7 @@ func (d *Dump) Checkpoint(f *Folder, to io.Writer) error {
 }
 
 // Timer prints the units of the timer log.
-func (d *Dump) Timer(f *Folder, to io.Writer) error {
+func (d *Dump) Timer(f *Directory, to io.Writer) error {
 	p := d.printer(to)
 	_, err := f.Timers(func(t Timer) error {
 		if t.At < d.From {

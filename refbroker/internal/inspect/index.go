@@ -46,7 +46,7 @@ type Entry struct {
 }
 
 // indexes returns the paths of the index files, oldest first.
-func (f *Folder) indexes() ([]string, error) {
+func (f *Directory) indexes() ([]string, error) {
 	entries, err := os.ReadDir(f.path("index"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -60,7 +60,7 @@ func (f *Folder) indexes() ([]string, error) {
 	return paths, nil
 }
 
-func (f *Folder) openIndex(path string) (*IndexFile, error) {
+func (f *Directory) openIndex(path string) (*IndexFile, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err

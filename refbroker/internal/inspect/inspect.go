@@ -62,8 +62,8 @@ func (s *Settings) MoveTo(root string) {
 // ErrNoStore says that a folder holds no message store.
 var ErrNoStore = errors.New("no message store")
 
-// Folder is the folder of a store, opened for reading.
-type Folder struct {
+// Directory is the folder of a store, opened for reading.
+type Directory struct {
 	Root    string
 	cfg     Settings
 	log     sequence
@@ -73,8 +73,8 @@ type Folder struct {
 
 // Open looks at the folder cfg.StorePathRootDir. Errors wrap ErrNoStore, or are
 // those of the files.
-func Open(cfg Settings) (*Folder, error) {
-	f := &Folder{Root: cfg.StorePathRootDir, cfg: cfg}
+func Open(cfg Settings) (*Directory, error) {
+	f := &Directory{Root: cfg.StorePathRootDir, cfg: cfg}
 	info, err := os.Stat(f.Root)
 	if err != nil {
 		return nil, fmt.Errorf("%w at %s: %w", ErrNoStore, f.Root, err)
@@ -109,12 +109,12 @@ func folders(lists ...string) (dirs []string) {
 	return dirs
 }
 
-func (f *Folder) path(names ...string) string {
+func (f *Directory) path(names ...string) string {
 	return filepath.Join(append([]string{f.Root}, names...)...)
 }
 
 // rel is a path as findings show it.
-func (f *Folder) rel(path string) string {
+func (f *Directory) rel(path string) string {
 	if r, err := filepath.Rel(f.Root, path); err == nil && !strings.HasPrefix(r, "..") {
 		return r
 	}

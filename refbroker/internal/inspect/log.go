@@ -148,7 +148,7 @@ func startIn(b []byte, at int64) int {
 }
 
 // recordOf reads the record that a unit points to; false where none is.
-func (f *Folder) recordOf(u Unit, rec *Record) bool {
+func (f *Directory) recordOf(u Unit, rec *Record) bool {
 	p, ok := f.log.find(u.Phys)
 	if !ok {
 		return false
@@ -168,7 +168,7 @@ var errStop = errors.New("stop")
 // Records calls f for each record from an offset, which must be the start of
 // one, to the end of the log. It returns where the log ends: the first thing
 // that is no record, or a missing file, and why.
-func (f *Folder) Records(from int64, fn func(*Record) error) (end int64, why, err error) {
+func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why, err error) {
 	at := max(from, f.log.first())
 	var rec Record
 	for p, ok := f.log.next(at); ok; p, ok = f.log.next(at) {

@@ -22,7 +22,7 @@ type Checkpoint struct {
 }
 
 // Checkpoint reads the checkpoint file; a missing one is all zero.
-func (f *Folder) Checkpoint() (c Checkpoint, err error) {
+func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 	b, err := os.ReadFile(f.path("checkpoint"))
 	if errors.Is(err, os.ErrNotExist) {
 		return c, nil
@@ -99,7 +99,7 @@ func readable(path string) error {
 }
 
 // groups returns the groups with their offsets, without lag, and the file that a broker has them from.
-func (f *Folder) groups() (path string, all []GroupStats) {
+func (f *Directory) groups() (path string, all []GroupStats) {
 	path = f.path("config", "lmqConsumerOffset.json")
 	var table map[string]map[int32]int64
 	if f.cfg.EnableLmq {
@@ -153,7 +153,7 @@ func (v *verifier) offsets() error {
 }
 
 // queueEnd returns the offset after the last message of a queue.
-func (f *Folder) queueEnd(topic string, id int32) (int64, bool, error) {
+func (f *Directory) queueEnd(topic string, id int32) (int64, bool, error) {
 	for _, kind := range []string{plainQueues, batchQueues} {
 		if !exists(f.path(kind, topic, strconv.Itoa(int(id)))) {
 			continue

@@ -59,7 +59,7 @@ type queueFiles struct {
 func (q *queueFiles) batch() bool { return q.unit == batchUnit }
 
 // openQueue opens a queue of one kind.
-func (f *Folder) openQueue(kind, topic string, id int32) (*queueFiles, error) {
+func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error) {
 	name := strconv.Itoa(int(id))
 	q := &queueFiles{topic: topic, id: id, dir: f.path(kind, topic, name), unit: plainUnit}
 	if kind == batchQueues {
@@ -74,7 +74,7 @@ func (f *Folder) openQueue(kind, topic string, id int32) (*queueFiles, error) {
 }
 
 // eachQueue calls fn for every queue that has a folder.
-func (f *Folder) eachQueue(fn func(kind, topic string, id int32) error) error {
+func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error {
 	for _, kind := range []string{plainQueues, batchQueues} {
 		topics, err := os.ReadDir(f.path(kind))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -89,7 +89,7 @@ func (f *Folder) eachQueue(fn func(kind, topic string, id int32) error) error {
 	return nil
 }
 
-func (f *Folder) eachOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
+func (f *Directory) eachOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
 	dirs, err := os.ReadDir(f.path(kind, topic))
 	if err != nil {
 		return nil //nolint:nilerr // a file among the folders, which brokers leave alone

@@ -58,7 +58,7 @@ type GroupStats struct {
 }
 
 // Stats counts.
-func (f *Folder) Stats() (*Stats, error) {
+func (f *Directory) Stats() (*Stats, error) {
 	s := &Stats{Folder: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
 	topics, ends := map[string]*TopicStats{}, map[queueKey]int64{}
 	err := f.eachQueue(func(kind, topic string, id int32) error {
@@ -83,7 +83,7 @@ func (f *Folder) Stats() (*Stats, error) {
 	return s, err
 }
 
-func (s *Stats) queue(f *Folder, topics map[string]*TopicStats, ends map[queueKey]int64, kind, topic string, id int32) error {
+func (s *Stats) queue(f *Directory, topics map[string]*TopicStats, ends map[queueKey]int64, kind, topic string, id int32) error {
 	q, err := f.openQueue(kind, topic, id)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func earlier(a, b int64) int64 {
 }
 
 // storeTime reads the store time of a unit's record, 0 when it is not there.
-func (f *Folder) storeTime(u Unit) int64 {
+func (f *Directory) storeTime(u Unit) int64 {
 	var rec Record
 	if !f.recordOf(u, &rec) {
 		return 0
@@ -140,7 +140,7 @@ func (f *Folder) storeTime(u Unit) int64 {
 	return rec.StoreTimestamp
 }
 
-func (s *Stats) groups(f *Folder, ends map[queueKey]int64) {
+func (s *Stats) groups(f *Directory, ends map[queueKey]int64) {
 	_, s.Groups = f.groups()
 	for i := range s.Groups {
 		g := &s.Groups[i]
@@ -153,7 +153,7 @@ func (s *Stats) groups(f *Folder, ends map[queueKey]int64) {
 	})
 }
 
-func (s *Stats) indexes(f *Folder) error {
+func (s *Stats) indexes(f *Directory) error {
 	paths, err := f.indexes()
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func (s *Stats) indexes(f *Folder) error {
 
 // disk adds up what lies under each part of the store. The log may lie elsewhere, and links may
 // lead to it and to the store.
-func (s *Stats) disk(f *Folder) {
+func (s *Stats) disk(f *Directory) {
 	d := usages{parts: map[string]*Usage{}, seen: map[string]bool{}}
 	for _, p := range f.log.files {
 		d.add("commitlog", p.path)

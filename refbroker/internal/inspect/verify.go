@@ -55,7 +55,7 @@ type Progress func(done, total int64)
 // extensions against records and the other way round, index entries and chains
 // against keys, checkpoint, timer files, compacted topics and JSON files. It changes nothing. An
 // error is a file that cannot be read, or ctx's.
-func Verify(ctx context.Context, f *Folder, progress Progress) (*Report, error) {
+func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, error) {
 	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, spoke: time.Now()}
 	v.report = &Report{Folder: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
 	for _, step := range []func() error{
@@ -71,7 +71,7 @@ func Verify(ctx context.Context, f *Folder, progress Progress) (*Report, error) 
 
 type verifier struct {
 	ctx      context.Context
-	f        *Folder
+	f        *Directory
 	report   *Report
 	kinds    map[string]int // findings by format, so that none floods the report
 	progress Progress

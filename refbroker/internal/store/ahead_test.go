@@ -141,7 +141,7 @@ func TestNoRoomAhead(t *testing.T) {
 	if writes.Load() != 1 || !log.failed.Load() {
 		t.Errorf("%d attempts, warned: %v", writes.Load(), log.failed.Load())
 	}
-	if err := s.Writable(); err != nil {
+	if err := s.CheckWritable(); err != nil {
 		t.Error(err)
 	}
 	if got := s.settled().bodies("T", 0, 0); len(got) != 20 {

@@ -36,15 +36,15 @@ func (b *buffer) free() {
 // SYNC_FLUSH and WAIT not "false" the result is Pending: the message counts as
 // stored only when Await says so.
 func (s *Store) Append(m *protocol.Message) PutResult {
-	res := s.Stage(m)
-	s.Settle(&res)
+	res := s.BeginAppend(m)
+	s.FinishAppend(&res)
 	return res
 }
 
-// Stage is the first half of Append: it gives m its place in the log. The caller may
+// BeginAppend is the first half of Append: it gives m its place in the log. The caller may
 // use m again at once, but must call Settle before it acknowledges the message. What
 // it stages in between is written together.
-func (s *Store) Stage(m *protocol.Message) (res PutResult) {
+func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 	s.forgetChecksum(m)
 	status := s.check(m)
 	var props *offsetProps
@@ -72,9 +72,9 @@ func (s *Store) Stage(m *protocol.Message) (res PutResult) {
 	return res
 }
 
-// StageBatch is Stage for messages of one queue. They are written next to each other: all
+// BeginAppendBatch is Stage for messages of one queue. They are written next to each other: all
 // of them, in one file, or none.
-func (s *Store) StageBatch(ms []protocol.Message) (res PutResult) {
+func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	if len(ms) == 0 {
 		return s.refuse(MessageIllegal)
 	}
@@ -139,23 +139,23 @@ func (s *Store) check(m *protocol.Message) Status {
 		limit = maxRetryTopic
 	}
 	switch {
-	case s.Writable() != nil || s.log.mode.Load() != leading:
+	case s.CheckWritable() != nil || s.log.mode.Load() != leading:
 		return ServiceNotAvailable
-	case len(m.Topic) > limit || !FolderName(m.Topic) || m.QueueID < 0:
+	case len(m.Topic) > limit || !IsValidDirName(m.Topic) || m.QueueID < 0:
 		return MessageIllegal
 	case m.StoreSize == 0 && (m.Body == nil || len(m.Body) > s.live().MaxMessageSize):
 		return MessageIllegal
 	case len(m.Properties)+s.propertiesTail(m) > protocol.MaxPropertiesLen:
 		return PropertiesSizeExceeded
-	case s.Busy():
+	case s.IsPageCacheBusy():
 		return PageCacheBusy
 	}
 	return PutOK
 }
 
-// Busy reports whether an append has held the lock for longer than
+// IsPageCacheBusy reports whether an append has held the lock for longer than
 // osPageCacheBusyTimeOutMills: the disk cannot keep up.
-func (s *Store) Busy() bool {
+func (s *Store) IsPageCacheBusy() bool {
 	since := s.log.locked.Load()
 	return since != 0 && nowMillis()-since > s.live().OSPageCacheBusyTimeOutMills
 }
@@ -227,10 +227,10 @@ func (s *Store) stage(e encoded, m *protocol.Message, res *PutResult) {
 	}
 }
 
-// Settle ends an append that Stage or StageBatch began: it returns when the
+// FinishAppend ends an append that Stage or BeginAppendBatch began: it returns when the
 // records are in the log, or could not be written. With SYNC_FLUSH and WAIT not
 // "false" res is Pending: it counts as stored only when Await says so.
-func (s *Store) Settle(res *PutResult) {
+func (s *Store) FinishAppend(res *PutResult) {
 	if !res.Pending {
 		return
 	}
@@ -256,7 +256,7 @@ func (s *Store) complain(err error, about ...any) {
 func failure(err error) Status {
 	var noFile errNoFile
 	switch {
-	case errors.Is(err, ErrClosed), errors.Is(err, ErrFollows), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, ErrClosed), errors.Is(err, ErrSlave), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return ServiceNotAvailable
 	case errors.As(err, &noFile):
 		return CreateMappedFileFailed
@@ -264,10 +264,10 @@ func failure(err error) Status {
 	return UnknownError
 }
 
-// Await calls w.Stored once, from any goroutine: with PutOK when the log is on disk
+// AwaitFlush calls w.Stored once, from any goroutine: with PutOK when the log is on disk
 // up to end, with FlushDiskTimeout after syncFlushTimeout or when a flush failed.
 // With ASYNC_FLUSH it is PutOK at once.
-func (s *Store) Await(end int64, w Waiter) {
+func (s *Store) AwaitFlush(end int64, w Waiter) {
 	if !s.syncMode {
 		w.Stored(PutOK)
 		return

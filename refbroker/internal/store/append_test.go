@@ -140,7 +140,7 @@ func TestAppendAfterClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Wait()
-	if err := s.Writable(); !errors.Is(err, ErrClosed) {
+	if err := s.CheckWritable(); !errors.Is(err, ErrClosed) {
 		t.Errorf("Writable says %v", err)
 	}
 	equal(t, s.append(message("T", 0, "x")).Status, ServiceNotAvailable)

@@ -85,7 +85,7 @@ func (s *testStore) records(offset int64, q GetQuery) (bases []int64, res GetRes
 // TestBatchQueueGet reads from every offset, also from inside of batches.
 func TestBatchQueueGet(t *testing.T) {
 	t.Parallel()
-	s := open(t, batchConfig(storetest.TempDir(t)), Options{BatchQueue: batchTopic})
+	s := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: batchTopic})
 	equal(t, s.MinOffset("Batch", 0), -1)
 	bases := s.putBatches(25)
 	end := s.MaxOffset("Batch", 0)
@@ -122,7 +122,7 @@ func TestBatchQueueGet(t *testing.T) {
 func TestBatchQueueRecovers(t *testing.T) {
 	t.Parallel()
 	cfg := batchConfig(storetest.TempDir(t))
-	opt := Options{BatchQueue: batchTopic}
+	opt := Options{IsBatchTopic: batchTopic}
 	s := open(t, cfg, opt)
 	s.put(message("T", 0, "another topic"))
 	bases := s.putBatches(25)
@@ -181,7 +181,7 @@ func TestBatchQueueByTime(t *testing.T) {
 // TestInnerBatchRules refuses what Java refuses.
 func TestInnerBatchRules(t *testing.T) {
 	t.Parallel()
-	s := open(t, batchConfig(storetest.TempDir(t)), Options{BatchQueue: batchTopic})
+	s := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: batchTopic})
 	for _, tc := range []struct {
 		name string
 		m    *protocol.Message
@@ -213,13 +213,13 @@ func TestWrongKindOfQueue(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []bool{true, false} {
 		cfg := batchConfig(storetest.TempDir(t))
-		s := open(t, cfg, Options{BatchQueue: func(string) bool { return batch }})
+		s := open(t, cfg, Options{IsBatchTopic: func(string) bool { return batch }})
 		s.put(message("T", 0, "x"))
 		s.settled()
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		_, err := tryOpen(t, cfg, Options{BatchQueue: func(string) bool { return !batch }})
+		_, err := tryOpen(t, cfg, Options{IsBatchTopic: func(string) bool { return !batch }})
 		if err == nil || !strings.Contains(err.Error(), "consumequeue/T holds queues of kind") {
 			t.Errorf("opened with %v", err)
 		}
@@ -231,7 +231,7 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 	t.Parallel()
 	cfg := batchConfig(storetest.TempDir(t))
 	cfg.MappedFileSizeCommitLog = 2 << 10
-	s := open(t, cfg, Options{BatchQueue: batchTopic})
+	s := open(t, cfg, Options{IsBatchTopic: batchTopic})
 	bases := s.putBatches(45)
 	var first unit
 	q := s.queues.find("Batch", 0)

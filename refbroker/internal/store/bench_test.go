@@ -60,7 +60,7 @@ func BenchmarkAppend(b *testing.B) {
 						m, w := benchMessage(g%8), make(wakeUp, 1)
 						for left.Add(-1) >= 0 {
 							if res := s.Append(m); res.Pending {
-								s.Await(res.End, w)
+								s.AwaitFlush(res.End, w)
 								<-w
 							} else if res.Status != PutOK {
 								b.Error(res.Status)

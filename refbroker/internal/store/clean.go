@@ -52,7 +52,7 @@ const manualRuns = 20
 const defaultCleanAfter = time.Minute
 
 func newCleaner(s *Store, opt Options) *cleaner {
-	c := &cleaner{s: s, expired: opt.Expired, now: time.Now, after: opt.CleanAfter}
+	c := &cleaner{s: s, expired: opt.OnExpired, now: time.Now, after: opt.FirstCleanDelay}
 	if c.after == 0 {
 		c.after = defaultCleanAfter
 	}

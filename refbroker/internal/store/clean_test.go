@@ -40,7 +40,7 @@ func cleanedStore(t *testing.T, opt Options, set func(*Config)) (*testStore, *us
 	}
 	fsys := &usedFS{FS: opt.FS}
 	fsys.percent.Store(20)
-	opt.FS, opt.CleanAfter = fsys, time.Hour
+	opt.FS, opt.FirstCleanDelay = fsys, time.Hour
 	cfg := tailConfig(storetest.TempDir(t))
 	cfg.DeleteCommitLogFilesInterval, cfg.DeleteConsumeQueueFilesInterval = 0, 0
 	cfg.MaxIndexNum = 60
@@ -94,7 +94,7 @@ func (s *testStore) names(dir string) []string {
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	var told []int64
-	s, _ := cleanedStore(t, Options{Expired: func(start int64) { told = append(told, start) }}, nil)
+	s, _ := cleanedStore(t, Options{OnExpired: func(start int64) { told = append(told, start) }}, nil)
 	logs := s.names("commitlog")
 	logs = logs[:len(logs)-1] // the one made ahead
 	s.clean.clean(t.Context())
@@ -194,16 +194,16 @@ func TestFullDiskRefuses(t *testing.T) {
 		fsys.percent.Store(step.percent)
 		s.clean.clean(t.Context())
 		equal(t, s.append(message("T", 0, "x")).Status, step.status)
-		if err := s.Writable(); err != nil && !strings.Contains(err.Error(), fmt.Sprint(step.percent, "% of the partition of the commit log")) && step.percent > 90 {
+		if err := s.CheckWritable(); err != nil && !strings.Contains(err.Error(), fmt.Sprint(step.percent, "% of the partition of the commit log")) && step.percent > 90 {
 			t.Errorf("%d%%: %v", step.percent, err)
 		}
 	}
-	u := s.DiskUse()
+	u := s.DiskUsage()
 	equal(t, []float64{u.CommitLog, u.ConsumeQueue, u.Index}, []float64{0.1, 0.1, 0.1})
 	if err := os.RemoveAll(s.path("index")); err != nil {
 		t.Fatal(err)
 	}
-	equal(t, s.DiskUse().Index, -1)
+	equal(t, s.DiskUsage().Index, -1)
 }
 
 // TestExpiredWhileRead: what is being sent to a consumer stays readable, and the
@@ -233,7 +233,7 @@ func TestNotDispatchedStays(t *testing.T) {
 	t.Parallel()
 	s, fsys := cleanedStore(t, Options{}, nil)
 	fsys.percent.Store(95)
-	s.Confirm(0) // or dispatch, if it is still awake, would catch up
+	s.SetConfirmOffset(0) // or dispatch, if it is still awake, would catch up
 	s.dispatch.at.Store(s.cfg.MappedFileSizeCommitLog + 1)
 	s.clean.clean(t.Context())
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
@@ -265,7 +265,7 @@ func TestUndeletable(t *testing.T) {
 		}
 		return nil
 	})
-	s := open(t, tailConfig(storetest.TempDir(t)), Options{FS: fsys, CleanAfter: time.Hour})
+	s := open(t, tailConfig(storetest.TempDir(t)), Options{FS: fsys, FirstCleanDelay: time.Hour})
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
@@ -342,17 +342,17 @@ func TestBodyIsCheckedOnce(t *testing.T) {
 	equal(t, len(s.settled().bodies("T", 0, 0)), 4)
 }
 
-// TestCleanerRunsByItself: the loop looks after CleanAfter and every interval.
+// TestCleanerRunsByItself: the loop looks after FirstCleanDelay and every interval.
 func TestCleanerRunsByItself(t *testing.T) {
 	t.Parallel()
 	fsys := &usedFS{FS: unsynced}
 	fsys.percent.Store(95)
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.CleanResourceInterval = 1
-	s := open(t, cfg, Options{FS: fsys, CleanAfter: time.Millisecond})
-	s.becomes(func() bool { return s.Writable() != nil })
+	s := open(t, cfg, Options{FS: fsys, FirstCleanDelay: time.Millisecond})
+	s.becomes(func() bool { return s.CheckWritable() != nil })
 	fsys.percent.Store(50)
-	s.becomes(func() bool { return s.Writable() == nil })
+	s.becomes(func() bool { return s.CheckWritable() == nil })
 }
 
 func (s *testStore) becomes(true_ func() bool) {
@@ -371,7 +371,7 @@ func TestDeleteExpiredQueues(t *testing.T) {
 	fsys := &usedFS{FS: unsynced}
 	cfg := tailConfig(storetest.TempDir(t))
 	cfg.DeleteWhen = ""
-	s := open(t, cfg, Options{FS: fsys, CleanAfter: time.Hour})
+	s := open(t, cfg, Options{FS: fsys, FirstCleanDelay: time.Hour})
 	s.put(message("Old", 0, "x"), message("System", 3, "x"))
 	for i := range tailMessages {
 		s.put(tailMessage(i))

@@ -59,12 +59,12 @@ func TestClockIsSetBack(t *testing.T) {
 
 	disk = vfstest.NewDisk(2, 0)
 	s = store(-time.Minute)
-	must(t, s.Follow())
+	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), log))
 	s.settled()
 	s.becomes(func() bool { return s.log.wroteTime.Load() == began.UnixMilli() }) // a copy learns it after dispatch has moved
 	equal(t, s.flushedAll().times.current().physic, began.UnixMilli())
-	must(t, s.Lead(context.Background(), justLead))
+	must(t, s.BecomeMaster(context.Background(), justLead))
 	stored(-time.Minute)
 	must(t, s.Close())
 	b := disk.Files()["/store/checkpoint"]

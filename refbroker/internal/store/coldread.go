@@ -9,11 +9,11 @@ type cacheTable struct {
 	out  []bool // whether it was on disk only
 }
 
-// Cold reports whether an offset of the log is likely to be on disk only. It is if it is farther
+// IsCold reports whether an offset of the log is likely to be on disk only. It is if it is farther
 // from the end than accessMessageInMemoryHotRatio says and, with coldDataScanEnable, was not in
 // the page cache a while ago. A while ago, because the system reads ahead: to a reader that goes
 // through old messages, the next ones would always seem to have been in memory.
-func (s *Store) Cold(phys int64) bool {
+func (s *Store) IsCold(phys int64) bool {
 	cfg := s.live()
 	if s.log.wrote.Load()-phys <= s.hot {
 		return false

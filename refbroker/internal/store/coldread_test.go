@@ -18,7 +18,7 @@ func TestCold(t *testing.T) {
 	end, file := s.MaxPhysical(), "/store/commitlog/"+fileName(0)
 	cold := func(pages ...bool) {
 		t.Helper()
-		equal(t, []bool{s.Cold(0), s.Cold(4096), s.Cold(8192), s.Cold(end)}, pages)
+		equal(t, []bool{s.IsCold(0), s.IsCold(4096), s.IsCold(8192), s.IsCold(end)}, pages)
 	}
 	cold(true, true, true, false)
 	s.cfg.ColdDataScanEnable = true

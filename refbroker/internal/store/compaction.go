@@ -46,9 +46,9 @@ const (
 )
 
 func newCompaction(s *Store, opt *Options) *compaction {
-	c := &compaction{s: s, older: opt.Older, done: map[string]int64{}}
+	c := &compaction{s: s, older: opt.FetchCompacted, done: map[string]int64{}}
 	if s.cfg.EnableCompaction {
-		c.topics = opt.Compacted
+		c.topics = opt.CompactedTopics
 	}
 	return c
 }
@@ -144,7 +144,7 @@ func (c *compaction) resume(q *queue) error {
 
 // read opens the files of a queue.
 func (c *compaction) read(q *queue) (*compact.Log, error) {
-	folders := compact.Folders{FS: c.s.fs, Records: c.dir(compactionRecords, q), Units: c.dir(compactionUnits, q)}
+	folders := compact.Dirs{FS: c.s.fs, Records: c.dir(compactionRecords, q), Units: c.dir(compactionUnits, q)}
 	folders.RecordsSize, folders.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
 	kept, err := compact.Open(folders, c.s.logger)
 	if errors.Is(err, compact.ErrFiles) {
@@ -173,7 +173,7 @@ func (c *compaction) open(q *queue) (*compact.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := kept.Cut(q.max.Load()); err != nil {
+	if err := kept.Truncate(q.max.Load()); err != nil {
 		return nil, fmt.Errorf("cut compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
 	if kept.First() < 0 {

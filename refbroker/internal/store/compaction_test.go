@@ -23,7 +23,7 @@ import (
 // compactedStore opens a store in which topic C is compacted, with files that some ten
 // messages fill.
 func compactedStore(t *testing.T, dir string) *testStore {
-	return open(t, compactedConfig(dir), Options{Compacted: justC})
+	return open(t, compactedConfig(dir), Options{CompactedTopics: justC})
 }
 
 func compactedConfig(dir string) Config {
@@ -151,7 +151,7 @@ func TestCompaction(t *testing.T) {
 	}
 	file := filepath.Join(dir, compactionRecords, "C/0", fileName(0))
 	must(t, os.Rename(file, file+".old"))
-	if _, err := tryOpen(t, compactedConfig(dir), Options{Compacted: justC}); !errors.Is(err, vfs.ErrRepairable) {
+	if _, err := tryOpen(t, compactedConfig(dir), Options{CompactedTopics: justC}); !errors.Is(err, vfs.ErrRepairable) {
 		t.Errorf("opened with a file that does not belong there: %v", err)
 	}
 	must(t, os.Rename(file+".old", file))
@@ -178,14 +178,14 @@ func (s *testStore) hasTaken(next int64) {
 func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset int64)) *testStore {
 	t.Helper()
 	var r *testStore
-	r = open(t, compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, Older: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
+	r = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
 		var res GetResult
 		defer res.Release()
 		s.Get(GetQuery{Topic: topic, Queue: queue, Offset: offset, MaxMessages: 3}, &res)
 		meanwhile(r, offset)
 		return slices.Concat(res.Segments...), res.Next, nil
 	}})
-	must(t, r.Follow())
+	must(t, r.BecomeSlave())
 	must(t, r.Replicate(s.MinPhysical(), s.logBytes()))
 	r.settled()
 	must(t, r.Flush())
@@ -225,7 +225,7 @@ func TestCompactionFollowsQueue(t *testing.T) {
 // TestCompactedBatches: of a record with several messages all count as taken.
 func TestCompactedBatches(t *testing.T) {
 	t.Parallel()
-	s := open(t, compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, BatchQueue: func(string) bool { return true }})
+	s := open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, IsBatchTopic: func(string) bool { return true }})
 	m := message("C", 0, "three", protocol.PropKeys, "k")
 	markInnerBatch(m, 3)
 	s.put(m)
@@ -284,16 +284,16 @@ func TestCompactedUnconfirmed(t *testing.T) {
 	for range 20 {
 		master.put(message("C", 0, "never confirmed", protocol.PropKeys, "k"))
 	}
-	cfg, opt := compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, Confirmed: true}
+	cfg, opt := compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, RequireConfirm: true}
 	s := open(t, cfg, opt)
-	must(t, s.Follow())
-	s.Confirm(confirmed)
+	must(t, s.BecomeSlave())
+	s.SetConfirmOffset(confirmed)
 	must(t, s.Replicate(0, master.settled().logBytes()))
 	must(t, s.Close())
 	s = open(t, cfg, opt)
-	must(t, s.Follow())
+	must(t, s.BecomeSlave())
 	must(t, s.Truncate(confirmed))
-	must(t, s.Lead(t.Context(), justLead))
+	must(t, s.BecomeMaster(t.Context(), justLead))
 	s.change(30)
 	s.compacts.takeAll(t.Context())
 	s.hasTaken(70)
@@ -305,7 +305,7 @@ func TestCompactedAgain(t *testing.T) {
 	t.Parallel()
 	var s *testStore
 	var deleting atomic.Bool
-	s = open(t, compactedConfig(storetest.TempDir(t)), Options{Compacted: justC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+	s = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpRemove && strings.Contains(path, compactionRecords) && deleting.Swap(false) {
 			s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
 			s.compacts.takeAll(context.Background())
@@ -341,7 +341,7 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 // full and no topic gets messages any more.
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
-	s, disk := cleanedStore(t, Options{Compacted: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+	s, disk := cleanedStore(t, Options{CompactedTopics: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpMkdir && strings.Contains(path, compactionFolder) {
 			return syscall.EIO
 		}

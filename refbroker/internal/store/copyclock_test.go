@@ -60,7 +60,7 @@ func TestCrashOfACopy(t *testing.T) {
 			must(t, disk.Remove(filepath.Join(s.cfg.StorePathCommitLog, f.Name())))
 		}
 		s = clocked(t, disk, index, now)
-		must(t, s.Follow())
+		must(t, s.BecomeSlave())
 		for _, part := range []int64{ends[100], ends[199], ends[200+r.IntN(200)]} {
 			must(t, s.copyLog(r, log[:part]))
 			if r.IntN(2) == 0 {

@@ -203,7 +203,7 @@ func TestFolderWhoseNameWasNotDurable(t *testing.T) {
 	equal(t, fails, false)
 	disk.CrashHard()
 	must(t, quiet(t, disk, cfg).EachUnit("T", 0, 0, func(u *Unit) bool {
-		if u.NoExt() {
+		if u.ExtLost() {
 			t.Errorf("the extension of message %d is lost", u.Offset)
 		}
 		return true

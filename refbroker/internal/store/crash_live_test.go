@@ -65,7 +65,7 @@ func (c *trial) send(m *sent, mu *sync.Mutex) {
 		return
 	}
 	w := make(waitFor, 1)
-	c.s.Await(res.End, w)
+	c.s.AwaitFlush(res.End, w)
 	if <-w == PutOK {
 		mu.Lock()
 		c.model.believe(res.End)

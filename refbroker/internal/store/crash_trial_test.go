@@ -200,7 +200,7 @@ func (c *trial) forgetOffsets() error {
 
 func crashOptions(fsys vfs.FS) Options {
 	return Options{
-		FS: fsys, Host: testHost, Log: slog.New(slog.DiscardHandler), BatchQueue: batchTopic, BitMap: crashBits,
+		FS: fsys, Host: testHost, Log: slog.New(slog.DiscardHandler), IsBatchTopic: batchTopic, BitMap: crashBits,
 	}
 }
 
@@ -346,7 +346,7 @@ func (c *trial) append() {
 		m.count = 1 + c.r.IntN(20)
 		markInnerBatch(&m.Message, m.count)
 	}
-	before := c.s.Writable()
+	before := c.s.CheckWritable()
 	res := c.s.Append(&m.Message)
 	c.noted(m, &res, before)
 	c.await(&res)
@@ -385,7 +385,7 @@ func (p promised) Stored(status Status) {
 
 func (c *trial) await(res *PutResult) {
 	if res.Status == PutOK && res.Pending {
-		c.s.Await(res.End, promised{c, res.End})
+		c.s.AwaitFlush(res.End, promised{c, res.End})
 	}
 }
 
@@ -406,7 +406,7 @@ func (c *trial) appendBatch() {
 	for i, m := range batch {
 		messages[i] = m.Message
 	}
-	before := c.s.Writable()
+	before := c.s.CheckWritable()
 	res := c.s.appendBatch(messages)
 	for i, m := range batch {
 		m.Message = messages[i]
@@ -489,7 +489,7 @@ func (c *trial) checkFault() error {
 		return nil
 	}
 	last := c.did[len(c.did)-1]
-	if c.s.Writable() == nil && !strings.Contains(strings.Join(c.did, "\n"), "sync of /checkpoint fails") {
+	if c.s.CheckWritable() == nil && !strings.Contains(strings.Join(c.did, "\n"), "sync of /checkpoint fails") {
 		return fmt.Errorf("a sync failed and the store goes on; last: %s", last)
 	}
 	return nil

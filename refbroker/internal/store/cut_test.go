@@ -182,7 +182,7 @@ func TestOldCutsGo(t *testing.T) {
 		}
 	}
 	d.log(d.end(), func(b []byte) { copy(b, "garbage") })
-	s := open(t, d.cfg, Options{CleanAfter: time.Hour})
+	s := open(t, d.cfg, Options{FirstCleanDelay: time.Hour})
 	cuts := s.cuts()
 	equal(t, len(cuts), cutsKept)
 	equal(t, strings.HasPrefix(filepath.Base(cuts[0].dir), time.Now().UTC().Format("2006")), true)

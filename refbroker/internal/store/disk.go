@@ -166,17 +166,17 @@ func (r *diskRules) above(s *diskState, p *diskPlan, least pathUse) bool {
 	return false
 }
 
-// DiskUse is the used share of the partitions that the store lies on, 0…1 in
+// DiskUsage is the used share of the partitions that the store lies on, 0…1 in
 // whole percent rounded up, -1 where a folder does not exist. For a log with
 // several paths it is the least used one's.
-type DiskUse struct {
+type DiskUsage struct {
 	CommitLog, ConsumeQueue, Index float64
 	Paths                          map[string]float64 // of the commit log, by path
 }
 
-// DiskUse looks at the partitions.
-func (s *Store) DiskUse() DiskUse {
-	u := DiskUse{CommitLog: 100, Paths: map[string]float64{}}
+// DiskUsage looks at the partitions.
+func (s *Store) DiskUsage() DiskUsage {
+	u := DiskUsage{CommitLog: 100, Paths: map[string]float64{}}
 	for _, use := range s.logUse() {
 		u.Paths[use.path] = use.ratio
 		u.CommitLog = min(u.CommitLog, use.ratio)

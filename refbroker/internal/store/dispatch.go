@@ -270,7 +270,7 @@ func (p *indexed) read(properties string) {
 
 // record dispatches one record. It fails only when ctx is done, or in recovery.
 func (d *dispatcher) record(ctx context.Context, m *protocol.Message) error {
-	if !FolderName(m.Topic) {
+	if !IsValidDirName(m.Topic) {
 		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic cannot be the name of a folder; a Java broker took it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
 		return nil
 	}
@@ -373,7 +373,7 @@ func (d *dispatcher) toOthers(ctx context.Context, m *protocol.Message, u unit, 
 	}
 	for i, name := range names {
 		offset, err := strconv.ParseInt(offsets[i], 10, 64)
-		if err != nil || offset < 0 || !FolderName(name) {
+		if err != nil || offset < 0 || !IsValidDirName(name) {
 			continue
 		}
 		id := m.QueueID

@@ -88,24 +88,24 @@ func (s *Store) fail(err error) {
 	if s.broken.CompareAndSwap(nil, &err) {
 		s.logger.Error("flush failed", "err", err)
 		s.noteFailure(err)
-		go s.flush.waiters.Tell(FlushDiskTimeout, Everybody) // what they do then may need a lock that is held here
+		go s.flush.waiters.Complete(FlushDiskTimeout, AllWaiters) // what they do then may need a lock that is held here
 	}
 }
 
-// Broken tells why the store takes nothing more until it is opened again, or nil.
-func (s *Store) Broken() error {
+// FatalError tells why the store takes nothing more until it is opened again, or nil.
+func (s *Store) FatalError() error {
 	if err := s.broken.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// Writable tells why the store takes no messages, or nil.
-func (s *Store) Writable() error {
+// CheckWritable tells why the store takes no messages, or nil.
+func (s *Store) CheckWritable() error {
 	if s.closed.Load() {
 		return ErrClosed
 	}
-	if err := s.Broken(); err != nil {
+	if err := s.FatalError(); err != nil {
 		return err
 	}
 	if err := s.dispatch.stuck.Load(); err != nil {

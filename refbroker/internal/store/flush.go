@@ -42,7 +42,7 @@ func (f *flusher) once() {
 		f.failed(err)
 		return
 	}
-	f.waiters.Tell(PutOK, func(w *Waiting) bool { return w.End <= end })
+	f.waiters.Complete(PutOK, func(w *WaitEntry) bool { return w.End <= end })
 	f.done()
 }
 

@@ -55,11 +55,11 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	if dir == "" {
 		return
 	}
-	s := open(t, smallDiskConfig(dir), Options{CleanAfter: time.Millisecond})
+	s := open(t, smallDiskConfig(dir), Options{FirstCleanDelay: time.Millisecond})
 	for i := range 64 << 20 / (4 << 10) {
 		for tries := 0; s.filler(i) != PutOK; tries++ {
 			if tries > 60_000 {
-				t.Fatalf("message %d is refused: %v", i, s.Writable())
+				t.Fatalf("message %d is refused: %v", i, s.CheckWritable())
 			}
 			time.Sleep(time.Millisecond) // the cleaner needs its turn
 		}
@@ -89,7 +89,7 @@ func TestSmallDiskFull(t *testing.T) {
 	}
 	cfg := smallDiskConfig(dir)
 	cfg.CleanFileForciblyEnable = false
-	s := open(t, cfg, Options{CleanAfter: time.Millisecond})
+	s := open(t, cfg, Options{FirstCleanDelay: time.Millisecond})
 	ballast := filepath.Join(dir, "ballast")
 	stored := 0
 	fill := func(n int) {
@@ -109,7 +109,7 @@ func TestSmallDiskFull(t *testing.T) {
 		before := stored
 		fill(20)
 		equal(t, stored, before)
-		if use := s.DiskUse(); use.CommitLog <= 0.90 || use.ConsumeQueue != use.CommitLog {
+		if use := s.DiskUsage(); use.CommitLog <= 0.90 || use.ConsumeQueue != use.CommitLog {
 			t.Errorf("refused at %+v", use)
 		}
 		// Without the cleaner's word the disk itself has to say no.
@@ -118,7 +118,7 @@ func TestSmallDiskFull(t *testing.T) {
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
-		s.becomes(func() bool { return s.Writable() == nil })
+		s.becomes(func() bool { return s.CheckWritable() == nil })
 		before = stored
 		fill(20)
 		equal(t, stored, before+20)

@@ -196,7 +196,7 @@ func (l *commitLog) room(q *queue, n int64) (*logFile, error) {
 		case l.closed:
 			return nil, ErrClosed
 		case l.mode.Load() != leading:
-			return nil, ErrFollows
+			return nil, ErrSlave
 		case q.deleted:
 			return nil, errQueueGone
 		case l.drains > 0:

@@ -34,7 +34,7 @@ func (s *testStore) stageAll(ms ...*protocol.Message) []PutResult {
 	s.t.Helper()
 	var all []PutResult
 	for _, m := range ms {
-		res := s.Stage(m)
+		res := s.BeginAppend(m)
 		if res.Status != PutOK || !res.Pending {
 			s.t.Fatalf("stage: %v, pending %v", res.Status, res.Pending)
 		}
@@ -59,7 +59,7 @@ func TestStagedTogetherIsOneWrite(t *testing.T) {
 	equal(t, s.Stats().CommitLogMax, 0)
 	equal(t, s.Stats().PutMessages, 0)
 	for i := range all {
-		s.Settle(&all[i])
+		s.FinishAppend(&all[i])
 		equal(t, []any{all[i].Status, all[i].Pending, all[i].QueueOffset}, []any{PutOK, false, int64(i)})
 		equal(t, writes.Load(), 1)
 	}
@@ -85,7 +85,7 @@ func TestFollowersShareALeadersWrite(t *testing.T) {
 	<-entered
 	all := s.stageAll(message("T", 0, "a"), message("T", 0, "b"))
 	for i := range all {
-		wait.Go(func() { s.Settle(&all[i]) })
+		wait.Go(func() { s.FinishAppend(&all[i]) })
 	}
 	close(hold)
 	wait.Wait()
@@ -125,7 +125,7 @@ func TestFailedGroup(t *testing.T) {
 			s.log.spare <- <-s.log.spare // when the file after the last one is there
 			full.Store(true)
 			for i := range all {
-				s.Settle(&all[i])
+				s.FinishAppend(&all[i])
 				equal(t, []any{all[i].Status, all[i].Pending}, []any{ServiceNotAvailable, false})
 			}
 			equal(t, s.Stats().CommitLogMax, end)
@@ -178,7 +178,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 					ms = append(ms, message("T", int32(g%3), fmt.Sprint(g, "/", i, "/", j, strings.Repeat(".", sizes.IntN(3000)))))
 				}
 				for k, res := range s.stageSome(ms) {
-					if s.Settle(&res); res.Status != PutOK {
+					if s.FinishAppend(&res); res.Status != PutOK {
 						continue
 					}
 					mu.Lock()
@@ -207,7 +207,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 func (s *testStore) stageSome(ms []*protocol.Message) []PutResult {
 	var all []PutResult
 	for _, m := range ms {
-		all = append(all, s.Stage(m))
+		all = append(all, s.BeginAppend(m))
 	}
 	return all
 }
@@ -220,7 +220,7 @@ func TestDeleteTopicWhileStaged(t *testing.T) {
 	if err := s.DeleteTopic("T"); err != nil {
 		t.Fatal(err)
 	}
-	s.Settle(&all[0])
+	s.FinishAppend(&all[0])
 	equal(t, all[0].Status, PutOK)
 	s.put(message("T", 0, "new"))
 	equal(t, s.settled().bodies("T", 0, 0), []string{"new"})
@@ -235,7 +235,7 @@ func TestCloseWritesWhatIsStaged(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s.Settle(&all[0])
+	s.FinishAppend(&all[0])
 	equal(t, all[0].Status, PutOK)
 	equal(t, open(t, cfg, Options{}).bodies("T", 0, 0), []string{"staged"})
 }
@@ -251,7 +251,7 @@ func TestLargeRecordsInBetween(t *testing.T) {
 		want = append(want, body)
 		res := s.stageAll(message("T", 0, body))
 		if i%4 == 0 {
-			s.Settle(&res[0])
+			s.FinishAppend(&res[0])
 			equal(t, res[0].Status, PutOK)
 		}
 	}

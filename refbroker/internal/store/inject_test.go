@@ -66,7 +66,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	if s != nil {
 		s.dispatch.pause = 100 * time.Microsecond
 		if err == nil {
-			reported = s.fill(&a) || s.Writable() != nil
+			reported = s.fill(&a) || s.CheckWritable() != nil
 		}
 		if forever {
 			// A store that cannot be closed cleanly is killed.
@@ -146,10 +146,10 @@ func TestFailedFlushIsFinal(t *testing.T) {
 	broken.Store(true)
 	equal(t, s.append(message("T", 0, "lost")).Status, FlushDiskTimeout)
 	equal(t, s.append(message("T", 0, "refused")).Status, ServiceNotAvailable)
-	if err := s.Writable(); !errors.Is(err, syscall.EIO) {
+	if err := s.CheckWritable(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Writable says %v", err)
 	}
-	s.Await(1<<40, waitFor(make(chan Status, 1)))
+	s.AwaitFlush(1<<40, waitFor(make(chan Status, 1)))
 	if err := s.Close(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Close says %v", err)
 	}
@@ -263,17 +263,17 @@ func TestDispatchInsists(t *testing.T) {
 	broken.Store(true)
 	s.put(message("T", 0, "first"))
 	deadline := time.Now().Add(time.Minute)
-	for s.Writable() == nil && time.Now().Before(deadline) {
+	for s.CheckWritable() == nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
-	if err := s.Writable(); !errors.Is(err, syscall.ENOSPC) {
+	if err := s.CheckWritable(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("Writable says %v", err)
 	}
 	equal(t, s.append(message("T", 0, "refused")).Status, ServiceNotAvailable)
 	equal(t, s.MaxOffset("T", 0), 0)
 	broken.Store(false)
 	equal(t, s.settled().bodies("T", 0, 0), []string{"first"})
-	for s.Writable() != nil && time.Now().Before(deadline) {
+	for s.CheckWritable() != nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
 	s.put(message("T", 0, "second"))

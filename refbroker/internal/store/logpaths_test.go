@@ -61,7 +61,7 @@ func TestLogOfSeveralPaths(t *testing.T) {
 	a, b, c := filepath.Join(dir, "a"), filepath.Join(dir, "b"), filepath.Join(dir, "c")
 	cfg := tailConfig(filepath.Join(dir, "store"))
 	cfg.StorePathCommitLog = b + "," + a
-	s := open(t, cfg, Options{CleanAfter: time.Hour})
+	s := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	n := 0
 	fill := func(s *testStore) {
 		for range tailMessages {
@@ -86,7 +86,7 @@ func TestLogOfSeveralPaths(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths = c, a+","+b
-	again := open(t, cfg, Options{CleanAfter: time.Hour})
+	again := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	have = len(*again.log.files.Load())
 	fill(again)
 	for _, f := range (*again.log.files.Load())[have:] {

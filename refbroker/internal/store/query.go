@@ -64,8 +64,8 @@ type Unit struct {
 	Ext    *ExtUnit // valid during the call; nil if there is none
 }
 
-// NoExt reports whether the unit's extension is lost.
-func (u *Unit) NoExt() bool { return u.Ext == nil && isExtAddress(u.Tags) }
+// ExtLost reports whether the unit's extension is lost.
+func (u *Unit) ExtLost() bool { return u.Ext == nil && isExtAddress(u.Tags) }
 
 // EachUnit calls f with the units of a queue from the one that has the message at
 // an offset, until f returns false or the queue's file ends.
@@ -155,9 +155,9 @@ func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.confirmed(), f)
 }
 
-// LookupOwn is Lookup for what the master does with its own log: it also finds
+// LookupUnconfirmed is Lookup for what the master does with its own log: it also finds
 // records that are not confirmed yet, which consumers do not see.
-func (s *Store) LookupOwn(phys int64, f func(record []byte) error) error {
+func (s *Store) LookupUnconfirmed(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.log.wrote.Load(), f)
 }
 
@@ -166,7 +166,7 @@ func (s *Store) LookupOwn(phys int64, f func(record []byte) error) error {
 // ErrNotFound unless a record was appended there. It finds half messages before they are
 // confirmed, because their producers may already end them and consumers never see them.
 func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
-	return s.LookupOwn(phys, func(record []byte) error {
+	return s.LookupUnconfirmed(phys, func(record []byte) error {
 		var m protocol.Message
 		if _, err := protocol.DecodeMessage(record, &m); err != nil {
 			return err

@@ -81,7 +81,7 @@ func TestLookup(t *testing.T) {
 func TestLookupUntrusted(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
-	s.Confirm(0) // holds dispatch back
+	s.SetConfirmOffset(0) // holds dispatch back
 	var stored, forged []int64
 	for offset := range int64(3) {
 		const bodyAt = 88
@@ -95,7 +95,7 @@ func TestLookupUntrusted(t *testing.T) {
 	check := func(when string, wantPlain error) {
 		t.Helper()
 		for i := range stored {
-			if err := errors.Join(s.LookupUntrusted(stored[i], ignore), s.LookupOwn(forged[i], ignore)); err != nil {
+			if err := errors.Join(s.LookupUntrusted(stored[i], ignore), s.LookupUnconfirmed(forged[i], ignore)); err != nil {
 				t.Errorf("%s: %v", when, err)
 			}
 			if err := s.LookupUntrusted(forged[i], ignore); !errors.Is(err, ErrNotFound) {
@@ -107,7 +107,7 @@ func TestLookupUntrusted(t *testing.T) {
 		}
 	}
 	check("unconfirmed", ErrNotFound)
-	s.Confirm(Everything)
+	s.SetConfirmOffset(NoLimit)
 	s.settled()
 	check("dispatched", nil)
 }
@@ -226,7 +226,7 @@ func TestArrivals(t *testing.T) {
 	t.Parallel()
 	arrivals := make(chan Arrival, 10)
 	var s *testStore
-	s = open(t, smallConfig(storetest.TempDir(t)), Options{Arrived: func(a Arrival) {
+	s = open(t, smallConfig(storetest.TempDir(t)), Options{OnArrival: func(a Arrival) {
 		if s.MaxOffset(a.Topic, a.Queue) < a.Offset {
 			t.Errorf("told of offset %d before it can be read", a.Offset)
 		}
@@ -292,7 +292,7 @@ func TestStats(t *testing.T) {
 		sum += n
 	}
 	equal(t, sum, 2)
-	if use := s.DiskUse(); use.CommitLog < 0 || use.CommitLog > 1 || use.Index != -1 || st.EarliestStoreTime < time.Now().UnixMilli()-60_000 {
+	if use := s.DiskUsage(); use.CommitLog < 0 || use.CommitLog > 1 || use.Index != -1 || st.EarliestStoreTime < time.Now().UnixMilli()-60_000 {
 		t.Errorf("%+v", st)
 	}
 }

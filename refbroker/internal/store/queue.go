@@ -158,7 +158,7 @@ func (q *queue) cutKept() error {
 	q.keeping.Lock()
 	defer q.keeping.Unlock()
 	if kept := q.kept.Load(); kept != nil {
-		return kept.Cut(q.max.Load())
+		return kept.Truncate(q.max.Load())
 	}
 	return nil
 }

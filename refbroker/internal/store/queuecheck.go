@@ -288,11 +288,11 @@ func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	return n, nil
 }
 
-// FolderName reports whether a topic can be the name of the folder of its queues.
+// IsValidDirName reports whether a topic can be the name of the folder of its queues.
 // Append refuses any other. The log may have them all the same: from a Java broker,
 // which checks less, or by damage, as no checksum guards the topic. Their messages
 // are in no queue.
-func FolderName(topic string) bool {
+func IsValidDirName(topic string) bool {
 	if topic == "" || topic == "." || topic == ".." || len(topic) > maxRetryTopic {
 		return false
 	}

@@ -69,10 +69,10 @@ func TestDispatchOfUnreadablePages(t *testing.T) {
 	s.cut(0)
 	s.dispatch.mu.Unlock()
 	deadline := time.Now().Add(time.Minute)
-	for s.Writable() == nil && time.Now().Before(deadline) {
+	for s.CheckWritable() == nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
-	if err := s.Writable(); !errors.Is(err, vfs.ErrFault) {
+	if err := s.CheckWritable(); !errors.Is(err, vfs.ErrFault) {
 		t.Errorf("Writable says %v", err)
 	}
 	equal(t, s.MaxOffset("T", 0), 0)

@@ -399,7 +399,7 @@ func (r *recovery) endHere() error {
 		return err
 	}
 	err := r.endQueues(dispatched)
-	if r.confirmed == Everything {
+	if r.confirmed == NoLimit {
 		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = r.last })
 	}
 	return err

@@ -449,7 +449,7 @@ func TestEmptyQueueFile(t *testing.T) {
 func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	t.Parallel()
 	cfg := tailConfig(storetest.TempDir(t))
-	s := open(t, cfg, Options{CleanAfter: time.Hour})
+	s := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	for range 10 {
 		s.put(message("Old", 0, "x"))
 	}
@@ -509,7 +509,7 @@ func TestStopWhileOpening(t *testing.T) {
 		stop := make(chan struct{})
 		met := sync.OnceFunc(func() { close(stop) })
 		_, err := tryOpen(t, d.cfg, Options{
-			Stop: stop, BatchQueue: func(string) bool { met(); return false },
+			Stop: stop, IsBatchTopic: func(string) bool { met(); return false },
 			FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 				if op == vfstest.OpOpen && strings.Contains(path, "consumequeue/T/") {
 					t.Errorf("without %s: goes on with %s", gone, path)

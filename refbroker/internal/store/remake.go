@@ -10,8 +10,8 @@ import (
 )
 
 // A replica may get records of a topic before it knows the topic's attributes, so that
-// Options.BatchQueue has to guess, and the queues may be of the wrong kind. They hold
-// nothing that the log does not have, and are made again from it: by RemakeQueues as
+// Options.IsBatchTopic has to guess, and the queues may be of the wrong kind. They hold
+// nothing that the log does not have, and are made again from it: by RebuildQueues as
 // soon as the broker knows the kind, and with Options.Remake when the store is opened.
 
 // wrongKind is a folder with queues of another kind than their topic wants.
@@ -51,10 +51,10 @@ func (r *recovery) dropWrongKinds() (int64, error) {
 	return 0, nil
 }
 
-// RemakeQueues makes the queues of a topic again from the log if they are not of the
-// kind that Options.BatchQueue reports now. If it fails, the store takes nothing more
+// RebuildQueues makes the queues of a topic again from the log if they are not of the
+// kind that Options.IsBatchTopic reports now. If it fails, the store takes nothing more
 // until it is opened again.
-func (s *Store) RemakeQueues(topic string) error {
+func (s *Store) RebuildQueues(topic string) error {
 	kind := s.queues.kindOf(topic)
 	s.flushing.Lock()
 	defer s.flushing.Unlock()

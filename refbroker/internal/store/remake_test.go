@@ -27,7 +27,7 @@ func TestDeletedQueues(t *testing.T) {
 			t.Run(fmt.Sprint(folders, abort), func(t *testing.T) {
 				t.Parallel()
 				batches := len(folders) == 2 || folders[0] == "consumequeue"
-				opt := Options{BatchQueue: batchTopic}
+				opt := Options{IsBatchTopic: batchTopic}
 				cfg := tailConfig(storetest.TempDir(t))
 				s := open(t, cfg, opt)
 				for i := range tailMessages {
@@ -151,7 +151,7 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 		t.Run(fmt.Sprint("batch=", batch), func(t *testing.T) {
 			t.Parallel()
 			kind := func(string) bool { return batch }
-			master := open(t, batchConfig(storetest.TempDir(t)), Options{BatchQueue: kind})
+			master := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: kind})
 			for i := range 300 {
 				master.put(message("T", int32(i%2), fmt.Sprint("message ", i)))
 			}
@@ -177,24 +177,24 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 				cfg := batchConfig(storetest.TempDir(t))
 				var knows atomic.Bool
 				answer := func(string) bool { return batch == knows.Load() }
-				s := open(t, cfg, Options{BatchQueue: answer, Remake: true})
-				must(t, s.Follow())
+				s := open(t, cfg, Options{IsBatchTopic: answer, Rebuild: true})
+				must(t, s.BecomeSlave())
 				must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), master.logBytes()))
 				s.settled()
 				knows.Store(true)
 				if opened {
 					must(t, s.Close())
-					s = open(t, cfg, Options{BatchQueue: answer, Remake: true})
-					must(t, s.Follow())
+					s = open(t, cfg, Options{IsBatchTopic: answer, Rebuild: true})
+					must(t, s.BecomeSlave())
 				} else {
-					must(t, s.RemakeQueues("T"))
+					must(t, s.RebuildQueues("T"))
 				}
 				check(s, 0)
-				must(t, s.Lead(t.Context(), justLead))
+				must(t, s.BecomeMaster(t.Context(), justLead))
 				s.put(message("T", 0, "more"), message("T", 1, "more"))
 				check(s.settled(), 1)
 				must(t, s.Close())
-				check(open(t, cfg, Options{BatchQueue: answer}), 1)
+				check(open(t, cfg, Options{IsBatchTopic: answer}), 1)
 			}
 		})
 	}
@@ -211,7 +211,7 @@ func TestRemakeFails(t *testing.T) {
 		}
 		return nil
 	})
-	opt := Options{FS: fsys, Remake: true, BatchQueue: func(topic string) bool { return topic == "T" && knows.Load() }}
+	opt := Options{FS: fsys, Rebuild: true, IsBatchTopic: func(topic string) bool { return topic == "T" && knows.Load() }}
 	cfg := batchConfig(storetest.TempDir(t))
 	s := open(t, cfg, opt)
 	for range 20 {
@@ -220,11 +220,11 @@ func TestRemakeFails(t *testing.T) {
 	s.settled()
 	knows.Store(true)
 	full.Store(true)
-	if err := s.RemakeQueues("T"); !errors.Is(err, syscall.ENOSPC) {
+	if err := s.RebuildQueues("T"); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("it says %v", err)
 	}
 	full.Store(false)
-	if s.Writable() == nil {
+	if s.CheckWritable() == nil {
 		t.Error("it goes on")
 	}
 	s.Close()

@@ -18,12 +18,12 @@ import (
 
 // Errors of replicas.
 var (
-	// ErrFollows says that the store follows a master, and takes no messages.
-	ErrFollows = errors.New("the store follows a master")
-	// ErrNotNext says that replicated bytes do not begin where the log ends.
-	ErrNotNext = errors.New("not the next bytes of the log")
-	// ErrNoLog says that replicated bytes are no records.
-	ErrNoLog = errors.New("no records of a commit log")
+	// ErrSlave says that the store follows a master, and takes no messages.
+	ErrSlave = errors.New("the store follows a master")
+	// ErrOffsetMismatch says that replicated bytes do not begin where the log ends.
+	ErrOffsetMismatch = errors.New("not the next bytes of the log")
+	// ErrNotRecords says that replicated bytes are no records.
+	ErrNotRecords = errors.New("no records of a commit log")
 	// ErrDiverged says that the log cannot be cut off at an offset.
 	ErrDiverged = errors.New("no record begins there")
 )
@@ -35,8 +35,8 @@ const (
 	copying               // the bytes of a master's log
 )
 
-// Everything is the confirmed offset that lets consumers see all there is.
-const Everything = math.MaxInt64
+// NoLimit is the confirmed offset that lets consumers see all there is.
+const NoLimit = math.MaxInt64
 
 // OnGrowth has f called whenever the log has grown, whoever wrote to it. f must be
 // quick. nil ends the calls.
@@ -48,17 +48,17 @@ func (s *Store) OnGrowth(f func()) {
 	s.grown.Store(&f)
 }
 
-// Confirm lets dispatch, and with it consumers, see the log up to end. What was
+// SetConfirmOffset lets dispatch, and with it consumers, see the log up to end. What was
 // dispatched already stays visible. Unless Options.Confirmed is set the store begins
 // with Everything.
-func (s *Store) Confirm(end int64) {
+func (s *Store) SetConfirmOffset(end int64) {
 	if s.gate.Swap(end) < end {
 		s.dispatch.wakeup.Notify()
 	}
 }
 
-// Confirmed returns the end of what consumers may see.
-func (s *Store) Confirmed() int64 { return s.confirmed() }
+// ConfirmOffset returns the end of what consumers may see.
+func (s *Store) ConfirmOffset() int64 { return s.confirmed() }
 
 // LogFileSize is mappedFileSizeCommitLog, which all replicas have to share.
 func (s *Store) LogFileSize() int64 { return s.log.fileSize }
@@ -67,9 +67,9 @@ func (s *Store) LogFileSize() int64 { return s.log.fileSize }
 // that its checkpoint recorded, so that it lacks nothing that it once had.
 func (s *Store) StoppedCleanly() bool { return s.stopped }
 
-// StayInDoubt has Close keep the abort file, because nobody has verified since Open that the
+// KeepAbortFile has Close keep the abort file, because nobody has verified since Open that the
 // log lacks nothing. Call it before Close.
-func (s *Store) StayInDoubt() { s.inDoubt = true }
+func (s *Store) KeepAbortFile() { s.inDoubt = true }
 
 // Root is storePathRootDir.
 func (s *Store) Root() string { return s.cfg.StorePathRootDir }
@@ -103,9 +103,9 @@ func (s *Store) View(offset int64, most int) View {
 	return View{f.data[offset-f.base : end-f.base : end-f.base], f}
 }
 
-// Follow makes the store a replica. What was appended before is in the log when
+// BecomeSlave makes the store a replica. What was appended before is in the log when
 // it returns.
-func (s *Store) Follow() error {
+func (s *Store) BecomeSlave() error {
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,24 +121,24 @@ func (s *Store) Follow() error {
 	return nil
 }
 
-// Lead ends Follow: it cuts off half a record at the end of the log, brings
+// BecomeMaster ends Follow: it cuts off half a record at the end of the log, brings
 // everything before it into the queues, and lets the store take messages. The log
 // that a master begins with counts as confirmed. begin is told where it ends, before
 // any message is added; if begin fails, the store still follows.
-func (s *Store) Lead(ctx context.Context, begin func(end int64) error) error {
+func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) error {
 	if s.log.mode.Load() == leading {
 		return begin(s.log.wrote.Load())
 	}
 	if s.halfCut.Load() {
 		return *s.broken.Load()
 	}
-	if err := s.Follow(); err != nil { // it may have failed the first time
+	if err := s.BecomeSlave(); err != nil { // it may have failed the first time
 		return err
 	}
 	if err := s.cutTail(); err != nil {
 		return fmt.Errorf("cut off half a record: %w", err)
 	}
-	s.Confirm(Everything)
+	s.SetConfirmOffset(NoLimit)
 	if err := s.dispatchAll(ctx); err != nil {
 		return fmt.Errorf("bring the log into the queues: %w", err)
 	}
@@ -178,12 +178,12 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 }
 
 // inPieces reports whether the log, or what is confirmed of it, may end within a record.
-func (s *Store) inPieces() bool { return s.log.mode.Load() != leading || s.gate.Load() != Everything }
+func (s *Store) inPieces() bool { return s.log.mode.Load() != leading || s.gate.Load() != NoLimit }
 
 // noteConfirmed writes into the checkpoint what is confirmed, if asked, or if not
 // everything is.
 func (s *Store) noteConfirmed(asked bool) {
-	if asked || s.gate.Load() != Everything {
+	if asked || s.gate.Load() != NoLimit {
 		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = s.confirmed() })
 	}
 }
@@ -238,7 +238,7 @@ func (s *Store) cutTail() error {
 
 // Replicate writes bytes of a master's log that begin at an offset: the end of the
 // log, or, while the log has never had a record, the beginning of any file of the
-// master's. The error is ErrNotNext or ErrNoLog, with nothing written, or says why
+// master's. The error is ErrOffsetMismatch or ErrNotRecords, with nothing written, or says why
 // the bytes could not be written. One goroutine at a time may call it.
 func (s *Store) Replicate(at int64, b []byte) error {
 	if err := s.broken.Load(); err != nil {
@@ -262,7 +262,7 @@ func (s *Store) Replicate(at int64, b []byte) error {
 // beginAt has a log without records begin at another file than the first one.
 func (s *Store) beginAt(at int64) error {
 	if at%s.log.fileSize != 0 {
-		return fmt.Errorf("%w: a log begins at the beginning of a file of %d bytes, not at %d; set mappedFileSizeCommitLog to the master's", ErrNotNext, s.log.fileSize, at)
+		return fmt.Errorf("%w: a log begins at the beginning of a file of %d bytes, not at %d; set mappedFileSizeCommitLog to the master's", ErrOffsetMismatch, s.log.fileSize, at)
 	}
 	s.dispatch.mu.Lock()
 	defer s.dispatch.mu.Unlock()
@@ -307,7 +307,7 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 		return 0, l.refuses()
 	}
 	if wrote := l.wrote.Load(); at != wrote {
-		return 0, fmt.Errorf("%w: they begin at %d, and the log ends at %d", ErrNotNext, at, wrote)
+		return 0, fmt.Errorf("%w: they begin at %d, and the log ends at %d", ErrOffsetMismatch, at, wrote)
 	}
 	f, err := l.fileFor(at)
 	if err != nil {
@@ -377,7 +377,7 @@ func (r *boundary) take(at int64, b []byte, fileEnd int64) error {
 		magic := binary.BigEndian.Uint32(r.head[protocol.OffMagic:])
 		if !fits(magic, size, fileEnd-r.next) {
 			return fmt.Errorf("%w: at %d there are length %d and magic code %#x, with %d bytes to the end of the file; "+
-				"if mappedFileSizeCommitLog is not the master's, set it so and delete this store", ErrNoLog, r.next, size, magic, fileEnd-r.next)
+				"if mappedFileSizeCommitLog is not the master's, set it so and delete this store", ErrNotRecords, r.next, size, magic, fileEnd-r.next)
 		}
 		r.start, r.next, r.have = r.next, r.next+size, 0
 	}

@@ -61,9 +61,9 @@ func fork(t *testing.T) (old, now []byte, same int64, want [3][]string) {
 	shared := a.logBytes()
 	b := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	r := rand.New(rand.NewPCG(1, 1))
-	must(t, b.Follow())
+	must(t, b.BecomeSlave())
 	must(t, b.copyLog(r, shared))
-	must(t, b.Lead(context.Background(), justLead))
+	must(t, b.BecomeMaster(context.Background(), justLead))
 	a.putMany("old", 300)
 	b.putMany("new", 200)
 	b.settled()
@@ -109,9 +109,9 @@ func TestReplica(t *testing.T) {
 			cfg.FlushDiskType = SyncFlush
 		}
 		s := open(t, cfg, Options{})
-		must(t, s.Follow())
+		must(t, s.BecomeSlave())
 		if seed%3 == 0 {
-			s.Confirm(same / 2) // dispatch is behind what is cut off
+			s.SetConfirmOffset(same / 2) // dispatch is behind what is cut off
 		}
 		equal(t, s.Append(message("T", 0, "x")).Status, ServiceNotAvailable)
 		must(t, s.copyLog(r, old[:same+r.Int64N(int64(len(old))-same)]))
@@ -125,7 +125,7 @@ func TestReplica(t *testing.T) {
 		if len(kept) != 1 {
 			t.Errorf("%d cuts were kept", len(kept))
 		}
-		s.Confirm(Everything)
+		s.SetConfirmOffset(NoLimit)
 		must(t, s.copyLog(r, now))
 		s.copied(now, want)
 		must(t, s.Close())
@@ -153,7 +153,7 @@ func TestTruncateFails(t *testing.T) {
 			return nil
 		})
 		s := open(t, smallConfig("/store"), Options{FS: fsys})
-		must(t, s.Follow())
+		must(t, s.BecomeSlave())
 		must(t, s.copyLog(random, old))
 		s.settled()
 		left.Store(k)
@@ -166,12 +166,12 @@ func TestTruncateFails(t *testing.T) {
 			err = s.copyLog(random, now)
 		}
 		if err != nil {
-			if s.halfCut.Load() && s.Lead(context.Background(), justLead) == nil {
+			if s.halfCut.Load() && s.BecomeMaster(context.Background(), justLead) == nil {
 				t.Fatalf("operation %d: %v, and then the replica leads", k, err)
 			}
 			s.Close()
 			s = open(t, smallConfig("/store"), Options{FS: disk})
-			must(t, s.Follow())
+			must(t, s.BecomeSlave())
 			if s.MaxPhysical() > same {
 				must(t, s.Truncate(same))
 			}
@@ -203,7 +203,7 @@ func TestTruncateOnAFullDisk(t *testing.T) {
 		}
 		return syscall.ENOSPC
 	})})
-	must(t, s.Follow())
+	must(t, s.BecomeSlave())
 	full.Store(true)
 	random := rand.New(rand.NewPCG(1, 3))
 	must(t, s.copyLog(random, old))
@@ -222,11 +222,11 @@ func TestReplicaConfirms(t *testing.T) {
 	t.Parallel()
 	_, now, _, want := fork(t)
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
-	must(t, s.Follow())
-	s.Confirm(0)
+	must(t, s.BecomeSlave())
+	s.SetConfirmOffset(0)
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), now))
 	for end := int64(0); end < int64(len(now)); end += 777 {
-		s.Confirm(end)
+		s.SetConfirmOffset(end)
 		deadline := time.Now().Add(time.Minute)
 		for s.dispatch.behind() {
 			if time.Now().After(deadline) {
@@ -237,7 +237,7 @@ func TestReplicaConfirms(t *testing.T) {
 			t.Fatalf("confirmed to %d, dispatched to %d", end, at)
 		}
 	}
-	must(t, s.Lead(context.Background(), justLead))
+	must(t, s.BecomeMaster(context.Background(), justLead))
 	s.copied(now, want)
 }
 
@@ -295,7 +295,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 		t.Fatalf("operation %d: %v", k, err)
 	}
 	defer s.Close()
-	must(t, s.Follow())
+	must(t, s.BecomeSlave())
 	end := s.MaxPhysical()
 	log := s.logBytes()
 	switch {
@@ -312,7 +312,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 
 // replicaLife follows a master, then another.
 func replicaLife(s *Store, r *rand.Rand, old, now []byte, same int64) error {
-	if err := s.Follow(); err != nil {
+	if err := s.BecomeSlave(); err != nil {
 		return err
 	}
 	if err := s.copyLog(r, old[:same+r.Int64N(int64(len(old))-same)]); err != nil {
@@ -337,8 +337,8 @@ func TestConfirmedIsRemembered(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		cfg := smallConfig(storetest.TempDir(t))
 		s := open(t, cfg, Options{})
-		must(t, s.Follow())
-		s.Confirm(20_000)
+		must(t, s.BecomeSlave())
+		s.SetConfirmOffset(20_000)
 		must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), now))
 		for s.dispatch.behind() {
 			time.Sleep(time.Millisecond)
@@ -354,13 +354,13 @@ func TestConfirmedIsRemembered(t *testing.T) {
 			other.StorePathRootDir = killImage(t, cfg)
 			equal(t, open(t, other, Options{}).bodies("T", 0, 0), want[0]) // whoever does not ask sees all
 		}
-		again := open(t, cfg, Options{Confirmed: true})
-		must(t, again.Follow())
+		again := open(t, cfg, Options{RequireConfirm: true})
+		must(t, again.BecomeSlave())
 		if at := again.dispatch.at.Load(); at != seen || again.MaxPhysical() != int64(len(now)) {
 			t.Errorf("crash %v: dispatched %d of %d, before it was %d", crash, at, again.MaxPhysical(), seen)
 		}
 		equal(t, again.bodies("T", 0, 0), want[0][:again.MaxOffset("T", 0)])
-		again.Confirm(Everything)
+		again.SetConfirmOffset(NoLimit)
 		again.copied(now, want)
 		must(t, again.Close())
 	}

@@ -100,7 +100,7 @@ type Store struct {
 	grown         atomic.Pointer[func()]
 	halfCut       atomic.Bool // by Truncate, which failed
 	stopped       bool        // the last process stopped cleanly
-	inDoubt       bool        // see StayInDoubt
+	inDoubt       bool        // see KeepAbortFile
 	onlyConfirmed bool        // Options.Confirmed
 	flushing      sync.Mutex  // queues and index are being made durable, or cut
 	closed        atomic.Bool
@@ -133,7 +133,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if s.live = opt.Settings; s.live == nil {
 		s.live = func() *Config { return &s.cfg }
 	}
-	s.gate.Store(Everything)
+	s.gate.Store(NoLimit)
 	s.memory = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
 	s.hot = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
 	if err := s.takeLock(); err != nil {
@@ -141,7 +141,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	}
 	s.clean, s.progress = newCleaner(s, opt), newProgress(s.logger)
 	s.progress.stop = opt.Stop
-	s.onlyConfirmed = opt.Confirmed
+	s.onlyConfirmed = opt.RequireConfirm
 	s.build(&opt)
 	if err := s.load(); err != nil {
 		err = fmt.Errorf("open store %s: %w", cfg.StorePathRootDir, err)
@@ -188,8 +188,8 @@ func (s *Store) build(opt *Options) {
 	if s.cfg.TransientStorePoolEnable && !opt.Slave {
 		s.log.usePool(&s.cfg)
 	}
-	s.queues = newQueueTable(&s.cfg, s.fs, opt.BatchQueue)
-	s.queues.failed, s.queues.remake = s.fail, opt.Remake
+	s.queues = newQueueTable(&s.cfg, s.fs, opt.IsBatchTopic)
+	s.queues.failed, s.queues.remake = s.fail, opt.Rebuild
 	s.queues.log, s.queues.progress = s.log, s.progress
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	if s.cfg.MessageIndexEnable {
@@ -199,13 +199,13 @@ func (s *Store) build(opt *Options) {
 	s.dispatch = &dispatcher{
 		mu:  newRoundLock(),
 		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
-		arrived: opt.Arrived, bitMap: s.bitMap(opt), multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
+		arrived: opt.OnArrival, bitMap: s.bitMap(opt), multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
 		limit: s.confirmed, pieces: s.inPieces, wakeup: task.NewSignal(), pause: time.Second,
 	}
 	s.compacts = newCompaction(s, opt)
 	s.log.written = s.wroteLog
 	s.flush = &flusher{
-		waiters: Waiters{Late: FlushDiskTimeout},
+		waiters: Waiters{TimeoutStatus: FlushDiskTimeout},
 		live:    s.live, log: s.log, wakeup: task.NewSignal(), failed: s.fail, hurry: make(chan struct{}, 1),
 		broken: func() bool { return s.broken.Load() != nil },
 		done:   s.wakeDispatch,
@@ -301,7 +301,7 @@ func (s *Store) confirmed() int64 {
 		end = &s.log.flushed
 	}
 	gate := s.gate.Load()
-	if gate != Everything {
+	if gate != NoLimit {
 		gate = max(gate, s.dispatch.at.Load())
 	}
 	return min(end.Load(), gate)
@@ -358,7 +358,7 @@ func (s *Store) shutDown(undone error) error {
 		undone = errors.Join(undone, s.cutTail())
 	}
 	s.noteConfirmed(true)
-	s.gate.Store(Everything) // nobody reads any more, and the folder is to be complete
+	s.gate.Store(NoLimit) // nobody reads any more, and the folder is to be complete
 	if undone != nil {
 		return fmt.Errorf("close store: %w", undone)
 	}

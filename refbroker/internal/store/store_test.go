@@ -90,15 +90,15 @@ func (s *testStore) append(m *protocol.Message) PutResult {
 	res := s.Append(m)
 	if res.Pending {
 		w := make(waitFor, 1)
-		s.Await(res.End, w)
+		s.AwaitFlush(res.End, w)
 		res.Status = <-w
 	}
 	return res
 }
 
 func (s *Store) appendBatch(ms []protocol.Message) PutResult {
-	res := s.StageBatch(ms)
-	s.Settle(&res)
+	res := s.BeginAppendBatch(ms)
+	s.FinishAppend(&res)
 	return res
 }
 

@@ -104,7 +104,7 @@ func appendFor(s *Store, inFlight int, length time.Duration) (int64, time.Durati
 			for time.Now().Before(end) {
 				began := time.Now()
 				if res := s.Append(m); res.Pending {
-					s.Await(res.End, w)
+					s.AwaitFlush(res.End, w)
 					<-w
 				}
 				times[g] = append(times[g], float64(time.Since(began)))

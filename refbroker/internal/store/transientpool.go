@@ -74,9 +74,9 @@ func (s *Store) FreeBuffers() int {
 	return max(p.size-s.log.buffersUsed(), 0)
 }
 
-// Staged returns how many bytes are in memory and not in the files yet; pooled
+// UncommittedBytes returns how many bytes are in memory and not in the files yet; pooled
 // with transientStorePoolEnable only.
-func (s *Store) Staged() (n int64, pooled bool) {
+func (s *Store) UncommittedBytes() (n int64, pooled bool) {
 	l := s.log
 	if l.pool == nil {
 		return 0, false

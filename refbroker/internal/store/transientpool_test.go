@@ -230,7 +230,7 @@ func TestPoolWithSyncFlush(t *testing.T) {
 	res := s.Append(message("T", 0, "x"))
 	equal(t, []any{res.Status, res.Pending}, []any{PutOK, true})
 	done := make(waitFor, 1)
-	s.Await(res.End, done)
+	s.AwaitFlush(res.End, done)
 	select {
 	case status := <-done:
 		t.Fatalf("%v before it was copied", status)
@@ -268,12 +268,12 @@ func TestPoolOfAMasterThatFollows(t *testing.T) {
 	s, full := fullPool(t)
 	want := s.inMemory(20, 1000)
 	for range 2 {
-		if err := s.Follow(); err == nil {
+		if err := s.BecomeSlave(); err == nil {
 			t.Fatal("it follows, and its messages are not copied")
 		}
 	}
 	full.Store(false)
-	must(t, s.Lead(t.Context(), justLead))
+	must(t, s.BecomeMaster(t.Context(), justLead))
 	equal(t, s.settled().bodies("T", 0, 0), want)
 }
 
@@ -287,7 +287,7 @@ func TestPoolOfAMasterThatStopsInstead(t *testing.T) {
 	must(t, s.log.commitAll())
 	full.Store(true)
 	equal(t, s.Append(message("T", 0, "not copied")).Status, PutOK)
-	if err := s.Follow(); err == nil {
+	if err := s.BecomeSlave(); err == nil {
 		t.Fatal("it follows, and its messages are not copied")
 	}
 	if err := s.Close(); err == nil {

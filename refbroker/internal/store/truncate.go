@@ -74,7 +74,7 @@ func (s *Store) cutOff(c *cutting) error {
 	if err := l.truncate(end, c.remove); err != nil {
 		return err
 	}
-	if gate := s.gate.Load(); gate != Everything {
+	if gate := s.gate.Load(); gate != NoLimit {
 		s.gate.Store(min(gate, end)) // what comes instead is not confirmed yet
 	}
 	l.records, l.staged = boundary{next: end}, end

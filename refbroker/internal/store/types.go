@@ -31,40 +31,40 @@ type Options struct {
 	Host netip.AddrPort // storeHost of new records
 	// Slave says that a master fills the log, so that transientStorePoolEnable has no effect.
 	Slave bool
-	// Confirmed has consumers see only what the checkpoint says is confirmed, until
+	// RequireConfirm has consumers see only what the checkpoint says is confirmed, until
 	// Confirm or Lead says more; for brokers whose masters are elected.
-	Confirmed bool
+	RequireConfirm bool
 	// Settings returns the settings in force, for those that may change while the
 	// store is open; Config says which. nil: those of Open.
 	Settings func() *Config
-	// CleanAfter is how long after Start the disk is looked at first. 0: a minute, as in Java.
-	CleanAfter time.Duration
-	// Expired is called after files of the log were removed, with the offset where
+	// FirstCleanDelay is how long after Start the disk is looked at first. 0: a minute, as in Java.
+	FirstCleanDelay time.Duration
+	// OnExpired is called after files of the log were removed, with the offset where
 	// it begins now.
-	Expired func(minPhysical int64)
-	// Arrived is called by dispatch once consume queue and index know a
+	OnExpired func(minPhysical int64)
+	// OnArrival is called by dispatch once consume queue and index know a
 	// message, in the order of the log. It must be quick.
-	Arrived func(Arrival)
+	OnArrival func(Arrival)
 	// BitMap returns the bits of the filters that let a message through, nil for
 	// none. With enableCalcFilterBitMap dispatch calls it once for each message,
 	// before the consume queue, and keeps the bits in the queue's extension.
 	BitMap func(topic, properties string) []byte
-	// BatchQueue reports whether a topic has the attribute queue.type=BatchCQ;
+	// IsBatchTopic reports whether a topic has the attribute queue.type=BatchCQ;
 	// nil: none has. It is asked before a topic gets its first queue. On a slave,
 	// which may not know the topic yet, it may take some seconds to find out.
-	BatchQueue func(topic string) bool
-	// Compacted returns the topics with the attribute cleanup.policy=COMPACTION, sorted: the
+	IsBatchTopic func(topic string) bool
+	// CompactedTopics returns the topics with the attribute cleanup.policy=COMPACTION, sorted: the
 	// newest message with each key of theirs outlives the log. nil: there are none.
-	Compacted func() []string
-	// Older asks the master for messages of a compacted topic from a queue offset on, on a
+	CompactedTopics func() []string
+	// FetchCompacted asks the master for messages of a compacted topic from a queue offset on, on a
 	// replica whose log begins after them. It returns records, and where to go on, which is
 	// Everything if there are no more. nil: nobody has them.
-	Older func(topic string, queue int32, offset int64) (records []byte, next int64, err error)
+	FetchCompacted func(topic string, queue int32, offset int64) (records []byte, next int64, err error)
 	// Stop, when it is closed, has Open give up with ErrStopped. nil: it never does.
 	Stop <-chan struct{}
-	// Remake has queues made again from the log if they are not of the kind that
-	// BatchQueue says; without it Open fails. It is for brokers that may be slaves.
-	Remake bool
+	// Rebuild has queues made again from the log if they are not of the kind that
+	// IsBatchTopic says; without it Open fails. It is for brokers that may be slaves.
+	Rebuild bool
 }
 
 // Arrival tells that a queue has a new message.

@@ -106,10 +106,10 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		disk := vfstest.NewDisk(seed, 0)
 		s := quiet(t, disk, cfg)
-		must(t, s.Follow())
+		must(t, s.BecomeSlave())
 		must(t, s.copyLog(r, log[:end+25<<10]))
 		s.allDurable()
-		must(t, s.Lead(context.Background(), justLead))
+		must(t, s.BecomeMaster(context.Background(), justLead))
 		want := map[string]string{}
 		for i := range 10 {
 			x := message("T", 0, fmt.Sprint("new", i), "p", strings.Repeat("y", 1000+r.IntN(1000)))
@@ -187,7 +187,7 @@ func TestCrashWhereAFileBegins(t *testing.T) {
 	}
 	disk := vfstest.NewDisk(1, 0)
 	s := quiet(t, disk, cfg)
-	must(t, s.Follow())
+	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), m.logBytes()))
 	must(t, s.Truncate(2*s.LogFileSize()))
 	s.allDurable()

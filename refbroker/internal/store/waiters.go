@@ -9,20 +9,20 @@ import (
 // Waiters wait until the log is safe up to an offset: on disk, or on replicas.
 // Whoever makes it safe, or impossible, first makes that visible and then calls Tell.
 type Waiters struct {
-	Late Status // for those whose time is up
+	TimeoutStatus Status // for those whose time is up
 
 	// count is len(waiting) or more. Add raises it before it asks whether waiting is
 	// needed, and Tell looks at it without the lock.
 	count atomic.Int64
 
 	mu      sync.Mutex
-	waiting []Waiting // by deadline
-	told    []Waiter  // memory for Tell
+	waiting []WaitEntry // by deadline
+	told    []Waiter    // memory for Tell
 	timer   *time.Timer
 }
 
-// Waiting is one waiter.
-type Waiting struct {
+// WaitEntry is one waiter.
+type WaitEntry struct {
 	End      int64
 	Acks     int // replicas that have to have it
 	deadline time.Time
@@ -43,7 +43,7 @@ func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, need
 		w.Stored(status)
 		return
 	}
-	l.waiting = append(l.waiting, Waiting{end, acks, time.Now().Add(timeout), w})
+	l.waiting = append(l.waiting, WaitEntry{end, acks, time.Now().Add(timeout), w})
 	if len(l.waiting) == 1 {
 		l.arm(timeout)
 	}
@@ -61,7 +61,7 @@ func (l *Waiters) arm(d time.Duration) {
 // expire gives up those whose time is up.
 func (l *Waiters) expire() {
 	now := time.Now()
-	l.Tell(l.Late, func(w *Waiting) bool { return !w.deadline.After(now) })
+	l.Complete(l.TimeoutStatus, func(w *WaitEntry) bool { return !w.deadline.After(now) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.waiting) > 0 {
@@ -69,8 +69,8 @@ func (l *Waiters) expire() {
 	}
 }
 
-// Tell ends the wait of those that which picks. It calls which once for each.
-func (l *Waiters) Tell(status Status, which func(*Waiting) bool) {
+// Complete ends the wait of those that which picks. It calls which once for each.
+func (l *Waiters) Complete(status Status, which func(*WaitEntry) bool) {
 	if l.count.Load() == 0 {
 		return
 	}
@@ -87,7 +87,7 @@ func (l *Waiters) Tell(status Status, which func(*Waiting) bool) {
 }
 
 // take moves those that which picks out of waiting.
-func (l *Waiters) take(which func(*Waiting) bool) []Waiter {
+func (l *Waiters) take(which func(*WaitEntry) bool) []Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	told := l.told
@@ -108,7 +108,7 @@ func (l *Waiters) take(which func(*Waiting) bool) []Waiter {
 
 // Stop tells all of them that nothing will come.
 func (l *Waiters) Stop() {
-	l.Tell(l.Late, Everybody)
+	l.Complete(l.TimeoutStatus, AllWaiters)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.timer != nil {
@@ -116,5 +116,5 @@ func (l *Waiters) Stop() {
 	}
 }
 
-// Everybody picks all who wait.
-func Everybody(*Waiting) bool { return true }
+// AllWaiters picks all who wait.
+func AllWaiters(*WaitEntry) bool { return true }

@@ -11,7 +11,7 @@ import (
 // TestWaiters: telling many that wait is one look at each, and in their order.
 func TestWaiters(t *testing.T) {
 	t.Parallel()
-	l := Waiters{Late: FlushDiskTimeout}
+	l := Waiters{TimeoutStatus: FlushDiskTimeout}
 	defer l.Stop()
 	const n = 1000
 	var told []int
@@ -22,7 +22,7 @@ func TestWaiters(t *testing.T) {
 	told = told[:0]
 	for _, end := range []int64{n / 2, n} {
 		left, asked := int(l.count.Load()), 0
-		l.Tell(PutOK, func(w *Waiting) bool {
+		l.Complete(PutOK, func(w *WaitEntry) bool {
 			asked++
 			return w.End < end
 		})
@@ -43,7 +43,7 @@ func TestNobodyWaitsForABrokenStore(t *testing.T) {
 		cfg.FlushDiskType = SyncFlush
 		s := quiet(t, vfstest.NewDisk(1, 0), cfg)
 		told := make(waitFor, 1)
-		s.Await(s.Append(message("T", 0, "x")).End, told)
+		s.AwaitFlush(s.Append(message("T", 0, "x")).End, told)
 		s.fail(errBroken)
 		synctest.Wait()
 		select {

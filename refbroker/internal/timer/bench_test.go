@@ -54,7 +54,7 @@ func BenchmarkDeliver(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.StopTimer()
-	if n := tm.Metrics().Of("T"); n != 0 {
+	if n := tm.Metrics().Get("T"); n != 0 {
 		b.Fatalf("%d of %d messages wait", n, b.N)
 	}
 }

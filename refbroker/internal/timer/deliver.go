@@ -109,7 +109,7 @@ func (t *Timer) deliver(c *call, last *flushed) error {
 	}
 	d := delivery{call: *c}
 	t.stage(&d)
-	t.opt.Store.Settle(&d.res)
+	t.opt.Store.FinishAppend(&d.res)
 	return t.finish(&d, last)
 }
 
@@ -125,7 +125,7 @@ type delivery struct {
 func (t *Timer) stage(d *delivery) {
 	d.now = t.now()
 	m := d.message(d.now)
-	d.topic, d.res = m.Topic, t.opt.Store.Stage(m)
+	d.topic, d.res = m.Topic, t.opt.Store.BeginAppend(m)
 }
 
 // Java tries three times, and gives the message up unless
@@ -149,8 +149,8 @@ func (t *Timer) finish(d *delivery, last *flushed) error {
 		case done:
 			last.add(&d.res)
 			t.dequeued.add(d.now)
-			if t.opt.Stored != nil {
-				t.opt.Stored(d.topic, &d.res)
+			if t.opt.OnDelivered != nil {
+				t.opt.OnDelivered(d.topic, &d.res)
 			}
 			t.leave(d)
 			return nil
@@ -164,14 +164,14 @@ func (t *Timer) finish(d *delivery, last *flushed) error {
 		case <-time.After(time.Duration(retryStep*t.precision/1000) * time.Millisecond):
 		}
 		t.stage(d)
-		t.opt.Store.Settle(&d.res)
+		t.opt.Store.FinishAppend(&d.res)
 	}
 }
 
 // leave counts a message as one that does not wait any more.
 func (t *Timer) leave(d *delivery) {
-	if t.opt.Left != nil {
-		t.opt.Left(d.realTopic)
+	if t.opt.OnDequeued != nil {
+		t.opt.OnDequeued(d.realTopic)
 	}
 	if d.enqueueMs != neverEnqueued {
 		t.count(&d.call, d.deleteKey != "", -1)

@@ -77,7 +77,7 @@ func TestRefusedDelivery(t *testing.T) {
 			if got := fmt.Sprint(w.bodies()); got != want {
 				t.Errorf("delivered %s, want %s", got, want)
 			}
-			if n := w.timer.Metrics().Of("T"); n != 0 {
+			if n := w.timer.Metrics().Get("T"); n != 0 {
 				t.Errorf("%d messages count as waiting", n)
 			}
 		})
@@ -106,7 +106,7 @@ func TestDeletions(t *testing.T) {
 	if got := fmt.Sprint(w.bodies()); got != "[stays elsewhere]" {
 		t.Errorf("delivered %s", got)
 	}
-	if n := w.timer.Metrics().Of("T"); n != 0 {
+	if n := w.timer.Metrics().Get("T"); n != 0 {
 		t.Errorf("%d messages count as waiting", n)
 	}
 }
@@ -213,7 +213,7 @@ func TestDeliveryOnReplicas(t *testing.T) {
 		w.store.late = 3
 		slot := w.timer.readTime + 1000
 		if deposed {
-			w.store.deposed = w.timer.Rest
+			w.store.deposed = w.timer.Pause
 		}
 		_, err := w.timer.dequeue()
 		if deposed != errors.Is(err, errNotKept) || deposed != (w.timer.readTime == slot) {
@@ -241,11 +241,11 @@ func TestLateDeliveries(t *testing.T) {
 	}
 	w.putAt(start-1000, "late", "")
 	w.putAt(start+5000, "soon", "")
-	w.store.late, w.store.deposed = 1, w.timer.Rest
+	w.store.late, w.store.deposed = 1, w.timer.Pause
 	if _, err := w.timer.enqueue(); !errors.Is(err, errNotKept) || w.timer.offset() != 20 {
 		t.Errorf("%v, at offset %d", err, w.timer.offset())
 	}
-	if err := w.timer.Lead(); err != nil {
+	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)
 	}
 	w.settle()
@@ -306,7 +306,7 @@ func TestCountsOutlivePower(t *testing.T) {
 	err = errors.Join(err, unread, disk.SyncDir("/config"))
 	disk.CrashHard()
 	c, unread = OpenCounts(disk, path, "timingCount")
-	if err := errors.Join(err, unread); err != nil || c.Of("T") != 2 {
-		t.Errorf("%d messages wait, want 2 (%v)", c.Of("T"), err)
+	if err := errors.Join(err, unread); err != nil || c.Get("T") != 2 {
+		t.Errorf("%d messages wait, want 2 (%v)", c.Get("T"), err)
 	}
 }

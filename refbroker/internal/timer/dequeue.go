@@ -39,7 +39,7 @@ func (t *Timer) dequeue() (time.Duration, error) {
 		if t.stopping() {
 			return 0, errStopped
 		}
-		if t.opt.Settings().TimerStopDequeue || t.Broken() != nil {
+		if t.opt.Settings().TimerStopDequeue || t.FatalError() != nil {
 			return step / 10, nil //nolint:nilerr // Broken says so itself; there is nothing to do
 		}
 		if t.slot != nil && !t.leaveBehind(t.slot, 0) {
@@ -54,7 +54,7 @@ func (t *Timer) dequeue() (time.Duration, error) {
 			if errors.Is(err, errChain) && t.remade != ms { // a wheel made anew leads there no better a second time
 				t.remade = ms
 				err = t.rebuild()
-				t.Arrived()
+				t.NotifyArrival()
 				if err == nil {
 					continue
 				}
@@ -263,7 +263,7 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 // settle writes what is staged. After an error those are left that are not stored yet.
 func (t *Timer) settle(w *slotWork) error {
 	for i := range w.staged {
-		t.opt.Store.Settle(&w.staged[i].res)
+		t.opt.Store.FinishAppend(&w.staged[i].res)
 	}
 	for i := range w.staged {
 		if err := t.finish(&w.staged[i], &w.last); err != nil {
@@ -295,7 +295,7 @@ var errNotKept = errors.New("the replicas do not have what was delivered last")
 func (t *Timer) kept(f *flushed) error {
 	for f.pending {
 		done := make(stored, 1)
-		t.opt.Store.Await(f.end, done)
+		t.opt.Store.AwaitFlush(f.end, done)
 		if <-done != store.FlushSlaveTimeout {
 			break
 		}

@@ -52,7 +52,7 @@ func (t *Timer) offset() int64 {
 // enqueue deals with the next messages of the timer topic and returns how many
 // there were. After an error the one at the offset is tried again.
 func (t *Timer) enqueue() (n int, err error) {
-	if t.opt.Settings().TimerStopEnqueue || t.Broken() != nil {
+	if t.opt.Settings().TimerStopEnqueue || t.FatalError() != nil {
 		return 0, nil //nolint:nilerr // Broken says so itself; there is nothing to do
 	}
 	p := t.place()
@@ -147,8 +147,8 @@ func (t *Timer) note(phys int64, size int32, turn int, last *flushed) error {
 	if err := t.sort(&c, phys, size, turn, last); err != nil {
 		return err
 	}
-	if t.opt.Noted != nil {
-		t.opt.Noted(c.realTopic, c.out-c.m.BornTimestamp)
+	if t.opt.OnEnqueued != nil {
+		t.opt.OnEnqueued(c.realTopic, c.out-c.m.BornTimestamp)
 	}
 	return nil
 }
@@ -239,8 +239,8 @@ func (t *Timer) chain(c *call, phys int64, size int32, turn int) (fate, error) {
 // reach returns how far ahead a message may be put, ms: not so far that the commit log has
 // deleted it when its slot comes, even if the broker is a little late then.
 func (t *Timer) reach() int64 {
-	if t.opt.Kept != nil {
-		if kept := t.opt.Kept(); kept > 0 {
+	if t.opt.Retention != nil {
+		if kept := t.opt.Retention(); kept > 0 {
 			return min(t.window, t.floor(kept/4*3))
 		}
 	}

@@ -6,18 +6,18 @@ package timer
 // has delivered. What the master delivered since it was asked last is found again
 // by UNIQ_KEY, as after a kill.
 
-// Rest ends deliveries: the broker is a slave from now on. Follow and Lead end it.
-func (t *Timer) Rest() {
+// Pause ends deliveries: the broker is a slave from now on. Follow and Lead end it.
+func (t *Timer) Pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.following, t.bound = true, 0
 }
 
-// Truncated is Rest for a commit log whose end was cut off. It removes what the
+// HandleTruncation is Rest for a commit log whose end was cut off. It removes what the
 // timer's files have of the lost messages. Call it before the log gets others in
 // their place.
-func (t *Timer) Truncated() error {
-	t.Rest()
+func (t *Timer) HandleTruncation() error {
+	t.Pause()
 	if err := t.dropLost(); err != nil {
 		return err
 	}
@@ -44,9 +44,9 @@ func (t *Timer) dropLost() error {
 	return nil
 }
 
-// Follow takes over how far the master's timer is. The commit log must agree with the
+// SyncCheckpoint takes over how far the master's timer is. The commit log must agree with the
 // master's as far as it goes.
-func (t *Timer) Follow(master Checkpoint) error {
+func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
 	t.mu.Lock()
@@ -68,12 +68,12 @@ func (t *Timer) Follow(master Checkpoint) error {
 	t.lost, t.bound = false, master.MasterTimerQueueOffset
 	t.readTime, t.writeTime = read, read
 	t.checkpoint.DataVersion = master.DataVersion
-	t.Arrived()
+	t.NotifyArrival()
 	return nil
 }
 
-// Lead delivers from where the master was.
-func (t *Timer) Lead() error {
+// BecomeMaster delivers from where the master was.
+func (t *Timer) BecomeMaster() error {
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
 	t.mu.Lock()
@@ -85,7 +85,7 @@ func (t *Timer) Lead() error {
 	t.doubtUntil = max(t.doubtUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now()) // a truncation sets the store's time back
 	t.reread = t.opt.Store.MaxPhysical()
 	t.advance()
-	t.Arrived()
+	t.NotifyArrival()
 	return nil
 }
 
@@ -114,8 +114,8 @@ func (t *Timer) goBack(next int64) error {
 	return r.findKnown()
 }
 
-// Take replaces the numbers by those in another broker's JSON.
-func (c *Counts) Take(text []byte) error {
+// Replace replaces the numbers by those in another broker's JSON.
+func (c *Counts) Replace(text []byte) error {
 	version, table, err := c.parse(text)
 	if err != nil {
 		return err

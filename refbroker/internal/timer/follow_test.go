@@ -30,18 +30,18 @@ func TestRollOnSlave(t *testing.T) {
 			w.disk = vfstest.NewDisk(2, 0)
 			w.open()
 			slave := w.timer
-			slave.Rest()
+			slave.Pause()
 			for ; w.now < start+tc.dies; w.now += 1000 {
 				w.pass(master)
 				if w.now < start+tc.joins {
 					continue
 				}
-				if err := slave.Follow(master.Progress()); err != nil {
+				if err := slave.SyncCheckpoint(master.Progress()); err != nil {
 					t.Fatal(err)
 				}
 				w.pass(slave)
 			}
-			if err := slave.Lead(); err != nil {
+			if err := slave.BecomeMaster(); err != nil {
 				t.Fatal(err)
 			}
 			w.settle()
@@ -66,17 +66,17 @@ func TestTruncated(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.store.lose(common)
-		if err := w.timer.Truncated(); err != nil {
+		if err := w.timer.HandleTruncation(); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 8 {
 			w.putAt(start+15_000, fmt.Sprint(name, i+1), "")
 		}
-		if err := w.timer.Follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 9}); err != nil {
+		if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 9}); err != nil {
 			t.Fatal(err)
 		}
 		w.pass(w.timer)
-		if err := w.timer.Lead(); err != nil {
+		if err := w.timer.BecomeMaster(); err != nil {
 			t.Fatal(err)
 		}
 		w.settle()
@@ -89,14 +89,14 @@ func TestTruncated(t *testing.T) {
 func TestLeadWhileNoting(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	w.timer.Rest()
+	w.timer.Pause()
 	w.putAt(start+3000, "m", "")
-	if err := w.timer.Follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 1}); err != nil {
+	if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 1}); err != nil {
 		t.Fatal(err)
 	}
 	w.now = start + 10_000
 	w.store.looked = func() {
-		if err := w.timer.Lead(); err != nil {
+		if err := w.timer.BecomeMaster(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -129,16 +129,16 @@ func TestHandOver(t *testing.T) {
 		}
 		if cut {
 			w.store.lose(before)
-			if err := w.timer.Truncated(); err != nil {
+			if err := w.timer.HandleTruncation(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.timer.Rest()
+		w.timer.Pause()
 		changes := w.disk.Operations()
-		if err := w.timer.Follow(successor); err != nil {
+		if err := w.timer.SyncCheckpoint(successor); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.timer.Lead(); err != nil {
+		if err := w.timer.BecomeMaster(); err != nil {
 			t.Fatal(err)
 		}
 		if n := w.disk.Operations() - changes; n > 0 { // as when the log is cut
@@ -161,18 +161,18 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	w.now = start + 2000
 	w.pass(w.timer)
 	w.now = start + 4000
-	w.store.late, w.store.deposed = 1, w.timer.Rest
+	w.store.late, w.store.deposed = 1, w.timer.Pause
 	if _, err := w.timer.dequeue(); !errors.Is(err, errNotKept) {
 		t.Fatal(err)
 	}
 	w.store.lose(before)
-	if err := w.timer.Truncated(); err != nil {
+	if err := w.timer.HandleTruncation(); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.timer.Follow(successor); err != nil {
+	if err := w.timer.SyncCheckpoint(successor); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.timer.Lead(); err != nil {
+	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)
 	}
 	w.settle()

@@ -116,8 +116,8 @@ func (c *Counts) Add(topic string, n, now int64) {
 	c.dirty = true
 }
 
-// Of returns the number of a topic.
-func (c *Counts) Of(topic string) int64 {
+// Get returns the number of a topic.
+func (c *Counts) Get(topic string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.table[topic].Count

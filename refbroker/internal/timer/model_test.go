@@ -110,13 +110,13 @@ func (s *logStore) Append(m *protocol.Message) store.PutResult {
 	return store.PutResult{PhysicalOffset: r.phys, End: s.end, Count: 1, Size: int32(len(b)), Pending: s.slow || s.late > 0}
 }
 
-func (s *logStore) Stage(m *protocol.Message) store.PutResult {
+func (s *logStore) BeginAppend(m *protocol.Message) store.PutResult {
 	s.staged++
 	s.together = max(s.together, s.staged)
 	return s.Append(m)
 }
 
-func (s *logStore) Settle(res *store.PutResult) {
+func (s *logStore) FinishAppend(res *store.PutResult) {
 	s.staged = 0
 	if s.torn--; s.torn >= 0 {
 		s.records = slices.DeleteFunc(s.records, func(r record) bool { return r.phys == res.PhysicalOffset })
@@ -124,7 +124,7 @@ func (s *logStore) Settle(res *store.PutResult) {
 	}
 }
 
-func (s *logStore) Await(_ int64, w store.Waiter) {
+func (s *logStore) AwaitFlush(_ int64, w store.Waiter) {
 	s.awaited++
 	if s.late--; s.late >= 0 {
 		if s.deposed != nil {
@@ -185,7 +185,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 func (w *world) open() {
 	tm, err := Open(Options{
 		FS: w.disk, Log: testLog(w.t), Root: "store", Settings: func() *Settings { return &w.set }, Store: w.store,
-		Now: func() time.Time { return time.UnixMilli(w.now) }, Kept: func() int64 { return w.store.kept }, slots: 2 * chunkSlots,
+		Now: func() time.Time { return time.UnixMilli(w.now) }, Retention: func() int64 { return w.store.kept }, slots: 2 * chunkSlots,
 	})
 	if err == nil {
 		w.timer = tm

@@ -181,7 +181,7 @@ func TestDamage(t *testing.T) {
 			w.open()
 			w.settle()
 			w.check()
-			if n := w.timer.Metrics().Of("T"); n > 0 { // a kill may have lost the last ones
+			if n := w.timer.Metrics().Get("T"); n > 0 { // a kill may have lost the last ones
 				t.Errorf("%d messages count as waiting", n)
 			}
 		})

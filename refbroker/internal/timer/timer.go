@@ -71,11 +71,11 @@ type Store interface {
 	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
 	Lookup(phys int64, f func(record []byte) error) error
 	QueryKeys(topic, key string, most int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64)
-	// Stage gives m its place in the log, and Settle, which has to follow, writes it
+	// BeginAppend gives m its place in the log, and Settle, which has to follow, writes it
 	// with whatever was staged meanwhile. Either may refuse it.
-	Stage(m *protocol.Message) store.PutResult
-	Settle(res *store.PutResult)
-	Await(end int64, w store.Waiter)
+	BeginAppend(m *protocol.Message) store.PutResult
+	FinishAppend(res *store.PutResult)
+	AwaitFlush(end int64, w store.Waiter)
 	// MaxPhysical is the end of the commit log.
 	MaxPhysical() int64
 	// LastStoreTime is the store time of its last message, ms.
@@ -86,17 +86,17 @@ type Store interface {
 
 // Options are what a timer gets from its surroundings.
 type Options struct {
-	FS       vfs.FS
-	Log      *slog.Logger
-	Root     string           // the store's folder
-	Settings func() *Settings // of now, checked
-	Store    Store
-	Now      func() time.Time                         // default time.Now
-	Stored   func(topic string, res *store.PutResult) // after each delivery; nil allowed
-	Noted    func(topic string, wait int64)           // after each message for a topic that the timer has noted, due wait ms after its birth; nil allowed
-	Left     func(topic string)                       // after each message for a topic that has left the timer, maybe to come back; nil allowed
-	Slave    bool                                     // begin as after Rest
-	Kept     func() int64                             // how long the commit log keeps messages, ms; 0 or nil: unknown
+	FS          vfs.FS
+	Log         *slog.Logger
+	Root        string           // the store's folder
+	Settings    func() *Settings // of now, checked
+	Store       Store
+	Now         func() time.Time                         // default time.Now
+	OnDelivered func(topic string, res *store.PutResult) // after each delivery; nil allowed
+	OnEnqueued  func(topic string, wait int64)           // after each message for a topic that the timer has noted, due wait ms after its birth; nil allowed
+	OnDequeued  func(topic string)                       // after each message for a topic that has left the timer, maybe to come back; nil allowed
+	Slave       bool                                     // begin as after Rest
+	Retention   func() int64                             // how long the commit log keeps messages, ms; 0 or nil: unknown
 
 	slots int64 // of the wheel, for tests; 0: Java's
 }
@@ -230,17 +230,17 @@ func (t *Timer) Close() (err error) {
 	return err
 }
 
-// Arrived tells that the timer topic has a new message.
-func (t *Timer) Arrived() {
+// NotifyArrival tells that the timer topic has a new message.
+func (t *Timer) NotifyArrival() {
 	select {
 	case t.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// Expired removes the files of the timer log whose messages are before the
+// DeleteExpired removes the files of the timer log whose messages are before the
 // start of the commit log.
-func (t *Timer) Expired(minPhys int64) {
+func (t *Timer) DeleteExpired(minPhys int64) {
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
 	t.mu.Lock()
@@ -261,10 +261,10 @@ func (t *Timer) Expired(minPhys int64) {
 // for ms is delivered.
 func (t *Timer) SlotBefore(ms int64) int64 { return t.floor(ms - 1) }
 
-// Refuses reports whether a slot has so many messages that one more, to be
+// IsCongested reports whether a slot has so many messages that one more, to be
 // delivered at ms, is refused: never up to timerCongestNumEachSlot, always from
 // twice that on, by chance between.
-func (t *Timer) Refuses(ms int64) bool {
+func (t *Timer) IsCongested(ms int64) bool {
 	limit := t.opt.Settings().TimerCongestNumEachSlot
 	if limit >= congestNever {
 		return false
@@ -285,8 +285,8 @@ func (t *Timer) Refuses(ms int64) bool {
 // congestNever is the default of timerCongestNumEachSlot, which no slot gets to.
 const congestNever = 1<<31 - 1
 
-// Broken tells why the timer has stopped, or nil.
-func (t *Timer) Broken() error {
+// FatalError tells why the timer has stopped, or nil.
+func (t *Timer) FatalError() error {
 	if err := t.broken.Load(); err != nil {
 		return *err
 	}
@@ -329,7 +329,7 @@ const lookBack = 600_000
 func (t *Timer) flush(final bool) error {
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
-	if err := t.Broken(); err != nil {
+	if err := t.FatalError(); err != nil {
 		return err
 	}
 	c, moved := t.capture()
