@@ -42,18 +42,16 @@ type fault struct {
 	hold func(at time.Duration) time.Duration // how long a send that comes at a time is kept; nil: not at all
 
 	deed        deed
-	every       int64         // of each producer's messages every so many; 1: all
-	from, to    time.Duration // while this stretch lasts
-	first, last int64         // only these sequence numbers, unless last is 0
+	every       int64         // every nth message of each producer; 1: all
+	first, last int64         // only these sequence numbers; last 0: up to the end
 	shift       time.Duration // of deed shift: later, or earlier when negative
 }
 
-// chosen reports whether the message, which came at a time, is to be dealt with.
-func (f *fault) chosen(id message, at time.Duration) bool {
-	if f.last > 0 && (id.Sequence < f.first || id.Sequence > f.last) {
-		return false
-	}
-	return f.deed != duty && at >= f.from && at < f.to && id.Sequence%f.every == f.every-1
+// chosen reports whether the fault applies to a message. The choice is by sequence number, not by
+// time, so that it is the same on a machine that stalls.
+func (f *fault) chosen(id message) bool {
+	inRange := id.Sequence >= f.first && (f.last == 0 || id.Sequence <= f.last)
+	return f.deed != duty && inRange && id.Sequence%f.every == f.every-1
 }
 
 // stall stands still for length at start, and every period after it; a period

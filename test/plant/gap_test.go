@@ -39,7 +39,7 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 	o.t.mu.Lock()
 	defer o.t.mu.Unlock()
 	slots := o.t.queue(topicName, 1).slots
-	for i := len(slots) - goneMessages; i < len(slots); i++ {
+	for i := max(0, len(slots)-goneMessages); i < len(slots); i++ {
 		if id, ok := messageOf(slots[i].Body); ok {
 			slots[i].lost, o.gone[id] = true, int64(i)
 		}
@@ -57,21 +57,19 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 func TestGapOfEachQueue(t *testing.T) {
 	t.Parallel()
 	eachDriver(t, func(t *testing.T, name string) {
-		var wrong []string
-		for range attempts {
-			f, wait := runOutage(t, name)
-			if wrong = wrongGaps(f, hops*wait); len(wrong) == 0 {
-				return
+		expectExact(t, timedAttempts, func() ([]string, time.Duration) {
+			f, wrong, wait := runOutage(t, name)
+			if len(wrong) > 0 && wait < stallLimit {
+				t.Fatal(wrong)
 			}
-			t.Logf("measured again: %v", wrong)
-		}
-		for _, w := range wrong {
-			t.Error(w)
-		}
+			return append(wrong, wrongGaps(f, hops*wait)...), wait
+		})
 	})
 }
 
-func runOutage(t *testing.T, name string) (results.Fault, time.Duration) {
+// runOutage returns the record of the fault, how its missing messages differ from those that were lost,
+// and the longest stall of the machine.
+func runOutage(t *testing.T, name string) (f results.Fault, wrong []string, wait time.Duration) {
 	s := &scenario{name: "outage", rate: gapRate, length: 3 * time.Second, change: func(p *workloads.Plan) {
 		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted(topicQueues - 1)}}}
 		p.Phases[1].Duration = 10 * time.Second
@@ -95,23 +93,23 @@ func runOutage(t *testing.T, name string) (results.Fault, time.Duration) {
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
 		},
 	})
-	wait := watch.end()
+	wait = watch.end()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(r.Faults) != 1 || r.Faults[0].Node != "one" || r.Faults[0].Role != "master" {
 		t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
 	}
-	f := r.Faults[0]
+	f = r.Faults[0]
 	for _, m := range f.Missing {
 		if offset, ok := o.gone[message{m.Producer, m.Sequence}]; !ok || m.Broker != brokerName || m.Queue != 1 || m.Offset != offset {
-			t.Errorf("missing %+v, lost %v", m, o.gone)
+			wrong = append(wrong, fmt.Sprintf("missing %+v, lost %v", m, o.gone))
 		}
 	}
 	if f.MissingCount != goneMessages || len(f.Missing) != goneMessages {
-		t.Errorf("%d messages missing, lost %v; %v", f.MissingCount, o.gone, f.Notes)
+		wrong = append(wrong, fmt.Sprintf("%d messages missing, lost %v; %v", f.MissingCount, o.gone, f.Notes))
 	}
-	return r.Faults[0], wait
+	return f, wrong, wait
 }
 
 // wrongGaps holds the gaps of the queues against what was planted. Each may seem

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver/wire"
@@ -28,17 +29,19 @@ func TestFindsInconsistentOffsets(t *testing.T) {
 }
 
 func (s *scenario) testConsistency(t *testing.T, name string) {
-	r, err := s.run(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var r *report
+	expectExact(t, 1, func() ([]string, time.Duration) {
+		var err error
+		if r, err = s.run(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+		wrong := s.wrongCounts(r)
+		if n := len(r.books.Anomalies[s.check]); n < 10 {
+			wrong = append(wrong, fmt.Sprintf("%d anomalies in the history, of %d planted", n, len(r.books.Planted)))
+		}
+		return wrong, r.wait
+	})
 	planted := len(r.books.Anomalies[s.check])
-	if planted < 10 {
-		t.Fatalf("%d anomalies in the history, of %d planted", planted, len(r.books.Planted))
-	}
-	for _, w := range s.wrongCounts(r) {
-		t.Error(w)
-	}
 	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
 	if !s.canCheck(s.check, r) {
 		want.Actual, want.Open = "not checked", true

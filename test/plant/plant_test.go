@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,12 +11,33 @@ import (
 	"rmqbench/workloads/driver/clientgo"
 )
 
-// attempts is how often a time may be measured. A count has one, unless the
-// machine stood still, or was so slow, that sends may have run out of time.
 const (
-	attempts   = 3
-	standstill = ackPatience / 2
+	timedAttempts = 3  // runs in which a time may be measured; a count has one
+	maxStalled    = 10 // failed runs that are repeated on top of that, because the machine stalled
+
+	// stallLimit is the wait from which on a run proves nothing: it is less than a send's shortest
+	// timeout and than the time by which a delayed message is early.
+	stallLimit = lateBy / 2
 )
+
+// expectExact calls measure until it finds nothing wrong, and fails the test after so many attempts.
+// A run during which the machine stalled is no attempt.
+func expectExact(t *testing.T, attempts int, measure func() (wrong []string, stall time.Duration)) {
+	t.Helper()
+	for stalled := 0; ; {
+		wrong, stall := measure()
+		if len(wrong) == 0 {
+			return
+		}
+		if stall >= stallLimit && stalled < maxStalled {
+			stalled++
+		} else if attempts--; attempts == 0 {
+			t.Errorf("%s\n(longest stall of the machine: %s)", strings.Join(wrong, "\n"), stall)
+			return
+		}
+		t.Logf("repeating the run (longest stall %s): %v", stall, wrong)
+	}
+}
 
 // slots bounds the runs that go on at once: the pacer of each has one of the
 // scheduler's processors for itself while it sleeps.
@@ -75,27 +98,15 @@ func (s *scenario) onFreeMachine(t *testing.T, name string) *report {
 
 func (s *scenario) testCounts(t *testing.T, name string) {
 	var r *report
-	nothing := func() bool { return s.fault.deed != duty && len(r.books.Planted) == 0 }
-	for range attempts {
+	expectExact(t, 1, func() ([]string, time.Duration) {
 		r = s.onFreeMachine(t, name)
-		slowest := r.slowest()
-		if r.wait < standstill && slowest < standstill && !nothing() { // a burst is over in less
-			break
-		}
-		t.Logf("counted again: the machine stood still for %s, and a send took %s that nothing held up; %d planted", r.wait, slowest, len(r.books.Planted))
-	}
-	planted := len(r.books.Planted)
-	if nothing() {
-		t.Error("nothing was planted")
-	}
-	if s.kind != "" && (planted < 10 || planted > 90) {
-		t.Errorf("%d planted, want some tens: more are not named one by one", planted)
-	}
-	for _, w := range s.wrongCounts(r) {
-		t.Error(w)
-	}
+		return s.wrongCounts(r), max(r.wait, r.slowest())
+	})
 	if t.Failed() {
-		t.Logf("the machine stood still for %s at most; errors: %v", r.wait, r.errors())
+		t.Logf("errors: %v", r.errors())
+	}
+	if planted := len(r.books.Planted); s.fault.deed != duty && (planted < 10 || planted > 90) {
+		t.Errorf("%d planted, want some tens: more are not named one by one", planted)
 	}
 	if s.fault.deed == swap {
 		s.testSwaps(t, r)
@@ -141,23 +152,17 @@ func (s *scenario) testTimes(t *testing.T, name string) { s.holdTimes(t, name, h
 
 // holdTimes allows for so many waits of the machine.
 func (s *scenario) holdTimes(t *testing.T, name string, waits time.Duration) {
-	var wrong []string
-	for range attempts {
+	expectExact(t, timedAttempts, func() ([]string, time.Duration) {
 		r := s.onFreeMachine(t, name)
-		if l := &r.run.Ledger; l.Acked != int64(s.rate*s.length.Seconds()) {
-			t.Fatalf("%d sends acknowledged of %v a second for %s", l.Acked, s.rate, s.length)
+		wrong := s.wrongCounts(r)
+		if acked := r.run.Ledger.Acked; acked != int64(s.rate*s.length.Seconds()) {
+			wrong = append(wrong, fmt.Sprintf("%d sends acknowledged of %v a second for %s", acked, s.rate, s.length))
 		}
-		for _, w := range s.wrongCounts(r) {
-			t.Error(w)
+		if len(wrong) > 0 && r.wait < stallLimit {
+			t.Fatal(strings.Join(wrong, "\n"))
 		}
-		if wrong = s.wrongTimes(r, waits*r.wait); len(wrong) == 0 {
-			return
-		}
-		t.Logf("measured again: %v", wrong)
-	}
-	for _, w := range wrong {
-		t.Error(w)
-	}
+		return append(wrong, s.wrongTimes(r, waits*r.wait)...), r.wait
+	})
 }
 
 // TestDelays: delayed messages that miss their time are seen, by how much, and
@@ -179,27 +184,20 @@ func TestDelays(t *testing.T) {
 // testEarly: whether a message comes early is a matter of time. One that the
 // machine held up for as long as it was planted to be early is none.
 func (s *scenario) testEarly(t *testing.T, name string) {
-	var wrong []string
-	for range attempts {
+	expectExact(t, timedAttempts, func() ([]string, time.Duration) {
 		r := s.onFreeMachine(t, name)
 		if len(r.books.Planted) == 0 {
 			t.Fatal("nothing was planted")
 		}
-		if wrong = s.wrongCounts(r); len(wrong) == 0 {
-			return
-		}
-		t.Logf("counted again: %v", wrong)
-	}
-	for _, w := range wrong {
-		t.Error(w)
-	}
+		return s.wrongCounts(r), r.wait
+	})
 }
 
 // TestRefusedRankLast: the latency of the lucky is not that of all. A target that turns one
 // send in twenty away has no p99, and fails any limit on it.
 func TestRefusedRankLast(t *testing.T) {
 	t.Parallel()
-	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{deed: refuse, every: 20, to: time.Hour}}
+	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{deed: refuse, every: 20}}
 	s.change = func(p *workloads.Plan) {
 		for _, metric := range []string{"p90", "p99"} {
 			p.Thresholds = append(p.Thresholds, workloads.Threshold{Op: results.OpSend, Metric: metric, Cmp: "<=", Value: 1e9, Unit: "us"})
@@ -232,20 +230,20 @@ func TestClosedLoopOmits(t *testing.T) {
 	t.Parallel()
 	s := timing(true)[1]
 	eachDriver(t, func(t *testing.T, name string) {
-		var seen time.Duration
-		for range attempts {
+		expectExact(t, timedAttempts, func() (wrong []string, stall time.Duration) {
+			watch := watchHiccups()
 			l, err := s.closedLoop(t.Context(), name)
+			stall = watch.end()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if time.Duration(l.Max)*time.Microsecond < 400*time.Millisecond || l.P99 == nil {
-				t.Fatalf("the stall was not met at all: %+v", *l)
+				wrong = append(wrong, fmt.Sprintf("no send met the planted stall: %+v", *l))
+			} else if seen := time.Duration(*l.P99) * time.Microsecond; seen >= s.figures[0].want/4 {
+				wrong = append(wrong, fmt.Sprintf("p99 of a closed loop is %s, of an open one %s", seen, s.figures[0].want))
 			}
-			if seen = time.Duration(*l.P99) * time.Microsecond; seen < s.figures[0].want/4 {
-				return
-			}
-		}
-		t.Errorf("p99 of a closed loop is %s, of an open one %s", seen, s.figures[0].want)
+			return wrong, stall
+		})
 	})
 }
 

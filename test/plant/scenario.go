@@ -101,9 +101,9 @@ func spell(d time.Duration) string {
 // counting lists the runs whose messages are known one by one.
 func counting() []scenario {
 	some := func(d deed) fault {
-		return fault{deed: d, every: 25, from: 200 * time.Millisecond, to: 1400 * time.Millisecond}
+		return fault{deed: d, every: 25, first: 100, last: 699}
 	}
-	burst := fault{deed: refuse, every: 1, from: 1500 * time.Millisecond, to: 1580 * time.Millisecond}
+	burst := fault{deed: refuse, every: 1, first: 750, last: 789} // 80 ms
 	of := func(name, planted, kind string, f fault, count func(*results.Ledger) int64) scenario {
 		return scenario{name: name, planted: planted, fault: f, kind: kind, count: count, rate: 500, length: 3 * time.Second}
 	}
@@ -130,7 +130,7 @@ func inconsistent() []scenario {
 	of := func(name, planted, check string, d deed) scenario {
 		return scenario{
 			name: name, planted: planted, check: check, rate: 500, length: 600 * time.Millisecond,
-			fault: fault{deed: d, every: 13, to: time.Hour, first: 20, last: 260},
+			fault: fault{deed: d, every: 13, first: 20, last: 260},
 			change: func(p *workloads.Plan) {
 				p.Phases[1].Duration = 4 * time.Second // a drain with lost messages takes all its time
 				for _, check := range results.ConsistencyChecks {
@@ -154,7 +154,7 @@ func inconsistent() []scenario {
 // delaying lists the runs with messages that are to be delivered a second later.
 // One in twenty misses its time: the others are the p90, those the p99.
 func delaying() []scenario {
-	off := func(by time.Duration) fault { return fault{deed: shift, every: 20, to: time.Hour, shift: by} }
+	off := func(by time.Duration) fault { return fault{deed: shift, every: 20, shift: by} }
 	delay := func(p *workloads.Plan) {
 		p.Producers[0].Delay = workloads.Delay{After: fixed(float64(delayOf.Microseconds())), Share: 1}
 	}

@@ -114,7 +114,7 @@ func (t *target) take(w *waiting) {
 		SysFlag: h.SysFlag, Flag: h.Flag,
 	}
 	id, ours := messageOf(m.Body)
-	if ours && t.fault.chosen(id, w.at) {
+	if ours && t.fault.chosen(id) {
 		t.misdeed(w, q, m, id)
 		return
 	}

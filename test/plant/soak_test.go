@@ -21,10 +21,9 @@ func TestSoakPlantAndFind(t *testing.T) {
 	}
 	for _, s := range counting() {
 		s.length *= 10
-		s.fault.to *= 10
-		s.fault.every *= 10 // as many as are named
-		if s.fault.deed == refuse {
-			s.fault.every, s.fault.to = 1, s.fault.from+80*time.Millisecond
+		if s.fault.deed != refuse {
+			s.fault.last *= 10
+			s.fault.every *= 10 // as many as are named
 		}
 		t.Run(s.name, func(t *testing.T) { eachDriver(t, s.testCounts) })
 	}

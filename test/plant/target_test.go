@@ -73,7 +73,7 @@ func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 // one by as much later.
 func TestTargetDelays(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, fault{deed: shift, every: 2, to: time.Hour, shift: 300 * time.Millisecond})
+	p := newPeer(t, fault{deed: shift, every: 2, shift: 300 * time.Millisecond})
 	for name, c := range map[string]struct {
 		sequence int64
 		want     time.Duration
@@ -111,7 +111,7 @@ func TestDueIn(t *testing.T) {
 // nothing after the first is given out until the second has come.
 func TestTargetSwaps(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, fault{deed: swap, every: 2, to: time.Hour})
+	p := newPeer(t, fault{deed: swap, every: 2})
 	key := func(k string) string { return "KEYS\x01" + k + "\x02" }
 	p.send(1, key("a"))
 	p.send(2, key("b"))

@@ -84,7 +84,7 @@ func syncs(ctx context.Context, f *os.File, length time.Duration, c *results.Cal
 	buf := make([]byte, syncSize)
 	hist := results.NewHistogram()
 	began := time.Now()
-	for at := int64(0); time.Since(began) < length && ctx.Err() == nil; at = (at + syncSize) % syncFile {
+	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) && ctx.Err() == nil; at = (at + syncSize) % syncFile {
 		one := time.Now()
 		buf[0]++
 		if _, err := f.WriteAt(buf, at); err != nil {

@@ -132,25 +132,12 @@ func TestClusterGoes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)
 			t.Parallel()
-			c := start(t, refbroker.Config{})
-			plan := shop(300)
-			plan.Producers[0].Timeout = 500 * time.Millisecond
-			plan.Phases[0].Duration, plan.Phases[1].Duration = 5*time.Second, time.Second
-			cfg := configFor(t, name, []string{c.NameServer()}, plan)
-			cfg.Isolate = false // nobody is there to clean up at
-			var stop sync.Once
-			cfg.Progress = func(s results.Snapshot) {
-				if s.Ledger.Acked > 0 {
-					stop.Do(func() { go c.Stop() })
+			var r *results.Run
+			for length, stopped := 3*time.Second, false; !stopped; length *= 2 {
+				if length > time.Minute {
+					t.Fatalf("the cluster never stopped during the load: %+v", r.Ledger)
 				}
-			}
-			begin := time.Now()
-			r, err := load.Run(t.Context(), cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if took := time.Since(begin); took > 30*time.Second {
-				t.Errorf("took %s", took)
+				r, stopped = runWhileClusterStops(t, name, length)
 			}
 			l := r.Ledger
 			if l.Sent < 500 || l.Acked == 0 || l.Failed+l.Unknown == 0 || l.Lost > 0 || l.Acked+l.Failed+l.Unknown != l.Sent {
@@ -162,4 +149,34 @@ func TestClusterGoes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// runWhileClusterStops stops the cluster after the first acknowledgement. It reports whether that was
+// done while at least a second of load remained, which a stalled machine can prevent.
+func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*results.Run, bool) {
+	t.Helper()
+	c := start(t, refbroker.Config{})
+	plan := shop(300)
+	plan.Producers[0].Timeout = 500 * time.Millisecond
+	plan.Phases[0].Duration, plan.Phases[1].Duration = length, time.Second
+	cfg := configFor(t, name, []string{c.NameServer()}, plan)
+	cfg.Isolate = false // there is no cluster left to clean up
+	var stop sync.Once
+	var stopping sync.WaitGroup
+	var stopped time.Time
+	cfg.Progress = func(s results.Snapshot) {
+		if s.Ledger.Acked > 0 {
+			stop.Do(func() { stopping.Go(func() { _ = c.Stop(); stopped = time.Now() }) })
+		}
+	}
+	begin := time.Now()
+	r, err := load.Run(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if took := time.Since(begin); took > length+time.Minute {
+		t.Errorf("took %s", took)
+	}
+	stopping.Wait()
+	return r, !stopped.IsZero() && stopped.Sub(r.Started) < length-time.Second
 }

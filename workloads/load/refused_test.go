@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"rmqbench/refbroker"
 	"rmqbench/results"
@@ -20,6 +21,7 @@ func TestBrokerRefusesSQL(t *testing.T) {
 			plan := shop(50)
 			plan.Consumers = plan.Consumers[1:]
 			plan.Consumers[0].Tags, plan.Consumers[0].SQL, plan.Phases = "", "TAGS = 'paid'", plan.Phases[:1]
+			plan.Phases[0].Duration = time.Minute // the rejection ends the run
 			c := start(t, refbroker.Config{})
 			run, err := load.Run(t.Context(), configFor(t, name, []string{c.NameServer()}, plan))
 			if err == nil && run.Verdict.Status == results.Incomplete { // the client retried only after the load had begun
