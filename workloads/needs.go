@@ -1,5 +1,7 @@
 package workloads
 
+import "slices"
+
 // Feature is something that a plan needs from driver and target in addition to sending
 // and pulling messages.
 type Feature string
@@ -19,6 +21,9 @@ const (
 	Rewinds      Feature = "rewinds"
 	NodeFaults   Feature = "faults" // only for nodes that the run has started itself
 )
+
+// IsFault reports whether f is a kind of fault: NodeFaults, or the action of a network or disk fault.
+func (f Feature) IsFault() bool { return f == NodeFaults || slices.Contains(faultActions, string(f)) }
 
 // Need is a feature that a plan needs, and the part of the plan that needs it.
 type Need struct {

@@ -83,9 +83,9 @@ func secured(all map[string]string, a *profiles.Access) {
 func keptOut(err error, a *profiles.Access) error {
 	var help string
 	switch {
-	case errors.Is(err, driver.ErrStranger) && a.AccessKey == "":
+	case errors.Is(err, driver.ErrUnauthenticated) && a.AccessKey == "":
 		help = "the target has access control: add --set accessKey=NAME, and put the secret key of that user into " + envSecret
-	case errors.Is(err, driver.ErrStranger):
+	case errors.Is(err, driver.ErrUnauthenticated):
 		help = "access control does not know the user: check accessKey, and the secret key in " + envSecret + " or the profile"
 	case errors.Is(err, driver.ErrForbidden):
 		help = "access control does not allow it: docs/security.md has the permissions that rmqbench needs"

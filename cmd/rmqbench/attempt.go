@@ -83,7 +83,7 @@ func (a *attempt) finish(problem error) error {
 	}
 	if problem != nil && len(a.run.Phases) == 0 {
 		ending := failed
-		if errors.Is(problem, driver.ErrStranger) || errors.Is(problem, errNotInForce) { // no other run would fare better
+		if errors.Is(problem, driver.ErrUnauthenticated) || errors.Is(problem, errNotInForce) { // no other run would fare better
 			ending = wrong
 		}
 		return ending(fmt.Errorf("%w\nNothing was measured; logs are in %s", problem, a.dir))

@@ -10,16 +10,18 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/driver/wire"
 )
 
 // serves checks whether a target and a driver ("" for any) can run a plan. It removes
 // from the plan what this machine does not allow, and returns a sentence on each thing
 // that a run will not show. It returns an error if the plan cannot be run at all.
-func serves(plan *workloads.Plan, p *profiles.Profile, driver string) (left []string, err error) {
+func serves(plan *workloads.Plan, p *profiles.Profile, driverName string) (left []string, err error) {
 	left = leaveOut(plan, p, p.Misses)
-	if err := unmet(plan.Needs(), []offer{driverOffer(driver), targetOffer(p)}); err != nil {
-		return nil, err
+	if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[driverName], targetCapabilities(p)); err != nil {
+		return nil, wrong(err)
 	}
 	if err := impossible(plan, p); err != nil {
 		return nil, err
@@ -78,36 +80,9 @@ func leaveOut(plan *workloads.Plan, p *profiles.Profile, misses func(feature str
 	return left
 }
 
-// offer says which features a driver or a target lacks: misses returns the reason for a
-// missing feature, and "" for one that exists.
-type offer struct {
-	who    string // "the driver client-go"
-	misses func(feature string) string
-}
+// driverCapabilities has what each driver supports. The zero value, for "any driver", supports everything.
+var driverCapabilities = map[string]driver.Capabilities{wire.Name: wire.Capabilities, clientgo.Name: clientgo.Capabilities}
 
-// driverMisses has the missing features of each driver, with the reason. A driver that
-// is not in it has all features.
-var driverMisses = map[string]map[string]string{clientgo.Name: clientgo.Misses}
-
-func driverOffer(name string) offer {
-	return offer{"the driver " + name, func(feature string) string { return driverMisses[name][feature] }}
-}
-
-func targetOffer(p *profiles.Profile) offer { return offer{"the target " + p.Name, p.Misses} }
-
-// unmet returns an error with a sentence on each feature that a plan needs and driver
-// or target lack.
-func unmet(needs []workloads.Need, by []offer) error {
-	var all []string
-	for _, n := range needs {
-		for _, o := range by {
-			if why := o.misses(string(n.Feature)); why != "" {
-				all = append(all, fmt.Sprintf("%s needs %s, which %s does not offer: %s", n.Who, n.Feature, o.who, strings.TrimSuffix(why, ".")))
-			}
-		}
-	}
-	if len(all) == 0 {
-		return nil
-	}
-	return wrong(errors.New(strings.Join(all, "\n")))
+func targetCapabilities(p *profiles.Profile) driver.Capabilities {
+	return driver.Capabilities{Provider: "the target " + p.Name, Unsupported: func(f workloads.Feature) string { return p.Misses(string(f)) }}
 }

@@ -5,10 +5,17 @@ import (
 	"strings"
 
 	"rmqbench/refbroker/filter"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
-func compileSQL(expression string) (load.SQLFilter, error) { return filter.Compile(expression) }
+func compileSQL(expression string) (driver.Selector, error) {
+	f, err := filter.Compile(expression)
+	if err != nil {
+		return nil, err
+	}
+	return rocketmq.NewSelector(f), nil
+}
 
 // checkSQL returns why brokers would refuse an expression: the first line of
 // their answer, without the name of the Java exception and what could have stood there.

@@ -13,6 +13,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
 )
 
@@ -115,7 +116,10 @@ func (f *validateFlags) fits(plan *workloads.Plan, sets sets) (left []string, er
 		return nil, wrong(fmt.Errorf("there is no driver %q: want %s", f.driver, strings.Join(slices.Sorted(maps.Keys(drivers)), " or ")))
 	}
 	if f.profile == "" {
-		return nil, unmet(plan.Needs(), []offer{driverOffer(f.driver)})
+		if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[f.driver]); err != nil {
+			return nil, wrong(err)
+		}
+		return nil, nil
 	}
 	profile, err := sets.named(f.profile)
 	if err != nil {

@@ -31,7 +31,7 @@ type target struct {
 	cluster  profiles.Cluster // nil while it does not run
 	broker   profiles.Node
 	driver   driver.Driver
-	admin    driver.Admin
+	admin    *wire.Admin
 	client   *remoting.Client // for questions beside the load
 	other    func(ctx context.Context, l load, length time.Duration) (sample, error)
 	end      func() // of the limit

@@ -78,7 +78,7 @@ func (s *scenario) quietest(ctx context.Context, name string, tries int) (best *
 	return best, nil
 }
 
-func clients(name, addr string) (driver.Driver, driver.Admin, error) {
+func clients(name, addr string) (driver.Driver, *wire.Admin, error) {
 	d, err := newDriver(name, addr)
 	if err != nil {
 		return nil, nil, err

@@ -2,10 +2,7 @@
 
 package main
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
 // TestSoakPlantAndFind makes the runs of the table, those that count and the
 // periodic stall for ten times as long. Times are held to the tolerance alone:

@@ -1,7 +1,6 @@
 package calibrate
 
 import (
-	"context"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -16,14 +15,6 @@ import (
 
 // This file compares the rate that the load engine reaches with the wire driver to the
 // limit that calibration measures.
-
-// noAdmin is the Admin for a server that only answers: all topics exist already.
-type noAdmin struct{ driver.Admin }
-
-func (noAdmin) Ping(context.Context) error                              { return nil }
-func (noAdmin) CreateTopic(context.Context, string, int) (bool, error)  { return true, nil }
-func (noAdmin) Slaves(context.Context) (map[string]driver.Slave, error) { return nil, nil }
-func (noAdmin) Clocks(context.Context) ([]driver.Clock, error)          { return nil, nil }
 
 // offerPlan is a rate of messages as calibration sends them, from a group of
 // four producers: one pacer has them all.
@@ -55,7 +46,7 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	r, err := load.Run(tb.Context(), load.Config{
-		Plan: offerPlan(rate, length), Driver: d, Admin: noAdmin{}, RunID: "offer", Log: slog.New(slog.DiscardHandler),
+		Plan: offerPlan(rate, length), Driver: d, RunID: "offer", Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		tb.Fatal(err)

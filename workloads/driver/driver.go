@@ -5,7 +5,6 @@ package driver
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
@@ -142,12 +141,11 @@ type Producer interface {
 	Close(ctx context.Context) error
 }
 
-// Gatherer is a Producer that can send several messages together.
-type Gatherer interface {
-	// Gather is like Send, but the message may wait for Release, which has to follow soon.
-	// Both are called by the same goroutine.
-	Gather(m *Message)
-	Release()
+// BufferedProducer is a Producer that can send several messages in one write.
+type BufferedProducer interface {
+	// Enqueue is like Send, but the message may wait for Flush, which the same goroutine must call soon.
+	Enqueue(m *Message)
+	Flush()
 }
 
 // Copier is a Producer that does not need a message's Body, Key and Properties after
@@ -238,87 +236,3 @@ type Driver interface {
 	NewConsumer(ctx context.Context, c ConsumerConfig) (Consumer, error)
 	Close() error
 }
-
-// ErrNoBroker says that the name server answers, but knows no master yet. A broker that has
-// just started registers within seconds, and then every thirty seconds.
-var ErrNoBroker = errors.New("the name server knows no master")
-
-// Errors of access control. The error that wraps one of them has the broker's own message.
-var (
-	// ErrStranger: the access key is missing or unknown, or the secret key is wrong.
-	ErrStranger = errors.New("access control does not know this client")
-	// ErrForbidden: the user is known, but may not do this.
-	ErrForbidden = errors.New("access control does not allow this")
-)
-
-// Queue names one queue of a topic.
-type Queue struct {
-	Broker string
-	ID     int32
-}
-
-// Position is the position of a group in a queue.
-type Position struct {
-	Min, Max  int64 // the offsets of the messages in the queue: Min ≤ offset < Max
-	Committed int64 // -1: nothing yet
-}
-
-// Place is the target of a rewind: a time, or an offset in each queue (-1 for the end).
-type Place struct {
-	At     time.Time // the first message stored at this time or later
-	Offset int64     // when At is zero
-}
-
-// GroupConfig has the settings of a new consumer group.
-type GroupConfig struct {
-	Name      string
-	RetryMax  int  // retries before a message goes to the dead letter queue
-	Broadcast bool // may be consumed by broadcasting
-	Orderly   bool
-}
-
-// Slave says how far a slave has copied its master's log, in bytes.
-type Slave struct {
-	Confirmed int64 // the slave has confirmed everything up to this offset
-	Behind    int64 // bytes from there to the end of the master's log
-}
-
-// Admin is what the engine needs from a target apart from sending and consuming. It
-// uses the remoting protocol, whichever driver sends the load.
-type Admin interface {
-	Scout
-
-	// CreateTopic creates a topic on every master of the cluster, and returns when the
-	// route has it. exists reports whether the topic existed before; then it is not
-	// changed.
-	CreateTopic(ctx context.Context, topic string, queues int) (exists bool, err error)
-	DeleteTopic(ctx context.Context, topic string) error
-	CreateGroup(ctx context.Context, g GroupConfig) (exists bool, err error)
-	DeleteGroup(ctx context.Context, group string) error
-	// Lag returns how many messages of topic the group has not yet committed.
-	Lag(ctx context.Context, group, topic string) (int64, error)
-	// Positions returns the position of the group in each queue of topic.
-	Positions(ctx context.Context, group, topic string) (map[Queue]Position, error)
-	// Rewind sets the group to a place. It returns the new offset of each queue; after an
-	// error, of the queues that were set before it. online says that the group has running
-	// members: the broker then tells them to go on from there.
-	Rewind(ctx context.Context, group, topic string, to Place, online bool) (map[Queue]int64, error)
-	// Stored returns when the message at an offset was stored, in milliseconds of the
-	// broker's clock. found is false if there is no message at this offset.
-	Stored(ctx context.Context, topic string, q Queue, offset int64) (at time.Time, found bool, err error)
-	// DeadLetters calls f for every message in the group's dead letter queue.
-	DeadLetters(ctx context.Context, group string, f func(*Received)) error
-	// Clocks compares the clock of each master with this machine's, in the order of the
-	// masters' names. After an error it still returns the clocks that it could compare.
-	Clocks(ctx context.Context) ([]Clock, error)
-	// Slaves returns for each broker name the slave that is furthest behind. Masters
-	// without a slave are left out.
-	Slaves(ctx context.Context) (map[string]Slave, error)
-	// Ping checks whether all masters answer. ErrNoBroker means that none has
-	// registered yet, ErrStranger that access control refuses this client.
-	Ping(ctx context.Context) error
-	Close() error
-}
-
-// Clock says how far a clock is ahead of this machine's, and how wrong that may be.
-type Clock struct{ Ahead, Uncertain time.Duration }

@@ -33,6 +33,7 @@ const (
 // kind allocates nothing.
 type clientErrors struct {
 	log        *slog.Logger
+	protocol   driver.Protocol
 	persistent chan struct{} // closed when consumers are first refused persistently
 
 	mu      sync.Mutex
@@ -44,12 +45,14 @@ type clientErrors struct {
 // errorKind is the errors with one Op and Code. Text is that of the first in the latest series.
 type errorKind struct {
 	driver.ClientError
+	codeName    string
+	rejected    bool // by a broker, for a reason that is not transient
 	count       int64
 	since, last time.Time // of the latest series
 }
 
-func newClientErrors(log *slog.Logger) *clientErrors {
-	return &clientErrors{log: log, persistent: make(chan struct{})}
+func newClientErrors(log *slog.Logger, protocol driver.Protocol) *clientErrors {
+	return &clientErrors{log: log, protocol: protocol, persistent: make(chan struct{})}
 }
 
 func (c *clientErrors) add(err driver.ClientError, now time.Time) {
@@ -60,7 +63,9 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 		return
 	}
 	if i < 0 {
-		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{})
+		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{
+			codeName: codeName(c.protocol, err.Code), rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
+		})
 	}
 	k := &c.kinds[i]
 	if now.Sub(k.last) > errorGap {
@@ -69,7 +74,7 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	}
 	k.count++
 	k.last = now
-	if k.persists() && k.Refused() && c.blocked == nil {
+	if k.persists() && k.rejected && c.blocked == nil {
 		c.blocked = errors.New(k.failure())
 		close(c.persistent)
 	}
@@ -110,7 +115,7 @@ func (k *errorKind) reason() string {
 	if k.Code == 0 {
 		return k.Text
 	}
-	return driver.CodeName(k.Code) + ": " + k.Text
+	return k.codeName + ": " + k.Text
 }
 
 func (k *errorKind) failure() string {
@@ -136,10 +141,10 @@ func (e *engine) judgeClientErrors(run *results.Run) (incomplete string, notes [
 		explains := behind && end.Sub(k.last) <= errorGap
 		byFault := faults && k.since.Sub(e.start) > persistentAfter
 		switch {
-		case explains && k.persists() && (k.Refused() || run.Ledger.Received == 0) && !byFault && incomplete == "":
+		case explains && k.persists() && (k.rejected || run.Ledger.Received == 0) && !byFault && incomplete == "":
 			incomplete = k.failure()
 		case k.Op == driver.OpMembership && !explains:
-		case explains && k.Op != opSend, !byFault && (k.Refused() || k.Op == opSend):
+		case explains && k.Op != opSend, !byFault && (k.rejected || k.Op == opSend):
 			notes = append(notes, k.note())
 		}
 	}

@@ -87,7 +87,7 @@ func TestRefusedDuringSetup(t *testing.T) {
 }
 
 // laggingAdmin always reports a lag of one message. Like a real client, it fails once ctx has ended.
-type laggingAdmin struct{ driver.Admin }
+type laggingAdmin struct{ fakeAdmin }
 
 func (laggingAdmin) Lag(ctx context.Context, _, _ string) (int64, error) { return 1, ctx.Err() }
 
@@ -96,7 +96,7 @@ func TestRemainingLagIsNoClientError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := configOf(newTarget(), simplePlan(50, time.Second))
-		cfg.Admin = laggingAdmin{cfg.Admin}
+		cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin)}
 		run, err := Run(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -99,7 +99,7 @@ func TestRealCluster(t *testing.T) {
 			cfg := configFor(t, name, []string{c.NameServer()}, shop(300))
 			topic, seen := "rmqbench-orders-run-"+strings.ReplaceAll(t.Name(), "/", "-"), false
 			cfg.Progress = func(results.Snapshot) {
-				_, err := cfg.Admin.Lag(context.Background(), "x", topic)
+				_, err := cfg.Admin.(driver.LagReader).Lag(context.Background(), "x", topic)
 				seen = seen || err == nil
 			}
 			r, err := load.Run(t.Context(), cfg)
@@ -117,7 +117,7 @@ func TestRealCluster(t *testing.T) {
 			if r.Verdict.Status != results.Valid && !stepped { // a step is found rightly, and is no fault of the cluster
 				t.Errorf("verdict %+v", r.Verdict)
 			}
-			if _, err := cfg.Admin.Lag(context.Background(), "x", topic); err == nil || !seen {
+			if _, err := cfg.Admin.(driver.LagReader).Lag(context.Background(), "x", topic); err == nil || !seen {
 				t.Errorf("topic %s: seen during the run %v, asked afterwards: %v", topic, seen, err)
 			}
 		})

@@ -263,7 +263,7 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 		if !total.used {
 			return
 		}
-		for name, n := range total.failures() {
+		for name, n := range total.failures(c.e.protocol) {
 			s.Outcomes[name] += n
 		}
 	})
@@ -346,6 +346,9 @@ func newLagPoller(e *engine) *lagPoller {
 }
 
 func (l *lagPoller) run(ctx context.Context) {
+	if l.e.admin.lag == nil {
+		return
+	}
 	tick := time.NewTicker(lagInterval)
 	defer tick.Stop()
 	for {
@@ -368,7 +371,7 @@ func (l *lagPoller) poll(ctx context.Context) {
 			continue // its members keep their own offsets
 		}
 		all.Go(func() {
-			n, err := l.e.cfg.Admin.Lag(ctx, l.e.names.of(c.Name), l.e.names.of(c.Topic))
+			n, err := l.e.admin.lag.Lag(ctx, l.e.names.of(c.Name), l.e.names.of(c.Topic))
 			if err != nil {
 				n = unknownLag
 			}

@@ -203,8 +203,12 @@ func (e *engine) readDead() (unread []bool) {
 		if c.Fail.Share == 0 {
 			continue
 		}
+		if e.admin.deadLetters == nil {
+			unread[g] = true
+			continue
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), deadTimeout)
-		err := e.cfg.Admin.DeadLetters(ctx, e.names.of(c.Name), func(r *driver.Received) { e.ledger.dead(g, r) })
+		err := e.admin.deadLetters.DeadLetters(ctx, e.names.of(c.Name), func(r *driver.Received) { e.ledger.dead(g, r) })
 		cancel()
 		if err != nil {
 			unread[g] = true
@@ -242,9 +246,12 @@ func (e *engine) lookBehind() {
 // lastLag asks for the lag of a group whose members have left. While there is a lag, it
 // asks again, until the time until.
 func (e *engine) lastLag(c *workloads.Consumer, until time.Time) (lag int64, err error) {
+	if e.admin.lag == nil {
+		return unknownLag, nil
+	}
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), lagTimeout)
-		lag, err = e.cfg.Admin.Lag(ctx, e.names.of(c.Name), e.names.of(c.Topic))
+		lag, err = e.admin.lag.Lag(ctx, e.names.of(c.Name), e.names.of(c.Topic))
 		cancel()
 		if err != nil || lag == 0 || c.Broadcast || e.end.why != "" || e.clock.Now().After(until) {
 			return lag, err

@@ -39,6 +39,9 @@ type engine struct {
 	names names
 	runID uint64
 
+	admin    admin
+	protocol driver.Protocol
+
 	phases  []span
 	planned grid[atomic.Int64] // messages of producer groups that came due
 
@@ -110,8 +113,11 @@ type span struct {
 }
 
 func newEngine(cfg Config) (*engine, error) {
-	if cfg.Plan == nil || cfg.Driver == nil || cfg.Admin == nil {
-		return nil, errors.New("load: Plan, Driver and Admin are required")
+	if cfg.Plan == nil || cfg.Driver == nil {
+		return nil, errors.New("load: Plan and Driver are required")
+	}
+	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
+		return nil, err
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.Default()
@@ -129,7 +135,9 @@ func newEngine(cfg Config) (*engine, error) {
 	if e.limits.Interval <= 0 {
 		e.limits.Interval = time.Second
 	}
-	e.clientErrors = newClientErrors(e.log)
+	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)
+	e.refusals.protocol = e.protocol
+	e.clientErrors = newClientErrors(e.log, e.protocol)
 	e.phases = spans(cfg.Plan)
 	e.follower = newFollower(len(e.phases))
 	phases, producers, consumers := len(e.phases), len(cfg.Plan.Producers), len(cfg.Plan.Consumers)

@@ -109,7 +109,7 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
 	e.record(at, ev, func() (string, error) {
 		group, topic := e.names.of(g.c.Name), e.names.of(g.c.Topic)
-		before, err := e.cfg.Admin.Positions(ctx, group, topic)
+		before, err := e.admin.positions.Positions(ctx, group, topic)
 		if err != nil {
 			return "", fmt.Errorf("looking where the group stands: %w", err)
 		}
@@ -147,7 +147,7 @@ func (g *group) rewind(ctx context.Context, to driver.Place, before map[driver.Q
 	defer g.change.Unlock()
 	g.replay.Store(0)
 	g.e.ledger.rewinding(g.index, g.e.clock.Now())
-	set, err := g.e.cfg.Admin.Rewind(ctx, g.e.names.of(g.c.Name), g.e.names.of(g.c.Topic), to, g.size() > 0)
+	set, err := g.e.admin.rewinder.Rewind(ctx, g.e.names.of(g.c.Name), g.e.names.of(g.c.Topic), to, g.size() > 0)
 	g.e.ledger.rewound(g.index, set, before)
 	return set, err
 }
@@ -178,12 +178,12 @@ func (e *engine) exact(ctx context.Context, topic string, q driver.Queue, to dri
 		return offset == min(max(to.Offset, p.Min), max(p.Max, offset)), nil
 	}
 	if offset > p.Min {
-		earlier, found, err := e.cfg.Admin.Stored(ctx, topic, q, offset-1)
+		earlier, found, err := e.admin.rewinder.Stored(ctx, topic, q, offset-1)
 		if err != nil || found && !earlier.Before(to.At.Truncate(time.Millisecond)) {
 			return false, err
 		}
 	}
-	first, found, err := e.cfg.Admin.Stored(ctx, topic, q, offset)
+	first, found, err := e.admin.rewinder.Stored(ctx, topic, q, offset)
 	return err == nil && (!found || !first.Before(to.At.Truncate(time.Millisecond))), err
 }
 

@@ -193,7 +193,7 @@ func (w *faultWatch) begin(ctx context.Context, at time.Duration) {
 	ctx, w.stop = context.WithCancel(ctx)
 	w.looks.Go(func() { w.expectRedelivery(ctx) })
 	if w.aim.broker != "" {
-		w.looks.Go(func() { (&lookout{e: e, scout: e.cfg.Admin, seen: w.seen, aim: &w.aim}).run(ctx) })
+		w.looks.Go(func() { (&lookout{e: e, scout: e.admin.prober, seen: w.seen, aim: &w.aim}).run(ctx) })
 	}
 }
 
@@ -301,7 +301,7 @@ func (e *engine) awaitHeir(ctx context.Context, a *aim) string {
 func (e *engine) heirs(ctx context.Context, a *aim) (ready int, alone bool) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	r, err := e.cfg.Admin.Replicas(ctx, a.controller, a.broker)
+	r, err := e.admin.prober.Replicas(ctx, a.controller, a.broker)
 	if errors.Is(err, driver.ErrNotLeader) {
 		a.controller = e.leader(ctx)
 	}
@@ -327,7 +327,7 @@ func (e *engine) hasTopics(ctx context.Context, addr string) (bool, error) {
 		topics = append(topics, e.names.of(t.Name))
 	}
 	for _, t := range topics {
-		if has, err := e.cfg.Admin.HasTopic(ctx, addr, t); err != nil || !has {
+		if has, err := e.admin.prober.HasTopic(ctx, addr, t); err != nil || !has {
 			return false, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // collected is what a recorder has, all streams of each phase together.
@@ -228,7 +229,7 @@ func TestFailedSends(t *testing.T) {
 			one.reject(13, 1)
 		}
 		byOutcome := map[results.Outcome]int64{}
-		for kind, n := range one.failures() {
+		for kind, n := range one.failures(rocketmq.Protocol{}) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
 		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]

@@ -295,7 +295,7 @@ func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Que
 func TestRetentionIsNoDisappearance(t *testing.T) {
 	t.Parallel()
 	for minOffset, want := range []string{"0 0 0 - 1 disappeared@0", "0 0 0 - -"} {
-		e := &engine{runID: 1, ledger: oneLedger("*"), cfg: Config{Admin: trimmedTopic{min: int64(minOffset)}}, plan: &workloads.Plan{
+		e := &engine{runID: 1, ledger: oneLedger("*"), admin: newAdmin(trimmedTopic{min: int64(minOffset)}), plan: &workloads.Plan{
 			Topics: []workloads.Topic{{Name: "t"}}, Producers: []workloads.Producer{{Topic: "t"}}, Consumers: []workloads.Consumer{{Name: "g", Topic: "t"}},
 		}}
 		h := offsetHistory{l: e.ledger}

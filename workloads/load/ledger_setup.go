@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 )
 
 // ledgerProducers lists the producer instances of all generators by number, those of
@@ -67,4 +68,25 @@ func totalQueues(plan *workloads.Plan) (n int) {
 func asksForOrder(plan *workloads.Plan) bool {
 	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }) ||
 		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
+}
+
+// matcher returns a function that reports whether a group should receive a message. It is nil if the
+// group has no SQL expression, or one that only a broker can evaluate because it uses system properties.
+func (c *Config) matcher(group *workloads.Consumer) func(tag string, properties []driver.Property) bool {
+	if group.SQL == "" || c.CompileSQL == nil {
+		return nil
+	}
+	selector, err := c.CompileSQL(group.SQL)
+	if err != nil {
+		return nil
+	}
+	for _, name := range selector.SystemProperties() {
+		setsIt := func(p workloads.Producer) bool {
+			return p.Topic == group.Topic && slices.ContainsFunc(p.Properties, func(q workloads.Property) bool { return q.Name == name })
+		}
+		if !slices.ContainsFunc(c.Plan.Producers, setsIt) {
+			return nil
+		}
+	}
+	return selector.Match
 }

@@ -77,11 +77,11 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// Config is all that a run needs. Plan, Driver and Admin are required.
+// Config is all that a run needs. Plan and Driver are required.
 type Config struct {
 	Plan   *workloads.Plan
 	Driver driver.Driver
-	Admin  driver.Admin
+	Admin  driver.Admin // may be nil; see there for what a run then does without
 
 	// RunID names the run. It is part of the identity of every message and, with
 	// Isolate, of the names of topics and groups.
@@ -113,7 +113,7 @@ type Config struct {
 
 	// CompileSQL compiles an SQL92 expression. Without it the run cannot tell which
 	// messages a group with an SQL filter should receive, nor which it lost.
-	CompileSQL func(expression string) (SQLFilter, error)
+	CompileSQL func(expression string) (driver.Selector, error)
 
 	// Calibration has the limits of this machine. The verdict says when the run reached
 	// one of them; nil when they are not known.

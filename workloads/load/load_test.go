@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -482,4 +483,37 @@ func TestLossesShowInErrorRate(t *testing.T) {
 			t.Errorf("%+v, want 1%%", got)
 		}
 	})
+}
+
+// A driver without an Admin and without a Protocol runs a plain workload.
+func TestRunWithoutAdmin(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	tg.plant = every(map[int64]deed{7: reject})
+	cfg := configOf(tg, simplePlan(100, 2*time.Second))
+	cfg.Driver, cfg.Admin = struct{ driver.Driver }{tg}, nil
+	run(t, cfg, tg, func(r *results.Run) {
+		l, errs := r.Ledger, operation(t, r, "rush", results.OpSend).Errors
+		if r.Verdict.Status != results.Valid || l.Sent != 200 || l.Received != l.Acked || l.Lost+l.Left != 0 {
+			t.Errorf("verdict %+v, ledger %+v", r.Verdict, l)
+		}
+		if l.Failed == 0 || errs["code 14"] != l.Failed {
+			t.Errorf("%d failed, errors %v", l.Failed, errs)
+		}
+	})
+}
+
+func TestPlanNeedsAdmin(t *testing.T) {
+	t.Parallel()
+	for want, ev := range map[string]workloads.Event{
+		"needs rewinds": {Rewind: &workloads.Rewind{Group: "billing", First: true}},
+		"needs faults":  {Fault: &faults.Fault{Action: faults.Freeze, Target: "any master"}},
+		"cannot probe":  {Fault: &faults.Fault{Action: faults.Partition, Target: "any master"}},
+	} {
+		cfg := configOf(newTarget(), simplePlan(100, time.Second))
+		cfg.Admin, cfg.Plan.Phases[0].Events = nil, []workloads.Event{ev}
+		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }

@@ -29,7 +29,7 @@ const (
 // delay the others.
 type lookout struct {
 	e     *engine
-	scout driver.Scout
+	scout driver.Prober
 	seen  *sightings
 	aim   *aim
 
@@ -181,7 +181,7 @@ func (e *engine) leader(ctx context.Context) string {
 			continue
 		}
 		short, cancel := context.WithTimeout(ctx, leaderWithin)
-		addr, err := e.cfg.Admin.Leader(short, n.Address)
+		addr, err := e.admin.prober.Leader(short, n.Address)
 		cancel()
 		if err == nil && addr == n.Address {
 			return addr

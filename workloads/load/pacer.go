@@ -20,10 +20,10 @@ type instance struct {
 	slots    *slots
 	lane     lane
 	producer driver.Producer
-	gatherer driver.Gatherer // nil if the driver cannot send several messages together
-	gathers  bool            // it is in pacer.gathered; only the pacer uses this
-	order    *sequencer      // nil if keys are not kept in order
-	sequence int64           // of the next message; guarded by source.mu
+	gatherer driver.BufferedProducer // nil if the driver cannot send several messages together
+	gathers  bool                    // it is in pacer.gathered; only the pacer uses this
+	order    *sequencer              // nil if keys are not kept in order
+	sequence int64                   // of the next message; guarded by source.mu
 }
 
 // slots are the messages that may be in flight. The one that came back last is used first:
@@ -308,13 +308,13 @@ func (p *pacer) gather(i *instance, m *driver.Message) {
 		i.gathers = true
 		p.gathered = append(p.gathered, i)
 	}
-	i.gatherer.Gather(m)
+	i.gatherer.Enqueue(m)
 }
 
 func (p *pacer) release() {
 	for _, i := range p.gathered {
 		i.gathers = false
-		i.gatherer.Release()
+		i.gatherer.Flush()
 	}
 	if len(p.waiting) > 0 {
 		p.lane.left(p.e.elapsed(), p.waiting)

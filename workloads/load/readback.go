@@ -126,7 +126,7 @@ func (e *engine) asksForDisappeared() bool {
 // errExpired if retention has deleted one that the group received.
 func (e *engine) readExtents(ctx context.Context, group int) error {
 	c := &e.plan.Consumers[group]
-	extents, err := e.cfg.Admin.Positions(ctx, e.names.of(c.Name), e.names.of(c.Topic))
+	extents, err := e.admin.positions.Positions(ctx, e.names.of(c.Name), e.names.of(c.Topic))
 	if err == nil && e.ledger.setExtents(group, extents) {
 		return errExpired
 	}
@@ -136,7 +136,7 @@ func (e *engine) readExtents(ctx context.Context, group int) error {
 // readExtentsForSkips calls readExtents for the groups that may have skipped offsets. Without
 // a response, their skips count as having no cause.
 func (e *engine) readExtentsForSkips(ctx context.Context) {
-	if e.end.why != "" || e.end.death != nil {
+	if e.end.why != "" || e.end.death != nil || e.admin.positions == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, extentsTimeout)
@@ -164,6 +164,9 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 	if e.end.why != "" || e.end.death != nil {
 		return nil, errCutShort
 	}
+	if e.admin.topics == nil {
+		return nil, errNoTopicReader
+	}
 	total, _ := e.ledger.counts()
 	if n := total.Acked * int64(e.shards()); n > readBackMost || e.ledger.readBeyondLimit() {
 		return nil, fmt.Errorf("%d messages are too many to be read back", max(n, total.Sent))
@@ -172,7 +175,7 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 	defer cancel()
 	found := make([]results.SequenceSet, len(e.ledger.accounts))
 	for _, t := range e.plan.Topics {
-		err := e.cfg.Admin.Messages(ctx, e.names.of(t.Name), func(r *driver.Received) {
+		err := e.admin.topics.Messages(ctx, e.names.of(t.Name), func(r *driver.Received) {
 			id, err := ReadIdentity(r.Body)
 			if (err == nil || errors.Is(err, ErrCorrupt)) && id.Run == e.runID && id.Producer >= 0 && id.Producer < len(found) {
 				found[id.Producer].Add(id.Sequence)

@@ -55,6 +55,9 @@ func newReplicaPoller(e *engine) *replicaPoller {
 }
 
 func (r *replicaPoller) run(ctx context.Context) {
+	if r.e.admin.replication == nil {
+		return
+	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -76,7 +79,7 @@ func (r *replicaPoller) run(ctx context.Context) {
 func (r *replicaPoller) poll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
-	slaves, _ := r.e.cfg.Admin.Slaves(ctx)
+	slaves, _ := r.e.admin.replication.Slaves(ctx)
 	measured := r.e.measured(r.e.elapsed())
 	r.mu.Lock()
 	defer r.mu.Unlock()

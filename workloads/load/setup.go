@@ -117,10 +117,13 @@ func (e *engine) setup(ctx context.Context) error {
 // reach returns when the target answers. It waits for brokers that have not registered yet;
 // any other error ends it at once.
 func (e *engine) reach(ctx context.Context) error {
+	if e.admin.pinger == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	for {
-		err := e.cfg.Admin.Ping(ctx)
+		err := e.admin.pinger.Ping(ctx)
 		if !errors.Is(err, driver.ErrNoBroker) {
 			return err
 		}
@@ -133,8 +136,11 @@ func (e *engine) reach(ctx context.Context) error {
 }
 
 func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
+	if e.admin.provisioner == nil {
+		return nil
+	}
 	name := e.names.of(t.Name)
-	exists, err := e.cfg.Admin.CreateTopic(ctx, name, t.Queues)
+	exists, err := e.admin.provisioner.CreateTopic(ctx, name, t.Queues)
 	if !exists { // also after an error: some brokers may have created it
 		e.created.topics = append(e.created.topics, name)
 	}
@@ -148,8 +154,11 @@ func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
 }
 
 func (e *engine) createGroup(ctx context.Context, c *workloads.Consumer) error {
+	if e.admin.provisioner == nil {
+		return nil
+	}
 	name := e.names.of(c.Name)
-	exists, err := e.cfg.Admin.CreateGroup(ctx, driver.GroupConfig{
+	exists, err := e.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
 		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
 	})
 	if !exists {
@@ -213,11 +222,14 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 // The clients' own setting is not enough: what a broker makes of it depends on how old the
 // topic is.
 func (e *engine) skipToEnd(ctx context.Context) error {
+	if e.admin.rewinder == nil {
+		return nil // ConsumerConfig.FromLast has to do
+	}
 	for _, c := range e.plan.Consumers {
 		if !c.FromLast || c.Broadcast {
 			continue
 		}
-		_, err := e.cfg.Admin.Rewind(ctx, e.names.of(c.Name), e.names.of(c.Topic), driver.Place{Offset: -1}, false)
+		_, err := e.admin.rewinder.Rewind(ctx, e.names.of(c.Name), e.names.of(c.Topic), driver.Place{Offset: -1}, false)
 		if err != nil {
 			return fmt.Errorf("setting consumer group %s to the end of its topic: %w", c.Name, err)
 		}
@@ -240,9 +252,12 @@ type targetClock struct {
 // Several generators compare theirs through the target's first broker. Not every target
 // offers this.
 func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
+	if e.admin.clocks == nil {
+		return c
+	}
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	clocks, err := e.cfg.Admin.Clocks(ctx)
+	clocks, err := e.admin.clocks.Clocks(ctx)
 	if err != nil {
 		e.log.Info("the target does not tell its time", "error", err)
 	}
@@ -291,21 +306,18 @@ func (e *engine) removeCreated() (stays string) {
 		return "what this run created stays on the cluster, for other shards may still need it; remove it when all have ended: " + strings.Join(left, ", ")
 	}
 	topics := slices.Concat(e.created.topics, e.popRetries())
-	left = append(e.removeAll(topics, e.cfg.Admin.DeleteTopic), e.removeAll(e.created.groups, e.cfg.Admin.DeleteGroup)...)
+	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic), e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
 		return ""
 	}
 	return "what this run created could not all be removed from the cluster; remove it with mqadmin: " + strings.Join(left, ", ")
 }
 
-// popRetries returns the topics that brokers may have made for messages that groups pop again, by
-// their names in both versions. Brokers delete them with the topic itself, but name servers go on
-// naming them.
+// popRetries returns the retry topics that brokers may have created for the groups that pop.
 func (e *engine) popRetries() (names []string) {
 	for _, c := range e.plan.Consumers {
 		if c.Mode == workloads.Pop {
-			group, topic := "%RETRY%"+e.names.of(c.Name), e.names.of(c.Topic)
-			names = append(names, group+"_"+topic, group+"+"+topic)
+			names = append(names, e.protocol.PopRetryTopics(e.names.of(c.Name), e.names.of(c.Topic))...)
 		}
 	}
 	return names
@@ -376,6 +388,6 @@ func (e *engine) startProducer(ctx context.Context, g, number, n int) (*instance
 		return nil, fmt.Errorf("starting producer %s: %w", i.name, err)
 	}
 	i.producer = producer
-	i.gatherer, _ = producer.(driver.Gatherer)
+	i.gatherer, _ = producer.(driver.BufferedProducer)
 	return i, nil
 }

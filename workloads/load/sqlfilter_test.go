@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // contains is a filter that looks for a text among the properties.
@@ -28,12 +29,12 @@ func TestMatcher(t *testing.T) {
 		{Topic: "others", Properties: []workloads.Property{{Name: "colour"}}},
 	}}
 	compiled := []string{}
-	c := Config{Plan: plan, CompileSQL: func(expression string) (SQLFilter, error) {
+	c := Config{Plan: plan, CompileSQL: func(expression string) (driver.Selector, error) {
 		compiled = append(compiled, expression)
 		if expression == "(" {
 			return nil, errors.New("no expression")
 		}
-		return contains{"TAGS\x01paid\x02amount\x017\x02", strings.Fields(expression)}, nil
+		return rocketmq.NewSelector(contains{"TAGS\x01paid\x02amount\x017\x02", strings.Fields(expression)}), nil
 	}}
 	for expression, known := range map[string]bool{"amount": true, "TAGS amount": true, "": false, "KEYS": false, "amount colour": true, "amount KEYS": false, "__STARTDELIVERTIME": false, "(": false} {
 		match := c.matcher(&workloads.Consumer{Topic: "orders", SQL: expression})

@@ -112,16 +112,16 @@ func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Op
 			continue
 		}
 		if !p.Request {
-			groups = append(groups, sentBy(p.Name, n, t, t.errors()))
+			groups = append(groups, e.sentBy(p.Name, n, t, t.errors()))
 			continue
 		}
 		asked.add(t)
 		requests += n
-		groups = append(groups, sentBy(p.Name, n, t, 0), repliedTo(p.Name, n, t))
+		groups = append(groups, e.sentBy(p.Name, n, t, 0), e.repliedTo(p.Name, n, t))
 	}
-	out := []results.Operation{sentBy("", planned, total, total.errors()-asked.errors())}
+	out := []results.Operation{e.sentBy("", planned, total, total.errors()-asked.errors())}
 	if requests > 0 || asked.completed.acked > 0 {
-		out = append(out, repliedTo("", requests, asked))
+		out = append(out, e.repliedTo("", requests, asked))
 	}
 	if len(e.plan.Producers) > 1 {
 		out = append(out, groups...)
@@ -131,9 +131,9 @@ func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Op
 
 // sentBy returns the sends of a group. failed is how many of them have no latency because
 // they failed: requests have none in any case, but that of their replies.
-func sentBy(group string, planned int64, t *tally, failed int64) results.Operation {
+func (e *engine) sentBy(group string, planned int64, t *tally, failed int64) results.Operation {
 	return results.Operation{
-		Name: results.OpSend, Group: group, Planned: planned, Count: t.outcomes[driver.Acked], Errors: t.failures(),
+		Name: results.OpSend, Group: group, Planned: planned, Count: t.outcomes[driver.Acked], Errors: t.failures(e.protocol),
 		Completed: t.completed.acked, Bytes: t.acked, Sends: t.sends,
 		Latency: results.LatencyOfDue(t.hist[sendLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[sendService].export(), failed),
 		ErrorLatency: results.LatencyOf(t.hist[sendError].export()),
@@ -142,10 +142,10 @@ func sentBy(group string, planned int64, t *tally, failed int64) results.Operati
 }
 
 // repliedTo returns the replies to requests.
-func repliedTo(group string, planned int64, t *tally) results.Operation {
+func (e *engine) repliedTo(group string, planned int64, t *tally) results.Operation {
 	n, failed := t.hist[replyLatency].count(), t.errors()
 	return results.Operation{
-		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.failures(), Completed: t.completed.acked,
+		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.failures(e.protocol), Completed: t.completed.acked,
 		Latency: results.LatencyOfDue(t.hist[replyLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[replyService].export(), failed),
 		NegativeTime: t.negative[replyLatency] + t.negative[replyService],
 	}

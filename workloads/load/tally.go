@@ -139,7 +139,7 @@ func (t *tally) errors() int64 {
 
 // failures returns the number of errors by name. Rejections are named after the broker's
 // response code.
-func (t *tally) failures() map[string]int64 {
+func (t *tally) failures(p driver.Protocol) map[string]int64 {
 	out := map[string]int64{}
 	for o, n := range t.outcomes {
 		if o := driver.Outcome(o); n > 0 && o != driver.Acked && o != driver.Rejected {
@@ -147,7 +147,7 @@ func (t *tally) failures() map[string]int64 {
 		}
 	}
 	for code, n := range t.codes {
-		out[driver.CodeName(code)] += n
+		out[codeName(p, code)] += n
 	}
 	return out
 }

@@ -8,11 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // deed is what the fake target does with one message instead of its duty.
@@ -36,6 +37,8 @@ const (
 
 // target is a cluster that exists only in the test's bubble, with planted faults.
 type target struct {
+	rocketmq.Protocol
+
 	service time.Duration
 	answer  time.Duration // time out of lost answers
 	plant   func(m *driver.Message) deed
@@ -272,8 +275,8 @@ func (c *fakeConsumer) Close(context.Context) error {
 
 // fakeAdmin is the target's other side.
 type fakeAdmin struct {
-	driver.Scout // nobody asks: no node of this target is ever struck
-	t            *target
+	driver.Prober // nobody asks: no node of this target is ever struck
+	t             *target
 }
 
 func (a fakeAdmin) call(s string) {

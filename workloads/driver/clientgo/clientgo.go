@@ -86,7 +86,9 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // Options configure a Driver. NameServers is required.
@@ -103,14 +105,20 @@ const Name = "client-go"
 
 const neverCompress = math.MaxInt
 
-// Misses says for each feature that the driver lacks why that is so. Features have
-// their names in package workloads.
-var Misses = map[string]string{
-	"pop consumers": "client-go has no POP consumer; use the driver wire, or push consumers",
-}
+const noPop = "client-go has no POP consumer; use the driver wire, or push consumers"
+
+// Capabilities declares that the driver supports every feature except POP consumers.
+var Capabilities = driver.Capabilities{Provider: "the driver " + Name, Unsupported: func(f workloads.Feature) string {
+	if f == workloads.PopMode {
+		return noPop
+	}
+	return ""
+}}
 
 // Driver makes producers and consumers of the official Go client.
 type Driver struct {
+	rocketmq.Protocol
+
 	names []string // ip:port, the only form that the client takes
 	log   *slog.Logger
 	keys  primitive.Credentials // empty without access control

@@ -62,11 +62,11 @@ type member interface {
 }
 
 // Refuses returns why this driver cannot run a consumer with these settings, or nil.
-// Features that it lacks altogether are in Misses.
+// Features that it lacks altogether are in Capabilities.
 func Refuses(cfg *driver.ConsumerConfig) error {
 	switch {
 	case cfg.Mode == driver.Pop:
-		return errors.New(Misses["pop consumers"])
+		return errors.New(noPop)
 	case cfg.Mode == driver.Pull && cfg.SQL != "":
 		return errors.New("client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
 	case cfg.Mode == driver.Orderly && cfg.Broadcast:

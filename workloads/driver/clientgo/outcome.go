@@ -11,6 +11,7 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // resultOf returns the result of a send. Response codes that the client has no
@@ -43,7 +44,7 @@ func failure(err error) driver.Result {
 	var op *net.OpError
 	switch {
 	case brokerCode(err, &out.Code):
-		out.Outcome = driver.OutcomeOf(out.Code)
+		out.Outcome = rocketmq.OutcomeOf(out.Code)
 		if _, remark, found := strings.Cut(out.Remark, ", DESC: "); found {
 			out.Remark = remark
 		}

@@ -43,11 +43,11 @@ func refusal(resp *protocol.Command) error {
 
 func (e refused) Unwrap() error { return e.ResponseError }
 
-// Is makes errors.Is work with driver.ErrStranger and driver.ErrForbidden.
+// Is makes errors.Is work with driver.ErrUnauthenticated and driver.ErrForbidden.
 func (e refused) Is(target error) bool {
 	if e.Code != protocol.RespNoPermission && e.Code != protocol.RespSystemError {
 		return false
 	}
-	return target == driver.ErrStranger && toStrangers.MatchString(e.Remark) ||
+	return target == driver.ErrUnauthenticated && toStrangers.MatchString(e.Remark) ||
 		target == driver.ErrForbidden && toUsers.MatchString(e.Remark)
 }

@@ -41,7 +41,7 @@ func TestAccess(t *testing.T) {
 	opts.Access.TLS = &tls.Config{InsecureSkipVerify: true}
 	for _, user := range []*protocol.Credentials{nil, {AccessKey: "bench", SecretKey: "x"}, {AccessKey: "x", SecretKey: "hush"}} {
 		opts.Access.Credentials = user
-		if err := admin().Ping(t.Context()); !errors.Is(err, driver.ErrStranger) {
+		if err := admin().Ping(t.Context()); !errors.Is(err, driver.ErrUnauthenticated) {
 			t.Errorf("%+v: %v", user, err)
 		}
 	}
@@ -59,9 +59,9 @@ func TestAccess(t *testing.T) {
 	t.Cleanup(func() { _ = d.Close() })
 	p, done := newProducer(t, d, patience)
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("1"), Queue: -1})
-	g := p.(driver.Gatherer)
-	g.Gather(&driver.Message{Topic: "orders", Key: "k", Body: []byte("2"), Queue: -1})
-	g.Release()
+	g := p.(driver.BufferedProducer)
+	g.Enqueue(&driver.Message{Topic: "orders", Key: "k", Body: []byte("2"), Queue: -1})
+	g.Flush()
 	for range 2 {
 		if o := await(t, done); o.r.Outcome != driver.Acked {
 			t.Errorf("result %+v", o.r)
@@ -95,17 +95,17 @@ func TestRefusals(t *testing.T) {
 		refused protocol.Command
 		want    error
 	}{
-		{protocol.Command{Status: 16, Remark: "username cannot be null."}, driver.ErrStranger},
-		{protocol.Command{Status: 16, Remark: "User:bench is not found."}, driver.ErrStranger},
-		{protocol.Command{Status: 16, Remark: "User:bench is disabled."}, driver.ErrStranger},
-		{protocol.Command{Status: 16, Remark: "check signature failed."}, driver.ErrStranger},
+		{protocol.Command{Status: 16, Remark: "username cannot be null."}, driver.ErrUnauthenticated},
+		{protocol.Command{Status: 16, Remark: "User:bench is not found."}, driver.ErrUnauthenticated},
+		{protocol.Command{Status: 16, Remark: "User:bench is disabled."}, driver.ErrUnauthenticated},
+		{protocol.Command{Status: 16, Remark: "check signature failed."}, driver.ErrUnauthenticated},
 		{protocol.Command{Status: 16, Remark: "User:bench has no permission to access Topic:a from 10.0.0.1, no matched policies."}, driver.ErrForbidden},
-		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"}, driver.ErrStranger},
+		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"}, driver.ErrUnauthenticated},
 		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: No default permission for topic=a, …"}, driver.ErrForbidden},
 		{protocol.Command{Status: 16, Remark: "the broker[10.0.0.1] sending message is forbidden"}, nil},
 		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {
-		for _, target := range []error{driver.ErrStranger, driver.ErrForbidden} {
+		for _, target := range []error{driver.ErrUnauthenticated, driver.ErrForbidden} {
 			if err := refusal(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
 				t.Errorf("%v is %q: %v", err, target, errors.Is(err, target))
 			}

@@ -28,7 +28,17 @@ type Admin struct {
 	whole map[string][]string // the brokers that had queues of a topic, by topic
 }
 
-var _ driver.Admin = (*Admin)(nil)
+var _ interface {
+	driver.Admin
+	driver.Pinger
+	driver.Provisioner
+	driver.LagReader
+	driver.Rewinder
+	driver.TopicReader
+	driver.DeadLetterReader
+	driver.ClockReader
+	driver.ReplicationReader
+} = (*Admin)(nil)
 
 // NewAdmin returns an Admin. Nothing is connected yet.
 func NewAdmin(opts Options) (*Admin, error) {
@@ -161,7 +171,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 	for name, addr := range masters {
 		_, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo})
 		switch {
-		case errors.Is(err, driver.ErrStranger): // the other masters would say the same
+		case errors.Is(err, driver.ErrUnauthenticated): // the other masters would say the same
 			return fmt.Errorf("broker %s: %w", name, err)
 		case err != nil && !protocol.IsResponseError(err):
 			failed = errors.Join(failed, fmt.Errorf("broker %s: %w", name, err))

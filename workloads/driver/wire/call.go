@@ -7,6 +7,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // call is one send in flight. It is kept with its message, so that sending allocates
@@ -54,7 +55,7 @@ func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageRespon
 		res.Outcome, res.Remark = outcomeOf(err), err.Error()
 		return res
 	}
-	res.Outcome, res.Code = driver.OutcomeOf(int32(resp.Status)), int32(resp.Status)
+	res.Outcome, res.Code = rocketmq.OutcomeOf(int32(resp.Status)), int32(resp.Status)
 	if res.Outcome != driver.Acked && resp.Remark != "" {
 		res.Remark = strings.Clone(resp.Remark)
 	}

@@ -20,16 +20,16 @@ func TestGather(t *testing.T) {
 	f := newFakeCluster(t)
 	topic := f.addTopic("orders", 2)
 	p, done := newProducer(t, open(t, f), patience)
-	g := p.(driver.Gatherer)
+	g := p.(driver.BufferedProducer)
 	m := &driver.Message{Topic: "orders", Key: "k", Queue: 1, Called: time.UnixMilli(77)}
 	for i := range 3 {
 		m.Body = []byte(fmt.Sprint("gathered ", i))
-		g.Gather(m)
+		g.Enqueue(m)
 		p.Send(&driver.Message{Topic: "orders", Body: []byte(fmt.Sprint("alone ", i)), Queue: 0, Called: time.UnixMilli(78)})
 		if o := await(t, done); o.r.Outcome != driver.Acked || o.r.Queue != 0 {
 			t.Errorf("alone: %+v", o.r)
 		}
-		g.Release()
+		g.Flush()
 		if o := await(t, done); o.m != m || o.r.Outcome != driver.Acked || o.r.Queue != 1 || o.r.Offset != int64(i) {
 			t.Errorf("gathered: %+v", o.r)
 		}
@@ -49,16 +49,16 @@ func TestGatherWithoutBroker(t *testing.T) {
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	p, done := newProducer(t, open(t, f), patience)
-	g := p.(driver.Gatherer)
+	g := p.(driver.BufferedProducer)
 	for range 3 {
-		g.Gather(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
+		g.Enqueue(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	}
-	g.Gather(&driver.Message{Topic: "orders", Body: make([]byte, protocol.MaxFrame), Queue: -1})
+	g.Enqueue(&driver.Message{Topic: "orders", Body: make([]byte, protocol.MaxFrame), Queue: -1})
 	if o := await(t, done); o.r.Outcome != driver.Unsent || !strings.Contains(o.r.Remark, "frame too large") {
 		t.Errorf("a message that is too large: %+v", o.r)
 	}
 	p.(*producer).client.Close()
-	g.Release()
+	g.Flush()
 	for range 3 {
 		if o := await(t, done); o.r.Outcome != driver.Unsent || o.r.Broker != "broker-a" || o.r.Remark == "" {
 			t.Errorf("result %+v", o.r)

@@ -10,7 +10,7 @@ import (
 type master struct {
 	name, addr string
 	one, batch *protocol.SendTemplate
-	gathered   *remoting.Batch // sends that wait for Release; only for the goroutine that calls it
+	gathered   *remoting.Batch // sends that wait for Flush; only for the goroutine that calls it
 	gathers    bool            // it is in producer.gathered; only for the same goroutine
 }
 
@@ -55,11 +55,11 @@ func (p *producer) newMaster(q *target) *master {
 	return m
 }
 
-// Gather sends m with the next Release.
-func (p *producer) Gather(m *driver.Message) { p.send(m, true) }
+// Enqueue sends m with the next Flush.
+func (p *producer) Enqueue(m *driver.Message) { p.send(m, true) }
 
-// Release sends the gathered messages, with one write for each broker.
-func (p *producer) Release() {
+// Flush sends the gathered messages, with one write for each broker.
+func (p *producer) Flush() {
 	for _, m := range p.gathered {
 		m.gathers = false
 		m.gathered.Release()
@@ -67,8 +67,8 @@ func (p *producer) Release() {
 	p.gathered = p.gathered[:0]
 }
 
-// gather adds a call to those that wait for Release. It is called by the goroutine that
-// calls Release.
+// gather adds a call to those that wait for Flush. It is called by the goroutine that
+// calls Flush.
 func (p *producer) gather(c *call, cmd *protocol.Command) error {
 	if m := c.to.master; !m.gathers {
 		m.gathers = true

@@ -29,7 +29,7 @@ type producer struct {
 	id     string
 
 	requests requests  // requests that wait for their replies
-	gathered []*master // masters with sends that wait for Release; only for the goroutine that calls it
+	gathered []*master // masters with sends that wait for Flush; only for the goroutine that calls it
 
 	outlets atomic.Pointer[outlets]
 	met     met           // only for maintain

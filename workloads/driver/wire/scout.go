@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-var _ driver.Scout = (*Admin)(nil)
+var _ driver.Prober = (*Admin)(nil)
 
 const scoutGroup = "rmqbench_scout"
 

@@ -27,6 +27,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // Options configure a Driver or an Admin. NameServers is required.
@@ -45,11 +46,16 @@ const Name = "wire"
 
 // Driver makes producers and consumers that use the protocol directly.
 type Driver struct {
+	rocketmq.Protocol
+
 	opts  Options
 	names *nameServers
 }
 
 var _ driver.Driver = (*Driver)(nil)
+
+// Capabilities declares that the driver supports every feature.
+var Capabilities = driver.Capabilities{Provider: "the driver " + Name}
 
 // New returns a driver. Nothing is connected yet.
 func New(opts Options) (*Driver, error) {

@@ -16,7 +16,6 @@ import (
 
 const (
 	maxRefusals = 64  // kinds that a run counts separately; all further ones are otherKind
-	maxKind     = 40  // bytes of a kind that is not in the table
 	maxRemark   = 200 // bytes kept of a remark
 	otherKind   = "other"
 )
@@ -34,6 +33,8 @@ var overflow = refusalKey{0, otherKind}
 // refusals counts messages that brokers refused. Any goroutine may add to it. Adding to a
 // known kind allocates nothing.
 type refusals struct {
+	protocol driver.Protocol
+
 	mu    sync.Mutex
 	kinds map[refusalKey]*refusal
 }
@@ -50,7 +51,7 @@ type refusal struct {
 // add counts n messages that were refused at a time of the run. Code and remark
 // are as the broker sent them.
 func (r *refusals) add(at time.Duration, code int32, remark string, n int64) {
-	key := refusalKey{code, kindOf(code, remark)}
+	key := refusalKey{code, r.protocol.RejectionKind(code, remark)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	one := r.kinds[key]
@@ -111,15 +112,15 @@ func (r *refusals) list() []results.Refusal {
 	defer r.mu.Unlock()
 	out := []results.Refusal{}
 	for key, one := range r.kinds {
-		name := driver.CodeName(key.code)
+		name := codeName(r.protocol, key.code)
 		if key == overflow {
 			name = otherKind
 		}
-		meaning, setting, help := explain(key.code, key.kind)
+		e := r.explain(key)
 		out = append(out, results.Refusal{
 			Code: key.code, Name: name, Kind: key.kind, Remark: one.remark, Count: one.count,
 			First: one.first.Milliseconds(), Last: one.last.Milliseconds(),
-			Meaning: meaning, Setting: setting, Help: help,
+			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help,
 		})
 	}
 	slices.SortFunc(out, func(a, b results.Refusal) int {
@@ -129,67 +130,43 @@ func (r *refusals) list() []results.Refusal {
 	return out
 }
 
-// kindOf returns the kind of a remark: that of the table, or the word in brackets at the
-// start of the remark, or "". It never has names of topics or addresses in it.
-func kindOf(code int32, remark string) string {
-	if row := rowOf(code, remark); row != nil {
-		return row.kind
-	}
-	return bracketed(remark)
-}
-
-// rowOf returns the row of the table for a remark. A row without words is for all other
-// remarks of its code, and has no kind.
-func rowOf(code int32, remark string) *explanation {
-	for i := range explanations {
-		if e := &explanations[i]; e.code == code && e.words != "" && strings.Contains(remark, e.words) {
-			return e
+// explain describes a kind of rejection, including those that the protocol does not know.
+func (r *refusals) explain(key refusalKey) driver.Explanation {
+	if key == overflow {
+		return driver.Explanation{
+			Meaning: fmt.Sprintf("brokers refused in more than %d different ways; these are the others", maxRefusals),
+			Help:    "look into broker.log",
 		}
 	}
-	return nil
+	if e, ok := r.protocol.Explain(key.code, key.kind); ok {
+		return e
+	}
+	return driver.Explanation{Meaning: "this program does not know this kind of refusal", Help: "look for the remark in broker.log"}
 }
 
-// bracketed returns the word in brackets at the start of s, if it looks like those of
-// Java's brokers: capitals, digits and underscores.
-func bracketed(s string) string {
-	if !strings.HasPrefix(s, "[") {
-		return ""
+// codeName returns the protocol's name of a response code, or "code N".
+func codeName(p driver.Protocol, code int32) string {
+	if name := p.CodeName(code); name != "" {
+		return name
 	}
-	end := strings.IndexByte(s, ']')
-	if end < 2 || end >= maxKind {
-		return ""
-	}
-	for _, c := range []byte(s[1:end]) {
-		if c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') {
-			return ""
-		}
-	}
-	return s[:end+1]
+	return fmt.Sprintf("code %d", code)
 }
 
-// explain returns in one line each what a kind of refusal means, which setting governs it
-// (with its default; "" if none does), and what usually helps.
-func explain(code int32, kind string) (meaning, setting, help string) {
-	var general *explanation
-	for i := range explanations {
-		e := &explanations[i]
-		switch {
-		case e.code != code:
-		case e.kind == kind:
-			return e.meaning, e.setting, e.help
-		case e.kind == "":
-			general = e
-		}
+// protocolOf returns the driver's Protocol, or one that knows nothing.
+func protocolOf(d driver.Driver) driver.Protocol {
+	if p, ok := d.(driver.Protocol); ok {
+		return p
 	}
-	if general != nil {
-		return general.meaning, general.setting, general.help
-	}
-	if (refusalKey{code, kind}) == overflow {
-		return fmt.Sprintf("brokers refused in more than %d different ways; these are the others", maxRefusals), "",
-			"look into broker.log"
-	}
-	return "this program does not know this kind of refusal", "", "look for the remark in broker.log"
+	return unknownProtocol{}
 }
+
+type unknownProtocol struct{}
+
+func (unknownProtocol) CodeName(int32) string                                 { return "" }
+func (unknownProtocol) IsTransient(int32) bool                                { return false }
+func (unknownProtocol) RejectionKind(int32, string) string                    { return "" }
+func (unknownProtocol) Explain(int32, string) (e driver.Explanation, ok bool) { return e, false }
+func (unknownProtocol) PopRetryTopics(_, _ string) []string                   { return nil }
 
 // cleanRemark makes a remark fit for a report: on one line, and not long.
 func cleanRemark(s string) string {

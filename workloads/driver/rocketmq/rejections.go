@@ -1,4 +1,64 @@
-package load
+package rocketmq
+
+import (
+	"strings"
+
+	"rmqbench/workloads/driver"
+)
+
+// maxKind bounds the length in bytes of a kind that is not in the table.
+const maxKind = 40
+
+// RejectionKind implements driver.Protocol. The kind is that of the table, or else the word in brackets
+// at the start of the remark.
+func (Protocol) RejectionKind(code int32, remark string) string {
+	if row := rowOf(code, remark); row != nil {
+		return row.kind
+	}
+	return bracketed(remark)
+}
+
+// rowOf returns the row of the table for a remark. A row without words is for all other
+// remarks of its code, and has no kind.
+func rowOf(code int32, remark string) *explanation {
+	for i := range explanations {
+		if e := &explanations[i]; e.code == code && e.words != "" && strings.Contains(remark, e.words) {
+			return e
+		}
+	}
+	return nil
+}
+
+// bracketed returns the word in brackets at the start of s, if it looks like those of
+// Java's brokers: capitals, digits and underscores.
+func bracketed(s string) string {
+	if !strings.HasPrefix(s, "[") {
+		return ""
+	}
+	end := strings.IndexByte(s, ']')
+	if end < 2 || end >= maxKind {
+		return ""
+	}
+	for _, c := range []byte(s[1:end]) {
+		if c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') {
+			return ""
+		}
+	}
+	return s[:end+1]
+}
+
+// Explain implements driver.Protocol. An unknown kind gets the general explanation of its code.
+func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok bool) {
+	for i := range explanations {
+		if e := &explanations[i]; e.code == code && (e.kind == kind || e.kind == "") {
+			out, ok = driver.Explanation{Meaning: e.meaning, Setting: e.setting, Help: e.help}, true
+			if e.kind == kind {
+				break
+			}
+		}
+	}
+	return out, ok
+}
 
 // explanation is one reason for which a broker refuses. It applies to remarks that contain
 // words; without words it applies to all remarks of the code that have no other row.

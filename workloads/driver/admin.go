@@ -1,0 +1,174 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Admin is administrative access to a target. Beyond Close it implements any subset of the small
+// interfaces in this file; each says what a run does without it. A plain workload needs none of them,
+// and runs with a nil Admin. All methods must be safe for concurrent use.
+type Admin interface{ Close() error }
+
+// Pinger checks that a target is up. Without it, a run begins at once.
+type Pinger interface {
+	// Ping returns nil if all masters respond. The error is ErrNoBroker if none has registered yet, and
+	// ErrUnauthenticated if access control rejects this client.
+	Ping(ctx context.Context) error
+}
+
+// Provisioner creates and deletes topics and consumer groups. Without it, they must exist already.
+type Provisioner interface {
+	// CreateTopic creates a topic on every master and returns when the route has it. An existing topic
+	// is left unchanged.
+	CreateTopic(ctx context.Context, topic string, queues int) (exists bool, err error)
+	DeleteTopic(ctx context.Context, topic string) error
+	CreateGroup(ctx context.Context, g GroupConfig) (exists bool, err error)
+	DeleteGroup(ctx context.Context, group string) error
+}
+
+// LagReader reports consumer lag. Without it, a message that never arrives counts as lost only if its
+// group has consumed far beyond it.
+type LagReader interface {
+	// Lag returns how many messages of topic the group has not yet committed.
+	Lag(ctx context.Context, group, topic string) (int64, error)
+}
+
+// PositionReader reports offsets. Without it, offsets that retention has deleted count as skipped.
+type PositionReader interface {
+	// Positions returns the position of the group in each queue of topic.
+	Positions(ctx context.Context, group, topic string) (map[Queue]Position, error)
+}
+
+// Rewinder resets the offsets of consumer groups. A plan with rewind events needs it.
+type Rewinder interface {
+	PositionReader
+	// Rewind resets the group's offsets and returns the new offset of each queue; after an error, of
+	// the queues that were reset before it. online says that the group has running members, which the
+	// broker then notifies.
+	Rewind(ctx context.Context, group, topic string, to Place, online bool) (map[Queue]int64, error)
+	// Stored returns the store time of the message at an offset, in whole milliseconds of the broker's
+	// clock. found is false if there is no such message.
+	Stored(ctx context.Context, topic string, q Queue, offset int64) (at time.Time, found bool, err error)
+}
+
+// TopicReader reads whole topics. Without it, the check for messages that disappeared is not made.
+type TopicReader interface {
+	PositionReader
+	// Messages calls f for every message of topic that the masters have.
+	Messages(ctx context.Context, topic string, f func(*Received)) error
+}
+
+// DeadLetterReader reads dead letter queues. Without it, the missing messages of a group whose
+// handlers fail do not count as lost.
+type DeadLetterReader interface {
+	// DeadLetters calls f for every message in the group's dead letter queue.
+	DeadLetters(ctx context.Context, group string, f func(*Received)) error
+}
+
+// ClockReader measures clock skew. Without it, the target's clocks are assumed to match ours.
+type ClockReader interface {
+	// Clocks compares the clock of each master with this machine's, in the order of the masters' names.
+	// After an error it still returns the clocks that it could compare.
+	Clocks(ctx context.Context) ([]Clock, error)
+}
+
+// ReplicationReader reports replication lag. Without it, that is not measured.
+type ReplicationReader interface {
+	// Slaves returns, by broker name, the slave that is furthest behind. Brokers without a slave are
+	// omitted.
+	Slaves(ctx context.Context) (map[string]Slave, error)
+}
+
+// Prober observes from outside how a cluster recovers. A plan with faults needs it. Each method sends
+// one request, without retries or caching.
+type Prober interface {
+	// Master returns the address of a broker's master in the route of topic, or "" if it has none.
+	Master(ctx context.Context, topic, broker string) (string, error)
+	// Leader returns the address of the leading controller as one controller knows it, or "".
+	Leader(ctx context.Context, controller string) (string, error)
+	// Replicas queries the leading controller for a broker's replicas. The error is ErrNotLeader if this
+	// controller is not the leader.
+	Replicas(ctx context.Context, controller, broker string) (Replicas, error)
+	// Deliver sends one small message to the broker at addr over a new connection. It returns nil if
+	// the outcome is Acked.
+	Deliver(ctx context.Context, addr, topic, broker string) error
+	// Newest returns how many messages a consumer can read from the first queue of a topic at addr.
+	// Brokers that wait for their replicas make a message readable later than they acknowledge it.
+	Newest(ctx context.Context, addr, topic, broker string) (int64, error)
+	// HasTopic reports whether the broker at addr, master or slave, knows a topic.
+	HasTopic(ctx context.Context, addr, topic string) (bool, error)
+}
+
+// Errors of an Admin. An error that wraps one of access control has the broker's own message.
+var (
+	// ErrNoBroker means that the name server responds but knows no master yet. A broker registers within
+	// seconds of its start, and then every thirty seconds.
+	ErrNoBroker = errors.New("the name server knows no master")
+	// ErrNotLeader means that a controller cannot respond because it is not the leader.
+	ErrNotLeader = errors.New("the controller does not lead")
+	// ErrUnauthenticated means that the access key is missing or unknown, or the secret key is wrong.
+	ErrUnauthenticated = errors.New("access control does not know this client")
+	// ErrForbidden means that the user is authenticated but lacks a permission.
+	ErrForbidden = errors.New("access control does not allow this")
+)
+
+// Queue names one queue of a topic.
+type Queue struct {
+	Broker string
+	ID     int32
+}
+
+// Position is the position of a group in a queue.
+type Position struct {
+	Min, Max  int64 // the offsets of the messages in the queue: Min ≤ offset < Max
+	Committed int64 // -1: nothing yet
+}
+
+// Place is the target of a rewind: a time, or an offset in each queue (-1 for the end).
+type Place struct {
+	At     time.Time // the first message stored at this time or later
+	Offset int64     // when At is zero
+}
+
+// GroupConfig has the settings of a new consumer group.
+type GroupConfig struct {
+	Name      string
+	RetryMax  int  // retries before a message goes to the dead letter queue
+	Broadcast bool // may be consumed by broadcasting
+	Orderly   bool
+}
+
+// Slave says how far a slave has copied its master's log, in bytes.
+type Slave struct {
+	Confirmed int64 // the slave has confirmed everything up to this offset
+	Behind    int64 // bytes from there to the end of the master's log
+}
+
+// Clock says how far a clock is ahead of this machine's, and how wrong that may be.
+type Clock struct{ Ahead, Uncertain time.Duration }
+
+// Replicas is what a controller knows about the replicas of a broker.
+type Replicas struct {
+	Master string // its address; "" if there is none
+	Epoch  int32  // of the master: each election has a higher one
+	All    []Replica
+}
+
+// Replica is one replica of a broker.
+type Replica struct {
+	Address string
+	Alive   bool // the controller receives its heartbeats
+	InSync  bool // it has all acknowledged messages, and may become master
+}
+
+// Alive reports whether the controller regards the replica at addr as alive.
+func (r *Replicas) Alive(addr string) bool {
+	for _, one := range r.All {
+		if one.Address == addr {
+			return one.Alive
+		}
+	}
+	return false
+}

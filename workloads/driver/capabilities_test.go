@@ -1,0 +1,38 @@
+package driver
+
+import (
+	"testing"
+
+	"rmqbench/workloads"
+)
+
+func TestCheckNeeds(t *testing.T) {
+	t.Parallel()
+	needs := []workloads.Need{{Feature: workloads.PopMode, Who: "consumer group `a`"}, {Feature: workloads.Timers, Who: "producer group `b`"}}
+	lacks := func(all map[workloads.Feature]string) func(workloads.Feature) string {
+		return func(f workloads.Feature) string { return all[f] }
+	}
+	driver := Capabilities{"the driver x", lacks(map[workloads.Feature]string{"pop consumers": "it has no call for that.", "batches": "never asked for"})}
+	target := Capabilities{"the target y", lacks(map[workloads.Feature]string{"pop consumers": "it came with 5.0", "timer messages": "timerWheelEnable is off"})}
+	tests := []struct {
+		by   []Capabilities
+		want string
+	}{
+		{nil, ""},
+		{[]Capabilities{{"z", lacks(nil)}, {}}, ""},
+		{[]Capabilities{driver}, "consumer group `a` needs pop consumers, which the driver x does not offer: it has no call for that"},
+		{[]Capabilities{driver, target}, "consumer group `a` needs pop consumers, which the driver x does not offer: it has no call for that\n" +
+			"consumer group `a` needs pop consumers, which the target y does not offer: it came with 5.0\n" +
+			"producer group `b` needs timer messages, which the target y does not offer: timerWheelEnable is off"},
+	}
+	for _, tt := range tests {
+		err := CheckNeeds(needs, tt.by...)
+		got := ""
+		if err != nil {
+			got = err.Error()
+		}
+		if got != tt.want {
+			t.Errorf("got %q, want %q", got, tt.want)
+		}
+	}
+}

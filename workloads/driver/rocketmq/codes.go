@@ -1,0 +1,61 @@
+// Package rocketmq has the knowledge of RocketMQ's remoting protocol that its drivers share: the names of
+// response codes, the outcome and explanation of each rejection, and how SQL92 filters see a message.
+// It is stateless and safe for concurrent use.
+package rocketmq
+
+import "rmqbench/workloads/driver"
+
+// Protocol implements driver.Protocol. Drivers embed it.
+type Protocol struct{}
+
+var _ driver.Protocol = Protocol{}
+
+// codeNames has the response codes with which a broker can refuse a send, and their
+// names in RocketMQ's ResponseCode.
+var codeNames = map[int32]string{
+	1: "SYSTEM_ERROR", 2: "SYSTEM_BUSY", 3: "REQUEST_CODE_NOT_SUPPORTED",
+	10: "FLUSH_DISK_TIMEOUT", 11: "SLAVE_NOT_AVAILABLE", 12: "FLUSH_SLAVE_TIMEOUT",
+	13: "MESSAGE_ILLEGAL", 14: "SERVICE_NOT_AVAILABLE", 15: "VERSION_NOT_SUPPORTED",
+	16: "NO_PERMISSION", 17: "TOPIC_NOT_EXIST", 18: "TOPIC_EXIST_ALREADY",
+	26: "SUBSCRIPTION_GROUP_NOT_EXIST", 29: "INVALID_PARAMETER",
+	204: "NO_BUYER_ID", 205: "NOT_IN_CURRENT_UNIT", 215: "FLOW_CONTROL",
+	501: "NOT_LEADER_FOR_QUEUE", 604: "ILLEGAL_OPERATION", 1500: "GO_AWAY",
+}
+
+// CodeName implements driver.Protocol.
+func (Protocol) CodeName(code int32) string { return codeNames[code] }
+
+// IsTransient implements driver.Protocol. Flow control is transient, and so is a missing or outdated
+// subscription, which the next heartbeat registers.
+func (Protocol) IsTransient(code int32) bool {
+	const busy, noSubscription, oldSubscription, noFilterData, oldFilterData = 2, 24, 25, 27, 28
+	const pollingFull, flowControl = 209, 215
+	switch code {
+	case busy, noSubscription, oldSubscription, noFilterData, oldFilterData, pollingFull, flowControl:
+		return true
+	}
+	return false
+}
+
+// PopRetryTopics implements driver.Protocol with the names of both versions (Java: KeyBuilder). Brokers
+// delete these topics together with the original one, but name servers keep their routes.
+func (Protocol) PopRetryTopics(group, topic string) []string {
+	return []string{"%RETRY%" + group + "_" + topic, "%RETRY%" + group + "+" + topic}
+}
+
+// OutcomeOf returns the outcome for the response code of a send.
+func OutcomeOf(code int32) driver.Outcome {
+	switch code {
+	case 0:
+		return driver.Acked
+	case 2, 215:
+		return driver.Busy
+	case 10:
+		return driver.FlushDiskTimeout
+	case 11:
+		return driver.SlaveNotAvailable
+	case 12:
+		return driver.FlushSlaveTimeout
+	}
+	return driver.Rejected
+}

@@ -1,0 +1,37 @@
+package load
+
+import (
+	"errors"
+
+	"rmqbench/workloads/driver"
+)
+
+// admin has the optional interfaces of Config.Admin. Those that it does not implement are nil.
+type admin struct {
+	pinger      driver.Pinger
+	provisioner driver.Provisioner
+	lag         driver.LagReader
+	positions   driver.PositionReader
+	rewinder    driver.Rewinder
+	topics      driver.TopicReader
+	deadLetters driver.DeadLetterReader
+	clocks      driver.ClockReader
+	replication driver.ReplicationReader
+	prober      driver.Prober
+}
+
+func newAdmin(from driver.Admin) (a admin) {
+	a.pinger, _ = from.(driver.Pinger)
+	a.provisioner, _ = from.(driver.Provisioner)
+	a.lag, _ = from.(driver.LagReader)
+	a.positions, _ = from.(driver.PositionReader)
+	a.rewinder, _ = from.(driver.Rewinder)
+	a.topics, _ = from.(driver.TopicReader)
+	a.deadLetters, _ = from.(driver.DeadLetterReader)
+	a.clocks, _ = from.(driver.ClockReader)
+	a.replication, _ = from.(driver.ReplicationReader)
+	a.prober, _ = from.(driver.Prober)
+	return a
+}
+
+var errNoTopicReader = errors.New("the admin client cannot read topics")

@@ -1,0 +1,107 @@
+package load
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver/rocketmq"
+)
+
+func TestRefusals(t *testing.T) {
+	t.Parallel()
+	r := refusals{protocol: rocketmq.Protocol{}}
+	busy := func(ms int) string {
+		return fmt.Sprintf("[TIMEOUT_CLEAN_QUEUE]broker busy, period in queue: %dms", ms)
+	}
+	r.add(3*time.Second, 2, busy(201), 1)
+	r.add(2*time.Second, 2, busy(300), 4)
+	r.add(5*time.Second, 17, "topic[a] not exist", 2)
+	want := map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5, "17": 2}
+	if diff := cmp.Diff(want, r.take()); diff != "" {
+		t.Error(diff)
+	}
+	r.add(9*time.Second, 17, "topic[b] not exist", 1)
+	if diff := cmp.Diff(map[string]int64{"17": 1}, r.take()); diff != "" {
+		t.Error(diff)
+	}
+	if got := r.take(); got != nil {
+		t.Errorf("nothing was refused: %v", got)
+	}
+	got := r.list()
+	for i := range got {
+		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" {
+			t.Errorf("not explained: %+v", got[i])
+		}
+		got[i].Meaning, got[i].Setting, got[i].Help = "", "", ""
+	}
+	if diff := cmp.Diff([]results.Refusal{
+		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},
+		{Code: 17, Name: "TOPIC_NOT_EXIST", Remark: "topic[a] not exist", Count: 3, First: 5000, Last: 9000},
+	}, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+// A broker that invents codes and words without end does not fill the memory.
+func TestRefusalsAreBounded(t *testing.T) {
+	t.Parallel()
+	r := refusals{protocol: rocketmq.Protocol{}}
+	for i := range 1000 {
+		r.add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
+	}
+	all := r.list()
+	if len(all) != maxRefusals+1 || all[0].Name != otherKind || all[0].Count != 1000-maxRefusals {
+		t.Errorf("%d kinds, the first is %+v", len(all), all[0])
+	}
+	if e := all[1]; e.Meaning == "" || e.Setting != "" || e.Help == "" {
+		t.Errorf("an unknown code is explained by %+v", e)
+	}
+	labels := slices.Sorted(maps.Keys(r.take()))
+	if len(labels) != maxRefusals+1 || !slices.Contains(labels, otherKind) || !slices.Contains(labels, "2000 [W0]") {
+		t.Errorf("labels %q", labels)
+	}
+}
+
+func TestCleanRemark(t *testing.T) {
+	t.Parallel()
+	for in, want := range map[string]string{
+		"  a\tb\r\n\x00c\x1b[31m ":     "a b c [31m",
+		"\xff\xfeok":                   "ok",
+		"":                             "",
+		strings.Repeat("é", 150):       strings.Repeat("é", 100),
+		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 99),
+	} {
+		got := cleanRemark(in)
+		if got != want || len(got) > maxRemark || !utf8.ValidString(got) {
+			t.Errorf("%q: %q, want %q", in, got, want)
+		}
+	}
+	if got := cleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
+		t.Errorf("%d bytes kept", len(got))
+	}
+}
+
+// A flood of refusals must not become a flood of garbage in the generator.
+func TestRefusalsAllocateNothing(t *testing.T) {
+	r := refusals{protocol: rocketmq.Protocol{}}
+	remarks := []string{
+		"[REJECTREQUEST]system busy, start flow control for a while", "in-sync replicas not enough", "java.lang.Exception",
+	}
+	one := func() {
+		for code, remark := range remarks {
+			r.add(time.Second, int32(2-min(code, 1)), remark, 1)
+		}
+	}
+	one()
+	if n := testing.AllocsPerRun(100, one); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
