@@ -136,12 +136,37 @@ func (u *Users) change(name string, f func(old *Account) (*Account, error)) erro
 		if next[name], err = NewUser(*a); err != nil {
 			return err
 		}
+		if size := tableSize(next); size > maxUserBytes && size > tableSize(u.all()) {
+			return refuse("the broker has reached its limit of %d MiB for users and their ACLs; delete unused ones", maxUserBytes>>20)
+		}
 	}
 	if err := u.save(next); err != nil {
 		return fmt.Errorf("save users: %w", err)
 	}
 	u.now.Store(&next)
 	return nil
+}
+
+// maxUserBytes limits the estimated memory of all accounts: about 15,000 users with 5 ACL entries each.
+// It rejects only changes that make the table grow, and a file is always loaded in full.
+const maxUserBytes = 32 << 20
+
+// tableSize estimates the memory of users and their ACLs, in bytes.
+func tableSize(all map[string]*User) int {
+	const userCost, entryCost, elementCost = 768, 256, 16
+	size := 0
+	for _, u := range all {
+		size += userCost + len(u.Username) + len(u.Password)
+		for _, p := range u.Policies {
+			for _, e := range p.Entries {
+				size += entryCost + 2*len(e.Resource) + elementCost*len(e.Actions)
+				for _, ip := range e.SourceIPs {
+					size += 3*elementCost + len(ip)
+				}
+			}
+		}
+	}
+	return size
 }
 
 // save replaces the file.

@@ -50,6 +50,17 @@ func (m *requestModes) get(topic, group string) (protocol.MessageRequestMode, bo
 func (m *requestModes) set(mode protocol.MessageRequestMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if _, known := m.table[mode.Topic][mode.ConsumerGroup]; !known {
+		size := pairSize(mode.Topic, mode.ConsumerGroup)
+		for topic, groups := range m.table {
+			for group := range groups {
+				size += pairSize(topic, group)
+			}
+		}
+		if size > maxDetailBytes {
+			return errModeLimit
+		}
+	}
 	if m.table[mode.Topic] == nil {
 		m.table[mode.Topic] = map[string]protocol.MessageRequestMode{}
 	}

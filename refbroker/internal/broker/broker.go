@@ -114,6 +114,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	b.cold = newColdReads(&b.core)
 	b.admin = &administration{core: &b.core, access: b.access, popping: b.popping}
 	b.topics.failed, b.groups.failed, b.modes.failed = b.logUnsaved, b.logUnsaved, b.logUnsaved
+	b.groups.topicsFull = func() bool { return b.topics.count() >= maxTopics }
 	b.membership = &membership{core: &b.core}
 	b.clients = newClients(time.Now, b.membership.notifyMembers)
 	if b.filters, err = newConsumerFilters(b.fs, b.config, log); err != nil {

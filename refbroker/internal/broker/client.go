@@ -52,14 +52,15 @@ type clients struct {
 	notify func(group string, conns []*remoting.Conn)
 	left   func(group string) // called when a group has lost its last member; may be nil
 
-	mu        sync.RWMutex
-	consumers map[string]*consumerGroup
-	producers map[string]map[*remoting.Conn]*client
-	replies   map[string]*client                  // by client id of a producer: who gets the replies to it
-	watched   map[*remoting.Conn]time.Time        // the last heartbeat on each; gone is called when one of these ends
-	joined    map[*remoting.Conn]map[joined]int64 // the groups of each connection, with what its account is charged for them
-	producing map[producerID]int                  // in how many producer groups
-	inline    map[offsetKey]*subscription         // subscriptions from pull requests, not from heartbeats
+	mu          sync.RWMutex
+	consumers   map[string]*consumerGroup
+	producers   map[string]map[*remoting.Conn]*client
+	replies     map[string]*client                  // by client id of a producer: who gets the replies to it
+	watched     map[*remoting.Conn]time.Time        // the last heartbeat on each; gone is called when one of these ends
+	joined      map[*remoting.Conn]map[joined]int64 // the groups of each connection, with what its account is charged for them
+	producing   map[producerID]int                  // in how many producer groups
+	inline      map[offsetKey]*subscription         // subscriptions from pull requests, not from heartbeats
+	inlineBytes int                                 // estimated memory of inline
 }
 
 // joined is a group of a connection. When thousands of connections end at once, there is no time to look
@@ -395,6 +396,7 @@ func (t *clients) expire(life time.Duration) {
 	for k, s := range t.inline {
 		if now.Sub(s.made) > inlineLife {
 			delete(t.inline, k)
+			t.inlineBytes -= inlineSize(k, s)
 		}
 	}
 	t.mu.Unlock()
@@ -479,8 +481,22 @@ func (t *clients) inlineSubscription(k offsetKey, expression, kind string) *subs
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.inline[k.clone()] = s
+	if growth := inlineSize(k, s) - inlineSize(k, t.inline[k]); !exceeds(t.inlineBytes, growth, maxInlineBytes) {
+		t.inline[k.clone()] = s
+		t.inlineBytes += growth
+	}
 	return s
+}
+
+// inlineSize estimates the memory of a cached subscription, which may be nil.
+func inlineSize(k offsetKey, s *subscription) int {
+	switch {
+	case s == nil:
+		return 0
+	case s.inline != nil:
+		return subscriptionCost + filterSize(k.topic, k.group, s.expression)
+	}
+	return subscriptionCost + 2*len(k.topic) + len(k.group) + len(s.expression) + len(s.kind) + tagCost*len(s.TagsSet)
 }
 
 // fingerprintOf returns the fingerprint of a group's last heartbeat.

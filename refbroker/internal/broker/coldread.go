@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -227,8 +228,21 @@ func (c *coldReads) limitColdReads(r *remoting.Request) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	size := 0
+	for group := range c.limits {
+		size += entryCost + len(group)
+	}
+	for group := range limits {
+		if _, known := c.limits[group]; !known {
+			size += entryCost + len(group)
+		}
+	}
+	if size > maxDetailBytes {
+		r.Error(protocol.RespSystemError, errColdLimit.Error())
+		return
+	}
 	for group, limit := range limits {
-		c.limits[group] = limit
+		c.limits[strings.Clone(group)] = limit
 		delete(c.adapted, group)
 	}
 	r.Reply(r.Response())

@@ -22,7 +22,8 @@ type groups struct {
 	cfg    func() *Config
 	failed func(what string, err error)
 
-	changing task.Batcher[func() bool] // held during a change, until the file is written
+	changing   task.Batcher[func() bool] // held during a change, until the file is written
+	topicsFull func() bool               // the topic table has no room for the retry topic of a new group
 
 	mu        sync.RWMutex
 	table     map[string]*protocol.SubscriptionGroupConfig
@@ -37,8 +38,8 @@ func newGroups(fs vfs.FS, cfg func() *Config) *groups {
 	g := &groups{
 		fs: fs, path: filepath.Join(cfg().configDir(), "subscriptionGroup.json"), cfg: cfg,
 		failed: func(string, error) {}, table: map[string]*protocol.SubscriptionGroupConfig{},
-		forbidden: map[string]map[string]int32{},
-		version:   protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
+		forbidden: map[string]map[string]int32{}, topicsFull: func() bool { return false },
+		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	for _, name := range defaultGroups {
 		c := protocol.NewSubscriptionGroupConfig(name)
@@ -64,7 +65,7 @@ func (g *groups) find(name string) *protocol.SubscriptionGroupConfig {
 	if c := g.get(name); c != nil {
 		return c
 	}
-	if !g.mayCreate(name) {
+	if !g.mayCreate(name) || g.topicsFull() {
 		return nil
 	}
 	var made *protocol.SubscriptionGroupConfig

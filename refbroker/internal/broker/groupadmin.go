@@ -43,6 +43,10 @@ func (ad *administration) storeGroups(r *remoting.Request, all ...protocol.Subsc
 			return
 		}
 	}
+	if err := ad.groups.admit(0, all...); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
 	ad.groups.update(all...)
 	r.Reply(r.Response())
 }
@@ -115,7 +119,13 @@ func (ad *administration) forbidGroup(r *remoting.Request) {
 		return
 	}
 	if _, ok := f.Fields.Get("readable"); ok {
-		ad.groups.forbid(group, topic, f.Bool("readable"))
+		if !f.Bool("readable") && ad.groups.mayRead(group, topic) {
+			if err := ad.groups.admit(pairSize(topic, group)); err != nil {
+				r.Error(protocol.RespSystemError, err.Error())
+				return
+			}
+		}
+		ad.groups.forbid(strings.Clone(group), strings.Clone(topic), f.Bool("readable"))
 	}
 	readable := ad.groups.mayRead(group, topic)
 	replyJSON(r, &protocol.GroupForbidden{Topic: topic, Group: group, Readable: &readable})

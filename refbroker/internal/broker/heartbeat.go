@@ -77,10 +77,7 @@ func (m *membership) joinConsumers(member client, data *protocol.HeartbeatData, 
 	changed = known && last != data.HeartbeatFingerprint || !known && keep
 	g := m.groups.find(c.GroupName)
 	if g == nil {
-		if m.groups.atLimit(c.GroupName) {
-			err = errGroupLimit
-		}
-		return changed, false, err
+		return changed, false, m.groups.limitError(c.GroupName)
 	}
 	ordered := false
 	for i := range c.SubscriptionDataSet {

@@ -275,7 +275,9 @@ func (o *offsets) dropTopic(name string, online []string) {
 	o.drop(func(k offsetKey) bool { return k.topic == name })
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.Copy(o.reset, begin)
+	if len(o.reset) < maxOffsetPairs { // no other table counts these entries
+		maps.Copy(o.reset, begin)
+	}
 }
 
 // restart sets the offsets in a queue that begins at offset 0 again: at their old ones, groups would

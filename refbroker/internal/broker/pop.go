@@ -221,6 +221,9 @@ func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
 	if code != protocol.RespSuccess {
 		return code, remark
 	}
+	if err := c.p.admitRetryTopic(c.key(), c.h.QueueID); err != nil && !c.h.Order {
+		return protocol.RespSystemError, err.Error()
+	}
 	return c.subscribe()
 }
 
@@ -232,6 +235,8 @@ func (c *popCall) check(now int64) (protocol.ResponseCode, string) {
 		return protocol.RespPollingTimeout, "the broker[" + cfg.BrokerIP1 + "] pop message is timeout too much"
 	case h.MaxMsgNums > protocol.MaxPopMessages || h.MaxMsgNums < 1:
 		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d", cfg.BrokerIP1, h.MaxMsgNums, protocol.MaxPopMessages)
+	case len(h.AttemptID) > maxAttemptID:
+		return protocol.RespInvalidParameter, fmt.Sprintf("the attempt id has %d bytes, want at most %d", len(h.AttemptID), maxAttemptID)
 	case c.p.timer == nil || !cfg.TimerWheelEnable:
 		return protocol.RespSystemError, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden because timerWheelEnable is false"
 	case len(protocol.PrefixRetry)+len(h.ConsumerGroup)+1+len(h.Topic) > protocol.MaxGroupName:
@@ -262,7 +267,7 @@ func (p *popping) popTarget(r *remoting.Request, name, group string, queue int32
 	case !g.ConsumeEnable:
 		return nil, nil, protocol.RespNoPermission, "subscription group no permission, " + group
 	}
-	if err := p.offsets.admit(offsetKey{name, group}, queue); err != nil {
+	if err := p.admit(t, group, queue); err != nil {
 		return nil, nil, protocol.RespSystemError, err.Error()
 	}
 	return t, g, protocol.RespSuccess, ""
@@ -410,7 +415,12 @@ func (c *popCall) fromRetries(chance int32) {
 		version := versions[(int(chance)+i)%len(versions)]
 		c.name = protocol.AppendPopRetryTopic(c.name[:0], version, c.topic.TopicName, c.group.GroupName)
 		if t := c.p.topics.get(alias(c.name)); t != nil && c.body.messages == before {
-			c.fromTopic(t, version)
+			// The broker creates retry topics with one queue. Further ones count against the limits.
+			if t.ReadQueueNums <= 1 || c.p.admit(t, c.group.GroupName, -1) == nil {
+				c.fromTopic(t, version)
+			} else {
+				c.fromQueue(t, 0, version)
+			}
 		}
 	}
 }

@@ -191,6 +191,11 @@ func (c *ackCall) find(topic, group string, queue, revive int32) (protocol.Respo
 	case revive != popInOrder && (revive < 0 || revive >= c.p.reviveQueues()):
 		return protocol.RespMessageIllegal, fmt.Sprintf("there is no revive queue %d", revive)
 	}
+	if revive == popInOrder { // creates state and an offset for the queue
+		if err := c.p.admit(t, g.GroupName, queue); err != nil {
+			return protocol.RespSystemError, err.Error()
+		}
+	}
 	c.key = popKey{offsetKey{t.TopicName, g.GroupName}, queue}
 	return protocol.RespSuccess, ""
 }

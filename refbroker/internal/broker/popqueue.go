@@ -16,6 +16,7 @@ type pops struct {
 
 	mu     sync.RWMutex
 	queues map[popKey]*popQueue
+	full   atomic.Bool // queues has maxPopQueues entries; written under mu
 
 	turn    atomic.Uint32 // counts pops, to use the revive queues in turn
 	written atomic.Bool   // offsets have moved past checkpoints that may not be on disk yet
@@ -55,6 +56,7 @@ func (p *pops) queue(k popKey) *popQueue {
 	if q == nil {
 		q = &popQueue{}
 		p.queues[popKey{k.offsetKey.clone(), k.queue}] = q
+		p.full.Store(len(p.queues) >= maxPopQueues)
 	}
 	return q
 }
@@ -121,6 +123,7 @@ func (p *pops) drop(match func(offsetKey) bool) {
 		gone = append(gone, q)
 		return true
 	})
+	p.full.Store(len(p.queues) >= maxPopQueues)
 	p.mu.Unlock()
 	for _, q := range gone {
 		q.mu.Lock()

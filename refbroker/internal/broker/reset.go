@@ -37,6 +37,12 @@ func (ad *administration) resetOffset(r *remoting.Request) {
 		body.OffsetTable[protocol.MessageQueue{Topic: q.k.topic, BrokerName: ad.Name(), QueueID: queue}] = at
 	}
 	if server {
+		for queue := range table {
+			if err := ad.offsets.admit(q.k, queue); err != nil {
+				r.Error(protocol.RespSystemError, err.Error())
+				return
+			}
+		}
 		for queue, at := range table {
 			ad.offsets.setReset(q.k, queue, at)
 			ad.holds.wakeGroup(holdKey{q.k.topic, queue}, q.k.group)
@@ -163,6 +169,12 @@ func (ad *administration) cloneOffset(r *remoting.Request) {
 	copied := false
 	for _, name := range topics {
 		if ad.topics.get(name) != nil && (offline || ad.clients.mayConsume(offsetKey{name, from})) {
+			for queue := range ad.offsets.committedOf(offsetKey{name, from}) {
+				if err := ad.offsets.admit(offsetKey{name, to}, queue); err != nil {
+					r.Error(protocol.RespSystemError, err.Error())
+					return
+				}
+			}
 			copied = ad.offsets.copyTo(name, from, to) || copied
 		}
 	}

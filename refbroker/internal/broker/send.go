@@ -166,7 +166,7 @@ func (c *sendCall) badTopic() string {
 func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 	flag := int32(0)
 	retry := isRetryTopic(c.h.Topic)
-	if c.b.topics.atLimit() && (!retry || c.b.groups.get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
+	if c.b.topics.count() >= maxAutoTopics && (!retry || c.b.groups.get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
 		return protocol.RespTopicNotExist, "topic " + c.h.Topic + ": " + errTopicLimit.Error()
 	}
 	if c.h.UnitMode {
@@ -225,6 +225,12 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	if c.props.uniqKey == "" {
 		from := len(c.text) - 1 - protocol.UniqKeyLen
 		c.props.uniqKey = alias(c.text[from : len(c.text)-1])
+	}
+	if err := c.admitQueue(m.Topic, m.QueueID, c.h.Properties); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	if c.half || c.props.delay > 0 || c.props.timer { // its later delivery cannot be rejected
+		c.b.store.ReserveQueue(m.Topic, m.QueueID)
 	}
 	if code, remark := c.divert(m); code != protocol.RespSuccess {
 		return code, remark

@@ -31,6 +31,9 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if !c.setAcks() {
 		return c.b.refusal(store.InSyncReplicasNotEnough)
 	}
+	if err := c.admitQueue(c.topic.TopicName, queue, c.h.Properties); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
 	c.out.TransactionID = c.props.uniqKey
 	if c.inner() {
 		return c.putInner(queue)

@@ -156,6 +156,9 @@ func (b *Broker) updateStaticTopic(r *remoting.Request) {
 	if err == nil && (next.Topic != c.TopicName || next.BrokerName != b.Name()) {
 		err = fmt.Errorf("the mapping is of topic %s on broker %s, want %s on %s", next.Topic, next.BrokerName, c.TopicName, b.Name())
 	}
+	if err == nil {
+		err = b.topics.admit(&next, c)
+	}
 	var old *mapping
 	if err == nil {
 		f := protocol.FieldReader{Fields: r.Fields}

@@ -189,3 +189,98 @@ func TestStatisticsLimit(t *testing.T) {
 		t.Errorf("%d pairs have statistics", len(s.gets))
 	}
 }
+
+func TestAdminLimits(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.send("T", 0, "m", "")
+	p.b.groups.find("g")
+	p.b.groups.find("h")
+	p.b.offsets.commit(offsetKey{"T", "g"}, 0, 1)
+	long := strings.Repeat("x", maxDetailBytes+1)
+
+	topic, group := protocol.NewTopicConfig("T"), protocol.NewSubscriptionGroupConfig("g")
+	topic.Attributes = map[string]string{"+reserve.time": long}
+	group.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Expression: long}}
+	list := protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topic}}
+	wantRefusal(t, "long attribute", p.call(protocol.CodeUpdateAndCreateTopicList, nil, &list), errTopicTable)
+	wantRefusal(t, "long subscription", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), errGroupTable)
+	mode := protocol.MessageRequestMode{Topic: long, ConsumerGroup: "g", Mode: modePop}
+	wantRefusal(t, "request mode", p.call(protocol.CodeSetMessageRequestMode, nil, &mode), errModeLimit)
+	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "T", BrokerName: p.b.Name(), Scope: long}}
+	topicFields := func(name string) protocol.Fields {
+		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
+	}
+	wantRefusal(t, "mapping", p.call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), errTopicTable)
+
+	p.b.offsets.full.Store(true)
+	wantRefusal(t, "reset", p.call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), errOffsetLimit)
+	wantRefusal(t, "clone", p.call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), errOffsetLimit)
+	wantRefusal(t, "pop from further queues", p.call(protocol.CodePopMessage, popFields("g", "T"), nil), errOffsetLimit)
+	p.b.offsets.full.Store(false)
+
+	p.pop("g", "T")
+	p.b.popping.pops.full.Store(true)
+	wantRefusal(t, "pop of another group", p.call(protocol.CodePopMessage, popFields("h", "T"), nil), errPopLimit)
+	p.b.popping.pops.full.Store(false)
+
+	p.b.topics.mu.Lock()
+	for i := 0; len(p.b.topics.table) < maxTopics; i++ {
+		p.b.topics.table[strconv.Itoa(i)] = p.b.topics.table["T"]
+	}
+	p.b.topics.mu.Unlock()
+	group = protocol.NewSubscriptionGroupConfig("new")
+	wantRefusal(t, "topic", p.call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), errTopicTable)
+	wantRefusal(t, "group without room for its retry topic", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), errTopicTable)
+	wantRefusal(t, "first pop", p.call(protocol.CodePopMessage, popFields("h", "T"), nil), errTopicTable)
+	if got := p.pop("g", "T"); got.code == protocol.RespSystemError {
+		t.Error("a group that has popped before is rejected")
+	}
+	if err := p.b.topics.admit(nil, protocol.NewTopicConfig("T")); err != nil {
+		t.Errorf("existing topic: %v", err)
+	}
+
+	p.b.groups.mu.Lock()
+	for i := 0; len(p.b.groups.table) < maxTableGroups; i++ {
+		p.b.groups.table[strconv.Itoa(i)] = p.b.groups.table["g"]
+	}
+	p.b.groups.forbidden["g"] = map[string]int32{long: forbidRead}
+	p.b.groups.mu.Unlock()
+	wantRefusal(t, "group", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), errGroupTable)
+	wantRefusal(t, "forbid", p.call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), errGroupTable)
+	if err := p.b.groups.admit(0, protocol.NewSubscriptionGroupConfig("g")); err != nil {
+		t.Errorf("existing group: %v", err)
+	}
+}
+
+func TestQueueLimit(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.send("T", 0, "m", "")
+	p.send("T", 1, "m", "DELAY\x0118\x02")
+	for i := int32(0); p.b.store.QueueCount() < maxStoreQueues; i++ {
+		p.b.store.ReserveQueue("other", i)
+	}
+	wantRefusal(t, "new queue", p.trySend(sendHeader("T", 2, ""), "m"), errQueueLimit)
+	wantRefusal(t, "delayed message for a new queue", p.trySend(sendHeader("T", 2, "DELAY\x0118\x02"), "m"), errQueueLimit)
+	p.send("T", 0, "m", "")
+	p.send("T", 1, "m", "")
+	if err := p.b.store.DeleteTopic("other"); err != nil {
+		t.Fatal(err)
+	}
+	p.send("T", 2, "m", "")
+}
+
+func TestSubscriptionCacheLimit(t *testing.T) {
+	t.Parallel()
+	c := newClients(time.Now, nil)
+	tag := strings.Repeat("x", maxKeptExpression)
+	for i := range maxInlineBytes / len(tag) {
+		if c.inlineSubscription(offsetKey{"T", strconv.Itoa(i)}, tag, "") == nil {
+			t.Fatalf("subscription %d is rejected", i)
+		}
+	}
+	if c.inlineBytes > maxInlineBytes || len(c.inline) == maxInlineBytes/len(tag) {
+		t.Errorf("%d subscriptions with %d bytes are cached", len(c.inline), c.inlineBytes)
+	}
+}

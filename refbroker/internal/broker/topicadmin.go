@@ -19,6 +19,10 @@ func (ad *administration) updateTopic(r *remoting.Request) {
 	if !ok {
 		return
 	}
+	if err := ad.topics.admit(nil, c); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
 	ad.topics.update(c)
 	ad.log.Info("topic updated", "topic", describeTopic(&c), "by", r.Conn.Remote())
 	ad.names.await(adminRouteWait)
@@ -106,7 +110,7 @@ func attributeChanges(text string) map[string]string {
 	for item := range strings.SplitSeq(text, ",") {
 		if item = protocol.Trim(item); item != "" {
 			key, value, _ := strings.Cut(item, "=")
-			changes[key] = value
+			changes[key] = strings.Clone(value)
 		}
 	}
 	return changes
@@ -170,6 +174,10 @@ func (ad *administration) updateTopicList(r *remoting.Request) {
 			r.Error(protocol.RespSystemError, err.Error())
 			return
 		}
+	}
+	if err := ad.topics.admit(nil, body.TopicConfigList...); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
 	}
 	ad.topics.update(body.TopicConfigList...)
 	ad.names.await(adminRouteWait)

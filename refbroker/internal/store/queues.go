@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
@@ -36,6 +37,7 @@ type queueTable struct {
 	mu      sync.RWMutex
 	queues  map[queueKey]*queue
 	deleted map[string]int64 // end of the log when a topic was deleted
+	count   atomic.Int64     // len(queues), for readers without mu
 }
 
 func newQueueTable(cfg *Config, fsys vfs.FS, batch func(topic string) bool) *queueTable {
@@ -102,6 +104,7 @@ func (t *queueTable) make(kind *queueKind, topic string, id int32) *queue {
 	}
 	t.place(&q.unitFiles, t.dir(kind), q, kind.size, fileSize)
 	t.queues[queueKey{topic, id}] = q
+	t.count.Store(int64(len(t.queues)))
 	return q
 }
 
@@ -266,6 +269,7 @@ func (t *queueTable) drop(topic string, end int64) []*queue {
 			delete(t.queues, key)
 		}
 	}
+	t.count.Store(int64(len(t.queues)))
 	t.deleted[strings.Clone(topic)] = end
 	return gone
 }
@@ -275,6 +279,15 @@ func (t *queueTable) close() {
 		q.close()
 	}
 }
+
+// QueueCount returns the number of queues that the store holds in memory. It takes no lock.
+func (s *Store) QueueCount() int { return int(s.queues.count.Load()) }
+
+// HasQueue reports whether a queue is one of those that QueueCount counts.
+func (s *Store) HasQueue(topic string, id int32) bool { return s.queues.find(topic, id) != nil }
+
+// ReserveQueue makes a queue count before its first message arrives. It creates no file.
+func (s *Store) ReserveQueue(topic string, id int32) { s.queues.get(topic, id) }
 
 // Topics returns the topics that have a queue with messages, sorted.
 func (s *Store) Topics() []string {
