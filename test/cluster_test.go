@@ -79,7 +79,7 @@ func allInSync(g profiles.Group) bool {
 // know the roles are too busy to answer in time.
 func strike(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
 	t.Helper()
-	answered(t, func() (err error) {
+	retry(t, func() (err error) {
 		e, err = c.Fault(t.Context(), f)
 		return err
 	})

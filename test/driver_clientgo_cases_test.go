@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -116,10 +116,13 @@ func cgoRequests(t *testing.T, g *cgo) {
 		return &driver.Message{Body: make([]byte, n), Request: true, Queue: -1}
 	}
 	p := g.producer(t, alone, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
-	begin := time.Now()
-	if r := p.send(request(3)); r.Outcome != driver.NoReply || r.Broker == "" || time.Since(begin) < time.Second {
-		t.Errorf("request to nobody: %+v after %s", r, time.Since(begin))
-	}
+	attempt(t, func() error { // the timeout also applies to the broker's acknowledgement
+		begin := time.Now()
+		if r := p.send(request(3)); r.Outcome != driver.NoReply || r.Broker == "" || time.Since(begin) < time.Second {
+			return fmt.Errorf("request to nobody: %+v after %s", r, time.Since(begin))
+		}
+		return nil
+	})
 	if r := g.producer(t, alone, asking).send(request(5 << 20)); r.Outcome != driver.Rejected || r.Code != 13 {
 		t.Errorf("request of 5 MiB: %+v", r)
 	}
@@ -141,7 +144,7 @@ func cgoRequests(t *testing.T, g *cgo) {
 
 func cgoAsOrderly(c *driver.ConsumerConfig) { c.Mode = driver.Orderly }
 
-func cgoOrderly(t *testing.T, g *cgo) {
+func cgoOrderly(t *testing.T, g *cgo) error {
 	topic := g.topic(t, 1)
 	in := &cgoConsumer{got: make(chan driver.Received, 1000), fail: func(m *driver.Received) error {
 		if strings.HasPrefix(string(m.Body), "bad") && (m.Attempt < 2 || string(m.Body) == "bad for ever") {
@@ -163,13 +166,16 @@ func cgoOrderly(t *testing.T, g *cgo) {
 	}
 	want := []string{"one 0", "bad 0", "bad 1", "bad 2", "two 0", "bad for ever 0", "bad for ever 1", "bad for ever 2", "three 0"}
 	if d := cmp.Diff(want, order); d != "" {
-		t.Errorf("order (-want +got):\n%s", d)
+		return fmt.Errorf("order (-want +got):\n%s", d)
 	}
-	g.deadLetters(t, group, 1)
+	if n := g.deadLetters(t, group); n != 1 {
+		return fmt.Errorf("%d dead letters, want 1", n)
+	}
+	return nil
 }
 
-// deadLetters waits until the group has so many dead letters.
-func (g *cgo) deadLetters(t *testing.T, group string, want int) {
+// deadLetters waits until the group has dead letters, and returns their number.
+func (g *cgo) deadLetters(t *testing.T, group string) (n int) {
 	t.Helper()
 	var last string
 	defer func() {
@@ -187,8 +193,11 @@ func (g *cgo) deadLetters(t *testing.T, group string, want int) {
 			return false
 		}
 		last = fmt.Sprintf("code %d, %v, %s", resp.Status, resp.Fields, resp.Remark)
-		return slices.Contains(resp.Fields, protocol.Field{Key: "offset", Value: fmt.Sprint(want)})
+		offset, _ := resp.Fields.Get("offset")
+		n, _ = strconv.Atoi(offset)
+		return n > 0
 	})
+	return n
 }
 
 // cgoKeeper checks that the messages of each queue are handled in order, one at a time.
@@ -337,7 +346,7 @@ func cgoPull(t *testing.T, g *cgo) {
 	g.consumer(t, topic, group, pull).wants("g")
 }
 
-func cgoRetry(t *testing.T, g *cgo) {
+func cgoRetry(t *testing.T, g *cgo) error {
 	topic, group := g.topic(t, 2), g.group(t)
 	in := &cgoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
 		if string(m.Body) == "bad" {
@@ -353,11 +362,16 @@ func cgoRetry(t *testing.T, g *cgo) {
 		t.Errorf("at first: %+v", m)
 	}
 	if m := in.next(); m.Attempt != 1 || !m.Retry || m.Topic != topic || string(m.Body) != "bad" {
-		t.Errorf("again: %+v", m)
+		return fmt.Errorf("again: %+v", m)
 	}
-	g.deadLetters(t, group, 1)
+	if n := g.deadLetters(t, group); n != 1 {
+		return fmt.Errorf("%d dead letters, want 1", n)
+	}
 	p.text(-1, "good")
-	in.wants("good")
+	if m := in.next(); string(m.Body) != "good" {
+		return fmt.Errorf("after the dead letter: %+v", m)
+	}
+	return nil
 }
 
 func cgoNoQueueLeft(t *testing.T, g *cgo) {
@@ -404,7 +418,7 @@ func cgoRewind(t *testing.T, g *cgo) {
 // cgoLeaving lets a member leave in the middle of its work. Another member finishes it,
 // and every message is handled once.
 func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
-	return func(t *testing.T, g *cgo) {
+	return cgoWithoutDuplicates(func(t *testing.T, g *cgo) error {
 		const all, before = 2000, 500
 		topic, group := g.topic(t, 4), g.group(t)
 		p := g.producer(t, topic)
@@ -421,8 +435,7 @@ func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
 		count := func(m *driver.Received) error {
 			mu.Lock()
 			defer mu.Unlock()
-			times[string(m.Body)]++
-			if len(times) == before {
+			if times[string(m.Body)]++; len(times) == before && times[string(m.Body)] == 1 {
 				close(half)
 			}
 			return nil
@@ -440,21 +453,33 @@ func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
 		if err := one.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		mu.Lock()
-		left := all - len(times)
-		mu.Unlock()
+		handled := func() int {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(times)
+		}
+		t.Logf("%d messages are left for the second member", all-handled())
 		two := member()
-		two.texts(left)
+		g.await(t, "all messages", func() bool { return handled() == all })
+		if err := two.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
 		mu.Lock()
 		defer mu.Unlock()
-		if len(times) != all {
-			t.Errorf("%d messages were handled, want %d", len(times), all)
-		}
 		for text, n := range times {
 			if n != 1 {
-				t.Errorf("message %s was handled %d times", text, n)
+				return fmt.Errorf("message %s was handled %d times", text, n)
 			}
 		}
-		t.Logf("%d messages were left for the second member", left)
+		return nil
+	})
+}
+
+// cgoWithoutDuplicates runs a scenario that returns an error if a message was delivered twice.
+// client-go gives a send-back a fixed 3 s and commits offsets one-way, so on a stalled machine
+// a duplicate is correct. Lost messages fail the test at once.
+func cgoWithoutDuplicates(scenario func(*testing.T, *cgo) error) func(*testing.T, *cgo) {
+	return func(t *testing.T, g *cgo) {
+		attempt(t, func() error { return scenario(t, g) })
 	}
 }

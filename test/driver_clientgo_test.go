@@ -53,8 +53,8 @@ func TestClientGoDriver(t *testing.T) {
 func cgoAll(t *testing.T, g *cgo) {
 	features := map[string]func(*testing.T, *cgo){
 		"batches": cgoBatches, "delay level": cgoDelayLevel, "timer": cgoTimer, "transactions": cgoTransactions,
-		"check after the producer": cgoCheckByAnother, "requests": cgoRequests, "orderly": cgoOrderly,
-		"broadcast": cgoBroadcast, "SQL": cgoSQL, "pull": cgoPull, "retry": cgoRetry,
+		"check after the producer": cgoCheckByAnother, "requests": cgoRequests, "orderly": cgoWithoutDuplicates(cgoOrderly),
+		"broadcast": cgoBroadcast, "SQL": cgoSQL, "pull": cgoPull, "retry": cgoWithoutDuplicates(cgoRetry),
 		"no queue left": cgoNoQueueLeft, "rewind": cgoRewind,
 		"leaving push": cgoLeaving(driver.Push), "leaving pull": cgoLeaving(driver.Pull), "leaving orderly": cgoLeaving(driver.Orderly),
 	}
@@ -123,7 +123,7 @@ func (g *cgo) topic(t *testing.T, queues int) string {
 
 func (g *cgo) create(t *testing.T, topic string, queues int) {
 	t.Helper()
-	answered(t, func() error {
+	retry(t, func() error {
 		_, err := g.admin.CreateTopic(t.Context(), topic, queues)
 		return err
 	})

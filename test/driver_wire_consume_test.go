@@ -138,7 +138,7 @@ func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...
 	w.Helper()
 	var got []string
 	w.until("the dead letters", func() bool {
-		answered(w.T, func() error {
+		retry(w.T, func() error {
 			got = nil
 			return w.admin.DeadLetters(w.Context(), group, func(r *driver.Received) {
 				got = append(got, string(r.Body))
@@ -177,7 +177,7 @@ func (w *wireTarget) broadcast() {
 
 func (w *wireTarget) where(group, topic string) (at map[driver.Queue]driver.Position) {
 	w.Helper()
-	answered(w.T, func() (err error) {
+	retry(w.T, func() (err error) {
 		at, err = w.admin.Positions(w.Context(), group, topic)
 		return err
 	})

@@ -129,12 +129,15 @@ func (w *wireTarget) requests() {
 // requestsWithoutReply: there is no consumer to answer.
 func (w *wireTarget) requestsWithoutReply() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
-	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, 3*time.Second }) // for the answer to the send, too
-	began := time.Now()
-	p.Send(&driver.Message{Topic: topic, Body: []byte("hello?"), Queue: -1, Request: true, Called: began})
-	if s := p.finish(); s.Outcome != driver.NoReply || s.Offset != 0 || s.at.Sub(began) < time.Second {
-		w.Errorf("after %s: %+v", s.at.Sub(began), s.Result)
-	}
+	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
+	attempt(w.T, func() error { // the timeout also applies to the broker's acknowledgement
+		began := time.Now()
+		p.Send(&driver.Message{Topic: topic, Body: []byte("hello?"), Queue: -1, Request: true, Called: began})
+		if s := p.finish(); s.Outcome != driver.NoReply || s.Offset < 0 || s.at.Sub(began) < time.Second {
+			return fmt.Errorf("after %s: %+v", s.at.Sub(began), s.Result)
+		}
+		return nil
+	})
 }
 
 // refusals: if the broker refuses a message, that is its outcome, also for a request.

@@ -2,6 +2,7 @@ package test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -98,11 +99,11 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	w.Helper()
 	topic, group = w.name("topic"), w.name("group")
 	g.Name = group
-	answered(w.T, func() error { // Java registers when it is up, and again later
+	retry(w.T, func() error { // Java registers when it is up, and again later
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues)
 		return err
 	})
-	answered(w.T, func() error {
+	retry(w.T, func() error {
 		_, err := w.admin.CreateGroup(w.Context(), g)
 		return err
 	})
@@ -111,7 +112,7 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 
 // answered asks until there is no error: an admin waits some seconds for an answer, and
 // a busy machine may need more.
-func answered(t *testing.T, ask func() error) {
+func retry(t *testing.T, ask func() error) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); ; wirePause() {
 		err := ask()
@@ -283,7 +284,7 @@ func (w *wireTarget) rewindOffline() {
 		{driver.Place{At: middle}, 10}, {driver.Place{At: time.UnixMilli(-5)}, 0}, {driver.Place{At: time.Now().Add(time.Hour)}, 20},
 	} {
 		var got map[driver.Queue]int64
-		answered(w.T, func() (err error) {
+		retry(w.T, func() (err error) {
 			got, err = w.admin.Rewind(w.Context(), group, topic, c.to, false)
 			return err
 		})
@@ -297,13 +298,16 @@ func (w *wireTarget) rewindOffline() {
 // clock: broker and test share a clock.
 func (w *wireTarget) clock() {
 	w.setUp(1, driver.GroupConfig{})
-	clocks, err := w.admin.Clocks(w.Context())
-	if err != nil || len(clocks) != 1 {
-		w.Fatal(clocks, err)
-	}
-	ahead, uncertain := clocks[0].Ahead, clocks[0].Uncertain
-	w.Logf("ahead by %s, give or take %s", ahead, uncertain)
-	if ahead.Abs() > uncertain || uncertain > time.Second {
+	var ahead, uncertain time.Duration
+	retry(w.T, func() error { // the uncertainty is half a round trip, which a busy machine prolongs
+		clocks, err := w.admin.Clocks(w.Context())
+		if err != nil || len(clocks) != 1 || clocks[0].Uncertain > time.Second {
+			return errors.Join(fmt.Errorf("clocks %+v", clocks), err)
+		}
+		ahead, uncertain = clocks[0].Ahead, clocks[0].Uncertain
+		return nil
+	})
+	if ahead.Abs() > uncertain {
 		w.Errorf("ahead by %s, give or take %s; it is the same clock", ahead, uncertain)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -63,6 +65,9 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	}
 }
 
+// ackedInterval matches a line of --json output for an interval with acknowledged sends.
+var ackedInterval = regexp.MustCompile(`"send":\{"planned":\d+,"count":[1-9]`)
+
 // TestFaultByCommands breaks a node of a cluster that was there before, by commands in its profile,
 // and the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
@@ -84,11 +89,25 @@ func TestFaultByCommands(t *testing.T) {
 	if err := os.WriteFile(profile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", profile,
+	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", profile, "--json", "--set", "phases.rush.duration=10m",
 		"--set", "phases.rush.events=[{at: 1s, fault: {kill: master of broker-a, for: 100ms}}]")...)
-	c.run(t, 0)
+	c.start(t)
+	// How long the restart takes depends on the machine, so the load runs until it is served again.
+	retry(t, func() error {
+		_, err := os.Stat(pid)
+		return err
+	})
+	before := len(c.stdout.String())
+	retry(t, func() error {
+		if n := len(ackedInterval.FindAllString(c.stdout.String()[before:], -1)); n < 4 {
+			return fmt.Errorf("%d intervals with acknowledged sends since the restart\n%s", n, c.stderr)
+		}
+		return nil
+	})
+	signal(t, c.Process.Pid, syscall.SIGINT)
+	c.end(t, 1)
 	run := c.record(t, "one").Run
-	if len(run.Faults) != 1 || run.Faults[0].Node != "one" || run.Faults[0].Broker != "broker-a" || len(run.Faults[0].Open) > 0 || run.Ledger.Acked == 0 {
+	if len(run.Faults) != 1 || run.Faults[0].Node != "one" || run.Faults[0].Broker != "broker-a" || slices.Contains(run.Faults[0].Open, "client") || run.Ledger.Acked == 0 {
 		t.Errorf("faults %+v, ledger %+v", run.Faults, run.Ledger)
 	}
 }

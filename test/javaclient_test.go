@@ -80,7 +80,7 @@ func TestJavaStaticTopic(t *testing.T) {
 				newFolder(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
 			// Java's broker reports a successful start even if its first registration has failed.
-			answered(t, func() error {
+			retry(t, func() error {
 				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
 				if !bytes.Contains(out, []byte("broker-a")) || !bytes.Contains(out, []byte("broker-b")) {
 					return errors.Join(fmt.Errorf("a broker has not registered:\n%s", out), err)

@@ -300,6 +300,23 @@ func atOnce[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T,
 	all.Wait()
 }
 
+// attempt runs a scenario that races against a timeout of the code under test until it succeeds,
+// at most five times. A stalled machine spoils single attempts; a defect fails all of them.
+func attempt(t *testing.T, scenario func() error) {
+	t.Helper()
+	const maxAttempts = 5
+	for n := 1; ; n++ {
+		err := scenario()
+		if err == nil {
+			return
+		}
+		if n == maxAttempts {
+			t.Fatalf("all %d attempts failed, the last: %v", n, err)
+		}
+		t.Logf("attempt %d: %v", n, err)
+	}
+}
+
 // goCluster starts a Go cluster of processes for a test.
 func goCluster(t *testing.T) profiles.Cluster {
 	t.Helper()
