@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/montanaflynn/stats"
 )
 
 // Direction says which way a metric is better.
@@ -156,9 +158,8 @@ func faultMetrics(faults []Fault) (all []Metric) {
 		}
 	}
 	for _, name := range sortedKeys(gaps) {
-		us := gaps[name]
-		slices.Sort(us)
-		all = append(all, Metric{Name: name, Value: (us[(len(us)-1)/2] + us[len(us)/2]) / 2, Unit: "us", Better: Lower})
+		median, _ := stats.Median(gaps[name]) // fails only for empty input
+		all = append(all, Metric{Name: name, Value: median, Unit: "us", Better: Lower})
 	}
 	return all
 }

@@ -4,8 +4,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-
-	"github.com/aclements/go-moremath/stats"
 )
 
 // Among compares two of many sides, given by their places, that were picked because
@@ -19,7 +17,7 @@ func Among(sides [][]float64, base, other int, o Options) Effect {
 		return e
 	}
 	pairs := float64(len(sides)*(len(sides)-1)) / 2
-	e.Detectable = detectable(e, o.MinEffect, o.Confidence, stats.StdNormal.InvCDF(1-o.alpha()/2/pairs))
+	e.Detectable = detectable(e, o.MinEffect, o.Confidence, normalQuantile(1-o.alpha()/2/pairs))
 	if e.Word.Differs() {
 		if e.P = furthestByChance(sides, o); e.P > o.alpha() {
 			e.Word = Inconclusive

@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/aclements/go-moremath/stats"
-
 	"rmqbench/results"
 )
 
@@ -34,7 +32,7 @@ func Judge(all []Metric, o Options) []Effect {
 	for i, m := range all {
 		own := m.options(o)
 		own.Confidence = min(o.Confidence, 0.95) // of the interval alone; the words follow below
-		out[i] = Compare(m.Base, m.Other, own)
+		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
 		runs[0], runs[1] = max(runs[0], len(m.Base)), max(runs[1], len(m.Other))
 	}
 	chances := deal(all, out, runs, o)
@@ -45,7 +43,7 @@ func Judge(all []Metric, o Options) []Effect {
 		e.Word = e.word(least, m.options(o))
 		e.Detectable = math.Inf(1)
 		if least <= o.alpha() {
-			e.Detectable = detectable(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), stats.StdNormal.InvCDF(1-o.alpha()/float64(len(all))))
+			e.Detectable = detectable(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
 	return out

@@ -4,7 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/aclements/go-moremath/stats"
+	"github.com/montanaflynn/stats"
+	"gonum.org/v1/gonum/stat/distuv"
 )
 
 // interval returns the confidence interval of the ratio between two sorted sides. It is the
@@ -22,7 +23,7 @@ func interval(base, other []float64, o Options) (low, high float64) {
 	if yuenLow, yuenHigh, ok := yuenInterval(base, other, o.Confidence); ok {
 		low, high = min(low, yuenLow), max(high, yuenHigh)
 	}
-	ratio := Ratio(middle(base), middle(other))
+	ratio := Ratio(Median(base), Median(other))
 	return min(low, ratio), max(high, ratio)
 }
 
@@ -46,7 +47,7 @@ func rankInterval(base, other []float64, confidence float64) (low, high float64)
 func criticalU(n, m int, confidence float64) int {
 	pairs := float64(n * m)
 	deviation := math.Sqrt(pairs * float64(n+m+1) / 12)
-	return int(max(0, pairs/2-0.5-stats.StdNormal.InvCDF(0.5+confidence/2)*deviation))
+	return int(max(0, pairs/2-0.5-normalQuantile(0.5+confidence/2)*deviation))
 }
 
 // yuenInterval is Welch's t interval for the 20% trimmed means of the logarithms (Yuen, The
@@ -60,23 +61,27 @@ func yuenInterval(base, other []float64, confidence float64) (low, high float64,
 		return 0, 0, false
 	}
 	df := variance * variance / (variance1*variance1/df1 + variance2*variance2/df2)
-	half := stats.InvCDF(stats.TDist{V: df})(0.5+confidence/2) * math.Sqrt(variance)
+	half := distuv.StudentsT{Sigma: 1, Nu: df}.Quantile(0.5+confidence/2) * math.Sqrt(variance)
 	return math.Exp(mean2 - mean1 - half), math.Exp(mean2 - mean1 + half), true
 }
 
 // trimmedLogMean returns the 20% trimmed mean of the logarithms of sorted values, its squared
 // standard error and the degrees of freedom.
 func trimmedLogMean(sorted []float64) (mean, variance, df float64) {
-	n, trim := len(sorted), len(sorted)/5
+	n, trim := float64(len(sorted)), 0.2
 	if n == 5 { // three values would be left, which makes the interval needlessly wide
 		trim = 0
 	}
-	winsorized := make([]float64, n)
-	for i := range winsorized {
-		winsorized[i] = math.Log(sorted[min(max(i, trim), n-1-trim)])
+	logs := make([]float64, len(sorted))
+	for i, v := range sorted {
+		logs[i] = math.Log(v)
 	}
-	kept := float64(n - 2*trim)
-	return stats.Mean(winsorized[trim : n-trim]), stats.Variance(winsorized) * float64(n-1) / (kept * (kept - 1)), kept - 1
+	// These fail only for empty input.
+	mean, _ = stats.TrimmedMean(logs, trim)
+	winsorized, _ := stats.Winsorize(logs, trim)
+	variance, _ = stats.SampleVariance(winsorized)
+	kept := n - 2*math.Floor(n*trim)
+	return mean, variance * (n - 1) / (kept * (kept - 1)), kept - 1
 }
 
 // detectable takes the width of the interval for the noise: a change is seen
@@ -90,6 +95,6 @@ func detectable(e Effect, minEffect, confidence, reach float64) float64 {
 	case e.Low <= 0 || math.IsInf(e.High, 1):
 		return math.Inf(1)
 	}
-	deviation := math.Log(e.High/e.Low) / 2 / stats.StdNormal.InvCDF(0.5+confidence/2)
-	return math.Expm1(max(math.Log1p(minEffect), reach*deviation) + stats.StdNormal.InvCDF(0.8)*deviation)
+	deviation := math.Log(e.High/e.Low) / 2 / normalQuantile(0.5+confidence/2)
+	return math.Expm1(max(math.Log1p(minEffect), reach*deviation) + normalQuantile(0.8)*deviation)
 }

@@ -4,8 +4,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
-
-	"github.com/aclements/go-moremath/stats"
 )
 
 // TestCriticalU: the approximation never gives a shorter interval than the exact distribution.
@@ -13,7 +11,11 @@ func TestCriticalU(t *testing.T) {
 	t.Parallel()
 	for n := 2; n <= 15; n++ {
 		for m := n; m <= 15; m++ {
-			if p := 2 * (stats.UDist{N1: n, N2: m}).CDF(float64(criticalU(n, m, 0.95))); p > 0.05 && leastP(n, m) <= 0.05 {
+			ranks := make([]float64, n+m)
+			for i := range ranks {
+				ranks[i] = float64(i + 1)
+			}
+			if p := 2 * uCDF(ranks, n, float64(criticalU(n, m, 0.95))); p > 0.05 && leastP(n, m) <= 0.05 {
 				t.Errorf("%d against %d runs: the interval misses in %.2f%% of the cases", n, m, 100*p)
 			}
 		}

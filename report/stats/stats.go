@@ -9,7 +9,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/aclements/go-moremath/stats"
+	"github.com/montanaflynn/stats"
+	"gonum.org/v1/gonum/stat/combin"
 
 	"rmqbench/results"
 )
@@ -109,18 +110,22 @@ func (o Options) alpha() float64 { return 1 - o.Confidence + 1e-12 }
 // difference only if the rank test, the interval and the smallest effect all say so.
 // NaN is ignored. +Inf, the latency of what had no answer, is above all other values.
 func Compare(base, other []float64, o Options) Effect {
-	o = o.filled()
+	return compare(base, other, o.filled(), mannWhitney)
+}
+
+// compare is Compare with another test.
+func compare(base, other []float64, o Options, test func(base, other []float64) float64) Effect {
 	base, other = sorted(base), sorted(other)
 	if len(base) == 0 || len(other) == 0 {
-		return Effect{Base: middle(base), Other: middle(other), Ratio: 1, High: math.Inf(1), P: 1, Detectable: math.Inf(1)}
+		return Effect{Base: Median(base), Other: Median(other), Ratio: 1, High: math.Inf(1), P: 1, Detectable: math.Inf(1)}
 	}
-	e := Effect{Base: middle(base), Other: middle(other), P: rankTest(base, other)}
+	e := Effect{Base: Median(base), Other: Median(other), P: test(base, other)}
 	e.Ratio = Ratio(e.Base, e.Other)
 	e.Low, e.High = interval(base, other, o)
 	least := leastP(len(base), len(other))
 	e.Word, e.Detectable = e.word(least, o), math.Inf(1)
 	if least <= o.alpha() {
-		e.Detectable = detectable(e, o.MinEffect, o.Confidence, stats.StdNormal.InvCDF(0.5+o.Confidence/2))
+		e.Detectable = detectable(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
 	}
 	return e
 }
@@ -163,7 +168,13 @@ func Change(ratio float64) float64 {
 }
 
 // Median returns the middle of the values, 0 when there are none.
-func Median(values []float64) float64 { return middle(sorted(values)) }
+func Median(values []float64) float64 {
+	median, err := stats.Median(sorted(values))
+	if err != nil { // there are none
+		return 0
+	}
+	return median
+}
 
 func sorted(values []float64) []float64 {
 	out := make([]float64, 0, len(values))
@@ -176,40 +187,15 @@ func sorted(values []float64) []float64 {
 	return out
 }
 
-// middle of sorted values.
-func middle(s []float64) float64 {
-	if len(s) == 0 {
-		return 0
-	}
-	return halfway(s[(len(s)-1)/2], s[len(s)/2])
-}
+// normalQuantile is the inverse of the standard normal distribution function.
+func normalQuantile(p float64) float64 { return stats.NormPpf(p, 0, 1) }
 
-// halfway returns the middle of two values in order, +Inf if the second one is.
-func halfway(a, b float64) float64 {
-	if a == b { // maybe infinite
-		return a
-	}
-	return a + (b-a)/2
-}
-
-// rankTest is the two-sided test of Mann and Whitney, exact for the numbers of
-// runs that people make.
-func rankTest(base, other []float64) float64 {
-	r, err := stats.MannWhitneyUTest(base, other, stats.LocationDiffers)
-	if err != nil { // all values are the same
-		return 1
-	}
-	return min(1, r.P)
-}
+func binomial(n, k int) float64 { return combin.GeneralizedBinomial(float64(n), float64(k)) }
 
 // leastP is what the rank test gives when each value of one side is above all of
 // the other: no result can be surer.
 func leastP(n, m int) float64 {
-	log := math.Ln2
-	for i := 1; i <= n; i++ { // 2 / binomial(n+m, n)
-		log -= math.Log(float64(m+i) / float64(i))
-	}
-	return min(1, math.Exp(log))
+	return min(1, 2/binomial(n+m, n))
 }
 
 // Enough returns how many runs each of two sides needs before any difference can be

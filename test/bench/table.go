@@ -6,20 +6,20 @@ import (
 	"math"
 	"os"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"rmqbench/report/stats"
 )
 
 func median[T float64 | time.Duration](values []T) T {
-	sorted := slices.Sorted(slices.Values(values))
-	n := len(sorted)
-	if n == 0 {
-		return 0
+	numbers := make([]float64, len(values))
+	for i, v := range values {
+		numbers[i] = float64(v)
 	}
-	return (sorted[n/2] + sorted[(n-1)/2]) / 2
+	return T(stats.Median(numbers))
 }
 
 func each[T any](samples []sample, f func(sample) T) []T {

@@ -3,6 +3,8 @@ package capacity
 import (
 	"math"
 	"slices"
+
+	"github.com/montanaflynn/stats"
 )
 
 // Sample is the size of a backlog at a time.
@@ -49,8 +51,9 @@ func TrendOf(samples []Sample, rate float64) Trend {
 	n, pairs := float64(len(samples)), len(slopes)
 	const confidence = 1.645 // of one side, 95 %
 	spread := confidence * math.Sqrt(n*(n-1)*(2*n+5)/18)
+	median, _ := stats.Median(slopes) // fails only for empty input
 	t := Trend{
-		Slope: (slopes[(pairs-1)/2] + slopes[pairs/2]) / 2, Enough: true,
+		Slope: median, Enough: true,
 		Least: slopes[max(0, int((float64(pairs)-spread)/2))],
 	}
 	if rate > 0 {
