@@ -17,6 +17,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -207,15 +208,15 @@ func (s *sender) send(m *driver.Message) {
 func (s *sender) fill(m *driver.Message) {
 	seq := s.sequence
 	s.sequence++
-	size := load.IdentitySize + s.random.IntN(400)
+	size := payload.IdentitySize + s.random.IntN(400)
 	if s.random.IntN(20) == 0 {
 		size += s.random.IntN(20_000)
 	}
 	body := make([]byte, size)
-	for i := load.IdentitySize; i+8 <= size; i += 8 {
+	for i := payload.IdentitySize; i+8 <= size; i += 8 {
 		binary.LittleEndian.PutUint64(body[i:], uint64(i)*0x9E3779B97F4A7C15^uint64(seq))
 	}
-	load.Stamp(body, load.Identity{Run: s.c.run, Producer: s.number, Sequence: seq, Intended: time.Now().UnixNano()})
+	payload.Stamp(body, payload.Identity{Run: s.c.run, Producer: s.number, Sequence: seq, Intended: time.Now().UnixNano()})
 	*m = driver.Message{
 		Topic: killTopic, Key: keyOf(unit(s.number, seq)), Body: body, Queue: -1,
 		Producer: s.number, Sequence: seq, Called: time.Now(),
@@ -304,7 +305,7 @@ func (c *killCheck) readAll() {
 	for q := range c.next {
 		found := 0
 		end := c.read(q, 0, func(m *protocol.Message) {
-			id, err := load.ReadIdentity(m.Body)
+			id, err := payload.ReadIdentity(m.Body)
 			key, _ := protocol.Property(m.Properties, protocol.PropKeys)
 			if err != nil || key != keyOf(unit(id.Producer, id.Sequence)) {
 				c.t.Errorf("queue %d offset %d: %v, key %q of %+v", q, m.QueueOffset, err, key, id)
@@ -339,7 +340,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 		}
 		found := 0
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-			if id, err := load.ReadIdentity(m.Body); err == nil && unit(id.Producer, id.Sequence) == u {
+			if id, err := payload.ReadIdentity(m.Body); err == nil && unit(id.Producer, id.Sequence) == u {
 				found++
 			}
 			return nil

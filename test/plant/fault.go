@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/payload"
 )
 
 // deed is what the target does with a chosen message instead of its duty.
@@ -110,7 +110,7 @@ func (m message) compare(o message) int {
 
 // messageOf reads the name of a message out of its body; ok is false for one without.
 func messageOf(body []byte) (m message, ok bool) {
-	id, err := load.ReadIdentity(body)
+	id, err := payload.ReadIdentity(body)
 	return message{id.Producer, id.Sequence}, err == nil
 }
 

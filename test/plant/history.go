@@ -8,7 +8,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/payload"
 )
 
 // history is everything that a queue acknowledged, and everything that it served to the
@@ -23,7 +23,7 @@ type entry struct {
 }
 
 func entryOf(body []byte, offset int64) entry {
-	id, _ := load.ReadIdentity(body) // it is valid even if the content is corrupt
+	id, _ := payload.ReadIdentity(body) // it is valid even if the content is corrupt
 	return entry{message{id.Producer, id.Sequence}, offset}
 }
 

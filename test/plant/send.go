@@ -9,7 +9,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/payload"
 )
 
 // waiting is a send that has come and is not dealt with yet.
@@ -205,7 +205,7 @@ func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
 	case duplicate:
 		w.reply(q, t.twice(q, m, len(t.books.Planted)%2 == 1))
 	case corrupt:
-		m.Body[load.IdentitySize+(len(m.Body)-load.IdentitySize)/2] ^= 0x10
+		m.Body[payload.IdentitySize+(len(m.Body)-payload.IdentitySize)/2] ^= 0x10
 		w.reply(q, t.store(q, m))
 	case refuse:
 		w.r.Error(refusalCode, refusalRemark)

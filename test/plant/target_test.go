@@ -6,7 +6,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/payload"
 )
 
 // peer talks to a target by hand.
@@ -45,7 +45,7 @@ func (p *peer) ask(c *protocol.Command) *protocol.Command {
 func (p *peer) send(sequence int64, properties string) {
 	p.t.Helper()
 	body := make([]byte, 64)
-	load.Stamp(body, load.Identity{Sequence: sequence})
+	payload.Stamp(body, payload.Identity{Sequence: sequence})
 	p.ask(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "g", Topic: "t", DefaultTopic: "t", Properties: properties,
 	}})

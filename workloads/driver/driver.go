@@ -105,6 +105,26 @@ type Message struct {
 // Messages returns how many messages m stands for.
 func (m *Message) Messages() int { return max(1, len(m.Batch)) }
 
+// BodyBytes returns the total size of the bodies in m.
+func (m *Message) BodyBytes() (n int64) {
+	if len(m.Batch) == 0 {
+		return int64(len(m.Body))
+	}
+	for i := range m.Batch {
+		n += int64(len(m.Batch[i].Body))
+	}
+	return n
+}
+
+// IsDelayed reports whether m has a delay level or a delivery time.
+func (m *Message) IsDelayed() bool { return m.DelayLevel > 0 || !m.DeliverAt.IsZero() }
+
+// RollsBack reports whether m is a half message that will be rolled back, at once or when the broker
+// checks it, so that no consumer may receive it.
+func (m *Message) RollsBack() bool {
+	return m.Transaction == TxRollback || m.Transaction == TxUnknown && m.Check != TxCommit
+}
+
 // Result is the broker's answer to a send.
 type Result struct {
 	Outcome Outcome

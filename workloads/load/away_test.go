@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // TestWhoWaitsAfterAFault: only the groups of a message's topic wait for it, and only
@@ -29,7 +30,7 @@ func TestWhoWaitsAfterAFault(t *testing.T) {
 	if got := s.waiting(time.Second); got < 900*ms {
 		t.Errorf("group 0 waits for %s", got)
 	}
-	s.received(0, Identity{Intended: at.UnixNano()}, &driver.Received{Broker: "b", Queue: 12, Offset: 7}, at.Add(2*ms))
+	s.received(0, payload.Identity{Intended: at.UnixNano()}, &driver.Received{Broker: "b", Queue: 12, Offset: 7}, at.Add(2*ms))
 	if got := s.waiting(time.Second); got > 0 {
 		t.Errorf("somebody waits for %s", got)
 	}
@@ -86,7 +87,7 @@ func TestTargetsClock(t *testing.T) {
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
 		tg.ahead = ahead
 		tg.plant = func(m *driver.Message) deed {
-			id, err := ReadIdentity(m.Body)
+			id, err := payload.ReadIdentity(m.Body)
 			if got := time.Duration(m.DeliverAt.UnixMilli()-id.Due) * ms; err != nil || got != want {
 				t.Errorf("%s ahead: %v, is sent with %s more", ahead, err, got)
 			}
@@ -138,9 +139,9 @@ func TestClocksOfGenerators(t *testing.T) {
 	}
 	for _, ahead := range []time.Duration{100 * ms, -100 * ms} {
 		from, to := generator(0, ahead), generator(1, 0)
-		m := driver.Message{Intended: start, DelayLevel: 1, Body: make([]byte, IdentitySize)}
-		stamp(&m, from.runID, from.levels, from.targetClock.shared)
-		id, err := ReadIdentity(m.Body)
+		m := driver.Message{Intended: start, DelayLevel: 1, Body: make([]byte, payload.IdentitySize)}
+		payload.StampMessage(&m, from.runID, from.levels, from.targetClock.shared)
+		id, err := payload.ReadIdentity(m.Body)
 		newMember(to.groups[0], 0).record(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
 		var got tally
 		to.rec.collect(func(_, _ int, part *tally) { got.add(part) })

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
 )
 
 // A closed loop is a number of users. Each of them sends, waits for the answer, thinks,
@@ -22,8 +24,8 @@ type user struct {
 	p        *pacer
 	phase    int
 	m        driver.Message
-	think    *Sampler      // nil: does not think
-	delay    time.Duration // of its first send: a part of a think time, so that users are out of step
+	think    *random.Sampler // nil: does not think
+	delay    time.Duration   // of its first send: a part of a think time, so that users are out of step
 	answered chan driver.Outcome
 }
 
@@ -38,8 +40,8 @@ func (p *pacer) closedLoops(loops *sync.WaitGroup) {
 				u := &user{p: p, phase: k, answered: make(chan driver.Outcome, 1)}
 				if a.Think.Kind != "" {
 					own := p.e.own(n)
-					u.think = NewSampler(a.Think, uint64(newStream(p.e.plan.Seed, purposeThink, uint64(p.group), uint64(k), uint64(own))))
-					u.delay = time.Duration(stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
+					u.think = random.NewSampler(a.Think, uint64(random.NewStream(p.e.plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))))
+					u.delay = time.Duration(random.Stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
 				}
 				loops.Go(u.run)
 			}
@@ -119,8 +121,8 @@ func mostUsers(plan *workloads.Plan, name string) (n int) {
 
 // nextClosed returns the next send of a closed loop. As in the schedule, this generator
 // sends every Of-th message or, if keys are kept in order, those whose keys it owns.
-func (s *source) nextClosed() Arrival {
-	first := FirstClosed(s.e.plan, s.group)
+func (s *source) nextClosed() arrival.Arrival {
+	first := arrival.FirstClosed(s.e.plan, s.group)
 	for {
 		s.mu.Lock()
 		n := first + s.looped
@@ -129,7 +131,7 @@ func (s *source) nextClosed() Arrival {
 		if s.order == nil {
 			n = first + (n-first)*int64(s.e.shards()) + int64(s.e.cfg.Shard.Index)
 		}
-		if a := (Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.mine(a.Index) {
+		if a := (arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.mine(a.Index) {
 			return a
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 )
 
@@ -284,8 +285,8 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 type demand struct {
 	due      func() int64 // how many have come due; nil: the schedule knows
 	told     int64        // what due returned last
-	schedule *Schedule
-	next     Arrival
+	schedule *arrival.Schedule
+	next     arrival.Arrival
 	have     bool
 	over     bool
 }

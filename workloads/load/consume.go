@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/payload"
 )
 
 // handle accounts for a message, records its latency, and then works on it for as long
@@ -35,7 +37,7 @@ func (m *member) account(r *driver.Received, now time.Time) (failed bool) {
 	case deliveryReplayed:
 		m.g.replay.CompareAndSwap(0, now.UnixNano())
 	}
-	if m.g.c.Fail.Share > 0 && failing(m.g.c.Fail, e.plan.Seed, m.g.index, id, r.Attempt) {
+	if m.g.c.Fail.Share > 0 && payload.ShouldFail(m.g.c.Fail, e.plan.Seed, m.g.index, id, r.Attempt) {
 		e.ledger.failedAttempt(m.view, id)
 		return true
 	}
@@ -44,7 +46,7 @@ func (m *member) account(r *driver.Received, now time.Time) (failed bool) {
 
 // record records the first delivery of a message: the time since it should have been sent
 // or, for a delayed message, the difference from when it was due.
-func (m *member) record(id Identity, r *driver.Received, now time.Time) {
+func (m *member) record(id payload.Identity, r *driver.Received, now time.Time) {
 	e := m.g.e
 	at := time.Duration(id.Intended - e.start.UnixNano())
 	phase := e.phaseAt(at)
@@ -63,7 +65,7 @@ func (m *member) record(id Identity, r *driver.Received, now time.Time) {
 // worker simulates the processing of messages by sleeping. Sleeps end late, so each one
 // is shortened by what the last one took too long. That keeps the rate right.
 type worker struct {
-	sampler *Sampler
+	sampler *random.Sampler
 	timer   *time.Timer
 	debt    time.Duration
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // keptStep is the step in which due times are counted.
@@ -50,7 +51,7 @@ func (e *engine) keep(m *driver.Message, n int, now time.Time) {
 	if e.sharded() {
 		return
 	}
-	switch due := dueTime(m, e.levels); {
+	switch due := payload.DueTime(m, e.levels); {
 	case m.DelayLevel > 0:
 		e.kept.until(due, n)
 	case !due.IsZero(): // by the target's clock

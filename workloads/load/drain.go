@@ -8,6 +8,8 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -137,8 +139,8 @@ func (e *engine) longestDelay(p *workloads.Producer) (d time.Duration) {
 	if p.Delay.Level > 0 {
 		d = e.levels[min(p.Delay.Level, len(e.levels)-1)]
 	}
-	after := newDist(p.Delay.After)
-	return max(d, time.Duration(after.longest()*float64(time.Microsecond)))
+	after := random.NewDist(p.Delay.After)
+	return max(d, time.Duration(after.UpperBound()*float64(time.Microsecond)))
 }
 
 // longestCheck is how long a broker takes to ask about a half message. It checks at
@@ -164,7 +166,7 @@ func (e *engine) longestRetries(c *workloads.Consumer) (d time.Duration) {
 	}
 	levels, n := e.levels, c.MaxReconsume
 	if c.Mode == workloads.Pop {
-		levels = delayLevels("") // the client's, which has those
+		levels = payload.DelayLevels("") // the client's, which has those
 	}
 	if c.Fail.Attempts >= 0 {
 		n = min(n, c.Fail.Attempts)

@@ -17,6 +17,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -153,7 +154,7 @@ func newEngine(cfg Config) (*engine, error) {
 		g := e.ledger.groupOf(i)
 		v.promise = func(intended int64, delayed bool) { e.promised(g, intended, delayed) }
 	}
-	e.levels = delayLevels(cfg.Broker["messageDelayLevel"])
+	e.levels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
 	e.kept = newKept(e.clock.Now())
 	for g := range cfg.Plan.Consumers {
 		e.groups = append(e.groups, newGroup(e, g))

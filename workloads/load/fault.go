@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // FaultInjector makes the faults of a workload in the nodes of the target.
@@ -93,7 +94,7 @@ func (w *witnesses) sent(m *driver.Message, r *driver.Result, now time.Time) {
 	}
 }
 
-func (w *witnesses) received(group int, id Identity, r *driver.Received, now time.Time) {
+func (w *witnesses) received(group int, id payload.Identity, r *driver.Received, now time.Time) {
 	if w.open.Load() == 0 {
 		return
 	}

@@ -71,7 +71,7 @@ func TestBatchesCountMessages(t *testing.T) {
 	s.done(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"}, time.UnixMilli(7), m.Phase)
 	got := collected(r, 1, 1).at(0, 0)
 	counts := []int64{
-		got.outcomes[driver.Acked], got.outcomes[driver.Busy], got.outcomes[driver.Dropped], got.errors(), got.acked,
+		got.outcomes[driver.Acked], got.outcomes[driver.Busy], got.outcomes[driver.Dropped], got.errors(), got.ackedBytes,
 		got.hist[sendLatency].count(), got.hist[sendService].count(), got.hist[sendError].count(), got.hist[lateness].count(), got.sends,
 	}
 	if diff := cmp.Diff([]int64{5, 5, 5, 10, 100, 5, 5, 5, 5, 1}, counts); diff != "" {
@@ -95,7 +95,7 @@ func TestRequestsAndDelays(t *testing.T) {
 	if opPoint(sent.hist[replyLatency]).Max != 5003 || sent.hist[replyService].count() != 1 || sent.hist[sendLatency] != nil || sent.hist[sendError].count() != 1 {
 		t.Errorf("requests: %d replies up to %d µs", sent.hist[replyLatency].count(), opPoint(sent.hist[replyLatency]).Max)
 	}
-	counts := []int64{got.received, got.payload, got.hist[deliveryError].count(), got.hist[deliveryEarly].count(), got.negative[deliveryError], got.hist[receiveLatency].count()}
+	counts := []int64{got.received, got.receivedBytes, got.hist[deliveryError].count(), got.hist[deliveryEarly].count(), got.negative[deliveryError], got.hist[receiveLatency].count()}
 	if diff := cmp.Diff([]int64{3, 30, 1, 1, 1, 1}, counts); diff != "" {
 		t.Errorf("deliveries (-want +got):\n%s", diff)
 	}

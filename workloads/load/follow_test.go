@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // TestFollower: at 5,000 messages a second, 1,250 that are on their way are no
@@ -40,7 +41,7 @@ func TestFollower(t *testing.T) {
 func TestKept(t *testing.T) {
 	t.Parallel()
 	at := func(ms int64) time.Time { return time.UnixMilli(1e12 + ms) }
-	e := &engine{levels: delayLevels("1s 2s"), kept: newKept(at(0)), targetClock: targetClock{skew: 10 * time.Second}} // ahead of our clock
+	e := &engine{levels: payload.DelayLevels("1s 2s"), kept: newKept(at(0)), targetClock: targetClock{skew: 10 * time.Second}} // ahead of our clock
 	e.cfg.Broker = map[string]string{"transactionTimeOut": "1000", "transactionCheckInterval": "3000"}
 	keep := func() {
 		e.keep(&driver.Message{Intended: at(500), DelayLevel: 1}, 2, at(510))

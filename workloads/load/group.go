@@ -12,6 +12,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
 )
 
 // group is one consumer group of the run, with its running members.
@@ -53,7 +54,7 @@ func newGroup(e *engine, index int) *group {
 // firstTime returns when the i-th of the groups with a periodic action first takes it: after
 // one period for the first group, and staggered within that period for the others.
 func firstTime(every workloads.Every, i int) time.Duration {
-	return every.Period - time.Duration(stagger(i)*float64(every.Period))
+	return every.Period - time.Duration(random.Stagger(i)*float64(every.Period))
 }
 
 // atFirst is how many members the group has before anything is sent. An event at the very
@@ -372,7 +373,7 @@ type member struct {
 	consumer driver.Consumer
 	left     chan struct{} // closed when the member must finish its current messages at once
 	hurried  sync.Once
-	replies  *Sampler
+	replies  *random.Sampler
 	replyMu  sync.Mutex
 }
 
@@ -382,14 +383,14 @@ func newMember(g *group, n int) *member {
 	m := &member{
 		g: g, view: e.ledger.view(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
 		lane: e.rec.lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
-		stagger: stagger(g.index*c.Members + e.own(n)),
+		stagger: random.Stagger(g.index*c.Members + e.own(n)),
 	}
 	if c.Reply.Kind != "" {
-		m.replies = NewSampler(c.Reply, uint64(newStream(e.plan.Seed, purposeReplies, uint64(g.index), uint64(e.own(n)))))
+		m.replies = random.NewSampler(c.Reply, uint64(random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.own(n)))))
 	}
 	for t := range threads {
-		seed := uint64(newStream(e.plan.Seed, purposeProcessing, uint64(g.index), uint64(e.own(n)), uint64(t)))
-		w := &worker{sampler: NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(e.own(n)), uint64(t)))
+		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w
 	}

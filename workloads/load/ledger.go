@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -305,9 +306,9 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 	for i := range n {
 		at := noPlace
 		switch {
-		case r.Outcome == driver.Acked && rollsBack(m):
+		case r.Outcome == driver.Acked && m.RollsBack():
 			if k := a.notExpected(&a.RolledBack, m, i, &a.Visible); k >= 0 {
-				id := Identity{Producer: m.Producer, Sequence: m.Sequence + i}
+				id := payload.Identity{Producer: m.Producer, Sequence: m.Sequence + i}
 				l.note(results.KindVisible, a.views[k].view, id, &driver.Received{Queue: -1, Offset: -1})
 			}
 		case r.Outcome == driver.Acked:
@@ -330,12 +331,6 @@ func (l *ledger) resolve(m *driver.Message, r *driver.Result) (expected int) {
 	return expected
 }
 
-// rollsBack reports whether a half message will be rolled back, at once or when the broker
-// asks, so that no consumer may receive it.
-func rollsBack(m *driver.Message) bool {
-	return m.Transaction == driver.TxRollback || m.Transaction == driver.TxUnknown && m.Check != driver.TxCommit
-}
-
 func (a *account) acked(m *driver.Message, i int64, at results.Place) (expected int) {
 	seq := m.Sequence + i
 	if !a.Acked.Add(seq) {
@@ -348,7 +343,7 @@ func (a *account) acked(m *driver.Message, i int64, at results.Place) (expected 
 		}
 		expected++
 		a.Views[k].Expected++
-		a.views[k].promised(m.Intended.UnixNano(), isDelayed(m))
+		a.views[k].promised(m.Intended.UnixNano(), m.IsDelayed())
 		if a.misses(k, seq) {
 			a.outstanding++
 			missing = true
@@ -385,7 +380,7 @@ func (a *account) notExpected(set *results.SequenceSet, m *driver.Message, i int
 		if !a.Views[k].Seen.Has(seq) || !a.expects(k, m, i) { // Seen has the filtered messages as well
 			continue
 		}
-		a.views[k].promised(m.Intended.UnixNano(), isDelayed(m))
+		a.views[k].promised(m.Intended.UnixNano(), m.IsDelayed())
 		if a.Stored.Add(seq) {
 			*received++
 			first = k

@@ -6,6 +6,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // Second deliveries, and what may cause them.
@@ -238,7 +239,7 @@ func (l *ledger) event(group int, now time.Time, until int64, rewinding bool) {
 
 // failedAttempt records that the handler failed on the message that it was just given. The
 // message should come again, or become a dead letter.
-func (l *ledger) failedAttempt(view int, id Identity) {
+func (l *ledger) failedAttempt(view int, id payload.Identity) {
 	a, k := l.accountOf(view, id)
 	if a == nil {
 		return
@@ -253,7 +254,7 @@ func (l *ledger) failedAttempt(view int, id Identity) {
 }
 
 // accountOf returns the account of a message, or nil, and the index of the view in it.
-func (l *ledger) accountOf(view int, id Identity) (*account, int) {
+func (l *ledger) accountOf(view int, id payload.Identity) (*account, int) {
 	if id.Producer < 0 || id.Producer >= len(l.accounts) || id.Sequence < 0 {
 		return nil, 0
 	}
@@ -267,8 +268,8 @@ func (l *ledger) accountOf(view int, id Identity) (*account, int) {
 // dead accounts for a message in the group's dead letter queue: it is not lost. It reports
 // whether the message belongs to this run.
 func (l *ledger) dead(group int, r *driver.Received) bool {
-	id, err := ReadIdentity(r.Body)
-	if (err != nil && !errors.Is(err, ErrCorrupt)) || id.Run != l.run {
+	id, err := payload.ReadIdentity(r.Body)
+	if (err != nil && !errors.Is(err, payload.ErrCorrupt)) || id.Run != l.run {
 		return false
 	}
 	ours := false
@@ -289,7 +290,7 @@ func (l *ledger) dead(group int, r *driver.Received) bool {
 }
 
 // early records that a message came before it was due.
-func (l *ledger) early(view int, id Identity, r *driver.Received) {
+func (l *ledger) early(view int, id payload.Identity, r *driver.Received) {
 	a, _ := l.accountOf(view, id)
 	if a == nil {
 		return

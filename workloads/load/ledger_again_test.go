@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // scene is a ledger with a clock, driven by the lines of a table.
@@ -41,10 +42,10 @@ func (s *scene) pass(d time.Duration) {
 	}
 }
 
-func (s *scene) at(seq int64) (Identity, *driver.Received) {
-	id := Identity{Run: 1, Sequence: seq}
-	body := make([]byte, IdentitySize)
-	Stamp(body, id)
+func (s *scene) at(seq int64) (payload.Identity, *driver.Received) {
+	id := payload.Identity{Run: 1, Sequence: seq}
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, id)
 	return id, &driver.Received{Topic: "t", Broker: "b", Offset: seq, Body: body}
 }
 
@@ -474,7 +475,7 @@ func TestOrder(t *testing.T) {
 		for i, m := range c.in {
 			before, _ := l.counts()
 			r := &driver.Received{Key: m.key, Tag: "x", Broker: "b", Queue: m.queue, Offset: int64(i)}
-			l.deliver(0, r, Identity{Run: 1, Sequence: m.seq}, false)
+			l.deliver(0, r, payload.Identity{Run: 1, Sequence: m.seq}, false)
 			after, _ := l.counts()
 			if out := after.OutOfOrder > before.OutOfOrder; out != m.outOfOrder {
 				t.Errorf("%s: message %d (%+v) is out of order: %v", name, i, m, out)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // BenchmarkLedger measures one message of one group, which is sent, acknowledged and
@@ -23,7 +24,7 @@ func BenchmarkLedger(b *testing.B) {
 		name    string
 		body    int
 		ordered bool
-	}{{"nothing", -1, false}, {"accounts", 0, false}, {"identity", IdentitySize, false}, {"1KiB", 1024, false}, {"accounts,ordered", 0, true}} {
+	}{{"nothing", -1, false}, {"accounts", 0, false}, {"identity", payload.IdentitySize, false}, {"1KiB", 1024, false}, {"accounts,ordered", 0, true}} {
 		b.Run(c.name, func(b *testing.B) {
 			l := newLedger(ledgerConfig{
 				Run: 1, Producers: []ledgerProducer{{Topic: "t"}}, Groups: []ledgerGroup{{Name: "g", Topic: "t"}}, Ordered: c.ordered,
@@ -105,7 +106,7 @@ func (s *streams) receive(q, index int64) {
 	if s.missing != nil && s.missing(seq) {
 		return
 	}
-	id := Identity{Run: 1, Producer: s.producer, Sequence: seq}
+	id := payload.Identity{Run: 1, Producer: s.producer, Sequence: seq}
 	s.r = driver.Received{Topic: "t", Broker: "broker-a", Queue: int32(q), Offset: s.offset(index), Body: s.body}
 	s.r.Fetch = driver.Fetch{Known: true, Previous: s.r.Offset - 1}
 	switch {
@@ -115,7 +116,7 @@ func (s *streams) receive(q, index int64) {
 		s.l.deliver(0, &s.r, id, false)
 		return
 	}
-	Stamp(s.body, id)
+	payload.Stamp(s.body, id)
 	s.l.receive(0, &s.r)
 }
 

@@ -3,6 +3,7 @@ package load
 import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // Ledger accounts for every message of a load that is sent without this package's
@@ -32,7 +33,7 @@ func (l *Ledger) Resolved(m *driver.Message, r *driver.Result) { l.ledger.resolv
 // come in the order in which they were sent; so do messages without keys in one queue.
 // first reports whether r belongs to this run and was not read before; only then id is
 // valid.
-func (l *Ledger) Received(r *driver.Received) (id Identity, first bool) {
+func (l *Ledger) Received(r *driver.Received) (id payload.Identity, first bool) {
 	id, d := l.ledger.receive(0, r)
 	return id, d == deliveryFirst
 }

@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // TestExportedLedger: the ledger finds all planted mistakes in a load that was sent
@@ -16,7 +17,7 @@ func TestExportedLedger(t *testing.T) {
 	l := NewLedger(9, "orders", 2)
 	body := func(seq int64) []byte {
 		b := make([]byte, 100)
-		Stamp(b, Identity{Run: 9, Producer: 1, Sequence: seq})
+		payload.Stamp(b, payload.Identity{Run: 9, Producer: 1, Sequence: seq})
 		return b
 	}
 	outcomes := []driver.Outcome{driver.Acked, driver.Acked, driver.Acked, driver.Acked, driver.Rejected, driver.Broken, driver.Timeout}

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 func consumedAll(int) bool { return true }
@@ -21,7 +22,7 @@ func put(l *ledger, m *driver.Message, r driver.Result) int {
 }
 
 func take(l *ledger, view int, seq int64, tag string) delivery {
-	return l.deliver(view, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq}, Identity{Run: l.run, Sequence: seq}, false)
+	return l.deliver(view, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq}, payload.Identity{Run: l.run, Sequence: seq}, false)
 }
 
 // TestLedgerOfBatches: a batch stands for as many messages, each with a tag and a place of its own.
@@ -165,8 +166,8 @@ func TestEarly(t *testing.T) {
 	l := oneLedger("*")
 	put(l, &driver.Message{}, driver.Result{Broker: "b", Offset: -1})
 	r := &driver.Received{Broker: "b", Queue: 3, Offset: 9}
-	l.deliver(0, r, Identity{Run: 1}, false)
-	l.early(0, Identity{Run: 1}, r)
+	l.deliver(0, r, payload.Identity{Run: 1}, false)
+	l.early(0, payload.Identity{Run: 1}, r)
 	got, _ := l.close(consumedAll)
 	if got.Early != 1 || len(got.Violations) != 1 || got.Violations[0].Kind != results.KindEarly || got.Violations[0].Queue != 3 {
 		t.Errorf("%d early, %+v", got.Early, got.Violations)
@@ -196,7 +197,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 		})
 		working.Go(func() {
 			for seq := range sent {
-				id := Identity{Run: 1, Producer: p, Sequence: seq}
+				id := payload.Identity{Run: 1, Producer: p, Sequence: seq}
 				for view := range 2 {
 					r := &driver.Received{Broker: "b", Queue: int32(seq % 4), Offset: seq/4*producers + int64(p)}
 					l.deliver(view, r, id, false)

@@ -13,6 +13,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -112,8 +113,8 @@ func (f *fleet) send() {
 		if len(m.Batch) > 0 {
 			tag = m.Batch[i].Tag
 		}
-		body := make([]byte, IdentitySize+1)
-		Stamp(body, Identity{Run: 1, Producer: p, Sequence: m.Sequence + i})
+		body := make([]byte, payload.IdentitySize+1)
+		payload.Stamp(body, payload.Identity{Run: 1, Producer: p, Sequence: m.Sequence + i})
 		f.log[q] = append(f.log[q], &driver.Received{Topic: "t", Tag: tag, Broker: r.Broker, Queue: r.Queue, Offset: f.ends[q], Body: body})
 		f.ends[q]++
 	}
@@ -149,7 +150,7 @@ func (f *fleet) consume(from [fleetQueues]int64) {
 }
 
 func (f *fleet) deliver(view, q int, r *driver.Received) {
-	id, _ := ReadIdentity(r.Body)
+	id, _ := payload.ReadIdentity(r.Body)
 	switch f.rnd.IntN(40) {
 	case 0: // lost
 	case 1: // twice, to one member
@@ -175,15 +176,15 @@ func (f *fleet) deliver(view, q int, r *driver.Received) {
 	case 4: // content is damaged
 		bad := *r
 		bad.Body = append([]byte{}, r.Body...)
-		bad.Body[IdentitySize] ^= 1
+		bad.Body[payload.IdentitySize] ^= 1
 		f.get(view, q, &bad)
 	case 5: // so early, and one that is foreign
 		f.get(view, q, r)
 		f.both(f.shardOf(view, q), func(l *ledger) { l.early(view, id, r) })
 		f.get(view, q, &driver.Received{Topic: "t", Tag: "a", Body: []byte("what")})
 	case 6: // one that was never sent
-		body := make([]byte, IdentitySize)
-		Stamp(body, Identity{Run: 1, Producer: id.Producer, Sequence: 1<<30 + f.rnd.Int64N(1<<30)})
+		body := make([]byte, payload.IdentitySize)
+		payload.Stamp(body, payload.Identity{Run: 1, Producer: id.Producer, Sequence: 1<<30 + f.rnd.Int64N(1<<30)})
 		f.get(view, q, &driver.Received{Topic: "t", Tag: r.Tag, Broker: "b9", Queue: 0, Offset: -1, Body: body})
 		f.get(view, q, r)
 	default:

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // The consistency checks on offsets; results.Consistency defines what they count.
@@ -143,9 +144,9 @@ func (l *ledger) messageNumber(a *account, seq int64) uint64 {
 	return uint64(min(seq, maxMessage))*uint64(len(l.accounts)) + uint64(a.Number) + 1
 }
 
-func (l *ledger) identityOf(message uint64) Identity {
+func (l *ledger) identityOf(message uint64) payload.Identity {
 	n := uint64(len(l.accounts))
-	return Identity{Producer: int((message - 1) % n), Sequence: int64((message - 1) / n)}
+	return payload.Identity{Producer: int((message - 1) % n), Sequence: int64((message - 1) / n)}
 }
 
 // observe checks that no other message was observed at a place. group is empty for an
@@ -176,7 +177,7 @@ func (l *ledger) noteConflict(r *offsetRing, second results.Observation, other u
 	l.state.Note(v)
 }
 
-func (l *ledger) observation(id Identity, at results.Place) results.Observation {
+func (l *ledger) observation(id payload.Identity, at results.Place) results.Observation {
 	return results.Observation{
 		Producer: id.Producer, Sequence: id.Sequence, Broker: (*l.brokers.Load())[at.Broker], Queue: int(at.Queue), Offset: at.Offset,
 	}
@@ -253,7 +254,7 @@ func (q *queueLedger) inOrder(r *driver.Received) bool {
 
 // checkFetch checks the order in which a member fetched r. duplicate says that its offset was
 // delivered before, and that no event explains the repetition. The caller holds q's lock.
-func (l *ledger) checkFetch(v *view, q *queueLedger, id Identity, r *driver.Received, duplicate bool) {
+func (l *ledger) checkFetch(v *view, q *queueLedger, id payload.Identity, r *driver.Received, duplicate bool) {
 	f := &r.Fetch
 	if r.Retry || r.Attempt > 0 {
 		return

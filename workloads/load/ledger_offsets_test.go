@@ -12,6 +12,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // offsetHistory tells a ledger about messages of one producer in queue 0 of broker "b".
@@ -41,8 +42,8 @@ func (h offsetHistory) ackAll(n int64) {
 }
 
 func (h offsetHistory) receive(seq int64, r driver.Received) {
-	r.Broker, r.Body = "b", make([]byte, IdentitySize)
-	Stamp(r.Body, Identity{Run: 1, Producer: h.producer, Sequence: seq})
+	r.Broker, r.Body = "b", make([]byte, payload.IdentitySize)
+	payload.Stamp(r.Body, payload.Identity{Run: 1, Producer: h.producer, Sequence: seq})
 	h.l.receive(0, &r)
 }
 
@@ -280,8 +281,8 @@ type trimmedTopic struct {
 }
 
 func (trimmedTopic) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
-	body := make([]byte, IdentitySize)
-	Stamp(body, Identity{Run: 1, Sequence: 1})
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, payload.Identity{Run: 1, Sequence: 1})
 	f(&driver.Received{Broker: "b", Offset: 1, Body: body})
 	return nil
 }
@@ -335,7 +336,7 @@ func TestOffsetChecksDoNotAllocate(t *testing.T) {
 			r.Fetch = driver.Fetch{Known: true, Previous: m.Sequence - 1}
 			r.Offset, result.Offset = m.Sequence, m.Sequence
 			l.send(&m)
-			l.deliver(0, &r, Identity{Run: 1, Sequence: m.Sequence}, false)
+			l.deliver(0, &r, payload.Identity{Run: 1, Sequence: m.Sequence}, false)
 			l.resolve(&m, &result)
 			m.Sequence++
 		}

@@ -6,6 +6,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // delivery says whether a group received a message for the first time, or why again.
@@ -79,18 +80,18 @@ func (l *ledger) addQueue(v *view, broker, number int32, retry bool, at int) *qu
 
 // receive accounts for a message that a view received. id is valid unless the delivery is
 // foreign.
-func (l *ledger) receive(view int, r *driver.Received) (id Identity, d delivery) {
-	id, err := ReadIdentity(r.Body)
+func (l *ledger) receive(view int, r *driver.Received) (id payload.Identity, d delivery) {
+	id, err := payload.ReadIdentity(r.Body)
 	v := l.views[view]
-	kind, named := results.KindForeign, Identity{Producer: -1, Sequence: -1}
+	kind, named := results.KindForeign, payload.Identity{Producer: -1, Sequence: -1}
 	switch {
-	case errors.Is(err, ErrDamaged):
+	case errors.Is(err, payload.ErrDamaged):
 		kind = results.KindCorrupt
-	case errors.Is(err, ErrNoIdentity) || id.Run != l.run || id.Producer < 0 || id.Producer >= len(l.accounts):
+	case errors.Is(err, payload.ErrNoIdentity) || id.Run != l.run || id.Producer < 0 || id.Producer >= len(l.accounts):
 	case !v.filter.matches(r.Tag):
 		kind, named = results.KindUnsubscribed, id
 	default:
-		return id, l.deliver(view, r, id, errors.Is(err, ErrCorrupt))
+		return id, l.deliver(view, r, id, errors.Is(err, payload.ErrCorrupt))
 	}
 	q := l.queue(v, r)
 	if q != nil {
@@ -102,7 +103,7 @@ func (l *ledger) receive(view int, r *driver.Received) (id Identity, d delivery)
 }
 
 // deliver is the part of receive for messages of this run.
-func (l *ledger) deliver(view int, r *driver.Received, id Identity, corrupt bool) delivery {
+func (l *ledger) deliver(view int, r *driver.Received, id payload.Identity, corrupt bool) delivery {
 	v := l.views[view]
 	a := l.accounts[id.Producer]
 	q := l.queue(v, r)
@@ -119,7 +120,7 @@ func (l *ledger) deliver(view int, r *driver.Received, id Identity, corrupt bool
 }
 
 // account is the part of deliver that needs the locks.
-func (l *ledger) account(a *account, v *view, q *queueLedger, id Identity, r *driver.Received, corrupt bool) delivery {
+func (l *ledger) account(a *account, v *view, q *queueLedger, id payload.Identity, r *driver.Received, corrupt bool) delivery {
 	k, seq := a.at[v.index], id.Sequence
 	switch {
 	case k < 0 || seq < 0 || !a.remote && seq >= a.Next.Load(): // never sent, or to another topic
@@ -156,7 +157,7 @@ func (l *ledger) account(a *account, v *view, q *queueLedger, id Identity, r *dr
 
 // first accounts for a first delivery, from the place at. occupied says that the view has
 // received another message from there.
-func (l *ledger) first(a *account, k int, id *Identity, r *driver.Received, at results.Place, occupied bool) {
+func (l *ledger) first(a *account, k int, id *payload.Identity, r *driver.Received, at results.Place, occupied bool) {
 	v, of, seq := &a.Views[k], &a.views[k], id.Sequence
 	v.Received++
 	of.highest = max(of.highest, seq)
@@ -190,13 +191,13 @@ func (l *ledger) first(a *account, k int, id *Identity, r *driver.Received, at r
 }
 
 // identity returns what is known of the identity of a message.
-func (a *account) identity(seq int64) Identity {
-	return Identity{Producer: int(a.Number), Sequence: seq}
+func (a *account) identity(seq int64) payload.Identity {
+	return payload.Identity{Producer: int(a.Number), Sequence: seq}
 }
 
 // notAcked accounts for a first delivery of a message that is not acknowledged,
 // or not yet.
-func (l *ledger) notAcked(a *account, k int, id Identity, r *driver.Received, at results.Place) {
+func (l *ledger) notAcked(a *account, k int, id payload.Identity, r *driver.Received, at results.Place) {
 	seq := id.Sequence
 	switch {
 	case a.Failed.Has(seq):
@@ -284,7 +285,7 @@ func retriedOf(v *results.LedgerAccountView, seq int64) delivery {
 }
 
 // stray counts a message that belongs to no known producer. q is nil or locked.
-func (l *ledger) stray(kind string, v *view, q *queueLedger, id Identity, r *driver.Received) {
+func (l *ledger) stray(kind string, v *view, q *queueLedger, id payload.Identity, r *driver.Received) {
 	if q != nil && v.Contiguous {
 		q.Strangers.Add(r.Offset)
 	}
@@ -302,7 +303,7 @@ func (l *ledger) stray(kind string, v *view, q *queueLedger, id Identity, r *dri
 }
 
 // note adds a violation to the list, if there is room.
-func (l *ledger) note(kind string, v *view, id Identity, r *driver.Received) {
+func (l *ledger) note(kind string, v *view, id payload.Identity, r *driver.Received) {
 	l.state.Note(results.Violation{
 		Kind: kind, Group: v.name, Producer: id.Producer, Sequence: id.Sequence,
 		Broker: strings.Clone(r.Broker), Queue: int(r.Queue), Offset: r.Offset, Retry: r.Retry, // the name may alias a frame

@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -38,7 +39,7 @@ type story struct {
 }
 
 type stored struct {
-	Identity
+	payload.Identity
 	twice bool // an earlier one is the same
 }
 
@@ -46,9 +47,9 @@ type stored struct {
 type storyGroup struct {
 	index  int
 	queues [storyQueues]storyQueue
-	seen   map[Identity]bool
+	seen   map[payload.Identity]bool
 	calm   int // step from which on nothing is delivered again without being planted
-	left   map[Identity]bool
+	left   map[payload.Identity]bool
 	want   results.GroupLedger
 	again  int64 // with a cause
 	retry  int64 // offset in the retry topic
@@ -73,7 +74,7 @@ func newStory(t *testing.T, seed uint64) *story {
 	}
 	for g := range storyGroups {
 		c.Groups = append(c.Groups, ledgerGroup{Name: fmt.Sprint("g", g), Topic: "t"})
-		s.groups[g] = &storyGroup{index: g, seen: map[Identity]bool{}, left: map[Identity]bool{}}
+		s.groups[g] = &storyGroup{index: g, seen: map[payload.Identity]bool{}, left: map[payload.Identity]bool{}}
 	}
 	s.l = newLedger(c)
 	return s
@@ -86,7 +87,7 @@ func (s *story) place(q int) driver.Queue {
 // send has a message acknowledged; one in 200 is not stored, another twice.
 func (s *story) send() {
 	p, q := s.rnd.IntN(storyProducers), s.rnd.IntN(storyQueues)
-	m := stored{Identity: Identity{Run: 1, Producer: p, Sequence: s.next[p]}}
+	m := stored{Identity: payload.Identity{Run: 1, Producer: p, Sequence: s.next[p]}}
 	s.next[p]++
 	at := s.place(q)
 	put(s.l, &driver.Message{Topic: "t", Producer: p, Sequence: m.Sequence}, driver.Result{Broker: at.Broker, Queue: at.ID, Offset: int64(len(s.log[q]))})
@@ -110,7 +111,7 @@ func (s *story) deliver(g *storyGroup, q, offset int, planted bool) {
 	}
 	r := &driver.Received{Topic: "t", Broker: at.Broker, Queue: at.ID, Offset: int64(offset)}
 	d := s.l.deliver(g.index, r, m.Identity, false)
-	place := Identity{Run: uint64(q), Sequence: int64(offset), Hidden: true} // apart from those of messages
+	place := payload.Identity{Run: uint64(q), Sequence: int64(offset), Hidden: true} // apart from those of messages
 	switch first := !g.seen[m.Identity]; {
 	case first:
 		s.expect(g, q, offset, d, deliveryFirst)
@@ -323,7 +324,7 @@ func (s *story) end() {
 }
 
 // offsetsOf returns how many offsets hold one of the messages, between offsets that do not.
-func (s *story) offsetsOf(messages map[Identity]bool) (n int64) {
+func (s *story) offsetsOf(messages map[payload.Identity]bool) (n int64) {
 	for _, log := range s.log {
 		begun, run := false, int64(0)
 		for _, m := range log {

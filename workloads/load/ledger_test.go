@@ -1,91 +1,16 @@
 package load
 
 import (
-	"bytes"
-	"encoding/binary"
-	"encoding/hex"
-	"errors"
-	"hash/crc32"
 	"math/rand/v2"
 	"runtime"
 	"testing"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
-
-func bodies() map[string]func() []byte {
-	return map[string]func() []byte{
-		"binary":   func() []byte { return bytes.Repeat([]byte{7}, 100) },
-		"smallest": func() []byte { return make([]byte, IdentitySize) },
-		"json": func() []byte {
-			return []byte(IdentityJSONPrefix + string(bytes.Repeat([]byte{'0'}, 2*IdentitySize)) + `","sku":"s-1"}`)
-		},
-	}
-}
-
-// raw returns the identity as bytes.
-func raw(body []byte) []byte {
-	if !isJSON(body) {
-		return body[:IdentitySize]
-	}
-	out, _ := hex.DecodeString(string(body[len(IdentityJSONPrefix) : len(IdentityJSONPrefix)+2*IdentitySize]))
-	return out
-}
-
-func TestIdentity(t *testing.T) {
-	t.Parallel()
-	id := Identity{Run: 0xfeedbeef12345678, Producer: 70_000, Sequence: 1 << 40, Intended: 1_800_000_000_123_456_789}
-	for name, body := range bodies() {
-		b := body()
-		Stamp(b, id)
-		if got, err := ReadIdentity(b); err != nil || got != id {
-			t.Errorf("%s: %+v, %v", name, got, err)
-		}
-		for i := range b {
-			for bit := range 8 {
-				b[i] ^= 1 << bit
-				if got, err := ReadIdentity(b); err == nil && (name != "json" || got != id) { // hex has two cases
-					t.Errorf("%s: bit %d of byte %d flipped: %+v and no error", name, bit, i, got)
-				}
-				b[i] ^= 1 << bit
-			}
-		}
-		if sum := crc32.Checksum(raw(b)[:offSum], castagnoli); sum != binary.BigEndian.Uint32(raw(b)[offSum:]) {
-			t.Errorf("%s: the checksum is not the CRC-32C %x", name, sum)
-		}
-		b[len(b)-1] ^= 1
-		if got, err := ReadIdentity(b); len(b) > IdentitySize && (!errors.Is(err, ErrCorrupt) || got != id) {
-			t.Errorf("%s: damaged content: %+v, %v", name, got, err)
-		}
-	}
-	small := []byte("too small")
-	Stamp(small, id)
-	if string(small) != "too small" {
-		t.Error("a body without room was written to")
-	}
-}
-
-func FuzzReadIdentity(f *testing.F) {
-	for _, body := range bodies() {
-		b := body()
-		Stamp(b, Identity{Run: 1, Sequence: 2})
-		f.Add(b)
-	}
-	f.Add([]byte(IdentityJSONPrefix))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		id, err := ReadIdentity(b)
-		if err != nil {
-			return
-		}
-		again := bytes.Clone(b)
-		Stamp(again, id)
-		if got, err := ReadIdentity(again); err != nil || got != id {
-			t.Errorf("%+v became %+v, %v", id, got, err)
-		}
-	})
-}
 
 // oneLedger is the ledger of run 1 with one producer, and a group for each
 // subscription: g, h, i …
@@ -102,12 +27,12 @@ func oneLedger(subscriptions ...string) *ledger {
 func TestLedgerMemory(t *testing.T) {
 	const n, window = 200_000, 10_000
 	l := oneLedger("*")
-	body := make([]byte, IdentitySize)
+	body := make([]byte, payload.IdentitySize)
 	receive := func(seq int64) {
 		if seq%40_000 == 77 {
 			return
 		}
-		Stamp(body, Identity{Run: 1, Sequence: seq})
+		payload.Stamp(body, payload.Identity{Run: 1, Sequence: seq})
 		if _, d := l.receive(0, &driver.Received{Body: body, Broker: "b", Offset: seq}); d != deliveryFirst {
 			t.Fatalf("message %d is not new", seq)
 		}
@@ -174,7 +99,7 @@ func TestLostOrNotReached(t *testing.T) {
 				take(l, 1, seq, "other")
 			}
 		}
-		l.failedAttempt(0, Identity{Run: 1, Sequence: 300})
+		l.failedAttempt(0, payload.Identity{Run: 1, Sequence: 300})
 		got, _ := l.close(func(int) bool { return all })
 		if want := map[bool]int64{false: 2, true: 505}[all]; got.Lost != want || got.Left != 505-want || got.Violations[0].Sequence != 100 {
 			t.Errorf("consumed all %v: lost %d, left %d, first %+v", all, got.Lost, got.Left, got.Violations[0])
@@ -205,8 +130,8 @@ func TestPoppedIsNotPassed(t *testing.T) {
 func TestReceivedBeforeAcknowledged(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*", "a || b")
-	body := make([]byte, IdentitySize)
-	Stamp(body, Identity{Run: 1})
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, payload.Identity{Run: 1})
 	m := &driver.Message{Tag: "b"}
 	l.send(m)
 	l.receive(0, &driver.Received{Body: body, Tag: "b"})
@@ -242,8 +167,8 @@ func TestNoAllocationPerMessage(t *testing.T) {
 	var r driver.Received
 	seq := int64(0)
 	one := func() {
-		p.send(Arrival{Number: seq, Index: seq, Messages: 1}, false)
-		Stamp(body, Identity{Run: e.runID, Sequence: seq, Intended: e.start.UnixNano()})
+		p.send(arrival.Arrival{Number: seq, Index: seq, Messages: 1}, false)
+		payload.Stamp(body, payload.Identity{Run: e.runID, Sequence: seq, Intended: e.start.UnixNano()})
 		r = driver.Received{Body: body, Broker: "b"}
 		if err := member.handle(&r); err != nil {
 			t.Fatal(err)
@@ -260,21 +185,4 @@ func TestNoAllocationPerMessage(t *testing.T) {
 		t.Errorf("ledger %+v", got)
 	}
 	runtime.KeepAlive(e)
-}
-
-func BenchmarkIdentity(b *testing.B) {
-	for name, body := range map[string][]byte{"binary": make([]byte, 1024), "json": append(bodies()["json"](), make([]byte, 900)...)} {
-		b.Run(name+"/stamp", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				Stamp(body, Identity{Run: 1})
-			}
-		})
-		b.Run(name+"/read", func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				ReadIdentity(body)
-			}
-		})
-	}
 }

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // instance is one producer with its own connection and its slots in flight.
@@ -125,14 +127,14 @@ type source struct {
 	order     *sequencer
 
 	mu        sync.Mutex
-	generator *Generator
+	generator *payload.Generator
 	looped    int64 // messages made for closed loops
 }
 
 func newSource(e *engine, g int, instances []*instance) *source {
 	p := &e.plan.Producers[g]
 	s := &source{
-		e: e, group: g, batch: batchOf(e.plan, g), instances: instances, generator: NewGenerator(e.plan, g),
+		e: e, group: g, batch: arrival.BatchSize(e.plan, g), instances: instances, generator: payload.NewGenerator(e.plan, g),
 		keyed: e.keyed(g), lane: e.rec.pacer(g),
 	}
 	if p.Ordered {
@@ -159,13 +161,13 @@ func (s *source) mine(index int64) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return keyHash(s.generator.Key(index))>>16%uint64(s.e.shards()) == uint64(s.e.cfg.Shard.Index)
+	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.e.shards()) == uint64(s.e.cfg.Shard.Index)
 }
 
 // fill makes the messages of arrival a in m. It returns which instance sends them, and
 // whether they may leave at once. The sequence numbers of a key and the order in which its
 // messages leave are decided under the same lock.
-func (s *source) fill(m *driver.Message, a Arrival, token any) (i *instance, free bool) {
+func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *instance, free bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m.Intended = s.e.start.Add(a.At)
@@ -176,11 +178,11 @@ func (s *source) fill(m *driver.Message, a Arrival, token any) (i *instance, fre
 	}
 	m.Queue = -1
 	if s.keyed {
-		m.Queue = int32(keyHash(m.Key) & math.MaxInt32) // of all brokers together: the driver knows how many there are
+		m.Queue = int32(payload.KeyHash(m.Key) & math.MaxInt32) // of all brokers together: the driver knows how many there are
 	}
 	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topic, i.number, i.sequence, a.Phase, token
 	i.sequence += int64(m.Messages())
-	stamp(m, s.e.runID, s.e.levels, s.e.targetClock.shared)
+	payload.StampMessage(m, s.e.runID, s.e.levels, s.e.targetClock.shared)
 	if !m.DeliverAt.IsZero() {
 		m.DeliverAt = m.DeliverAt.Add(s.e.targetClock.skew)
 	}
@@ -189,7 +191,7 @@ func (s *source) fill(m *driver.Message, a Arrival, token any) (i *instance, fre
 }
 
 // slotsFor returns the slots of the instance that will send an arrival.
-func (s *source) slotsFor(a Arrival) *slots {
+func (s *source) slotsFor(a arrival.Arrival) *slots {
 	if s.order == nil {
 		return s.turn(a.Number).slots
 	}
@@ -210,7 +212,7 @@ func (s *source) turn(n int64) *instance {
 // time the pacer wakes up, and a write for each of them would cost more than all the rest.
 type pacer struct {
 	*source
-	schedule *Schedule
+	schedule *arrival.Schedule
 	now      time.Duration // into the run, when last asked for; negative before the start
 	gathered []*instance   // instances with sends that wait for a release
 	waiting  []held        // those sends
@@ -248,11 +250,11 @@ func (e *engine) pacers() []*pacer {
 
 // schedule returns this generator's part of the arrivals of a group. If keys are kept in
 // order, it returns all arrivals: the generator then picks those whose keys it owns.
-func (e *engine) schedule(g int) *Schedule {
+func (e *engine) schedule(g int) *arrival.Schedule {
 	if e.sharded() && !e.plan.Producers[g].Ordered {
-		return NewShardSchedule(e.plan, g, e.cfg.Shard.Index, e.cfg.Shard.Of)
+		return arrival.NewShardSchedule(e.plan, g, e.cfg.Shard.Index, e.cfg.Shard.Of)
 	}
-	return NewSchedule(e.plan, g)
+	return arrival.NewSchedule(e.plan, g)
 }
 
 func (p *pacer) run() {
@@ -335,7 +337,7 @@ func (e *engine) wait(at time.Duration) bool {
 }
 
 // send sends arrival a. more reports whether others are due as well.
-func (p *pacer) send(a Arrival, more bool) {
+func (p *pacer) send(a arrival.Arrival, more bool) {
 	if !p.mine(a.Index) {
 		return
 	}

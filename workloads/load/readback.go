@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // After a run with faults its topics are read back once, from the current masters. A
@@ -176,8 +177,8 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 	found := make([]results.SequenceSet, len(e.ledger.accounts))
 	for _, t := range e.plan.Topics {
 		err := e.admin.topics.Messages(ctx, e.names.of(t.Name), func(r *driver.Received) {
-			id, err := ReadIdentity(r.Body)
-			if (err == nil || errors.Is(err, ErrCorrupt)) && id.Run == e.runID && id.Producer >= 0 && id.Producer < len(found) {
+			id, err := payload.ReadIdentity(r.Body)
+			if (err == nil || errors.Is(err, payload.ErrCorrupt)) && id.Run == e.runID && id.Producer >= 0 && id.Producer < len(found) {
 				found[id.Producer].Add(id.Sequence)
 			}
 		})

@@ -119,8 +119,8 @@ func (l lane) done(m *driver.Message, r *driver.Result, now time.Time, completed
 		}
 		return
 	}
-	bytes := payload(m)
-	t.acked += bytes
+	bytes := m.BodyBytes()
+	t.ackedBytes += bytes
 	t.sends++
 	l.stripe.complete(completedIn, l.stream, completions{acked: n, sends: 1, bytes: bytes})
 	if m.Request {
@@ -133,17 +133,17 @@ func (l lane) done(m *driver.Message, r *driver.Result, now time.Time, completed
 }
 
 // receive records a first delivery in phase completedIn, d after the intended time.
-func (l lane) receive(phase, completedIn, payload int, d time.Duration) {
-	l.arrived(phase, completedIn, payload, receiveLatency, d)
+func (l lane) receive(phase, completedIn, bodyBytes int, d time.Duration) {
+	l.arrived(phase, completedIn, bodyBytes, receiveLatency, d)
 }
 
 // deliver records the first delivery of a delayed message, d after it was due. With a
 // negative d the message came too early, which is recorded separately.
-func (l lane) deliver(phase, completedIn, payload int, d time.Duration) {
-	l.arrived(phase, completedIn, payload, deliveryError, d)
+func (l lane) deliver(phase, completedIn, bodyBytes int, d time.Duration) {
+	l.arrived(phase, completedIn, bodyBytes, deliveryError, d)
 }
 
-func (l lane) arrived(phase, completedIn, payload int, m measure, d time.Duration) {
+func (l lane) arrived(phase, completedIn, bodyBytes int, m measure, d time.Duration) {
 	one := completions{received: 1}
 	if m == deliveryError {
 		one.delayed = 1
@@ -152,7 +152,7 @@ func (l lane) arrived(phase, completedIn, payload int, m measure, d time.Duratio
 	l.stripe.complete(completedIn, l.stream, one)
 	t := l.stripe.tally(phase, l.stream)
 	t.received++
-	t.payload += int64(payload)
+	t.receivedBytes += int64(bodyBytes)
 	t.record(m, d, 1)
 	if m == deliveryError && d < 0 {
 		t.record(deliveryEarly, -d, 1)

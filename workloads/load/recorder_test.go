@@ -81,7 +81,7 @@ func TestCollectLosesNothing(t *testing.T) {
 	for _, got := range []*tally{&sum, &intervals} {
 		counts := []int64{
 			got.outcomes[driver.Acked], got.outcomes[driver.Rejected], got.outcomes[driver.Dropped], got.codes[14],
-			got.hist[sendLatency].count(), got.hist[sendError].count(), got.acked,
+			got.hist[sendLatency].count(), got.hist[sendError].count(), got.ackedBytes,
 		}
 		acked, fifth := int64(workers*each*3/5), int64(workers*each/5)
 		if d := cmp.Diff([]int64{acked, fifth, fifth, fifth, acked, fifth, 10 * acked}, counts); d != "" {

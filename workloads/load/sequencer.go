@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // sequencer sends the messages of a key one at a time: the next one waits until the
@@ -32,7 +33,7 @@ func newSequencer(e *engine, most int) *sequencer {
 
 // enter reports whether m may leave at once. Otherwise the sequencer sends it later.
 func (o *sequencer) enter(m *driver.Message) bool {
-	key := keyHash(m.Key)
+	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := o.keys[key]
@@ -51,7 +52,7 @@ func (o *sequencer) enter(m *driver.Message) bool {
 
 // leave records that the result of m is known, and lets the next message of its key go.
 func (o *sequencer) leave(m *driver.Message) {
-	key := keyHash(m.Key)
+	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := o.keys[key]

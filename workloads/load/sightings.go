@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // sightings records everything that was seen from outside after one fault, with the time
@@ -223,7 +224,7 @@ func (s *sightings) consumption(k groupQueue, asked time.Duration) *reader {
 }
 
 // received records that a consumer group received a message of the load for the first time.
-func (s *sightings) received(group int, id Identity, r *driver.Received, now time.Time) {
+func (s *sightings) received(group int, id payload.Identity, r *driver.Received, now time.Time) {
 	if r.Retry {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const ms = time.Millisecond
@@ -127,7 +128,7 @@ func (p *outage) client(s *sightings, at time.Time, asked time.Duration, n int, 
 	}
 	tell(now, func() { s.sent(m, r, at.Add(now)) })
 	tell(now+2*ms, func() {
-		s.received(0, Identity{Intended: at.Add(asked).UnixNano()}, &driver.Received{Broker: r.Broker, Queue: r.Queue, Offset: r.Offset}, at.Add(now+2*ms))
+		s.received(0, payload.Identity{Intended: at.Add(asked).UnixNano()}, &driver.Received{Broker: r.Broker, Queue: r.Queue, Offset: r.Offset}, at.Add(now+2*ms))
 	})
 }
 

@@ -134,7 +134,7 @@ func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Op
 func (e *engine) sentBy(group string, planned int64, t *tally, failed int64) results.Operation {
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.outcomes[driver.Acked], Errors: t.failures(e.protocol),
-		Completed: t.completed.acked, Bytes: t.acked, Sends: t.sends,
+		Completed: t.completed.acked, Bytes: t.ackedBytes, Sends: t.sends,
 		Latency: results.LatencyOfDue(t.hist[sendLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[sendService].export(), failed),
 		ErrorLatency: results.LatencyOf(t.hist[sendError].export()),
 		NegativeTime: t.negative[sendLatency] + t.negative[sendService] + t.negative[sendError],
@@ -169,7 +169,7 @@ func (e *engine) receiveOperations(i int, total *tally) []results.Operation {
 func receivedBy(group string, expected int64, t *tally) []results.Operation {
 	receive := results.Operation{
 		Name: results.OpReceive, Group: group, Planned: expected, Count: t.received, Errors: map[string]int64{},
-		Completed: t.completed.received, Bytes: t.payload, Latency: results.LatencyOf(t.hist[receiveLatency].export()),
+		Completed: t.completed.received, Bytes: t.receivedBytes, Latency: results.LatencyOf(t.hist[receiveLatency].export()),
 		NegativeTime: t.negative[receiveLatency],
 	}
 	n, early := t.hist[deliveryError].count(), t.negative[deliveryError]

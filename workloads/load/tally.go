@@ -49,17 +49,17 @@ func (c *completions) add(o completions) {
 // tally is what was measured of one stream in one phase. Every field but completed is about
 // the messages that were due in the phase, whenever they completed.
 type tally struct {
-	hist     [numMeasures]*histogram // nil until there is a sample
-	negative [numMeasures]int64      // number of times below zero; for deliveryError, of early messages
-	outcomes [driver.NumOutcomes]int64
-	codes    map[int32]int64 // rejections by response code
-	expected int64           // deliveries that should come: of acknowledged messages, and of others that were received
-	delayed  int64           // those of delayed messages among them
-	received int64           // first deliveries
-	acked    int64           // payload bytes acknowledged
-	sends    int64           // acknowledged sends, each of a message or a batch
-	payload  int64           // payload bytes received
-	used     bool
+	hist          [numMeasures]*histogram // nil until there is a sample
+	negative      [numMeasures]int64      // number of times below zero; for deliveryError, of early messages
+	outcomes      [driver.NumOutcomes]int64
+	codes         map[int32]int64 // rejections by response code
+	expected      int64           // deliveries that should come: of acknowledged messages, and of others that were received
+	delayed       int64           // those of delayed messages among them
+	received      int64           // first deliveries
+	ackedBytes    int64           // payload bytes acknowledged
+	sends         int64           // acknowledged sends, each of a message or a batch
+	receivedBytes int64           // payload bytes received
+	used          bool
 
 	completed completions
 }
@@ -104,9 +104,9 @@ func (t *tally) add(from *tally) {
 	t.expected += from.expected
 	t.delayed += from.delayed
 	t.received += from.received
-	t.acked += from.acked
+	t.ackedBytes += from.ackedBytes
 	t.sends += from.sends
-	t.payload += from.payload
+	t.receivedBytes += from.receivedBytes
 	t.completed.add(from.completed)
 }
 

@@ -14,6 +14,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/payload"
 )
 
 // deed is what the fake target does with one message instead of its duty.
@@ -188,16 +189,16 @@ func (t *target) deliverAs(what deed, producer int, r *driver.Received) {
 		t.deliver(flipped(r, len(r.Body)-1), false)
 	case damage:
 		t.deliver(r, false)
-		t.deliver(flipped(r, offSequence), false)
+		t.deliver(flipped(r, 16 /* in the sequence number */), false)
 	case foreign:
 		t.deliver(r, false)
 		t.deliver(&driver.Received{Topic: r.Topic, Tag: r.Tag, Broker: r.Broker, Queue: 5, Offset: 77, Body: []byte("hello")}, false)
 	case phantom:
-		id, _ := ReadIdentity(r.Body)
+		id, _ := payload.ReadIdentity(r.Body)
 		id.Sequence += 1_000_000
 		ghost := *r
 		ghost.Body = append([]byte{}, r.Body...)
-		Stamp(ghost.Body, id)
+		payload.Stamp(ghost.Body, id)
 		t.deliver(r, false)
 		t.deliver(&ghost, false)
 	default:

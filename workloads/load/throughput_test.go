@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 )
 
 // throttle makes the target answer at most rate sends a second, and queue the others.
@@ -128,7 +129,7 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 		var sends [20]int
 		total := 0
 		for g := range groups {
-			s := NewShardSchedule(plan, g, 0, c.shards)
+			s := arrival.NewShardSchedule(plan, g, 0, c.shards)
 			for a, ok := s.Next(); ok; a, ok = s.Next() {
 				if a.Phase == 1 {
 					sends[(a.At-time.Second)/interval]++

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 )
 
@@ -151,7 +152,7 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 		out = append(out, fmt.Sprintf("whether messages are missing is not known: %v", err))
 	}
 	for g, p := range e.plan.Producers {
-		if !slices.ContainsFunc(e.plan.Phases, func(ph workloads.Phase) bool { return arrivalsFor(e.plan, g, &ph) != nil }) {
+		if !slices.ContainsFunc(e.plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(e.plan, g, &ph) != nil }) {
 			out = append(out, neverAsked(p.Name))
 		}
 	}

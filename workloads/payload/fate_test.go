@@ -1,4 +1,4 @@
-package load
+package payload
 
 import (
 	"bytes"
@@ -14,9 +14,10 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
 )
 
-var usualLevels = delayLevels("")
+var usualLevels = DelayLevels("")
 
 // shareOf holds a count of draws to a share of them.
 func shareOf(t *testing.T, what string, count, draws int, share float64) {
@@ -120,7 +121,7 @@ func TestTransactions(t *testing.T) {
 	for i := range int64(draws) {
 		g.Fill(&m, i, 1)
 		counts[[2]driver.TxAction{m.Transaction, m.Check}]++
-		if rollsBack(&m) {
+		if m.RollsBack() {
 			out++
 		}
 		if !m.Request {
@@ -139,7 +140,7 @@ func TestTransactions(t *testing.T) {
 	shareOf(t, "never to be seen", out, draws, .2+.3*.25)
 	p := lively()
 	p.Transaction = workloads.Transaction{}
-	if generatorOf(p, 1).Fill(&m, 7, 1); m.Transaction != driver.TxNone || m.Check != driver.TxNone || rollsBack(&m) {
+	if generatorOf(p, 1).Fill(&m, 7, 1); m.Transaction != driver.TxNone || m.Check != driver.TxNone || m.RollsBack() {
 		t.Errorf("without transactions: %+v", m)
 	}
 }
@@ -160,24 +161,24 @@ func TestDelays(t *testing.T) {
 		if after < time.Second-time.Millisecond || after > 5*time.Second+time.Millisecond || m.DeliverAt.Nanosecond()%1e6 != 0 || m.DelayLevel != 0 {
 			t.Fatalf("message %d is due at %s, level %d", i, m.DeliverAt, m.DelayLevel)
 		}
-		stamp(&m, 1, usualLevels, 0)
-		if id, err := ReadIdentity(m.Body); err != nil || id.Due != m.DeliverAt.UnixMilli() || id.Hidden != rollsBack(&m) {
+		StampMessage(&m, 1, usualLevels, 0)
+		if id, err := ReadIdentity(m.Body); err != nil || id.Due != m.DeliverAt.UnixMilli() || id.Hidden != m.RollsBack() {
 			t.Fatalf("identity %+v, %v", id, err)
 		}
 	}
 	shareOf(t, "delayed", late, draws, .25)
 	p.Delay = workloads.Delay{Level: 3, Share: 1}
 	generatorOf(p, 1).Fill(&m, 1, 1)
-	if due := dueTime(&m, usualLevels).Sub(m.Intended); m.DelayLevel != 3 || due != 10*time.Second {
+	if due := DueTime(&m, usualLevels).Sub(m.Intended); m.DelayLevel != 3 || due != 10*time.Second {
 		t.Errorf("level %d is due after %s", m.DelayLevel, due)
 	}
 	m.DelayLevel = 5
-	if due := dueTime(&m, delayLevels("1s 2s")).Sub(m.Intended); due != 2*time.Second {
+	if due := DueTime(&m, DelayLevels("1s 2s")).Sub(m.Intended); due != 2*time.Second {
 		t.Errorf("a level that the broker does not have is due after %s", due)
 	}
 	p.Delay = workloads.Delay{}
-	if generatorOf(p, 1).Fill(&m, 1, 1); m.DelayLevel != 0 || !dueTime(&m, usualLevels).IsZero() {
-		t.Errorf("a message without delay has level %d, due %s", m.DelayLevel, dueTime(&m, usualLevels))
+	if generatorOf(p, 1).Fill(&m, 1, 1); m.DelayLevel != 0 || !DueTime(&m, usualLevels).IsZero() {
+		t.Errorf("a message without delay has level %d, due %s", m.DelayLevel, DueTime(&m, usualLevels))
 	}
 }
 
@@ -197,7 +198,7 @@ func TestBatchItems(t *testing.T) {
 		if m.Messages() != 3 || len(m.Body) != 0 || m.Key != "" || m.Tag != "" || len(m.Properties) != 0 {
 			t.Errorf("a batch is %+v", m)
 		}
-		stamp(&m, 9, usualLevels, 0)
+		StampMessage(&m, 9, usualLevels, 0)
 		for i, item := range m.Batch {
 			id, err := ReadIdentity(item.Body)
 			if err != nil || id.Sequence != index+int64(i) || id.Producer != 2 || id.Run != 9 {
@@ -213,7 +214,7 @@ func TestBatchItems(t *testing.T) {
 			}
 		}
 	}
-	if n := payload(&m); n != int64(len(m.Batch[0].Body)+len(m.Batch[1].Body)+len(m.Batch[2].Body)) {
+	if n := m.BodyBytes(); n != int64(len(m.Batch[0].Body)+len(m.Batch[1].Body)+len(m.Batch[2].Body)) {
 		t.Errorf("payload %d", n)
 	}
 	var o struct{ N int64 }
@@ -259,7 +260,7 @@ func TestEmpirical(t *testing.T) {
 	t.Parallel()
 	const draws = 100_000
 	values := []workloads.Weighted{{Value: 64, Weight: 0}, {Value: 100, Weight: 6}, {Value: 5000, Weight: 3}, {Value: 200, Weight: 1}, {Value: 7, Weight: 0}}
-	s, counts := NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3), map[float64]float64{}
+	s, counts := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3), map[float64]float64{}
 	for range draws {
 		counts[s.Next()]++
 	}
@@ -267,7 +268,7 @@ func TestEmpirical(t *testing.T) {
 	if chi, limit := chiSquare(got, want); chi > limit || len(counts) != 3 {
 		t.Errorf("drew %v: chi-square is %.1f, limit %.1f", counts, chi, limit)
 	}
-	if v := NewSampler(workloads.Dist{Kind: workloads.DistEmpirical}, 3).Next(); v != 0 {
+	if v := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical}, 3).Next(); v != 0 {
 		t.Errorf("nothing to choose from gives %g", v)
 	}
 }
@@ -296,7 +297,7 @@ func TestKeyOfAMessage(t *testing.T) {
 			}
 		}
 	}
-	if h := keyHash("o-4711"); h != 0x731744908e2c449a {
+	if h := KeyHash("o-4711"); h != 0x731744908e2c449a {
 		t.Errorf("the hash of a key was never %#x", h)
 	}
 }
@@ -308,7 +309,7 @@ func TestFailing(t *testing.T) {
 	const messages = 50_000
 	count := func(f workloads.Fail, seed uint64, group, attempt int) (n int) {
 		for i := range messages {
-			if failing(f, seed, group, Identity{Run: uint64(i), Producer: i % 7, Sequence: int64(i / 7), Intended: int64(i)}, attempt) {
+			if ShouldFail(f, seed, group, Identity{Run: uint64(i), Producer: i % 7, Sequence: int64(i / 7), Intended: int64(i)}, attempt) {
 				n++
 			}
 		}
@@ -324,12 +325,12 @@ func TestFailing(t *testing.T) {
 	both, other := 0, 0
 	for i := range int64(messages) {
 		id := Identity{Sequence: i}
-		again := failing(f, 1, 0, Identity{Sequence: i, Run: 99, Intended: 5, Due: 7}, 1)
-		if first := failing(f, 1, 0, id, 0); first != again || first != failing(forever, 1, 0, id, 100) {
+		again := ShouldFail(f, 1, 0, Identity{Sequence: i, Run: 99, Intended: 5, Due: 7}, 1)
+		if first := ShouldFail(f, 1, 0, id, 0); first != again || first != ShouldFail(forever, 1, 0, id, 100) {
 			t.Fatalf("message %d fails once and not again", i)
-		} else if first && failing(f, 1, 1, id, 0) {
+		} else if first && ShouldFail(f, 1, 1, id, 0) {
 			both++
-		} else if first && failing(f, 2, 0, id, 0) {
+		} else if first && ShouldFail(f, 2, 0, id, 0) {
 			other++
 		}
 	}
@@ -344,7 +345,7 @@ func TestFillAllocatesNothingWithAll(t *testing.T) {
 		g := generatorOf(p, 1)
 		m := driver.Message{Intended: time.Unix(1, 0)}
 		i := int64(0)
-		one := func() { g.Fill(&m, i, n); stamp(&m, 1, usualLevels, 0); i += int64(n) }
+		one := func() { g.Fill(&m, i, n); StampMessage(&m, 1, usualLevels, 0); i += int64(n) }
 		for range 5000 {
 			one()
 		}

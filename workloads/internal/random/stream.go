@@ -1,74 +1,74 @@
-package load
+package random
 
 import (
 	"math"
 	"math/bits"
 )
 
-// stream is a sequence of random numbers. It depends only on a few coordinates: the
+// Stream is a sequence of random numbers. It depends only on a few coordinates: the
 // seed, a purpose and, for example, the index of a message. The generator is SplitMix64
 // (Steele, Lea, Flood 2014), a counter whose values are mixed. A copy of a stream gives
 // the same numbers.
-type stream uint64
+type Stream uint64
 
 const golden = 0x9e3779b97f4a7c15
 
 // Purposes give each use of random numbers in a plan its own streams.
 const (
-	purposeGaps = iota + 1
-	purposeMessages
+	PurposeGaps = iota + 1
+	PurposeMessages
 	purposeSamples
-	purposePadding
-	purposeFates
-	purposeFailing
-	purposeThink
-	purposeReplies
-	purposeProcessing
+	PurposePadding
+	PurposeAttributes
+	PurposeFailing
+	PurposeThink
+	PurposeReplies
+	PurposeProcessing
 )
 
-// stagger returns the phase offset of the i-th of several periodic generators, as a share of
+// Stagger returns the phase offset of the i-th of several periodic generators, as a share of
 // their period in [0, 1). Independent clients do not act in step, but simulated ones that start
 // together would. The multiples of the golden ratio are spread evenly over the period for any
 // run of consecutive i, so the number of generators need not be known. The first has offset 0.
-func stagger(i int) float64 { return float64((uint64(i)*golden)>>11) / (1 << 53) }
+func Stagger(i int) float64 { return float64((uint64(i)*golden)>>11) / (1 << 53) }
 
-func newStream(coordinates ...uint64) stream {
-	s := stream(0)
+func NewStream(coordinates ...uint64) Stream {
+	s := Stream(0)
 	for _, c := range coordinates {
-		s = s.at(c)
+		s = s.Sub(c)
 	}
 	return s
 }
 
-// at returns the i-th of the streams below s.
-func (s stream) at(i uint64) stream { return stream(stir(uint64(s) + golden*(i+1))) }
+// Sub returns the i-th of the streams below s.
+func (s Stream) Sub(i uint64) Stream { return Stream(Mix(uint64(s) + golden*(i+1))) }
 
-func (s *stream) next() uint64 {
+func (s *Stream) Uint64() uint64 {
 	*s += golden
-	return stir(uint64(*s))
+	return Mix(uint64(*s))
 }
 
-func stir(x uint64) uint64 {
+func Mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
 
-// uniform returns a number in (0, 1), neither end included.
-func (s *stream) uniform() float64 { return (float64(s.next()>>11) + 0.5) / (1 << 53) }
+// Uniform returns a number in (0, 1), neither end included.
+func (s *Stream) Uniform() float64 { return (float64(s.Uint64()>>11) + 0.5) / (1 << 53) }
 
-// below returns a number in [0, n).
-func (s *stream) below(n uint64) uint64 {
+// Uint64N returns a number in [0, n).
+func (s *Stream) Uint64N(n uint64) uint64 {
 	for {
-		hi, lo := bits.Mul64(s.next(), n)
+		hi, lo := bits.Mul64(s.Uint64(), n)
 		if lo >= n || lo >= -n%n {
 			return hi
 		}
 	}
 }
 
-// exponential returns a number of the exponential distribution of mean 1.
-func (s *stream) exponential() float64 { return -logarithm(s.uniform()) }
+// Exponential returns a number of the exponential distribution of mean 1.
+func (s *Stream) Exponential() float64 { return -logarithm(s.Uniform()) }
 
 // logarithm is ln x for 0 < x < 1. It uses nothing but the four operations,
 // each rounded on its own, so that the result has the same bits on every
@@ -84,13 +84,13 @@ func logarithm(x float64) float64 {
 	w := float64(z * z)
 	sum := 0.
 	for k := 21; k >= 1; k -= 2 {
-		sum = float64(sum*w) + inverse[k]
+		sum = float64(sum*w) + reciprocals[k]
 	}
 	return float64(2*z*sum) + float64(float64(e)*math.Ln2)
 }
 
-// inverse[k] is 1/k: a division is slow.
-var inverse = func() (t [22]float64) {
+// reciprocals[k] is 1/k: a division is slow.
+var reciprocals = func() (t [22]float64) {
 	for k := 1; k < len(t); k++ {
 		t[k] = 1 / float64(k)
 	}

@@ -1,4 +1,4 @@
-package load
+package random
 
 import (
 	"math"
@@ -6,31 +6,30 @@ import (
 	"rmqbench/workloads"
 )
 
-// dist draws from a distribution.
-type dist struct {
+// Dist draws from a distribution.
+type Dist struct {
 	workloads.Dist
-	mu    float64 // lognormal: ln of the median
-	which picker  // empirical: of Values
+	mu     float64 // lognormal: ln of the median
+	picker Picker  // empirical: of Values
 }
 
-func newDist(d workloads.Dist) dist {
-	out := dist{Dist: d, mu: math.Log(d.A)}
+func NewDist(d workloads.Dist) Dist {
+	var weights []float64
 	for _, v := range d.Values {
-		out.which.add(v.Weight)
+		weights = append(weights, v.Weight)
 	}
-	out.which.close()
-	return out
+	return Dist{Dist: d, mu: math.Log(d.A), picker: NewPicker(weights)}
 }
 
-// tries is how often a sample outside the bounds is drawn again. After that the bound
+// maxResamples is how often a sample outside the bounds is drawn again. After that the bound
 // itself is taken, so that drawing ends even if hardly any sample lies within the bounds.
-const tries = 100
+const maxResamples = 100
 
-// draw returns one sample within Min…Max.
-func (d *dist) draw(s *stream) float64 {
+// Sample returns one sample within Min…Max.
+func (d *Dist) Sample(s *Stream) float64 {
 	v := 0.
-	for range tries {
-		if v = d.once(s); v >= d.Min && (d.Max == 0 || v <= d.Max) {
+	for range maxResamples {
+		if v = d.sampleUnbounded(s); v >= d.Min && (d.Max == 0 || v <= d.Max) {
 			return v
 		}
 	}
@@ -40,9 +39,9 @@ func (d *dist) draw(s *stream) float64 {
 	return d.Max
 }
 
-// longest returns the greatest sample that can be expected: of distributions without an end,
+// UpperBound returns the greatest sample that can be expected: of distributions without an end,
 // one in a thousand million is greater.
-func (d *dist) longest() float64 {
+func (d *Dist) UpperBound() float64 {
 	const greater = 1e-9
 	v := max(d.A, d.B)
 	switch d.Kind {
@@ -61,16 +60,16 @@ func (d *dist) longest() float64 {
 	return v
 }
 
-func (d *dist) once(s *stream) float64 {
+func (d *Dist) sampleUnbounded(s *Stream) float64 {
 	switch d.Kind {
 	case workloads.DistUniform:
-		return d.A + (d.B-d.A)*s.uniform()
+		return d.A + (d.B-d.A)*s.Uniform()
 	case workloads.DistExponential:
-		return d.A * s.exponential()
+		return d.A * s.Exponential()
 	case workloads.DistLogNormal:
-		return math.Exp(d.mu + d.B*math.Sqrt2*math.Erfinv(2*s.uniform()-1))
+		return math.Exp(d.mu + d.B*math.Sqrt2*math.Erfinv(2*s.Uniform()-1))
 	case workloads.DistEmpirical:
-		if i := d.which.pick(s); i >= 0 {
+		if i := d.picker.Pick(s); i >= 0 {
 			return d.Values[i].Value
 		}
 		return 0
@@ -78,50 +77,46 @@ func (d *dist) once(s *stream) float64 {
 	return d.A
 }
 
-// whole draws a whole number. With a uniform distribution all numbers in A…B are equally
+// SampleInt draws a whole number. With a uniform distribution all numbers in A…B are equally
 // likely; samples of other distributions are rounded.
-func (d *dist) whole(s *stream) int64 {
+func (d *Dist) SampleInt(s *Stream) int64 {
 	if d.Kind == workloads.DistUniform && d.B >= d.A {
-		return int64(d.A) + int64(s.below(uint64(int64(d.B)-int64(d.A))+1))
+		return int64(d.A) + int64(s.Uint64N(uint64(int64(d.B)-int64(d.A))+1))
 	}
-	return int64(math.Round(d.draw(s)))
+	return int64(math.Round(d.Sample(s)))
 }
 
-// picker chooses one of several things by weight.
-type picker struct {
-	weights []float64
-	cuts    []uint64 // a random number below cuts[i] chooses thing i
+// Picker chooses one of several things by weight.
+type Picker struct {
+	cuts []uint64 // a random number below cuts[i] chooses thing i
 }
 
-func (p *picker) add(weight float64) { p.weights = append(p.weights, max(0, weight)) }
-
-// close turns the weights into cuts of the 64-bit numbers. A thing without weight has the
-// same cut as the one before it, and is never chosen.
-func (p *picker) close() {
+// NewPicker returns a picker that chooses index i with a probability proportional to weights[i]. An index
+// whose weight is not positive is never chosen.
+func NewPicker(weights []float64) (p Picker) {
 	total, sum, last := 0., 0., -1
-	for i, w := range p.weights {
-		total += w
+	for i, w := range weights {
 		if w > 0 {
-			last = i
+			total, last = total+w, i
 		}
 	}
-	for i, w := range p.weights {
-		sum += w
+	for i, w := range weights[:last+1] {
+		sum += max(0, w)
 		cut := uint64(math.MaxUint64)
 		if share := sum / total; share < 1 && i < last {
 			cut = uint64(share * (1 << 63) * 2)
 		}
 		p.cuts = append(p.cuts, cut)
 	}
-	p.cuts = p.cuts[:last+1]
+	return p
 }
 
-// pick returns the number of a thing, -1 when there is none.
-func (p *picker) pick(s *stream) int {
+// Pick returns the number of a thing, -1 when there is none.
+func (p *Picker) Pick(s *Stream) int {
 	if len(p.cuts) == 0 {
 		return -1
 	}
-	u, low, high := s.next(), 0, len(p.cuts)-1
+	u, low, high := s.Uint64(), 0, len(p.cuts)-1
 	for low < high {
 		if mid := (low + high) / 2; u < p.cuts[mid] {
 			high = mid
@@ -134,54 +129,54 @@ func (p *picker) pick(s *stream) int {
 
 // Sampler draws a sequence of samples from one distribution.
 type Sampler struct {
-	dist dist
-	s    stream
+	dist Dist
+	s    Stream
 }
 
 // NewSampler returns the sequence of samples of d that belongs to seed.
 func NewSampler(d workloads.Dist, seed uint64) *Sampler {
-	return &Sampler{dist: newDist(d), s: newStream(seed, purposeSamples)}
+	return &Sampler{dist: NewDist(d), s: NewStream(seed, purposeSamples)}
 }
 
 // Next returns the next sample, in the unit of the distribution.
-func (s *Sampler) Next() float64 { return s.dist.draw(&s.s) }
+func (s *Sampler) Next() float64 { return s.dist.Sample(&s.s) }
 
-// zipf draws numbers k in [0, n) with a probability proportional to
+// Zipf draws numbers k in [0, n) with a probability proportional to
 // 1/(k+1)^s, exactly, in constant time and memory, for every s > 0: rejection
 // inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates
 // from monotone discrete distributions", 1996). With h(x) = x^−s and its integral H,
 // u is drawn uniformly from the area under h between ½ and n+½ (where the first
 // bar is cut to its height), x = H⁻¹(u) is rounded to k, and k is kept unless u
 // lies between the bar and the curve. At most about one draw in nine is repeated.
-type zipf struct {
+type Zipf struct {
 	n, s        float64
 	first, last float64 // H at both ends
-	sure        float64 // k−x up to here needs no look at H
+	squeeze     float64 // k−x up to here needs no look at H
 }
 
-func newZipf(n int, s float64) zipf {
-	z := zipf{n: float64(n), s: s}
+func NewZipf(n int, s float64) Zipf {
+	z := Zipf{n: float64(n), s: s}
 	z.first = z.area(1.5) - 1
 	z.last = z.area(z.n + 0.5)
-	z.sure = 2 - z.inverse(z.area(2.5)-z.height(2))
+	z.squeeze = 2 - z.inverse(z.area(2.5)-z.height(2))
 	return z
 }
 
-func (z *zipf) draw(s *stream) uint64 {
+func (z *Zipf) Sample(s *Stream) uint64 {
 	for {
-		u := z.last + s.uniform()*(z.first-z.last)
+		u := z.last + s.Uniform()*(z.first-z.last)
 		x := z.inverse(u)
 		k := min(max(math.Floor(x+0.5), 1), z.n)
-		if k-x <= z.sure || u >= z.area(k+0.5)-z.height(k) {
+		if k-x <= z.squeeze || u >= z.area(k+0.5)-z.height(k) {
 			return uint64(k) - 1
 		}
 	}
 }
 
-func (z *zipf) height(x float64) float64 { return math.Exp(-z.s * math.Log(x)) }
+func (z *Zipf) height(x float64) float64 { return math.Exp(-z.s * math.Log(x)) }
 
 // area is H(x) = (x^(1−s) − 1) / (1−s), which is ln x at s = 1, and smooth there.
-func (z *zipf) area(x float64) float64 {
+func (z *Zipf) area(x float64) float64 {
 	l := math.Log(x)
 	t := (1 - z.s) * l
 	if math.Abs(t) < 1e-8 {
@@ -191,7 +186,7 @@ func (z *zipf) area(x float64) float64 {
 }
 
 // inverse is H⁻¹.
-func (z *zipf) inverse(y float64) float64 {
+func (z *Zipf) inverse(y float64) float64 {
 	t := max((1-z.s)*y, -1)
 	if math.Abs(t) < 1e-8 {
 		return math.Exp(y * (1 - t/2))

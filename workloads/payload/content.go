@@ -1,4 +1,4 @@
-package load
+package payload
 
 import (
 	"encoding/binary"
@@ -7,73 +7,74 @@ import (
 	"sync"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/random"
 )
 
-// plain appends a body that is not JSON. The identity is written over its first bytes
+// appendPlain appends a body that is not JSON. The identity is written over its first bytes
 // later.
-func (g *Generator) plain(b []byte, size int, s *stream) []byte {
-	b = grow(b, size)
+func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
+	b = resize(b, size)
 	switch g.content {
 	case workloads.ContentZero:
 		clear(b)
 	case workloads.ContentFile:
-		copyAround(b, g.data, s)
+		copyCyclic(b, g.data, s)
 		copy(b, identityMagic) // a file may look like JSON that begins with an identity; no body of this kind does
 	case workloads.ContentCompressible:
-		compressible(b, noiseFor(size, g.ratio), s)
+		fillCompressible(b, randomBytesFor(size, g.ratio), s)
 	default:
-		random(b, s)
+		fillIncompressible(b, s)
 	}
 	return b
 }
 
-// random fills a body with bytes that cannot be compressed. Short bodies are copied from
+// fillIncompressible fills a body with bytes that cannot be compressed. Short bodies are copied from
 // a random place in a store of random bytes, which takes a tenth of the time.
-func random(b []byte, s *stream) {
-	if len(b) > storeBelow {
-		noise(b, s)
+func fillIncompressible(b []byte, s *random.Stream) {
+	if len(b) > maxPooledBody {
+		fillRandom(b, s)
 		return
 	}
-	copyAround(b, noiseStore(), s)
+	copyCyclic(b, randomPool(), s)
 }
 
-const storeBelow = 16 << 10
+const maxPooledBody = 16 << 10
 
-// noiseStore is larger than the window in which compression looks for repetitions.
-var noiseStore = sync.OnceValue(func() []byte {
-	store, s := make([]byte, 64<<10), newStream(purposePadding)
-	noise(store, &s)
+// randomPool is larger than the window in which compression looks for repetitions.
+var randomPool = sync.OnceValue(func() []byte {
+	store, s := make([]byte, 64<<10), random.NewStream(random.PurposePadding)
+	fillRandom(store, &s)
 	return store
 })
 
-// copyAround fills b with data, from a random place. At the end of data it goes on at the
+// copyCyclic fills b with data, from a random place. At the end of data it goes on at the
 // beginning.
-func copyAround(b, data []byte, s *stream) {
+func copyCyclic(b, data []byte, s *random.Stream) {
 	if len(data) == 0 {
-		noise(b, s)
+		fillRandom(b, s)
 		return
 	}
-	for at := s.below(uint64(len(data))); len(b) > 0; at = 0 {
+	for at := s.Uint64N(uint64(len(data))); len(b) > 0; at = 0 {
 		b = b[copy(b, data[at:]):]
 	}
 }
 
-// grow returns b with length n. Its content is undefined.
-func grow(b []byte, n int) []byte {
+// resize returns b with length n. Its content is undefined.
+func resize(b []byte, n int) []byte {
 	if cap(b) < n {
 		return make([]byte, n, n+n/4+64)
 	}
 	return b[:n]
 }
 
-// noise fills b with random bytes.
-func noise(b []byte, s *stream) {
+// fillRandom fills b with random bytes.
+func fillRandom(b []byte, s *random.Stream) {
 	at := *s // in a register
 	for len(b) >= 8 {
-		binary.LittleEndian.PutUint64(b, at.next())
+		binary.LittleEndian.PutUint64(b, at.Uint64())
 		b = b[8:]
 	}
-	for u := at.next(); len(b) > 0; b, u = b[1:], u>>8 {
+	for u := at.Uint64(); len(b) > 0; b, u = b[1:], u>>8 {
 		b[0] = byte(u)
 	}
 	*s = at
@@ -83,18 +84,18 @@ func noise(b []byte, s *stream) {
 // Deflate codes the zeros of one chunk as one match.
 const chunk = 256
 
-// compressible fills b, after the space for the identity, with n random bytes and zeros.
+// fillCompressible fills b, after the space for the identity, with n random bytes and zeros.
 // The random bytes are spread evenly over the chunks.
-func compressible(b []byte, n int, s *stream) {
+func fillCompressible(b []byte, n int, s *random.Stream) {
 	clear(b[:min(IdentitySize, len(b))])
 	b = b[min(IdentitySize, len(b)):]
 	for at, used := 0, 0; at < len(b); at += chunk {
 		end := min(at+chunk, len(b))
 		upTo := int(int64(n) * int64(end) / int64(len(b)))
 		part := b[at:end]
-		random := min(upTo-used, len(part))
-		noise(part[:random], s)
-		clear(part[random:])
+		randomBytes := min(upTo-used, len(part))
+		fillRandom(part[:randomBytes], s)
+		clear(part[randomBytes:])
 		used = upTo
 	}
 }
@@ -110,9 +111,9 @@ const (
 	costOwn      = 1.0125 // and then of a random byte
 )
 
-// noiseFor returns how many bytes after the identity must be random, so that a body of
+// randomBytesFor returns how many bytes after the identity must be random, so that a body of
 // this size compresses to ratio of it.
-func noiseFor(size int, ratio float64) int {
+func randomBytesFor(size int, ratio float64) int {
 	rest := size - IdentitySize
 	if ratio >= 1 || rest <= 0 {
 		return max(0, rest)
@@ -124,18 +125,18 @@ func noiseFor(size int, ratio float64) int {
 
 // template is a JSON object cut at its placeholders.
 type template struct {
-	parts  []part
-	empty  bool // no members
-	letter []byte
+	parts   []templatePart
+	empty   bool // no members
+	padding []byte
 }
 
-type part struct {
+type templatePart struct {
 	text  string
 	field string // the placeholder after text, or ""
 }
 
-// values are the values of a message's placeholders.
-type values struct {
+// placeholders are the values of a message's placeholders.
+type placeholders struct {
 	key                []byte
 	producer, sequence int64
 	step               string
@@ -144,8 +145,8 @@ type values struct {
 // letters that pad a JSON body; 64 of them, none needs escaping.
 const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
-// padding is the number of letters kept to pad from.
-const padding = 1 << 16
+// paddingSize is the number of letters kept to pad from.
+const paddingSize = 1 << 16
 
 // newTemplate cuts text, a JSON object, into parts, without its outer braces.
 func newTemplate(text string) template {
@@ -160,20 +161,20 @@ func newTemplate(text string) template {
 				at, field = i, f
 			}
 		}
-		t.parts = append(t.parts, part{inner[:at], field})
+		t.parts = append(t.parts, templatePart{inner[:at], field})
 		inner = inner[at+len(field):]
 	}
-	s := newStream(purposePadding)
-	t.letter = make([]byte, padding)
-	for i := range t.letter {
-		t.letter[i] = letters[s.next()%64]
+	s := random.NewStream(random.PurposePadding)
+	t.padding = make([]byte, paddingSize)
+	for i := range t.padding {
+		t.padding[i] = letters[s.Uint64()%64]
 	}
 	return t
 }
 
 // append appends a body of size bytes, or of as many as template and identity
 // need: `{"id":"<identity>",` the members of the template, and `"pad":"…"}`.
-func (t *template) append(b []byte, of *values, size int, s *stream) []byte {
+func (t *template) append(b []byte, of *placeholders, size int, s *random.Stream) []byte {
 	start := len(b)
 	b = append(b, IdentityJSONPrefix...)
 	for range 2 * IdentitySize / 8 {
@@ -210,9 +211,9 @@ func (t *template) append(b []byte, of *values, size int, s *stream) []byte {
 }
 
 // pad appends n letters from a random place of the store of letters.
-func (t *template) pad(b []byte, n int, s *stream) []byte {
-	for at := int(s.next() % padding); n > 0; at = 0 {
-		run := t.letter[at:min(padding, at+n)]
+func (t *template) pad(b []byte, n int, s *random.Stream) []byte {
+	for at := int(s.Uint64() % paddingSize); n > 0; at = 0 {
+		run := t.padding[at:min(paddingSize, at+n)]
 		b, n = append(b, run...), n-len(run)
 	}
 	return b

@@ -1,36 +1,39 @@
-package load
+package payload
 
 import (
 	"strconv"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/random"
 )
 
-// keys chooses the keys of messages.
-type keys struct {
+// keyChooser chooses the keys of messages.
+type keyChooser struct {
 	workloads.Keys
-	zipf zipf
+	zipf random.Zipf
 }
 
-func newKeys(k workloads.Keys) keys {
-	out := keys{Keys: k}
+func newKeyChooser(k workloads.Keys) keyChooser {
+	out := keyChooser{Keys: k}
 	if k.Kind == workloads.KeyZipf {
-		out.zipf = newZipf(max(1, k.Count), k.S)
+		out.zipf = random.NewZipf(max(1, k.Count), k.S)
 	}
 	return out
 }
 
-// random reports whether keys are drawn at random. Otherwise they follow from the index.
-func (k *keys) random() bool { return k.Kind == workloads.KeyUniform || k.Kind == workloads.KeyZipf }
+// isRandom reports whether keys are drawn at random. Otherwise they follow from the index.
+func (k *keyChooser) isRandom() bool {
+	return k.Kind == workloads.KeyUniform || k.Kind == workloads.KeyZipf
+}
 
 // append appends the key of message index, nothing when messages have none.
-func (k *keys) append(b []byte, s *stream, index int64) []byte {
+func (k *keyChooser) append(b []byte, s *random.Stream, index int64) []byte {
 	var number uint64
 	switch k.Kind {
 	case workloads.KeyUniform:
-		number = s.below(uint64(max(1, k.Count)))
+		number = s.Uint64N(uint64(max(1, k.Count)))
 	case workloads.KeyZipf:
-		number = k.zipf.draw(s)
+		number = k.zipf.Sample(s)
 	case workloads.KeySequential:
 		number = uint64(index)
 	case workloads.KeyFlow:
@@ -43,7 +46,7 @@ func (k *keys) append(b []byte, s *stream, index int64) []byte {
 }
 
 // step returns which step in the life of its key message index is.
-func (k *keys) step(index int64) string {
+func (k *keyChooser) step(index int64) string {
 	if k.Kind != workloads.KeyFlow || len(k.Steps) == 0 {
 		return ""
 	}

@@ -1,4 +1,4 @@
-package load
+package payload
 
 import (
 	"encoding/binary"
@@ -6,6 +6,9 @@ import (
 	"errors"
 	"hash/crc32"
 	"strings"
+	"time"
+
+	"rmqbench/workloads/driver"
 )
 
 // The identity of a message travels in its body, because message ids made by
@@ -115,7 +118,7 @@ func ReadIdentity(body []byte) (Identity, error) {
 	if _, err := hex.Decode(raw[:], body[len(IdentityJSONPrefix):end]); err != nil || string(raw[:len(identityMagic)]) != identityMagic {
 		return Identity{}, ErrNoIdentity
 	}
-	return decodeIdentity(raw[:], sumOf(&raw), body[end:])
+	return decodeIdentity(raw[:], identityChecksum(&raw), body[end:])
 }
 
 func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
@@ -136,9 +139,9 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 	return id, nil
 }
 
-// sumOf is the CRC-32C of an identity that is not part of a body. It is computed here
+// identityChecksum is the CRC-32C of an identity that is not part of a body. It is computed here
 // because an array that is passed to package crc32 is allocated on the heap.
-func sumOf(raw *[IdentitySize]byte) uint32 {
+func identityChecksum(raw *[IdentitySize]byte) uint32 {
 	sum := ^uint32(0)
 	for _, b := range raw[:offSum] {
 		sum = castagnoli[byte(sum)^b] ^ sum>>8
@@ -148,4 +151,62 @@ func sumOf(raw *[IdentitySize]byte) uint32 {
 
 func isJSON(body []byte) bool {
 	return len(body) >= len(IdentityJSONPrefix) && strings.HasPrefix(string(body[:len(IdentityJSONPrefix)]), IdentityJSONPrefix)
+}
+
+// StampMessage writes their identities into the bodies of all messages of m. shared is as in
+// targetClock.
+func StampMessage(m *driver.Message, run uint64, levels []time.Duration, shared time.Duration) {
+	id := Identity{
+		Run: run, Producer: m.Producer, Sequence: m.Sequence, Intended: m.Intended.UnixNano(), Hidden: m.RollsBack(),
+	}
+	if due := DueTime(m, levels); !due.IsZero() {
+		id.Due = due.Add(shared).UnixMilli()
+	}
+	if len(m.Batch) == 0 {
+		Stamp(m.Body, id)
+		return
+	}
+	for i := range m.Batch {
+		Stamp(m.Batch[i].Body, id)
+		id.Sequence++
+	}
+}
+
+// DueTime returns when m should be delivered; zero means at once. The delay of a level
+// counts from the intended time, as latencies do. The broker counts from when it got
+// the message, which is later, so a message that seems early really is. If the broker
+// does not have the level, it uses its last one.
+func DueTime(m *driver.Message, levels []time.Duration) time.Time {
+	if l := int(m.DelayLevel); l > 0 {
+		return m.Intended.Add(levels[min(l, len(levels)-1)])
+	}
+	return m.DeliverAt
+}
+
+// defaultLevels are RocketMQ's delay levels as brokers have them by default
+// (messageDelayLevel).
+const defaultLevels = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h"
+
+// DelayLevels returns the delay of each level, from 1 on. text is the setting
+// messageDelayLevel; "" means its default.
+func DelayLevels(text string) []time.Duration {
+	if text == "" {
+		text = defaultLevels
+	}
+	levels := []time.Duration{0}
+	for _, word := range strings.Fields(text) {
+		days, inDays := strings.CutSuffix(word, "d")
+		if inDays {
+			word = days + "h"
+		}
+		d, err := time.ParseDuration(word)
+		if err != nil {
+			return DelayLevels("") // brokers do so
+		}
+		if inDays {
+			d *= 24
+		}
+		levels = append(levels, d)
+	}
+	return levels
 }

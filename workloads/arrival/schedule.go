@@ -1,4 +1,4 @@
-package load
+package arrival
 
 import (
 	"math"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/random"
 )
 
 // Arrival is one planned send of a producer group: a message, or a batch of them.
@@ -43,39 +44,39 @@ type Arrival struct {
 //
 // the form of the root that neither cancels nor divides by k.
 type Schedule struct {
-	phases []demandPhase
-	phase  int     // current
-	piece  int     // current, within the phase
-	sum    float64 // Λ of the next arrival within the phase
-	offset float64 // Λ of the first constant arrival; keeps the groups of a plan out of step
-	gaps   stream  // random numbers for the current Poisson phase
-	number int64
-	last   time.Duration
-	batch  int
-	share  int64 // arrivals are listed if Number mod shares is this
-	shares int64
+	phases  []phaseCurve
+	phase   int           // current
+	segment int           // current, within the phase
+	sum     float64       // Λ of the next arrival within the phase
+	offset  float64       // Λ of the first constant arrival; keeps the groups of a plan out of step
+	gaps    random.Stream // random numbers for the current Poisson phase
+	number  int64
+	last    time.Duration
+	batch   int
+	shard   int64 // arrivals are listed if Number mod shares is this
+	shards  int64
 }
 
-// demandPhase is what one phase asks of the group.
-type demandPhase struct {
+// phaseCurve is what one phase asks of the group.
+type phaseCurve struct {
 	start, length time.Duration
-	pieces        []piece
+	segments      []segment
 	total         float64 // Λ at the end
 	poisson       bool
-	seed          stream
+	seed          random.Stream
 	trace         []time.Duration // within the phase
 }
 
-// piece is a stretch in which the rate is a straight line.
-type piece struct {
+// segment is a stretch in which the rate is a straight line.
+type segment struct {
 	start, length float64 // seconds, within the phase
 	from, slope   float64 // per second, per second²
 	before, area  float64 // Λ at its start, and how much Λ grows in it
 }
 
-// hair is a part of an arrival that can only come from rounding: a rate of 0.3/s for ten
+// roundingSlack is a part of an arrival that can only come from rounding: a rate of 0.3/s for ten
 // seconds means three arrivals, although 0.3 is not exact in binary.
-const hair = 1e-6
+const roundingSlack = 1e-6
 
 // NewSchedule returns the arrivals of producer group g of the plan.
 func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedule(plan, g, 0, 1) }
@@ -85,26 +86,26 @@ func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedul
 // for all groups at once and then for none. Times and indices are those of the whole schedule,
 // which all shards together make up.
 func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
-	s := &Schedule{batch: batchOf(plan, g), share: int64((shard + g) % max(1, of)), shares: int64(max(1, of))}
-	s.offset = stagger(g) * float64(s.batch)
+	s := &Schedule{batch: BatchSize(plan, g), shard: int64((shard + g) % max(1, of)), shards: int64(max(1, of))}
+	s.offset = random.Stagger(g) * float64(s.batch)
 	start := time.Duration(0)
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
-		d := demandPhase{start: start, length: p.Duration, seed: newStream(plan.Seed, purposeGaps, uint64(g), uint64(i))}
+		d := phaseCurve{start: start, length: p.Duration, seed: random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i))}
 		start += p.Duration
-		if a := arrivalsFor(plan, g, p); a != nil {
-			d.demand(a)
+		if a := InPhase(plan, g, p); a != nil {
+			d.setArrivals(a)
 		}
 		s.phases = append(s.phases, d)
 	}
-	s.enter(0, s.offset)
+	s.enterPhase(0, s.offset)
 	return s
 }
 
-func batchOf(plan *workloads.Plan, g int) int { return max(1, plan.Producers[g].Batch) }
+func BatchSize(plan *workloads.Plan, g int) int { return max(1, plan.Producers[g].Batch) }
 
-// arrivalsFor returns what phase p asks of group g, nil for nothing.
-func arrivalsFor(plan *workloads.Plan, g int, p *workloads.Phase) *workloads.Arrivals {
+// InPhase returns what phase p asks of group g, nil for nothing.
+func InPhase(plan *workloads.Plan, g int, p *workloads.Phase) *workloads.Arrivals {
 	for i := range p.Arrivals {
 		if p.Arrivals[i].Producer == plan.Producers[g].Name && !p.Drain {
 			return &p.Arrivals[i]
@@ -113,7 +114,7 @@ func arrivalsFor(plan *workloads.Plan, g int, p *workloads.Phase) *workloads.Arr
 	return nil
 }
 
-func (d *demandPhase) demand(a *workloads.Arrivals) {
+func (d *phaseCurve) setArrivals(a *workloads.Arrivals) {
 	switch a.Process {
 	case workloads.Closed:
 	case workloads.Trace:
@@ -125,9 +126,9 @@ func (d *demandPhase) demand(a *workloads.Arrivals) {
 	}
 }
 
-// rare is a number of standard deviations. A Poisson process exceeds its mean by more than
+// poissonSigmas is a number of standard deviations. A Poisson process exceeds its mean by more than
 // that once in 10³² runs, which is taken for never.
-const rare = 12
+const poissonSigmas = 12
 
 // FirstClosed returns the number of the first send of the closed loops of producer
 // group g. The k-th send has number FirstClosed+k and, with batches of n messages,
@@ -137,18 +138,18 @@ const rare = 12
 // p has the numbers p, p+Count, p+2·Count … after it. One of several generators takes
 // every n-th of those.
 func FirstClosed(plan *workloads.Plan, g int) int64 {
-	batch := float64(batchOf(plan, g))
+	batch := float64(BatchSize(plan, g))
 	most := 0.
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
-		a := arrivalsFor(plan, g, p)
+		a := InPhase(plan, g, p)
 		if a == nil || a.Process == workloads.Closed {
 			continue
 		}
 		sends := a.Planned(p.Duration) / batch
 		most += math.Ceil(sends) + 1
 		if a.Process == workloads.Poisson {
-			most += rare * (math.Sqrt(sends) + rare)
+			most += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
 		}
 	}
 	count := int64(max(1, plan.Producers[g].Count))
@@ -157,108 +158,108 @@ func FirstClosed(plan *workloads.Plan, g int) int64 {
 
 // setRate cuts the points into pieces. The first rate also holds before its
 // point, the last one after it.
-func (d *demandPhase) setRate(points []workloads.RatePoint) {
+func (d *phaseCurve) setRate(points []workloads.RatePoint) {
 	for i, p := range points {
 		from, end, rate := p.At, d.length, p.PerSecond
 		if i == 0 {
-			d.add(0, min(from, d.length), d.length, rate, rate)
+			d.addSegment(0, min(from, d.length), d.length, rate, rate)
 		}
 		if i+1 < len(points) {
 			end, rate = points[i+1].At, points[i+1].PerSecond
 		}
-		d.add(from, end, d.length, p.PerSecond, rate)
+		d.addSegment(from, end, d.length, p.PerSecond, rate)
 	}
 }
 
-// add appends the piece from a to b, cut at limit, where the rate goes from p to q.
-func (d *demandPhase) add(a, b, limit time.Duration, p, q float64) {
+// addSegment appends the piece from a to b, cut at limit, where the rate goes from p to q.
+func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
 	if a >= b || a >= limit {
 		return
 	}
-	seg := piece{start: a.Seconds(), from: p, slope: (q - p) / (b - a).Seconds(), before: d.total}
+	seg := segment{start: a.Seconds(), from: p, slope: (q - p) / (b - a).Seconds(), before: d.total}
 	seg.length = (min(b, limit) - a).Seconds()
 	end := p + float64(seg.slope*seg.length)
 	seg.area = float64((p+end)/2) * seg.length
 	d.total += seg.area
-	d.pieces = append(d.pieces, seg)
+	d.segments = append(d.segments, seg)
 }
 
-// enter makes phase i the current one. carry is the value of Λ at its first constant
+// enterPhase makes phase i the current one. carry is the value of Λ at its first constant
 // arrival.
-func (s *Schedule) enter(i int, carry float64) {
-	s.phase, s.piece, s.sum = i, 0, carry
+func (s *Schedule) enterPhase(i int, carry float64) {
+	s.phase, s.segment, s.sum = i, 0, carry
 	switch {
 	case i == len(s.phases):
 	case s.phases[i].poisson:
 		s.gaps = s.phases[i].seed
-		s.sum = s.gap()
+		s.sum = s.drawGap()
 	case len(s.phases[i].trace) > 0: // recorded times have no offset
 		s.sum = max(0, carry-s.offset)
 	}
 }
 
-// gap draws by how much Λ grows between two Poisson arrivals.
-func (s *Schedule) gap() float64 { return float64(s.batch) * s.gaps.exponential() }
+// drawGap draws by how much Λ grows between two Poisson arrivals.
+func (s *Schedule) drawGap() float64 { return float64(s.batch) * s.gaps.Exponential() }
 
 // Next returns the next arrival; ok is false when there are no more.
 func (s *Schedule) Next() (a Arrival, ok bool) {
 	for {
-		if a, ok = s.step(); !ok || a.Number%s.shares == s.share {
+		if a, ok = s.nextOfAll(); !ok || a.Number%s.shards == s.shard {
 			return a, ok
 		}
 	}
 }
 
-// step returns the next arrival of the whole schedule.
-func (s *Schedule) step() (a Arrival, ok bool) {
+// nextOfAll returns the next arrival of the whole schedule.
+func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 	for s.phase < len(s.phases) {
 		p := &s.phases[s.phase]
 		if i := int(s.sum); i < len(p.trace) {
 			s.sum += float64(s.batch)
-			return s.arrival(p.start + max(0, p.trace[i])), true
+			return s.newArrival(p.start + max(0, p.trace[i])), true
 		}
-		if s.sum < p.total-hair || p.poisson && s.sum < p.total {
-			at := s.time(p)
+		if s.sum < p.total-roundingSlack || p.poisson && s.sum < p.total {
+			at := s.currentTime(p)
 			if p.poisson {
-				s.sum += s.gap()
+				s.sum += s.drawGap()
 			} else {
 				s.sum += float64(s.batch)
 			}
-			return s.arrival(at), true
+			return s.newArrival(at), true
 		}
 		carry := 0.
-		if !p.poisson && s.sum-p.total > hair {
+		if !p.poisson && s.sum-p.total > roundingSlack {
 			carry = s.sum - p.total
 		}
 		if p.poisson || len(p.trace) > 0 {
 			carry = max(carry, s.offset)
 		}
-		s.enter(s.phase+1, carry)
+		s.enterPhase(s.phase+1, carry)
 	}
 	return Arrival{}, false
 }
 
-// arrival returns the arrival at a time, with the next number. Despite rounding, times
+// newArrival returns the arrival at a time, with the next number. Despite rounding, times
 // never go back.
-func (s *Schedule) arrival(at time.Duration) Arrival {
+func (s *Schedule) newArrival(at time.Duration) Arrival {
 	s.last = max(at, s.last)
 	a := Arrival{Number: s.number, Index: s.number * int64(s.batch), Messages: s.batch, At: s.last, Phase: s.phase}
 	s.number++
 	return a
 }
 
-// time returns the time at which Λ is s.sum.
-func (s *Schedule) time(p *demandPhase) time.Duration {
-	for s.piece+1 < len(p.pieces) && s.sum >= p.pieces[s.piece+1].before {
-		s.piece++
+// currentTime returns the time at which Λ is s.sum.
+func (s *Schedule) currentTime(p *phaseCurve) time.Duration {
+	for s.segment+1 < len(p.segments) && s.sum >= p.segments[s.segment+1].before {
+		s.segment++
 	}
-	q := &p.pieces[s.piece]
-	x := q.start + q.at(s.sum-q.before)
+	q := &p.segments[s.segment]
+	x := q.start + q.timeOf(s.sum-q.before)
 	return p.start + min(time.Duration(x*1e9), p.length-1)
 }
 
-// at returns how far into the piece its Λ reaches a.
-func (q *piece) at(a float64) float64 {
+// timeOf returns how far into the piece its Λ reaches a.
+func (q *segment) timeOf(a float64) float64 {
 	if a <= 0 {
 		return 0
 	}

@@ -1,4 +1,4 @@
-package load
+package arrival
 
 import (
 	"math"
@@ -243,7 +243,7 @@ func drawPhase(t *rapid.T) workloads.Phase {
 // checkCount holds the number of arrivals to the integral of the rate: to one, but for
 // rounding, for a constant process, and to seven standard deviations for Poisson.
 func checkCount(t *rapid.T, p workloads.Phase, count int) {
-	want, bound := p.Arrivals[0].Planned(p.Duration), 1+hair
+	want, bound := p.Arrivals[0].Planned(p.Duration), 1+roundingSlack
 	if p.Arrivals[0].Process == workloads.Poisson {
 		bound = 7*math.Sqrt(want) + 7
 	}
@@ -362,22 +362,6 @@ func TestScheduleIsPinned(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("arrivals (-want +got):\n%s", diff)
-	}
-}
-
-func TestLogarithm(t *testing.T) {
-	t.Parallel()
-	s := newStream(3)
-	for range 100_000 {
-		x := s.uniform()
-		if got, want := logarithm(x), math.Log(x); math.Abs(got-want) > 4e-16*max(1, math.Abs(want)) {
-			t.Fatalf("logarithm(%v) = %v, want %v", x, got, want)
-		}
-	}
-	for _, x := range []float64{0x1p-54, 0.5, math.Sqrt2 / 2, 1 - 0x1p-53} {
-		if got, want := logarithm(x), math.Log(x); math.Abs(got-want) > 4e-16*max(1, math.Abs(want)) {
-			t.Errorf("logarithm(%v) = %v, want %v", x, got, want)
-		}
 	}
 }
 

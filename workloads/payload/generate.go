@@ -1,0 +1,232 @@
+package payload
+
+import (
+	"strconv"
+	"time"
+	"unsafe"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
+)
+
+// Generator makes the messages of one producer group: size, content, key, tag,
+// properties, delay, and how its transaction ends. Message i of a plan is the same in every
+// run, except for its identity, which is stamped later into the space that Fill leaves for
+// it. A Generator is for one goroutine, and allocates only while the buffers of messages
+// grow.
+type Generator struct {
+	root, attributes random.Stream
+	batch            int64 // messages of one send
+	count            int64 // of producers in the group
+	ordered          bool  // keys choose the producer
+	size             random.Dist
+	tags             []string
+	tag              random.Picker
+	key              keyChooser
+	properties       []property
+	content          workloads.ContentKind
+	ratio            float64 // compressible
+	data             []byte  // file
+	json             template
+	delay            workloads.Delay
+	after            random.Dist
+	transaction      workloads.Transaction
+	request          bool
+	scratch          []byte // the key
+}
+
+// property is a property that every message has.
+type property struct {
+	name   string
+	values []string
+	picker random.Picker // of values
+	number random.Dist   // when there are no values
+}
+
+// NewGenerator returns the generator of producer group g of the plan.
+func NewGenerator(plan *workloads.Plan, g int) *Generator {
+	p := &plan.Producers[g]
+	gen := &Generator{
+		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
+		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
+		batch:      int64(max(1, p.Batch)), count: int64(max(1, p.Count)), ordered: p.Ordered,
+		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), content: p.Content.Kind, ratio: p.Content.Ratio, data: p.Content.Data,
+		delay: p.Delay, after: random.NewDist(p.Delay.After), transaction: p.Transaction, request: p.Request,
+	}
+	gen.tags, gen.tag = pickerOfTags(p.Tags)
+	for _, q := range p.Properties {
+		t := property{name: q.Name, number: random.NewDist(q.Number)}
+		t.values, t.picker = pickerOfTags(q.Values)
+		gen.properties = append(gen.properties, t)
+	}
+	if p.Content.Kind == workloads.ContentJSON {
+		gen.json = newTemplate(p.Content.Template)
+	}
+	return gen
+}
+
+// pickerOfTags returns the names of tags, and a picker that chooses among them by weight.
+func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
+	var weights []float64
+	for _, t := range tags {
+		names, weights = append(names, t.Name), append(weights, t.Weight)
+	}
+	return names, random.NewPicker(weights)
+}
+
+// Fill turns m into message index of the group or, with n > 1, into a batch of n messages
+// that begins with it. It sets body, key, tag, properties, delay and transaction. The
+// caller has to set m.Intended before, because delivery times count from it. Fill reuses
+// the arrays of m when they are large enough. The key and numeric properties share the
+// array of the body: like the body, they are valid until m is filled again.
+func (g *Generator) Fill(m *driver.Message, index int64, n int) {
+	g.setDelayAndTransaction(m, index)
+	if n <= 1 {
+		one := driver.Item{Body: m.Body, Properties: m.Properties}
+		g.fillItem(&one, index)
+		m.Body, m.Key, m.Tag, m.Properties, m.Batch = one.Body, one.Key, one.Tag, one.Properties, m.Batch[:0]
+		return
+	}
+	m.Body, m.Key, m.Tag, m.Properties = m.Body[:0], "", "", m.Properties[:0]
+	m.Batch = growItems(m.Batch, n)
+	for i := range m.Batch {
+		g.fillItem(&m.Batch[i], index+int64(i))
+	}
+}
+
+// growItems returns items with length n. Items that it had before keep their arrays.
+func growItems(items []driver.Item, n int) []driver.Item {
+	if cap(items) < n {
+		grown := make([]driver.Item, n)
+		copy(grown, items[:cap(items)])
+		return grown
+	}
+	return items[:n]
+}
+
+// Key returns the key of message index without making the message. It is valid
+// until the generator is used again.
+func (g *Generator) Key(index int64) string {
+	s := g.root.Sub(uint64(index))
+	if g.key.isRandom() { // skip what is drawn before the key
+		g.size.Sample(&s)
+		g.tag.Pick(&s)
+	}
+	g.scratch = g.key.append(g.scratch[:0], &s, index)
+	return aliasString(g.scratch)
+}
+
+// Owner returns which producer of an ordered group sends the messages of a key.
+func (g *Generator) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
+
+// KeyHash is the same on every machine: FNV-1a, stirred.
+func KeyHash(key string) uint64 {
+	h := uint64(14695981039346656037)
+	for i := range len(key) {
+		h = (h ^ uint64(key[i])) * 1099511628211
+	}
+	return random.Mix(h)
+}
+
+// fillItem makes message index.
+func (g *Generator) fillItem(it *driver.Item, index int64) {
+	s := g.root.Sub(uint64(index))
+	size := int(g.size.Sample(&s))
+	step := g.key.step(index)
+	it.Tag = step
+	if i := g.tag.Pick(&s); i >= 0 {
+		it.Tag = g.tags[i]
+	}
+	g.scratch = g.key.append(g.scratch[:0], &s, index)
+	b := it.Body[:0]
+	if g.content == workloads.ContentJSON {
+		v := placeholders{key: g.scratch, step: step}
+		v.producer, v.sequence = g.producerAndSequence(index)
+		b = g.json.append(b, &v, size, &s)
+	} else {
+		b = g.appendPlain(b, max(size, IdentitySize), &s)
+	}
+	end := len(b)
+	b = append(b, g.scratch...)
+	it.Key = aliasString(b[end:])
+	b = g.fillProperties(it, b, index)
+	it.Body = b[:end]
+}
+
+// fillProperties makes the properties of message index. Numbers are appended to b. If an append
+// moves b to a new array, strings in the old array stay valid.
+func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byte {
+	it.Properties = it.Properties[:0]
+	s := g.attributes.Sub(uint64(index)).Sub(0)
+	for i := range g.properties {
+		t := &g.properties[i]
+		var value string
+		if k := t.picker.Pick(&s); k >= 0 {
+			value = t.values[k]
+		} else {
+			from := len(b)
+			b = strconv.AppendInt(b, t.number.SampleInt(&s), 10)
+			value = aliasString(b[from:])
+		}
+		it.Properties = append(it.Properties, driver.Property{Name: t.name, Value: value})
+	}
+	return b
+}
+
+// aliasString returns b as a string that shares its memory.
+func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// producerAndSequence returns the values of {{producer}} and {{sequence}} in a template: where the
+// message is in the plan. If keys choose the producer, the sequence counts over the whole
+// group.
+func (g *Generator) producerAndSequence(index int64) (producer, sequence int64) {
+	if g.ordered {
+		return int64(g.Owner(aliasString(g.scratch))), index
+	}
+	number := index / g.batch
+	return number % g.count, number/g.count*g.batch + index%g.batch
+}
+
+// setDelayAndTransaction sets the delay and the transaction of message index.
+func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
+	m.Request = g.request
+	m.DelayLevel, m.DeliverAt = 0, time.Time{}
+	m.Transaction, m.Check = driver.TxNone, driver.TxNone
+	s := g.attributes.Sub(uint64(index)).Sub(1)
+	if g.delay.Share > 0 && s.Uniform() < g.delay.Share {
+		m.DelayLevel = int32(g.delay.Level)
+		if g.delay.After.Kind != "" {
+			after := time.Duration(g.after.Sample(&s) * float64(time.Microsecond))
+			m.DeliverAt = m.Intended.Add(after).Round(time.Millisecond)
+		}
+	}
+	if g.transaction.On() {
+		m.Transaction, m.Check = g.drawTransaction(&s)
+	}
+}
+
+// drawTransaction draws how a transaction ends, and what the broker is told when it asks.
+func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
+	t := &g.transaction
+	switch u := s.Uniform() * (t.Commit + t.Rollback + t.Unknown); {
+	case u < t.Commit:
+		return driver.TxCommit, driver.TxCommit
+	case u < t.Commit+t.Rollback:
+		return driver.TxRollback, driver.TxRollback
+	}
+	if s.Uniform() < t.CheckCommit {
+		return driver.TxUnknown, driver.TxCommit
+	}
+	return driver.TxUnknown, driver.TxRollback
+}
+
+// ShouldFail reports whether a consumer group fails on a message that was delivered attempt
+// times before. Only the message decides that, so all members agree.
+func ShouldFail(f workloads.Fail, seed uint64, group int, id Identity, attempt int) bool {
+	if f.Share <= 0 || f.Attempts >= 0 && attempt >= f.Attempts {
+		return false
+	}
+	s := random.NewStream(seed, random.PurposeFailing, uint64(group), uint64(id.Producer), uint64(id.Sequence))
+	return s.Uniform() < f.Share
+}
