@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -241,8 +242,7 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 		case <-ctx.Done():
 		}
 	}()
-	d := net.Dialer{Control: endWhenGone}
-	nc, err := d.DialContext(ctx, "tcp", c.target)
+	nc, err := vnet.OrTCP(cl.opts.Network).Dial(ctx, c.target)
 	if err == nil && cl.opts.TLS != nil {
 		nc, err = handshake(ctx, nc, cl.opts.TLS)
 	}

@@ -206,7 +206,9 @@ func (c *Conn) attach(nc net.Conn) error {
 	peer := addrPort(nc.RemoteAddr())
 	c.addrs.Store(&addrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
 	if tcp, ok := nc.(*net.TCPConn); ok {
-		c.raw, _ = tcp.SyscallConn()
+		if c.raw, _ = tcp.SyscallConn(); c.raw != nil && c.target != "" {
+			setUserTimeout(c.raw)
+		}
 	}
 	return nil
 }
@@ -251,9 +253,7 @@ func (c *Conn) readLoop() error {
 
 // waitForEnd writes the answers that are ready, and accepts no more requests.
 func (c *Conn) waitForEnd() error {
-	if err := c.beforeRead(); err != nil {
-		return err
-	}
+	c.beforeRead()
 	<-c.done
 	return errShutdown
 }
@@ -291,7 +291,7 @@ func (c *Conn) finish(f Finisher) {
 
 // beforeRead writes the answers to the last batch of frames. It waits while too many
 // bytes are pending because the peer reads too slowly.
-func (c *Conn) beforeRead() error {
+func (c *Conn) beforeRead() {
 	c.finishBatch()
 	c.mu.Lock()
 	c.output.held = false
@@ -306,7 +306,6 @@ func (c *Conn) beforeRead() error {
 	if c.limits.pause > 0 && c.output.pending.Load() > c.limits.pause {
 		c.waitForSpace()
 	}
-	return nil
 }
 
 func (c *Conn) afterRead() {

@@ -72,7 +72,7 @@ type frameReader struct {
 	start, end int
 	filled     bool // the last read filled it
 	// beforeRead runs whenever the reader is about to wait for the peer.
-	beforeRead func() error
+	beforeRead func()
 	afterRead  func()
 	// reserve reserves the memory for a frame in account, and returns how much that is.
 	reserve func(size int) (int64, error)
@@ -163,9 +163,7 @@ func (f *frameReader) makeRoom() {
 
 func (f *frameReader) read(p []byte) (int, error) {
 	if f.beforeRead != nil {
-		if err := f.beforeRead(); err != nil {
-			return 0, err
-		}
+		f.beforeRead()
 	}
 	n, err := f.src.Read(p)
 	if f.afterRead != nil {

@@ -62,9 +62,7 @@ func (c *Conn) reserve(n int64) error {
 		return nil
 	}
 	// Requests of the last batch may hold the memory that the reader is about to wait for.
-	if err := c.beforeRead(); err != nil {
-		return err
-	}
+	c.beforeRead()
 	defer c.afterRead()
 	return c.account.Reserve(n, nil)
 }
@@ -87,9 +85,7 @@ func (c *Conn) reserveFrame(size int) (int64, error) {
 func (c *Conn) overShare() bool { return c.queued.Load() >= maxQueued || c.account.Exceeds(pauseShare) }
 
 func (c *Conn) pause() error {
-	if err := c.beforeRead(); err != nil {
-		return err
-	}
+	c.beforeRead()
 	defer c.afterRead()
 	c.paused.Store(true)
 	defer c.paused.Store(false)

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -44,6 +45,20 @@ const (
 	remarkCleanQueue = "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: %dms, size of queue: %d"
 )
 
+// Network is where servers listen and clients dial. It has two methods:
+//
+//	Listen(addr string) (net.Listener, error)
+//	Dial(ctx context.Context, addr string) (net.Conn, error)
+//
+// Listeners and connections must report their addresses as *net.TCPAddr and support deadlines.
+type Network = vnet.Network
+
+// Hooks let a test take over the traffic of a node. The zero value is plain TCP.
+type Hooks struct {
+	Network      Network       // nil: TCP
+	Interceptors *Interceptors // nil: none
+}
+
 // TLSMode says whether a server accepts TLS, plain text or both: Java's tls.server.mode.
 type TLSMode uint8
 
@@ -65,6 +80,8 @@ const (
 // encoding of their requests, unless the environment variable ROCKETMQ_SERIALIZE_TYPE is
 // JSON or ROCKETMQ, which then applies as in Java.
 type ServerOptions struct {
+	Hooks
+
 	Log  *slog.Logger  // default: slog.Default()
 	Idle time.Duration // a connection without traffic for this long is closed; default 120 s, negative: never
 
@@ -80,6 +97,7 @@ type ServerOptions struct {
 
 // ClientOptions configure a Client; the zero value has Java's defaults.
 type ClientOptions struct {
+	Network     Network       // nil: TCP
 	Log         *slog.Logger  // default: slog.Default()
 	Conns       int           // connections per address, default 1
 	DialTimeout time.Duration // default 3 s

@@ -39,6 +39,8 @@ type routes struct {
 	pool     *Pool // of routes that name none
 	answered func(r *Request, code protocol.ResponseCode)
 	guard    func(*Request) error
+
+	interceptors *Interceptors // nil outside of tests
 }
 
 func newRoutes(pool *Pool) *routes {
@@ -91,6 +93,9 @@ func (t *routes) dispatch(r *Request) {
 	}
 	if err := r.reserveDecoded(); err != nil { // before the guard, which decodes bodies too
 		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if t.interceptors != nil && t.interceptors.intercept(r) {
 		return
 	}
 	if t.guard != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -40,12 +41,9 @@ const serverTick = 100 * time.Millisecond
 // NewServer makes a server without addresses or handlers.
 func NewServer(opts ServerOptions) *Server {
 	opts.fill()
-	return &Server{
-		opts:   opts,
-		routes: newRoutes(NewPool("default", 16, 10000)),
-		stop:   make(chan struct{}),
-		conns:  map[*Conn]struct{}{},
-	}
+	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
+	s.routes.interceptors = opts.Interceptors
+	return s
 }
 
 // Handles reports whether Handle set a handler for a code.
@@ -83,7 +81,7 @@ func (s *Server) OnAnswer(f func(r *Request, code protocol.ResponseCode)) { s.ro
 // Listen starts to serve on addr, host:port. It returns the address; if the port was 0,
 // with the port that the system chose.
 func (s *Server) Listen(addr string) (netip.AddrPort, error) {
-	l, err := net.Listen("tcp", addr)
+	l, err := vnet.OrTCP(s.opts.Network).Listen(addr)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("listen on %s: %w", addr, err)
 	}

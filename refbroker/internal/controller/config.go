@@ -50,7 +50,8 @@ type Config struct {
 	Memory  budget.Settings
 	Metrics exporter.Settings
 
-	File *conf.Properties // the file given with -c; its unknown keys are kept and shown
+	Hooks remoting.Hooks
+	File  *conf.Properties // the file given with -c; its unknown keys are kept and shown
 }
 
 // DefaultConfig returns Java's defaults.

@@ -26,6 +26,7 @@ import (
 
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -58,12 +59,13 @@ func New(cfg Config, log *slog.Logger) *Controller {
 	if log == nil {
 		log = slog.Default()
 	}
+	cfg.Metrics.Network = cfg.Hooks.Network
 	encrypted, wrongTLS := cfg.ToOthers(log)
 	c := &Controller{
 		config: conf.NewLive(&cfg, cfg.File),
 		log:    log,
 		live:   newLiveness(),
-		client: remoting.NewClient(remoting.ClientOptions{Log: log, TLS: encrypted}),
+		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: encrypted}),
 		stop:   make(chan struct{}),
 		wait:   newcomerPatience,
 	}
@@ -75,10 +77,10 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		c.err = err
 		return c
 	}
-	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
+	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	c.err = errors.Join(wrongTLS, cfg.TLSSettings.Set(&options))
 	c.server = remoting.NewServer(options)
-	c.stream = newStream(g, strconv.FormatUint(rand.Uint64(), 36), log, c.knows)
+	c.stream = newStream(vnet.OrTCP(cfg.Hooks.Network), g, strconv.FormatUint(rand.Uint64(), 36), log, c.knows)
 	c.server.HandleOther(magic[0], c.stream.take)
 	c.server.OnConnect(func(conn *remoting.Conn) {
 		conn.OnClose(func() { c.bury(c.live.end(conn)) })

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"rmqbench/refbroker/internal/vnet"
 )
 
 // Controllers exchange Raft's messages on the port that brokers use, as in Java. Such a
@@ -55,6 +58,7 @@ const greetingWithin = 3 * time.Second
 // are the ids of controllers, because their real addresses may change with the settings.
 type stream struct {
 	group    atomic.Pointer[group]
+	network  vnet.Network
 	token    string
 	log      *slog.Logger
 	grown    func() bool   // whether this controller's log has more than its first entry
@@ -68,9 +72,9 @@ type stream struct {
 	warned map[string]bool       // the warnings that were logged
 }
 
-func newStream(g *group, token string, log *slog.Logger, grown func() bool) *stream {
+func newStream(network vnet.Network, g *group, token string, log *slog.Logger, grown func() bool) *stream {
 	s := &stream{
-		token: token, log: log, grown: grown, patience: probeTimeout, accepted: make(chan net.Conn), stop: make(chan struct{}),
+		network: network, token: token, log: log, grown: grown, patience: probeTimeout, accepted: make(chan net.Conn), stop: make(chan struct{}),
 		conns: map[net.Conn]struct{}{}, warned: map[string]bool{},
 	}
 	s.group.Store(g)
@@ -167,7 +171,9 @@ func (s *stream) greeting(to string) greeting {
 
 // call connects to an address, sends a greeting and returns the answer.
 func (s *stream) call(addr string, g greeting, timeout time.Duration) (nc net.Conn, answer string, err error) {
-	socket, err := net.DialTimeout("tcp", addr, timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	socket, err := s.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, "", err
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
+
+	"rmqbench/refbroker/internal/vnet"
 )
 
 // Settings are Java's settings for the metrics of a node. Times are milliseconds.
@@ -37,6 +39,8 @@ type Settings struct {
 	Timeout  int64  `conf:"metricGrpcExporterTimeOutInMills"`     // 0: the interval
 	Interval int64  `conf:"metricGrpcExporterIntervalInMills"`    // of OTLP_GRPC
 	LogEvery int64  `conf:"metricLoggingExporterIntervalInMills"` // the interval of LOG
+
+	Network vnet.Network // of the node; nil: TCP
 }
 
 // types are the values of metricsExporterType, by their numbers.
@@ -161,7 +165,7 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 	if s.Host != "" {
 		host = s.Host
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(s.Port)))
+	l, err := vnet.OrTCP(s.Network).Listen(net.JoinHostPort(host, strconv.Itoa(s.Port)))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListen, err)
 	}

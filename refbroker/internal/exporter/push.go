@@ -143,8 +143,12 @@ func (s *Settings) toCollector() (func(context.Context, *otlp.ResourceMetrics) e
 	if to.Scheme == "http" {
 		security = insecure.NewCredentials()
 	}
+	target, options := "dns:///"+to.Host, []grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithDisableServiceConfig()}
+	if s.Network != nil { // only then: gRPC's own dialer honors HTTPS_PROXY
+		target, options = "passthrough:///"+to.Host, append(options, grpc.WithContextDialer(s.Network.Dial))
+	}
 	return func(ctx context.Context, all *otlp.ResourceMetrics) error {
-		conn, err := grpc.NewClient("dns:///"+to.Host, grpc.WithTransportCredentials(security), grpc.WithDisableServiceConfig())
+		conn, err := grpc.NewClient(target, options...)
 		if err != nil {
 			return err
 		}

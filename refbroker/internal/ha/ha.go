@@ -55,11 +55,14 @@ import (
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vnet"
 )
 
 // Options connect a node to its broker. The functions must not call the node's Lead,
 // Follow or Close.
 type Options struct {
+	Network vnet.Network // nil: TCP
+
 	Log *slog.Logger // default slog.Default()
 	FS  vfs.FS       // of the epoch file; default vfs.OS
 

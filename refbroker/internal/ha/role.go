@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+
+	"rmqbench/refbroker/internal/vnet"
 )
 
 // Listen opens the port for slaves at addr, "host:port", and returns its address. Port 0
@@ -17,7 +19,7 @@ func (n *Node) Listen(addr string) (netip.AddrPort, error) {
 	if n.closed {
 		return netip.AddrPort{}, ErrClosed
 	}
-	listener, err := net.Listen("tcp", addr)
+	listener, err := vnet.OrTCP(n.opt.Network).Listen(addr)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("listen for slaves: %w", err)
 	}

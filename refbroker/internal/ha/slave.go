@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/vnet"
 )
 
 // For the connections of a slave.
@@ -111,8 +112,9 @@ func (f *follower) complain(address string, err error) {
 
 // dial connects to the master. The connection is closed when the follower ends.
 func (f *follower) dial(address string) (net.Conn, func(), error) {
-	d := net.Dialer{Timeout: dialTimeout}
-	conn, err := d.DialContext(f.ctx, "tcp", address)
+	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
+	defer cancel()
+	conn, err := vnet.OrTCP(f.n.opt.Network).Dial(ctx, address)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -47,7 +47,8 @@ type Config struct {
 	remoting.TLSSettings
 	Memory budget.Settings
 
-	File *conf.Properties // the file given with -c; its unknown keys are kept and shown
+	Hooks remoting.Hooks
+	File  *conf.Properties // the file given with -c; its unknown keys are kept and shown
 }
 
 // DefaultConfig returns Java's defaults, with the files in the folder namesrv of the user's home.

@@ -50,7 +50,7 @@ func New(cfg Config, log *slog.Logger) *NameServer {
 		queue:  make(chan unregistration, max(cfg.UnregisterQueueCapacity, 1)),
 		stop:   make(chan struct{}),
 	}
-	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
+	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	encrypted, err := cfg.ToOthers(log)
 	n.encrypted, n.err = encrypted, errors.Join(err, cfg.TLSSettings.Set(&options), cfg.Memory.Check())
 	n.server = remoting.NewServer(options)
@@ -76,7 +76,7 @@ func (n *NameServer) Start() error {
 		return err
 	}
 	n.started = time.Now()
-	n.client = remoting.NewClient(remoting.ClientOptions{Log: n.log, DialTimeout: tellTimeout, TLS: n.encrypted})
+	n.client = remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: n.log, DialTimeout: tellTimeout, TLS: n.encrypted})
 	if n.addr, err = n.server.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(cfg.ListenPort))); err != nil {
 		n.client.Close()
 		return err

@@ -26,7 +26,7 @@ const outsideTimeout = 3 * time.Second
 func newOutside(cfg Config, log *slog.Logger, encrypted *tls.Config) *outside {
 	return &outside{
 		log: log, domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
-		client: remoting.NewClient(remoting.ClientOptions{Log: log, Timeout: outsideTimeout, TLS: encrypted}),
+		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: outsideTimeout, TLS: encrypted}),
 	}
 }
 

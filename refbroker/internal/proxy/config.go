@@ -102,6 +102,7 @@ type Config struct {
 	MetricCollectorAddress string `conf:"metricCollectorAddress"`
 	Metrics                exporter.Settings
 
+	Hooks    remoting.Hooks
 	Zone     string        // from $ROCKETMQ_ZONE
 	ZoneMode string        // from $ROCKETMQ_ZONE_MODE; true: only brokers of the zone are used
 	Users    auth.Finder   // finds users and their rights; nil: ask the brokers

@@ -30,6 +30,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -89,6 +90,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
+	cfg.Metrics.Network = cfg.Hooks.Network
 	p := &Proxy{
 		config: cfg, log: log, budget: cfg.Memory.New(), ended: make(chan struct{}),
 		patience: cmp.Or(cfg.Patience, patience), relayPatience: cmp.Or(cfg.Patience, relayPatience), lastPops: lastPops, restFor: restFor,
@@ -123,8 +125,9 @@ func (p *Proxy) Start() error {
 		return err
 	}
 	who, _ := p.config.Access.Credentials() // checked
-	p.client = remoting.NewClient(remoting.ClientOptions{Log: p.log, Conns: p.config.ClientNum, TLS: encrypted, Credentials: who})
-	p.producer = remoting.NewClient(remoting.ClientOptions{Log: p.log, TLS: encrypted, Credentials: who})
+	network := vnet.OrTCP(p.config.Hooks.Network)
+	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, Conns: p.config.ClientNum, TLS: encrypted, Credentials: who})
+	p.producer = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, TLS: encrypted, Credentials: who})
 	p.producer.Handle(protocol.CodeCheckTransactionState, p.checkTransaction)
 	if len(p.config.nameServers()) == 0 {
 		p.findNameServers()
@@ -137,7 +140,7 @@ func (p *Proxy) Start() error {
 		return err
 	}
 	addr := net.JoinHostPort(p.config.BindAddress, strconv.Itoa(p.config.GrpcServerPort))
-	if p.listener, err = net.Listen("tcp", addr); err != nil {
+	if p.listener, err = network.Listen(addr); err != nil {
 		return fmt.Errorf("listen on %s: %w", addr, err)
 	}
 	if err := errors.Join(p.startRelay(encrypted, who), p.startExporter()); err != nil {

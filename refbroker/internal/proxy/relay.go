@@ -66,11 +66,11 @@ func (p *Proxy) startRelay(encrypted *tls.Config, who *protocol.Credentials) err
 	if p.config.RemotingListenPort < 0 {
 		return nil
 	}
-	options := remoting.ServerOptions{Log: p.log, TLS: p.front.mode, TLSConfig: p.front.config.Clone(), Budget: p.budget}
+	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, TLS: p.front.mode, TLSConfig: p.front.config.Clone(), Budget: p.budget}
 	if options.TLSConfig != nil {
 		options.TLSConfig.NextProtos = nil // of gRPC
 	}
-	upstream := remoting.ClientOptions{Log: p.log, TLS: encrypted, Credentials: who, Budget: p.budget}
+	upstream := remoting.ClientOptions{Network: p.config.Hooks.Network, Log: p.log, TLS: encrypted, Credentials: who, Budget: p.budget}
 	r := &relay{p: p, server: remoting.NewServer(options), client: remoting.NewClient(upstream)}
 	p.relay = r
 	all := remoting.NewPool("relay", relayWorkers, 10_000)

@@ -1,3 +1,5 @@
+//go:build linux && !portable
+
 package remoting
 
 import (
@@ -6,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPeerGone: the system is told when to give up a client's connection.
-func TestPeerGone(t *testing.T) {
+// A client connection has TCP_USER_TIMEOUT set.
+func TestUserTimeout(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	g.mustEcho("x")
@@ -19,7 +21,7 @@ func TestPeerGone(t *testing.T) {
 	if failed := conn.raw.Control(func(fd uintptr) { ms, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) }); failed != nil || err != nil {
 		t.Fatal(failed, err)
 	}
-	if int64(ms) != goneAfter.Milliseconds() {
-		t.Errorf("after %d ms, want %s", ms, goneAfter)
+	if int64(ms) != userTimeout.Milliseconds() {
+		t.Errorf("after %d ms, want %s", ms, userTimeout)
 	}
 }
