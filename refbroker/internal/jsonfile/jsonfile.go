@@ -58,14 +58,14 @@ func LoadBytes(fsys vfs.FS, path string, decode func([]byte) error) error {
 		}
 		return nil
 	case isAbsent(second):
-		return vfs.Repairable(fmt.Errorf("config file cannot be read and there is no %s.bak: %w; "+
-			"repair the file, or remove it to start without its content", filepath.Base(path), first))
+		return vfs.Repairablef("config file cannot be read and there is no %s.bak: %w; "+
+			"repair the file, or remove it to start without its content", filepath.Base(path), first)
 	case isAbsent(first):
-		return vfs.Repairable(fmt.Errorf("config file %s is missing or empty and its .bak cannot be read: %w; "+
-			"repair the .bak, or remove both to start without their content", path, second))
+		return vfs.Repairablef("config file %s is missing or empty and its .bak cannot be read: %w; "+
+			"repair the .bak, or remove both to start without their content", path, second)
 	}
-	return vfs.Repairable(fmt.Errorf("config file cannot be read: %w, nor its .bak: %w; "+
-		"repair one of them, or remove both to start without their content", first, second))
+	return vfs.Repairablef("config file cannot be read: %w, nor its .bak: %w; "+
+		"repair one of them, or remove both to start without their content", first, second)
 }
 
 func isAbsent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, errEmpty) }

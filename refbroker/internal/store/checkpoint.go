@@ -121,7 +121,7 @@ func (c *checkpoint) read() error {
 		}
 	}
 	var b [offsetsAt + offsetsSize]byte
-	if err := readFull(c.file, b[:], 0); err != nil {
+	if err := vfs.ReadFull(c.file, b[:], 0); err != nil {
 		return err
 	}
 	c.times.decode(b[:])

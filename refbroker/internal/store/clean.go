@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 )
 
@@ -61,29 +62,14 @@ func newCleaner(s *Store, opt Options) *cleaner {
 
 // run cleans until ctx is done.
 func (c *cleaner) run(ctx context.Context) {
-	if !sleep(ctx, c.after) {
+	if !task.Sleep(ctx.Done(), c.after) {
 		return
 	}
 	for {
 		c.clean(ctx)
-		if !sleep(ctx, ms(max(c.s.live().CleanResourceInterval, 1))) {
+		if !task.Sleep(ctx.Done(), ms(max(c.s.live().CleanResourceInterval, 1))) {
 			return
 		}
-	}
-}
-
-// sleep waits; false says that ctx is done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 
@@ -107,7 +93,7 @@ func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
 	}
 	deleted := 0
 	for ; deleted < p.expire; deleted++ {
-		if deleted > 0 && !sleep(ctx, ms(cfg.DeleteCommitLogFilesInterval)) {
+		if deleted > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteCommitLogFilesInterval)) {
 			return
 		}
 		if err := c.removeFirst(p.reason); err != nil {
@@ -178,7 +164,7 @@ func (s *Store) storedBytes() int64 {
 		n += q.bytes()
 	}
 	if s.index != nil {
-		n += s.index.bytes()
+		n += s.index.Size()
 	}
 	return n
 }
@@ -238,7 +224,7 @@ func (c *cleaner) cleanDerived(ctx context.Context, cfg *Config) {
 			c.before = 0 // again at the next run
 			continue
 		}
-		if n > 0 && !sleep(ctx, ms(cfg.DeleteConsumeQueueFilesInterval)) {
+		if n > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteConsumeQueueFilesInterval)) {
 			return
 		}
 	}
@@ -404,48 +390,10 @@ func (q *queue) bytes() int64 {
 	return n
 }
 
-func (x *index) bytes() int64 {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	n := int64(0)
-	for _, f := range x.files {
-		n += f.entryOffset(f.limit)
-	}
-	return n
-}
-
 func (s *Store) expireIndex(start int64) error {
 	if !s.dispatch.mu.enter() {
 		return errInsists
 	}
 	defer s.dispatch.mu.Unlock()
-	return s.index.expire(start)
-}
-
-// expire deletes the index files, but the last one, that end before start.
-func (x *index) expire(start int64) error {
-	for {
-		x.mu.Lock()
-		if len(x.files) < 2 || x.files[0].header.endPhys >= start {
-			x.mu.Unlock()
-			return nil
-		}
-		f := x.files[0]
-		err := x.fs.Remove(f.path)
-		if err == nil {
-			x.files = append([]*indexFile(nil), x.files[1:]...)
-		}
-		x.mu.Unlock()
-		if err != nil {
-			return err
-		}
-		f.mu.Lock() // whoever searches it is done then
-		f.gone = true
-		f.file.Close()
-		f.mu.Unlock()
-		x.logger.Info("index file expired", "file", f.path)
-		if err := x.fs.SyncDir(x.dir); err != nil {
-			return err
-		}
-	}
+	return s.index.DeleteExpired(start)
 }

@@ -111,8 +111,8 @@ func TestExpiry(t *testing.T) {
 		s.beginsAt(q, start)
 	}
 	index := s.names("index")
-	if first := s.index.files[0].header; first.endPhys < start || len(index) != len(s.index.files) {
-		t.Errorf("index files %v, the first ends at %d, the log begins at %d", index, first.endPhys, start)
+	if first := s.index.Files()[0]; first.EndPhys < start || len(index) != len(s.index.Files()) {
+		t.Errorf("index files %v, the first ends at %d, the log begins at %d", index, first.EndPhys, start)
 	}
 	s.put(tailMessage(cleanedMessages))
 	s.settled()
@@ -177,8 +177,8 @@ func TestLastFileStays(t *testing.T) {
 			t.Errorf("queue %d is empty", q)
 		}
 	}
-	if first := s.index.files[0].header; first.endPhys < s.log.min() {
-		t.Errorf("the first index file ends at %d, the log begins at %d", first.endPhys, s.log.min())
+	if first := s.index.Files()[0]; first.EndPhys < s.log.min() {
+		t.Errorf("the first index file ends at %d, the log begins at %d", first.EndPhys, s.log.min())
 	}
 }
 

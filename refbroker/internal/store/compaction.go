@@ -17,6 +17,7 @@ import (
 
 	"rmqbench/refbroker/internal/compact"
 	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -148,7 +149,7 @@ func (c *compaction) read(q *queue) (*compact.Log, error) {
 	folders.RecordsSize, folders.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
 	kept, err := compact.Open(folders, c.s.logger)
 	if errors.Is(err, compact.ErrFiles) {
-		err = vfs.Repairable(err)
+		err = vfs.Repairablef("%w", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open compacted queue %d of %s: %w", q.id, q.topic, err)
@@ -193,13 +194,13 @@ func (c *compaction) start(ctx context.Context) {
 		return
 	}
 	c.s.running.Go(func() {
-		for sleep(ctx, time.Second) {
+		for task.Sleep(ctx.Done(), time.Second) {
 			c.takeAll(ctx)
 		}
 	})
 	c.s.running.Go(func() {
 		interval := ms(c.s.cfg.CompactionScheduleInternal)
-		for sleep(ctx, interval+time.Second+rand.N(interval)) { // as Java spreads them
+		for task.Sleep(ctx.Done(), interval+time.Second+rand.N(interval)) { // as Java spreads them
 			c.compactAll(ctx)
 		}
 	})

@@ -44,11 +44,11 @@ func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
 	s.allDurable()
-	second := s.index.files[1]
+	second := s.index.Files()[1]
 	disk.Kill()
-	f, err := disk.Open(second.path)
+	f, err := disk.Open(second.Path)
 	must(t, err)
-	_, err = f.WriteAt(make([]byte, 8), second.entryOffset(1)+4) // where its record is
+	_, err = f.WriteAt(make([]byte, 8), firstIndexEntry(cfg)+4) // where its record is
 	must(t, errors.Join(err, f.Close()))
 	s = quiet(t, disk, cfg)
 	for i := range 60 {

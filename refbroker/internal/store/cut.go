@@ -58,7 +58,7 @@ type cutPart struct {
 // survey finds what is not zero past the end of the log, and the records in it.
 func (c *cutting) survey() error {
 	progress := c.s.progress
-	progress.begin("looking past the end of the log", "byte", max(c.s.log.fileEnd()-c.end, 0))
+	progress.begin("looking past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
 	for _, f := range *c.s.log.files.Load() {
 		if f.end() <= c.end {
 			continue

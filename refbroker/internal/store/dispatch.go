@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/store/index"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
@@ -28,7 +29,7 @@ const (
 type dispatcher struct {
 	log     *commitLog
 	queues  *queueTable
-	index   *index // nil with messageIndexEnable=false
+	index   *index.Index // nil with messageIndexEnable=false
 	levels  []time.Duration
 	logger  *slog.Logger
 	arrived func(Arrival)                         // nil: nobody wants to know
@@ -283,7 +284,7 @@ func (d *dispatcher) record(ctx context.Context, m *protocol.Message) error {
 		}
 	}
 	if d.index != nil {
-		if err := d.index.add(m, q.hash, p); err != nil {
+		if err := d.index.Add(m, q.hash, p.uniqKey, p.keys); err != nil {
 			if err := d.insistIndex(ctx, err, m, q.hash, p); err != nil {
 				return err
 			}
@@ -449,7 +450,7 @@ func (d *dispatcher) makeRoom() {
 		errs = append(errs, err)
 	}
 	if d.index != nil {
-		errs = append(errs, d.index.expire(start))
+		errs = append(errs, d.index.DeleteExpired(start))
 	}
 	if err := errors.Join(errs...); err != nil {
 		d.logger.Warn("expired files of queues and index stay", "err", err)
@@ -465,7 +466,7 @@ func (d *dispatcher) insistUnit(ctx context.Context, err error, q *queue, u unit
 }
 
 func (d *dispatcher) insistIndex(ctx context.Context, err error, m *protocol.Message, hash int32, p indexed) error {
-	return d.insist(ctx, err, func() error { return d.index.add(m, hash, p) })
+	return d.insist(ctx, err, func() error { return d.index.Add(m, hash, p.uniqKey, p.keys) })
 }
 
 func (s *Store) wakeDispatch() {

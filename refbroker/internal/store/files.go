@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -11,12 +10,6 @@ import (
 
 	"rmqbench/refbroker/internal/vfs"
 )
-
-// folderError is a sentence about a file: what is wrong, and what to do.
-type folderError struct{ path, problem, remedy string }
-
-func (e *folderError) Error() string        { return e.path + " " + e.problem + "; " + e.remedy }
-func (e *folderError) Is(target error) bool { return target == vfs.ErrRepairable }
 
 // foundFile is a file of a sequence, named by the offset of its first byte.
 type foundFile struct {
@@ -55,7 +48,8 @@ func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile
 			return files[:i], nil
 		}
 		if i > 0 && files[i].base == files[i-1].base {
-			return nil, &folderError{files[i].path, "is there a second time, as " + files[i-1].path, "move the one away that does not belong to this store"}
+			return nil, vfs.Repairablef("%s is a duplicate of %s; move away the one that does not belong to this store",
+				files[i].path, files[i-1].path)
 		}
 	}
 	return files, nil
@@ -73,7 +67,8 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 	}
 	name := filepath.Base(f.path)
 	if f.base, err = strconv.ParseInt(name, 10, 64); err != nil || f.base < 0 {
-		return false, &folderError{f.path, "does not belong here: files of this folder are named by their offset, of 20 digits", "move it away"}
+		return false, vfs.Repairablef("%s does not belong here: files in this directory are named by their 20-digit offset; "+
+			"move it away", f.path)
 	}
 	if f.empty = info.Size() == 0; !f.empty && info.Size() != size {
 		return false, f.wrongSize(info.Size(), size, key)
@@ -82,8 +77,8 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 }
 
 func (f *foundFile) wrongSize(has, size int64, key string) error {
-	return &folderError{f.path, fmt.Sprintf("has %d bytes, and %s is %d", has, key, size),
-		"set " + key + " to the size that the folder's files were made with, or move the file away if it is not the store's"}
+	return vfs.Repairablef("%s has %d bytes, but %s is %d; set %[3]s to the size that the files were created with, "+
+		"or move the file away if it does not belong to this store", f.path, has, key, size)
 }
 
 // queueSizes are the settings of the file sizes below a folder of queues.
@@ -99,7 +94,6 @@ func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
 
 // missingBetween says that a sequence has a gap.
 func missingBetween(before, after foundFile, size int64) error {
-	return &folderError{filepath.Join(filepath.Dir(before.path), fileName(before.base+size)),
-		fmt.Sprintf("is missing between its neighbours %s and %s", fileName(before.base), fileName(after.base)),
-		"put it back from a copy, or move away what lies on one side of the gap"}
+	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, or move away the files on one side of the gap",
+		filepath.Join(filepath.Dir(before.path), fileName(before.base+size)), fileName(before.base), fileName(after.base))
 }

@@ -36,3 +36,14 @@ func equal[T any](t *testing.T, got, want T) {
 }
 
 func errorsIs(err, target error) bool { return errors.Is(err, target) }
+
+// The layout of an index file, in bytes.
+const (
+	indexHeaderSize = 40
+	indexEntrySize  = 20
+)
+
+// firstIndexEntry returns the file offset of entry 1; entry 0 is never used.
+func firstIndexEntry(cfg Config) int64 {
+	return indexHeaderSize + 4*int64(cfg.MaxHashSlotNum) + indexEntrySize
+}

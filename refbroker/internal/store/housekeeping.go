@@ -47,7 +47,7 @@ func (s *Store) writeIndex(slots bool) error {
 		return errInsists
 	}
 	defer s.dispatch.mu.Unlock()
-	return s.index.write(slots)
+	return s.index.Write(slots)
 }
 
 // flushQueues makes consume queues durable: those with enough new pages, or,
@@ -76,7 +76,7 @@ func (s *Store) flushQueues(full bool) {
 			s.warn(err)
 			return
 		}
-		if err := s.index.sync(); err != nil {
+		if err := s.index.Sync(); err != nil {
 			s.fail(err)
 			return
 		}
@@ -87,7 +87,7 @@ func (s *Store) flushQueues(full bool) {
 	s.times.update(func(t *checkpointTimes) {
 		t.logics, t.units = storeTime, dispatched
 		if s.index != nil {
-			t.index = max(t.index, s.index.filled.Load())
+			t.index = max(t.index, s.index.LastFullTime())
 		}
 	})
 }

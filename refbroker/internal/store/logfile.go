@@ -3,9 +3,12 @@ package store
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 
+	"rmqbench/refbroker/internal/store/index"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
 )
 
 // logFile is one file of the commit log, mapped for reading in its full size.
@@ -86,4 +89,53 @@ func (f *logFile) release() {
 		_ = f.view.Unmap()
 		_ = f.file.Close()
 	}
+}
+
+// StoredAt reports whether the record at an offset has this store time. If the record
+// has expired it says yes.
+func (l *commitLog) StoredAt(phys, time int64) bool {
+	if phys < l.min() {
+		return true
+	}
+	t, ok := l.StoreTimeAt(phys)
+	return ok && t == time
+}
+
+// HasKey reports whether the record at an offset has a key with this hash. If the
+// record has expired it says yes.
+func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
+	if phys < l.min() {
+		return true
+	}
+	l.view(phys, 1<<62, func(b []byte) {
+		var m protocol.Message
+		if err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(b, &m); return err }); err != nil {
+			return
+		}
+		var p indexed
+		p.read(m.Properties)
+		prefix := protocol.JavaHash(m.Topic + "#")
+		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" && index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
+		for key := range strings.SplitSeq(p.keys, " ") {
+			has = has || key != "" && index.KeyHash(prefix, key) == hash
+		}
+	})
+	return has
+}
+
+// StoreTimeAt returns the store time of the record at an offset.
+func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
+	f := l.find(phys)
+	if f == nil {
+		return 0, false
+	}
+	defer f.release()
+	return f.storeTimeAt(phys)
+}
+
+// storeTimeAt is that of the log, for an offset in this file.
+func (f *logFile) storeTimeAt(phys int64) (t int64, ok bool) {
+	var m protocol.Message
+	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
+	return m.StoreTimestamp, err == nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 
+	"rmqbench/refbroker/internal/store/index"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -292,7 +293,7 @@ func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(
 		return 0, 0
 	}
 	most = min(most, s.live().MaxMsgsNumBatch)
-	found, lastTime, lastPhys, err := s.index.query(topic, key, most, begin, end)
+	found, lastTime, lastPhys, err := s.index.Query(topic, key, most, begin, end)
 	if err != nil {
 		s.logger.Error("query by key", "topic", topic, "key", key, "err", err)
 	}
@@ -305,7 +306,7 @@ func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(
 		})
 		// A record that expired is not there any more, as if it had not been found.
 		if err != nil && phys >= s.log.min() {
-			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, errIndexDamaged))
+			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, index.ErrDamaged))
 		}
 	}
 	return lastTime, lastPhys
@@ -334,7 +335,7 @@ func (s *Store) Stats() Stats {
 	if since := s.log.locked.Load(); since != 0 {
 		st.PutLockMillis = max(nowMillis()-since, 0)
 	}
-	if t, ok := s.log.storeTimeAt(st.CommitLogMin); ok {
+	if t, ok := s.log.StoreTimeAt(st.CommitLogMin); ok {
 		st.EarliestStoreTime = t
 	}
 	s.log.mu.Lock()

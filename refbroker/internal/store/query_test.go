@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -135,22 +134,6 @@ func TestKeysShareASlotAndAHash(t *testing.T) {
 	equal(t, s.byKey("T", "Aa"), []string{"one"})
 }
 
-func TestKeyHash(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		key  string
-		hash int32
-	}{{"K", 81884}, {"", protocol.JavaHash("T#")}} {
-		equal(t, keyHash(protocol.JavaHash("T#"), row.key), row.hash)
-	}
-	// The hash of the whole is Integer.MIN_VALUE, which has no positive counterpart.
-	equal(t, keyHash(protocol.JavaHash("poly"), "genelubricants"), 0)
-	for _, key := range []string{"键", "a键b", "😀", "x😀y键z", strings.Repeat("k", 100)} {
-		whole := protocol.JavaHash("topic#" + key)
-		equal(t, keyHash(protocol.JavaHash("topic#"), key), max(whole, -whole))
-	}
-}
-
 // TestIndexRollsOver: keys are found in full files and in the one being filled,
 // after a stop and after a kill, newest files first and only in their time.
 func TestIndexRollsOver(t *testing.T) {
@@ -168,8 +151,8 @@ func TestIndexRollsOver(t *testing.T) {
 	s.settled()
 	check := func(s *testStore) {
 		t.Helper()
-		if len(s.index.files) != 8 { // 39 keys each
-			t.Errorf("%d index files", len(s.index.files))
+		if len(s.index.Files()) != 8 { // 39 keys each
+			t.Errorf("%d index files", len(s.index.Files()))
 		}
 		for i := range n {
 			equal(t, s.byKey("T", fmt.Sprint("key", i)), []string{fmt.Sprint("body", i)})

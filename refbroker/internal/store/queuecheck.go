@@ -162,7 +162,7 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 	buf := make([]byte, 4<<10)
 	for at = vfs.NextData(f, at, size); at < size; at = vfs.NextData(f, at, size) {
 		b := buf[:min(int64(len(buf))-at%int64(len(buf)), size-at)]
-		if err := readFull(f, b, at); err != nil {
+		if err := vfs.ReadFull(f, b, at); err != nil {
 			return 0, err
 		}
 		if n := len(bytes.TrimRight(b, "\x00")); n > 0 {
@@ -175,11 +175,11 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 
 // ordered reports whether a unit can follow one that ends at a physical offset.
 func (q *queue) ordered(u unit, before int64) bool {
-	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.fileEnd()
+	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
 }
 
-// fileEnd is the end of the last file of the log.
-func (l *commitLog) fileEnd() int64 {
+// FileEnd is the end of the last file of the log.
+func (l *commitLog) FileEnd() int64 {
 	files := *l.files.Load()
 	if len(files) == 0 {
 		return 0

@@ -51,7 +51,7 @@ func (s *Store) recover(clean bool) error {
 	}
 	r.trusted = trusted.base
 	r.at, r.from = first.base, first.base
-	s.progress.begin("going through the log", "byte", s.log.fileEnd()-r.from)
+	s.progress.begin("going through the log", "byte", s.log.FileEnd()-r.from)
 	if err := r.dropUnits(r.trusted); err != nil {
 		return err
 	}
@@ -111,14 +111,13 @@ func (r *recovery) begin() (trusted, first *logFile, _ error) {
 		return nil, nil, fmt.Errorf("repair consume queues: %w", err)
 	}
 	if r.s.index != nil {
-		r.s.index.progress = r.s.progress
-		r.s.progress.begin("checking the index", "entries", int64(r.s.index.limit))
+		r.s.progress.begin("checking the index", "entries", int64(r.s.cfg.MaxIndexNum))
+		indexNeeds, err := r.s.index.Recover(r.clean, r.markCrashed)
+		if err != nil {
+			return nil, nil, err
+		}
+		needed = min(needed, indexNeeds)
 	}
-	indexNeeds, err := r.prepareIndex()
-	if err != nil {
-		return nil, nil, err
-	}
-	needed = min(needed, indexNeeds)
 	if r.clean {
 		r.dispatchFrom = min(needed, queueEnd)
 	}
@@ -136,7 +135,7 @@ const checkpointSlack = time.Hour
 func (s *Store) checkCheckpoint() error {
 	latest := time.Now().Add(checkpointSlack).UnixMilli()
 	s.times.update(func(t *checkpointTimes) {
-		if t.durable() != unknownOffset && t.log <= s.log.fileEnd() {
+		if t.durable() != unknownOffset && t.log <= s.log.FileEnd() {
 			return
 		}
 		t.log, t.units = unknownOffset, unknownOffset
@@ -148,34 +147,6 @@ func (s *Store) checkCheckpoint() error {
 		}
 	})
 	return s.times.write()
-}
-
-// prepareIndex finds out which records the index already has, and returns the offset
-// from which on records have to be dispatched to complete it.
-func (r *recovery) prepareIndex() (int64, error) {
-	x := r.s.index
-	if x == nil {
-		return math.MaxInt64, nil
-	}
-	if err := x.repairOlder(r.s.log); err != nil {
-		return 0, err
-	}
-	switch {
-	case r.clean && len(x.files) == 0:
-		r.s.logger.Info("there is no index, it is made from the whole log", "dir", x.dir)
-		return 0, nil
-	case r.clean && x.sound(r.s.log):
-		return math.MaxInt64, x.resume(r.s.log)
-	}
-	if !r.clean {
-		err := x.repair(r.s.log)
-		return x.from, err
-	}
-	if err := r.markCrashed(); err != nil {
-		return 0, err
-	}
-	err := x.remake()
-	return x.from, err
 }
 
 // start returns the file up to which the consume queues are surely right, and the
@@ -191,7 +162,7 @@ func (r *recovery) start(queueEnd, needed int64) (trusted, first *logFile) {
 	for i > 0 && files[i].base > needed {
 		i--
 	}
-	if _, ok := r.s.log.storeTimeAt(files[i].base); !ok && i > 0 {
+	if _, ok := r.s.log.StoreTimeAt(files[i].base); !ok && i > 0 {
 		i-- // for the last record, and its time
 	}
 	return trusted, files[i]
@@ -308,9 +279,6 @@ func (c *Config) intact(record []byte, m *protocol.Message) bool {
 	return len(m.Body) == 0 || m.VerifyBody()
 }
 
-// sectorSize is the least that a disk writes at once.
-const sectorSize = 512
-
 // holed reports whether zeros in the topic or the properties of a record are a place
 // that never reached the disk. The checksum of the body does not cover them. Append
 // gives a record that has zeros there a checksum for the whole. In a record of
@@ -331,7 +299,7 @@ func (r *recovery) holed(record, after []byte, m *protocol.Message) bool {
 	n := len(record)
 	at := r.at % r.s.log.fileSize
 	for i := protocol.OffBodyLength(m.SysFlag) + 4 + len(m.Body); i < n; i++ {
-		border := (at+int64(i))%sectorSize == 0 || (at+int64(i)+1)%sectorSize == 0 || i == n-1
+		border := (at+int64(i))%vfs.SectorSize == 0 || (at+int64(i)+1)%vfs.SectorSize == 0 || i == n-1
 		if border && record[i] == 0 {
 			return true
 		}
@@ -395,30 +363,16 @@ func (r *recovery) endHere() error {
 	}
 	s.opened = r.at
 	s.dispatch.at.Store(dispatched)
-	if err := r.endIndex(dispatched); err != nil {
-		return err
+	if s.index != nil {
+		if err := s.index.FinishRecovery(dispatched); err != nil {
+			return err
+		}
 	}
 	err := r.endQueues(dispatched)
 	if r.confirmed == NoLimit {
 		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = r.last })
 	}
 	return err
-}
-
-func (r *recovery) endIndex(dispatched int64) error {
-	x := r.s.index
-	if x == nil {
-		return nil
-	}
-	if err := x.cut(dispatched, r.s.log); err != nil {
-		return fmt.Errorf("recover index: %w", err)
-	}
-	if len(x.files) == 0 { // so that the next start need not look for keys again
-		if _, err := x.writable(); err != nil {
-			return fmt.Errorf("make index: %w", err)
-		}
-	}
-	return nil
 }
 
 func (r *recovery) endQueues(dispatched int64) error {

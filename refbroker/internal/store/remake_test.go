@@ -69,10 +69,10 @@ func TestMadeAgainFromJavasLog(t *testing.T) {
 			t.Parallel()
 			cfg := tailConfig(storetest.TempDir(t))
 			s := open(t, cfg, Options{})
-			s.put(message("T", 0, "a", "k", strings.Repeat("v", 2*sectorSize)), message("T", 0, "b", protocol.PropKeys, "b"))
+			s.put(message("T", 0, "a", "k", strings.Repeat("v", 2*vfs.SectorSize)), message("T", 0, "b", protocol.PropKeys, "b"))
 			must(t, s.settled().Close())
 			d := &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
-			d.log(sectorSize, func(b []byte) { b[0] = 0 }) // Java gives it no checksum
+			d.log(vfs.SectorSize, func(b []byte) { b[0] = 0 }) // Java gives it no checksum
 			soon := time.Now().Add(time.Minute).UnixMilli()
 			d.edit("checkpoint", 0, func(b []byte) { binary.BigEndian.PutUint64(b, uint64(soon)) })
 			if gone != "nothing" {

@@ -68,6 +68,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/store/index"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 )
@@ -84,7 +85,7 @@ type Store struct {
 	lock     vfs.File
 	log      *commitLog
 	queues   *queueTable
-	index    *index // nil with messageIndexEnable=false
+	index    *index.Index // nil with messageIndexEnable=false
 	times    *checkpoint
 	flush    *flusher
 	dispatch *dispatcher
@@ -193,8 +194,10 @@ func (s *Store) build(opt *Options) {
 	s.queues.log, s.queues.progress = s.log, s.progress
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	if s.cfg.MessageIndexEnable {
-		s.index = newIndex(&s.cfg, s.fs, s.logger)
-		s.index.failed = s.fail
+		s.index = index.New(s.log, index.Options{
+			FS: s.fs, Logger: s.logger, Dir: s.path("index"), Slots: s.cfg.MaxHashSlotNum, Entries: s.cfg.MaxIndexNum,
+			ClockSlack: ClockSlack, OnSyncError: s.fail, Progress: s.progress.set,
+		})
 	}
 	s.dispatch = &dispatcher{
 		mu:  newRoundLock(),
@@ -243,7 +246,7 @@ func (s *Store) load() (err error) {
 		return err
 	}
 	if s.index != nil {
-		if err := s.index.load(); err != nil {
+		if err := s.index.Load(); err != nil {
 			return err
 		}
 	}
@@ -393,7 +396,7 @@ func (s *Store) release() error {
 	s.log.close()
 	s.queues.close()
 	if s.index != nil {
-		s.index.close()
+		s.index.Close()
 	}
 	if s.times != nil {
 		s.times.file.Close()

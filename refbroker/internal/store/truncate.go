@@ -46,7 +46,7 @@ func (s *Store) truncate(end int64) error {
 	case end > wrote || end < l.min():
 		return fmt.Errorf("%w: %d, the log has %d to %d", ErrDiverged, end, l.min(), wrote)
 	}
-	if _, whole := l.storeTimeAt(end); !whole && end%l.fileSize != 0 && end != l.records.whole(l.wrote.Load()) && !l.blankAt(end) {
+	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 && end != l.records.whole(l.wrote.Load()) && !l.blankAt(end) {
 		return fmt.Errorf("%w: %d", ErrDiverged, end)
 	}
 	if err := s.dropSpareNow(); err != nil {
@@ -96,7 +96,7 @@ func (l *commitLog) blankAt(at int64) (blank bool) {
 // have been stored earlier than those before them.
 func (s *Store) vouchUpTo(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
-	stored, _ := s.log.storeTimeAt(base)
+	stored, _ := s.log.StoreTimeAt(base)
 	s.times.update(func(t *checkpointTimes) {
 		t.physic, t.logics = min(t.physic, stored), min(t.logics, stored)
 		t.cut(end, end)
@@ -133,34 +133,11 @@ func (s *Store) truncateQueues(end int64) error {
 		return fmt.Errorf("truncate consume queues: %w", err)
 	}
 	if s.index != nil {
-		if err := s.index.goBack(end, s.dispatch.at.Load(), s.log); err != nil {
+		if err := s.index.Truncate(end, s.dispatch.at.Load()); err != nil {
 			return fmt.Errorf("truncate index: %w", err)
 		}
 	}
 	return nil
-}
-
-// goBack is cut for an index with queries, which wait for it. Records from at on are
-// yet to be dispatched.
-func (x *index) goBack(end, at int64, log *commitLog) error {
-	if x.dead.Load() {
-		return nil
-	}
-	if last := x.last(); last != nil && last.table != nil {
-		if err := last.writeEntries(); err != nil {
-			return err
-		}
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for _, f := range x.files {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-	}
-	x.done = 0
-	err := x.cut(end, log)
-	x.from = at
-	return err
 }
 
 // keepDiverged keeps what another master does not have, and says so.

@@ -57,8 +57,8 @@ func (u *unitFiles) list() (lost int64, _ error) {
 	}
 	for i, f := range found {
 		if f.base%u.fileSize != 0 || i > 0 && f.base != found[i-1].base+u.fileSize {
-			return lost, &folderError{f.path, "does not follow on the file before it",
-				"move it away, or " + toRemake(filepath.Dir(filepath.Dir(u.dir)))}
+			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s",
+				f.path, toRemake(filepath.Dir(filepath.Dir(u.dir))))
 		}
 		u.files = append(u.files, &cqFile{base: f.base, owner: u})
 		if f.empty {
@@ -110,7 +110,7 @@ func (u *unitFiles) read(buf []byte, n int64) (int, error) {
 	defer u.mu.RUnlock()
 	at := n*u.unitSize - f.base
 	buf = buf[:min(int64(len(buf))/u.unitSize*u.unitSize, u.fileSize-at)]
-	if err := readFull(f.file, buf, at); err != nil {
+	if err := vfs.ReadFull(f.file, buf, at); err != nil {
 		return 0, fmt.Errorf("read consume queue: %w", err)
 	}
 	return int(int64(len(buf)) / u.unitSize), nil

@@ -235,11 +235,11 @@ func TestHalfAnIndexEntry(t *testing.T) {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
 	s.allDurable()
-	first := s.index.files[0]
+	first := s.index.Files()[0]
 	disk.Kill()
-	f, err := disk.Open(first.path)
+	f, err := disk.Open(first.Path)
 	must(t, err)
-	_, err = f.WriteAt(make([]byte, sectorSize-first.entryOffset(1)), first.entryOffset(1))
+	_, err = f.WriteAt(make([]byte, vfs.SectorSize-firstIndexEntry(cfg)), firstIndexEntry(cfg))
 	must(t, errors.Join(err, f.Close()))
 	s = quiet(t, disk, cfg)
 	equal(t, s.byKey("T", "k0"), []string{"m0"})
@@ -255,7 +255,7 @@ func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
 	s.allDurable()
-	path := s.index.files[0].path
+	path := s.index.Files()[0].Path
 	must(t, s.Close())
 	f, err := disk.Open(path)
 	must(t, err)

@@ -27,6 +27,9 @@ func Every(stop <-chan struct{}, interval time.Duration, f func()) {
 
 // Sleep waits for d and reports true, or reports false as soon as stop is closed.
 func Sleep(stop <-chan struct{}, d time.Duration) bool {
+	if d <= 0 {
+		return !Stopped(stop)
+	}
 	select {
 	case <-stop:
 		return false

@@ -43,6 +43,7 @@ package vfs
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -52,6 +53,9 @@ import (
 // ErrLocked is returned by File.Lock when another process, or another open
 // file of this process, holds the lock.
 var ErrLocked = errors.New("file is locked")
+
+// SectorSize is the smallest unit that a disk writes atomically, in bytes.
+const SectorSize = 512
 
 // FS is a file system. Paths are the operating system's. Errors carry the path
 // and wrap the fs.Err… values where those apply.
@@ -159,11 +163,18 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, n)
-	k, err := f.ReadAt(b, 0)
-	if err != nil && !(errors.Is(err, io.EOF) && k == len(b)) {
+	if err := ReadFull(f, b, 0); err != nil {
 		return nil, err
 	}
 	return b, nil
+}
+
+// ReadFull fills b from offset off. It returns io.EOF only if the file ends before b is full.
+func ReadFull(r io.ReaderAt, b []byte, off int64) error {
+	if k, err := r.ReadAt(b, off); err != nil && !(errors.Is(err, io.EOF) && k == len(b)) {
+		return err
+	}
+	return nil
 }
 
 // WriteFile replaces the content of a file in one step: a reader finds the old
@@ -240,8 +251,10 @@ func NextData(f File, off, size int64) int64 {
 // config file or a file of the wrong size. Errors that match it name the file and the remedy.
 var ErrRepairable = errors.New("store directory")
 
-// Repairable returns err with the same text, marked so that it also matches ErrRepairable.
-func Repairable(err error) error { return repairableError{err} }
+// Repairablef is fmt.Errorf for an error that also matches ErrRepairable.
+func Repairablef(format string, args ...any) error {
+	return repairableError{fmt.Errorf(format, args...)}
+}
 
 type repairableError struct{ error }
 

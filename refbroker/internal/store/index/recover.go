@@ -1,23 +1,57 @@
-package store
+package index
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"rmqbench/refbroker/internal/vfs"
-	"rmqbench/refbroker/protocol"
 )
+
+// Recover checks and repairs the loaded files, and returns the physical offset from which records
+// must be dispatched again to complete the index, or math.MaxInt64. clean says that the store was
+// shut down cleanly. If a file is damaged nevertheless, markCrashed is called before it is deleted.
+func (x *Index) Recover(clean bool, markCrashed func() error) (int64, error) {
+	err := x.repairOlder()
+	switch {
+	case err != nil:
+	case !clean:
+		err = x.repair()
+	case len(x.files) == 0:
+		x.opt.Logger.Info("there is no index: rebuilding it from the whole commit log", "dir", x.opt.Dir)
+	case x.last().headed(x.log) && x.last().consistent():
+		return math.MaxInt64, x.resume()
+	default:
+		if err = markCrashed(); err == nil {
+			err = x.remake()
+		}
+	}
+	return x.from, err
+}
+
+// FinishRecovery removes the entries of records at or after the physical offset dispatched.
+func (x *Index) FinishRecovery(dispatched int64) error {
+	if err := x.cut(dispatched); err != nil {
+		return fmt.Errorf("recover index: %w", err)
+	}
+	if len(x.files) == 0 { // an empty file saves the next start from scanning the log for keys
+		if _, err := x.writable(); err != nil {
+			return fmt.Errorf("create index: %w", err)
+		}
+	}
+	return nil
+}
 
 // repairOlder rebuilds damaged headers of full files: queries use the header to skip
 // a file.
-func (x *index) repairOlder(log *commitLog) error {
+func (x *Index) repairOlder() error {
 	var before indexHeader
 	for _, f := range x.files[:max(len(x.files)-1, 0)] {
-		if !f.headed(log) {
-			x.logger.Warn("header of an index file is damaged, it is made again", "file", f.path)
-			if err := errors.Join(f.rebuild(before.endPhys, log.fileEnd(), nil), f.writeRebuilt(log, before)); err != nil {
+		if !f.headed(x.log) {
+			x.opt.Logger.Warn("header of an index file is damaged, it is made again", "file", f.path)
+			if err := errors.Join(f.rebuild(before.endPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
 				return fmt.Errorf("repair index: %w", err)
 			}
 			f.table, f.dirty, f.tail = nil, nil, nil
@@ -27,16 +61,10 @@ func (x *index) repairOlder(log *commitLog) error {
 	return nil
 }
 
-// sound reports whether header and slots of the newest file agree with its entries
-// and, as far as it is still there, with the log. Errors are for resume to report.
-func (x *index) sound(log *commitLog) bool {
-	return x.last().headed(log) && x.last().consistent()
-}
-
 // headed reports whether the header agrees with the entries.
-func (f *indexFile) headed(log *commitLog) bool {
+func (f *indexFile) headed(log Log) bool {
 	h := f.header
-	if f.damaged || h.endPhys < 0 || h.endPhys >= log.fileEnd() {
+	if f.damaged || h.endPhys < 0 || h.endPhys >= log.FileEnd() {
 		return false
 	}
 	if newest, err := f.entry(h.count - 1); h.count > 1 && (err != nil || newest.phys != h.endPhys) {
@@ -47,7 +75,7 @@ func (f *indexFile) headed(log *commitLog) bool {
 			return false
 		}
 	}
-	return h.count == 1 || log.storedAt(h.beginPhys, h.beginTime) && log.storedAt(h.endPhys, h.endTime)
+	return h.count == 1 || log.StoredAt(h.beginPhys, h.beginTime) && log.StoredAt(h.endPhys, h.endTime)
 }
 
 // checkedEntries is the most entries with which an index file is checked as a whole
@@ -68,22 +96,9 @@ func (f *indexFile) consistent() bool {
 	return made.header.count == f.header.count && made.header.slotCount == f.header.slotCount && slices.Equal(made.table, read.table)
 }
 
-// storedAt reports whether the record at an offset has this store time. If the record
-// has expired it says yes.
-func (l *commitLog) storedAt(phys, time int64) bool {
-	if phys < l.min() {
-		return true
-	}
-	t, ok := l.storeTimeAt(phys)
-	return ok && t == time
-}
-
 // resume goes on with the index that a clean stop has left complete.
-func (x *index) resume(log *commitLog) error {
+func (x *Index) resume() error {
 	last := x.last()
-	if last == nil {
-		return nil
-	}
 	x.from = last.header.endPhys + 1
 	if last.full() {
 		return nil
@@ -97,11 +112,11 @@ func (x *index) resume(log *commitLog) error {
 //
 // Java deletes an index file that was not full instead, and with it the keys of
 // everything that it does not replay.
-func (x *index) repair(log *commitLog) error {
+func (x *Index) repair() error {
 	for x.last() != nil {
 		last := x.last()
-		last.progress = x.progress
-		if err := last.rebuild(x.before(last).endPhys, log.fileEnd(), log); err != nil {
+		last.progress = x.opt.Progress
+		if err := last.rebuild(x.before(last).endPhys, x.log.FileEnd(), x.log); err != nil {
 			return fmt.Errorf("repair index: %w", err)
 		}
 		if n := last.header.count; n > 1 {
@@ -111,7 +126,7 @@ func (x *index) repair(log *commitLog) error {
 				return fmt.Errorf("repair index: %w", err)
 			}
 			x.from = newest.phys + 1
-			return last.writeRebuilt(log, x.before(last))
+			return last.writeRebuilt(x.log, x.before(last))
 		}
 		if err := x.removeLast(); err != nil {
 			return err
@@ -121,13 +136,13 @@ func (x *index) repair(log *commitLog) error {
 }
 
 // cut removes the entries of records at or after end, which the log does not have.
-func (x *index) cut(end int64, log *commitLog) error {
+func (x *Index) cut(end int64) error {
 	for last := x.last(); last != nil && last.header.endPhys >= end && last.header.count > 1; last = x.last() {
 		if err := last.rebuild(x.before(last).endPhys, end, nil); err != nil {
 			return err
 		}
 		if last.header.count > 1 {
-			if err := last.writeRebuilt(log, x.before(last)); err != nil {
+			if err := last.writeRebuilt(x.log, x.before(last)); err != nil {
 				return err
 			}
 			break
@@ -144,8 +159,8 @@ func (x *index) cut(end int64, log *commitLog) error {
 }
 
 // remake deletes the newest file, to be made again from the log.
-func (x *index) remake() error {
-	x.logger.Warn("index file is damaged, it is made again from the log", "file", x.last().path)
+func (x *Index) remake() error {
+	x.opt.Logger.Warn("index file is damaged, it is made again from the log", "file", x.last().path)
 	if err := x.removeLast(); err != nil {
 		return fmt.Errorf("remove damaged index file: %w", err)
 	}
@@ -156,19 +171,19 @@ func (x *index) remake() error {
 	return nil
 }
 
-func (x *index) removeLast() error {
+func (x *Index) removeLast() error {
 	last := x.last()
 	last.gone = true
 	last.file.Close()
 	x.files = x.files[:len(x.files)-1]
-	if err := x.fs.Remove(last.path); err != nil {
+	if err := x.opt.FS.Remove(last.path); err != nil {
 		return err
 	}
-	return x.fs.SyncDir(x.dir) // what it says is not true any more
+	return x.opt.FS.SyncDir(x.opt.Dir) // what it says is not true any more
 }
 
 // before returns the header of the file before the last one.
-func (x *index) before(last *indexFile) indexHeader {
+func (x *Index) before(last *indexFile) indexHeader {
 	if n := len(x.files); n > 1 {
 		return x.files[n-2].header
 	}
@@ -179,27 +194,27 @@ func (x *index) before(last *indexFile) indexHeader {
 // right: its record lies before begin, where the previous file ends, or at or after
 // end. After a crash the log is given: then the entries of the last record are
 // dropped, and one that may be half is checked against the log.
-func (f *indexFile) rebuild(begin, end int64, crashed *commitLog) error {
+func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.newTable()
 	f.tail, f.header.count, f.header.slotCount = nil, 1, 0
 	last := begin
-	buf := make([]byte, 4096*indexEntrySize)
+	buf := make([]byte, 4096*entrySize)
 	for f.header.count < f.limit {
-		b := buf[:min(len(buf), int(f.limit-f.header.count)*indexEntrySize)]
-		if err := readFull(f.file, b, f.entryOffset(f.header.count)); err != nil {
+		b := buf[:min(len(buf), int(f.limit-f.header.count)*entrySize)]
+		if err := vfs.ReadFull(f.file, b, f.entryOffset(f.header.count)); err != nil {
 			return err
 		}
 		if f.progress != nil {
-			f.progress.set(int64(f.header.count))
+			f.progress(int64(f.header.count))
 		}
 		for len(b) > 0 {
 			e := entryAt(b)
-			if !f.follows(e, last, end) || crashed != nil && f.headless(b) && !crashed.hasKey(e.phys, e.hash) {
+			if !f.follows(e, last, end) || crashed != nil && f.headless(b) && !crashed.HasKey(e.phys, e.hash) {
 				f.dropFrom(last, crashed != nil)
 				return nil
 			}
 			f.take(e)
-			last, b = e.phys, b[indexEntrySize:]
+			last, b = e.phys, b[entrySize:]
 		}
 	}
 	f.dropFrom(last, crashed != nil)
@@ -219,30 +234,8 @@ func (f *indexFile) follows(e indexEntry, last, end int64) bool {
 // bytes, which lie in the sector before: a loss of power can leave only the later of
 // two sectors.
 func (f *indexFile) headless(b []byte) bool {
-	n := sectorSize - f.entryOffset(f.header.count)%sectorSize
-	return n < indexEntrySize && len(bytes.Trim(b[:n], "\x00")) == 0
-}
-
-// hasKey reports whether the record at an offset has a key with this hash. If the
-// record has expired it says yes.
-func (l *commitLog) hasKey(phys int64, hash int32) (has bool) {
-	if phys < l.min() {
-		return true
-	}
-	l.view(phys, 1<<62, func(b []byte) {
-		var m protocol.Message
-		if err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(b, &m); return err }); err != nil {
-			return
-		}
-		var p indexed
-		p.read(m.Properties)
-		prefix := protocol.JavaHash(m.Topic + "#")
-		has = keyHash(prefix, p.uniqKey) == hash || p.tags != "" && keyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
-		for key, keys := cutKey(p.keys); !has && key+keys != ""; key, keys = cutKey(keys) {
-			has = keyHash(prefix, key) == hash
-		}
-	})
-	return has
+	n := vfs.SectorSize - f.entryOffset(f.header.count)%vfs.SectorSize
+	return n < entrySize && len(bytes.Trim(b[:n], "\x00")) == 0
 }
 
 func (f *indexFile) take(e indexEntry) {
@@ -271,12 +264,12 @@ func (f *indexFile) dropFrom(last int64, again bool) {
 }
 
 // writeRebuilt writes what rebuild found and clears the rest of the file.
-func (f *indexFile) writeRebuilt(log *commitLog, before indexHeader) error {
+func (f *indexFile) writeRebuilt(log Log, before indexHeader) error {
 	if err := f.bounds(log, before); err != nil {
 		return err
 	}
 	at := f.entryOffset(f.header.count)
-	if err := f.file.PunchHole(indexHeaderSize, 4*int64(f.slots)); err != nil {
+	if err := f.file.PunchHole(headerSize, 4*int64(f.slots)); err != nil {
 		return err
 	}
 	if at < f.entryOffset(f.limit) {
@@ -302,7 +295,7 @@ func (f *indexFile) writeRebuilt(log *commitLog, before indexHeader) error {
 }
 
 // bounds sets times and offsets of the header from the first and last record.
-func (f *indexFile) bounds(log *commitLog, before indexHeader) error {
+func (f *indexFile) bounds(log Log, before indexHeader) error {
 	h := &f.header
 	h.beginTime, h.endTime, h.beginPhys, h.endPhys = before.endTime, before.endTime, before.endPhys, before.endPhys
 	if h.count == 1 {
@@ -317,30 +310,13 @@ func (f *indexFile) bounds(log *commitLog, before indexHeader) error {
 		return err
 	}
 	h.beginPhys, h.endPhys = first.phys, last.phys
-	if t, ok := log.storeTimeAt(last.phys); ok {
+	if t, ok := log.StoreTimeAt(last.phys); ok {
 		h.endTime = t
 	}
-	if t, ok := log.storeTimeAt(first.phys); ok {
+	if t, ok := log.StoreTimeAt(first.phys); ok {
 		h.beginTime = t
 	} else {
 		h.beginTime = h.endTime - 1000*int64(last.seconds)
 	}
 	return nil
-}
-
-// storeTimeAt returns the store time of the record at an offset.
-func (l *commitLog) storeTimeAt(phys int64) (t int64, ok bool) {
-	f := l.find(phys)
-	if f == nil {
-		return 0, false
-	}
-	defer f.release()
-	return f.storeTimeAt(phys)
-}
-
-// storeTimeAt is that of the log, for an offset in this file.
-func (f *logFile) storeTimeAt(phys int64) (t int64, ok bool) {
-	var m protocol.Message
-	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
-	return m.StoreTimestamp, err == nil
 }

@@ -1,10 +1,9 @@
-package store
+package index
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"math/bits"
 	"sync"
 
@@ -30,9 +29,9 @@ import (
 //	12          4      seconds between begin timestamp and store time
 //	16          4      number of the slot's entry before this one, 0 for none
 const (
-	indexHeaderSize = 40
-	indexEntrySize  = 20
-	slotsPerBlock   = 1024 // slots are written in blocks of 4 KiB
+	headerSize    = 40
+	entrySize     = 20
+	slotsPerBlock = 1024 // slots are written in blocks of 4 KiB
 )
 
 type indexHeader struct {
@@ -50,7 +49,7 @@ func (h *indexHeader) decode(b []byte) {
 
 func (h *indexHeader) encode() []byte {
 	be := binary.BigEndian
-	b := be.AppendUint64(make([]byte, 0, indexHeaderSize), uint64(h.beginTime))
+	b := be.AppendUint64(make([]byte, 0, headerSize), uint64(h.beginTime))
 	b = be.AppendUint64(b, uint64(h.endTime))
 	b = be.AppendUint64(b, uint64(h.beginPhys))
 	b = be.AppendUint64(b, uint64(h.endPhys))
@@ -89,9 +88,9 @@ type indexFile struct {
 	slots int32 // in the file
 	limit int32 // count of a full file
 
-	progress *progress // of rebuild, if anybody wants to know
-	damaged  bool      // the header that was read cannot be right
-	gone     bool      // deleted; guarded by mu
+	progress func(entries int64) // of rebuild, if anybody wants to know
+	damaged  bool                // the header that was read cannot be right
+	gone     bool                // deleted; guarded by mu
 
 	mu      sync.RWMutex
 	header  indexHeader
@@ -127,11 +126,12 @@ func (f *indexFile) init() error {
 			return err
 		}
 	default:
-		return &folderError{f.path, fmt.Sprintf("has %d bytes, and with maxHashSlotNum=%d and maxIndexNum=%d it has %d", size, f.slots, f.limit, want),
-			"set them to what the index was made with, or delete the folder index, which is made again from the log"}
+		return vfs.Repairablef("%s has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d; set them to the values "+
+			"the index was created with, or delete the index directory to rebuild it from the commit log",
+			f.path, size, f.slots, f.limit, want)
 	}
-	var b [indexHeaderSize]byte
-	if err := readFull(f.file, b[:], 0); err != nil {
+	var b [headerSize]byte
+	if err := vfs.ReadFull(f.file, b[:], 0); err != nil {
 		return err
 	}
 	f.header.decode(b[:])
@@ -141,15 +141,8 @@ func (f *indexFile) init() error {
 	return nil
 }
 
-func readFull(r io.ReaderAt, b []byte, at int64) error {
-	if k, err := r.ReadAt(b, at); err != nil && !(errors.Is(err, io.EOF) && k == len(b)) {
-		return err
-	}
-	return nil
-}
-
 func (f *indexFile) entryOffset(n int32) int64 {
-	return indexHeaderSize + 4*int64(f.slots) + indexEntrySize*int64(n)
+	return headerSize + 4*int64(f.slots) + entrySize*int64(n)
 }
 
 func (f *indexFile) full() bool { return f.header.count >= f.limit }
@@ -167,7 +160,7 @@ func (f *indexFile) openForWriting() error {
 	for at := 0; at < len(f.table); at += slotsPerBlock {
 		block := f.table[at:min(at+slotsPerBlock, len(f.table))]
 		b := buf[:4*len(block)]
-		if err := readFull(f.file, b, indexHeaderSize+4*int64(at)); err != nil {
+		if err := vfs.ReadFull(f.file, b, headerSize+4*int64(at)); err != nil {
 			return fmt.Errorf("read index slots: %w", err)
 		}
 		for i := range block {
@@ -215,7 +208,7 @@ func (f *indexFile) writeEntries() error {
 		return fmt.Errorf("write index: %w", err)
 	}
 	f.mu.Lock()
-	f.written += int32(len(f.tail) / indexEntrySize)
+	f.written += int32(len(f.tail) / entrySize)
 	f.tail = f.tail[:0]
 	f.mu.Unlock()
 	return f.writeHeader()
@@ -255,7 +248,7 @@ func (f *indexFile) writeBlock(block int, buf []byte) error {
 	for _, n := range f.table[at:min(at+slotsPerBlock, len(f.table))] {
 		buf = binary.BigEndian.AppendUint32(buf, uint32(n))
 	}
-	if _, err := f.file.WriteAt(buf, indexHeaderSize+4*int64(at)); err != nil {
+	if _, err := f.file.WriteAt(buf, headerSize+4*int64(at)); err != nil {
 		return fmt.Errorf("write index: %w", err)
 	}
 	return nil
@@ -267,17 +260,17 @@ func (f *indexFile) slot(i int32) (int32, error) {
 		return f.table[i], nil
 	}
 	var b [4]byte
-	err := readFull(f.file, b[:], indexHeaderSize+4*int64(i))
+	err := vfs.ReadFull(f.file, b[:], headerSize+4*int64(i))
 	return int32(binary.BigEndian.Uint32(b[:])), err
 }
 
 // entry returns an entry by its number. mu is held.
 func (f *indexFile) entry(n int32) (indexEntry, error) {
-	if n >= f.written && int(n-f.written+1)*indexEntrySize <= len(f.tail) {
-		return entryAt(f.tail[(n-f.written)*indexEntrySize:]), nil
+	if n >= f.written && int(n-f.written+1)*entrySize <= len(f.tail) {
+		return entryAt(f.tail[(n-f.written)*entrySize:]), nil
 	}
-	var b [indexEntrySize]byte
-	err := readFull(f.file, b[:], f.entryOffset(n))
+	var b [entrySize]byte
+	err := vfs.ReadFull(f.file, b[:], f.entryOffset(n))
 	return entryAt(b[:]), err
 }
 
@@ -286,8 +279,8 @@ func (f *indexFile) overlaps(begin, end int64) bool {
 	return f.header.count > 1 && begin <= f.header.endTime && end >= f.header.beginTime
 }
 
-// errIndexDamaged says that entries do not belong where they are.
-var errIndexDamaged = errors.New("the index is damaged; stop the broker and delete its folder index, it is made again from the log at the next start")
+// ErrDamaged says that entries do not belong where they are.
+var ErrDamaged = errors.New("the index is damaged; stop the broker and delete its folder index, it is made again from the log at the next start")
 
 // walkStep is how many entries a query looks at before it lets dispatch in.
 const walkStep = 256
@@ -311,7 +304,7 @@ func (f *indexFile) find(found []int64, hash int32, most int, begin, end int64) 
 		}
 		if e.prev >= n || e.seconds < 0 || e.hash < 0 || e.hash%f.slots != hash%f.slots {
 			// A chain only leads to older entries of its slot.
-			return found, fmt.Errorf("entry %d of %s: %w", n, f.path, errIndexDamaged)
+			return found, fmt.Errorf("entry %d of %s: %w", n, f.path, ErrDamaged)
 		}
 		from := f.header.beginTime + int64(e.seconds)*1000
 		if from+999 < begin {

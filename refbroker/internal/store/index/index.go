@@ -1,0 +1,389 @@
+package index
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// Log is the view of the commit log that index repair needs. Offsets are physical offsets, and
+// times are milliseconds since the epoch.
+type Log interface {
+	// FileEnd returns the end of the log's last file.
+	FileEnd() int64
+	// StoreTimeAt returns the store time of the record at phys; ok is false if there is none.
+	StoreTimeAt(phys int64) (t int64, ok bool)
+	// StoredAt reports whether the record at phys has store time t, or has expired.
+	StoredAt(phys, t int64) bool
+	// HasKey reports whether the record at phys has a key with this KeyHash, or has expired.
+	HasKey(phys int64, hash int32) bool
+}
+
+// Options are the settings and dependencies of an Index. All are required.
+type Options struct {
+	FS          vfs.FS
+	Logger      *slog.Logger
+	Dir         string
+	Slots       int                 // maxHashSlotNum
+	Entries     int                 // maxIndexNum
+	ClockSlack  time.Duration       // a store time that goes back by more than this starts a new file
+	OnSyncError func(error)         // called when a full file cannot be synced
+	Progress    func(entries int64) // called while crash recovery rebuilds a file
+}
+
+// Index finds messages by key in a sequence of index files.
+type Index struct {
+	opt Options
+	log Log
+
+	// Of dispatch:
+	from int64 // records before it are in the index
+	done int   // how many keys of the current record are in it
+
+	filled atomic.Int64 // end time of the last file that became full, ms
+	dead   atomic.Bool  // a sync failed: it stays as it is, until recovery has looked at it
+
+	mu    sync.RWMutex
+	files []*indexFile // oldest first; the last one is being filled, if it has a table
+}
+
+// New returns an index of log. Call Load, Recover and FinishRecovery before using it.
+func New(log Log, opt Options) *Index { return &Index{opt: opt, log: log} }
+
+// Load opens the files that are there. Names that are no number are skipped, as in Java.
+func (x *Index) Load() error {
+	entries, err := x.opt.FS.ReadDir(x.opt.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("load index: %w", err)
+	}
+	for _, e := range entries {
+		if _, err := strconv.ParseInt(e.Name(), 10, 64); err != nil || e.IsDir() {
+			x.opt.Logger.Warn("no index file", "name", e.Name())
+			continue
+		}
+		f, err := openIndexFile(x.opt.FS, filepath.Join(x.opt.Dir, e.Name()), x.opt.Slots, x.opt.Entries)
+		if err != nil {
+			return fmt.Errorf("load index: %w", err)
+		}
+		x.files = append(x.files, f)
+	}
+	return nil
+}
+
+func (x *Index) last() *indexFile {
+	if len(x.files) == 0 {
+		return nil
+	}
+	return x.files[len(x.files)-1]
+}
+
+// writable returns the file to put the next entry into, a new one if the last is full.
+func (x *Index) writable() (*indexFile, error) {
+	if last := x.last(); last != nil && !last.full() {
+		return last, nil
+	}
+	return x.next()
+}
+
+// next ends the last file and returns a new one.
+func (x *Index) next() (*indexFile, error) {
+	last := x.last()
+	if last != nil && last.table != nil {
+		if err := x.retire(last); err != nil {
+			return nil, err
+		}
+	}
+	if err := vfs.MakeDirs(x.opt.FS, x.opt.Dir); err != nil {
+		return nil, fmt.Errorf("make index folder: %w", err)
+	}
+	f, err := openIndexFile(x.opt.FS, x.nextName(), x.opt.Slots, x.opt.Entries)
+	if err != nil {
+		return nil, err
+	}
+	if last != nil {
+		f.header.beginTime, f.header.endTime = last.header.endTime, last.header.endTime
+		f.header.beginPhys, f.header.endPhys = last.header.endPhys, last.header.endPhys
+	}
+	f.newTable()
+	x.mu.Lock()
+	x.files = append(x.files, f)
+	x.mu.Unlock()
+	return f, nil
+}
+
+// nextName is the local time, as Java names index files. It is never before the
+// last one, which may have been made by a clock that was far ahead.
+func (x *Index) nextName() string {
+	t := time.Now()
+	path := filepath.Join(x.opt.Dir, fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/1e6))
+	last := x.last()
+	if last == nil || path > last.path {
+		return path
+	}
+	n, _ := strconv.ParseInt(filepath.Base(last.path), 10, 64) // load takes numbers only
+	if path = filepath.Join(x.opt.Dir, fmt.Sprintf("%017d", n+1)); path > last.path {
+		return path
+	}
+	return last.path + "0"
+}
+
+// retire completes a full file; it is only read from then on.
+func (x *Index) retire(f *indexFile) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	// A crash may not take this file away and leave the next one.
+	if err := x.Sync(); err != nil {
+		x.opt.OnSyncError(err)
+		return err
+	}
+	x.filled.Store(f.header.endTime)
+	f.mu.Lock()
+	f.table, f.dirty, f.tail = nil, nil, nil
+	f.mu.Unlock()
+	return nil
+}
+
+// tailLimit is how many bytes of entries wait in memory before they are written.
+const tailLimit = 64 << 10
+
+// Add files a record under its unique key and its keys. After an error it may
+// be called again and goes on with the key that failed.
+func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) error {
+	if x.dead.Load() || m.PhysicalOffset < x.from || m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback {
+		return nil
+	}
+	n := 0
+	if uniqKey != "" {
+		if err := x.addKey(&n, prefix, uniqKey, m); err != nil {
+			return err
+		}
+	}
+	for keys != "" {
+		var key string
+		if key, keys, _ = strings.Cut(keys, " "); key == "" {
+			continue
+		}
+		if err := x.addKey(&n, prefix, key, m); err != nil {
+			return err
+		}
+	}
+	x.done = 0
+	return nil
+}
+
+// addKey puts the n-th key of a record, unless an earlier attempt has.
+func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) error {
+	*n++
+	if *n <= x.done {
+		return nil
+	}
+	err := x.put(KeyHash(prefix, key), m)
+	if err == nil {
+		x.done = *n
+	}
+	return err
+}
+
+func (x *Index) put(hash int32, m *protocol.Message) error {
+	f, err := x.writable()
+	if err == nil && f.header.count > 1 && f.header.endTime-m.StoreTimestamp > x.opt.ClockSlack.Milliseconds() {
+		f, err = x.next() // queries count on the order of times in a file
+	}
+	if err != nil {
+		return err
+	}
+	if len(f.tail) >= tailLimit {
+		if err := f.writeEntries(); err != nil {
+			return err
+		}
+	}
+	f.mu.Lock()
+	f.put(hash, m.PhysicalOffset, m.StoreTimestamp)
+	f.mu.Unlock()
+	return nil
+}
+
+// KeyHash is the hash of "topic#key", made positive; prefix is that of "topic#".
+func KeyHash(prefix int32, key string) int32 {
+	h := prefix
+	for i := 0; i < len(key); i++ {
+		if key[i] >= utf8.RuneSelf {
+			h = hashOn(prefix, key)
+			break
+		}
+		h = 31*h + int32(key[i])
+	}
+	if h < 0 {
+		h = -h
+	}
+	return max(h, 0) // the smallest int has no positive counterpart
+}
+
+// hashOn continues a Java hash over s: hash(a+b) = hash(a)·31^len(b) + hash(b),
+// the length in UTF-16 units.
+func hashOn(h int32, s string) int32 {
+	for _, r := range s {
+		h *= 31
+		if r > 0xFFFF {
+			h *= 31
+		}
+	}
+	return h + protocol.JavaHash(s)
+}
+
+// Query returns the offsets of records with a key, in the order of the log, and
+// end time and end offset of the newest file.
+func (x *Index) Query(topic, key string, most int, begin, end int64) (found []int64, time, phys int64, err error) {
+	x.mu.RLock()
+	files := x.files
+	x.mu.RUnlock()
+	hash := KeyHash(protocol.JavaHash(topic+"#"), key)
+	for i := len(files) - 1; i >= 0 && len(found) < most; i-- {
+		f := files[i]
+		if i == len(files)-1 {
+			f.mu.RLock()
+			time, phys = f.header.endTime, f.header.endPhys
+			f.mu.RUnlock()
+		}
+		var failed error
+		found, failed = f.find(found, hash, most, begin, end)
+		err = errors.Join(err, failed) // another file may have more
+	}
+	slices.Sort(found)
+	return slices.Compact(found), time, phys, err
+}
+
+// Write brings the newest file up to date on disk; with slots, as at a clean
+// stop, completely.
+func (x *Index) Write(slots bool) error {
+	f := x.last()
+	switch {
+	case f == nil || f.table == nil:
+		return nil
+	case slots:
+		return f.write()
+	}
+	return f.writeEntries()
+}
+
+// Sync makes durable what write has written.
+func (x *Index) Sync() error {
+	x.mu.RLock()
+	f := x.last()
+	x.mu.RUnlock()
+	if f != nil {
+		err := f.file.Sync()
+		if err == nil {
+			err = x.opt.FS.SyncDir(x.opt.Dir)
+		}
+		if err != nil {
+			x.dead.Store(true)
+			return fmt.Errorf("flush index: %w", err)
+		}
+	}
+	return nil
+}
+
+func (x *Index) Close() {
+	for _, f := range x.files {
+		f.file.Close()
+	}
+}
+
+func (x *Index) Size() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	n := int64(0)
+	for _, f := range x.files {
+		n += f.entryOffset(f.limit)
+	}
+	return n
+}
+
+// DeleteExpired deletes the index files, but the last one, that end before start.
+func (x *Index) DeleteExpired(start int64) error {
+	for {
+		x.mu.Lock()
+		if len(x.files) < 2 || x.files[0].header.endPhys >= start {
+			x.mu.Unlock()
+			return nil
+		}
+		f := x.files[0]
+		err := x.opt.FS.Remove(f.path)
+		if err == nil {
+			x.files = append([]*indexFile(nil), x.files[1:]...)
+		}
+		x.mu.Unlock()
+		if err != nil {
+			return err
+		}
+		f.mu.Lock() // whoever searches it is done then
+		f.gone = true
+		f.file.Close()
+		f.mu.Unlock()
+		x.opt.Logger.Info("index file expired", "file", f.path)
+		if err := x.opt.FS.SyncDir(x.opt.Dir); err != nil {
+			return err
+		}
+	}
+}
+
+// Truncate is cut for an index with queries, which wait for it. Records from at on are
+// yet to be dispatched.
+func (x *Index) Truncate(end, at int64) error {
+	if x.dead.Load() {
+		return nil
+	}
+	if last := x.last(); last != nil && last.table != nil {
+		if err := last.writeEntries(); err != nil {
+			return err
+		}
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, f := range x.files {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+	}
+	x.done = 0
+	err := x.cut(end)
+	x.from = at
+	return err
+}
+
+// LastFullTime returns the end time of the last file that became full, in ms, for the checkpoint.
+func (x *Index) LastFullTime() int64 { return x.filled.Load() }
+
+// FileInfo describes an index file.
+type FileInfo struct {
+	Path    string
+	EndPhys int64 // physical offset of the last record in it
+}
+
+// Files lists the index files, oldest first.
+func (x *Index) Files() (files []FileInfo) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, f := range x.files {
+		f.mu.RLock()
+		files = append(files, FileInfo{f.path, f.header.endPhys})
+		f.mu.RUnlock()
+	}
+	return files
+}
