@@ -87,10 +87,8 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 		s.forgetChecksum(m)
 		forgetOffsets(m)
 		status := s.check(m)
-		if status == PutOK && s.contradicts(m) {
-			status = MessageIllegal
-		}
-		if status == PutOK && (m.Topic != ms[0].Topic || m.QueueID != ms[0].QueueID || m.SysFlag != ms[0].SysFlag) {
+		likeFirst := m.Topic == ms[0].Topic && m.QueueID == ms[0].QueueID && m.SysFlag == ms[0].SysFlag
+		if status == PutOK && (!likeFirst || claimsInnerBatch(m)) {
 			status = MessageIllegal
 		}
 		if status != PutOK {
@@ -247,9 +245,7 @@ func (s *Store) FinishAppend(res *PutResult) {
 
 // complain logs a failed append, once a second: a full disk fails all of them.
 func (s *Store) complain(err error, about ...any) {
-	if s.failedAppend.due() {
-		s.logger.Error("append failed", append(about, "err", err)...)
-	}
+	s.failedAppend.Do(func() { s.logger.Error("append failed", append(about, "err", err)...) })
 }
 
 // failure is the status of an append that could not be written.

@@ -1,12 +1,14 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -53,23 +55,13 @@ const manualRuns = 20
 const defaultCleanAfter = time.Minute
 
 func newCleaner(s *Store, opt Options) *cleaner {
-	c := &cleaner{s: s, expired: opt.OnExpired, now: time.Now, after: opt.FirstCleanDelay}
-	if c.after == 0 {
-		c.after = defaultCleanAfter
-	}
-	return c
+	return &cleaner{s: s, expired: opt.OnExpired, now: time.Now, after: cmp.Or(opt.FirstCleanDelay, defaultCleanAfter)}
 }
 
 // run cleans until ctx is done.
 func (c *cleaner) run(ctx context.Context) {
-	if !task.Sleep(ctx.Done(), c.after) {
-		return
-	}
-	for {
+	for delay := c.after; task.Sleep(ctx.Done(), delay); delay = ms(max(c.s.live().CleanResourceInterval, 1)) {
 		c.clean(ctx)
-		if !task.Sleep(ctx.Done(), ms(max(c.s.live().CleanResourceInterval, 1))) {
-			return
-		}
 	}
 }
 
@@ -171,13 +163,7 @@ func (s *Store) storedBytes() int64 {
 
 // partition is the size of the partition of the least used path.
 func (s *Store) partition(log []pathUse) int64 {
-	least := log[0]
-	for _, use := range log {
-		if use.ratio < least.ratio {
-			least = use
-		}
-	}
-	u, err := s.fs.Usage(least.path)
+	u, err := s.fs.Usage(leastUsed(log).path)
 	if err != nil {
 		return 0
 	}
@@ -243,19 +229,13 @@ func (c *cleaner) complain(cfg *Config) {
 		return
 	}
 	c.asked = now
-	kept := c.held[:0]
+	c.held = slices.DeleteFunc(c.held, func(h heldFile) bool { return h.file.refs.Load() <= 0 })
 	for _, h := range c.held {
-		if h.file.refs.Load() <= 0 {
-			continue
-		}
-		kept = append(kept, h)
 		if age := now.Sub(h.since); age >= ms(cfg.DestroyMapedFileIntervalForcibly) {
 			c.s.logger.Warn("a deleted commit log file is still read, its space is not free",
 				"file", h.file.path, "for", age.Round(time.Second), "readers", h.file.refs.Load())
 		}
 	}
-	clear(c.held[len(kept):])
-	c.held = kept
 }
 
 // setDiskFull has messages refused, or taken again.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
 )
 
 // blankSize is what a file of the log keeps free after its last record: the length of
@@ -54,15 +56,15 @@ type commitLog struct {
 	pool      *pool // of transientStorePoolEnable, or nil
 	torn      int64 // bytes after wrote that a failed write may have left; only the leader uses it
 	counts    putCounts
-	spare     chan spareFile // the next file, made ahead; nil before start
-	makeSpare chan int64     // asks for the file at an offset
-	asked     bool           // an answer will come on spare
+	spare     chan *logFile // the next file, made ahead; nil before start
+	makeSpare chan int64    // asks for the file at an offset
+	asked     bool          // an answer will come on spare
 	stopped   <-chan struct{}
 }
 
-type spareFile struct {
-	file *logFile
-	err  error
+// isEndOfFile reports whether b starts with the blank record that ends a file of the log.
+func isEndOfFile(b []byte) bool {
+	return len(b) >= blankSize && binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank
 }
 
 func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
@@ -88,30 +90,23 @@ func (l *commitLog) load() error {
 		return fmt.Errorf("load commit log: %w", err)
 	}
 	var files []*logFile
+	defer func() { l.files.Store(&files) }() // also after an error, so that close releases them
 	for i, file := range found {
-		if file.empty {
-			closeFiles(files)
-			return fmt.Errorf("load commit log: %w", file.wrongSize(0, l.fileSize, "mappedFileSizeCommitLog"))
+		var f *logFile
+		switch {
+		case file.empty:
+			err = file.wrongSize(0, l.fileSize, "mappedFileSizeCommitLog")
+		case i > 0 && file.base != found[i-1].base+l.fileSize:
+			err = missingBetween(found[i-1], file, l.fileSize)
+		default:
+			f, err = openLogFile(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		}
-		if i > 0 && file.base != found[i-1].base+l.fileSize {
-			closeFiles(files)
-			return fmt.Errorf("load commit log: %w", missingBetween(found[i-1], file, l.fileSize))
-		}
-		f, err := openLogFile(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		if err != nil {
-			closeFiles(files)
 			return fmt.Errorf("load commit log: %w", err)
 		}
 		files = append(files, f)
 	}
-	l.files.Store(&files)
 	return nil
-}
-
-func closeFiles(files []*logFile) {
-	for _, f := range files {
-		f.release()
-	}
 }
 
 func (l *commitLog) min() int64 {
@@ -234,13 +229,13 @@ func (l *commitLog) takeSpare() *logFile {
 	}
 	l.asked = false
 	select {
-	case s := <-l.spare:
-		return s.file
+	case f := <-l.spare:
+		return f
 	default:
 	}
 	select {
-	case s := <-l.spare:
-		return s.file
+	case f := <-l.spare:
+		return f
 	case <-l.stopped:
 		return nil
 	}
@@ -261,7 +256,7 @@ func (l *commitLog) keepSpare(f *logFile) {
 		f.release()
 	default:
 		l.asked = true
-		l.spare <- spareFile{file: f}
+		l.spare <- f
 	}
 }
 
@@ -280,7 +275,7 @@ func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	defer l.mu.Unlock()
 	l.staged = l.wrote.Load()
 	l.wroteTime.Store(l.storeTime)
-	l.spare, l.makeSpare, l.stopped = make(chan spareFile, 1), make(chan int64, 1), stop
+	l.spare, l.makeSpare, l.stopped = make(chan *logFile, 1), make(chan int64, 1), stop
 	l.asked = true
 	base := l.wrote.Load()
 	if files := *l.files.Load(); len(files) > 0 {
@@ -301,7 +296,7 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 				l.logger.Warn("cannot make the next commit log file ahead", "err", err)
 			}
 			ahead := err == nil && f.acquire()
-			l.spare <- spareFile{f, err}
+			l.spare <- f
 			if ahead {
 				_ = l.syncDirEntry(f) // an error stops the store
 				f.release()
@@ -312,7 +307,7 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 
 // syncDirEntry makes the directory entry of a new file durable before a flush needs it.
 func (l *commitLog) syncDirEntry(f *logFile) error {
-	err := f.sync(l.fs, filepath.Dir(f.path))
+	err := f.sync(l.fs)
 	if err != nil {
 		err = fmt.Errorf("flush new commit log file: %w", err)
 		l.failed(err)
@@ -325,10 +320,10 @@ func (l *commitLog) dropSpare() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case s := <-l.spare:
+	case f := <-l.spare:
 		l.asked = false
-		if s.err == nil {
-			l.discard(s.file)
+		if f != nil {
+			l.discard(f)
 		}
 	default:
 	}
@@ -341,7 +336,7 @@ func (l *commitLog) sync(end int64) error {
 		if f.end() <= from || f.base >= end || !f.acquire() {
 			continue
 		}
-		err := f.sync(l.fs, filepath.Dir(f.path))
+		err := f.sync(l.fs)
 		f.release()
 		if err != nil {
 			return fmt.Errorf("flush commit log: %w", err)
@@ -351,14 +346,14 @@ func (l *commitLog) sync(end int64) error {
 	return nil
 }
 
-func (f *logFile) sync(fsys vfs.FS, dir string) error {
+func (f *logFile) sync(fsys vfs.FS) error {
 	if err := f.file.Sync(); err != nil {
 		return err
 	}
 	if f.entered.Load() {
 		return nil
 	}
-	if err := fsys.SyncDir(dir); err != nil {
+	if err := fsys.SyncDir(filepath.Dir(f.path)); err != nil {
 		return err
 	}
 	f.entered.Store(true)
@@ -388,7 +383,7 @@ func (l *commitLog) view(offset, limit int64, f func(b []byte)) bool {
 }
 
 func (l *commitLog) close() {
-	files := *l.files.Load()
-	l.files.Store(&[]*logFile{})
-	closeFiles(files)
+	for _, f := range *l.files.Swap(&[]*logFile{}) {
+		f.release()
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
@@ -88,9 +89,7 @@ func (c *compaction) load() error {
 		if err := protocol.Unmarshal(text, &file); err != nil {
 			return err
 		}
-		for queue, at := range file.QueueOffsetMap {
-			c.done[queue] = at
-		}
+		maps.Copy(c.done, file.QueueOffsetMap)
 		return nil
 	})
 	if err != nil { // it only saves work
@@ -139,7 +138,7 @@ func (c *compaction) resume(q *queue) error {
 		return err
 	}
 	q.next = q.max.Load()
-	dirs := dirSet{dirs: map[string]struct{}{}}
+	var dirs dirSet
 	return errors.Join(q.sync(0, &dirs), dirs.sync(c.s.fs))
 }
 
@@ -249,7 +248,7 @@ func (c *compaction) take(q *queue) (more bool, err error) {
 
 // follow takes messages from the log, from a unit of their queue on.
 func (c *compaction) follow(q *queue, kept *compact.Log, n int64) (more bool, err error) {
-	limit, bytes := min(c.s.confirmed(), c.s.log.flushed.Load()), int64(0)
+	limit, bytes := min(c.s.ConfirmOffset(), c.s.log.flushed.Load()), int64(0)
 	for ; n < q.end.Load() && bytes < roundBytes; n++ {
 		u, err := q.unit(n)
 		if err != nil {

@@ -236,7 +236,7 @@ func readLog(s *Store) (log []protocol.Message, err error) {
 
 func readFile(b []byte, at, end, fileSize int64) (log []protocol.Message, next int64, err error) {
 	for at < end && len(b) > 0 {
-		if len(b) >= blankSize && binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank {
+		if isEndOfFile(b) {
 			return log, at/fileSize*fileSize + fileSize, nil
 		}
 		var m protocol.Message

@@ -298,7 +298,7 @@ func (c *trial) newFault() *fault {
 
 // startQuiet is Start without the loops.
 func (s *Store) startQuiet() error {
-	if err := s.markRunning(); err != nil {
+	if err := s.writeAbortFile(false); err != nil {
 		return err
 	}
 	s.log.staged = s.log.wrote.Load()

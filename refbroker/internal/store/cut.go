@@ -82,7 +82,6 @@ func (c *cutting) survey() error {
 func usedRange(f *logFile, at int64) (from, to int64, _ error) {
 	const step, ahead = 4 << 10, 1 << 20
 	touched := at
-	zeros := make([]byte, step)
 	for at = vfs.NextData(f.file, at, f.size); at < f.size; {
 		if at >= touched {
 			touched = min(at+ahead, f.size)
@@ -237,8 +236,7 @@ func copyRange(fsys vfs.FS, path string, b []byte) error {
 		return err
 	}
 	err = f.Truncate(int64(len(b)))
-	const step = 1 << 20
-	zeros := make([]byte, min(step, len(b)))
+	const step = len(zeros)
 	for at := 0; err == nil && at < len(b); at += step {
 		chunk := b[at:min(at+step, len(b))]
 		if !bytes.Equal(chunk, zeros[:len(chunk)]) {

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -81,6 +83,10 @@ type pathUse struct {
 	ratio float64
 }
 
+func leastUsed(paths []pathUse) pathUse {
+	return slices.MinFunc(paths, func(a, b pathUse) int { return cmp.Compare(a.ratio, b.ratio) })
+}
+
 // diskPlan is what a run of the cleaner has to do.
 type diskPlan struct {
 	full      bool     // messages are to be refused
@@ -99,9 +105,7 @@ type diskPlan struct {
 func (r *diskRules) plan(s *diskState) diskPlan {
 	p := diskPlan{full: s.full}
 	p.space = r.short(s, &p)
-	for _, hour := range r.hours {
-		p.timeUp = p.timeUp || hour == s.now.Hour()
-	}
+	p.timeUp = slices.Contains(r.hours, s.now.Hour())
 	if !p.space && !p.timeUp && !s.manual {
 		return p
 	}
@@ -114,11 +118,8 @@ func (r *diskRules) plan(s *diskState) diskPlan {
 
 // short reports whether space is short, and notes in p what else follows.
 func (r *diskRules) short(s *diskState, p *diskPlan) bool {
-	least := pathUse{ratio: 100}
+	least := leastUsed(s.log)
 	for _, use := range s.log {
-		if use.ratio < least.ratio {
-			least = use
-		}
 		if use.ratio > r.forcibly {
 			p.fullPaths = append(p.fullPaths, use.path)
 		}
@@ -205,9 +206,5 @@ func (s *Store) ratio(path string) float64 {
 
 func usedRatio(u vfs.Usage) float64 {
 	total := u.Used + u.Available
-	percent := u.Used * 100 / total
-	if u.Used*100%total != 0 {
-		percent++
-	}
-	return float64(percent) / 100
+	return float64((u.Used*100+total-1)/total) / 100
 }

@@ -98,9 +98,7 @@ func (l *roundLock) hold(ctx context.Context, pause time.Duration) bool {
 // run dispatches until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
 	for d.wakeup.Wait(d.behind, ctx.Done(), nil) {
-		for d.behind() && ctx.Err() == nil {
-			d.round(ctx)
-		}
+		d.drain(ctx)
 	}
 }
 
@@ -126,8 +124,7 @@ func (d *dispatcher) round(ctx context.Context) {
 		defer f.release() // arrivals show properties out of it
 	}
 	limit := d.limit()
-	touch := func() error { return d.touch(limit) }
-	if err := touch(); err != nil && d.insist(ctx, err, touch) != nil {
+	if d.insist(ctx, func() error { return d.touch(limit) }) != nil {
 		return
 	}
 	d.log.view(d.next, limit, func(b []byte) { d.parse(ctx, b) })
@@ -145,10 +142,8 @@ func (d *dispatcher) round(ctx context.Context) {
 // finish writes the units of the round and publishes how far it came.
 func (d *dispatcher) finish(ctx context.Context) error {
 	for _, q := range d.touched {
-		if err := q.flushUnits(); err != nil {
-			if err := d.insist(ctx, err, q.flushUnits); err != nil {
-				return err
-			}
+		if err := d.insist(ctx, q.flushUnits); err != nil {
+			return err
 		}
 		q.touched = false
 	}
@@ -216,7 +211,7 @@ func (d *dispatcher) skip(limit int64) {
 func (d *dispatcher) parse(ctx context.Context, b []byte) {
 	start := d.next
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
-		if binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank {
+		if isEndOfFile(b) {
 			if left := d.log.fileSize - d.next%d.log.fileSize; int64(len(b)) >= left {
 				d.next += left
 			}
@@ -284,10 +279,9 @@ func (d *dispatcher) record(ctx context.Context, m *protocol.Message) error {
 		}
 	}
 	if d.index != nil {
-		if err := d.index.Add(m, q.hash, p.uniqKey, p.keys); err != nil {
-			if err := d.insistIndex(ctx, err, m, q.hash, p); err != nil {
-				return err
-			}
+		add := func() error { return d.index.Add(m, q.hash, p.uniqKey, p.keys) }
+		if err := d.insist(ctx, add); err != nil {
+			return err
 		}
 	}
 	d.seen = m.StoreTimestamp
@@ -335,10 +329,11 @@ func (d *dispatcher) put(ctx context.Context, m *protocol.Message, q *queue, u u
 			"its topic was deleted and made again, or the record is damaged",
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
-	added, err := q.add(u, ext)
-	if err != nil {
-		added, err = d.insistUnit(ctx, err, q, u, ext)
-	}
+	added := false
+	err := d.insist(ctx, func() (err error) {
+		added, err = q.add(u, ext)
+		return err
+	})
 	if err != nil || !added {
 		return err
 	}
@@ -420,8 +415,9 @@ const insistAfter = 30
 
 // insist repeats do, which failed with err and must not be left out, until it
 // succeeds or ctx is done. In recovery it does not: Open returns err.
-func (d *dispatcher) insist(ctx context.Context, err error, do func() error) error {
-	if d.recovering {
+func (d *dispatcher) insist(ctx context.Context, do func() error) error {
+	err := do()
+	if err == nil || d.recovering {
 		return err
 	}
 	for failures := 1; err != nil; failures++ {
@@ -455,18 +451,6 @@ func (d *dispatcher) makeRoom() {
 	if err := errors.Join(errs...); err != nil {
 		d.logger.Warn("expired files of queues and index stay", "err", err)
 	}
-}
-
-func (d *dispatcher) insistUnit(ctx context.Context, err error, q *queue, u unit, ext *ExtUnit) (added bool, _ error) {
-	err = d.insist(ctx, err, func() (err error) {
-		added, err = q.add(u, ext)
-		return err
-	})
-	return added, err
-}
-
-func (d *dispatcher) insistIndex(ctx context.Context, err error, m *protocol.Message, hash int32, p indexed) error {
-	return d.insist(ctx, err, func() error { return d.index.Add(m, hash, p.uniqKey, p.keys) })
 }
 
 func (s *Store) wakeDispatch() {

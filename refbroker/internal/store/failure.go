@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"sync/atomic"
 
 	"rmqbench/refbroker/internal/vfs"
 )
@@ -115,14 +114,4 @@ func (s *Store) CheckWritable() error {
 		return *err
 	}
 	return nil
-}
-
-// complaint is a message of the log that comes once a second at most: what is wrong with
-// the disk is wrong with every message.
-type complaint struct{ last atomic.Int64 } // ms since 1970
-
-// due reports whether it is to be logged. Then it counts as logged now.
-func (c *complaint) due() bool {
-	now, last := nowMillis(), c.last.Load()
-	return now-last >= 1000 && c.last.CompareAndSwap(last, now)
 }

@@ -100,14 +100,6 @@ func (f *flusher) runAsync(ctx context.Context) {
 	}
 }
 
-// urge has ASYNC_FLUSH flush at once.
-func (f *flusher) urge() {
-	select {
-	case f.hurry <- struct{}{}:
-	default:
-	}
-}
-
 // await has w told when the log is durable up to end, or when its time is up.
 func (f *flusher) await(end int64, w Waiter) {
 	f.waiters.Add(end, 0, ms(f.live().SyncFlushTimeout), w, func() (Status, bool) {
@@ -131,7 +123,7 @@ func (s *Store) Flush() error {
 	if s.log.flushed.Load() >= end {
 		return nil
 	}
-	s.flush.urge()
+	task.Notify(s.flush.hurry)
 	done := make(flushWait, 1)
 	s.flush.await(end, done)
 	if status := <-done; status != PutOK {

@@ -14,10 +14,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext, Status: NoMessageInQueue}
 	defer s.countGet(res)
 	cq := s.queues.find(q.Topic, q.Queue)
-	if cq == nil {
-		return
-	}
-	if s.getKept(&q, cq, res) {
+	if cq == nil || s.getKept(&q, cq, res) {
 		return
 	}
 	res.Min, res.Max = cq.min.Load(), cq.max.Load()
@@ -36,7 +33,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 		// First the queue, then the log: no unit may point past the end that the
 		// getter knows, and nothing past res.Max is returned.
 		g := getter{s: s, query: &q, res: res, cq: cq, units: cq.end.Load()}
-		g.end = s.confirmed()
+		g.end = s.ConfirmOffset()
 		g.run()
 	}
 }
@@ -171,10 +168,7 @@ func (g *getter) unit(u unit) bool {
 	}
 	res.Next = u.after()
 	g.lastPhys = u.phys
-	if u.phys >= 0 && u.phys < g.skipTo {
-		return true
-	}
-	if !g.wanted(u) {
+	if u.phys >= 0 && u.phys < g.skipTo || !g.wanted(u) {
 		return true
 	}
 	f := g.s.log.find(u.phys)
@@ -189,18 +183,11 @@ func (g *getter) unit(u unit) bool {
 			return false
 		}
 	}
-	record := g.record(f, u)
-	if record == nil {
-		if f != nil {
-			f.release()
-		}
-		return true
-	}
-	if g.query.Filter != nil && !g.query.Filter.MatchRecord(record) {
+	if record := g.record(f, u); record != nil && (g.query.Filter == nil || g.query.Filter.MatchRecord(record)) {
+		g.take(f, u)
+	} else if f != nil {
 		f.release()
-		return true
 	}
-	g.take(f, u)
 	return true
 }
 

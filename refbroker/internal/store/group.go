@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -355,9 +356,7 @@ func (l *commitLog) ended(g *group, err error) {
 		l.counts.add(g.appends, g.messages, int64(len(g.buf)), g.began)
 	}
 	g.done.Store(true)
-	n := copy(l.pending, l.pending[1:])
-	l.pending[n] = nil
-	l.pending = l.pending[:n]
+	l.pending = slices.Delete(l.pending, 0, 1)
 }
 
 // settle waits until a group was written, or writes it if nobody else does, and

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,9 +77,8 @@ func forgetOffsets(m *protocol.Message) {
 }
 
 // contradicts reports whether a message of a batch claims to be a batch itself.
-func (s *Store) contradicts(m *protocol.Message) bool {
-	inner := m.SysFlag&protocol.SysFlagInnerBatch != 0
-	if inner {
+func claimsInnerBatch(m *protocol.Message) bool {
+	if m.SysFlag&protocol.SysFlagInnerBatch != 0 {
 		return true
 	}
 	if !strings.Contains(m.Properties, innerProp) {
@@ -141,12 +141,7 @@ func (l *offsetProps) atMost() int64 {
 }
 
 func (l *offsetProps) gone() bool {
-	for _, q := range l.queues {
-		if q != nil && q.deleted {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.queues, func(q *queue) bool { return q != nil && q.deleted })
 }
 
 // fill completes the record with its place in q and in the light queues. The

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"rmqbench/refbroker/internal/task"
 )
 
 // progress tells, every second, how far the opening of a store is. One that takes
@@ -23,12 +25,10 @@ func newProgress(logger *slog.Logger) *progress { return &progress{logger: logge
 // stopped returns ErrStopped if Open has to give up. It is asked only where that leaves no more
 // undone than a kill in the same place, from which the next Open recovers.
 func (p *progress) stopped() error {
-	select {
-	case <-p.stop:
+	if task.Stopped(p.stop) {
 		return ErrStopped
-	default:
-		return nil
 	}
+	return nil
 }
 
 // begin starts a part of the work, of so many units.

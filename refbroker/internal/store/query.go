@@ -153,7 +153,7 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 // during the call. ErrNotFound means that the bytes there are not a record. The offset
 // must come from the store itself; use LookupUntrusted for one from a client.
 func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
-	return s.lookup(phys, s.confirmed(), f)
+	return s.lookup(phys, s.ConfirmOffset(), f)
 }
 
 // LookupUnconfirmed is Lookup for what the master does with its own log: it also finds
@@ -172,7 +172,7 @@ func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
 		if _, err := protocol.DecodeMessage(record, &m); err != nil {
 			return err
 		}
-		if m.Topic != protocol.TopicHalf && phys+int64(len(record)) > s.confirmed() {
+		if m.Topic != protocol.TopicHalf && phys+int64(len(record)) > s.ConfirmOffset() {
 			return ErrNotFound
 		}
 		verify := s.verifyQueued
@@ -274,7 +274,7 @@ func intact(record []byte) bool {
 // belongs elsewhere than at phys.
 func recordAt(b []byte, phys int64) []byte {
 	size, err := protocol.RecordSize(b)
-	if err != nil || int64(binary.BigEndian.Uint64(b[protocol.OffPhysicalOffset:])) != phys {
+	if err != nil || physicalOffset(b) != phys {
 		return nil
 	}
 	var m protocol.Message
@@ -326,7 +326,7 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 func (s *Store) Stats() Stats {
 	st := Stats{
 		CommitLogMin: s.log.min(), CommitLogMax: s.log.wrote.Load(), Flushed: s.log.flushed.Load(),
-		Confirmed: s.confirmed(), Dispatched: s.dispatch.at.Load(), Flushes: s.flush.count.Load(),
+		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatch.at.Load(), Flushes: s.flush.count.Load(),
 		EarliestStoreTime: -1,
 		GetFound:          s.gets.found.Load(), GetMiss: s.gets.miss.Load(),
 		GetMessages: s.gets.messages.Load(), GetBytes: s.gets.bytes.Load(),

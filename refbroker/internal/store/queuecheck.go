@@ -5,9 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
-	"strconv"
 	"unicode/utf8"
 
 	"rmqbench/refbroker/internal/vfs"
@@ -250,8 +247,8 @@ func (r *recovery) replayFrom(from int64) error {
 
 // damaged says where a queue is damaged.
 func (q *queue) damaged() []any {
-	at := q.damage.at * q.unitSize
-	return []any{"file", filepath.Join(q.dir, fileName(at/q.fileSize*q.fileSize)), "offset", at % q.fileSize,
+	path, off := q.filePosition(q.damage.at)
+	return []any{"file", path, "offset", off,
 		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.was - q.damage.at}
 }
 
@@ -260,10 +257,7 @@ func (r *recovery) markCrashed() error {
 	if !r.clean {
 		return nil
 	}
-	if err := vfs.WriteFile(r.s.fs, r.s.path("abort"), []byte(strconv.Itoa(os.Getpid())), true); err != nil {
-		return err
-	}
-	return r.s.fs.SyncDir(r.s.cfg.StorePathRootDir)
+	return r.s.writeAbortFile(true)
 }
 
 // place gives a damaged queue without records in the log its old end back, so that no

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -210,7 +209,7 @@ func forAll[T any](workers int, all []T, f func(T) error) error {
 // KiB to flush.
 func (t *queueTable) sync(leastPages int) error {
 	due := t.some(func(q *queue) bool { return q.due(leastPages) })
-	dirs := dirSet{dirs: map[string]struct{}{}}
+	var dirs dirSet
 	if err := forAll(0, due, func(q *queue) error { return q.sync(leastPages, &dirs) }); err != nil {
 		return err
 	}
@@ -291,28 +290,19 @@ func (s *Store) ReserveQueue(topic string, id int32) { s.queues.get(topic, id) }
 
 // Topics returns the topics that have a queue with messages, sorted.
 func (s *Store) Topics() []string {
-	seen := map[string]bool{}
-	s.queues.mu.RLock()
-	for key, q := range s.queues.queues {
-		if q.max.Load() > 0 {
-			seen[key.topic] = true
-		}
+	topics := []string{}
+	for _, q := range s.queues.some(func(q *queue) bool { return q.max.Load() > 0 }) {
+		topics = append(topics, q.topic)
 	}
-	s.queues.mu.RUnlock()
-	topics := slices.AppendSeq(make([]string, 0, len(seen)), maps.Keys(seen))
-	slices.Sort(topics)
-	return topics
+	return slices.Compact(topics)
 }
 
 // Queues returns the queues of a topic that have had messages, sorted.
 func (s *Store) Queues(topic string) []int32 {
 	var ids []int32
-	for _, q := range s.queues.all() {
-		if q.topic == topic && q.max.Load() > 0 {
-			ids = append(ids, q.id)
-		}
+	for _, q := range s.queues.some(func(q *queue) bool { return q.topic == topic && q.max.Load() > 0 }) {
+		ids = append(ids, q.id)
 	}
-	slices.Sort(ids)
 	return ids
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"rmqbench/refbroker/protocol"
@@ -57,20 +56,19 @@ func queueID(b []byte) int32 { return int32(binary.BigEndian.Uint32(b[protocol.O
 func (g *getter) damaged(f *logFile, u unit, why string) {
 	s, cq := g.s, g.cq
 	s.unreadable.Add(1)
-	if !s.failedRead.due() {
-		return
-	}
-	at := u.base
-	if cq.kind.batch {
-		at, _ = cq.locate(u.base) // for the message only
-	}
-	at *= cq.unitSize
-	where := "beyond the log"
-	if f != nil {
-		where = fmt.Sprintf("%s byte %d", f.path, u.phys-f.base)
-	}
-	s.logger.Error("A MESSAGE CANNOT BE READ: its consume queue unit or its record is damaged, and consumers skip it; "+
-		"stop the broker and run refbroker store verify on its folder", "because", why, "topic", cq.topic, "queue", cq.id, "offset", u.base,
-		"unit", fmt.Sprintf("%s byte %d", filepath.Join(cq.dir, fileName(at/cq.fileSize*cq.fileSize)), at%cq.fileSize),
-		"record", where, "size", u.size, "unreadable", s.unreadable.Load())
+	s.failedRead.Do(func() {
+		at := u.base
+		if cq.kind.batch {
+			at, _ = cq.locate(u.base) // only used in the log line
+		}
+		path, off := cq.filePosition(at)
+		where := "beyond the log"
+		if f != nil {
+			where = fmt.Sprintf("%s byte %d", f.path, u.phys-f.base)
+		}
+		s.logger.Error("A MESSAGE CANNOT BE READ: its consume queue unit or its record is damaged, so consumers skip it; "+
+			"stop the broker and run refbroker store verify on its store directory",
+			"because", why, "topic", cq.topic, "queue", cq.id, "offset", u.base, "unit", fmt.Sprintf("%s byte %d", path, off),
+			"record", where, "size", u.size, "unreadable", s.unreadable.Load())
+	})
 }

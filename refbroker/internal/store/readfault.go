@@ -103,11 +103,9 @@ func (g *getter) unread(u unit, err error) {
 		g.res.Status = OffsetFoundNull
 	}
 	g.res.Next = u.base
-	s := g.s
-	s.unreadable.Add(1)
-	if !s.failedRead.due() {
-		return
-	}
-	s.logger.Error("a message cannot be read, and its consumers have to wait; check the disk",
-		"topic", g.cq.topic, "queue", g.cq.id, "offset", u.base, "err", err)
+	g.s.unreadable.Add(1)
+	g.s.failedRead.Do(func() {
+		g.s.logger.Error("a message cannot be read, and its consumers have to wait; check the disk",
+			"topic", g.cq.topic, "queue", g.cq.id, "offset", u.base, "err", err)
+	})
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"time"
@@ -217,7 +216,7 @@ func (r *recovery) scanFile(f *logFile) error {
 		if err := r.reach(f); err != nil {
 			return err
 		}
-		if binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank {
+		if isEndOfFile(b) {
 			r.at = f.end()
 			return nil
 		}
@@ -309,10 +308,7 @@ func (r *recovery) holed(record, after []byte, m *protocol.Message) bool {
 
 // startsRecord reports whether the log goes on with b at an offset.
 func startsRecord(b []byte, at int64) bool {
-	if len(b) >= blankSize && binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank {
-		return true
-	}
-	return recordAt(b, at) != nil
+	return isEndOfFile(b) || recordAt(b, at) != nil
 }
 
 // dispatchOne puts a record into queue and index.

@@ -60,12 +60,7 @@ func (s *Store) RebuildQueues(topic string) error {
 	defer s.flushing.Unlock()
 	s.dispatch.mu.Lock()
 	defer s.dispatch.mu.Unlock()
-	var wrong []*queue
-	for _, q := range s.queues.all() {
-		if q.topic == topic && q.kind != kind {
-			wrong = append(wrong, q)
-		}
-	}
+	wrong := s.queues.some(func(q *queue) bool { return q.topic == topic && q.kind != kind })
 	if len(wrong) == 0 {
 		return nil
 	}

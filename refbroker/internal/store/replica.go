@@ -57,9 +57,6 @@ func (s *Store) SetConfirmOffset(end int64) {
 	}
 }
 
-// ConfirmOffset returns the end of what consumers may see.
-func (s *Store) ConfirmOffset() int64 { return s.confirmed() }
-
 // LogFileSize is mappedFileSizeCommitLog, which all replicas have to share.
 func (s *Store) LogFileSize() int64 { return s.log.fileSize }
 
@@ -184,7 +181,7 @@ func (s *Store) inPieces() bool { return s.log.mode.Load() != leading || s.gate.
 // everything is.
 func (s *Store) noteConfirmed(asked bool) {
 	if asked || s.gate.Load() != NoLimit {
-		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = s.confirmed() })
+		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = s.ConfirmOffset() })
 	}
 }
 

@@ -67,6 +67,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/store/index"
 	"rmqbench/refbroker/internal/task"
@@ -115,7 +117,7 @@ type Store struct {
 	opened     int64        // end of the log when it was opened
 	unreadable atomic.Int64 // messages that a reader had to leave out
 
-	failedAppend, failedRead complaint
+	failedAppend, failedRead rate.Sometimes // log limiters: a disk problem affects every message
 }
 
 // Open locks the store's folder, loads what is there and recovers it. After it,
@@ -134,6 +136,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if s.live = opt.Settings; s.live == nil {
 		s.live = func() *Config { return &s.cfg }
 	}
+	s.failedAppend.Interval, s.failedRead.Interval = time.Second, time.Second
 	s.gate.Store(NoLimit)
 	s.memory = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
 	s.hot = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
@@ -176,13 +179,6 @@ func (s *Store) takeLock() error {
 	return nil
 }
 
-func (s *Store) bitMap(opt *Options) func(topic, properties string) []byte {
-	if !s.cfg.EnableCalcFilterBitMap {
-		return nil
-	}
-	return opt.BitMap
-}
-
 func (s *Store) build(opt *Options) {
 	s.log = newCommitLog(&s.cfg, s.fs, s.logger)
 	s.log.failed, s.log.ahead = s.fail, s.syncMode
@@ -202,8 +198,11 @@ func (s *Store) build(opt *Options) {
 	s.dispatch = &dispatcher{
 		mu:  newRoundLock(),
 		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
-		arrived: opt.OnArrival, bitMap: s.bitMap(opt), multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
-		limit: s.confirmed, pieces: s.inPieces, wakeup: task.NewSignal(), pause: time.Second,
+		arrived: opt.OnArrival, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
+		limit: s.ConfirmOffset, pieces: s.inPieces, wakeup: task.NewSignal(), pause: time.Second,
+	}
+	if s.cfg.EnableCalcFilterBitMap {
+		s.dispatch.bitMap = opt.BitMap
 	}
 	s.compacts = newCompaction(s, opt)
 	s.log.written = s.wroteLog
@@ -232,7 +231,7 @@ func (s *Store) load() (err error) {
 	s.flush.times = s.times
 	recorded := s.times.current()
 	if s.onlyConfirmed {
-		s.gate.Store(max(s.times.current().confirmPhysical, 0))
+		s.gate.Store(max(recorded.confirmPhysical, 0))
 	}
 	if err := s.log.load(); err != nil {
 		return err
@@ -266,7 +265,7 @@ func (s *Store) load() (err error) {
 
 // Start lets messages in and starts the loops beside the append path.
 func (s *Store) Start() error {
-	if err := s.markRunning(); err != nil {
+	if err := s.writeAbortFile(false); err != nil {
 		return fmt.Errorf("start store: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
@@ -290,15 +289,15 @@ func (s *Store) Start() error {
 // markRunning writes the abort file, which tells a crash from a stop. It is durable before
 // anything else is written: a consume queue, too, may reach the disk before the
 // records that it points to.
-func (s *Store) markRunning() error {
-	if err := vfs.WriteFile(s.fs, s.path("abort"), []byte(strconv.Itoa(os.Getpid())), false); err != nil {
+func (s *Store) writeAbortFile(sync bool) error {
+	if err := vfs.WriteFile(s.fs, s.path("abort"), []byte(strconv.Itoa(os.Getpid())), sync); err != nil {
 		return err
 	}
 	return s.fs.SyncDir(s.cfg.StorePathRootDir)
 }
 
 // confirmed is the offset up to which readers see the log.
-func (s *Store) confirmed() int64 {
+func (s *Store) ConfirmOffset() int64 {
 	end := &s.log.wrote
 	if s.syncMode {
 		end = &s.log.flushed
@@ -337,7 +336,9 @@ func (s *Store) Close() error {
 	err := s.log.drain()
 	s.log.mu.Unlock()
 	if s.started {
-		err = s.shutDown(err)
+		if err = s.shutDown(err); err != nil {
+			err = fmt.Errorf("close store: %w", err)
+		}
 	} else if err == nil {
 		// What a killed process wrote may be in the page cache only. If Open left an abort
 		// file it stays, and the next Open does its work again.
@@ -363,32 +364,26 @@ func (s *Store) shutDown(undone error) error {
 	s.noteConfirmed(true)
 	s.gate.Store(NoLimit) // nobody reads any more, and the folder is to be complete
 	if undone != nil {
-		return fmt.Errorf("close store: %w", undone)
+		return undone
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	s.dispatch.drain(ctx)
 	if s.dispatch.at.Load() < s.log.wrote.Load() && s.broken.Load() == nil {
-		return fmt.Errorf("close store: %d bytes of the log are not dispatched", s.log.wrote.Load()-s.dispatch.at.Load())
+		return fmt.Errorf("%d bytes of the commit log are not dispatched", s.log.wrote.Load()-s.dispatch.at.Load())
 	}
 	s.compacts.takeAll(ctx) // a Java broker would not do it later
 	if err := s.writeIndex(true); err != nil {
-		return fmt.Errorf("close store: %w", err)
+		return err
 	}
 	s.flushQueues(true)
-	if err := s.broken.Load(); err != nil {
-		return fmt.Errorf("close store: %w", *err)
+	if err := s.FatalError(); err != nil {
+		return err
 	}
-	if err := s.times.write(); err != nil {
-		return fmt.Errorf("close store: %w", err)
+	if err := s.times.write(); err != nil || s.inDoubt {
+		return err
 	}
-	if s.inDoubt {
-		return nil
-	}
-	if err := s.fs.Remove(s.path("abort")); err != nil {
-		return fmt.Errorf("close store: %w", err)
-	}
-	return nil
+	return s.fs.Remove(s.path("abort"))
 }
 
 // release closes files and lets go of the lock.

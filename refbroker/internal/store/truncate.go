@@ -1,11 +1,8 @@
 package store
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
-
-	"rmqbench/refbroker/protocol"
 )
 
 // Truncate removes everything after end from a replica: records, and their units and
@@ -86,7 +83,7 @@ func (s *Store) cutOff(c *cutting) error {
 // blankAt reports whether a file of the log ends in a blank from an offset on.
 func (l *commitLog) blankAt(at int64) (blank bool) {
 	l.view(at, l.wrote.Load(), func(b []byte) {
-		blank = len(b) >= blankSize && binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicBlank
+		blank = isEndOfFile(b)
 	})
 	return blank
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -46,6 +45,12 @@ type cqFile struct {
 
 func (u *unitFiles) unitsPerFile() int64 { return u.fileSize / u.unitSize }
 
+// filePosition returns the file that holds unit n, and the unit's byte offset in it.
+func (u *unitFiles) filePosition(n int64) (path string, off int64) {
+	at := n * u.unitSize
+	return filepath.Join(u.dir, fileName(at/u.fileSize*u.fileSize)), at % u.fileSize
+}
+
 // list finds the files. An empty one that others follow is filled with zeros: its sync
 // failed, and then the power. lost is the first unit of the first such file, or
 // math.MaxInt64.
@@ -82,12 +87,8 @@ func (u *unitFiles) fill(f *cqFile) error {
 
 // firstUnit returns the first unit of the first file, 0 without files.
 func (u *unitFiles) firstUnit() int64 {
-	u.mu.RLock()
-	defer u.mu.RUnlock()
-	if len(u.files) == 0 {
-		return 0
-	}
-	return u.files[0].base / u.unitSize
+	first, _ := u.bounds()
+	return first
 }
 
 // bounds returns the first unit of the first file and the one after the last.
@@ -385,22 +386,20 @@ func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
 // dirSet are folders whose names have to be made durable, each once.
 type dirSet struct {
 	mu   sync.Mutex
-	dirs map[string]struct{}
+	dirs []string
 }
 
 func (d *dirSet) add(dirs ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, dir := range dirs {
-		d.dirs[dir] = struct{}{}
-	}
+	d.dirs = append(d.dirs, dirs...)
 }
 
 // sync makes the names in the folders durable; folders that were deleted
 // meanwhile have none.
 func (d *dirSet) sync(fsys vfs.FS) error {
-	dirs := slices.Sorted(maps.Keys(d.dirs))
-	return forAll(0, dirs, func(dir string) error {
+	slices.Sort(d.dirs)
+	return forAll(0, slices.Compact(d.dirs), func(dir string) error {
 		if err := fsys.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("flush consume queue: %w", err)
 		}
