@@ -76,7 +76,7 @@ func (r *replica) kill() {
 }
 
 // ask asks the controller, which may still be looking for a leader.
-func (r *replica) ask(t *testing.T, controller string, code protocol.RequestCode, header, body any) *protocol.Command {
+func (r *replica) ask(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) *protocol.Command {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {

@@ -208,11 +208,11 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 
 // putStaticTopic tells one broker what it has to know of a static topic.
 func (c *call) putStaticTopic(addr string, t *protocol.TopicConfigAndMapping) error {
-	about := fields("defaultTopic", protocol.TopicAutoCreate, "topicFilterType", t.TopicFilterType, "force", strconv.FormatBool(c.yes("fr", false)))
-	about = append(about, protocol.HeaderFields(&topicRequest{
-		Topic: t.TopicName, ReadQueueNums: int64(t.ReadQueueNums), WriteQueueNums: int64(t.WriteQueueNums), Perm: int64(t.Perm),
-		SysFlag: int64(t.TopicSysFlag), Order: t.Order,
-	})...)
+	about := protocol.HeaderFields(&protocol.CreateTopicRequestHeader{
+		Topic: t.TopicName, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: t.ReadQueueNums, WriteQueueNums: t.WriteQueueNums,
+		Perm: t.Perm, TopicFilterType: t.TopicFilterType, TopicSysFlag: t.TopicSysFlag, Order: t.Order,
+		Attributes: protocol.Some(""), Force: protocol.Some(c.yes("fr", false)),
+	})
 	_, err := c.ask(addr, protocol.CodeUpdateAndCreateStaticTopic, about, protocol.Marshal(t.MappingDetail))
 	return err
 }

@@ -18,8 +18,8 @@ var topicCommands = []command{
 	{name: "updateTopic", about: "create a topic, or change it: what is not given becomes the default", flags: slices.Concat(oneOrMasters, flags{
 		ofTopic,
 		{"a", "attributes", "changes such as +message.type=FIFO,-reserve.time", 0},
-		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", number},
-		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", number},
+		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", count},
+		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", count},
 		{"p", "perm", "what clients may do: 2 write, 4 read, 6 both; default: 6", number},
 		{"o", "order", "true: record at the name servers that its messages are ordered", yesNo},
 		{"u", "unit", "true: it belongs to a unit", yesNo},

@@ -10,15 +10,7 @@ import (
 )
 
 // topicRequest are the fields of UPDATE_AND_CREATE_TOPIC that differ from call to call.
-type topicRequest struct {
-	Topic          string `field:"topic"`
-	ReadQueueNums  int64  `field:"readQueueNums"`
-	WriteQueueNums int64  `field:"writeQueueNums"`
-	Perm           int64  `field:"perm"`
-	SysFlag        int64  `field:"topicSysFlag"`
-	Order          bool   `field:"order"`
-	Attributes     string `field:"attributes"` // changes: +key=value,-key
-}
+type topicRequest protocol.CreateTopicRequestHeader
 
 // Bits of a topic's SysFlag.
 const (
@@ -30,13 +22,13 @@ const (
 func (t *topicRequest) String() string {
 	perm := []byte("---")
 	for i, bit := range []int32{protocol.PermRead, protocol.PermWrite, protocol.PermInherit} {
-		if t.Perm&int64(bit) != 0 {
+		if t.Perm&bit != 0 {
 			perm[i] = "RWX"[i]
 		}
 	}
-	changes, _ := attributes(t.Attributes) // looked at before
+	changes, _ := attributes(t.Attributes.Value) // looked at before
 	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
-		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.SysFlag, t.Order, tableText(changes))
+		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.TopicSysFlag, t.Order, tableText(changes))
 }
 
 // attributes reads changes of attributes: +key=value,-key.
@@ -63,8 +55,9 @@ func (c *call) perm() (int64, error) {
 
 // putTopic creates or changes a topic on one broker.
 func (c *call) putTopic(addr string, t *topicRequest) error {
-	same := fields("defaultTopic", protocol.TopicAutoCreate, "topicFilterType", protocol.SingleTag)
-	_, err := c.ask(addr, protocol.CodeUpdateAndCreateTopic, append(same, protocol.HeaderFields(t)...), nil)
+	h := protocol.CreateTopicRequestHeader(*t)
+	h.DefaultTopic, h.TopicFilterType, h.Attributes.Set = protocol.TopicAutoCreate, protocol.SingleTag, true
+	_, err := c.ask(addr, protocol.CodeUpdateAndCreateTopic, protocol.HeaderFields(&h), nil)
 	return err
 }
 
@@ -74,16 +67,16 @@ func updateTopic(c *call) error {
 		return err
 	}
 	t := topicRequest{
-		Topic: c.given["t"], ReadQueueNums: c.number("r", 8), WriteQueueNums: c.number("w", 8), Perm: perm,
-		Order: c.yes("o", false), Attributes: c.given["a"],
+		Topic: c.given["t"], ReadQueueNums: int32(c.number("r", 8)), WriteQueueNums: int32(c.number("w", 8)), Perm: int32(perm),
+		Order: c.yes("o", false), Attributes: protocol.Some(c.given["a"]),
 	}
 	if c.yes("u", false) {
-		t.SysFlag |= inUnit
+		t.TopicSysFlag |= inUnit
 	}
 	if c.yes("s", false) {
-		t.SysFlag |= unitsListen
+		t.TopicSysFlag |= unitsListen
 	}
-	if _, err := attributes(t.Attributes); err != nil {
+	if _, err := attributes(t.Attributes.Value); err != nil {
 		return err
 	}
 	masters, err := c.chosen(false)
@@ -208,8 +201,8 @@ func updateTopicPerm(c *call) error {
 			return nil
 		}
 		t := topicRequest{
-			Topic: topic, ReadQueueNums: int64(old.ReadQueueNums), WriteQueueNums: int64(old.WriteQueueNums), Perm: perm,
-			SysFlag: int64(old.TopicSysFlag), Order: old.Order,
+			Topic: topic, ReadQueueNums: old.ReadQueueNums, WriteQueueNums: old.WriteQueueNums, Perm: int32(perm),
+			TopicSysFlag: old.TopicSysFlag, Order: old.Order,
 		}
 		if err := c.putTopic(addr, &t); err != nil {
 			return err

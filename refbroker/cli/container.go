@@ -243,16 +243,12 @@ func (c *container) addBroker(r *remoting.Request) {
 }
 
 func (c *container) removeBroker(r *remoting.Request) {
-	var who struct {
-		Cluster string `field:"brokerClusterName,required"`
-		Name    string `field:"brokerName,required"`
-		ID      int64  `field:"brokerId,required"`
-	}
+	var who protocol.RemoveBrokerRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &who); err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	id := brokerIdentity{who.Cluster, who.Name, who.ID}
+	id := brokerIdentity{who.BrokerClusterName, who.BrokerName, who.BrokerID}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.brokers[id]

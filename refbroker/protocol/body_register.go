@@ -28,30 +28,6 @@ type RegisterBrokerBody struct {
 	FilterServerList []string         `json:"filterServerList"`
 }
 
-// RegisterBrokerResult is the header of the answer to REGISTER_BROKER; its body
-// is a KVTable or nothing.
-type RegisterBrokerResult struct {
-	HAServerAddr string
-	MasterAddr   string
-}
-
-// Decode fills r from fields; both may be missing.
-func (r *RegisterBrokerResult) Decode(fields Fields) error {
-	r.HAServerAddr, _ = fields.Get("haServerAddr")
-	r.MasterAddr, _ = fields.Get("masterAddr")
-	return nil
-}
-
-// AppendTo writes r.
-func (r *RegisterBrokerResult) AppendTo(e *FieldEncoder) {
-	if r.HAServerAddr != "" {
-		e.String("haServerAddr", r.HAServerAddr)
-	}
-	if r.MasterAddr != "" {
-		e.String("masterAddr", r.MasterAddr)
-	}
-}
-
 const (
 	version3011     int32 = 37  // Java's name server draws the line here
 	version500      int32 = 413 // brokers send mappings from here on

@@ -1,6 +1,11 @@
 package protocol
 
-import "testing"
+import (
+	"os"
+	"regexp"
+	"strconv"
+	"testing"
+)
 
 func TestNames(t *testing.T) {
 	t.Parallel()
@@ -11,6 +16,25 @@ func TestNames(t *testing.T) {
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// TestCodeNamesAreCurrent compares the output of stringer with the line comments in codes.go.
+func TestCodeNamesAreCurrent(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("codes.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`(\w+Code) = (\d+) *(?:// (\w+))?`).FindAllStringSubmatch(string(source), -1) {
+		n, _ := strconv.Atoi(m[2])
+		name := RequestCode(n).String()
+		if m[1] == "ResponseCode" {
+			name = ResponseCode(n).String()
+		}
+		if name != m[3] {
+			t.Errorf("%s %d is called %s, want %q: run go generate", m[1], n, name, m[3])
 		}
 	}
 }

@@ -162,8 +162,3 @@ func ResponseHasFields(code RequestCode) bool {
 	}
 	return false
 }
-
-// Header is a typed header. It writes its fields in either encoding without allocating.
-type Header interface {
-	AppendTo(e *FieldEncoder)
-}

@@ -186,7 +186,7 @@ func TestFieldsArePresentOrNot(t *testing.T) {
 	}{
 		{"none", Command{}, false},
 		{"empty", Command{Fields: Fields{}}, true},
-		{"typed header", Command{Header: &RegisterBrokerResult{}}, true},
+		{"typed header", Command{Header: &RegisterBrokerResponseHeader{}}, true},
 	}
 	for _, tt := range tests {
 		frame, err := AppendCommand(nil, &tt.c, MaxFrame)

@@ -1,15 +1,6 @@
 package protocol
 
-import (
-	"errors"
-	"fmt"
-	"strconv"
-	"strings"
-)
-
-// ErrBadField means that a field of a command is missing or cannot be read. The error
-// that wraps it names the field.
-var ErrBadField = errors.New("bad field")
+import "strconv"
 
 // FieldReader reads the fields of a command one by one, and remembers the first error:
 //
@@ -30,7 +21,7 @@ func (r *FieldReader) Err() error { return r.err }
 func (r *FieldReader) required(key string) (string, bool) {
 	v, ok := r.Fields.Get(key)
 	if !ok && r.err == nil {
-		r.err = fmt.Errorf("%w: %s is missing", ErrBadField, key)
+		r.err = missingField(key)
 	}
 	return v, ok
 }
@@ -41,13 +32,9 @@ func (r *FieldReader) number(key, v string, bits int) int64 {
 		return n
 	}
 	if r.err == nil {
-		r.err = unreadable(key, v)
+		r.err = badNumber(key, v)
 	}
 	return 0
-}
-
-func unreadable(key, v string) error {
-	return fmt.Errorf("%w: %s %q is not a number that fits", ErrBadField, key, v)
 }
 
 // String returns a required field.
@@ -108,45 +95,4 @@ func (r *FieldReader) BoolOr(key string, def bool) bool {
 		return isTrue(v)
 	}
 	return def
-}
-
-// isTrue is Java's Boolean.parseBoolean: anything that is not true is false.
-func isTrue(v string) bool { return v == "true" || strings.EqualFold(v, "true") }
-
-// headerFields is the state of decoding a typed header: the required fields
-// still missing, a bit each, and the first that could not be read.
-type headerFields struct {
-	missing uint32
-	badKey  string
-	badText string
-}
-
-// have records that a required field is there.
-func (d *headerFields) have(bit int) { d.missing &^= 1 << bit }
-
-func (d *headerFields) int32(f *Field) int32 { return int32(d.number(f, 32)) }
-func (d *headerFields) int64(f *Field) int64 { return d.number(f, 64) }
-
-func (d *headerFields) number(f *Field, bits int) int64 {
-	n, err := strconv.ParseInt(f.Value, 10, bits)
-	if err == nil {
-		return n
-	}
-	if d.badKey == "" {
-		d.badKey, d.badText = f.Key, f.Value
-	}
-	return 0
-}
-
-// err names the first unreadable field, else the first missing one of required.
-func (d *headerFields) err(required []string) error {
-	if d.badKey != "" {
-		return unreadable(d.badKey, d.badText)
-	}
-	for i, key := range required {
-		if d.missing&(1<<i) != 0 {
-			return fmt.Errorf("%w: %s is missing", ErrBadField, key)
-		}
-	}
-	return nil
 }

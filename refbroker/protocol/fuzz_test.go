@@ -63,7 +63,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		}
 		for _, h := range []interface{ Decode(Fields) error }{
 			new(SendMessageRequestHeader), new(SendMessageResponseHeader), new(PullMessageRequestHeader), new(PullMessageResponseHeader), new(PopMessageRequestHeader),
-			new(PopMessageResponseHeader), new(RegisterBrokerResult),
+			new(PopMessageResponseHeader), new(RegisterBrokerResponseHeader),
 		} {
 			_ = h.Decode(c.Fields)
 		}

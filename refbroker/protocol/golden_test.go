@@ -161,7 +161,7 @@ func TestGoldenHeaders(t *testing.T) {
 		case g.Request == CodePopMessage && g.Kind == "request":
 			h = new(PopMessageRequestHeader)
 		case g.Request == CodeRegisterBroker && g.Kind == "response":
-			h = new(RegisterBrokerResult)
+			h = new(RegisterBrokerResponseHeader)
 		case g.Request == CodePushReplyMessageToClient && g.Kind == "request":
 			h = new(ReplyMessageRequestHeader)
 		default:

@@ -73,7 +73,7 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 			&PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8}, &PullMessageResponseHeader{}},
 		{"pop", &pop, &pop, &PopMessageRequestHeader{}},
 		{"pushed reply", &pushedReply, &pushedReply, &ReplyMessageRequestHeader{BornHost: "left over"}},
-		{"registration", &RegisterBrokerResult{"ha", "master"}, &RegisterBrokerResult{"ha", "master"}, &RegisterBrokerResult{}},
+		{"registration", &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{}},
 	}
 	for _, tt := range tests {
 		for _, encoding := range []Encoding{JSON, Binary} {

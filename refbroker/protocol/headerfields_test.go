@@ -11,13 +11,13 @@ import (
 func TestHeaderFields(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		header any
+		header Header
 		want   Fields
 	}{
 		{&MasterInfo{MasterBrokerID: 2, MasterAddress: "a:1", MasterEpoch: 3, SyncStateSetEpoch: 4},
 			Fields{{"masterBrokerId", "2"}, {"masterAddress", "a:1"}, {"masterEpoch", "3"}, {"syncStateSetEpoch", "4"}}},
-		{GetReplicaInfoResponseHeader{MasterEpoch: 0}, Fields{{"masterEpoch", "0"}}},
-		{ElectMasterRequestHeader{BrokerName: "b", BrokerID: AnyBroker, Designate: true},
+		{&GetReplicaInfoResponseHeader{MasterEpoch: 0}, Fields{{"masterEpoch", "0"}}},
+		{&ElectMasterRequestHeader{BrokerName: "b", BrokerID: AnyBroker, Designate: true},
 			Fields{{"clusterName", ""}, {"brokerName", "b"}, {"brokerId", "-1"}, {"designateElect", "true"}, {"invokeTime", "0"}}},
 	} {
 		if got := HeaderFields(tc.header); !cmp.Equal(got, tc.want) {
@@ -31,7 +31,7 @@ func TestDecodeHeader(t *testing.T) {
 	fields := Fields{{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset", "9223372036854775807"}, {"other", "x"}}
 	want := BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
 		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
-	h := NewBrokerHeartbeat()
+	var h BrokerHeartbeatRequestHeader
 	if err := DecodeHeader(fields, &h); err != nil || h != want {
 		t.Errorf("%+v, %v", h, err)
 	}

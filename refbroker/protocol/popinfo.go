@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Where a fresh group begins to pop (initMode of POP_MESSAGE).
@@ -18,110 +19,6 @@ const (
 	PopRetryV1 = 1 // %RETRY%group_topic
 	PopRetryV2 = 2 // %RETRY%group+topic
 )
-
-// PopMessageRequestHeader is the header of POP_MESSAGE.
-type PopMessageRequestHeader struct {
-	ConsumerGroup  string
-	Topic          string
-	QueueID        int32 // below 0: any
-	MaxMsgNums     int32
-	InvisibleTime  int64  // ms
-	PollTime       int64  // ms that the broker may wait for messages
-	BornTime       int64  // ms since 1970; 0: when the broker gets it
-	InitMode       int32  // PopFromMin or PopFromMax
-	ExpressionType string // empty means TAG
-	Expression     string
-	Order          bool
-	AttemptID      string // of a pop in order, which gets the same messages when it is repeated; written if not empty
-	BrokerName     string
-}
-
-// Decode fills h from fields. Errors wrap ErrBadField.
-func (h *PopMessageRequestHeader) Decode(fields Fields) error {
-	f := FieldReader{Fields: fields}
-	*h = PopMessageRequestHeader{
-		ConsumerGroup: f.String("consumerGroup"), Topic: f.String("topic"), QueueID: f.Int32("queueId"), MaxMsgNums: f.Int32("maxMsgNums"),
-		InvisibleTime: f.Int64("invisibleTime"), BornTime: f.Int64Or("bornTime", 0), PollTime: f.Int64("pollTime"), InitMode: f.Int32("initMode"),
-		ExpressionType: f.StringOr("expType", ""), Expression: f.StringOr("exp", ""),
-		Order: f.BoolOr("order", false), AttemptID: f.StringOr("attemptId", ""), BrokerName: f.StringOr("bname", ""),
-	}
-	return f.Err()
-}
-
-// AppendTo writes h.
-func (h *PopMessageRequestHeader) AppendTo(e *FieldEncoder) {
-	e.String("consumerGroup", h.ConsumerGroup)
-	e.String("topic", h.Topic)
-	e.Int("queueId", int64(h.QueueID))
-	e.Int("maxMsgNums", int64(h.MaxMsgNums))
-	e.Int("invisibleTime", h.InvisibleTime)
-	e.Int("pollTime", h.PollTime)
-	e.Int("bornTime", h.BornTime)
-	e.Int("initMode", int64(h.InitMode))
-	e.String("expType", h.ExpressionType)
-	e.String("exp", h.Expression)
-	e.Bool("order", h.Order)
-	if h.AttemptID != "" {
-		e.String("attemptId", h.AttemptID)
-	}
-	e.String("bname", h.BrokerName)
-}
-
-// PopMessageResponseHeader is the header of the answer to POP_MESSAGE (RocketMQ's
-// PopMessageResponseHeader).
-type PopMessageResponseHeader struct {
-	PopTime         int64 // ms since 1970
-	InvisibleTime   int64 // ms
-	ReviveQueueID   int32
-	RestNum         int64  // messages left in the queues
-	StartOffsetInfo string // see Info
-	MsgOffsetInfo   string // "retry queue offset,offset,…", joined by semicolons
-	OrderCountInfo  string
-}
-
-var popResponseRequired = []string{"popTime", "invisibleTime", "reviveQid", "restNum"}
-
-// Decode fills h from fields; see SendMessageRequestHeader.Decode.
-func (h *PopMessageResponseHeader) Decode(fields Fields) error {
-	*h = PopMessageResponseHeader{}
-	d := headerFields{missing: 1<<len(popResponseRequired) - 1}
-	for i := range fields {
-		switch f := &fields[i]; f.Key {
-		case "popTime":
-			h.PopTime = d.int64(f)
-			d.have(0)
-		case "invisibleTime":
-			h.InvisibleTime = d.int64(f)
-			d.have(1)
-		case "reviveQid":
-			h.ReviveQueueID = d.int32(f)
-			d.have(2)
-		case "restNum":
-			h.RestNum = d.int64(f)
-			d.have(3)
-		case "startOffsetInfo":
-			h.StartOffsetInfo = f.Value
-		case "msgOffsetInfo":
-			h.MsgOffsetInfo = f.Value
-		case "orderCountInfo":
-			h.OrderCountInfo = f.Value
-		}
-	}
-	return d.err(popResponseRequired)
-}
-
-// AppendTo writes h. As in Java, orderCountInfo is written only after a pop in order.
-func (h *PopMessageResponseHeader) AppendTo(e *FieldEncoder) {
-	e.Int("popTime", h.PopTime)
-	e.Int("invisibleTime", h.InvisibleTime)
-	e.Int("reviveQid", int64(h.ReviveQueueID))
-	e.Int("restNum", h.RestNum)
-	e.String("startOffsetInfo", h.StartOffsetInfo)
-	e.String("msgOffsetInfo", h.MsgOffsetInfo)
-	if h.OrderCountInfo != "" {
-		e.String("orderCountInfo", h.OrderCountInfo)
-	}
-}
 
 // PopInfo identifies a popped message and its pop. It is sent as text: the property
 // POP_CK, and the field extraInfo of ACK_MESSAGE and CHANGE_MESSAGE_INVISIBLETIME. The
@@ -214,6 +111,22 @@ func (p *PopInfo) Fields(topic, group string) Fields {
 	}
 }
 
+// AckHeader returns the header that acknowledges the message, which group popped from topic.
+func (p *PopInfo) AckHeader(topic, group string) *AckMessageRequestHeader {
+	return &AckMessageRequestHeader{
+		ConsumerGroup: group, Topic: p.Topic(topic, group), QueueID: p.QueueID, Offset: p.QueueOffset,
+		ExtraInfo: p.String(), BrokerName: p.BrokerName,
+	}
+}
+
+// ChangeInvisibleTimeHeader is like AckHeader, but hides the message for another d.
+func (p *PopInfo) ChangeInvisibleTimeHeader(topic, group string, d time.Duration) *ChangeInvisibleTimeRequestHeader {
+	return &ChangeInvisibleTimeRequestHeader{
+		ConsumerGroup: group, Topic: p.Topic(topic, group), QueueID: p.QueueID, Offset: p.QueueOffset,
+		ExtraInfo: p.String(), BrokerName: p.BrokerName, InvisibleTime: d.Milliseconds(),
+	}
+}
+
 // PopTopic returns the topic that holds the messages which group pops from topic: with
 // retry PopNormal topic itself, else the group's retry topic.
 func PopTopic(retry int32, topic, group string) string {
@@ -252,7 +165,7 @@ func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, err
 		}
 		at, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return PopInfo{}, unreadable("startOffsetInfo", h.StartOffsetInfo)
+			return PopInfo{}, badNumber("startOffsetInfo", h.StartOffsetInfo)
 		}
 		p.StartOffset = at
 		return p, nil

@@ -16,7 +16,7 @@ var replyRequired = append(sendKeysV1[:sendRequired:sendRequired], "bornHost", "
 // Decode fills h from fields; see SendMessageRequestHeader.Decode.
 func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
 	*h = ReplyMessageRequestHeader{}
-	d := headerFields{missing: 1<<len(replyRequired) - 1}
+	d := headerDecoder{missing: 1<<len(replyRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
 		case "bornHost":
@@ -32,11 +32,11 @@ func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
 			h.decodeSent(f, &d)
 		}
 	}
-	return d.err(replyRequired)
+	return d.err(replyRequired...)
 }
 
 // decodeSent reads a field that was also in the replier's send.
-func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerFields) {
+func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerDecoder) {
 	at := sendField(f.Key)
 	if len(f.Key) == 1 || at < 0 || at >= sendMaxReconsume { // the letters of V2 mean nothing here
 		return

@@ -88,7 +88,7 @@ func (h *SendMessageRequestHeader) DecodeOf(code RequestCode, fields Fields) err
 
 func (h *SendMessageRequestHeader) decode(fields Fields, letters bool) error {
 	*h = SendMessageRequestHeader{}
-	d := headerFields{missing: sendNeeded}
+	d := headerDecoder{missing: sendNeeded}
 	for i := range fields {
 		if at := sendField(fields[i].Key); at >= 0 && letters == (len(fields[i].Key) == 1) {
 			h.set(at, &fields[i], &d)
@@ -98,10 +98,10 @@ func (h *SendMessageRequestHeader) decode(fields Fields, letters bool) error {
 	if h.DefaultTopic == "" {
 		d.have(sendDefaultQueues)
 	}
-	return d.err(sendKeysV1[:sendRequired])
+	return d.err(sendKeysV1[:sendRequired]...)
 }
 
-func (h *SendMessageRequestHeader) set(at int, f *Field, d *headerFields) {
+func (h *SendMessageRequestHeader) set(at int, f *Field, d *headerDecoder) {
 	switch at {
 	case sendGroup:
 		h.ProducerGroup = f.Value
@@ -197,7 +197,7 @@ var sendResponseRequired = []string{"msgId", "queueId", "queueOffset"}
 // Decode fills h from fields; see SendMessageRequestHeader.Decode.
 func (h *SendMessageResponseHeader) Decode(fields Fields) error {
 	*h = SendMessageResponseHeader{}
-	d := headerFields{missing: 1<<len(sendResponseRequired) - 1}
+	d := headerDecoder{missing: 1<<len(sendResponseRequired) - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {
 		case "msgId":
@@ -221,7 +221,7 @@ func (h *SendMessageResponseHeader) Decode(fields Fields) error {
 			h.TraceOn = isTrue(f.Value)
 		}
 	}
-	return d.err(sendResponseRequired)
+	return d.err(sendResponseRequired...)
 }
 
 // AppendTo writes h.

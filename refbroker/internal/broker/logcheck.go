@@ -292,7 +292,7 @@ func (r *replicas) askLog(ctx context.Context, addr string) (*protocol.EpochEntr
 // allowsUncleanElection reports whether the leading controller has enableElectUncleanMaster=true. It
 // returns false if that cannot be found out.
 func (r *replicas) allowsUncleanElection(ctx context.Context) bool {
-	resp, err := r.ask(ctx, protocol.CodeGetControllerConfig, struct{}{}, nil, nil)
+	resp, err := r.ask(ctx, protocol.CodeGetControllerConfig, nil, nil, nil)
 	if err != nil {
 		return false
 	}
@@ -305,7 +305,7 @@ func (r *replicas) allowsUncleanElection(ctx context.Context) bool {
 }
 
 func (r *replicas) replicasInfo(ctx context.Context) (*protocol.ReplicasInfo, error) {
-	resp, err := r.ask(ctx, protocol.CodeControllerGetSyncStateData, struct{}{}, protocol.Marshal([]string{r.b.Name()}), nil)
+	resp, err := r.ask(ctx, protocol.CodeControllerGetSyncStateData, nil, protocol.Marshal([]string{r.b.Name()}), nil)
 	var all protocol.BrokerReplicasInfo
 	if err == nil {
 		err = protocol.Unmarshal(resp.Body, &all)

@@ -414,7 +414,7 @@ func (c *core) identified(code protocol.RequestCode) *protocol.Command {
 // On a slave it has the address of the master.
 func (b *Broker) registered(resp *protocol.Command) {
 	if b.isSlave() {
-		var r protocol.RegisterBrokerResult
+		var r protocol.RegisterBrokerResponseHeader
 		_ = r.Decode(resp.Fields) // has no errors
 		b.upstream.leader.report(strings.Clone(r.MasterAddr), strings.Clone(r.HAServerAddr), b.config().EnableControllerMode)
 		return

@@ -195,7 +195,7 @@ var errNoController = errors.New("no controller in controllerAddr has responded 
 
 // ask sends a request to the leader of the controllers. header and result are
 // structs of package protocol.
-func (r *replicas) ask(ctx context.Context, code protocol.RequestCode, header any, body []byte, result any) (*protocol.Command, error) {
+func (r *replicas) ask(ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder) (*protocol.Command, error) {
 	addr := r.leading()
 	if addr == "" {
 		return nil, errNoController

@@ -199,9 +199,9 @@ func TestServiceOfControllers(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
-	answerWith(follower, map[protocol.RequestCode]any{
-		protocol.CodeBrokerHeartbeat:           struct{}{},
-		protocol.CodeControllerGetMetadataInfo: protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
+	answerWith(follower, map[protocol.RequestCode]protocol.Header{
+		protocol.CodeBrokerHeartbeat:           nil,
+		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
 	})
 	p := startWith(t, g.join(func(c *Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
 	p.send("T", 0, "m", "")

@@ -112,7 +112,7 @@ func TestMasterMoves(t *testing.T) {
 }
 
 // answerWith sets the headers with which a server answers requests, by their codes.
-func answerWith(s *remoting.Server, headers map[protocol.RequestCode]any) {
+func answerWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.Header) {
 	for code, header := range headers {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
@@ -132,13 +132,13 @@ func underJava(t *testing.T) (b *Broker, asked *atomic.Bool) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { java.Close() })
-	answerWith(java, map[protocol.RequestCode]any{
-		protocol.CodeBrokerHeartbeat:           struct{}{},
-		protocol.CodeControllerGetMetadataInfo: protocol.GetMetaDataResponseHeader{IsLeader: true},
-		protocol.CodeControllerGetNextBrokerID: protocol.GetNextBrokerIDResponseHeader{NextBrokerID: 2},
-		protocol.CodeControllerApplyBrokerID:   struct{}{},
-		protocol.CodeControllerRegisterBroker:  struct{}{},
-		protocol.CodeControllerGetReplicaInfo:  protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
+	answerWith(java, map[protocol.RequestCode]protocol.Header{
+		protocol.CodeBrokerHeartbeat:           nil,
+		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{IsLeader: true},
+		protocol.CodeControllerGetNextBrokerID: &protocol.GetNextBrokerIDResponseHeader{NextBrokerID: 2},
+		protocol.CodeControllerApplyBrokerID:   nil,
+		protocol.CodeControllerRegisterBroker:  nil,
+		protocol.CodeControllerGetReplicaInfo:  &protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
 	})
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { replyJSON(r, &protocol.HARuntimeInfo{Master: true}) })
 	asked = new(atomic.Bool)

@@ -197,7 +197,7 @@ func (g *trio) addr(i int) string {
 }
 
 // ask asks the leader and decodes the answer's header and body.
-func (g *trio) ask(code protocol.RequestCode, header, body, result, resultBody any) protocol.ResponseCode {
+func (g *trio) ask(code protocol.RequestCode, header protocol.Header, body any, result protocol.HeaderDecoder, resultBody any) protocol.ResponseCode {
 	g.t.Helper()
 	cmd := &protocol.Command{Code: code}
 	if header != nil {

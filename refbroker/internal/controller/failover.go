@@ -185,7 +185,7 @@ func (c *Controller) elected(name string, o outcome, since time.Time) {
 func (c *Controller) notify(name string, id int64, s *set, since time.Time) {
 	addr := s.Replicas[id].Addr
 	cmd := &protocol.Command{
-		Code: protocol.CodeNotifyBrokerRoleChanged, Fields: protocol.HeaderFields(s.masterInfo()), Body: protocol.Marshal(s.syncState()),
+		Code: protocol.CodeNotifyBrokerRoleChanged, Header: new(s.masterInfo()), Body: protocol.Marshal(s.syncState()),
 	}
 	log := c.log.With("cluster", s.Cluster, "broker", name, "id", id, "addr", addr, "epoch", s.MasterEpoch)
 	done := func(resp *protocol.Command, err error) {

@@ -26,10 +26,10 @@ func unable(err error) *protocol.Command {
 }
 
 // answer makes the response for a verdict, with a header, and with a body if it is not nil.
-func answer(v verdict, header, body any) *protocol.Command {
+func answer(v verdict, header protocol.Header, body any) *protocol.Command {
 	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark}
 	if header != nil {
-		cmd.Fields = protocol.HeaderFields(header)
+		cmd.Header = header
 	}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
@@ -39,7 +39,7 @@ func answer(v verdict, header, body any) *protocol.Command {
 
 // heartbeat records that a broker is alive.
 func (c *Controller) heartbeat(r *remoting.Request) {
-	h := protocol.NewBrokerHeartbeat()
+	var h protocol.BrokerHeartbeatRequestHeader
 	h.TimeoutMillis = defaultTimeout.Milliseconds()
 	if err := protocol.DecodeHeader(r.Fields, &h); err != nil {
 		r.Reply(refuse(err))
@@ -185,7 +185,7 @@ func (c *Controller) aliveIDs(votes *consensus, name string) []int64 {
 }
 
 func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
-	q := protocol.ElectMasterRequestHeader{BrokerID: protocol.AnyBroker}
+	var q protocol.ElectMasterRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
 		return refuse(err)
 	}
@@ -206,11 +206,11 @@ func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
 	switch o.Code {
 	case protocol.RespSuccess:
 		c.elected(q.BrokerName, o, since)
-		return answer(fine, o.after.masterInfo(), &protocol.ElectMasterBody{
+		return answer(fine, new(o.after.masterInfo()), &protocol.ElectMasterBody{
 			BrokerMemberGroup: o.after.members(q.BrokerName), SyncStateSet: o.after.InSync,
 		})
 	case protocol.RespControllerMasterStillExist:
-		return answer(o.verdict, o.after.masterInfo(), &protocol.ElectMasterBody{SyncStateSet: o.after.InSync})
+		return answer(o.verdict, new(o.after.masterInfo()), &protocol.ElectMasterBody{SyncStateSet: o.after.InSync})
 	}
 	return answer(o.verdict, nil, nil)
 }

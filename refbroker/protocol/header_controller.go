@@ -1,9 +1,6 @@
 package protocol
 
-import (
-	"math"
-	"strings"
-)
+import "strings"
 
 // Headers of the requests that brokers and mqadmin send to a controller, and that a
 // controller sends to brokers. HeaderFields writes them, DecodeHeader reads them. Their
@@ -115,7 +112,7 @@ type AlterSyncStateSetResponseHeader struct {
 type ElectMasterRequestHeader struct {
 	ClusterName string `field:"clusterName"`
 	BrokerName  string `field:"brokerName,required"`
-	BrokerID    int64  `field:"brokerId"` // the broker that asks, or that is to be master; or AnyBroker
+	BrokerID    int64  `field:"brokerId,default=-1"` // the broker that asks, or that is to be master; or AnyBroker
 	Designate   bool   `field:"designateElect"`
 	InvokeTime  int64  `field:"invokeTime"` // ms since 1970
 }
@@ -143,20 +140,15 @@ type CleanControllerBrokerDataRequestHeader struct {
 }
 
 // BrokerHeartbeatRequestHeader is the header of BROKER_HEARTBEAT, which brokers send to controllers
-// and name servers. To decode one, start with NewBrokerHeartbeat.
+// and name servers.
 type BrokerHeartbeatRequestHeader struct {
 	ClusterName      string `field:"clusterName,required"`
 	BrokerAddr       string `field:"brokerAddr,required"`
 	BrokerName       string `field:"brokerName,required"`
 	BrokerID         int64  `field:"brokerId"` // 0: missing, which a controller refuses
-	Epoch            int32  `field:"epoch"`
-	MaxOffset        int64  `field:"maxOffset"`
-	ConfirmOffset    int64  `field:"confirmOffset"`
+	Epoch            int32  `field:"epoch,default=-1"`
+	MaxOffset        int64  `field:"maxOffset,default=-1"`
+	ConfirmOffset    int64  `field:"confirmOffset,default=-1"`
 	TimeoutMillis    int64  `field:"heartbeatTimeoutMills"`
-	ElectionPriority int32  `field:"electionPriority"` // among equal candidates the lowest wins
-}
-
-// NewBrokerHeartbeat returns the values that missing fields stand for.
-func NewBrokerHeartbeat() BrokerHeartbeatRequestHeader {
-	return BrokerHeartbeatRequestHeader{Epoch: -1, MaxOffset: -1, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
+	ElectionPriority int32  `field:"electionPriority,default=2147483647"` // among equal candidates the lowest wins
 }

@@ -1,0 +1,116 @@
+package protocol
+
+import (
+	"errors"
+	"fmt"
+	"math/bits"
+	"strconv"
+	"strings"
+)
+
+//go:generate go run ./internal/headergen
+
+// Header is the typed form of a command's fields (Java: CommandCustomHeader). To add one, declare a struct
+// with `field` tags in a file header_*.go and run go generate; package internal/headergen describes the tags.
+type Header interface {
+	// AppendTo encodes the header without allocating.
+	AppendTo(e *FieldEncoder)
+}
+
+// HeaderDecoder is implemented by a pointer to any header struct.
+type HeaderDecoder interface {
+	// Decode overwrites the header with the fields of a command, without allocating: strings point into the
+	// frame. It decodes every field that it can, and leaves the others zero or at their default. The error wraps
+	// ErrBadField and names the first malformed number, or else the first missing required field. Java only logs
+	// such errors for many requests; to do the same, ignore the error.
+	Decode(fields Fields) error
+}
+
+// ErrBadField means that a field of a command is missing or malformed. The error that wraps it names the field.
+var ErrBadField = errors.New("bad field")
+
+// Optional is a header field whose absence differs from its zero value (null in Java). It is encoded only if Set.
+type Optional[T any] struct {
+	Value T
+	Set   bool
+}
+
+// Some returns an Optional that is set to v.
+func Some[T any](v T) Optional[T] { return Optional[T]{v, true} }
+
+// Or returns the value, or fallback if the field is absent.
+func (o Optional[T]) Or(fallback T) T {
+	if o.Set {
+		return o.Value
+	}
+	return fallback
+}
+
+// NewRequest returns a request with a header, which may be nil.
+func NewRequest(code RequestCode, header Header) *Command {
+	return &Command{Code: code, Header: header}
+}
+
+// NewResponse returns a successful response with a header, which may be nil.
+func NewResponse(header Header) *Command { return &Command{Header: header} }
+
+// WithJSON sets the body of c to Marshal(body) and returns c.
+func (c *Command) WithJSON(body any) *Command {
+	c.Body = Marshal(body)
+	return c
+}
+
+// HeaderFields returns the fields that header encodes to.
+func HeaderFields(header Header) Fields { return (&Command{Header: header}).allFields() }
+
+// DecodeHeader is like header.Decode, but copies the strings, so that they may outlive the frame.
+func DecodeHeader(fields Fields, header HeaderDecoder) error {
+	owned := make(Fields, len(fields))
+	for i, f := range fields {
+		owned[i] = Field{f.Key, strings.Clone(f.Value)}
+	}
+	return header.Decode(owned)
+}
+
+// isTrue is Java's Boolean.parseBoolean: anything but "true", in any case, is false.
+func isTrue(v string) bool { return v == "true" || strings.EqualFold(v, "true") }
+
+func missingField(key string) error { return fmt.Errorf("%w: %s is missing", ErrBadField, key) }
+
+func badNumber(key, v string) error {
+	return fmt.Errorf("%w: %s %q is not a number that fits", ErrBadField, key, v)
+}
+
+// headerDecoder collects the errors of one call of Decode.
+type headerDecoder struct {
+	missing uint32 // a bit for each required field that has not been seen
+	badKey  string // of the first malformed number
+	badText string
+}
+
+func (d *headerDecoder) have(bit int) { d.missing &^= 1 << bit }
+
+func (d *headerDecoder) int32(f *Field) int32 { return int32(d.parseInt(f, 32)) }
+func (d *headerDecoder) int64(f *Field) int64 { return d.parseInt(f, 64) }
+
+func (d *headerDecoder) parseInt(f *Field, size int) int64 {
+	n, err := strconv.ParseInt(f.Value, 10, size)
+	if err == nil {
+		return n
+	}
+	if d.badKey == "" {
+		d.badKey, d.badText = f.Key, f.Value
+	}
+	return 0
+}
+
+// err returns the result of Decode. required has the key for each bit of d.missing.
+func (d *headerDecoder) err(required ...string) error {
+	switch {
+	case d.badKey != "":
+		return badNumber(d.badKey, d.badText)
+	case d.missing != 0:
+		return missingField(required[bits.TrailingZeros32(d.missing)])
+	}
+	return nil
+}
