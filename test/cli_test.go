@@ -18,10 +18,10 @@ import (
 
 // smoke is the command line of a short run on a busy machine.
 func smoke(args ...string) []string {
-	return slices.Concat([]string{"run", "smoke.yaml"}, busy, args)
+	return slices.Concat([]string{"run", "smoke.yaml"}, relaxedLimits, args)
 }
 
-func TestAloneSaysWhatToType(t *testing.T) {
+func TestNoArguments(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t)
 	c.run(t, 0)
@@ -46,7 +46,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-func TestWrongUsage(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name string
@@ -89,7 +89,7 @@ func TestWrongUsage(t *testing.T) {
 	}
 }
 
-const fiveMistakes = `topics:
+const fiveErrors = `topics:
   orders: {queus: 4}
 producers:
   shop: {size: 12 bananas}
@@ -99,11 +99,11 @@ thresholds:
   - rush.sned.p99 <= 50ms
 `
 
-func TestFiveMistakes(t *testing.T) {
+func TestFiveErrors(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []string{"run", "validate"} {
 		c := rmqbench(t, verb, "bad.yaml")
-		if err := os.WriteFile(filepath.Join(c.dir, "bad.yaml"), []byte(fiveMistakes), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(c.dir, "bad.yaml"), []byte(fiveErrors), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		c.run(t, 2)
@@ -147,7 +147,7 @@ func TestRun(t *testing.T) {
 			c := rmqbench(t, smoke("--driver", driver, "--out", "one")...)
 			c.run(t, 0)
 			rec := c.record(t, "one")
-			checkWhole(t, rec, driver)
+			checkCompleteRun(t, rec, driver)
 			if !strings.Contains(c.stdout.String(), "Report: one/report.html") || !strings.Contains(c.stderr.String(), "achieved") {
 				t.Errorf("stdout: %s\nstderr: %s", c.stdout, c.stderr)
 			}
@@ -160,7 +160,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-func checkWhole(t *testing.T, rec *results.Record, driver string) {
+func checkCompleteRun(t *testing.T, rec *results.Record, driver string) {
 	t.Helper()
 	run := rec.Run
 	if run.Driver != driver || run.Profile.Name == "" || run.Environment.Cores == 0 || run.Workload.Name != "smoke" || run.Tool.Go == "" {
@@ -221,7 +221,7 @@ func TestThreshold(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--driver", "wire", "--set", "phases.rush.duration=1s", "--set", "thresholds.0=send.p50 <= 1us")...)
 	c.run(t, 99)
-	c.says(t, "threshold failed", "send.p50 <= 1us")
+	c.wantStderrLine(t, "threshold failed", "send.p50 <= 1us")
 	if runs, _ := filepath.Glob(filepath.Join(c.dir, results.DefaultRoot, "*-smoke-go-single", results.RunFile)); len(runs) != 1 {
 		t.Errorf("runs in the default place: %v", runs)
 	}
@@ -229,13 +229,13 @@ func TestThreshold(t *testing.T) {
 
 func TestKilledBroker(t *testing.T) {
 	t.Parallel()
-	c := rmqbench(t, smoke("--driver", cutDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
+	c := rmqbench(t, smoke("--driver", interruptibleDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
 	c.start(t)
 	c.awaitLoad(t)
 	signal(t, c.node(t, "broker"), syscall.SIGKILL)
-	c.end(t, 1)
-	c.says(t, "broker-a died", "signal 9", "broker-a.log")
-	rec := c.kept(t, "one")
+	c.wait(t, 1)
+	c.wantStderrLine(t, "broker-a died", "signal 9", "broker-a.log")
+	rec := c.wantPartialRecord(t, "one")
 	if len(rec.Run.Faults) != 1 || rec.Run.Faults[0].Action != "died" || rec.Run.Faults[0].Target != "broker-a" {
 		t.Errorf("faults %+v", rec.Run.Faults)
 	}
@@ -246,13 +246,13 @@ func TestInterrupt(t *testing.T) {
 	for name, s := range map[string]syscall.Signal{"Ctrl-C": syscall.SIGINT, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := rmqbench(t, smoke("--driver", cutDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
+			c := rmqbench(t, smoke("--driver", interruptibleDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
 			c.start(t)
 			c.awaitLoad(t)
 			signal(t, c.Process.Pid, s)
-			c.end(t, 1)
-			c.says(t, "was stopped", name)
-			c.kept(t, "one")
+			c.wait(t, 1)
+			c.wantStderrLine(t, "was stopped", name)
+			c.wantPartialRecord(t, "one")
 			if !strings.Contains(c.stdout.String(), "Report: one/report.html") {
 				t.Errorf("no report: %s", c.stdout)
 			}
@@ -276,7 +276,7 @@ func TestInterruptTwice(t *testing.T) {
 	if code := c.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("exit code %d\n%s", code, c.stderr)
 	}
-	for end := time.Now().Add(patience); len(processes(c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); len(processes(c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("left behind: %v", processes(c.dir))
 		}
@@ -298,13 +298,13 @@ func TestKilledGenerator(t *testing.T) {
 	defer conn.Close()
 	signal(t, c.Process.Pid, syscall.SIGKILL)
 	_ = c.Wait()
-	_ = conn.SetReadDeadline(time.Now().Add(patience))
+	_ = conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conn.Read(make([]byte, 1)); os.IsTimeout(err) {
 		t.Error("the broker outlived the generator")
 	}
 	report := rmqbench(t, "report", filepath.Join(c.dir, "one"))
 	report.run(t, 0)
-	rec := c.kept(t, "one")
+	rec := c.wantPartialRecord(t, "one")
 	if !rec.Recovered {
 		t.Error("the record says that it was not recovered")
 	}
@@ -336,7 +336,7 @@ func TestBusyPort(t *testing.T) {
 	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	c := rmqbench(t, smoke("--out", "one", "--set", "broker.listenPort="+port)...)
 	c.run(t, 1)
-	c.says(t, "port "+port+" is in use by another process", "let free ports be chosen")
+	c.wantStderrLine(t, "port "+port+" is in use by another process", "let free ports be chosen")
 }
 
 func TestNoJava(t *testing.T) {
@@ -344,14 +344,14 @@ func TestNoJava(t *testing.T) {
 	c := rmqbench(t, smoke("--out", "one", "--profile", "java-single")...)
 	c.Env = append(c.Env, "PATH="+c.dir, "JAVA_HOME=")
 	c.run(t, 1)
-	c.says(t, "found no java", "install a JDK", "--profile go-single")
+	c.wantStderrLine(t, "found no java", "install a JDK", "--profile go-single")
 }
 
-func TestNobodyAtExternalAddress(t *testing.T) {
+func TestUnreachableExternalCluster(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--out", "one", "--profile", "external", "--set", "namesrv=127.0.0.1:1")...)
 	c.run(t, 1)
-	c.says(t, "no name server answers", "127.0.0.1:1")
+	c.wantStderrLine(t, "no name server answers", "127.0.0.1:1")
 }
 
 // On an external cluster the run leaves everything as it was.
@@ -366,7 +366,7 @@ func TestExternal(t *testing.T) {
 	if _, err := admin.CreateTopic(t.Context(), "orders", 1); err != nil { // the name that the workload uses
 		t.Fatal(err)
 	}
-	before := storeNames(t, cluster.Nodes()[1].Data)
+	before := storedTopics(t, cluster.Nodes()[1].Data)
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "external",
 		"--set", "namesrv="+cluster.NameServers()[0], "--set", "phases.rush.duration=1s")...)
 	c.run(t, 0)
@@ -377,15 +377,15 @@ func TestExternal(t *testing.T) {
 	if exists, err := admin.CreateTopic(t.Context(), "orders", 1); err != nil || !exists {
 		t.Errorf("the topic that was there before is gone: %v", err)
 	}
-	for _, name := range storeNames(t, cluster.Nodes()[1].Data) {
+	for _, name := range storedTopics(t, cluster.Nodes()[1].Data) {
 		if strings.Contains(name, "rmqbench-") {
 			t.Errorf("%s was left behind (before: %v)", name, before)
 		}
 	}
 }
 
-// storeNames lists the topics that have queues in a broker's store.
-func storeNames(t *testing.T, data string) []string {
+// storedTopics lists the topics that have queues in a broker's store.
+func storedTopics(t *testing.T, data string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(data, "store", "consumequeue"))
 	if err != nil && !os.IsNotExist(err) {
@@ -423,8 +423,8 @@ func TestFullDisk(t *testing.T) {
 		"--set", "phases.rush.duration=60s", "--set", "phases.rush.arrivals.rate=2000/s", "--set", "producers.shop.size=32KiB",
 		"--set", "broker.mappedFileSizeCommitLog=4194304")...)
 	c.run(t, 1)
-	c.says(t, "the disk of", "is full", "--data")
-	c.kept(t, "one")
+	c.wantStderrLine(t, "the disk of", "is full", "--data")
+	c.wantPartialRecord(t, "one")
 }
 
 // A disk that is full already is found before anything starts.
@@ -432,7 +432,7 @@ func TestDiskFullAtStart(t *testing.T) {
 	t.Parallel()
 	c := smallDisk(t, 32<<10, smoke("--data", "disk", "--out", "one")...)
 	c.run(t, 1)
-	c.says(t, "the disk of", "is full", "--data")
+	c.wantStderrLine(t, "the disk of", "is full", "--data")
 }
 
 // The disk of the results fills up: what was written stays, and the report is still
@@ -442,5 +442,5 @@ func TestFullResultsDisk(t *testing.T) {
 	c := smallDisk(t, 96, smoke("--driver", "wire", "--out", "disk/one", "--set", "phases.rush.duration=60s",
 		"--set", "limits.interval=100ms")...)
 	c.run(t, 1)
-	c.says(t, "no space left on device")
+	c.wantStderrLine(t, "no space left on device")
 }

@@ -14,11 +14,11 @@ import (
 func TestSoakJavaClusters(t *testing.T) {
 	RequireJava(t)
 	kill := faults.Fault{Action: faults.Kill, Target: "master of broker-a"}
-	t.Run("java-controller", func(t *testing.T) { failsOver(t, replicated(t, "java-controller"), kill) })
-	t.Run("java-2m-2s-sync", func(t *testing.T) { slaveStays(t, replicated(t, "java-2m-2s-sync")) })
+	t.Run("java-controller", func(t *testing.T) { checkFailover(t, startReplicated(t, "java-controller"), kill) })
+	t.Run("java-2m-2s-sync", func(t *testing.T) { checkNoFailover(t, startReplicated(t, "java-2m-2s-sync")) })
 	for _, profile := range []string{"mixed-controller", "mixed-go-controllers"} {
 		t.Run(profile, func(t *testing.T) {
-			failsOver(t, replicated(t, profile), kill)
+			checkFailover(t, startReplicated(t, profile), kill)
 		})
 	}
 }
@@ -32,7 +32,7 @@ func TestSoakPartitionedMaster(t *testing.T) {
 	if why := p.Misses(string(faults.Partition)); why != "" {
 		t.Skip(why)
 	}
-	failsOver(t, replicated(t, "go-controller", faults.Partition), faults.Fault{Action: faults.Partition, Target: "master of broker-a"})
+	checkFailover(t, startReplicated(t, "go-controller", faults.Partition), faults.Fault{Action: faults.Partition, Target: "master of broker-a"})
 }
 
 // Nothing that was acknowledged is lost, whatever is done to the nodes and to the

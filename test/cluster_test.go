@@ -10,8 +10,8 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// replicated starts a cluster of the library and returns when its replicas are in sync.
-func replicated(t *testing.T, profile string, prepared ...faults.Action) profiles.Cluster {
+// startReplicated starts a cluster of the library and returns when its replicas are in sync.
+func startReplicated(t *testing.T, profile string, prepared ...faults.Action) profiles.Cluster {
 	t.Helper()
 	p, err := profiles.Load(profile)
 	if err != nil {
@@ -37,8 +37,8 @@ func replicated(t *testing.T, profile string, prepared ...faults.Action) profile
 	return c
 }
 
-// groupNow returns broker-a as the cluster has it.
-func groupNow(t *testing.T, c profiles.Cluster) profiles.Group {
+// currentGroup returns broker-a as the cluster has it.
+func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 	t.Helper()
 	r, err := c.Roles(t.Context())
 	if err != nil {
@@ -52,11 +52,11 @@ func groupNow(t *testing.T, c profiles.Cluster) profiles.Group {
 	return profiles.Group{}
 }
 
-// eventually waits until the group is as wanted.
-func eventually(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) profiles.Group {
+// awaitGroup waits until the group is as wanted.
+func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) profiles.Group {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-		g := groupNow(t, c)
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
+		g := currentGroup(t, c)
 		if is(g) {
 			return g
 		}
@@ -75,9 +75,9 @@ func allInSync(g profiles.Group) bool {
 	return len(g.Replicas) == 2
 }
 
-// strike injects a fault into the node with a role. It tries again if the nodes that
+// injectFault injects a fault into the node with a role. It tries again if the nodes that
 // know the roles are too busy to answer in time.
-func strike(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
+func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
 	t.Helper()
 	retry(t, func() (err error) {
 		e, err = c.Fault(t.Context(), f)
@@ -86,16 +86,16 @@ func strike(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effec
 	return e
 }
 
-// failsOver stops the master, and checks that another one takes over and that the old one
+// checkFailover stops the master, and checks that another one takes over and that the old one
 // comes back as its slave.
-func failsOver(t *testing.T, c profiles.Cluster, f faults.Fault) {
+func checkFailover(t *testing.T, c profiles.Cluster, f faults.Fault) {
 	t.Helper()
-	before := eventually(t, c, "both in sync", func(g profiles.Group) bool { return allInSync(g) && g.Epoch > 0 })
-	e := strike(t, c, f)
+	before := awaitGroup(t, c, "both in sync", func(g profiles.Group) bool { return allInSync(g) && g.Epoch > 0 })
+	e := injectFault(t, c, f)
 	if e.Nodes[0].Address != before.Master {
 		t.Errorf("%s has hit %s; the master was %s", f, e.Nodes[0].Address, before.Master)
 	}
-	after := eventually(t, c, "another master", func(g profiles.Group) bool { return g.Master != "" && g.Master != before.Master })
+	after := awaitGroup(t, c, "another master", func(g profiles.Group) bool { return g.Master != "" && g.Master != before.Master })
 	t.Logf("%s: another master %s later", f, time.Since(e.At).Round(time.Millisecond))
 	if after.Epoch <= before.Epoch {
 		t.Errorf("epoch %d follows %d", after.Epoch, before.Epoch)
@@ -103,30 +103,30 @@ func failsOver(t *testing.T, c profiles.Cluster, f faults.Fault) {
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	eventually(t, c, "both in sync again", allInSync)
+	awaitGroup(t, c, "both in sync again", allInSync)
 }
 
 func TestGoControllerFailsOver(t *testing.T) {
 	t.Parallel()
-	failsOver(t, replicated(t, "go-controller"), faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
+	checkFailover(t, startReplicated(t, "go-controller"), faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
 }
 
 // A cluster without controllers keeps its master, and has none while the master is down.
-func TestGoSlaveStays(t *testing.T) {
+func TestGoSlaveIsNotPromoted(t *testing.T) {
 	t.Parallel()
-	slaveStays(t, replicated(t, "go-2m-2s-sync"))
+	checkNoFailover(t, startReplicated(t, "go-2m-2s-sync"))
 }
 
-func slaveStays(t *testing.T, c profiles.Cluster) {
+func checkNoFailover(t *testing.T, c profiles.Cluster) {
 	t.Helper()
-	before := eventually(t, c, "a master and its slave", func(g profiles.Group) bool { return g.Master != "" && len(g.Replicas) == 2 })
-	e := strike(t, c, faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
-	gone := eventually(t, c, "the master is missed", func(g profiles.Group) bool { return g.Master == "" && len(g.Replicas) > 0 })
+	before := awaitGroup(t, c, "a master and its slave", func(g profiles.Group) bool { return g.Master != "" && len(g.Replicas) == 2 })
+	e := injectFault(t, c, faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
+	gone := awaitGroup(t, c, "the master is missed", func(g profiles.Group) bool { return g.Master == "" && len(g.Replicas) > 0 })
 	if len(gone.Replicas) != 1 || gone.Replicas[0].ID == 0 {
 		t.Errorf("without its master the group is %+v", gone)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	eventually(t, c, "the same master again", func(g profiles.Group) bool { return g.Master == before.Master })
+	awaitGroup(t, c, "the same master again", func(g profiles.Group) bool { return g.Master == before.Master })
 }

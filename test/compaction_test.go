@@ -27,35 +27,35 @@ const (
 func TestCompactedExchange(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
-	f := newFolder(t, peer, map[string]string{ // files of 19 messages
+	f := newStoreDir(t, peer, map[string]string{ // files of 19 messages
 		"compactionScheduleInternal": "100", "compactionMappedFileSize": "1", "compactionCqMappedFileSize": "920", "maxOffsetMapSize": "100000",
 		"flushCommitLogLeastPages": "0", // so that few bytes are flushed soon, too
 	})
 	sent := 0
-	for i, turn := range []turn{{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, write: true}, {}} {
-		n := f.start(turn.java)
+	for i, rnd := range []round{{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, write: true}, {}} {
+		n := f.start(rnd.java)
 		if i == 0 {
-			n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", compactedTopic, "defaultTopic", "TBW102",
+			n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", compactedTopic, "defaultTopic", "TBW102",
 				"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG",
 				"topicSysFlag", "0", "order", "false", "attributes", "+cleanup.policy=COMPACTION")})
 		}
 		n.awaitNewest(sent)
-		if turn.write {
+		if rnd.write {
 			for range 90 {
 				n.send(n.addr, message{topic: compactedTopic, body: fmt.Sprint("value ", sent), props: map[string]string{"KEYS": fmt.Sprint("k", sent%compactedKeys)}})
 				sent++
 			}
 			n.awaitNewest(sent)
 		}
-		n.stop(turn.kill)
+		n.stop(rnd.kill)
 		n.checkLog()
 		n.verify()
 	}
-	f.sameDumps(startAdmin(t, peer))
+	f.compareDumps(startAdmin(t, peer))
 }
 
-// sameDumps has both mqadmins print the files of the topic. They write properties in another order.
-func (f *folder) sameDumps(java *mqadmin) {
+// compareDumps has both mqadmins print the files of the topic. They write properties in another order.
+func (f *storeDir) compareDumps(java *mqadmin) {
 	f.t.Helper()
 	files, err := filepath.Glob(filepath.Join(f.dir, "compaction/compactionLog", compactedTopic, "0/0*"))
 	if err != nil || len(files) == 0 {

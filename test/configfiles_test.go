@@ -34,28 +34,28 @@ func TestConfigFiles(t *testing.T) {
 		name := map[bool]string{false: "plain", true: "lmq"}[lmq]
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, map[string]string{"enableLmq": fmt.Sprint(lmq), "enableMultiDispatch": fmt.Sprint(lmq),
+			f := newStoreDir(t, peer, map[string]string{"enableLmq": fmt.Sprint(lmq), "enableMultiDispatch": fmt.Sprint(lmq),
 				"timerFlushIntervalMs": "1000"}) // which writes timermetrics, too
 			n := f.start(true)
 			n.fillConfig(lmq)
-			asked := n.settings()
+			before := n.settings()
 			n.stop(false)
 			files := f.configFiles()
-			f.hasAll(files, lmq)
+			f.checkFilesExist(files, lmq)
 			if *updateGolden {
-				f.keepGolden(name)
+				f.saveGolden(name)
 			}
 
 			n = f.start(false)
-			n.keeps(asked, n.settings())
+			n.checkRetained(before, n.settings())
 			n.changeConfig()
 			changed := n.settings()
-			n.keeps(asked, changed)
+			n.checkRetained(before, changed)
 			n.stop(false)
-			f.lostNothing(files, f.configFiles())
+			f.checkNothingLost(files, f.configFiles())
 
 			n = f.start(true)
-			n.keeps(changed, n.settings())
+			n.checkRetained(changed, n.settings())
 			n.stop(true)
 			n.checkLog()
 		})
@@ -70,7 +70,7 @@ var configNames = []string{
 	"topicQueueMapping.json", "messageRequestMode.json", "timermetrics", "transactionMetrics",
 }
 
-func (f *folder) hasAll(files map[string]any, lmq bool) {
+func (f *storeDir) checkFilesExist(files map[string]any, lmq bool) {
 	f.t.Helper()
 	without := configNames[0]
 	if lmq {
@@ -84,7 +84,7 @@ func (f *folder) hasAll(files map[string]any, lmq bool) {
 }
 
 // configFiles reads the JSON files of the folders config and compaction.
-func (f *folder) configFiles() map[string]any {
+func (f *storeDir) configFiles() map[string]any {
 	f.t.Helper()
 	all := map[string]any{}
 	for _, name := range append(slices.Clone(configNames), "../compaction/position-checkpoint") {
@@ -108,19 +108,19 @@ func (f *folder) configFiles() map[string]any {
 	return all
 }
 
-// lostNothing checks that all that was in the files still is.
-func (f *folder) lostNothing(before, after map[string]any) {
+// checkNothingLost checks that all that was in the files still is.
+func (f *storeDir) checkNothingLost(before, after map[string]any) {
 	f.t.Helper()
 	for name, was := range before {
-		for _, what := range lost(was, after[name], "$") {
+		for _, what := range missingEntries(was, after[name], "$") {
 			f.t.Errorf("%s lost %s", name, what)
 		}
 	}
 }
 
-// lost tells where b lacks something of a. Versions may be newer, and which
+// missingEntries tells where b lacks something of a. Versions may be newer, and which
 // groups have offsets of a topic need not be said beside the offsets.
-func lost(a, b any, path string) (all []string) {
+func missingEntries(a, b any, path string) (all []string) {
 	was, ok := a.(map[string]any)
 	if !ok {
 		if !cmp.Equal(a, b) {
@@ -140,7 +140,7 @@ func lost(a, b any, path string) (all []string) {
 				all = append(all, fmt.Sprintf("the version: %v became %v", was[k], is[k]))
 			}
 		default:
-			all = append(all, lost(was[k], is[k], path+"."+k)...)
+			all = append(all, missingEntries(was[k], is[k], path+"."+k)...)
 		}
 	}
 	return all
@@ -158,8 +158,8 @@ func newer(a, b any) bool {
 	return false
 }
 
-// keepGolden copies the files, and those beside them with a .bak.
-func (f *folder) keepGolden(name string) {
+// saveGolden copies the files, and those beside them with a .bak.
+func (f *storeDir) saveGolden(name string) {
 	f.t.Helper()
 	to := filepath.Join(goldenConfigs, name)
 	if err := os.RemoveAll(to); err != nil {
@@ -193,11 +193,11 @@ type settings struct {
 func (n *node) settings() map[string]any {
 	n.t.Helper()
 	s := settings{
-		Topics:  ask[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig).TopicConfigTable,
-		Groups:  ask[protocol.SubscriptionGroupTable](n, protocol.CodeGetAllSubscriptionGroupConfig),
-		Offsets: ask[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset),
-		Delays:  withoutZeros(ask[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable),
-		Modes:   ask[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode),
+		Topics:  query[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig).TopicConfigTable,
+		Groups:  query[protocol.SubscriptionGroupTable](n, protocol.CodeGetAllSubscriptionGroupConfig),
+		Offsets: query[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset),
+		Delays:  withoutZeros(query[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable),
+		Modes:   query[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode),
 	}
 	s.Groups.DataVersion, s.Offsets.DataVersion = protocol.DataVersion{}, nil
 	text, err := json.Marshal(s)
@@ -211,10 +211,10 @@ func (n *node) settings() map[string]any {
 	return v
 }
 
-// keeps checks that a broker's answers have all that was answered before.
-func (n *node) keeps(before, after map[string]any) {
+// checkRetained checks that a broker's answers have all that was answered before.
+func (n *node) checkRetained(before, after map[string]any) {
 	n.t.Helper()
-	for _, what := range lost(before, after, "answers") {
+	for _, what := range missingEntries(before, after, "answers") {
 		n.t.Errorf("%s broker: %s", n, what)
 	}
 }
@@ -244,11 +244,11 @@ func (n *node) fillTopics() {
 		{"order", "false", "attributes", "+queue.type=BatchCQ", "perm", "2", "topicSysFlag", "0", "topicFilterType", "SINGLE_TAG"},
 		{"order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0", "topicFilterType", "SINGLE_TAG"},
 	} {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: append(fieldsOf(fields...),
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: append(fieldsOf(fields...),
 			fieldsOf("topic", fmt.Sprint("Topic", i), "defaultTopic", "TBW102", "readQueueNums", "3", "writeQueueNums", "2")...)})
 	}
 	for _, name := range []string{plainTopic, delayTopic, timerTopic, transTopic, crossTopic} {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6",
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6",
 			"topicSysFlag", "0", "topicFilterType", "SINGLE_TAG", "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1")})
 	}
 }
@@ -264,18 +264,18 @@ func (n *node) fillGroups() {
 	odd.NotifyConsumerIDsChangedEnable, odd.GroupSysFlag, odd.ConsumeTimeoutMinute = false, 6, 7
 	odd.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1}}
 	for _, g := range []protocol.SubscriptionGroupConfig{exponential, customized, odd, protocol.NewSubscriptionGroupConfig(retryGroup)} {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
 	}
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "Odd", "topic", plainTopic, "readable", "false")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "Odd", "topic", plainTopic, "readable", "false")})
 	for i, mode := range []string{"POP", "PULL"} {
 		m := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: []string{"Odd", "Customized"}[i], Mode: mode, PopShareQueueNum: int32(i + 2)}
-		n.ok(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
+		n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
 	}
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@filter", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "Exponential", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "a > 5 AND b = 'x'", ExpressionType: "SQL92", SubVersion: 1}},
 	}}}
-	n.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 }
 
 func (n *node) fillOffsets(lmq bool) {
@@ -285,7 +285,7 @@ func (n *node) fillOffsets(lmq bool) {
 		commits = append(commits, [4]string{"%LMQ%g", "%LMQ%a", "0", "12"}, [4]string{"Odd", "%LMQ%b", "0", "13"}, [4]string{"%LMQ%h", plainTopic, "0", "14"})
 	}
 	for _, c := range commits {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", c[0], "topic", c[1], "queueId", c[2], "commitOffset", c[3])})
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", c[0], "topic", c[1], "queueId", c[2], "commitOffset", c[3])})
 	}
 }
 
@@ -299,7 +299,7 @@ func (n *node) fillMappings() {
 			1: {{QueueID: 1, BrokerName: "broker-a", EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}},
 		},
 	}
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateStaticTopic, Body: protocol.Marshal(&d), Fields: fieldsOf("topic", "Static", "defaultTopic", "TBW102",
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateStaticTopic, Body: protocol.Marshal(&d), Fields: fieldsOf("topic", "Static", "defaultTopic", "TBW102",
 		"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "", "force", "true")})
 }
 
@@ -312,7 +312,7 @@ func (n *node) fillOrder() {
 	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: fieldsOf("consumerGroup", retryGroup, "topic", plainTopic, "queueId", "0",
 		"maxMsgNums", "2", "invisibleTime", "3600000", "pollTime", "0", "bornTime", fmt.Sprint(time.Now().UnixMilli()), "initMode", "0",
 		"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(waitTimeout); ; {
 		resp, err := n.call(pop)
 		if err != nil {
 			n.t.Fatal(err)
@@ -330,19 +330,19 @@ func (n *node) fillOrder() {
 // changeConfig has a broker write every file that it writes, with something new.
 func (n *node) changeConfig() {
 	n.t.Helper()
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0",
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0",
 		"topicFilterType", "SINGLE_TAG", "topic", "New", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1")})
 	g := protocol.NewSubscriptionGroupConfig("New")
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "New", "topic", plainTopic, "readable", "false")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "New", "topic", plainTopic, "readable", "false")})
 	m := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: "New", Mode: "POP", PopShareQueueNum: 1}
-	n.ok(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", "New", "topic", plainTopic, "queueId", "0", "commitOffset", "1")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", "New", "topic", plainTopic, "queueId", "0", "commitOffset", "1")})
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@new", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "New", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "c = 'z'", ExpressionType: "SQL92", SubVersion: 2}},
 	}}}
-	n.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	n.send(n.addr, message{topic: "New", body: "half", sysFlag: protocol.SysFlagPrepared, props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P"}})
 	n.send(n.addr, message{topic: "New", body: "timed", props: map[string]string{"TIMER_DELAY_MS": "3600000"}})
 	n.await(func() string {
@@ -358,13 +358,13 @@ func (n *node) changeConfig() {
 // await polls until nothing is missing any more.
 func (n *node) await(missing func() string) {
 	n.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		what := missing()
 		if what == "" {
 			return
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker: waited in vain for %s\n%s", n, what, n.said)
+			n.t.Fatalf("%s broker: waited in vain for %s\n%s", n, what, n.output)
 		}
 	}
 }

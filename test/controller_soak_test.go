@@ -41,7 +41,7 @@ func TestSoakJavaBrokersUnderGoControllers(t *testing.T) {
 	t.Cleanup(g.client.Close)
 	t.Cleanup(func() {
 		for _, n := range nodes {
-			for line := range strings.Lines(n.said.String()) {
+			for line := range strings.Lines(n.output.String()) {
 				if interesting.MatchString(line) {
 					t.Log(strings.TrimSpace(line))
 				}
@@ -173,7 +173,7 @@ func (g *javaPair) route(addr string) {
 func javaNode(t *testing.T, peer *profiles.Peer, class string, args ...string) (kill func()) {
 	t.Helper()
 	cmd := javaCommand(t, peer, t.TempDir(), []string{"-Xms200m", "-Xmx200m"}, class, args...)
-	out := &transcript{ready: make(chan struct{})}
+	out := &processOutput{ready: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := startChild(cmd); err != nil {
 		t.Fatal(err)

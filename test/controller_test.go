@@ -46,15 +46,15 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 	}
 	r.addr = at.String()
 	t.Cleanup(func() { r.kill(); l.Close() })
-	r.ask(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
+	r.invoke(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, CheckCode: r.addr + ";1",
 	}, nil)
-	r.ask(t, controller, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
+	r.invoke(t, controller, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, BrokerAddress: r.addr,
 	}, nil)
 	beat := func() {
 		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000}
-		r.ask(t, controller, protocol.CodeBrokerHeartbeat, &h, nil)
+		r.invoke(t, controller, protocol.CodeBrokerHeartbeat, &h, nil)
 	}
 	beat()
 	go func() {
@@ -75,14 +75,14 @@ func (r *replica) kill() {
 	r.client.Close()
 }
 
-// ask asks the controller, which may still be looking for a leader.
-func (r *replica) ask(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) *protocol.Command {
+// invoke asks the controller, which may still be looking for a leader.
+func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) *protocol.Command {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		resp, err := r.client.Invoke(t.Context(), controller, cmd)
 		if err == nil && resp.Status == 0 {
 			return resp
@@ -98,8 +98,8 @@ func controllerTranscript(t *testing.T, a *mqadmin, addr string) {
 	t.Helper()
 	all := func(words ...string) []string { return words }
 	one, two := newReplica(t, addr, 1), newReplica(t, addr, 2)
-	one.ask(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
-	one.ask(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
+	one.invoke(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
+	one.invoke(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
 		&protocol.SyncStateSet{SyncStateSet: []int64{1, 2}, SyncStateSetEpoch: 1})
 
 	a.want(all("#ControllerGroup\tgroup1\n", "#ControllerLeaderId\tn0\n", "#ControllerLeaderAddress\t"+addr+"\n", "#Peer:\tn0:"+addr+"\n"),

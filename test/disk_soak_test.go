@@ -35,7 +35,7 @@ func TestSoakFullDisk(t *testing.T) {
 	}
 	remarks := map[bool]string{}
 	for _, java := range []bool{true, false} {
-		f := newFolder(t, peer, map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
+		f := newStoreDir(t, peer, map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
 		if err := os.MkdirAll(f.dir, 0o755); err != nil {
 			t.Fatal(err)
 		}

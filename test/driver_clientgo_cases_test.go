@@ -20,7 +20,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-func cgoBatches(t *testing.T, g *cgo) {
+func clientGoBatches(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 4)
 	p := g.producer(t, topic)
 	batch := func(first, size int) []driver.Item {
@@ -52,56 +52,56 @@ func cgoBatches(t *testing.T, g *cgo) {
 	}
 }
 
-func cgoDelayLevel(t *testing.T, g *cgo) {
+func clientGoDelayLevel(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 1)
 	at := time.Now()
 	g.producer(t, topic).acked(&driver.Message{Body: []byte("later"), DelayLevel: 1, Queue: -1})
 	m := g.consumer(t, topic, g.group(t)).next()
-	if late := m.Stored.Sub(at); late < 900*time.Millisecond || late > patience || m.Topic != topic {
+	if late := m.Stored.Sub(at); late < 900*time.Millisecond || late > waitTimeout || m.Topic != topic {
 		t.Errorf("delivered after %s, want 1 s; %+v", late, m)
 	}
 }
 
-func cgoTimer(t *testing.T, g *cgo) {
+func clientGoTimer(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 1)
 	at := time.Now().Add(2500 * time.Millisecond)
 	g.producer(t, topic).acked(&driver.Message{Body: []byte("later"), DeliverAt: at, Queue: -1})
 	m := g.consumer(t, topic, g.group(t)).next()
-	if late := m.Stored.Sub(at); late < -1100*time.Millisecond || late > patience || m.Topic != topic {
+	if late := m.Stored.Sub(at); late < -1100*time.Millisecond || late > waitTimeout || m.Topic != topic {
 		t.Errorf("delivered %s after its time; %+v", late, m)
 	}
 }
 
-func cgoAsTransactions(c *driver.ProducerConfig) { c.Transaction = true }
+func transactional(c *driver.ProducerConfig) { c.Transaction = true }
 
-func cgoHalf(text string, now, later driver.TxAction) *driver.Message {
+func halfMessage(text string, now, later driver.TxAction) *driver.Message {
 	return &driver.Message{Body: []byte(text), Transaction: now, Check: later, Queue: -1}
 }
 
-func cgoTransactions(t *testing.T, g *cgo) {
+func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 2)
-	p := g.producer(t, topic, cgoAsTransactions)
+	p := g.producer(t, topic, transactional)
 	if r := p.send(&driver.Message{Body: []byte("none"), Queue: -1}); r.Outcome != driver.Unsent {
 		t.Errorf("message without a transaction: %+v", r)
 	}
 	in := g.consumer(t, topic, g.group(t))
-	in.ready(patience)
-	p.acked(cgoHalf("rolled back", driver.TxRollback, driver.TxCommit))
-	p.acked(cgoHalf("rolled back when asked", driver.TxUnknown, driver.TxRollback))
-	p.acked(cgoHalf("committed", driver.TxCommit, driver.TxRollback))
-	if r := p.acked(cgoHalf("committed when asked", driver.TxUnknown, driver.TxCommit)); r.Offset != -1 || r.Broker == "" {
+	in.ready(waitTimeout)
+	p.acked(halfMessage("rolled back", driver.TxRollback, driver.TxCommit))
+	p.acked(halfMessage("rolled back when asked", driver.TxUnknown, driver.TxRollback))
+	p.acked(halfMessage("committed", driver.TxCommit, driver.TxRollback))
+	if r := p.acked(halfMessage("committed when asked", driver.TxUnknown, driver.TxCommit)); r.Offset != -1 || r.Broker == "" {
 		t.Errorf("result of a half: %+v", r)
 	}
 	in.wants("committed", "committed when asked")
 }
 
-// cgoCheckByAnother lets the broker ask another producer than the one that sent the
+// clientGoCheckByAnother lets the broker ask another producer than the one that sent the
 // message.
-func cgoCheckByAnother(t *testing.T, g *cgo) {
+func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 1)
 	own := func(c *driver.ProducerConfig) { c.Transaction, c.Group = true, "cgo-leaving" }
 	gone := g.producer(t, topic, own)
-	gone.acked(cgoHalf("committed by another", driver.TxUnknown, driver.TxCommit))
+	gone.acked(halfMessage("committed by another", driver.TxUnknown, driver.TxCommit))
 	if err := gone.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func cgoCheckByAnother(t *testing.T, g *cgo) {
 	g.consumer(t, topic, g.group(t)).wants("committed by another")
 }
 
-func cgoRequests(t *testing.T, g *cgo) {
+func clientGoRequests(t *testing.T, g *clientGoTarget) {
 	topic, alone := g.topic(t, 2), g.topic(t, 1)
 	asking := func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, 30*time.Second }
 	request := func(n int) *driver.Message {
@@ -130,7 +130,7 @@ func cgoRequests(t *testing.T, g *cgo) {
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
 		c.Reply = func(m *driver.Received) []byte { replied <- string(m.Body); return []byte("an\x01answer\x02") }
 	})
-	in.ready(patience)
+	in.ready(waitTimeout)
 	p = g.producer(t, topic, asking)
 	for range 3 { // the first at once, before the client's own first heartbeat
 		p.acked(request(3))
@@ -142,19 +142,19 @@ func cgoRequests(t *testing.T, g *cgo) {
 	}
 }
 
-func cgoAsOrderly(c *driver.ConsumerConfig) { c.Mode = driver.Orderly }
+func orderly(c *driver.ConsumerConfig) { c.Mode = driver.Orderly }
 
-func cgoOrderly(t *testing.T, g *cgo) error {
+func clientGoOrderly(t *testing.T, g *clientGoTarget) error {
 	topic := g.topic(t, 1)
-	in := &cgoConsumer{got: make(chan driver.Received, 1000), fail: func(m *driver.Received) error {
+	in := &clientGoConsumer{got: make(chan driver.Received, 1000), fail: func(m *driver.Received) error {
 		if strings.HasPrefix(string(m.Body), "bad") && (m.Attempt < 2 || string(m.Body) == "bad for ever") {
 			return errors.New("not yet")
 		}
 		return nil
 	}}
 	group := g.group(t)
-	g.receiver(t, in, topic, group, cgoAsOrderly, func(c *driver.ConsumerConfig) { c.MaxReconsume = 2 })
-	in.ready(patience)
+	g.receiver(t, in, topic, group, orderly, func(c *driver.ConsumerConfig) { c.MaxReconsume = 2 })
+	in.ready(waitTimeout)
 	g.producer(t, topic).text(0, "one", "bad", "two", "bad for ever", "three")
 	var order []string
 	for range 9 {
@@ -175,7 +175,7 @@ func cgoOrderly(t *testing.T, g *cgo) error {
 }
 
 // deadLetters waits until the group has dead letters, and returns their number.
-func (g *cgo) deadLetters(t *testing.T, group string) (n int) {
+func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 	t.Helper()
 	var last string
 	defer func() {
@@ -200,10 +200,10 @@ func (g *cgo) deadLetters(t *testing.T, group string) (n int) {
 	return n
 }
 
-// cgoKeeper checks that the messages of each queue are handled in order, one at a time.
+// orderChecker checks that the messages of each queue are handled in order, one at a time.
 // If a member loses several queues to another member, the client commits only one of
 // them, so the new member repeats some messages.
-type cgoKeeper struct {
+type orderChecker struct {
 	t     *testing.T
 	moved chan struct{}
 
@@ -213,7 +213,7 @@ type cgoKeeper struct {
 	busy  map[int32]bool
 }
 
-func (k *cgoKeeper) handler(member string) func(*driver.Received) error {
+func (k *orderChecker) handler(member string) func(*driver.Received) error {
 	return func(m *driver.Received) error {
 		k.begin(member, m)
 		k.mu.Lock()
@@ -224,7 +224,7 @@ func (k *cgoKeeper) handler(member string) func(*driver.Received) error {
 	}
 }
 
-func (k *cgoKeeper) begin(member string, m *driver.Received) {
+func (k *orderChecker) begin(member string, m *driver.Received) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	due := k.next[m.Queue]
@@ -236,9 +236,9 @@ func (k *cgoKeeper) begin(member string, m *driver.Received) {
 
 // wait waits until each of four queues was handled up to an offset, and returns
 // how many of them each member has.
-func (k *cgoKeeper) wait(offset int64) map[string]int {
+func (k *orderChecker) wait(offset int64) map[string]int {
 	k.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		k.mu.Lock()
 		done, owners := 0, map[string]int{}
@@ -255,12 +255,12 @@ func (k *cgoKeeper) wait(offset int64) map[string]int {
 		select {
 		case <-k.moved:
 		case <-timeout:
-			k.t.Fatalf("%d queues were handled up to offset %d within %s", done, offset, patience)
+			k.t.Fatalf("%d queues were handled up to offset %d within %s", done, offset, waitTimeout)
 		}
 	}
 }
 
-func cgoBroadcast(t *testing.T, g *cgo) {
+func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 2), g.group(t)
 	t.Cleanup(func() { // after those of the consumers
 		_ = g.Driver.Close()
@@ -271,19 +271,19 @@ func cgoBroadcast(t *testing.T, g *cgo) {
 	broadcast := func(c *driver.ConsumerConfig) { c.Broadcast = true }
 	p := g.producer(t, topic)
 	p.text(-1, "a", "b", "c")
-	one := g.receiver(t, &cgoConsumer{got: make(chan driver.Received, 10), fail: func(*driver.Received) error {
+	one := g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 10), fail: func(*driver.Received) error {
 		return errors.New("no use")
 	}}, topic, group, broadcast)
 	second := g.name("second")
 	named := func(c *driver.ConsumerConfig) { c.Instance = second }
 	two := g.consumer(t, topic, group, broadcast, named)
-	one.ready(patience)
-	two.ready(patience)
+	one.ready(waitTimeout)
+	two.ready(waitTimeout)
 	one.wants("a", "b", "c")
 	two.wants("a", "b", "c")
 	// Not before: a message that is acknowledged need not be in its queue yet.
 	late := g.consumer(t, topic, group, broadcast, func(c *driver.ConsumerConfig) { c.FromLast = true })
-	late.ready(patience)
+	late.ready(waitTimeout)
 	if err := two.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -296,7 +296,7 @@ func cgoBroadcast(t *testing.T, g *cgo) {
 	}
 }
 
-func cgoSQL(t *testing.T, g *cgo) {
+func clientGoSQL(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 2)
 	p := g.producer(t, topic)
 	numbered := func() {
@@ -308,18 +308,18 @@ func cgoSQL(t *testing.T, g *cgo) {
 	numbered()
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) { c.SQL = "n BETWEEN 5 AND 9 AND TAGS = 'odd'" })
 	in.wants("5", "7", "9")
-	in.ready(patience)
+	in.ready(waitTimeout)
 	numbered()
 	in.wants("5", "7", "9")
 }
 
-func cgoPull(t *testing.T, g *cgo) {
+func clientGoPull(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 2), g.group(t)
 	pull := func(c *driver.ConsumerConfig) { c.Mode, c.Threads, c.PullBatch = driver.Pull, 2, 1 }
 	p := g.producer(t, topic)
 	p.text(-1, "a", "b", "c", "d", "e", "f")
 	var failed atomic.Bool
-	in := &cgoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
+	in := &clientGoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
 		if string(m.Body) == "bad" && failed.CompareAndSwap(false, true) {
 			return errors.New("not yet")
 		}
@@ -327,7 +327,7 @@ func cgoPull(t *testing.T, g *cgo) {
 	}}
 	g.receiver(t, in, topic, group, pull)
 	in.wants("a", "b", "c", "d", "e", "f")
-	in.ready(patience)
+	in.ready(waitTimeout)
 	p.text(-1, "bad")
 	if m := in.next(); string(m.Body) != "bad" || m.Attempt != 0 || m.Retry || m.Topic != topic {
 		t.Errorf("at first: %+v", m)
@@ -346,16 +346,16 @@ func cgoPull(t *testing.T, g *cgo) {
 	g.consumer(t, topic, group, pull).wants("g")
 }
 
-func cgoRetry(t *testing.T, g *cgo) error {
+func clientGoRetry(t *testing.T, g *clientGoTarget) error {
 	topic, group := g.topic(t, 2), g.group(t)
-	in := &cgoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
+	in := &clientGoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
 		if string(m.Body) == "bad" {
 			return errors.New("never")
 		}
 		return nil
 	}}
 	g.receiver(t, in, topic, group, func(c *driver.ConsumerConfig) { c.MaxReconsume = 1 })
-	in.ready(patience)
+	in.ready(waitTimeout)
 	p := g.producer(t, topic)
 	p.text(-1, "bad")
 	if m := in.next(); m.Attempt != 0 || m.Retry || m.Topic != topic {
@@ -374,29 +374,29 @@ func cgoRetry(t *testing.T, g *cgo) error {
 	return nil
 }
 
-func cgoNoQueueLeft(t *testing.T, g *cgo) {
+func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 1), g.group(t)
-	members := []*cgoConsumer{g.consumer(t, topic, group), g.consumer(t, topic, group)}
+	members := []*clientGoConsumer{g.consumer(t, topic, group), g.consumer(t, topic, group)}
 	for _, in := range members {
-		in.ready(patience)
+		in.ready(waitTimeout)
 	}
 	g.producer(t, topic).text(-1, "a", "b", "c")
 	for got := 0; got < 3; got++ {
 		select {
 		case <-members[0].got:
 		case <-members[1].got:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatalf("%d messages came", got)
 		}
 	}
 }
 
-// cgoRewind lets the broker tell a push consumer to rewind, which takes the client ten
+// clientGoRewind lets the broker tell a push consumer to rewind, which takes the client ten
 // seconds.
-func cgoRewind(t *testing.T, g *cgo) {
+func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 2), g.group(t)
 	in := g.consumer(t, topic, group)
-	in.ready(patience)
+	in.ready(waitTimeout)
 	g.producer(t, topic).text(-1, "a", "b", "c", "d")
 	in.wants("a", "b", "c", "d")
 	g.await(t, "the commit", func() bool {
@@ -415,10 +415,10 @@ func cgoRewind(t *testing.T, g *cgo) {
 	t.Logf("history came after %s", time.Since(begin).Round(100*time.Millisecond))
 }
 
-// cgoLeaving lets a member leave in the middle of its work. Another member finishes it,
+// clientGoLeaving lets a member leave in the middle of its work. Another member finishes it,
 // and every message is handled once.
-func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
-	return cgoWithoutDuplicates(func(t *testing.T, g *cgo) error {
+func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
+	return withoutDuplicates(func(t *testing.T, g *clientGoTarget) error {
 		const all, before = 2000, 500
 		topic, group := g.topic(t, 4), g.group(t)
 		p := g.producer(t, topic)
@@ -440,14 +440,14 @@ func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
 			}
 			return nil
 		}
-		member := func() *cgoConsumer {
-			return g.receiver(t, &cgoConsumer{got: make(chan driver.Received, 2*all), fail: count}, topic, group,
+		member := func() *clientGoConsumer {
+			return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 2*all), fail: count}, topic, group,
 				func(c *driver.ConsumerConfig) { c.Mode = mode })
 		}
 		one := member()
 		select {
 		case <-half:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatal("half of the messages did not come")
 		}
 		if err := one.Close(t.Context()); err != nil {
@@ -475,11 +475,11 @@ func cgoLeaving(mode driver.Mode) func(*testing.T, *cgo) {
 	})
 }
 
-// cgoWithoutDuplicates runs a scenario that returns an error if a message was delivered twice.
+// withoutDuplicates runs a scenario that returns an error if a message was delivered twice.
 // client-go gives a send-back a fixed 3 s and commits offsets one-way, so on a stalled machine
 // a duplicate is correct. Lost messages fail the test at once.
-func cgoWithoutDuplicates(scenario func(*testing.T, *cgo) error) func(*testing.T, *cgo) {
-	return func(t *testing.T, g *cgo) {
+func withoutDuplicates(scenario func(*testing.T, *clientGoTarget) error) func(*testing.T, *clientGoTarget) {
+	return func(t *testing.T, g *clientGoTarget) {
 		attempt(t, func() error { return scenario(t, g) })
 	}
 }

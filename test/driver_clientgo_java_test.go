@@ -16,22 +16,22 @@ import (
 // TestClientGoDriverOnJava tests each feature of the driver on Java's broker.
 func TestClientGoDriverOnJava(t *testing.T) {
 	t.Parallel()
-	c := javaCluster(t, secured(cgoSettings))
-	g := newCgo(t, c.NameServers()[0], broker(t, c), true)
+	c := javaCluster(t, withACL(clientGoSettings))
+	g := newClientGoTarget(t, c.NameServers()[0], broker(t, c), true)
 	var slow sync.WaitGroup
 	defer slow.Wait()
-	slow.Go(func() { t.Run("two orderly members", func(t *testing.T) { cgoTwoOrderly(t, g) }) })
-	cgoAll(t, g)
+	slow.Go(func() { t.Run("two orderly members", func(t *testing.T) { clientGoTwoOrderly(t, g) }) })
+	runClientGoFeatures(t, g)
 }
 
-// cgoTwoOrderly lets a second member join an orderly group, and the first one leave.
+// clientGoTwoOrderly lets a second member join an orderly group, and the first one leave.
 // The client does not unlock the queues that it loses, so the second member waits until
 // the locks expire at the broker, for a minute or more.
-func cgoTwoOrderly(t *testing.T, g *cgo) {
+func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 4), g.group(t)
-	k := &cgoKeeper{t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{}}
-	member := func(name string) *cgoConsumer {
-		return g.receiver(t, &cgoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, cgoAsOrderly)
+	k := &orderChecker{t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{}}
+	member := func(name string) *clientGoConsumer {
+		return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, orderly)
 	}
 	p := g.producer(t, topic)
 	round := func(upTo int64, want map[string]int) {
@@ -44,10 +44,10 @@ func cgoTwoOrderly(t *testing.T, g *cgo) {
 		}
 	}
 	one := member("one")
-	one.ready(patience)
+	one.ready(waitTimeout)
 	round(5, map[string]int{"one": 4})
 	begin := time.Now()
-	member("two").ready(2 * patience)
+	member("two").ready(2 * waitTimeout)
 	t.Logf("the second member owns its queues after %s", time.Since(begin).Round(time.Second))
 	round(10, map[string]int{"one": 2, "two": 2})
 	if err := one.Close(t.Context()); err != nil {

@@ -26,8 +26,8 @@ import (
 // brokers. They do not run with the race detector, which finds races within that
 // client.
 
-// cgo is a target, and a driver for it.
-type cgo struct {
+// clientGoTarget is a target, and a driver for it.
+type clientGoTarget struct {
 	*clientgo.Driver
 	admin  *wire.Admin
 	client *remoting.Client
@@ -35,30 +35,30 @@ type cgo struct {
 	java   bool
 }
 
-// cgoNames counts topics, groups and instances. They need different names, because the
+// clientGoNameSeq counts topics, groups and instances. They need different names, because the
 // client shares state between instances of the same name in a process.
-var cgoNames atomic.Int64
+var clientGoNameSeq atomic.Int64
 
 // TestClientGoDriver tests each feature of the driver on refbroker.
 func TestClientGoDriver(t *testing.T) {
 	t.Parallel()
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(cgoSettings)})
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: withACL(clientGoSettings)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Stop() })
-	cgoAll(t, newCgo(t, c.NameServer(), c.Brokers()[0].Addr, false))
+	runClientGoFeatures(t, newClientGoTarget(t, c.NameServer(), c.Brokers()[0].Addr, false))
 }
 
-func cgoAll(t *testing.T, g *cgo) {
-	features := map[string]func(*testing.T, *cgo){
-		"batches": cgoBatches, "delay level": cgoDelayLevel, "timer": cgoTimer, "transactions": cgoTransactions,
-		"check after the producer": cgoCheckByAnother, "requests": cgoRequests, "orderly": cgoWithoutDuplicates(cgoOrderly),
-		"broadcast": cgoBroadcast, "SQL": cgoSQL, "pull": cgoPull, "retry": cgoWithoutDuplicates(cgoRetry),
-		"no queue left": cgoNoQueueLeft, "rewind": cgoRewind,
-		"leaving push": cgoLeaving(driver.Push), "leaving pull": cgoLeaving(driver.Pull), "leaving orderly": cgoLeaving(driver.Orderly),
+func runClientGoFeatures(t *testing.T, g *clientGoTarget) {
+	features := map[string]func(*testing.T, *clientGoTarget){
+		"batches": clientGoBatches, "delay level": clientGoDelayLevel, "timer": clientGoTimer, "transactions": clientGoTransactions,
+		"check after the producer": clientGoCheckByAnother, "requests": clientGoRequests, "orderly": withoutDuplicates(clientGoOrderly),
+		"broadcast": clientGoBroadcast, "SQL": clientGoSQL, "pull": clientGoPull, "retry": withoutDuplicates(clientGoRetry),
+		"no queue left": clientGoNoQueueLeft, "rewind": clientGoRewind,
+		"leaving push": clientGoLeaving(driver.Push), "leaving pull": clientGoLeaving(driver.Pull), "leaving orderly": clientGoLeaving(driver.Orderly),
 	}
-	atOnce(t, 6, features, func(t *testing.T, feature func(*testing.T, *cgo)) { feature(t, g) })
+	runConcurrently(t, 6, features, func(t *testing.T, feature func(*testing.T, *clientGoTarget)) { feature(t, g) })
 }
 
 // TestClientGoOffers checks which features the driver lacks.
@@ -75,22 +75,22 @@ func TestClientGoOffers(t *testing.T) {
 	}
 }
 
-// cgoSettings let the broker filter by properties, ask about transactions soon,
+// clientGoSettings let the broker filter by properties, ask about transactions soon,
 // and tell consumers of a rewind instead of letting them run into it.
-var cgoSettings = map[string]string{
+var clientGoSettings = map[string]string{
 	"enablePropertyFilter": "true", "transactionCheckMax": "1000",
 	"transactionTimeOut": "1000", "transactionCheckInterval": "500", "transactionOpBatchInterval": "50",
 	"useServerSideResetOffset": "false",
 }
 
-func newCgo(t *testing.T, names, broker string, java bool) *cgo {
+func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoTarget {
 	quiet := slog.New(slog.DiscardHandler)
-	g := &cgo{broker: broker, java: java, client: asUser.Client()}
+	g := &clientGoTarget{broker: broker, java: java, client: benchAccess.Client()}
 	var err error
-	if g.Driver, err = clientgo.New(clientgo.Options{NameServers: []string{names}, Log: quiet, AccessKey: theUser.AccessKey, SecretKey: theUser.SecretKey}); err != nil {
+	if g.Driver, err = clientgo.New(clientgo.Options{NameServers: []string{names}, Log: quiet, AccessKey: benchUser.AccessKey, SecretKey: benchUser.SecretKey}); err != nil {
 		t.Fatal(err)
 	}
-	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: asUser}); err != nil {
+	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: benchAccess}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { g.client.Close(); _, _ = g.admin.Close(), g.Driver.Close() })
@@ -98,30 +98,32 @@ func newCgo(t *testing.T, names, broker string, java bool) *cgo {
 	return g
 }
 
-func (g *cgo) name(kind string) string { return fmt.Sprintf("cgo-%s-%d", kind, cgoNames.Add(1)) }
+func (g *clientGoTarget) name(kind string) string {
+	return fmt.Sprintf("cgo-%s-%d", kind, clientGoNameSeq.Add(1))
+}
 
 // await asks again until something is so.
-func (g *cgo) await(t *testing.T, what string, so func() bool) {
+func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
 	t.Helper()
-	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(patience)
+	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(waitTimeout)
 	defer tick.Stop()
 	for !so() {
 		select {
 		case <-tick.C:
 		case <-timeout:
-			t.Fatalf("waited %s for %s", patience, what)
+			t.Fatalf("waited %s for %s", waitTimeout, what)
 		}
 	}
 }
 
-func (g *cgo) topic(t *testing.T, queues int) string {
+func (g *clientGoTarget) topic(t *testing.T, queues int) string {
 	t.Helper()
 	topic := g.name("topic")
 	g.create(t, topic, queues)
 	return topic
 }
 
-func (g *cgo) create(t *testing.T, topic string, queues int) {
+func (g *clientGoTarget) create(t *testing.T, topic string, queues int) {
 	t.Helper()
 	retry(t, func() error {
 		_, err := g.admin.CreateTopic(t.Context(), topic, queues)
@@ -131,32 +133,32 @@ func (g *cgo) create(t *testing.T, topic string, queues int) {
 
 // group is a new group whose retry topic is there already: the client asks for
 // new routes every 30 s only.
-func (g *cgo) group(t *testing.T) string {
+func (g *clientGoTarget) group(t *testing.T) string {
 	t.Helper()
 	group := g.name("group")
 	g.create(t, "%RETRY%"+group, 1)
 	return group
 }
 
-// cgoProducer is a producer and the results of its sends.
-type cgoProducer struct {
+// clientGoProducer is a producer and the results of its sends.
+type clientGoProducer struct {
 	t *testing.T
 	driver.Producer
 	topic   string
-	results chan cgoSent
+	results chan clientGoResult
 }
 
-type cgoSent struct {
+type clientGoResult struct {
 	*driver.Message
 	driver.Result
 }
 
-func (g *cgo) producer(t *testing.T, topic string, change ...func(*driver.ProducerConfig)) *cgoProducer {
+func (g *clientGoTarget) producer(t *testing.T, topic string, change ...func(*driver.ProducerConfig)) *clientGoProducer {
 	t.Helper()
-	s := &cgoProducer{t: t, topic: topic, results: make(chan cgoSent, 1000)}
+	s := &clientGoProducer{t: t, topic: topic, results: make(chan clientGoResult, 1000)}
 	cfg := driver.ProducerConfig{
 		Group: "cgo-producers", Instance: g.name("producer"), Topic: topic, MaxInFlight: 8, Timeout: 30 * time.Second,
-		Done: func(m *driver.Message, r driver.Result) { s.results <- cgoSent{m, r} },
+		Done: func(m *driver.Message, r driver.Result) { s.results <- clientGoResult{m, r} },
 	}
 	for _, f := range change {
 		f(&cfg)
@@ -170,21 +172,21 @@ func (g *cgo) producer(t *testing.T, topic string, change ...func(*driver.Produc
 }
 
 // send sends one message and returns the result.
-func (s *cgoProducer) send(m *driver.Message) driver.Result {
+func (s *clientGoProducer) send(m *driver.Message) driver.Result {
 	s.t.Helper()
 	m.Topic = s.topic
 	s.Send(m)
 	select {
 	case r := <-s.results:
 		return r.Result
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		s.t.Fatalf("the outcome of a send was not told")
 	}
 	return driver.Result{}
 }
 
 // acked sends one message that is to be acknowledged.
-func (s *cgoProducer) acked(m *driver.Message) driver.Result {
+func (s *clientGoProducer) acked(m *driver.Message) driver.Result {
 	s.t.Helper()
 	r := s.send(m)
 	if r.Outcome != driver.Acked {
@@ -194,27 +196,27 @@ func (s *cgoProducer) acked(m *driver.Message) driver.Result {
 }
 
 // text sends each text as a message of its own to one queue, or to any for -1.
-func (s *cgoProducer) text(queue int32, texts ...string) {
+func (s *clientGoProducer) text(queue int32, texts ...string) {
 	s.t.Helper()
 	for _, text := range texts {
 		s.acked(&driver.Message{Body: []byte(text), Queue: queue})
 	}
 }
 
-// cgoConsumer is a consumer and what it got.
-type cgoConsumer struct {
+// clientGoConsumer is a consumer and what it got.
+type clientGoConsumer struct {
 	t *testing.T
 	driver.Consumer
 	got  chan driver.Received
 	fail func(*driver.Received) error // what the handler returns
 }
 
-func (g *cgo) consumer(t *testing.T, topic, group string, change ...func(*driver.ConsumerConfig)) *cgoConsumer {
+func (g *clientGoTarget) consumer(t *testing.T, topic, group string, change ...func(*driver.ConsumerConfig)) *clientGoConsumer {
 	t.Helper()
-	return g.receiver(t, &cgoConsumer{got: make(chan driver.Received, 1000)}, topic, group, change...)
+	return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000)}, topic, group, change...)
 }
 
-func (g *cgo) receiver(t *testing.T, r *cgoConsumer, topic, group string, change ...func(*driver.ConsumerConfig)) *cgoConsumer {
+func (g *clientGoTarget) receiver(t *testing.T, r *clientGoConsumer, topic, group string, change ...func(*driver.ConsumerConfig)) *clientGoConsumer {
 	t.Helper()
 	r.t = t
 	cfg := driver.ConsumerConfig{Group: group, Instance: g.name("consumer"), Topic: topic, Threads: 4, Handle: r.handle}
@@ -229,7 +231,7 @@ func (g *cgo) receiver(t *testing.T, r *cgoConsumer, topic, group string, change
 	return r
 }
 
-func (r *cgoConsumer) handle(m *driver.Received) error {
+func (r *clientGoConsumer) handle(m *driver.Received) error {
 	kept := *m
 	kept.Body = bytes.Clone(m.Body)
 	r.got <- kept
@@ -239,7 +241,7 @@ func (r *cgoConsumer) handle(m *driver.Received) error {
 	return r.fail(m)
 }
 
-func (r *cgoConsumer) ready(within time.Duration) {
+func (r *clientGoConsumer) ready(within time.Duration) {
 	r.t.Helper()
 	select {
 	case <-r.Ready():
@@ -248,19 +250,19 @@ func (r *cgoConsumer) ready(within time.Duration) {
 	}
 }
 
-func (r *cgoConsumer) next() driver.Received {
+func (r *clientGoConsumer) next() driver.Received {
 	r.t.Helper()
 	select {
 	case m := <-r.got:
 		return m
-	case <-time.After(patience):
-		r.t.Fatalf("no message came within %s", patience)
+	case <-time.After(waitTimeout):
+		r.t.Fatalf("no message came within %s", waitTimeout)
 	}
 	return driver.Received{}
 }
 
 // texts waits for n messages and returns their texts, sorted.
-func (r *cgoConsumer) texts(n int) (all []string) {
+func (r *clientGoConsumer) texts(n int) (all []string) {
 	r.t.Helper()
 	for range n {
 		all = append(all, string(r.next().Body))
@@ -270,7 +272,7 @@ func (r *cgoConsumer) texts(n int) (all []string) {
 }
 
 // wants waits for messages with exactly these texts, in any order.
-func (r *cgoConsumer) wants(texts ...string) {
+func (r *clientGoConsumer) wants(texts ...string) {
 	r.t.Helper()
 	slices.Sort(texts)
 	if d := cmp.Diff(texts, r.texts(len(texts))); d != "" {

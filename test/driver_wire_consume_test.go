@@ -26,19 +26,19 @@ func (w *wireTarget) consumer(topic, group string, box *wireInbox, change func(*
 	w.Helper()
 	cfg := driver.ConsumerConfig{
 		Group: group, Instance: w.name("member"), Topic: topic, Tags: "*", Threads: 1,
-		Handle: func(r *driver.Received) error { box.take(r); return nil },
+		Handle: func(r *driver.Received) error { box.add(r); return nil },
 	}
 	if change != nil {
 		change(&cfg)
 	}
-	c, err := w.drive.NewConsumer(w.Context(), cfg)
+	c, err := w.client.NewConsumer(w.Context(), cfg)
 	if err != nil {
 		w.Fatal(err)
 	}
 	w.Cleanup(func() { w.close(c) })
 	select {
 	case <-c.Ready():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		w.Fatal("a consumer is never ready")
 	}
 	return c
@@ -68,7 +68,7 @@ func (w *wireTarget) orderlyHandover() {
 				}
 				mu.Unlock()
 				time.Sleep(time.Millisecond) // a handler takes time
-				box.take(r)
+				box.add(r)
 				mu.Lock()
 				at[r.Queue]--
 				mu.Unlock()
@@ -84,7 +84,7 @@ func (w *wireTarget) orderlyHandover() {
 	p.fill(topic, 100)
 	join("three")
 	p.fill(topic, 100)
-	w.until("all are handled", func() bool { return box.len() >= 400 })
+	w.await("all are handled", func() bool { return box.len() >= 400 })
 	w.close(two)
 	box.wantOrder(w, 400)
 }
@@ -115,7 +115,7 @@ func (w *wireTarget) orderlyFailures() {
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 		c.Mode, c.Threads, c.MaxReconsume = driver.Orderly, 4, 2
 		c.Handle = func(r *driver.Received) error {
-			box.take(r)
+			box.add(r)
 			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
 				return errPlanned
 			}
@@ -123,7 +123,7 @@ func (w *wireTarget) orderlyFailures() {
 		}
 	})
 	p.fill(topic, 4)
-	w.until("the last one", func() bool { return slices.Contains(box.bodies(), "m3") })
+	w.await("the last one", func() bool { return slices.Contains(box.bodies(), "m3") })
 	if got := box.bodies(); !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
 		w.Errorf("received %q", got)
 	}
@@ -137,7 +137,7 @@ func (w *wireTarget) orderlyFailures() {
 func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...string) {
 	w.Helper()
 	var got []string
-	w.until("the dead letters", func() bool {
+	w.await("the dead letters", func() bool {
 		retry(w.T, func() error {
 			got = nil
 			return w.admin.DeadLetters(w.Context(), group, func(r *driver.Received) {
@@ -163,19 +163,19 @@ func (w *wireTarget) broadcast() {
 	for i := range boxes {
 		w.consumer(topic, group, &boxes[i], func(c *driver.ConsumerConfig) {
 			c.Instance, c.Broadcast, c.Threads = w.name(fmt.Sprint("member", i)), true, 2
-			c.Handle = func(r *driver.Received) error { boxes[i].take(r); return errPlanned }
+			c.Handle = func(r *driver.Received) error { boxes[i].add(r); return errPlanned }
 		})
 	}
 	p.fill(topic, 10)
-	w.until("both have all", func() bool { return boxes[0].len() >= 20 && boxes[1].len() >= 20 })
-	for q, at := range w.where(group, topic) {
+	w.await("both have all", func() bool { return boxes[0].len() >= 20 && boxes[1].len() >= 20 })
+	for q, at := range w.positionsOf(group, topic) {
 		if at.Committed != -1 || at.Max != 10 {
 			w.Errorf("queue %v: %+v, want nothing committed", q, at)
 		}
 	}
 }
 
-func (w *wireTarget) where(group, topic string) (at map[driver.Queue]driver.Position) {
+func (w *wireTarget) positionsOf(group, topic string) (at map[driver.Queue]driver.Position) {
 	w.Helper()
 	retry(w.T, func() (err error) {
 		at, err = w.admin.Positions(w.Context(), group, topic)
@@ -194,11 +194,11 @@ func (w *wireTarget) fromLast() {
 	last := func(c *driver.ConsumerConfig) { c.FromLast = true }
 	c := w.consumer(topic, group, box, last)
 	p.send(&driver.Message{Topic: topic, Body: []byte("new"), Queue: -1})
-	w.until("the new one", func() bool { return box.len() > 0 })
+	w.await("the new one", func() bool { return box.len() > 0 })
 	w.close(c)
 	p.send(&driver.Message{Topic: topic, Body: []byte("newer"), Queue: -1})
 	w.consumer(topic, group, box, last)
-	w.until("the newer one", func() bool { return box.len() > 1 })
+	w.await("the newer one", func() bool { return box.len() > 1 })
 	if got := box.bodies(); !slices.Equal(got, []string{"new", "newer"}) {
 		w.Errorf("received %q", got)
 	}
@@ -217,37 +217,37 @@ func (w *wireTarget) pull() {
 	c := w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 		c.Mode, c.Threads, c.PullBatch = driver.Pull, 8, 10
 		c.Handle = func(r *driver.Received) error {
-			box.take(r)
+			box.add(r)
 			if r.Offset == 3 {
 				<-release
 			}
 			return nil
 		}
 	})
-	w.until("the first batch", func() bool { return box.len() >= 10 })
+	w.await("the first batch", func() bool { return box.len() >= 10 })
 	time.Sleep(200 * time.Millisecond) // in which a second batch would come
 	if n := box.len(); n != 10 {
 		w.Errorf("%d messages while one of the first batch is at work, want 10", n)
 	}
 	free()
-	w.until("all are handled", func() bool { return box.len() >= 40 })
+	w.await("all are handled", func() bool { return box.len() >= 40 })
 	w.close(c)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{{Broker: "broker-a"}: {Max: 40, Committed: 40}})
 }
 
 // retries: a failed message comes again by the retry topic, and after its last
 // attempt it is a dead letter.
-func (w *wireTarget) retries() { w.failing(driver.Push) }
+func (w *wireTarget) retries() { w.checkRetries(driver.Push) }
 
-func (w *wireTarget) pullRetries() { w.failing(driver.Pull) }
+func (w *wireTarget) pullRetries() { w.checkRetries(driver.Pull) }
 
-func (w *wireTarget) failing(mode driver.Mode) {
+func (w *wireTarget) checkRetries(mode driver.Mode) {
 	topic, group := w.setUp(1, driver.GroupConfig{RetryMax: 2})
 	p, box := w.producer(topic, nil), &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 		c.Mode, c.Threads, c.MaxReconsume = mode, 4, 2
 		c.Handle = func(r *driver.Received) error {
-			box.take(r)
+			box.add(r)
 			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
 				return errPlanned
 			}
@@ -278,7 +278,7 @@ func (w *wireTarget) pop() {
 		w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 			c.Instance, c.Mode, c.Threads, c.MaxReconsume, c.Invisible = w.name(fmt.Sprint("member", i)), driver.Pop, 4, 1, 20*time.Second
 			c.Handle = func(r *driver.Received) error {
-				box.take(r)
+				box.add(r)
 				if string(r.Body) == "m13" || string(r.Body) == "m14" && r.Attempt == 0 {
 					return errPlanned
 				}
@@ -288,7 +288,7 @@ func (w *wireTarget) pop() {
 	}
 	p.fill(topic, 50)
 	w.wantDeadLetters(group, topic, 1, "m13", "m13")
-	w.until("what failed has come again", func() bool { return box.len() >= 104 })
+	w.await("what failed has come again", func() bool { return box.len() >= 104 })
 	count := map[string]int{}
 	for _, body := range box.bodies() {
 		count[body]++
@@ -313,17 +313,17 @@ func (w *wireTarget) rewindByTime() {
 	p, box := w.producer(topic, nil), &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	p.fill(topic, 10)
-	wirePause()
+	pollPause()
 	middle := time.Now()
 	p.fill(topic, 10)
-	w.until("all have come", func() bool { return box.len() >= 20 })
+	w.await("all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{At: middle}, true)
 	want := map[driver.Queue]int64{{Broker: "broker-a"}: 5, {Broker: "broker-a", ID: 1}: 5}
 	if err != nil || !maps.Equal(got, want) {
 		w.Fatalf("rewind: %v, %v; want %v", got, err, want)
 	}
 	w.wakePulls(p, topic, 2)
-	w.until("the second half comes again", func() bool { return box.len() >= 32 })
+	w.await("the second half comes again", func() bool { return box.len() >= 32 })
 	box.wantTail(w, 5, 6)
 	w.wantCommitted(group, topic, 11)
 }
@@ -334,14 +334,14 @@ func (w *wireTarget) rewindByOffset() {
 	p, box := w.producer(topic, nil), &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) { c.Mode, c.Threads = driver.Orderly, 4 })
 	p.fill(topic, 20)
-	w.until("all have come", func() bool { return box.len() >= 20 })
+	w.await("all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{Offset: 7}, true)
 	want := map[driver.Queue]int64{{Broker: "broker-a"}: 7, {Broker: "broker-a", ID: 1}: 7}
 	if err != nil || !maps.Equal(got, want) {
 		w.Fatalf("rewind: %v, %v; want %v", got, err, want)
 	}
 	w.wakePulls(p, topic, 2)
-	w.until("the rest comes again", func() bool { return box.len() >= 28 })
+	w.await("the rest comes again", func() bool { return box.len() >= 28 })
 	box.wantTail(w, 7, 4)
 	w.wantCommitted(group, topic, 11)
 }
@@ -372,8 +372,8 @@ func (b *wireInbox) wantTail(w *wireTarget, from, n int64) {
 
 func (w *wireTarget) wantCommitted(group, topic string, offset int64) {
 	w.Helper()
-	w.until(fmt.Sprint("all queues are committed at ", offset), func() bool {
-		for _, at := range w.where(group, topic) {
+	w.await(fmt.Sprint("all queues are committed at ", offset), func() bool {
+		for _, at := range w.positionsOf(group, topic) {
 			if at.Committed != offset {
 				return false
 			}
@@ -385,7 +385,7 @@ func (w *wireTarget) wantCommitted(group, topic string, offset int64) {
 // badSQL: an expression that the broker cannot read is an error at once.
 func (w *wireTarget) badSQL() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	_, err := w.drive.NewConsumer(w.Context(), driver.ConsumerConfig{
+	_, err := w.client.NewConsumer(w.Context(), driver.ConsumerConfig{
 		Group: group, Instance: w.name("member"), Topic: topic, SQL: "size >", Handle: func(*driver.Received) error { return nil },
 	})
 	if err == nil || !strings.Contains(err.Error(), "SUBSCRIPTION_PARSE_FAILED") && !strings.Contains(err.Error(), "code 23") {

@@ -15,7 +15,7 @@ func init() {
 	wireFeatures["transactions"] = (*wireTarget).transactions
 	wireFeatures["requests"] = (*wireTarget).requests
 	wireFeatures["requests without reply"] = (*wireTarget).requestsWithoutReply
-	wireFeatures["refusals"] = (*wireTarget).refusals
+	wireFeatures["refusals"] = (*wireTarget).rejections
 }
 
 // batches: every message of a batch has its own tag, key and properties, of
@@ -36,7 +36,7 @@ func (w *wireTarget) batches() {
 	if s := p.send(&driver.Message{Topic: topic, Queue: -1, Batch: m.Batch[2:3]}); s.Offset != 4 {
 		w.Errorf("offset after the batch %d", s.Offset)
 	}
-	w.until("the one that matches, twice", func() bool { return box.len() == 2 })
+	w.await("the one that matches, twice", func() bool { return box.len() == 2 })
 	if r := box.get(0); r.Tag != "t2" || r.Key != "k2" || string(r.Body) != "m2" || r.Offset != 2 || r.Topic != topic {
 		w.Errorf("received %+v", r)
 	}
@@ -48,7 +48,7 @@ func (w *wireTarget) delayLevels() {
 	p, box := w.producer(topic, nil), &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	s := p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DelayLevel: 2})
-	w.until("the message comes", func() bool { return box.len() == 1 })
+	w.await("the message comes", func() bool { return box.len() == 1 })
 	r := box.get(0)
 	if waited := r.Stored.Sub(s.Called); s.Offset != -1 || r.Topic != topic || waited < 2*time.Second-time.Millisecond {
 		w.Errorf("sent %+v, received %+v after %s", s.Result, r, waited)
@@ -62,7 +62,7 @@ func (w *wireTarget) timers() {
 	w.consumer(topic, group, box, nil)
 	at := time.Now().Add(3 * time.Second)
 	p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DeliverAt: at})
-	w.until("the message comes", func() bool { return box.len() == 1 })
+	w.await("the message comes", func() bool { return box.len() == 1 })
 	if off := box.get(0).Stored.Sub(at); off < -200*time.Millisecond {
 		w.Errorf("stored %s early", -off)
 	} else {
@@ -92,9 +92,9 @@ func (w *wireTarget) transactions() {
 	}
 	w.close(first.Producer) // before the broker asks
 	second := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("second") })
-	w.until("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
+	w.await("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
 	second.send(&driver.Message{Topic: topic, Body: []byte("last"), Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxCommit})
-	w.until("the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
+	w.await("the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
 	got := box.bodies()
 	if w.java { // which commits again what is answered after its next question
 		got = slices.Compact(got)
@@ -140,8 +140,8 @@ func (w *wireTarget) requestsWithoutReply() {
 	})
 }
 
-// refusals: if the broker refuses a message, that is its outcome, also for a request.
-func (w *wireTarget) refusals() {
+// rejections: if the broker refuses a message, that is its outcome, also for a request.
+func (w *wireTarget) rejections() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
 	far := time.Now().Add(30 * 24 * time.Hour)

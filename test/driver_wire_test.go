@@ -26,20 +26,20 @@ var wireSettings = map[string]string{
 	"waitTimeMillsInSendQueue": "10000",
 }
 
-// asUser is the only user of the targets, with which the drivers under test connect.
+// benchAccess is the only user of the targets, with which the drivers under test connect.
 var (
-	theUser = protocol.Credentials{AccessKey: "bench", SecretKey: "hush"}
-	asUser  = wire.Access{Credentials: &theUser}
+	benchUser   = protocol.Credentials{AccessKey: "bench", SecretKey: "hush"}
+	benchAccess = wire.Access{Credentials: &benchUser}
 )
 
-// secured returns settings of a broker with access control that knows only theUser.
-func secured(settings map[string]string) map[string]string {
+// withACL returns settings of a broker with access control that knows only benchUser.
+func withACL(settings map[string]string) map[string]string {
 	const provider = "org.apache.rocketmq.auth.%s.provider.Local%sMetadataProvider"
 	all := map[string]string{
 		"authenticationEnabled": "true", "authenticationMetadataProvider": fmt.Sprintf(provider, "authentication", "Authentication"),
 		"authorizationEnabled": "true", "authorizationMetadataProvider": fmt.Sprintf(provider, "authorization", "Authorization"),
-		"initAuthenticationUser":               fmt.Sprintf(`{"username":%q,"password":%q}`, theUser.AccessKey, theUser.SecretKey),
-		"innerClientAuthenticationCredentials": fmt.Sprintf(`{"accessKey":%q,"secretKey":%q}`, theUser.AccessKey, theUser.SecretKey),
+		"initAuthenticationUser":               fmt.Sprintf(`{"username":%q,"password":%q}`, benchUser.AccessKey, benchUser.SecretKey),
+		"innerClientAuthenticationCredentials": fmt.Sprintf(`{"accessKey":%q,"secretKey":%q}`, benchUser.AccessKey, benchUser.SecretKey),
 	}
 	maps.Copy(all, settings)
 	return all
@@ -48,10 +48,10 @@ func secured(settings map[string]string) map[string]string {
 // wireTarget is a cluster with the wire driver on it.
 type wireTarget struct {
 	*testing.T
-	java  bool
-	names []string
-	admin *wire.Admin
-	drive *wire.Driver
+	java        bool
+	nameServers []string
+	admin       *wire.Admin
+	client      *wire.Driver
 }
 
 // wireFeatures is what the driver can do, each on topics and groups of its own.
@@ -63,27 +63,27 @@ var wireFeatures = map[string]func(*wireTarget){
 // TestWireDriver runs everything that the wire driver can do against refbroker.
 func TestWireDriver(t *testing.T) {
 	t.Parallel()
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: secured(wireSettings)})
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Broker: withACL(wireSettings)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Stop() })
-	wireAll(t, false, []string{c.NameServer()})
+	runWireFeatures(t, false, []string{c.NameServer()})
 }
 
-func wireAll(t *testing.T, java bool, names []string) {
-	atOnce(t, 6, wireFeatures, func(t *testing.T, feature func(*wireTarget)) {
-		w := &wireTarget{T: t, java: java, names: names}
-		opts := wire.Options{NameServers: names, Access: asUser}
+func runWireFeatures(t *testing.T, java bool, names []string) {
+	runConcurrently(t, 6, wireFeatures, func(t *testing.T, feature func(*wireTarget)) {
+		w := &wireTarget{T: t, java: java, nameServers: names}
+		opts := wire.Options{NameServers: names, Access: benchAccess}
 		var err error
 		if w.admin, err = wire.NewAdmin(opts); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { w.admin.Close() })
-		if w.drive, err = wire.New(opts); err != nil {
+		if w.client, err = wire.New(opts); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { w.drive.Close() })
+		t.Cleanup(func() { w.client.Close() })
 		feature(w)
 	})
 }
@@ -114,7 +114,7 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 // a busy machine may need more.
 func retry(t *testing.T, ask func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; wirePause() {
+	for deadline := time.Now().Add(waitTimeout); ; pollPause() {
 		err := ask()
 		if err == nil {
 			return
@@ -125,13 +125,13 @@ func retry(t *testing.T, ask func() error) {
 	}
 }
 
-// wirePause is the pause between two questions to a broker.
-func wirePause() { time.Sleep(20 * time.Millisecond) }
+// pollPause is the pause between two questions to a broker.
+func pollPause() { time.Sleep(20 * time.Millisecond) }
 
-// until polls a broker until something is so.
-func (w *wireTarget) until(what string, f func() bool) {
+// await polls a broker until something is so.
+func (w *wireTarget) await(what string, f func() bool) {
 	w.Helper()
-	for deadline := time.Now().Add(patience); !f(); wirePause() {
+	for deadline := time.Now().Add(waitTimeout); !f(); pollPause() {
 		if time.Now().After(deadline) {
 			w.Fatalf("never: %s", what)
 		}
@@ -156,14 +156,14 @@ func (w *wireTarget) producer(topic string, change func(*driver.ProducerConfig))
 	w.Helper()
 	p := &wireProducer{wireTarget: w, done: make(chan wireSent, 1000)}
 	cfg := driver.ProducerConfig{
-		Group: w.name("producers"), Instance: w.name("producer"), Topic: topic, MaxInFlight: 100, Timeout: patience,
+		Group: w.name("producers"), Instance: w.name("producer"), Topic: topic, MaxInFlight: 100, Timeout: waitTimeout,
 		Done: func(m *driver.Message, r driver.Result) { p.done <- wireSent{m, r, time.Now()} },
 	}
 	if change != nil {
 		change(&cfg)
 	}
 	var err error
-	if p.Producer, err = w.drive.NewProducer(w.Context(), cfg); err != nil {
+	if p.Producer, err = w.client.NewProducer(w.Context(), cfg); err != nil {
 		w.Fatal(err)
 	}
 	w.Cleanup(func() { w.close(p.Producer) })
@@ -172,7 +172,7 @@ func (w *wireTarget) producer(topic string, change func(*driver.ProducerConfig))
 
 func (w *wireTarget) close(c interface{ Close(context.Context) error }) {
 	w.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := c.Close(ctx); err != nil {
 		w.Error(err)
@@ -185,7 +185,7 @@ func (p *wireProducer) finish() wireSent {
 	select {
 	case s := <-p.done:
 		return s
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		p.Fatal("a send has no outcome")
 		panic("not reached")
 	}
@@ -217,7 +217,7 @@ type wireInbox struct {
 	all []driver.Received
 }
 
-func (b *wireInbox) take(r *driver.Received) {
+func (b *wireInbox) add(r *driver.Received) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	kept := *r
@@ -256,8 +256,8 @@ func (w *wireTarget) positions() {
 
 func (w *wireTarget) wantPositions(group, topic string, want map[driver.Queue]driver.Position) {
 	w.Helper()
-	for deadline := time.Now().Add(patience); ; wirePause() { // queues are filled after the send has returned
-		got := w.where(group, topic)
+	for deadline := time.Now().Add(waitTimeout); ; pollPause() { // queues are filled after the send has returned
+		got := w.positionsOf(group, topic)
 		if maps.Equal(got, want) {
 			return
 		}
@@ -272,7 +272,7 @@ func (w *wireTarget) rewindOffline() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, q := w.producer(topic, nil), driver.Queue{Broker: "broker-a"}
 	p.fill(topic, 10)
-	wirePause() // a store time of its own
+	pollPause() // a store time of its own
 	middle := time.Now()
 	p.fill(topic, 10)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{q: {Max: 20, Committed: -1}})

@@ -32,7 +32,7 @@ func (n *node) send(addr string, m message) protocol.SendMessageResponseHeader {
 	n.t.Helper()
 	here := *n
 	here.addr = addr
-	resp := here.ok(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
+	resp := here.mustCall(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
 		n.t.Fatalf("%s broker, answer to a send: %v", n, err)
@@ -59,7 +59,7 @@ func queueName(topic string, queue int32) string { return fmt.Sprintf("%s/%d", t
 func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset) (all []record) {
 	n.t.Helper()
 	n.pull(topic, queue, extent, "*", func(m *protocol.Message, b []byte) {
-		if present, ok := protocol.VerifyMessageCRC(b); present != n.all || n.all && !ok {
+		if present, ok := protocol.VerifyMessageCRC(b); present != n.allFeatures || n.allFeatures && !ok {
 			n.t.Errorf("%s broker: %s/%d@%d: property checksum: present=%v, right=%v", n, topic, queue, m.QueueOffset, present, ok)
 		}
 		all = append(all, record{Message: *m, Bytes: crc32.ChecksumIEEE(b)})
@@ -131,7 +131,7 @@ func (n *node) readUnits(all []record, topic string, queue int32, extent protoco
 // unitsFrom reads units of a consume queue and returns how many there were.
 func (n *node) unitsFrom(units map[int64]protocol.ConsumeQueueData, topic string, queue int32, at, count int64) int64 {
 	n.t.Helper()
-	data := ask[protocol.ConsumeQueueBody](n, protocol.CodeQueryConsumeQueue, "topic", topic,
+	data := query[protocol.ConsumeQueueBody](n, protocol.CodeQueryConsumeQueue, "topic", topic,
 		"queueId", fmt.Sprint(queue), "index", fmt.Sprint(at), "count", fmt.Sprint(count)).QueueData
 	for _, u := range data {
 		units[u.PhysicOffset] = u

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// TestExchangeLater lets one broker take timer messages and half messages of
+// TestExchangePendingDeliveries lets one broker take timer messages and half messages of
 // transactions. On the same folder, the other broker has to deliver the messages when
 // they are due, and to ask how the transactions end.
-func TestExchangeLater(t *testing.T) {
+func TestExchangePendingDeliveries(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
 	for _, row := range []struct {
@@ -21,18 +21,18 @@ func TestExchangeLater(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
+			f := newStoreDir(t, peer, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
 				"timerFlushIntervalMs": "1000"}) // what is delivered before the checkpoint says so is delivered again after a kill
 			first := f.start(row.java)
-			waiting := first.sendLater()
-			first.sendHalves()
+			waiting := first.sendTimerMessages()
+			first.sendHalfMessages()
 			first.awaitTimer(uint64(waiting))
 			first.stop(row.kill)
 			left := len(f.timerRecords())
 			second := f.start(!row.java)
-			second.answerChecks()
-			second.checkLater()
-			second.checkEnded()
+			second.handleChecks()
+			second.checkTimerDeliveries()
+			second.checkTransactions()
 			second.stop(true) // nobody reads the folder any more
 			if left == 0 {
 				t.Errorf("the first broker left nothing in its timer log of %d messages", waiting)

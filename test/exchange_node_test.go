@@ -26,27 +26,27 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// folder is a store's folder that Go and Java brokers open in turn, always as
+// storeDir is a store's folder that Go and Java brokers open in turn, always as
 // the same broker at the same address.
-type folder struct {
-	t      *testing.T
-	peer   *profiles.Peer
-	dir    string // the store
-	conf   string // the file that -c names
-	addr   string // clients reach the broker there, without brackets in Java's way
-	port   int
-	v6     bool     // the machine has ::1
-	all    bool     // with everything that is off by default
-	light  []string // light message queues
-	killed bool     // a broker was killed on it
-	bare   bool     // topics get no attributes, which slaves of Java cannot copy
-	runs   int
-	served []time.Time // when each run began to
+type storeDir struct {
+	t            *testing.T
+	peer         *profiles.Peer
+	dir          string // the store
+	conf         string // the file that -c names
+	addr         string // clients reach the broker there, without brackets in Java's way
+	port         int
+	v6           bool     // the machine has ::1
+	allFeatures  bool     // with everything that is off by default
+	lightQueues  []string // light message queues
+	killed       bool     // a broker was killed on it
+	noAttributes bool     // topics get no attributes, which slaves of Java cannot copy
+	starts       int
+	startTimes   []time.Time // when each run began to
 }
 
-// folderSettings make every file small, what is done from time to time frequent,
+// storeSettings make every file small, what is done from time to time frequent,
 // and what would change the store by itself rare.
-var folderSettings = map[string]string{
+var storeSettings = map[string]string{
 	"brokerName": "broker-a", "brokerIP1": "127.0.0.1", "brokerIP2": "127.0.0.1", "bindAddress": "::",
 	"mappedFileSizeCommitLog": "131072", "mappedFileSizeConsumeQueue": "1000", "mappedFileSizeConsumeQueueExt": "4096",
 	"mapperFileSizeBatchConsumeQueue": "4600", "mappedFileSizeTimerLog": "1040", "compactionMappedFileSize": "131072",
@@ -57,19 +57,19 @@ var folderSettings = map[string]string{
 	"reviveInterval": "100",
 }
 
-// newFolder makes a folder; {} in settings stands for its path.
-func newFolder(t *testing.T, peer *profiles.Peer, settings map[string]string) *folder {
+// newStoreDir makes a folder; {} in settings stands for its path.
+func newStoreDir(t *testing.T, peer *profiles.Peer, settings map[string]string) *storeDir {
 	t.Helper()
-	f := &folder{t: t, peer: peer, dir: filepath.Join(t.TempDir(), "store"), port: brokerPort(t)}
+	f := &storeDir{t: t, peer: peer, dir: filepath.Join(t.TempDir(), "store"), port: brokerPort(t)}
 	if l, err := net.Listen("tcp", "[::1]:0"); err == nil {
 		f.v6 = true
 		l.Close()
 	}
-	all := maps.Clone(folderSettings)
+	all := maps.Clone(storeSettings)
 	maps.Copy(all, javaSettings)
 	maps.Copy(all, settings)
-	if f.all = settings["enableLmq"] == "true"; f.all {
-		f.light = []string{"%LMQ%a", "%LMQ%b"}
+	if f.allFeatures = settings["enableLmq"] == "true"; f.allFeatures {
+		f.lightQueues = []string{"%LMQ%a", "%LMQ%b"}
 	}
 	all["listenPort"], all["storePathRootDir"] = strconv.Itoa(f.port), f.dir
 	if !f.v6 {
@@ -89,24 +89,24 @@ func newFolder(t *testing.T, peer *profiles.Peer, settings map[string]string) *f
 
 // node is a broker that runs on a folder.
 type node struct {
-	*folder
+	*storeDir
 	java   bool
 	home   string // of Java, for its logs
 	cmd    *exec.Cmd
-	said   *transcript
-	ended  chan struct{} // closed when the process is gone; err is set then
+	output *processOutput
+	exited chan struct{} // closed when the process is gone; err is set then
 	err    error
 	client *remoting.Client
 }
 
-// transcript keeps what a process prints and tells when it is ready.
-type transcript struct {
+// processOutput keeps what a process prints and tells when it is ready.
+type processOutput struct {
 	mu    sync.Mutex
 	text  bytes.Buffer
 	ready chan struct{}
 }
 
-func (o *transcript) Write(b []byte) (int, error) {
+func (o *processOutput) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	was := bytes.Contains(o.text.Bytes(), []byte("boot success"))
@@ -117,41 +117,41 @@ func (o *transcript) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (o *transcript) String() string {
+func (o *processOutput) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String()
 }
 
 // start runs a broker on the folder and waits until it serves.
-func (f *folder) start(java bool) *node {
+func (f *storeDir) start(java bool) *node {
 	f.t.Helper()
-	f.runs++
-	n := &node{folder: f, java: java, said: &transcript{ready: make(chan struct{})}}
+	f.starts++
+	n := &node{storeDir: f, java: java, output: &processOutput{ready: make(chan struct{})}}
 	if java {
-		defer takeTurn(f.t)()
-		n.home = filepath.Join(filepath.Dir(f.dir), fmt.Sprint("home", f.runs))
+		defer acquireJVMSlot(f.t)()
+		n.home = filepath.Join(filepath.Dir(f.dir), fmt.Sprint("home", f.starts))
 		n.cmd = n.javaCommand()
 	} else {
 		n.cmd = exec.Command(program, "node", "broker", "-c", f.conf)
 	}
-	n.cmd.Stdout, n.cmd.Stderr = n.said, n.said
+	n.cmd.Stdout, n.cmd.Stderr = n.output, n.output
 	n.cmd.WaitDelay = 5 * time.Second
 	if err := startChild(n.cmd); err != nil {
 		f.t.Fatal(err)
 	}
-	n.ended = make(chan struct{})
-	go func() { n.err = n.cmd.Wait(); close(n.ended) }()
-	n.client = remoting.NewClient(remoting.ClientOptions{Timeout: patience})
-	f.t.Cleanup(func() { n.client.Close(); _ = n.cmd.Process.Kill(); <-n.ended })
+	n.exited = make(chan struct{})
+	go func() { n.err = n.cmd.Wait(); close(n.exited) }()
+	n.client = remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout})
+	f.t.Cleanup(func() { n.client.Close(); _ = n.cmd.Process.Kill(); <-n.exited })
 	select {
-	case <-n.said.ready:
-	case <-n.ended:
-		f.t.Fatalf("%s broker did not start: %v\n%s", n, n.err, n.said)
-	case <-time.After(patience):
-		f.t.Fatalf("%s broker is not ready\n%s", n, n.said)
+	case <-n.output.ready:
+	case <-n.exited:
+		f.t.Fatalf("%s broker did not start: %v\n%s", n, n.err, n.output)
+	case <-time.After(waitTimeout):
+		f.t.Fatalf("%s broker is not ready\n%s", n, n.output)
 	}
-	f.served = append(f.served, time.Now())
+	f.startTimes = append(f.startTimes, time.Now())
 	return n
 }
 
@@ -176,15 +176,15 @@ func (n *node) stop(kill bool) {
 		s, n.killed = syscall.SIGKILL, true
 	}
 	if err := n.cmd.Process.Signal(s); err != nil {
-		n.t.Fatalf("%s broker is gone: %v\n%s", n, err, n.said)
+		n.t.Fatalf("%s broker is gone: %v\n%s", n, err, n.output)
 	}
 	select {
-	case <-n.ended:
-	case <-time.After(patience):
-		n.t.Fatalf("%s broker does not stop\n%s", n, n.said)
+	case <-n.exited:
+	case <-time.After(waitTimeout):
+		n.t.Fatalf("%s broker does not stop\n%s", n, n.output)
 	}
 	if _, left := os.Stat(filepath.Join(n.dir, "abort")); kill != (left == nil) {
-		n.t.Errorf("%s broker stopped (%v, kill=%v): the file abort: %v\n%s", n, n.err, kill, left, n.said)
+		n.t.Errorf("%s broker stopped (%v, kill=%v): the file abort: %v\n%s", n, n.err, kill, left, n.output)
 	}
 }
 
@@ -198,12 +198,12 @@ func (n *node) call(cmd *protocol.Command) (*protocol.Command, error) {
 	return resp, nil
 }
 
-// ok sends a request that has to succeed.
-func (n *node) ok(cmd *protocol.Command) *protocol.Command {
+// mustCall sends a request that has to succeed.
+func (n *node) mustCall(cmd *protocol.Command) *protocol.Command {
 	n.t.Helper()
 	resp, err := n.call(cmd)
 	if err != nil {
-		n.t.Fatalf("%v\n%s", err, n.said)
+		n.t.Fatalf("%v\n%s", err, n.output)
 	}
 	if resp.Status != protocol.RespSuccess {
 		n.t.Fatalf("%s broker, request %d %v: code %d, %s", n, cmd.Code, cmd.Fields, resp.Status, resp.Remark)
@@ -211,10 +211,10 @@ func (n *node) ok(cmd *protocol.Command) *protocol.Command {
 	return resp
 }
 
-// ask sends a request that has to succeed, of keys and values, and reads the body of the answer.
-func ask[T any](n *node, code protocol.RequestCode, kv ...string) (body T) {
+// query sends a request that has to succeed, of keys and values, and reads the body of the answer.
+func query[T any](n *node, code protocol.RequestCode, kv ...string) (body T) {
 	n.t.Helper()
-	resp := n.ok(&protocol.Command{Code: code, Fields: fieldsOf(kv...)})
+	resp := n.mustCall(&protocol.Command{Code: code, Fields: fieldsOf(kv...)})
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
 		n.t.Fatalf("%s broker, answer to %d: %v", n, code, err)
 	}
@@ -274,11 +274,11 @@ func brokerPort(t *testing.T) int {
 }
 
 // await waits until the node is ready.
-func (o *transcript) await(t *testing.T) {
+func (o *processOutput) await(t *testing.T) {
 	t.Helper()
 	select {
 	case <-o.ready:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("the node did not start:\n%s", o)
 	}
 }

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	popTopic      = "Popped"
-	popOrderTopic = "PoppedInOrder"
-	popGroup      = "Popping"
-	popCount      = 40
-	popHeld       = 15 * time.Second // much longer than to acknowledge, and about as long as Java's broker takes to start on a busy machine
+	popTopic         = "Popped"
+	popOrderTopic    = "PoppedInOrder"
+	popGroup         = "Popping"
+	popCount         = 40
+	popInvisibleTime = 15 * time.Second // much longer than to acknowledge, and about as long as Java's broker takes to start on a busy machine
 )
 
 // TestExchangePop lets Go and Java brokers open one folder in turn, and pops messages
@@ -37,16 +37,16 @@ func TestExchangePop(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, map[string]string{"reviveInterval": "100"})
+			f := newStoreDir(t, peer, map[string]string{"reviveInterval": "100"})
 			var left []string
-			for turn := range 3 {
-				n := f.start(row.java == (turn%2 == 0))
-				if turn == 0 {
+			for rnd := range 3 {
+				n := f.start(row.java == (rnd%2 == 0))
+				if rnd == 0 {
 					left = n.sendPopped()
 				}
-				left = n.popHalf(left, turn, row.kill)
+				left = n.popHalf(left, rnd, row.kill)
 				if !row.kill { // the file with these is written only now and then
-					n.popHeldInOrder(turn)
+					n.popHeldInOrder(rnd)
 				}
 				n.awaitPopOffsets()
 				n.stop(row.kill)
@@ -59,7 +59,7 @@ func TestExchangePop(t *testing.T) {
 func (n *node) sendPopped() (bodies []string) {
 	n.t.Helper()
 	g := protocol.NewSubscriptionGroupConfig(popGroup)
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
 	for i := range popCount {
 		body := fmt.Sprint("pop ", i)
 		bodies = append(bodies, body)
@@ -77,7 +77,7 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	resp, err := n.call(&protocol.Command{Code: protocol.CodePopMessage, Fields: append(fieldsOf("consumerGroup", popGroup, "topic", topic,
 		"queueId", "-1", "bornTime", "0", "initMode", "0", "expType", "TAG", "exp", "*"), fieldsOf(kv...)...)})
 	if err != nil {
-		n.t.Fatalf("%v\n%s", err, n.said)
+		n.t.Fatalf("%v\n%s", err, n.output)
 	}
 	if resp.Status == protocol.RespPollingTimeout {
 		return nil, nil
@@ -99,29 +99,29 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 
 func (n *node) ackPopped(topic string, info *protocol.PopInfo) {
 	n.t.Helper()
-	n.ok(&protocol.Command{Code: protocol.CodeAckMessage, Fields: fieldsOf("consumerGroup", popGroup, "topic", info.Topic(topic, popGroup),
+	n.mustCall(&protocol.Command{Code: protocol.CodeAckMessage, Fields: fieldsOf("consumerGroup", popGroup, "topic", info.Topic(topic, popGroup),
 		"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())})
 }
 
 // popHalf pops until it has every message that is left, acknowledges each second
 // one and returns the others. Only after a kill may others come again.
-func (n *node) popHalf(left []string, turn int, killed bool) (kept []string) {
+func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 	n.t.Helper()
 	seen := map[string]bool{}
-	for deadline := time.Now().Add(patience); !hasAll(slices.Collect(maps.Keys(seen)), left); {
+	for deadline := time.Now().Add(waitTimeout); !hasAll(slices.Collect(maps.Keys(seen)), left); {
 		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker, turn %d: %d of %d messages came: %q", n, turn, len(seen), len(left), slices.Collect(maps.Keys(seen)))
+			n.t.Fatalf("%s broker, turn %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
 		}
-		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime", fmt.Sprint(popHeld.Milliseconds()))
+		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime", fmt.Sprint(popInvisibleTime.Milliseconds()))
 		for i := range messages {
 			body := string(messages[i].Body)
 			if !slices.Contains(left, body) && !killed {
-				n.t.Errorf("%s broker, turn %d: %s was acknowledged and comes again", n, turn, body)
+				n.t.Errorf("%s broker, turn %d: %s was acknowledged and comes again", n, rnd, body)
 			}
-			if want := int32(turn); !killed && !seen[body] && messages[i].ReconsumeTimes != want {
-				n.t.Errorf("%s broker, turn %d: %s was delivered %d times before", n, turn, body, messages[i].ReconsumeTimes)
+			if want := int32(rnd); !killed && !seen[body] && messages[i].ReconsumeTimes != want {
+				n.t.Errorf("%s broker, turn %d: %s was delivered %d times before", n, rnd, body, messages[i].ReconsumeTimes)
 			}
-			if at := slices.Index(left, body); at%2 == 1 && turn < 2 {
+			if at := slices.Index(left, body); at%2 == 1 && rnd < 2 {
 				if !seen[body] {
 					kept = append(kept, body)
 				}
@@ -136,7 +136,7 @@ func (n *node) popHalf(left []string, turn int, killed bool) (kept []string) {
 
 // popHeldInOrder pops two messages in order and ends the first. The other is held
 // for an hour, also by the next broker: only the same attempt gets it again.
-func (n *node) popHeldInOrder(turn int) {
+func (n *node) popHeldInOrder(rnd int) {
 	n.t.Helper()
 	pop := func(attempt string) (string, []protocol.PopInfo) {
 		got, handles := n.pop(popOrderTopic, "order", "true", "invisibleTime", "3600000", "maxMsgNums", "2", "pollTime", "0", "attemptId", attempt)
@@ -146,14 +146,14 @@ func (n *node) popHeldInOrder(turn int) {
 		}
 		return text, handles
 	}
-	if turn > 0 {
+	if rnd > 0 {
 		if got, _ := pop("other"); got != "" {
-			n.t.Errorf("%s broker, turn %d: %q is popped while another attempt holds the queue", n, turn, got)
+			n.t.Errorf("%s broker, turn %d: %q is popped while another attempt holds the queue", n, rnd, got)
 		}
 	}
 	got, handles := pop("mine")
-	if want := fmt.Sprintf("pop %d;pop %d;", turn, turn+1); got != want {
-		n.t.Fatalf("%s broker, turn %d: popped %q in order, want %q", n, turn, got, want)
+	if want := fmt.Sprintf("pop %d;pop %d;", rnd, rnd+1); got != want {
+		n.t.Fatalf("%s broker, turn %d: popped %q in order, want %q", n, rnd, got, want)
 	}
 	n.ackPopped(popOrderTopic, &handles[0])
 }
@@ -169,7 +169,7 @@ func (n *node) awaitPopOffsets() {
 	n.await(func() string {
 		var file protocol.ConsumerOffsetTable
 		n.configFile("consumerOffset.json", &file)
-		if d := gocmp.Diff(of(file), of(ask[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset))); d != "" {
+		if d := gocmp.Diff(of(file), of(query[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset))); d != "" {
 			return "the group's offsets in their file:\n" + d
 		}
 		return ""

@@ -38,27 +38,27 @@ func TestExchangeQueues(t *testing.T) {
 	}
 	for _, row := range []struct {
 		name  string
-		turns []turn
+		turns []round
 	}{
-		{"clean stops", []turn{{write: true}, {java: true, write: true}, {write: true}, {java: true, write: true}, {}}},
-		{"killed", []turn{{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true}, {}}},
+		{"clean stops", []round{{write: true}, {java: true, write: true}, {write: true}, {java: true, write: true}, {}}},
+		{"killed", []round{{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true}, {}}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, settings)
+			f := newStoreDir(t, peer, settings)
 			l := &queueLedger{}
 			var before map[string][]string
-			for i, turn := range row.turns {
-				n := f.start(turn.java)
-				now := n.queueAnswers()
+			for i, rnd := range row.turns {
+				n := f.start(rnd.java)
+				now := n.queueResponses()
 				if d := cmp.Diff(before, now); before != nil && d != "" {
 					t.Fatalf("turn %d: %s broker answers (+), the one before did (-):\n%s", i, n, shorten(d))
 				}
-				if turn.write {
+				if rnd.write {
 					l.write(n)
-					now = n.queueAnswers()
+					now = n.queueResponses()
 				}
-				n.stop(turn.kill)
+				n.stop(rnd.kill)
 				before = now
 			}
 			l.check(t)
@@ -69,16 +69,16 @@ func TestExchangeQueues(t *testing.T) {
 // queueLedger is what brokers stored of the same requests, in a form in which
 // only the writer tells them apart.
 type queueLedger struct {
-	turns  int
+	rounds int
 	stored map[string][]string // by kind of message: one text for each turn
 }
 
 // write sends the same messages in each turn.
 func (l *queueLedger) write(n *node) {
 	n.t.Helper()
-	if l.turns++; l.turns == 1 {
+	if l.rounds++; l.rounds == 1 {
 		l.stored = map[string][]string{}
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", batchesTopic, "defaultTopic", "TBW102",
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", batchesTopic, "defaultTopic", "TBW102",
 			"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false",
 			"attributes", "+queue.type=BatchCQ")})
 	}
@@ -102,12 +102,12 @@ func (l *queueLedger) write(n *node) {
 		}
 		l.one(n, m.body, m)
 	}
-	l.refused(n)
+	l.sendInvalid(n)
 	n.awaitQueues()
 }
 
-// refused sends messages that a broker has to refuse, and records the answers.
-func (l *queueLedger) refused(n *node) {
+// sendInvalid sends messages that a broker has to refuse, and records the answers.
+func (l *queueLedger) sendInvalid(n *node) {
 	n.t.Helper()
 	for _, m := range []message{
 		{topic: batchesTopic, body: "b", props: map[string]string{"INNER_NUM": "3"}},
@@ -137,12 +137,12 @@ func (l *queueLedger) batch(n *node, name string, m message, count int) {
 	}
 	h := m.header()
 	h.Batch = true
-	l.note(n, name, &m, n.ok(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}))
+	l.note(n, name, &m, n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}))
 }
 
 func (l *queueLedger) one(n *node, name string, m message) {
 	n.t.Helper()
-	l.note(n, name, &m, n.ok(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)}))
+	l.note(n, name, &m, n.mustCall(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)}))
 }
 
 // note keeps the answer to a send and the record that was stored, without what
@@ -158,7 +158,7 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 	if err != nil {
 		n.t.Fatalf("%s broker, id of a message: %v", n, err)
 	}
-	stored := n.ok(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", fmt.Sprint(at))})
+	stored := n.mustCall(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", fmt.Sprint(at))})
 	var r protocol.Message
 	if _, err := protocol.DecodeMessage(stored.Body, &r); err != nil {
 		n.t.Fatal(err)
@@ -188,14 +188,14 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 // check compares what the turns stored.
 func (l *queueLedger) check(t *testing.T) {
 	t.Helper()
-	if l.turns < 3 || len(l.stored) < 90 {
-		t.Fatalf("%d turns wrote %d kinds of messages", l.turns, len(l.stored))
+	if l.rounds < 3 || len(l.stored) < 90 {
+		t.Fatalf("%d turns wrote %d kinds of messages", l.rounds, len(l.stored))
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.stored)) {
 		texts := l.stored[name]
 		if name == "refused" {
 			texts = nil
-			for some := range slices.Chunk(l.stored[name], len(l.stored[name])/l.turns) {
+			for some := range slices.Chunk(l.stored[name], len(l.stored[name])/l.rounds) {
 				texts = append(texts, fmt.Sprint(some))
 			}
 		}
@@ -210,9 +210,9 @@ func (l *queueLedger) check(t *testing.T) {
 // awaitQueues returns when everything is dispatched.
 func (n *node) awaitQueues() {
 	n.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
-		behind := ask[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
+		behind := query[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
 		if behind == "0" {
 			return
 		}
@@ -223,8 +223,8 @@ func (n *node) awaitQueues() {
 	}
 }
 
-// queueAnswers are the answers to all kinds of requests about the queues.
-func (n *node) queueAnswers() map[string][]string {
+// queueResponses are the answers to all kinds of requests about the queues.
+func (n *node) queueResponses() map[string][]string {
 	n.t.Helper()
 	all := map[string][]string{}
 	for _, q := range []struct {
@@ -237,14 +237,14 @@ func (n *node) queueAnswers() map[string][]string {
 		times := map[int64]bool{}
 		for at := max(from-1, 0); at <= to+1; at++ {
 			for _, many := range []int32{1, 32} {
-				lines = append(lines, n.pullAnswer(q.topic, q.id, at, many, "*", times))
+				lines = append(lines, n.pullResponse(q.topic, q.id, at, many, "*", times))
 			}
 		}
 		for _, tags := range []string{"Tag1", "标签1 || 标签2", "none"} {
-			lines = append(lines, n.pullAnswer(q.topic, q.id, 0, 32, tags, times))
+			lines = append(lines, n.pullResponse(q.topic, q.id, 0, 32, tags, times))
 		}
 		lines = append(lines, n.byTime(q.topic, q.id, times)...)
-		all[queueName(q.topic, q.id)] = append(lines, n.unitAnswers(q.topic, q.id, to)...)
+		all[queueName(q.topic, q.id)] = append(lines, n.unitResponses(q.topic, q.id, to)...)
 	}
 	return all
 }
@@ -263,8 +263,8 @@ func (n *node) offset(code protocol.RequestCode, topic string, queue int32) int6
 	return at
 }
 
-// pullAnswer describes the answer to a pull, and notes the times of messages.
-func (n *node) pullAnswer(topic string, queue int32, at int64, many int32, tags string, times map[int64]bool) string {
+// pullResponse describes the answer to a pull, and notes the times of messages.
+func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tags string, times map[int64]bool) string {
 	n.t.Helper()
 	resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: "TOOLS_CONSUMER", Topic: topic, QueueID: queue, QueueOffset: at, MaxMsgNums: many,
@@ -312,8 +312,8 @@ func (n *node) byTime(topic string, queue int32, times map[int64]bool) (lines []
 	return lines
 }
 
-// unitAnswers describes the units of the queue, with their extensions.
-func (n *node) unitAnswers(topic string, queue int32, end int64) (lines []string) {
+// unitResponses describes the units of the queue, with their extensions.
+func (n *node) unitResponses(topic string, queue int32, end int64) (lines []string) {
 	n.t.Helper()
 	for at := int64(0); at < end; at += 16 {
 		resp, err := n.call(&protocol.Command{Code: protocol.CodeQueryConsumeQueue, Fields: fieldsOf("topic", topic,

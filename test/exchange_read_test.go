@@ -26,30 +26,30 @@ type contents struct {
 	Delayed   map[int32]int64            // how far delay levels are
 	Queues    map[string][]record        // by topic/queue
 
-	// Complaints are disagreements of the broker with itself: a message that is
+	// Inconsistencies are disagreements of the broker with itself: a message that is
 	// found by queue and not, or otherwise, by key, by id or by time.
-	Complaints []string
+	Inconsistencies []string
 }
 
 // read asks the broker for everything that it has.
 func (n *node) read() *contents {
 	n.t.Helper()
-	topics := ask[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig)
-	groups := ask[protocol.SubscriptionGroupTable](n, protocol.CodeGetAllSubscriptionGroupConfig)
-	offsets := ask[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset)
+	topics := query[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig)
+	groups := query[protocol.SubscriptionGroupTable](n, protocol.CodeGetAllSubscriptionGroupConfig)
+	offsets := query[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset)
 	c := &contents{
 		Topics: topics.TopicConfigTable, Groups: groups.SubscriptionGroupTable, Forbidden: groups.ForbiddenTable,
-		Modes:   ask[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode).MessageRequestModeMap,
+		Modes:   query[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode).MessageRequestModeMap,
 		Offsets: offsets.OffsetTable, Light: offsets.LmqOffsetTable,
-		Delayed: ask[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable,
+		Delayed: query[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable,
 		Queues:  map[string][]record{},
 	}
 	c.Delayed = withoutZeros(c.Delayed)
-	for _, name := range append(slices.Collect(maps.Keys(c.Topics)), n.light...) {
+	for _, name := range append(slices.Collect(maps.Keys(c.Topics)), n.lightQueues...) {
 		if name == crossTopic { // changes at any moment
 			continue
 		}
-		for q, at := range ask[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", name).OffsetTable {
+		for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", name).OffsetTable {
 			if at.MaxOffset > at.MinOffset {
 				c.Queues[queueName(name, q.QueueID)] = n.readQueue(name, q.QueueID, at)
 			}
@@ -61,7 +61,7 @@ func (n *node) read() *contents {
 
 // checkTags pulls a queue by tags: the broker goes by the codes in the units
 // and by codes that it makes of the tags itself.
-func (n *node) checkTags(queue []record, complain func(string, ...any)) {
+func (n *node) checkTags(queue []record, report func(string, ...any)) {
 	n.t.Helper()
 	wanted := []string{"TagA", "标签", "TagR"}
 	var want, got []int64
@@ -74,66 +74,66 @@ func (n *node) checkTags(queue []record, complain func(string, ...any)) {
 	extent := protocol.TopicOffset{MinOffset: first.QueueOffset, MaxOffset: last.QueueOffset + 1}
 	n.pull(first.Topic, first.QueueID, extent, strings.Join(wanted, " || "), func(m *protocol.Message, _ []byte) { got = append(got, m.QueueOffset) })
 	if !slices.Equal(got, want) {
-		complain("%s/%d by tags %v: messages at %v, want %v", first.Topic, first.QueueID, wanted, got, want)
+		report("%s/%d by tags %v: messages at %v, want %v", first.Topic, first.QueueID, wanted, got, want)
 	}
 }
 
 // crossCheck looks every message up by its keys, its id and its time.
 func (n *node) crossCheck(c *contents) {
 	var mu sync.Mutex
-	complain := func(format string, args ...any) {
+	report := func(format string, args ...any) {
 		mu.Lock()
 		defer mu.Unlock()
-		c.Complaints = append(c.Complaints, fmt.Sprintf(format, args...))
+		c.Inconsistencies = append(c.Inconsistencies, fmt.Sprintf(format, args...))
 	}
 	var wg sync.WaitGroup
 	for name, all := range c.Queues {
 		if topic, _, _ := strings.Cut(name, "/"); topic == plainTopic {
-			n.checkTags(all, complain)
+			n.checkTags(all, report)
 		}
 		wg.Go(func() {
 			for i := range all {
-				n.checkRecord(&all[i], all, complain)
+				n.checkRecord(&all[i], all, report)
 			}
 		})
 	}
 	wg.Wait()
-	slices.Sort(c.Complaints)
+	slices.Sort(c.Inconsistencies)
 }
 
-func (n *node) checkRecord(r *record, queue []record, complain func(string, ...any)) {
+func (n *node) checkRecord(r *record, queue []record, report func(string, ...any)) {
 	if !r.VerifyBody() {
-		complain("%v: checksum of the body", r)
+		report("%v: checksum of the body", r)
 	}
 	id := protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", strconv.FormatInt(r.PhysicalOffset, 10))}
 	if resp, err := n.call(&id); err != nil || resp.Status != protocol.RespSuccess || crc32.ChecksumIEEE(resp.Body) != r.Bytes {
-		complain("%v: by id: %v %v", r, err, resp)
+		report("%v: by id: %v %v", r, err, resp)
 	}
-	n.checkTime(r, queue, complain)
+	n.checkTime(r, queue, report)
 	uniq, _ := protocol.Property(r.Properties, protocol.PropUniqKey)
 	keys, _ := protocol.Property(r.Properties, protocol.PropKeys)
 	for i, key := range append([]string{uniq}, strings.Split(keys, " ")...) {
 		if key != "" {
-			n.checkKey(r, key, i == 0, complain)
+			n.checkKey(r, key, i == 0, report)
 		}
 	}
 }
 
-func (n *node) checkKey(r *record, key string, unique bool, complain func(string, ...any)) {
+func (n *node) checkKey(r *record, key string, unique bool, report func(string, ...any)) {
 	f := fieldsOf("topic", r.Topic, "key", key, "maxNum", "64", "beginTimestamp", "0", "endTimestamp", strconv.FormatInt(1<<62, 10))
 	if unique {
 		f = append(f, fieldsOf(protocol.FieldUniqueKeyQuery, "true")...)
 	}
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeQueryMessage, Fields: f})
 	if err != nil || resp.Status != protocol.RespSuccess {
-		complain("%v: by key %s: %v %v", r, key, err, resp)
+		report("%v: by key %s: %v %v", r, key, err, resp)
 		return
 	}
 	found := 0
 	for b := resp.Body; len(b) > 0; {
 		size, err := protocol.RecordSize(b)
 		if err != nil {
-			complain("%v: by key %s: %v", r, key, err)
+			report("%v: by key %s: %v", r, key, err)
 			return
 		}
 		if crc32.ChecksumIEEE(b[:size]) == r.Bytes {
@@ -144,12 +144,12 @@ func (n *node) checkKey(r *record, key string, unique bool, complain func(string
 	// After a crash Java indexes a message again whose keys were at the border of
 	// two index files: it finds it twice by one of them.
 	if found == 0 || found > 1 && !n.java {
-		complain("%v: by key %s: found %d times", r, key, found)
+		report("%v: by key %s: found %d times", r, key, found)
 	}
 }
 
 // checkTime searches the first message that is not older than r.
-func (n *node) checkTime(r *record, queue []record, complain func(string, ...any)) {
+func (n *node) checkTime(r *record, queue []record, report func(string, ...any)) {
 	first := slices.IndexFunc(queue, func(o record) bool { return o.StoreTimestamp >= r.StoreTimestamp })
 	if last := len(queue) - 1; r.SysFlag&protocol.SysFlagInnerBatch != 0 && r.StoreTimestamp == queue[last].StoreTimestamp {
 		first = last // a batch consume queue says so
@@ -157,11 +157,11 @@ func (n *node) checkTime(r *record, queue []record, complain func(string, ...any
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeSearchOffsetByTimestamp, Fields: fieldsOf(
 		"topic", r.Topic, "queueId", fmt.Sprint(r.QueueID), "timestamp", fmt.Sprint(r.StoreTimestamp))})
 	if err != nil || resp.Status != protocol.RespSuccess {
-		complain("%v: by time: %v %v", r, err, resp)
+		report("%v: by time: %v %v", r, err, resp)
 		return
 	}
 	if got, _ := resp.Fields.Get("offset"); got != fmt.Sprint(queue[first].QueueOffset) {
-		complain("%v: by time %d: offset %s, want %d", r, r.StoreTimestamp, got, queue[first].QueueOffset)
+		report("%v: by time %d: offset %s, want %d", r, r.StoreTimestamp, got, queue[first].QueueOffset)
 	}
 }
 

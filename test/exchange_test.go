@@ -20,8 +20,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// turn is one life of a broker on the folder.
-type turn struct {
+// round is one life of a broker on the folder.
+type round struct {
 	java  bool
 	write bool
 	kill  bool // ends as in a crash, else by SIGTERM
@@ -36,69 +36,69 @@ func TestExchange(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		settings map[string]string
-		turns    []turn
+		turns    []round
 	}{
-		{"clean stops", map[string]string{"transientStorePoolEnable": "true", "transientStorePoolSize": "16"}, []turn{
+		{"clean stops", map[string]string{"transientStorePoolEnable": "true", "transientStorePoolSize": "16"}, []round{
 			{write: true}, {java: true, write: true}, {write: true}, {java: true, kill: true},
 		}},
-		{"killed", map[string]string{"flushDiskType": "SYNC_FLUSH"}, []turn{
+		{"killed", map[string]string{"flushDiskType": "SYNC_FLUSH"}, []round{
 			{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true},
 		}},
 		{"everything on", map[string]string{
 			"enabledAppendPropCRC": "true", "forceVerifyPropCRC": "true", "enableConsumeQueueExt": "true", "enableCalcFilterBitMap": "true",
 			"enableLmq": "true", "enableMultiDispatch": "true", "brokerIP1": "::1",
 			"storePathCommitLog": "{}/commitlog,{}/more",
-		}, []turn{
+		}, []round{
 			{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true},
 		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, row.settings)
+			f := newStoreDir(t, peer, row.settings)
 			l := newLedger()
 			var before *contents
-			for i, turn := range row.turns {
+			for i, rnd := range row.turns {
 				begin := time.Now()
-				before = f.turn(l, before, turn)
-				t.Logf("turn %d, %+v: %d messages in %d files, %s", i, turn, before.count(), before.files(131072), time.Since(begin).Round(time.Millisecond))
+				before = f.runRound(l, before, rnd)
+				t.Logf("turn %d, %+v: %d messages in %d files, %s", i, rnd, before.count(), before.files(131072), time.Since(begin).Round(time.Millisecond))
 			}
 		})
 	}
 }
 
-// turn runs a broker on the folder: it has to serve what the one before it
+// runRound runs a broker on the folder: it has to serve what the one before it
 // served, and writes more.
-func (f *folder) turn(l *ledger, before *contents, turn turn) *contents {
+func (f *storeDir) runRound(l *ledger, before *contents, rnd round) *contents {
 	f.t.Helper()
-	n := f.start(turn.java)
+	n := f.start(rnd.java)
 	c := n.read()
-	n.agrees(before, c)
+	n.checkSameContents(before, c)
 	l.awaitCrossing(n)
-	if turn.write {
+	if rnd.write {
 		l.write(n)
 		c = n.read()
 	}
 	l.check(n, c)
-	if more, _ := filepath.Glob(filepath.Join(f.dir, "more", "0*")); f.all && len(more) == 0 {
+	if more, _ := filepath.Glob(filepath.Join(f.dir, "more", "0*")); f.allFeatures && len(more) == 0 {
 		f.t.Errorf("%s broker: the second path of the log has no files", n)
 	}
-	if q := queueName(plainTopic, 0); f.all && c.extended(q) < len(c.Queues[q])-1 {
+	if q := queueName(plainTopic, 0); f.allFeatures && c.extended(q) < len(c.Queues[q])-1 {
 		f.t.Errorf("%s broker: only %d of %d messages of %s have an extension with a bit map", n, c.extended(q), len(c.Queues[q]), q)
 	}
-	for _, s := range c.Complaints {
+	for _, s := range c.Inconsistencies {
 		f.t.Errorf("%s broker: %s", n, s)
 	}
-	if turn.kill && turn.write {
+	if rnd.kill && rnd.write {
 		n.awaitFiles(c)
 	}
-	n.stop(turn.kill)
+	n.stop(rnd.kill)
 	n.checkLog()
 	n.verify()
 	return c
 }
 
-// agrees compares what a broker found with what the one before it served.
-func (n *node) agrees(before, after *contents) {
+// checkSameContents compares what a broker found with what the one before it served.
+func (n *node) checkSameContents(before, after *contents) {
 	n.t.Helper()
 	if before == nil {
 		return
@@ -131,7 +131,7 @@ func (n *node) awaitFiles(c *contents) {
 	n.await(func() string {
 		var offsets protocol.ConsumerOffsetTable
 		var delays protocol.DelayOffsetTable
-		n.configFile(map[bool]string{false: "consumerOffset.json", true: "lmqConsumerOffset.json"}[n.all], &offsets)
+		n.configFile(map[bool]string{false: "consumerOffset.json", true: "lmqConsumerOffset.json"}[n.allFeatures], &offsets)
 		n.configFile("delayOffset.json", &delays)
 		delays.OffsetTable = withoutZeros(delays.OffsetTable)
 		at := n.timerAt()
@@ -201,7 +201,7 @@ func (n *node) checkLog() {
 
 func (n *node) storeLog() string {
 	if !n.java {
-		return n.said.String()
+		return n.output.String()
 	}
 	var all strings.Builder
 	for _, name := range []string{"store.log", "storeerror.log"} {

@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	laterTopic = "Later" // gets its messages from the timer
-	laterCount = 24
-	endedTopic = "Ended" // from transactions
-	endedCount = 6
+	timerTestTopic = "Later" // gets its messages from the timer
+	timerCount     = 24
+	txnTopic       = "Ended" // from transactions
+	txnCount       = 6
 )
 
-// sendLater sends messages that are due within ten seconds, in no order, some of
+// sendTimerMessages sends messages that are due within ten seconds, in no order, some of
 // them in the same second. The first is due when the broker has taken all of
 // them in, most times: Java's is slow after its start.
-func (n *node) sendLater() (waiting int) {
+func (n *node) sendTimerMessages() (waiting int) {
 	n.t.Helper()
 	base := time.Now().Add(2 * time.Second)
 	if n.java {
 		base = time.Now().Add(8 * time.Second)
 	}
-	for i := range laterCount {
-		at := base.Add(time.Duration(i*7%laterCount) * 400 * time.Millisecond).UnixMilli()
-		h := n.send(n.addr, message{topic: laterTopic, body: fmt.Sprint("later ", i), props: map[string]string{
+	for i := range timerCount {
+		at := base.Add(time.Duration(i*7%timerCount) * 400 * time.Millisecond).UnixMilli()
+		h := n.send(n.addr, message{topic: timerTestTopic, body: fmt.Sprint("later ", i), props: map[string]string{
 			protocol.PropTimerDeliverMs: strconv.FormatInt(at, 10), protocol.PropUniqKey: protocol.NewUniqKey(), protocol.PropTags: "A"}})
 		if h.RecallHandle != "" { // else its time had passed already
 			waiting++
@@ -41,11 +41,11 @@ func (n *node) sendLater() (waiting int) {
 	return waiting
 }
 
-// sendHalves sends half messages, and leaves their transactions open.
-func (n *node) sendHalves() {
+// sendHalfMessages sends half messages, and leaves their transactions open.
+func (n *node) sendHalfMessages() {
 	n.t.Helper()
-	for i := range endedCount {
-		n.send(n.addr, message{topic: endedTopic, body: fmt.Sprint("half ", i), props: map[string]string{
+	for i := range txnCount {
+		n.send(n.addr, message{topic: txnTopic, body: fmt.Sprint("half ", i), props: map[string]string{
 			protocol.PropTransactionPrepared: "true", protocol.PropProducerGroup: "Asked", protocol.PropUniqKey: protocol.NewUniqKey()}})
 	}
 }
@@ -54,19 +54,19 @@ func (n *node) sendHalves() {
 // it may be made double by a kill.
 func (n *node) awaitTimer(count uint64) {
 	n.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
 		b, err := os.ReadFile(filepath.Join(n.dir, "config", "timercheck"))
 		if err == nil && len(b) >= 32 && binary.BigEndian.Uint64(b[24:]) >= count {
 			return
 		}
 		if time.Now().After(end) {
-			n.t.Fatalf("%s broker does not take its timer messages in (%v)\n%s", n, err, n.said)
+			n.t.Fatalf("%s broker does not take its timer messages in (%v)\n%s", n, err, n.output)
 		}
 	}
 }
 
 // timerRecords returns the units of the timer log, as bytes.
-func (f *folder) timerRecords() (units [][]byte) {
+func (f *storeDir) timerRecords() (units [][]byte) {
 	names, _ := filepath.Glob(filepath.Join(f.dir, "timerlog", "*"))
 	for _, name := range names {
 		b, _ := os.ReadFile(name) // none has no units
@@ -77,8 +77,8 @@ func (f *folder) timerRecords() (units [][]byte) {
 	return units
 }
 
-// answerChecks makes the node's client a producer that commits every other transaction.
-func (n *node) answerChecks() {
+// handleChecks makes the node's client a producer that commits every other transaction.
+func (n *node) handleChecks() {
 	n.t.Helper()
 	n.client.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
 		var m protocol.Message
@@ -87,17 +87,17 @@ func (n *node) answerChecks() {
 			return
 		}
 		f := protocol.FieldReader{Fields: r.Fields}
-		fields := fieldsOf("topic", endedTopic, "producerGroup", "Asked", "tranStateTableOffset", f.String("tranStateTableOffset"),
-			"commitLogOffset", f.String("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(verdictOf(string(m.Body)))),
+		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", f.String("tranStateTableOffset"),
+			"commitLogOffset", f.String("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
 			"fromTransactionCheck", "true", "msgId", f.String("msgId"), "transactionId", f.String("transactionId"))
 		go n.client.Oneway(n.addr, &protocol.Command{Code: protocol.CodeEndTransaction, Language: protocol.LanguageGo, //nolint:errcheck // it is asked again
 			Version: protocol.Version, Fields: fields})
 	})
-	n.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
+	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
 		ClientID: "asked", ProducerDataSet: []protocol.ProducerData{{GroupName: "Asked"}}})})
 }
 
-func verdictOf(body string) int32 {
+func resolutionOf(body string) int32 {
 	if i, _ := strconv.Atoi(strings.TrimPrefix(body, "half ")); i%2 == 0 {
 		return protocol.SysFlagCommit
 	}
@@ -107,24 +107,24 @@ func verdictOf(body string) int32 {
 // awaitQueue waits until a queue has n messages and returns them.
 func (n *node) awaitQueue(topic string, count int64) []record {
 	n.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		extent := ask[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+		extent := query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable
 		for q, at := range extent {
 			if q.QueueID == 0 && at.MaxOffset >= count {
 				return n.readQueue(topic, 0, at)
 			}
 		}
 		if time.Now().After(end) {
-			n.t.Fatalf("%s broker has not %d messages of %s: %v\n%s", n, count, topic, extent, n.said)
+			n.t.Fatalf("%s broker has not %d messages of %s: %v\n%s", n, count, topic, extent, n.output)
 		}
 	}
 }
 
-// checkLater checks that each message was delivered once, in the second after
+// checkTimerDeliveries checks that each message was delivered once, in the second after
 // its time or as soon as one of the brokers on the folder had started.
-func (n *node) checkLater() {
+func (n *node) checkTimerDeliveries() {
 	n.t.Helper()
-	all := n.awaitQueue(laterTopic, laterCount)
+	all := n.awaitQueue(timerTestTopic, timerCount)
 	seen := map[string]int{}
 	for i := range all {
 		m := &all[i]
@@ -138,38 +138,38 @@ func (n *node) checkLater() {
 		if came.Before(due) {
 			n.t.Errorf("%s broker: %s came %v early", n, m.Body, due.Sub(came))
 		}
-		if !n.inTime(due, came) {
-			n.t.Errorf("%s broker: %s came %v after its time, the brokers served from %v on", n, m.Body, came.Sub(due), n.served)
+		if !n.isOnTime(due, came) {
+			n.t.Errorf("%s broker: %s came %v after its time, the brokers served from %v on", n, m.Body, came.Sub(due), n.startTimes)
 		}
 	}
-	for i := range laterCount {
+	for i := range timerCount {
 		if k := seen[fmt.Sprint("later ", i)]; k != 1 {
 			n.t.Errorf("%s broker delivered message %d %d times", n, i, k)
 		}
 	}
 }
 
-// inTime reports whether a message came soon after its time or a start.
-func (f *folder) inTime(due, came time.Time) bool {
+// isOnTime reports whether a message came soon after its time or a start.
+func (f *storeDir) isOnTime(due, came time.Time) bool {
 	const late = 30 * time.Second // of a busy machine
-	return slices.ContainsFunc(append([]time.Time{due}, f.served...), func(at time.Time) bool {
+	return slices.ContainsFunc(append([]time.Time{due}, f.startTimes...), func(at time.Time) bool {
 		return came.Sub(at).Abs() <= time.Second+late
 	})
 }
 
-// checkEnded checks that what the producer committed is there: once, but a Java broker
+// checkTransactions checks that what the producer committed is there: once, but a Java broker
 // asks again about what has not ended after a second, or was about to when another one
 // was killed.
-func (n *node) checkEnded() {
+func (n *node) checkTransactions() {
 	n.t.Helper()
-	for end := time.Now().Add(patience); n.asksStill() && time.Now().Before(end); {
+	for end := time.Now().Add(waitTimeout); n.hasUncheckedHalfMessages() && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 	}
 	seen := map[string]int{}
-	for _, m := range n.awaitQueue(endedTopic, endedCount/2) {
+	for _, m := range n.awaitQueue(txnTopic, txnCount/2) {
 		seen[string(m.Body)]++
 	}
-	for i := range endedCount {
+	for i := range txnCount {
 		got, want := seen[fmt.Sprint("half ", i)], 1-i%2
 		if got != want && !(n.java && want == 1 && got > 1) {
 			n.t.Errorf("%s broker: half %d was committed %d times, want %d", n, i, got, want)
@@ -177,10 +177,10 @@ func (n *node) checkEnded() {
 	}
 }
 
-// asksStill reports whether halves are left that the check has not passed.
-func (n *node) asksStill() bool {
-	offsets := ask[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset).OffsetTable
-	stats := ask[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", "RMQ_SYS_TRANS_HALF_TOPIC").OffsetTable
+// hasUncheckedHalfMessages reports whether halves are left that the check has not passed.
+func (n *node) hasUncheckedHalfMessages() bool {
+	offsets := query[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset).OffsetTable
+	stats := query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", "RMQ_SYS_TRANS_HALF_TOPIC").OffsetTable
 	for q, at := range stats {
 		if offsets["RMQ_SYS_TRANS_HALF_TOPIC@CID_RMQ_SYS_TRANS"][q.QueueID] < at.MaxOffset {
 			return true

@@ -80,10 +80,10 @@ func (l *ledger) write(n *node) {
 func (l *ledger) create(n *node) {
 	n.t.Helper()
 	topic := func(name, queues, attributes, order, flag string) {
-		if n.bare {
+		if n.noAttributes {
 			attributes = ""
 		}
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
 			"readQueueNums", queues, "writeQueueNums", queues, "perm", "6", "topicFilterType", "SINGLE_TAG",
 			"topicSysFlag", flag, "order", order, "attributes", attributes)})
 	}
@@ -99,7 +99,7 @@ func (l *ledger) create(n *node) {
 		GroupName: "Filtering", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "shade = 'dark'", ExpressionType: "SQL92", SubVersion: 1}},
 	}}}
-	n.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	g := protocol.NewSubscriptionGroupConfig(fmt.Sprint("Configured", l.generation))
 	g.ConsumeMessageOrderly, g.RetryMaxTimes, g.RetryQueueNums, g.ConsumeTimeoutMinute = true, 7, 3, 9
 	g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
@@ -108,15 +108,15 @@ func (l *ledger) create(n *node) {
 		g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1000, 2000}}}
 	}
 	g.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1}}
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden,
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden,
 		Fields: fieldsOf("group", g.GroupName, "topic", plainTopic, "readable", "false")})
 	mode := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: g.GroupName, Mode: "POP", PopShareQueueNum: 2}
-	n.ok(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&mode)})
+	n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&mode)})
 }
 
-// say names a message of this generation; bodies and keys are made of it.
-func (l *ledger) say(what string, i int) string {
+// name names a message of this generation; bodies and keys are made of it.
+func (l *ledger) name(what string, i int) string {
 	return fmt.Sprintf("%s-%d-%d", what, l.generation, i)
 }
 
@@ -124,8 +124,8 @@ func (l *ledger) sendPlain(n *node) {
 	n.t.Helper()
 	tags := []string{"TagA", "标签", "TagB", ""}
 	for i := range 80 {
-		m := message{topic: plainTopic, queue: int32(i % 4), flag: int32(i), body: l.say("plain", i) + strings.Repeat("x", i*101%8000)}
-		m.props = map[string]string{"KEYS": l.say("k", i) + " " + l.say("键", i), "UNIQ_KEY": protocol.NewUniqKey(), "colour": "grün", "shade": []string{"dark", "light"}[i%2], "WAIT": "true"}
+		m := message{topic: plainTopic, queue: int32(i % 4), flag: int32(i), body: l.name("plain", i) + strings.Repeat("x", i*101%8000)}
+		m.props = map[string]string{"KEYS": l.name("k", i) + " " + l.name("键", i), "UNIQ_KEY": protocol.NewUniqKey(), "colour": "grün", "shade": []string{"dark", "light"}[i%2], "WAIT": "true"}
 		if tag := tags[i%len(tags)]; tag != "" {
 			m.props["TAGS"] = tag
 		}
@@ -160,13 +160,13 @@ func deflate(s string) string {
 func (l *ledger) sendBatches(n *node) {
 	n.t.Helper()
 	for i := range 5 {
-		m := message{topic: batchTopic, props: map[string]string{"KEYS": l.say("batch", i)}}
+		m := message{topic: batchTopic, props: map[string]string{"KEYS": l.name("batch", i)}}
 		h := m.header()
 		h.Batch = true
 		var body []byte
 		var all []sent
 		for j := range 4 + i {
-			one := sent{queue: queueName(batchTopic, 0), flag: int32(j), body: l.say("batch", i) + strings.Repeat("y", j*300),
+			one := sent{queue: queueName(batchTopic, 0), flag: int32(j), body: l.name("batch", i) + strings.Repeat("y", j*300),
 				props: string(protocol.AppendProperty(nil, "TAGS", fmt.Sprint("Tag", j)))}
 			if j == 2 {
 				one.body = ""
@@ -174,7 +174,7 @@ func (l *ledger) sendBatches(n *node) {
 			body = protocol.AppendBatchItem(body, one.flag, []byte(one.body), one.props)
 			all = append(all, one)
 		}
-		resp := n.ok(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+		resp := n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
@@ -190,17 +190,17 @@ func (l *ledger) sendBatches(n *node) {
 func (l *ledger) sendInner(n *node) {
 	n.t.Helper()
 	for i := range 6 {
-		if n.bare {
+		if n.noAttributes {
 			return
 		}
-		m := message{topic: innerTopic, props: map[string]string{"UNIQ_KEY": protocol.NewUniqKey(), "KEYS": l.say("inner", i), "TAGS": "TagI"}}
+		m := message{topic: innerTopic, props: map[string]string{"UNIQ_KEY": protocol.NewUniqKey(), "KEYS": l.name("inner", i), "TAGS": "TagI"}}
 		h := m.header()
 		h.Batch = true
 		for j := range 2 + i {
-			m.body = string(protocol.AppendBatchItem([]byte(m.body), int32(j), []byte(l.say("inner", i*100+j)), ""))
+			m.body = string(protocol.AppendBatchItem([]byte(m.body), int32(j), []byte(l.name("inner", i*100+j)), ""))
 		}
 		m.sysFlag = protocol.SysFlagInnerBatch | protocol.SysFlagNeedUnwrapInner
-		resp := n.ok(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: []byte(m.body)})
+		resp := n.mustCall(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: []byte(m.body)})
 		var got protocol.SendMessageResponseHeader
 		if err := got.Decode(resp.Fields); err != nil {
 			n.t.Fatal(err)
@@ -213,19 +213,19 @@ func (l *ledger) sendInner(n *node) {
 func (l *ledger) sendLight(n *node) {
 	n.t.Helper()
 	for i := range 5 {
-		if !n.all {
+		if !n.allFeatures {
 			return
 		}
-		body := l.say("light", i)
-		m := message{topic: plainTopic, queue: 2, body: body, props: map[string]string{"INNER_MULTI_DISPATCH": strings.Join(n.light, ","), "KEYS": body}}
+		body := l.name("light", i)
+		m := message{topic: plainTopic, queue: 2, body: body, props: map[string]string{"INNER_MULTI_DISPATCH": strings.Join(n.lightQueues, ","), "KEYS": body}}
 		l.acked(&m, n.send(n.addr, m))
-		for _, q := range n.light {
+		for _, q := range n.lightQueues {
 			l.expect(queueName(q, 0), body)
 		}
 	}
-	for i, group := range n.light {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", group,
-			"topic", n.light[0], "queueId", "0", "commitOffset", fmt.Sprint(l.generation+i))})
+	for i, group := range n.lightQueues {
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", group,
+			"topic", n.lightQueues[0], "queueId", "0", "commitOffset", fmt.Sprint(l.generation+i))})
 	}
 }
 
@@ -233,7 +233,7 @@ func (l *ledger) sendLight(n *node) {
 func (l *ledger) sendDelayed(n *node) {
 	n.t.Helper()
 	for i := range 4 {
-		body := l.say("delayed", i)
+		body := l.name("delayed", i)
 		level := "1"
 		if i == 3 {
 			level = "18"
@@ -254,10 +254,10 @@ func (l *ledger) sendBack(n *node) {
 		{longGroup, "1", queueName("%RETRY%"+longGroup, 0)},
 		{retryGroup, "-1", queueName("%DLQ%"+retryGroup, 0)},
 	} {
-		body := l.say("back", i)
+		body := l.name("back", i)
 		h := n.send(n.addr, message{topic: plainTopic, body: body, props: map[string]string{"KEYS": body, "TAGS": "TagR"}})
 		at := n.awaitReadable(h.MsgID)
-		n.ok(&protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fieldsOf("offset", fmt.Sprint(at), "group", to.group,
+		n.mustCall(&protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fieldsOf("offset", fmt.Sprint(at), "group", to.group,
 			"delayLevel", to.level, "originMsgId", h.MsgID, "originTopic", plainTopic, "unitMode", "false", "maxReconsumeTimes", "16")})
 		l.expect(to.queue, body)
 	}
@@ -285,7 +285,7 @@ func (n *node) awaitReadable(id string) int64 {
 func (l *ledger) sendTimed(n *node) {
 	n.t.Helper()
 	for i, ms := range []string{"1500", "3600000"} {
-		body := l.say("timed", i)
+		body := l.name("timed", i)
 		if i == 0 {
 			l.expect(queueName(timerTopic, 0), body)
 		}
@@ -300,7 +300,7 @@ const crossLevel = 3
 func (l *ledger) sendCrossing(n *node) {
 	n.t.Helper()
 	for i, prop := range []string{"DELAY", "TIMER_DELAY_MS"} {
-		body := l.say("crossing", i)
+		body := l.name("crossing", i)
 		n.send(n.addr, message{topic: crossTopic, body: body, props: map[string]string{prop: []string{fmt.Sprint(crossLevel), "9000"}[i]}})
 		l.crossing = append(l.crossing, body)
 	}
@@ -310,11 +310,11 @@ func (l *ledger) sendCrossing(n *node) {
 // awaitDispatch waits until one more message is in its queue: then all before it are.
 func (l *ledger) awaitDispatch(n *node) {
 	n.t.Helper()
-	m := message{topic: plainTopic, queue: 3, body: l.say("last", 0), props: map[string]string{"KEYS": l.say("last", 0), "shade": "dark"}}
+	m := message{topic: plainTopic, queue: 3, body: l.name("last", 0), props: map[string]string{"KEYS": l.name("last", 0), "shade": "dark"}}
 	h := n.send(n.addr, m)
 	l.acked(&m, h)
 	n.await(func() string {
-		resp := n.ok(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", plainTopic, "queueId", "3")})
+		resp := n.mustCall(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", plainTopic, "queueId", "3")})
 		if at, _ := resp.Fields.Get("offset"); at != fmt.Sprint(h.QueueOffset+1) {
 			return fmt.Sprintf("message %s/3@%d, the queue ends at %s", plainTopic, h.QueueOffset, at)
 		}
@@ -348,7 +348,7 @@ func (l *ledger) transact(n *node) {
 	before := l.open
 	l.open = nil
 	for i := range 4 {
-		h := half{body: l.say("half", i)}
+		h := half{body: l.name("half", i)}
 		h.sent = n.send(n.addr, message{topic: transTopic, body: h.body, sysFlag: protocol.SysFlagPrepared,
 			props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P", "KEYS": h.body, "UNIQ_KEY": protocol.NewUniqKey(), "TAGS": "TagT"}})
 		l.open = append(l.open, h)
@@ -363,7 +363,7 @@ func (l *ledger) transact(n *node) {
 func (l *ledger) end(n *node, h half, how int32) {
 	n.t.Helper()
 	at := n.awaitReadable(h.sent.MsgID)
-	n.ok(&protocol.Command{Code: protocol.CodeEndTransaction, Fields: fieldsOf("topic", transTopic, "producerGroup", "P",
+	n.mustCall(&protocol.Command{Code: protocol.CodeEndTransaction, Fields: fieldsOf("topic", transTopic, "producerGroup", "P",
 		"tranStateTableOffset", fmt.Sprint(h.sent.QueueOffset), "commitLogOffset", fmt.Sprint(at), "commitOrRollback", fmt.Sprint(how),
 		"fromTransactionCheck", "false", "msgId", h.sent.MsgID, "transactionId", h.sent.TransactionID)})
 	l.expect("ended", fmt.Sprint(h.sent.QueueOffset))
@@ -376,7 +376,7 @@ func (l *ledger) commitOffsets(n *node) {
 	n.t.Helper()
 	for i, group := range []string{retryGroup, longGroup, fmt.Sprint("Configured", l.generation)} {
 		at := int64(l.generation*3 + i)
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", group,
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", group,
 			"topic", plainTopic, "queueId", "0", "commitOffset", fmt.Sprint(at))})
 		l.offsets[plainTopic+"@"+group] = at
 	}
@@ -414,7 +414,7 @@ func (l *ledger) missing(n *node) string {
 // bodies returns the bodies of the first queue of a topic.
 func (n *node) bodies(topic string) (all []string) {
 	n.t.Helper()
-	for q, at := range ask[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable {
+	for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable {
 		if q.QueueID == 0 && at.MaxOffset > 0 {
 			for _, r := range n.readQueue(topic, 0, at) {
 				all = append(all, string(r.Body))

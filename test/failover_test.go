@@ -36,11 +36,11 @@ func TestFailover(t *testing.T) {
 type replicaSet struct {
 	t           *testing.T
 	controllers []string
-	names       string // the name server
+	nameServer  string // the name server
 	java        []bool
-	folders     []*folder
+	dirs        []*storeDir
 	nodes       []*node
-	load        *siege
+	load        *producerLoad
 	client      *remoting.Client
 }
 
@@ -50,10 +50,10 @@ func newReplicaSet(t *testing.T, peer *profiles.Peer, controllers []string, java
 	t.Helper()
 	s := &replicaSet{t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second})}
 	t.Cleanup(s.client.Close)
-	s.names = goNameServer(t)
+	s.nameServer = goNameServer(t)
 	for range java {
-		s.folders = append(s.folders, newFolder(t, peer, map[string]string{
-			"namesrvAddr": s.names, "enableControllerMode": "true", "controllerAddr": strings.Join(controllers, ";"),
+		s.dirs = append(s.dirs, newStoreDir(t, peer, map[string]string{
+			"namesrvAddr": s.nameServer, "enableControllerMode": "true", "controllerAddr": strings.Join(controllers, ";"),
 			"brokerRole": "SLAVE", "brokerId": "-1", "allAckInSyncStateSet": "true", "bindAddress": "0.0.0.0",
 			"controllerHeartBeatTimeoutMills": "6000", "brokerHeartbeatInterval": "300", "haSendHeartbeatInterval": "1000",
 			"mappedFileSizeCommitLog": "4194304", "mappedFileSizeConsumeQueue": "200000", "maxHashSlotNum": "5000", "maxIndexNum": "20000",
@@ -68,8 +68,8 @@ func newReplicaSet(t *testing.T, peer *profiles.Peer, controllers []string, java
 func (s *replicaSet) start() {
 	s.t.Helper()
 	for i := range s.nodes {
-		s.nodes[i] = s.folders[i].start(s.java[i])
-		s.await("a master", func(r *protocol.ReplicasInfo) bool { return r.MasterAddress == s.folders[0].addr })
+		s.nodes[i] = s.dirs[i].start(s.java[i])
+		s.await("a master", func(r *protocol.ReplicasInfo) bool { return r.MasterAddress == s.dirs[0].addr })
 	}
 }
 
@@ -77,15 +77,15 @@ func (s *replicaSet) start() {
 func (s *replicaSet) run(faults ...syscall.Signal) {
 	s.t.Helper()
 	s.start()
-	s.load = besiege(s.t, s.folders)
-	s.slaveIsSeen()
+	s.load = startProducers(s.t, s.dirs)
+	s.checkSlaveLagVisible()
 	for _, fault := range faults {
-		old := s.settled()
-		s.load.await(s.folders[old].addr, 200)
-		s.hit(old, fault)
+		old := s.awaitInSync()
+		s.load.await(s.dirs[old].addr, 200)
+		s.injectFault(old, fault)
 	}
-	last := s.settled()
-	s.load.end()
+	last := s.awaitInSync()
+	s.load.stop()
 	s.load.check(s.nodes[last])
 	for _, n := range s.nodes {
 		n.stop(false)
@@ -93,18 +93,18 @@ func (s *replicaSet) run(faults ...syscall.Signal) {
 	}
 }
 
-// slaveIsSeen checks that runs learn how far the slave is behind, whichever broker is
+// checkSlaveLagVisible checks that runs learn how far the slave is behind, whichever broker is
 // the master.
-func (s *replicaSet) slaveIsSeen() {
+func (s *replicaSet) checkSlaveLagVisible() {
 	s.t.Helper()
-	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{s.names}})
+	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{s.nameServer}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer admin.Close()
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		slaves, err := admin.Slaves(s.t.Context())
-		if slave := slaves[folderSettings["brokerName"]]; err == nil && len(slaves) == 1 && slave.Confirmed > 0 {
+		if slave := slaves[storeSettings["brokerName"]]; err == nil && len(slaves) == 1 && slave.Confirmed > 0 {
 			return
 		}
 		if time.Now().After(end) {
@@ -113,11 +113,11 @@ func (s *replicaSet) slaveIsSeen() {
 	}
 }
 
-// settled waits until both replicas are in sync and returns which one leads.
-func (s *replicaSet) settled() (leader int) {
+// awaitInSync waits until both replicas are in sync and returns which one leads.
+func (s *replicaSet) awaitInSync() (leader int) {
 	s.t.Helper()
 	r := s.await("two replicas in sync", func(r *protocol.ReplicasInfo) bool { return len(r.InSyncReplicas) == len(s.nodes) })
-	for i, f := range s.folders {
+	for i, f := range s.dirs {
 		if f.addr == r.MasterAddress {
 			return i
 		}
@@ -130,7 +130,7 @@ func (s *replicaSet) settled() (leader int) {
 func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *protocol.ReplicasInfo {
 	s.t.Helper()
 	var last error
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for _, addr := range s.controllers {
 			resp, err := s.client.Invoke(s.t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: []byte(`["broker-a"]`)})
 			var body protocol.BrokerReplicasInfo
@@ -145,18 +145,18 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *pr
 	}
 	for _, n := range s.nodes {
 		if n != nil {
-			s.t.Logf("%s broker at %s:\n%s", n, n.addr, n.said)
+			s.t.Logf("%s broker at %s:\n%s", n, n.addr, n.output)
 		}
 	}
 	s.t.Fatalf("not in time: %s: %v", what, last)
 	return nil
 }
 
-// hit injects a fault into the master, waits until the other broker acknowledges
+// injectFault injects a fault into the master, waits until the other broker acknowledges
 // messages, and brings the first one back.
-func (s *replicaSet) hit(old int, fault syscall.Signal) {
+func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	s.t.Helper()
-	next := s.folders[1-old].addr
+	next := s.dirs[1-old].addr
 	began := time.Now()
 	count := s.load.count(next)
 	switch fault {
@@ -170,7 +170,7 @@ func (s *replicaSet) hit(old int, fault syscall.Signal) {
 	s.load.await(next, count+1)
 	s.t.Logf("%v of the %s master: the %s one acknowledges %s later", fault, s.nodes[old], s.nodes[1-old], s.load.firstAfter(next, began).Round(time.Millisecond))
 	if fault != syscall.SIGSTOP {
-		s.nodes[old] = s.folders[old].start(s.java[old])
+		s.nodes[old] = s.dirs[old].start(s.java[old])
 		return
 	}
 	if err := s.nodes[old].cmd.Process.Signal(syscall.SIGCONT); err != nil {
@@ -178,9 +178,9 @@ func (s *replicaSet) hit(old int, fault syscall.Signal) {
 	}
 }
 
-// siege keeps sending to every broker, master or not, with one message in flight for
+// producerLoad keeps sending to every broker, master or not, with one message in flight for
 // each. It waits for frozen brokers.
-type siege struct {
+type producerLoad struct {
 	t      *testing.T
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -194,22 +194,22 @@ type ack struct {
 	at   time.Time
 }
 
-func besiege(t *testing.T, folders []*folder) *siege {
+func startProducers(t *testing.T, dirs []*storeDir) *producerLoad {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &siege{t: t, cancel: cancel, acked: map[string][]ack{}}
-	for _, f := range folders {
+	s := &producerLoad{t: t, cancel: cancel, acked: map[string][]ack{}}
+	for _, f := range dirs {
 		s.wg.Go(func() { s.send(ctx, f.addr) })
 	}
-	t.Cleanup(s.end)
+	t.Cleanup(s.stop)
 	return s
 }
 
-func (s *siege) end() {
+func (s *producerLoad) stop() {
 	s.cancel()
 	s.wg.Wait()
 }
 
-func (s *siege) send(ctx context.Context, addr string) {
+func (s *producerLoad) send(ctx context.Context, addr string) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: 30 * time.Second})
 	defer client.Close()
 	for i := 0; ctx.Err() == nil; i++ {
@@ -227,16 +227,16 @@ func (s *siege) send(ctx context.Context, addr string) {
 	}
 }
 
-func (s *siege) count(addr string) int {
+func (s *producerLoad) count(addr string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.acked[addr])
 }
 
 // await waits until a broker has acknowledged n messages.
-func (s *siege) await(addr string, n int) {
+func (s *producerLoad) await(addr string, n int) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); s.count(addr) < n; time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); s.count(addr) < n; time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
 			s.t.Errorf("%s has acknowledged %d messages, want %d", addr, s.count(addr), n)
 			return
@@ -245,7 +245,7 @@ func (s *siege) await(addr string, n int) {
 }
 
 // firstAfter returns how long after a moment a broker acknowledged its first message.
-func (s *siege) firstAfter(addr string, moment time.Time) time.Duration {
+func (s *producerLoad) firstAfter(addr string, moment time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.acked[addr] {
@@ -257,10 +257,10 @@ func (s *siege) firstAfter(addr string, moment time.Time) time.Duration {
 }
 
 // check looks for every acknowledged message on a broker.
-func (s *siege) check(n *node) {
+func (s *producerLoad) check(n *node) {
 	s.t.Helper()
 	stored := map[string]int{}
-	for q, at := range ask[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", failoverTopic).OffsetTable {
+	for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", failoverTopic).OffsetTable {
 		n.pull(failoverTopic, q.QueueID, at, "*", func(m *protocol.Message, _ []byte) { stored[string(m.Body)]++ })
 	}
 	acked, lost := 0, 0
@@ -302,17 +302,17 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 
 // goNode is a Go node that runs in the test's process.
 type goNode struct {
-	said *transcript // on both outputs
-	stop func()
+	output *processOutput // on both outputs
+	stop   func()
 }
 
 // goController runs a Go controller until the test ends or stop is called.
 func goController(t *testing.T, conf string) *goNode {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &goNode{said: &transcript{ready: make(chan struct{})}}
+	n := &goNode{output: &processOutput{ready: make(chan struct{})}}
 	code := make(chan int, 1)
-	go func() { code <- cli.Run(ctx, []string{"controller", "-c", conf}, n.said, n.said) }()
+	go func() { code <- cli.Run(ctx, []string{"controller", "-c", conf}, n.output, n.output) }()
 	stopped := false
 	n.stop = func() {
 		if stopped {
@@ -321,10 +321,10 @@ func goController(t *testing.T, conf string) *goNode {
 		stopped = true
 		cancel()
 		if c := <-code; c != 0 {
-			t.Errorf("controller's exit code %d: %s", c, n.said)
+			t.Errorf("controller's exit code %d: %s", c, n.output)
 		}
 	}
 	t.Cleanup(n.stop)
-	n.said.await(t)
+	n.output.await(t)
 	return n
 }

@@ -39,7 +39,7 @@ func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action
 
 func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	before := c.Nodes()[1]
 	e, err := c.Fault(ctx, faults.Fault{Action: action, Target: "broker-a", For: 100 * time.Millisecond})
@@ -105,7 +105,7 @@ func TestFaultByCommands(t *testing.T) {
 		return nil
 	})
 	signal(t, c.Process.Pid, syscall.SIGINT)
-	c.end(t, 1)
+	c.wait(t, 1)
 	run := c.record(t, "one").Run
 	if len(run.Faults) != 1 || run.Faults[0].Node != "one" || run.Faults[0].Broker != "broker-a" || slices.Contains(run.Faults[0].Open, "client") || run.Ledger.Acked == 0 {
 		t.Errorf("faults %+v, ledger %+v", run.Faults, run.Ledger)

@@ -26,11 +26,11 @@ const filterTopic = "Filtered"
 // filterScript is what a broker answers to requests about SQL92.
 type filterScript struct {
 	*node
-	said []string
+	output []string
 }
 
-func (s *filterScript) say(format string, args ...any) {
-	s.said = append(s.said, fmt.Sprintf(format, args...))
+func (s *filterScript) record(format string, args ...any) {
+	s.output = append(s.output, fmt.Sprintf(format, args...))
 }
 
 // TestFilterTranscript sends the same requests about SQL92 to a Go and to a
@@ -43,19 +43,19 @@ func TestFilterTranscript(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var said [2][]string
+			var output [2][]string
 			for i, java := range []bool{true, false} {
-				said[i] = filterTranscript(newFolder(t, peer, settings).start(java))
+				output[i] = filterTranscript(newStoreDir(t, peer, settings).start(java))
 			}
-			for i, want := range said[0] {
-				if i >= len(said[1]) || said[1][i] != want {
-					t.Errorf("Java %s\n  Go %s", want, said[1][min(i, len(said[1])-1)])
+			for i, want := range output[0] {
+				if i >= len(output[1]) || output[1][i] != want {
+					t.Errorf("Java %s\n  Go %s", want, output[1][min(i, len(output[1])-1)])
 				}
 			}
-			if len(said[0]) != len(said[1]) {
-				t.Errorf("Java says %d lines, Go %d", len(said[0]), len(said[1]))
+			if len(output[0]) != len(output[1]) {
+				t.Errorf("Java says %d lines, Go %d", len(output[0]), len(output[1]))
 			}
-			t.Logf("%d answers", len(said[0]))
+			t.Logf("%d answers", len(output[0]))
 		})
 	}
 }
@@ -63,25 +63,25 @@ func TestFilterTranscript(t *testing.T) {
 func filterTranscript(n *node) []string {
 	s := &filterScript{node: n}
 	topic := func(name string) {
-		n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
 			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")})
 	}
 	topic(filterTopic)
 	topic("%RETRY%even")
 	s.checkConfigs()
-	s.beats(1)
+	s.heartbeats(1)
 	for i := range 10 {
 		s.send(n.addr, message{topic: filterTopic, body: fmt.Sprint("m", i), props: map[string]string{"n": fmt.Sprint(i), "TAGS": fmt.Sprint("T", i%2), "WAIT": "true"}})
 		s.send(n.addr, message{topic: "%RETRY%even", body: fmt.Sprint("r", i), props: map[string]string{"n": fmt.Sprint(i), "RETRY_TOPIC": filterTopic, "WAIT": "true"}})
 	}
 	s.dispatched(10)
 	s.pulls()
-	s.beats(2)
+	s.heartbeats(2)
 	s.pulls()
 	s.longPoll()
 	n.stop(false)
 	s.file()
-	return s.said
+	return s.output
 }
 
 // checkConfigs has the broker check expressions.
@@ -96,28 +96,28 @@ func (s *filterScript) checkConfigs() {
 	s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: "n >", ExpressionType: protocol.ExpressionTag})
 	s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: "n >"})
 	for _, body := range []string{"", "{}", `{"clientId":"c","group":"g"}`, `{"subscriptionData":{}}`} {
-		resp := s.answer(&protocol.Command{Code: protocol.CodeCheckClientConfig, Body: []byte(body)})
-		s.say("check body %s: code %d %q", body, resp.Status, resp.Remark)
+		resp := s.invoke(&protocol.Command{Code: protocol.CodeCheckClientConfig, Body: []byte(body)})
+		s.record("check body %s: code %d %q", body, resp.Status, resp.Remark)
 	}
 }
 
 func (s *filterScript) checkConfig(sub protocol.SubscriptionData) {
-	resp := s.answer(&protocol.Command{Code: protocol.CodeCheckClientConfig,
+	resp := s.invoke(&protocol.Command{Code: protocol.CodeCheckClientConfig,
 		Body: protocol.Marshal(&protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &sub})})
-	s.say("check %.40q: code %d %q", sub.SubString, resp.Status, resp.Remark)
+	s.record("check %.40q: code %d %q", sub.SubString, resp.Status, resp.Remark)
 }
 
-func (s *filterScript) answer(cmd *protocol.Command) *protocol.Command {
+func (s *filterScript) invoke(cmd *protocol.Command) *protocol.Command {
 	s.t.Helper()
 	resp, err := s.call(cmd)
 	if err != nil {
-		s.t.Fatalf("%v\n%s", err, s.node.said)
+		s.t.Fatalf("%v\n%s", err, s.node.output)
 	}
 	return resp
 }
 
-// beats joins groups with subscriptions of a version.
-func (s *filterScript) beats(version int64) {
+// heartbeats joins groups with subscriptions of a version.
+func (s *filterScript) heartbeats(version int64) {
 	groups := map[string][]protocol.SubscriptionData{
 		"even":   {{Topic: filterTopic, SubString: "n IN ('0','2','4','6','8')", ExpressionType: "SQL92"}, {Topic: "%RETRY%even", SubString: "TRUE", ExpressionType: "SQL92"}},
 		"broken": {{Topic: filterTopic, SubString: "n >", ExpressionType: "SQL92"}},
@@ -143,20 +143,20 @@ func (s *filterScript) beats(version int64) {
 	// Twice, because Java's broker can lose a topic's first filter: the ConsumerFilterManager
 	// is persisted every 10 s, and then drops the entry of a topic whose filter is still compiling.
 	for range 2 {
-		s.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&data)})
+		s.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&data)})
 	}
 }
 
 // dispatched waits until all messages can be pulled.
 func (s *filterScript) dispatched(n int64) {
 	for _, topic := range []string{filterTopic, "%RETRY%even"} {
-		for end := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-			resp := s.ok(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", topic, "queueId", "0")})
+		for end := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
+			resp := s.mustCall(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", topic, "queueId", "0")})
 			if at, _ := resp.Fields.Get("offset"); at == fmt.Sprint(n) {
 				break
 			}
 			if time.Now().After(end) {
-				s.t.Fatalf("%s broker does not dispatch\n%s", s.node, s.node.said)
+				s.t.Fatalf("%s broker does not dispatch\n%s", s.node, s.node.output)
 			}
 		}
 	}
@@ -186,10 +186,10 @@ func (s *filterScript) inline(kind, expression string) {
 func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 	s.t.Helper()
 	h.MaxMsgNums = 32
-	resp := s.answer(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
+	resp := s.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
 	var answer protocol.PullMessageResponseHeader
 	answer.Decode(resp.Fields) //nolint:errcheck // refusals have none
-	s.say("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
+	s.record("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
 		resp.Status, resp.Remark, answer.NextBeginOffset, pulledBodies(s.t, resp))
 }
 
@@ -218,9 +218,9 @@ func (s *filterScript) longPoll() {
 	h := &protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32, SubVersion: 1,
 		SysFlag: protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
 	for {
-		resp := s.answer(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
+		resp := s.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
 		if bodies := pulledBodies(s.t, resp); len(bodies) > 0 || resp.Status != protocol.RespPullRetryImmediately {
-			s.say("long poll: code %d %v", resp.Status, bodies)
+			s.record("long poll: code %d %v", resp.Status, bodies)
 			return
 		}
 		var answer protocol.PullMessageResponseHeader
@@ -242,7 +242,7 @@ func (s *filterScript) file() {
 		s.t.Fatalf("%s broker: %v\n%s", s.node, err, text)
 	}
 	sorted, _ := json.MarshalIndent(file, "", " ")
-	s.say("file %s", regexp.MustCompile(`"(bornTime|deadTime)": [1-9]\d+`).ReplaceAllString(string(sorted), `"$1": set`))
+	s.record("file %s", regexp.MustCompile(`"(bornTime|deadTime)": [1-9]\d+`).ReplaceAllString(string(sorted), `"$1": set`))
 }
 
 // TestJavaFiltersOnGo has the Java clients filter by SQL92 on a Go cluster.

@@ -34,10 +34,10 @@ func javaCluster(t *testing.T, settings map[string]string) profiles.Cluster {
 	if err := p.Java.SetHeap("512m"); err != nil {
 		t.Fatal(err)
 	}
-	p.Java.Options = append(p.Java.Options, javaOptions(partsOf(t, RequireJava(t)))...)
+	p.Java.Options = append(p.Java.Options, javaOptions(prepareJava(t, RequireJava(t)))...)
 	maps.Copy(p.Settings, javaSettings)
 	maps.Copy(p.Settings, settings)
-	defer takeTurn(t)()
+	defer acquireJVMSlot(t)()
 	return startProfile(t, p)
 }
 
@@ -52,7 +52,7 @@ type mqadmin struct {
 // long as ten commands.
 func startAdmin(t *testing.T, peer *profiles.Peer, options ...string) *mqadmin {
 	t.Helper()
-	defer takeTurn(t)()
+	defer acquireJVMSlot(t)()
 	cmd := javaCommand(t, peer, t.TempDir(), options, "Session")
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -82,39 +82,39 @@ func startAdmin(t *testing.T, peer *profiles.Peer, options ...string) *mqadmin {
 		_ = cmd.Wait()
 		read.Close()
 	})
-	a.answer("the start")
+	a.readOutput("the start")
 	return a
 }
 
-// gaveUp is what mqadmin prints when it did not wait for an answer: seconds,
+// timedOut is what mqadmin prints when it did not wait for an answer: seconds,
 // which nobody can set.
-var gaveUp = regexp.MustCompile(`Remoting(Timeout|Connect)Exception`)
+var timedOut = regexp.MustCompile(`Remoting(Timeout|Connect)Exception`)
 
 // run runs one command and returns what it printed, again when it gave up.
 func (a *mqadmin) run(args ...string) string {
 	a.t.Helper()
-	for deadline := time.Now().Add(patience); ; {
-		if out := a.once(args...); !gaveUp.MatchString(out) || time.Now().After(deadline) {
+	for deadline := time.Now().Add(waitTimeout); ; {
+		if out := a.runOnce(args...); !timedOut.MatchString(out) || time.Now().After(deadline) {
 			return out
 		}
 	}
 }
 
-func (a *mqadmin) once(args ...string) string {
+func (a *mqadmin) runOnce(args ...string) string {
 	a.t.Helper()
 	if _, err := io.WriteString(a.in, strings.Join(args, "\t")+"\n"); err != nil {
 		a.t.Fatalf("mqadmin %s: %v", args[0], err)
 	}
 	begin := time.Now()
 	defer func() { a.t.Logf("mqadmin %s: %s", args[0], time.Since(begin).Round(time.Millisecond)) }()
-	return a.answer(args[0])
+	return a.readOutput(args[0])
 }
 
-// answer returns what is printed until a command has ended.
-func (a *mqadmin) answer(command string) string {
+// readOutput returns what is printed until a command has ended.
+func (a *mqadmin) readOutput(command string) string {
 	a.t.Helper()
 	var out strings.Builder
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		select {
 		case line, open := <-a.lines:
@@ -150,7 +150,7 @@ func (a *mqadmin) want(words []string, args ...string) string {
 
 func TestWireDriverOnJava(t *testing.T) {
 	t.Parallel()
-	wireAll(t, true, javaCluster(t, secured(wireSettings)).NameServers())
+	runWireFeatures(t, true, javaCluster(t, withACL(wireSettings)).NameServers())
 }
 
 func TestNodeFaultsOnJava(t *testing.T) {
@@ -158,14 +158,14 @@ func TestNodeFaultsOnJava(t *testing.T) {
 	injectNodeFaults(t, javaCluster(t, nil), faults.Kill, faults.Freeze) // a clean stop would take half a minute
 }
 
-func TestRefusalsOnJava(t *testing.T) {
+func TestRejectionsOnJava(t *testing.T) {
 	t.Parallel()
-	checkRefusals(t, RequireJava(t), 15)
+	checkRejections(t, RequireJava(t), 15)
 }
 
 func TestRepliesOnJava(t *testing.T) {
 	t.Parallel()
-	checkReplies(newFolder(t, RequireJava(t), nil).start(true))
+	checkReplies(newStoreDir(t, RequireJava(t), nil).start(true))
 }
 
 // The same command as on the Go broker, with one flag more; and with access control and TLS.
@@ -175,7 +175,7 @@ func TestRunOnJava(t *testing.T) {
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single",
 		"--set", "java.heap=512m", "--set", "java.warmUp=false", "--set", "phases.warm-up.duration=1s", "--set", "phases.rush.duration=1s", "--set", "tls=true",
 		"--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true", "--set", "broker.authorizationEnabled=true")...)
-	options := append(javaOptions(partsOf(t, peer)), "-Dtls.server.mode=enforcing", "-Dtls.enable=true")
+	options := append(javaOptions(prepareJava(t, peer)), "-Dtls.server.mode=enforcing", "-Dtls.enable=true")
 	c.Env = append(c.Env, "JAVA_TOOL_OPTIONS="+strings.Join(options, " "), "RMQBENCH_SECRET_KEY=hush")
 	c.run(t, 0)
 	rec := c.record(t, "one")

@@ -31,7 +31,7 @@ func runClient(t *testing.T, cmd *exec.Cmd) {
 	if err := startChild(cmd); err != nil {
 		t.Fatal(err)
 	}
-	stuck := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 	defer stuck.Stop()
 	if err := cmd.Wait(); err != nil || !strings.HasSuffix(strings.TrimSpace(out.String()), "ok") {
 		t.Errorf("%v\n%s", err, &out)
@@ -77,7 +77,7 @@ func TestJavaStaticTopic(t *testing.T) {
 			names := goNameServer(t)
 			for _, name := range []string{"broker-a", "broker-b"} {
 				// Consumers that wait at a Java broker learn of the move only when they have waited for long enough.
-				newFolder(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
+				newStoreDir(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
 			// Java's broker reports a successful start even if its first registration has failed.
 			retry(t, func() error {

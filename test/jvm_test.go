@@ -20,21 +20,21 @@ import (
 // So they share what a start works out again each time: the tests' own classes,
 // compiled, and an archive of RocketMQ's, as the machine has them in memory
 // (class data sharing), which halves a start.
-type javaParts struct {
+type javaCache struct {
 	classes string // folder
 	archive string // file; empty where there is none
 }
 
-// starting limits how many Java machines start at once: one for each processor. More
+// jvmSlots limits how many Java machines start at once: one for each processor. More
 // would not be faster together, and each would take longer than its clients wait.
-var starting = make(chan struct{}, runtime.GOMAXPROCS(0))
+var jvmSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
 
-// takeTurn waits until a Java machine may start. done has to be called when it has.
-func takeTurn(t *testing.T) (done func()) {
+// acquireJVMSlot waits until a Java machine may start. done has to be called when it has.
+func acquireJVMSlot(t *testing.T) (done func()) {
 	t.Helper()
 	select {
-	case starting <- struct{}{}:
-		return sync.OnceFunc(func() { <-starting })
+	case jvmSlots <- struct{}{}:
+		return sync.OnceFunc(func() { <-jvmSlots })
 	case <-t.Context().Done():
 		t.Fatal("the test ended before Java could start")
 		return nil
@@ -45,7 +45,7 @@ func takeTurn(t *testing.T) (done func()) {
 // of its own. Its machine knows the settings of options beside those that all have.
 func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []string, class string, args ...string) *exec.Cmd {
 	t.Helper()
-	parts := partsOf(t, peer)
+	parts := prepareJava(t, peer)
 	argv := append(javaOptions(parts), "-XX:+UseSerialGC", "-Duser.home="+home)
 	argv = append(append(argv, peer.ModuleFlags()...), options...)
 	argv = append(argv, "-cp", peer.Classpath+":"+parts.classes, class)
@@ -57,7 +57,7 @@ func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []strin
 // javaOptions make a machine start fast. Its best code costs more than these
 // tests get of it, and only one of them speaks TLS to Java, for which each node looks
 // for a key of its own first: seconds of a processor.
-func javaOptions(p javaParts) []string {
+func javaOptions(p javaCache) []string {
 	all := []string{
 		"-XX:TieredStopAtLevel=1", "-Dtls.server.mode=disabled",
 		// By default one slow request closes its connection, which fails all other requests on it.
@@ -80,29 +80,29 @@ var javaSettings = map[string]string{
 	"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "60000",
 }
 
-var parts struct {
+var javaCacheOnce struct {
 	sync.Once
-	javaParts
+	javaCache
 	err error
 }
 
-// partsOf prepares the parts at the first call.
-func partsOf(t *testing.T, peer *profiles.Peer) javaParts {
+// prepareJava prepares the parts at the first call.
+func prepareJava(t *testing.T, peer *profiles.Peer) javaCache {
 	t.Helper()
-	parts.Do(func() {
-		parts.classes = filepath.Join(filepath.Dir(program), "classes")
-		if parts.err = compileJava(peer, parts.classes); parts.err != nil {
+	javaCacheOnce.Do(func() {
+		javaCacheOnce.classes = filepath.Join(filepath.Dir(program), "classes")
+		if javaCacheOnce.err = compileJava(peer, javaCacheOnce.classes); javaCacheOnce.err != nil {
 			return
 		}
 		var err error
-		if parts.archive, err = archiveOf(peer); err != nil {
+		if javaCacheOnce.archive, err = classArchive(peer); err != nil {
 			t.Logf("Java starts slowly, without an archive of its classes: %v", err)
 		}
 	})
-	if parts.err != nil {
-		t.Fatal(parts.err)
+	if javaCacheOnce.err != nil {
+		t.Fatal(javaCacheOnce.err)
 	}
-	return parts.javaParts
+	return javaCacheOnce.javaCache
 }
 
 // compileJava compiles testdata/*.java into a folder.
@@ -118,9 +118,9 @@ func compileJava(peer *profiles.Peer, into string) error {
 	return nil
 }
 
-// archiveOf returns the archive for a peer, which the user's cache keeps. It
+// classArchive returns the archive for a peer, which the user's cache keeps. It
 // is made by a machine that ends after it has used all that the tests use.
-func archiveOf(peer *profiles.Peer) (string, error) {
+func classArchive(peer *profiles.Peer) (string, error) {
 	const firstThatCan = 13
 	if peer.Major < firstThatCan {
 		return "", errors.New("this version of Java cannot make one")
@@ -172,7 +172,7 @@ func makeArchive(peer *profiles.Peer, path string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	args := append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:ArchiveClassesAtExit=" + made, "-Duser.home=" + work}, peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "testdata/Archive.java", names, broker, fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1]))

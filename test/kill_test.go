@@ -46,8 +46,8 @@ func killSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// roundsPerFolder is how often a broker is killed before it is given a new folder.
-const roundsPerFolder = 10
+// roundsPerStore is how often a broker is killed before it is given a new folder.
+const roundsPerStore = 10
 
 // killRounds kills a broker rounds times, checks after each that every
 // acknowledged message is there once, in its place, in order and whole, and
@@ -55,42 +55,42 @@ const roundsPerFolder = 10
 func killRounds(t *testing.T, flush string, rounds int) {
 	seed := killSeed(t)
 	t.Logf("%s: RMQBENCH_SEED=%d", flush, seed)
-	sum := killSum{flush: flush}
+	sum := killStats{flush: flush}
 	defer func() { t.Log(sum.String()) }()
-	for folder := uint64(0); sum.rounds < rounds; folder++ {
-		random := rand.New(rand.NewPCG(seed, folder))
-		if !oneFolder(t, random, min(roundsPerFolder, rounds-sum.rounds), &sum) {
+	for store := uint64(0); sum.rounds < rounds; store++ {
+		random := rand.New(rand.NewPCG(seed, store))
+		if !killOnOneStore(t, random, min(roundsPerStore, rounds-sum.rounds), &sum) {
 			return
 		}
-		if rounds > roundsPerFolder {
+		if rounds > roundsPerStore {
 			t.Logf("so far %s", sum.String())
 		}
 	}
 }
 
-// oneFolder kills the broker of one folder several times. It reports whether all was well.
-func oneFolder(t *testing.T, random *rand.Rand, rounds int, sum *killSum) bool {
-	v := newVictim(t, sum.flush)
+// killOnOneStore kills the broker of one folder several times. It reports whether all was well.
+func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats) bool {
+	v := newKilledBroker(t, sum.flush)
 	defer v.kill()
 	v.start()
 	c := newKillCheck(t, v, rounds)
 	defer c.client.Close()
 	defer func() {
 		sum.add(c.ledger.Totals(), v)
-		v.putAway()
+		v.cleanUp()
 	}()
 	for round := range rounds {
 		c.load(random, round)
 		v.verify("after SIGKILL", true)
 		for random.IntN(3) == 0 { // once more, while it recovers or just after
 			v.startAndKill(time.Duration(random.IntN(60_000)) * time.Microsecond)
-			sum.again++
+			sum.killsDuringStart++
 		}
-		sum.took = append(sum.took, v.start())
+		sum.recoveryTimes = append(sum.recoveryTimes, v.start())
 		sum.rounds++
-		c.readOn()
+		c.readNew()
 		c.lookUpSome(random)
-		if l := c.ledger.Totals(); t.Failed() || c.bad(&l) {
+		if l := c.ledger.Totals(); t.Failed() || c.hasViolation(&l) {
 			t.Errorf("%s, round %d on its folder: %+v", sum.flush, round+1, l)
 			break
 		}
@@ -101,16 +101,16 @@ func oneFolder(t *testing.T, random *rand.Rand, rounds int, sum *killSum) bool {
 	return !t.Failed()
 }
 
-// killSum is what a kill test counted.
-type killSum struct {
-	flush         string
-	rounds, again int
-	files         int // of commit logs
-	ledger        results.Ledger
-	took          []time.Duration // recoveries
+// killStats is what a kill test counted.
+type killStats struct {
+	flush                    string
+	rounds, killsDuringStart int
+	files                    int // of commit logs
+	ledger                   results.Ledger
+	recoveryTimes            []time.Duration // recoveries
 }
 
-func (s *killSum) add(l results.Ledger, v *victim) {
+func (s *killStats) add(l results.Ledger, v *killedBroker) {
 	s.ledger.Sent += l.Sent
 	s.ledger.Acked += l.Acked
 	s.ledger.Failed += l.Failed
@@ -124,24 +124,24 @@ func (s *killSum) add(l results.Ledger, v *victim) {
 	s.files += len(files)
 }
 
-func (s *killSum) String() string {
-	slices.Sort(s.took)
-	if len(s.took) == 0 {
+func (s *killStats) String() string {
+	slices.Sort(s.recoveryTimes)
+	if len(s.recoveryTimes) == 0 {
 		return s.flush + ": no round"
 	}
 	l := &s.ledger
 	return fmt.Sprintf("%s: %d rounds, and %d kills more while starting; sent %d: acknowledged %d, failed %d, unknown %d; "+
 		"read back %d (%d of the unknown), lost %d, duplicated %d, out of order %d, corrupt %d; %d commit log files; "+
 		"start to ready median %s, slowest %s",
-		s.flush, s.rounds, s.again, l.Sent, l.Acked, l.Failed, l.Unknown, l.Received, l.Received-l.Acked+l.Lost,
+		s.flush, s.rounds, s.killsDuringStart, l.Sent, l.Acked, l.Failed, l.Unknown, l.Received, l.Received-l.Acked+l.Lost,
 		l.Lost, l.Duplicated, l.OutOfOrder, l.Corrupt, s.files,
-		s.took[len(s.took)/2].Round(time.Millisecond), s.took[len(s.took)-1].Round(time.Millisecond))
+		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond), s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
 }
 
-var brokerProgram = builds("refbroker")
+var brokerProgram = buildOnce("refbroker")
 
-// builds returns what builds a program of this repository at the first call, and says where it is.
-func builds(name string) func() (path string, err error) {
+// buildOnce returns what builds a program of this repository at the first call, and says where it is.
+func buildOnce(name string) func() (path string, err error) {
 	return sync.OnceValues(func() (string, error) {
 		path := filepath.Join(filepath.Dir(program), name)
 		args := slices.Concat([]string{"build"}, buildFlags, []string{"-o", path, "rmqbench/cmd/" + name})
@@ -152,28 +152,28 @@ func builds(name string) func() (path string, err error) {
 	})
 }
 
-// victim is a broker that is killed and started again on the same folder.
-type victim struct {
-	t               *testing.T
-	names, addr     string
-	dir, conf, argv string
-	cmd             *exec.Cmd
-	said            bytes.Buffer
-	readers         sync.WaitGroup
+// killedBroker is a broker that is killed and started again on the same folder.
+type killedBroker struct {
+	t                  *testing.T
+	nameServer, addr   string
+	dir, conf, program string
+	cmd                *exec.Cmd
+	output             bytes.Buffer
+	readers            sync.WaitGroup
 }
 
-// newVictim prepares a broker whose files are small, so that it is killed while
+// newKilledBroker prepares a broker whose files are small, so that it is killed while
 // it begins a new one, too.
-func newVictim(t *testing.T, flush string) *victim {
+func newKilledBroker(t *testing.T, flush string) *killedBroker {
 	t.Helper()
 	path, err := brokerProgram()
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir, port := t.TempDir(), brokerPort(t)
-	v := &victim{
-		t: t, names: goNameServer(t), addr: fmt.Sprintf("127.0.0.1:%d", port),
-		dir: dir, conf: filepath.Join(dir, "broker.conf"), argv: path,
+	v := &killedBroker{
+		t: t, nameServer: goNameServer(t), addr: fmt.Sprintf("127.0.0.1:%d", port),
+		dir: dir, conf: filepath.Join(dir, "broker.conf"), program: path,
 	}
 	settings := fmt.Sprintf("brokerName=broker-a\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=%d\n"+
 		"storePathRootDir=%s\nflushDiskType=%s\nmappedFileSizeCommitLog=%d\nmappedFileSizeConsumeQueue=%d\n"+
@@ -186,34 +186,34 @@ func newVictim(t *testing.T, flush string) *victim {
 }
 
 // start starts the broker and returns how long it took until it was ready.
-func (v *victim) start() time.Duration {
+func (v *killedBroker) start() time.Duration {
 	v.t.Helper()
 	began := time.Now()
-	ready := v.begin()
+	ready := v.spawn()
 	select {
 	case ok := <-ready:
 		if ok {
 			return time.Since(began)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 	}
 	v.kill()
-	v.t.Fatalf("the broker did not get ready on %s:\n%s", v.dir, v.said.String())
+	v.t.Fatalf("the broker did not get ready on %s:\n%s", v.dir, v.output.String())
 	return 0
 }
 
 // startAndKill starts the broker and kills it after a while, ready or not.
-func (v *victim) startAndKill(after time.Duration) {
-	v.begin()
+func (v *killedBroker) startAndKill(after time.Duration) {
+	v.spawn()
 	<-time.After(after)
 	v.kill()
 }
 
-// begin starts the process. The channel tells whether it got ready.
-func (v *victim) begin() <-chan bool {
+// spawn starts the process. The channel tells whether it got ready.
+func (v *killedBroker) spawn() <-chan bool {
 	v.t.Helper()
-	v.said.Reset()
-	v.cmd = exec.Command(v.argv, "broker", "-n", v.names, "-c", v.conf)
+	v.output.Reset()
+	v.cmd = exec.Command(v.program, "broker", "-n", v.nameServer, "-c", v.conf)
 	v.cmd.Env = append(os.Environ(), "HOME="+v.dir)
 	out, in, err := os.Pipe()
 	if err != nil {
@@ -227,7 +227,7 @@ func (v *victim) begin() <-chan bool {
 	ready := make(chan bool, 2)
 	v.readers.Go(func() {
 		defer out.Close()
-		for lines := bufio.NewScanner(io.TeeReader(out, &v.said)); lines.Scan(); {
+		for lines := bufio.NewScanner(io.TeeReader(out, &v.output)); lines.Scan(); {
 			if strings.Contains(lines.Text(), "boot success") {
 				ready <- true
 			}
@@ -237,8 +237,8 @@ func (v *victim) begin() <-chan bool {
 	return ready
 }
 
-// putAway removes the folder, or keeps it as evidence where the test has failed.
-func (v *victim) putAway() {
+// cleanUp removes the folder, or keeps it as evidence where the test has failed.
+func (v *killedBroker) cleanUp() {
 	v.kill()
 	if !v.t.Failed() {
 		_ = os.RemoveAll(filepath.Join(v.dir, "store"))
@@ -252,7 +252,7 @@ func (v *victim) putAway() {
 }
 
 // kill ends the broker with SIGKILL, if it runs, and waits until it is gone.
-func (v *victim) kill() {
+func (v *killedBroker) kill() {
 	if v.cmd == nil {
 		return
 	}

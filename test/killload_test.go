@@ -31,7 +31,7 @@ const (
 // killCheck knows what was sent to a victim, and compares it with what the victim serves.
 type killCheck struct {
 	t      *testing.T
-	v      *victim
+	v      *killedBroker
 	run    uint64
 	ledger *load.Ledger
 	client *remoting.Client
@@ -42,7 +42,7 @@ type killCheck struct {
 	keys  []uint64           // messages that were read, some of them
 }
 
-func newKillCheck(t *testing.T, v *victim, rounds int) *killCheck {
+func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 	t.Helper()
 	c := &killCheck{
 		t: t, v: v, run: rand.Uint64(), next: make([]int64, killQueues), acked: make([]map[int64]uint64, killQueues),
@@ -52,22 +52,22 @@ func newKillCheck(t *testing.T, v *victim, rounds int) *killCheck {
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}
-	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{v.names}})
+	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{v.nameServer}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer admin.Close()
-	c.until("the broker is known", func(ctx context.Context) error {
+	c.await("the broker is known", func(ctx context.Context) error {
 		_, err := admin.CreateTopic(ctx, killTopic, killQueues)
 		return err
 	})
 	return c
 }
 
-// until repeats f until it succeeds: a broker registers a moment after it is ready.
-func (c *killCheck) until(what string, f func(context.Context) error) {
+// await repeats f until it succeeds: a broker registers a moment after it is ready.
+func (c *killCheck) await(what string, f func(context.Context) error) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	for {
 		err := f(ctx)
@@ -82,8 +82,8 @@ func (c *killCheck) until(what string, f func(context.Context) error) {
 	}
 }
 
-// unit packs the producer and the number of a message.
-func unit(producer int, sequence int64) uint64 { return uint64(producer)<<40 | uint64(sequence) }
+// messageID packs the producer and the number of a message.
+func messageID(producer int, sequence int64) uint64 { return uint64(producer)<<40 | uint64(sequence) }
 
 func keyOf(u uint64) string { return fmt.Sprintf("k%x", u) }
 
@@ -96,7 +96,7 @@ type sender struct {
 	acks     *atomic.Int64
 	ended    sync.WaitGroup
 
-	turn     sync.Mutex // one send at a time, so that they leave in the order of their numbers
+	sendMu   sync.Mutex // one send at a time, so that they leave in the order of their numbers
 	random   *rand.Rand
 	sequence int64
 
@@ -107,7 +107,7 @@ type sender struct {
 // load runs producers until a moment of its choice, when the victim is killed.
 func (c *killCheck) load(random *rand.Rand, round int) {
 	c.t.Helper()
-	d, err := wire.New(wire.Options{NameServers: []string{c.v.names}})
+	d, err := wire.New(wire.Options{NameServers: []string{c.v.nameServer}})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 			s.send(new(driver.Message))
 		}
 	}
-	c.until("something is acknowledged", func(context.Context) error {
+	c.await("something is acknowledged", func(context.Context) error {
 		if acks.Load() == 0 {
 			return errors.New("nothing yet")
 		}
@@ -143,7 +143,7 @@ func (c *killCheck) load(random *rand.Rand, round int) {
 }
 
 func (s *sender) open(d driver.Driver) {
-	s.c.until("the broker is known again", func(ctx context.Context) (err error) {
+	s.c.await("the broker is known again", func(ctx context.Context) (err error) {
 		s.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
 			Group: "killers", Instance: fmt.Sprintf("k-%d-%d", s.c.run, s.number), Topic: killTopic,
 			MaxInFlight: killWindow, Timeout: 30 * time.Second, Done: s.done,
@@ -177,13 +177,13 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 		s.c.ledger.Resolved(one, &at)
 		if r.Outcome == driver.Acked {
 			s.acks.Add(1)
-			s.c.placed(unit(one.Producer, one.Sequence), &at)
+			s.c.recordOffset(messageID(one.Producer, one.Sequence), &at)
 		}
 	}
 }
 
-// placed remembers where a message was acknowledged to be.
-func (c *killCheck) placed(u uint64, r *driver.Result) {
+// recordOffset remembers where a message was acknowledged to be.
+func (c *killCheck) recordOffset(u uint64, r *driver.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if other, taken := c.acked[r.Queue][r.Offset]; taken {
@@ -193,8 +193,8 @@ func (c *killCheck) placed(u uint64, r *driver.Result) {
 }
 
 func (s *sender) send(m *driver.Message) {
-	s.turn.Lock() // the window may be filled while answers come already
-	defer s.turn.Unlock()
+	s.sendMu.Lock() // the window may be filled while answers come already
+	defer s.sendMu.Unlock()
 	if s.batch {
 		s.fillBatch(m)
 	} else {
@@ -218,7 +218,7 @@ func (s *sender) fill(m *driver.Message) {
 	}
 	payload.Stamp(body, payload.Identity{Run: s.c.run, Producer: s.number, Sequence: seq, Intended: time.Now().UnixNano()})
 	*m = driver.Message{
-		Topic: killTopic, Key: keyOf(unit(s.number, seq)), Body: body, Queue: -1,
+		Topic: killTopic, Key: keyOf(messageID(s.number, seq)), Body: body, Queue: -1,
 		Producer: s.number, Sequence: seq, Called: time.Now(),
 	}
 }
@@ -285,14 +285,14 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 	}
 }
 
-// readOn reads what came since, and gives it to the ledger.
-func (c *killCheck) readOn() {
+// readNew reads what came since, and gives it to the ledger.
+func (c *killCheck) readNew() {
 	c.t.Helper()
 	for q := range c.next {
 		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
 			id, first := c.ledger.Received(&driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body})
 			if first && m.QueueOffset%64 == 0 {
-				c.keys = append(c.keys, unit(id.Producer, id.Sequence))
+				c.keys = append(c.keys, messageID(id.Producer, id.Sequence))
 			}
 		})
 	}
@@ -307,12 +307,12 @@ func (c *killCheck) readAll() {
 		end := c.read(q, 0, func(m *protocol.Message) {
 			id, err := payload.ReadIdentity(m.Body)
 			key, _ := protocol.Property(m.Properties, protocol.PropKeys)
-			if err != nil || key != keyOf(unit(id.Producer, id.Sequence)) {
+			if err != nil || key != keyOf(messageID(id.Producer, id.Sequence)) {
 				c.t.Errorf("queue %d offset %d: %v, key %q of %+v", q, m.QueueOffset, err, key, id)
 			}
 			if want, acked := c.acked[q][m.QueueOffset]; acked {
 				found++
-				if want != unit(id.Producer, id.Sequence) {
+				if want != messageID(id.Producer, id.Sequence) {
 					c.t.Errorf("queue %d offset %d holds %+v, acknowledged was %x", q, m.QueueOffset, id, want)
 				}
 			}
@@ -340,7 +340,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 		}
 		found := 0
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-			if id, err := payload.ReadIdentity(m.Body); err == nil && unit(id.Producer, id.Sequence) == u {
+			if id, err := payload.ReadIdentity(m.Body); err == nil && messageID(id.Producer, id.Sequence) == u {
 				found++
 			}
 			return nil
@@ -351,7 +351,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 	}
 }
 
-// bad reports whether the ledger has found a mistake of the broker.
-func (c *killCheck) bad(l *results.Ledger) bool {
+// hasViolation reports whether the ledger has found a mistake of the broker.
+func (c *killCheck) hasViolation(l *results.Ledger) bool {
 	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 || l.Sent != l.Acked+l.Failed+l.Unknown
 }

@@ -8,10 +8,10 @@ import (
 	"rmqbench/workloads"
 )
 
-// short are the settings by which a workload of the library becomes a test of
+// libraryOverrides are the settings by which a workload of the library becomes a test of
 // some seconds on a busy machine: what it says about messages has to hold there
 // as well, what it says about times need not.
-var short = map[string][]string{
+var libraryOverrides = map[string][]string{
 	"flashsale-pressure": {"--set", "intensity=0.5"},
 	"orderstream":        {"--set", "intensity=0.5"},
 	"backlog":            {"--set", "pile=2000/s"},
@@ -19,8 +19,8 @@ var short = map[string][]string{
 	"failover":           {"--set", "scale=0.4"}, // how long its faults last is not scaled
 }
 
-// refused are the workloads that need features which the default target lacks.
-var refused = map[string]string{
+// unsupportedWorkloads are the workloads that need features which the default target lacks.
+var unsupportedWorkloads = map[string]string{
 	"chaos":   "go-single has 0 controllers",
 	"catchup": "go-single has no slave of broker-a",
 }
@@ -38,16 +38,16 @@ func TestLibrary(t *testing.T) {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
-	atOnce(t, 6, all, libraryRun) // the runs mostly wait
+	runConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
 
 func libraryRun(t *testing.T, name string) {
 	args := append([]string{"run", name, "--driver", "wire", "--out", "one", "--quiet", "--set", "scale=0.15",
-		"--set", "limits.lateness=1m", "--set", "limits.drops=100%"}, short[name]...)
+		"--set", "limits.lateness=1m", "--set", "limits.drops=100%"}, libraryOverrides[name]...)
 	c := rmqbench(t, args...)
 	c.start(t)
 	err := c.Wait()
-	if why := refused[name]; why != "" {
+	if why := unsupportedWorkloads[name]; why != "" {
 		if code := c.ProcessState.ExitCode(); code != 2 || !strings.Contains(c.stderr.String(), why) {
 			t.Errorf("exit code %d: %s", code, c.stderr)
 		}

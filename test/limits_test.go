@@ -93,21 +93,21 @@ func TestLimits(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
 	settings := map[string]string{"maxMessageSize": fmt.Sprint(limitBody), "mappedFileSizeCommitLog": fmt.Sprint(1 << 20)}
-	var said [2][]string
+	var output [2][]string
 	for i, java := range []bool{true, false} {
-		said[i] = limitTranscript(newFolder(t, peer, settings).start(java))
+		output[i] = limitTranscript(newStoreDir(t, peer, settings).start(java))
 	}
-	if !slices.Equal(said[0], said[1]) {
-		for i, want := range said[0] {
-			if said[1][i] != want {
-				t.Errorf("Java %s\n  Go %s", want, said[1][i])
+	if !slices.Equal(output[0], output[1]) {
+		for i, want := range output[0] {
+			if output[1][i] != want {
+				t.Errorf("Java %s\n  Go %s", want, output[1][i])
 			}
 		}
 	}
 }
 
-func limitTranscript(n *node) (said []string) {
-	n.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", limitTopic, "defaultTopic", "TBW102",
+func limitTranscript(n *node) (output []string) {
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", limitTopic, "defaultTopic", "TBW102",
 		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")})
 	for _, s := range badSends() {
 		h := s.h
@@ -118,7 +118,7 @@ func limitTranscript(n *node) (said []string) {
 		}
 		resp, err := n.call(cmd)
 		if err != nil {
-			said = append(said, fmt.Sprintf("%s: no answer", s.name))
+			output = append(output, fmt.Sprintf("%s: no answer", s.name))
 			continue
 		}
 		remark := resp.Remark
@@ -129,7 +129,7 @@ func limitTranscript(n *node) (said []string) {
 			remark = remark[:i]
 		}
 		at, _ := resp.Fields.Get("queueOffset")
-		said = append(said, fmt.Sprintf("%s: code %d %q, offset %s", s.name, resp.Status, remark, at))
+		output = append(output, fmt.Sprintf("%s: code %d %q, offset %s", s.name, resp.Status, remark, at))
 	}
-	return said
+	return output
 }

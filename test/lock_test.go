@@ -28,12 +28,12 @@ func TestLock(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("Java %v then Java %v", row.first, row.second), func(t *testing.T) {
 			t.Parallel()
-			f := newFolder(t, peer, nil)
+			f := newStoreDir(t, peer, nil)
 			n := f.start(row.first)
 			m := message{topic: plainTopic, body: "before"}
 			n.send(n.addr, m)
-			if said := f.refused(row.second); !strings.Contains(said, row.says) {
-				t.Errorf("the second broker says not %q:\n%s", row.says, said)
+			if output := f.startSecondBroker(row.second); !strings.Contains(output, row.says) {
+				t.Errorf("the second broker says not %q:\n%s", row.says, output)
 			}
 			m.body = "after"
 			n.send(n.addr, m)
@@ -48,11 +48,11 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// refused runs one more broker on the folder, on ports of its own, to its end,
+// startSecondBroker runs one more broker on the folder, on ports of its own, to its end,
 // and returns what it said.
-func (f *folder) refused(java bool) string {
+func (f *storeDir) startSecondBroker(java bool) string {
 	f.t.Helper()
-	other := node{folder: &folder{t: f.t, peer: f.peer, dir: f.dir, conf: filepath.Join(filepath.Dir(f.dir), "other.conf")}, java: java,
+	other := node{storeDir: &storeDir{t: f.t, peer: f.peer, dir: f.dir, conf: filepath.Join(filepath.Dir(f.dir), "other.conf")}, java: java,
 		home: filepath.Join(filepath.Dir(f.dir), "other")}
 	text, err := os.ReadFile(f.conf)
 	if err == nil {
@@ -71,7 +71,7 @@ func (f *folder) refused(java bool) string {
 	if err := startChild(cmd); err != nil {
 		f.t.Fatal(err)
 	}
-	stuck := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 	defer stuck.Stop()
 	_ = cmd.Wait()
 	if code := cmd.ProcessState.ExitCode(); code <= 0 || !java && code != 2 {

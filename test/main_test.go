@@ -25,9 +25,9 @@ import (
 	"rmqbench/results"
 )
 
-// patience is how long a test waits for what has to come: longer than any delay
+// waitTimeout is how long a test waits for what has to come: longer than any delay
 // of a machine that has much else to do. What does come costs no more for it.
-const patience = 5 * time.Minute
+const waitTimeout = 5 * time.Minute
 
 // program is the rmqbench that the tests run, built once.
 var program string
@@ -133,9 +133,9 @@ func (o *output) Write(b []byte) (int, error) {
 
 func (o *output) String() string { return <-o.all }
 
-// busy are the settings for a test's run: a machine that runs many tests at once
+// relaxedLimits are the settings for a test's run: a machine that runs many tests at once
 // cannot keep a schedule, and that is not what these tests are about.
-var busy = []string{"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds.1=send.errorRate <= 100%", "--set", "phases.drain.duration=5m"}
+var relaxedLimits = []string{"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds.1=send.errorRate <= 100%", "--set", "phases.drain.duration=5m"}
 
 // rmqbench prepares the program with a folder to run in and temporary files below it.
 func rmqbench(t *testing.T, args ...string) *command {
@@ -164,9 +164,9 @@ func (c *command) start(t *testing.T) {
 	})
 }
 
-// end waits for the program to end and checks its exit code, that it has left
+// wait waits for the program to end and checks its exit code, that it has left
 // no process behind, and no temporary file.
-func (c *command) end(t *testing.T, code int) {
+func (c *command) wait(t *testing.T, code int) {
 	t.Helper()
 	err := c.Wait()
 	var exit *exec.ExitError
@@ -191,7 +191,7 @@ func (c *command) end(t *testing.T, code int) {
 func (c *command) run(t *testing.T, code int) {
 	t.Helper()
 	c.start(t)
-	c.end(t, code)
+	c.wait(t, code)
 }
 
 var (
@@ -206,7 +206,7 @@ func (c *command) awaitLoad(t *testing.T) {
 	c.stderr.await <- waiter{loading, seen}
 	select {
 	case <-seen:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("no load\nstdout: %s\nstderr: %s", c.stdout, c.stderr)
 	}
 }
@@ -248,8 +248,8 @@ func (c *command) record(t *testing.T, name string) *results.Record {
 	return rec
 }
 
-// says checks that a sentence was written to standard error, on one line.
-func (c *command) says(t *testing.T, words ...string) {
+// wantStderrLine checks that a sentence was written to standard error, on one line.
+func (c *command) wantStderrLine(t *testing.T, words ...string) {
 	t.Helper()
 	for line := range strings.Lines(c.stderr.String()) {
 		all := true
@@ -263,8 +263,8 @@ func (c *command) says(t *testing.T, words ...string) {
 	t.Errorf("no line of standard error has %q:\n%s", words, c.stderr)
 }
 
-// kept checks that an incomplete run has kept what it measured.
-func (c *command) kept(t *testing.T, name string) *results.Record {
+// wantPartialRecord checks that an incomplete run has kept what it measured.
+func (c *command) wantPartialRecord(t *testing.T, name string) *results.Record {
 	t.Helper()
 	rec := c.record(t, name)
 	if rec.Run.Verdict.Status != results.Incomplete || len(rec.Run.Verdict.Reasons) == 0 {
@@ -284,10 +284,10 @@ func (c *command) kept(t *testing.T, name string) *results.Record {
 	return rec
 }
 
-// atOnce runs the parts of a test, n at a time, which go test counts as one. As
+// runConcurrently runs the parts of a test, n at a time, which go test counts as one. As
 // parallel tests each would wait for its turn behind those of others, and so would a
 // cluster that they share: Java's broker takes a third of a core for doing nothing.
-func atOnce[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T, F)) {
+func runConcurrently[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T, F)) {
 	var all sync.WaitGroup
 	slots := make(chan struct{}, n)
 	for name, part := range parts {

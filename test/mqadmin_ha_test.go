@@ -22,12 +22,12 @@ func TestMqadminReplication(t *testing.T) {
 	goController(t, conf[0])
 	r := newReplicaSet(t, peer, addrs, false, false)
 	r.start()
-	leader := r.settled()
-	ns := r.names
-	a.want(all("#SyncStateSetNums\t2", r.folders[leader].addr), "getSyncStateSet", "-a", addrs[0], "-b", "broker-a")
+	leader := r.awaitInSync()
+	ns := r.nameServer
+	a.want(all("#SyncStateSetNums\t2", r.dirs[leader].addr), "getSyncStateSet", "-a", addrs[0], "-b", "broker-a")
 	a.want(all("#clusterName\tDefaultCluster", "#brokerName\tbroker-a", "epoch=1, startOffset=0"), "getBrokerEpoch", "-n", ns, "-b", "broker-a")
-	a.want(all("#BrokerMasterAddr\t"+r.folders[1-leader].addr), "electMaster", "-a", addrs[0], "-b", "2", "-bn", "broker-a", "-c", "DefaultCluster")
-	if got := r.settled(); got == leader {
+	a.want(all("#BrokerMasterAddr\t"+r.dirs[1-leader].addr), "electMaster", "-a", addrs[0], "-b", "2", "-bn", "broker-a", "-c", "DefaultCluster")
+	if got := r.awaitInSync(); got == leader {
 		t.Error("the master is still the same")
 	}
 	a.await("epoch=2", "getBrokerEpoch", "-n", ns, "-b", "broker-a")

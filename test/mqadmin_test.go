@@ -111,7 +111,7 @@ func mqadminTranscript(t *testing.T, c profiles.Cluster, peer *profiles.Peer) {
 // server, dispatch and offset commits take their moment, on the Java broker too.
 func (a *mqadmin) await(word string, args ...string) string {
 	a.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		out := a.run(args...)
 		if strings.Contains(out, word) {
@@ -144,11 +144,11 @@ func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 		if body != "hello" {
 			t.Errorf("consumed %q", body)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("the message was not consumed")
 	}
 	return func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := member.Close(ctx); err != nil {
 			t.Error(err)

@@ -83,7 +83,7 @@ func groupTwins(w *twins) {
 // the same; it produces for TwinTill as well.
 func (w *twins) join(groups ...string) (leave func()) {
 	w.t.Helper()
-	member := remoting.NewClient(remoting.ClientOptions{Timeout: patience})
+	member := remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout})
 	w.t.Cleanup(member.Close)
 	subscriptions := []protocol.SubscriptionData{{Topic: "TwinStock", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag}}
 	member.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {

@@ -21,15 +21,15 @@ var table = regexp.MustCompile(`\{[^{}]*=[^{}]*\}`)
 func (w *twins) sameMessages(lines ...string) {
 	w.t.Helper()
 	for _, line := range lines {
-		var said [2][]string
+		var output [2][]string
 		for i, out := range []string{w.java.run(w.args(line)...), w.run(line)} {
-			said[i] = new(twin).lines(table.ReplaceAllStringFunc(out, func(text string) string {
+			output[i] = new(twin).lines(table.ReplaceAllStringFunc(out, func(text string) string {
 				entries := strings.Split(strings.Trim(text, "{}"), ", ")
 				slices.Sort(entries)
 				return "{" + strings.Join(entries, ", ") + "}"
 			}))
 		}
-		if diff := cmp.Diff(said[0], said[1]); diff != "" {
+		if diff := cmp.Diff(output[0], output[1]); diff != "" {
 			w.t.Errorf("%s (-Java +ours):\n%s", line, diff)
 		}
 	}
@@ -81,11 +81,11 @@ func messageTwins(w *twins) {
 	w.sameMessages("queryMsgByOffset -b broker-a -i 0 -t TwinStock -o 0")
 }
 
-// passing is what differs from moment to moment, and with the version of the tool.
-var passing = regexp.MustCompile(`("\w+Tps"|"rocketmqVersion"):(\d[\d.]*|"\w+")`)
+// volatileFields is what differs from moment to moment, and with the version of the tool.
+var volatileFields = regexp.MustCompile(`("\w+Tps"|"rocketmqVersion"):(\d[\d.]*|"\w+")`)
 
 func exportTwins(w *twins) {
-	folder := w.t.TempDir()
+	store := w.t.TempDir()
 	for line, file := range map[string]string{
 		"exportMetadata -c DefaultCluster":       "metadata.json",
 		"exportMetadata -c DefaultCluster -t -s": "topic.json",
@@ -94,20 +94,20 @@ func exportTwins(w *twins) {
 		"exportConfigs -c DefaultCluster":        "configs.json",
 		"exportMetrics -c DefaultCluster":        "metrics.json",
 	} {
-		line += " -f " + folder
+		line += " -f " + store
 		var wrote [2]map[string]any
 		for i, run := range []func(){func() { w.java.run(w.args(line)...) }, func() { w.run(line) }} {
 			run()
-			text, err := os.ReadFile(filepath.Join(folder, file))
+			text, err := os.ReadFile(filepath.Join(store, file))
 			if err == nil {
-				text = passing.ReplaceAll(text, []byte(`$1:0`))
+				text = volatileFields.ReplaceAll(text, []byte(`$1:0`))
 				err = json.Unmarshal(text, &wrote[i])
 			}
 			if err != nil {
 				w.t.Errorf("%s: %v\n%s", line, err, text)
 			}
 			delete(wrote[i], "exportTime")
-			_ = os.Remove(filepath.Join(folder, file))
+			_ = os.Remove(filepath.Join(store, file))
 		}
 		if diff := cmp.Diff(wrote[0], wrote[1]); diff != "" {
 			w.t.Errorf("%s (-Java +ours):\n%s", line, diff)

@@ -55,7 +55,7 @@ type twins struct {
 	places []string // what words stand for, by turns
 }
 
-var adminProgram = builds("mqadmin")
+var adminProgram = buildOnce("mqadmin")
 
 func newTwins(t *testing.T) *twins {
 	t.Helper()
@@ -103,14 +103,14 @@ func (w *twins) runJava(line string) string { return w.java.run(w.args(line)...)
 func (w *twins) same(table []twin) {
 	w.t.Helper()
 	for _, c := range table {
-		var said [2][]string
+		var output [2][]string
 		for i, run := range []func(line string) string{w.runJava, w.run} {
 			if c.before != "" {
 				w.run(c.before)
 			}
-			said[i] = c.lines(run(c.line))
+			output[i] = c.lines(run(c.line))
 		}
-		if diff := cmp.Diff(said[0], said[1]); diff != "" {
+		if diff := cmp.Diff(output[0], output[1]); diff != "" {
 			w.t.Errorf("%s (-Java +ours):\n%s", c.line, diff)
 		}
 	}
@@ -131,8 +131,8 @@ func (c *twin) lines(out string) []string {
 	return lines
 }
 
-// notTaken are commands of Java's that ours does not have, and flags that it spells in another way.
-var notTaken = []string{
+// unsupportedCommands are commands of Java's that ours does not have, and flags that it spells in another way.
+var unsupportedCommands = []string{
 	"exportMetadataInRocksDB", "rocksDBConfigToJson",
 	"checkRocksdbCqWriteProgress --nameserverAddr", "printMsgByQueue --print",
 }
@@ -148,7 +148,7 @@ func helpTwins(w *twins) {
 	compare := func(before string, form *regexp.Regexp, theirs, ours string) (all []string) {
 		for _, match := range form.FindAllStringSubmatch(theirs, -1) {
 			name := before + match[1]
-			if slices.Contains(notTaken, name) {
+			if slices.Contains(unsupportedCommands, name) {
 				continue
 			}
 			found++

@@ -17,14 +17,14 @@ func TestJavaBrokerOnGoNameServer(t *testing.T) {
 	ns := goNameServer(t)
 	a := startAdmin(t, peer)
 	for _, compressed := range []bool{false, true} {
-		n := newFolder(t, peer, map[string]string{"namesrvAddr": ns, "compressedRegister": fmt.Sprint(compressed)}).start(true)
+		n := newStoreDir(t, peer, map[string]string{"namesrvAddr": ns, "compressedRegister": fmt.Sprint(compressed)}).start(true)
 		a.await(n.addr, "clusterList", "-n", ns)
 		a.want([]string{"TBW102", "broker-a"}, "topicList", "-n", ns)
 		if !compressed {
 			namesrvTranscript(a, ns, n.addr)
 		}
 		n.stop(true)
-		for deadline := time.Now().Add(patience); strings.Contains(a.run("clusterList", "-n", ns), n.addr); {
+		for deadline := time.Now().Add(waitTimeout); strings.Contains(a.run("clusterList", "-n", ns), n.addr); {
 			if time.Now().After(deadline) {
 				t.Fatalf("the dead broker is still listed (compressedRegister=%v)", compressed)
 			}

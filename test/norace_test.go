@@ -4,4 +4,4 @@ package test
 
 var buildFlags []string
 
-const cutDriver = "client-go"
+const interruptibleDriver = "client-go"

@@ -31,20 +31,20 @@ func TestReplicate(t *testing.T) {
 func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
 	t.Helper()
 	master, slave := newPair(t, peer, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
-	master.bare = javaSlave
+	master.noAttributes = javaSlave
 	m, s := master.start(javaMaster), slave.start(javaSlave)
 	m.awaitSlave()
 	l := newLedger()
 	l.write(m)
 	if m.awaitSlave(); !javaSlave { // whose tables take a minute
-		s.copies(m)
+		s.awaitCopy(m)
 	}
-	m.ok(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})
+	m.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})
 	s.stop(true)
 	l.write(m)
 	s = slave.start(javaSlave)
 	m.awaitSlave()
-	s.copies(m)
+	s.awaitCopy(m)
 	s.stop(false)
 	m.stop(false)
 	s.verify()
@@ -52,7 +52,7 @@ func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
 }
 
 // newPair makes the folders of a master and its slave.
-func newPair(t *testing.T, peer *profiles.Peer, both, ofMaster map[string]string) (master, slave *folder) {
+func newPair(t *testing.T, peer *profiles.Peer, both, ofMaster map[string]string) (master, slave *storeDir) {
 	t.Helper()
 	settings := map[string]string{
 		"namesrvAddr": goNameServer(t), "slaveReadEnable": "true", "bindAddress": "0.0.0.0",
@@ -61,16 +61,16 @@ func newPair(t *testing.T, peer *profiles.Peer, both, ofMaster map[string]string
 	maps.Copy(settings, both)
 	mine := maps.Clone(settings)
 	maps.Copy(mine, ofMaster)
-	master = newFolder(t, peer, mine)
+	master = newStoreDir(t, peer, mine)
 	settings["brokerRole"], settings["brokerId"] = "SLAVE", "1"
-	return master, newFolder(t, peer, settings)
+	return master, newStoreDir(t, peer, settings)
 }
 
 // awaitSlave waits until a slave is connected and has what the master has.
 func (n *node) awaitSlave() {
 	n.t.Helper()
 	n.await(func() string {
-		s := ask[protocol.HARuntimeInfo](n, protocol.CodeGetBrokerHAStatus)
+		s := query[protocol.HARuntimeInfo](n, protocol.CodeGetBrokerHAStatus)
 		if len(s.HAConnectionInfo) == 1 && s.HAConnectionInfo[0].SlaveAckOffset == s.MasterCommitLogMaxOffset {
 			return ""
 		}
@@ -78,16 +78,16 @@ func (n *node) awaitSlave() {
 	})
 }
 
-// copies waits until the slave serves what its master serves. A Java slave takes
+// awaitCopy waits until the slave serves what its master serves. A Java slave takes
 // over the master's tables once a minute.
-func (n *node) copies(master *node) {
+func (n *node) awaitCopy(master *node) {
 	n.t.Helper()
 	begin := time.Now()
 	for {
 		time.Sleep(200 * time.Millisecond)
 		var want *contents
 		d := "it lacks topics"
-		if n.topicsOf(master) {
+		if n.hasTopicsOf(master) {
 			want = master.read()
 			got := n.read()
 			if n.java { // which groups may not read what is not copied by Java
@@ -99,16 +99,16 @@ func (n *node) copies(master *node) {
 			n.t.Logf("%s slave of a %s master: %d messages are equal after %s", n, master, want.count(), time.Since(begin).Round(time.Millisecond))
 			return
 		}
-		if time.Since(begin) > patience {
-			n.t.Fatalf("%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.said)
+		if time.Since(begin) > waitTimeout {
+			n.t.Fatalf("%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.output)
 		}
 	}
 }
 
-// topicsOf reports whether the broker has the topics of another.
-func (n *node) topicsOf(other *node) bool {
-	mine := ask[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig).TopicConfigTable
-	for name := range ask[protocol.TopicConfigTable](other, protocol.CodeGetAllTopicConfig).TopicConfigTable {
+// hasTopicsOf reports whether the broker has the topics of another.
+func (n *node) hasTopicsOf(other *node) bool {
+	mine := query[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig).TopicConfigTable
+	for name := range query[protocol.TopicConfigTable](other, protocol.CodeGetAllTopicConfig).TopicConfigTable {
 		if _, ok := mine[name]; !ok {
 			return false
 		}

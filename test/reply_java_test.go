@@ -20,7 +20,7 @@ func TestJavaRepliesOnGo(t *testing.T) {
 	names := goCluster(t).NameServers()
 	w := goReplies(t, names)
 	cmd := javaClient(t, peer, "Replies", names[0])
-	stuck := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 	defer stuck.Stop()
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -34,32 +34,32 @@ func TestJavaRepliesOnGo(t *testing.T) {
 	if err := startChild(cmd); err != nil {
 		t.Fatal(err)
 	}
-	said := ""
+	output := ""
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		said += lines.Text() + "\n"
+		output += lines.Text() + "\n"
 		if lines.Text() == "ready" { // what Java asks for was answered
-			w.ask("JavaReplies", 5)
+			w.request("JavaReplies", 5)
 			in.Close()
 		}
 	}
-	if err := cmd.Wait(); err != nil || !strings.HasSuffix(said, "ready\nok\n") {
-		t.Errorf("%v\n%s", err, said)
+	if err := cmd.Wait(); err != nil || !strings.HasSuffix(output, "ready\nok\n") {
+		t.Errorf("%v\n%s", err, output)
 	}
 }
 
 // goReplies has a client in Go reply on the topic GoReplies.
 func goReplies(t *testing.T, names []string) *wireTarget {
 	t.Helper()
-	w := &wireTarget{T: t, names: names}
+	w := &wireTarget{T: t, nameServers: names}
 	var err error
 	if w.admin, err = wire.NewAdmin(wire.Options{NameServers: names}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { w.admin.Close() })
-	if w.drive, err = wire.New(wire.Options{NameServers: names}); err != nil {
+	if w.client, err = wire.New(wire.Options{NameServers: names}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { w.drive.Close() })
+	t.Cleanup(func() { w.client.Close() })
 	for _, topic := range []string{"GoReplies", "JavaReplies"} {
 		if _, err := w.admin.CreateTopic(t.Context(), topic, 1); err != nil {
 			t.Fatal(err)
@@ -71,8 +71,8 @@ func goReplies(t *testing.T, names []string) *wireTarget {
 	return w
 }
 
-// ask asks n times on a topic; each request has to be answered.
-func (w *wireTarget) ask(topic string, n int) {
+// request asks n times on a topic; each request has to be answered.
+func (w *wireTarget) request(topic string, n int) {
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
 	for range n {
 		p.send(&driver.Message{Topic: topic, Body: []byte("of Go"), Queue: -1, Request: true})

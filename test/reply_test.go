@@ -18,28 +18,28 @@ const replyTopic = "DefaultCluster_REPLY_TOPIC"
 // replier sends replies to one broker, and is the client that asked.
 type replier struct {
 	*node
-	pushes  chan *protocol.Command
-	verdict chan protocol.ResponseCode // how the client answers the next push
+	pushes       chan *protocol.Command
+	clientStatus chan protocol.ResponseCode // how the client answers the next push
 }
 
 // TestReplies sends replies to refbroker and checks the responses, the pushes and the
 // commit log. TestRepliesOnJava expects the same of Java's broker.
 func TestReplies(t *testing.T) {
 	t.Parallel()
-	checkReplies(newFolder(t, nil, nil).start(false))
+	checkReplies(newStoreDir(t, nil, nil).start(false))
 }
 
 func checkReplies(n *node) {
-	r := &replier{node: n, pushes: make(chan *protocol.Command, 100), verdict: make(chan protocol.ResponseCode, 1)}
+	r := &replier{node: n, pushes: make(chan *protocol.Command, 100), clientStatus: make(chan protocol.ResponseCode, 1)}
 	r.client.Handle(protocol.CodePushReplyMessageToClient, func(q *remoting.Request) {
 		r.pushes <- &protocol.Command{Fields: slices.Clone(q.Fields), Body: slices.Clone(q.Body)}
-		q.Error(<-r.verdict, "of the test")
+		q.Error(<-r.clientStatus, "of the test")
 	})
 	beat := protocol.HeartbeatData{ClientID: "asks", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}
-	r.ok(&protocol.Command{Code: protocol.CodeHeartBeat, Fields: fieldsOf(), Body: protocol.Marshal(&beat)})
-	r.answers()
-	r.pushed()
-	r.unstored()
+	r.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Fields: fieldsOf(), Body: protocol.Marshal(&beat)})
+	r.checkResponses()
+	r.checkPush()
+	r.checkUnstored()
 }
 
 // reply sends a reply with properties, of names and values, and returns the answer.
@@ -64,8 +64,8 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	return resp
 }
 
-// answers has replies that arrive and that do not; each is stored.
-func (r *replier) answers() {
+// checkResponses has replies that arrive and that do not; each is stored.
+func (r *replier) checkResponses() {
 	const to = protocol.PropReplyToClient
 	for n, tc := range []struct {
 		props   []string
@@ -79,7 +79,7 @@ func (r *replier) answers() {
 		{nil, -1, 1, "reply message properties[REPLY_TO_CLIENT] is null"},
 	} {
 		if tc.verdict >= 0 {
-			r.verdict <- tc.verdict
+			r.clientStatus <- tc.verdict
 		}
 		resp := r.reply(n%2 == 0, tc.props...)
 		var out protocol.SendMessageResponseHeader
@@ -96,12 +96,12 @@ func (r *replier) answers() {
 	}
 }
 
-// pushed compares a push and the record in the log with what Java makes of the reply.
-func (r *replier) pushed() {
-	r.verdict <- 0
+// checkPush compares a push and the record in the log with what Java makes of the reply.
+func (r *replier) checkPush() {
+	r.clientStatus <- 0
 	resp := r.reply(true, protocol.PropReplyToClient, "asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
 	id, _ := resp.Fields.Get("msgId")
-	record := r.ok(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", offsetOf(r.t, id), "topic", replyTopic)})
+	record := r.mustCall(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", offsetOf(r.t, id), "topic", replyTopic)})
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(record.Body, &m); err != nil {
 		r.t.Fatal(err)
@@ -131,9 +131,9 @@ func (r *replier) pushed() {
 	}
 }
 
-// unstored has the broker pass replies on without storing them.
-func (r *replier) unstored() {
-	r.ok(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n")})
+// checkUnstored has the broker pass replies on without storing them.
+func (r *replier) checkUnstored() {
+	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n")})
 	for _, tc := range []struct {
 		to   string
 		want string // the fields of the answer
@@ -141,7 +141,7 @@ func (r *replier) unstored() {
 		{"asks", "MSG_REGION=DefaultRegion TRACE_ON=true msgId=0 queueId=0 queueOffset=0"}, {"away", "MSG_REGION=DefaultRegion TRACE_ON=true"},
 	} {
 		if tc.to == "asks" {
-			r.verdict <- 0
+			r.clientStatus <- 0
 		}
 		var got []string
 		for _, f := range r.reply(false, protocol.PropReplyToClient, tc.to).Fields {

@@ -13,10 +13,10 @@ import (
 	"rmqbench/results"
 )
 
-// shared is a load for several generators: keys that have to stay in order, a
+// shardedWorkload is a load for several generators: keys that have to stay in order, a
 // random process, a closed loop, batches, and groups whose members the
 // generators share.
-const shared = `
+const shardedWorkload = `
 topics:
   orders: {queues: 8}
   clicks: {queues: 4}
@@ -43,19 +43,19 @@ thresholds:
 limits: {lateness: 1m, drops: 100%}
 `
 
-// patientCluster refuses nothing because it waited, or because the disk stands
+// clusterWithoutFastFailure refuses nothing because it waited, or because the disk stands
 // still: a machine with other tests to run is busy.
-func patientCluster(t *testing.T) profiles.Cluster {
+func clusterWithoutFastFailure(t *testing.T) profiles.Cluster {
 	t.Helper()
 	return goClusterWith(t, map[string]string{"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000"})
 }
 
-// sharedRun runs the shared load, or the given part of it, on a cluster.
-func sharedRun(t *testing.T, nameServer string, args ...string) *command {
+// startShardedRun runs the shared load, or the given part of it, on a cluster.
+func startShardedRun(t *testing.T, nameServer string, args ...string) *command {
 	t.Helper()
 	c := rmqbench(t, append([]string{"run", "shared.yaml", "--driver", "wire", "--profile", "external",
 		"--set", "namesrv=" + nameServer, "--out", "one"}, args...)...)
-	if err := os.WriteFile(filepath.Join(c.dir, "shared.yaml"), []byte(shared), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(c.dir, "shared.yaml"), []byte(shardedWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.start(t)
@@ -93,18 +93,18 @@ func TestShards(t *testing.T) {
 	if testing.Short() {
 		t.Skip("five generators for half a minute")
 	}
-	cluster, other := patientCluster(t), patientCluster(t)
+	cluster, other := clusterWithoutFastFailure(t), clusterWithoutFastFailure(t)
 	start := time.Now().Add(30 * time.Second).UTC().Format(time.RFC3339) // a shard that is ready later is an error
 	var shards []*command
 	dirs := []string{"merge", "--out", "merged"}
 	for i := range 4 {
-		shards = append(shards, sharedRun(t, cluster.NameServers()[0], "--shard", fmt.Sprintf("%d/4", i), "--start", start))
+		shards = append(shards, startShardedRun(t, cluster.NameServers()[0], "--shard", fmt.Sprintf("%d/4", i), "--start", start))
 		dirs = append(dirs, filepath.Join(shards[i].dir, "one"))
 	}
-	whole := sharedRun(t, other.NameServers()[0]) // while the others wait for their start
-	whole.end(t, 0)
+	whole := startShardedRun(t, other.NameServers()[0]) // while the others wait for their start
+	whole.wait(t, 0)
 	for _, c := range shards {
-		c.end(t, 0)
+		c.wait(t, 0)
 	}
 	merge := rmqbench(t, dirs...)
 	merge.run(t, 0)

@@ -8,9 +8,9 @@ import (
 
 // verify lets `refbroker store verify` judge the folder while no broker runs on
 // it: sound after a kill, and without a warning after a clean stop.
-func (v *victim) verify(when string, warnings bool) {
+func (v *killedBroker) verify(when string, warnings bool) {
 	v.t.Helper()
-	out, err := exec.Command(v.argv, "store", "verify", "-c", v.conf).CombinedOutput()
+	out, err := exec.Command(v.program, "store", "verify", "-c", v.conf).CombinedOutput()
 	if err != nil || !warnings && !strings.Contains(string(out), ", 0 warnings;") {
 		v.t.Errorf("the store %s: %v\n%s", when, err, out)
 	}
@@ -31,7 +31,7 @@ func (n *node) verify() {
 }
 
 // stop ends the broker in order.
-func (v *victim) stop() {
+func (v *killedBroker) stop() {
 	v.t.Helper()
 	if err := v.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		v.t.Fatal(err)
@@ -40,6 +40,6 @@ func (v *victim) stop() {
 	v.readers.Wait()
 	v.cmd = nil
 	if err != nil {
-		v.t.Fatalf("after SIGTERM: %v\n%s", err, v.said.String())
+		v.t.Fatalf("after SIGTERM: %v\n%s", err, v.output.String())
 	}
 }

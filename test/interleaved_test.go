@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestTurns has two drivers take turns: each has a series of its own, they are
+// TestInterleavedRuns has two drivers take turns: each has a series of its own, they are
 // compared, and --resume makes only what is not there. `compare` makes the runs,
 // and `run` with two drivers finds them its own.
-func TestTurns(t *testing.T) {
+func TestInterleavedRuns(t *testing.T) {
 	t.Parallel()
 	args := smoke("--profile", "go-single", "--driver", "wire,client-go", "--repeat", "2", "--out", "turns", "--resume", "--set", "scale=0.2")
 	c := rmqbench(t, append([]string{"compare", "--cool-down", "0s"}, args[1:]...)...)

@@ -24,10 +24,10 @@ var accessSettings = map[string]string{
 	"initAuthenticationUser":         `{"username":"root","password":"root-secret"}`,
 }
 
-// TestAccessAlike has Java's mqadmin create users and rules on a Go broker, and copy
+// TestACLMatchesJava has Java's mqadmin create users and rules on a Go broker, and copy
 // them to a Java broker. Both have to accept the same requests, and refuse the others
 // with the same answer. Nested prefixes are left out: Java 5.3.3 lets the shorter one decide.
-func TestAccessAlike(t *testing.T) {
+func TestACLMatchesJava(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
 	ours := goClusterWith(t, accessSettings)
@@ -62,13 +62,13 @@ func TestAccessAlike(t *testing.T) {
 			t.Errorf("%s (-Java +Go):\n%s\n%s", command[0], diff, lists[0])
 		}
 	}
-	if diff := cmp.Diff(verdicts(t, brokers[1]), verdicts(t, brokers[0])); diff != "" {
+	if diff := cmp.Diff(aclResponses(t, brokers[1]), aclResponses(t, brokers[0])); diff != "" {
 		t.Errorf("(-Java +Go):\n%s", diff)
 	}
 }
 
-// verdicts asks a broker for things, and returns what it says.
-func verdicts(t *testing.T, addr string) []string {
+// aclResponses asks a broker for things, and returns what it says.
+func aclResponses(t *testing.T, addr string) []string {
 	t.Helper()
 	send := func(topic string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("m"), Header: &protocol.SendMessageRequestHeader{
@@ -87,7 +87,7 @@ func verdicts(t *testing.T, addr string) []string {
 		GroupName: "g", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "Other", SubString: "*", ExpressionType: "TAG"}},
 	}}})
-	var said []string
+	var output []string
 	for _, q := range []struct {
 		user, secret string
 		cmd          *protocol.Command
@@ -110,16 +110,16 @@ func verdicts(t *testing.T, addr string) []string {
 		if q.user != "" {
 			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"} // Java has to accept bound signatures
 		}
-		client := remoting.NewClient(remoting.ClientOptions{Timeout: patience, Credentials: who})
-		answer, err := client.Invoke(t.Context(), addr, q.cmd)
+		client := remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout, Credentials: who})
+		resp, err := client.Invoke(t.Context(), addr, q.cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if answer.Status == protocol.RespSuccess { // Java has forgotten a remark there
-			answer.Remark = ""
+		if resp.Status == protocol.RespSuccess { // Java has forgotten a remark there
+			resp.Remark = ""
 		}
-		said = append(said, fmt.Sprintf("%s %v by %s: %d %s", q.cmd.Code.Name(), q.cmd.Fields, q.user, answer.Status, answer.Remark))
+		output = append(output, fmt.Sprintf("%s %v by %s: %d %s", q.cmd.Code.Name(), q.cmd.Fields, q.user, resp.Status, resp.Remark))
 		client.Close()
 	}
-	return said
+	return output
 }

@@ -13,24 +13,24 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// refusalFile has remarks of brokers with their kinds; the load is tested with it.
-const refusalFile = "../workloads/load/testdata/refusals.tsv"
+// rejectionFile has remarks of brokers with their kinds; the load is tested with it.
+const rejectionFile = "../workloads/load/testdata/refusals.tsv"
 
-// TestRefusals makes brokers refuse in many ways and looks for each answer among
+// TestRejections makes brokers refuse in many ways and looks for each answer among
 // those that the load explains.
-func TestRefusals(t *testing.T) {
+func TestRejections(t *testing.T) {
 	t.Parallel()
-	checkRefusals(t, nil, 13)
+	checkRejections(t, nil, 13)
 }
 
-// checkRefusals expects at least want different refusals of Java's broker, or of refbroker if peer is nil.
-func checkRefusals(t *testing.T, peer *profiles.Peer, want int) {
+// checkRejections expects at least want different refusals of Java's broker, or of refbroker if peer is nil.
+func checkRejections(t *testing.T, peer *profiles.Peer, want int) {
 	settings := map[string]string{
 		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",
 		"autoCreateSubscriptionGroup": "false",
 	}
-	r := &refuser{node: newFolder(t, peer, settings).start(peer != nil), known: knownRefusals(t), seen: map[string]bool{}}
+	r := &rejector{node: newStoreDir(t, peer, settings).start(peer != nil), known: knownRejections(t), seen: map[string]bool{}}
 	r.sends()
 	r.configured()
 	r.floods()
@@ -40,16 +40,16 @@ func checkRefusals(t *testing.T, peer *profiles.Peer, want int) {
 	}
 }
 
-func knownRefusals(t *testing.T) map[string]bool {
+func knownRejections(t *testing.T) map[string]bool {
 	t.Helper()
-	text, err := os.ReadFile(refusalFile)
+	text, err := os.ReadFile(rejectionFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	known := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3); len(f) == 3 {
-			known[f[0]+"\t"+sameRefusal(oneLine(f[2]))] = true
+			known[f[0]+"\t"+normalizeRemark(oneLine(f[2]))] = true
 		}
 	}
 	return known
@@ -60,9 +60,9 @@ var (
 	names   = regexp.MustCompile(`(topic|broker)\[[^\]]*\]|(not exist, )\S+|(retry group )\S+|TopicConfig \[.*`)
 )
 
-// sameRefusal takes away what differs from one refusal of a kind to the next:
+// normalizeRemark takes away what differs from one refusal of a kind to the next:
 // numbers, names, and what follows an exception.
-func sameRefusal(remark string) string {
+func normalizeRemark(remark string) string {
 	if strings.HasPrefix(remark, "java.") {
 		remark, _, _ = strings.Cut(remark, ",")
 	}
@@ -71,21 +71,21 @@ func sameRefusal(remark string) string {
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// refuser has one broker refuse.
-type refuser struct {
+// rejector has one broker refuse.
+type rejector struct {
 	*node
 	known map[string]bool
 	mu    sync.Mutex
 	seen  map[string]bool
 }
 
-// take notes an answer; one that the load does not know is an error.
-func (r *refuser) take(name string, resp *protocol.Command) {
+// record notes an answer; one that the load does not know is an error.
+func (r *rejector) record(name string, resp *protocol.Command) {
 	if resp.Status == protocol.RespSuccess {
 		return
 	}
 	remark := oneLine(resp.Remark)
-	key := fmt.Sprintf("%d\t%s", resp.Status, sameRefusal(remark))
+	key := fmt.Sprintf("%d\t%s", resp.Status, normalizeRemark(remark))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen[key] {
@@ -94,12 +94,12 @@ func (r *refuser) take(name string, resp *protocol.Command) {
 	r.seen[key] = true
 	r.t.Logf("%s: %d\t%s", name, resp.Status, remark)
 	if !r.known[key] {
-		r.t.Errorf("%s: %d %q is not in %s", name, resp.Status, remark, refusalFile)
+		r.t.Errorf("%s: %d %q is not in %s", name, resp.Status, remark, rejectionFile)
 	}
 }
 
-// refuse sends what has to be refused.
-func (r *refuser) refuse(name string, cmd *protocol.Command) {
+// wantRejected sends what has to be refused.
+func (r *rejector) wantRejected(name string, cmd *protocol.Command) {
 	r.t.Helper()
 	resp, err := r.call(cmd)
 	switch {
@@ -108,14 +108,14 @@ func (r *refuser) refuse(name string, cmd *protocol.Command) {
 	case resp.Status == protocol.RespSuccess:
 		r.t.Errorf("%s: the broker took it", name)
 	default:
-		r.take(name, resp)
+		r.record(name, resp)
 	}
 }
 
-const refusalTopic = "Orders"
+const rejectionTopic = "Orders"
 
-// refusedSend is a send with properties, wire form, and a body of so many bytes.
-func refusedSend(topic, properties string, size int) *protocol.Command {
+// sendRequest is a send with properties, wire form, and a body of so many bytes.
+func sendRequest(topic, properties string, size int) *protocol.Command {
 	return &protocol.Command{
 		Code: protocol.CodeSendMessageV2, Body: []byte(strings.Repeat("b", size)),
 		Header: &protocol.SendMessageRequestHeader{
@@ -125,56 +125,56 @@ func refusedSend(topic, properties string, size int) *protocol.Command {
 	}
 }
 
-func (r *refuser) sends() {
-	r.topic(refusalTopic, false)
-	r.refuse("no topic", refusedSend("Absent", "", 1))
-	r.refuse("bad topic", refusedSend("a b", "", 1))
-	r.refuse("system topic", refusedSend("SCHEDULE_TOPIC_XXXX", "", 1))
-	r.refuse("no group", refusedSend("%RETRY%nobody", "", 1))
-	r.refuse("large body", refusedSend(refusalTopic, "", 65537))
-	r.refuse("transaction", refusedSend(refusalTopic, "TRAN_MSG\x01true\x02", 1))
-	r.refuse("late timer", refusedSend(refusalTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(1000*time.Hour).UnixMilli()), 1))
-	queue := refusedSend(refusalTopic, "", 1)
+func (r *rejector) sends() {
+	r.topic(rejectionTopic, false)
+	r.wantRejected("no topic", sendRequest("Absent", "", 1))
+	r.wantRejected("bad topic", sendRequest("a b", "", 1))
+	r.wantRejected("system topic", sendRequest("SCHEDULE_TOPIC_XXXX", "", 1))
+	r.wantRejected("no group", sendRequest("%RETRY%nobody", "", 1))
+	r.wantRejected("large body", sendRequest(rejectionTopic, "", 65537))
+	r.wantRejected("transaction", sendRequest(rejectionTopic, "TRAN_MSG\x01true\x02", 1))
+	r.wantRejected("late timer", sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(1000*time.Hour).UnixMilli()), 1))
+	queue := sendRequest(rejectionTopic, "", 1)
 	queue.Header.(*protocol.SendMessageRequestHeader).QueueID = 9
-	r.refuse("no queue", queue)
-	for name, size := range map[string]int{"%RETRY%nobody": 10, refusalTopic: 70_000} {
-		batch := refusedSend(name, "", 0)
+	r.wantRejected("no queue", queue)
+	for name, size := range map[string]int{"%RETRY%nobody": 10, rejectionTopic: 70_000} {
+		batch := sendRequest(name, "", 0)
 		batch.Code, batch.Body = protocol.CodeSendBatchMessage, protocol.AppendBatchItem(nil, 0, make([]byte, size), "")
 		batch.Header.(*protocol.SendMessageRequestHeader).Batch = true
-		r.refuse("batch", batch)
+		r.wantRejected("batch", batch)
 	}
-	r.refuse("no such request", &protocol.Command{Code: 9999, Fields: fieldsOf()})
-	r.refuse("no half message", &protocol.Command{Code: protocol.CodeEndTransaction, Fields: fieldsOf("producerGroup", "P",
+	r.wantRejected("no such request", &protocol.Command{Code: 9999, Fields: fieldsOf()})
+	r.wantRejected("no half message", &protocol.Command{Code: protocol.CodeEndTransaction, Fields: fieldsOf("producerGroup", "P",
 		"tranStateTableOffset", "0", "commitLogOffset", "999999", "commitOrRollback", "8", "fromTransactionCheck", "false",
-		"msgId", "7F000001000C18B4AAC27E3A5B6C0001", "transactionId", "7F000001000C18B4AAC27E3A5B6C0001", "topic", refusalTopic)})
+		"msgId", "7F000001000C18B4AAC27E3A5B6C0001", "transactionId", "7F000001000C18B4AAC27E3A5B6C0001", "topic", rejectionTopic)})
 }
 
-func (r *refuser) topic(name string, order bool) {
-	r.ok(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
+func (r *rejector) topic(name string, order bool) {
+	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
 		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", fmt.Sprint(order))})
 }
 
-func (r *refuser) configure(text string) {
-	r.ok(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte(text + "\n")})
+func (r *rejector) configure(text string) {
+	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte(text + "\n")})
 }
 
 // configured refuses what settings forbid that may change while the broker runs.
-func (r *refuser) configured() {
+func (r *rejector) configured() {
 	r.configure(fmt.Sprintf("startAcceptSendRequestTimeStamp=%d", time.Now().Add(time.Hour).UnixMilli()))
-	r.refuse("not open yet", refusedSend(refusalTopic, "", 1))
+	r.wantRejected("not open yet", sendRequest(rejectionTopic, "", 1))
 	r.configure("startAcceptSendRequestTimeStamp=0")
 	r.topic("Ordered", true)
 	r.configure("brokerPermission=4")
-	r.refuse("write protected", refusedSend("Ordered", "", 1))
+	r.wantRejected("write protected", sendRequest("Ordered", "", 1))
 	r.configure("brokerPermission=6")
 	r.configure("timerWheelEnable=false")
-	r.refuse("no timer", refusedSend(refusalTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(time.Hour).UnixMilli()), 1))
+	r.wantRejected("no timer", sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(time.Hour).UnixMilli()), 1))
 	r.configure("timerWheelEnable=true")
 }
 
 // floods sends more at once than the broker lets wait, for as long as it lets
 // it: first its queue is full, then waiting is too long, then every append is.
-func (r *refuser) floods() {
+func (r *rejector) floods() {
 	for _, settings := range []string{"waitTimeMillsInSendQueue=1", "osPageCacheBusyTimeOutMills=-1"} {
 		r.configure(settings)
 		r.flood(settings, 3000)
@@ -189,30 +189,30 @@ func (r *refuser) floods() {
 	}
 }
 
-func (r *refuser) flood(name string, n int) {
-	var answered sync.WaitGroup
+func (r *rejector) flood(name string, n int) {
+	var responded sync.WaitGroup
 	for range n {
-		answered.Add(1)
-		err := r.client.GoTimeout(r.addr, refusedSend(refusalTopic, "", 1024), time.Minute, func(resp *protocol.Command, err error) {
-			defer answered.Done()
+		responded.Add(1)
+		err := r.client.GoTimeout(r.addr, sendRequest(rejectionTopic, "", 1024), time.Minute, func(resp *protocol.Command, err error) {
+			defer responded.Done()
 			if err == nil {
-				r.take(name, resp)
+				r.record(name, resp)
 			}
 		})
 		if err != nil {
 			r.t.Errorf("flood: %v", err)
-			answered.Done()
+			responded.Done()
 		}
 	}
-	answered.Wait()
+	responded.Wait()
 }
 
 // slave has the broker believe that it is one.
-func (r *refuser) slave() {
+func (r *rejector) slave() {
 	if !r.java {
 		return // ours does not change its role while it runs
 	}
 	r.configure("brokerRole=SLAVE")
-	r.refuse("slave", refusedSend(refusalTopic, "", 1))
+	r.wantRejected("slave", sendRequest(rejectionTopic, "", 1))
 	r.configure("brokerRole=ASYNC_MASTER")
 }
