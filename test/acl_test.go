@@ -24,9 +24,9 @@ var accessSettings = map[string]string{
 	"initAuthenticationUser":         `{"username":"root","password":"root-secret"}`,
 }
 
-// TestACLMatchesJava has Java's mqadmin create users and rules on a Go broker, and copy
-// them to a Java broker. Both have to accept the same requests, and refuse the others
-// with the same answer. Nested prefixes are left out: Java 5.3.3 lets the shorter one decide.
+// TestACLMatchesJava creates users and ACLs on a Go broker with Java's mqadmin, and copies them to a Java
+// broker. Both must accept the same requests and reject the others with the same response. Nested prefixes are
+// left out, because Java 5.3.3 lets the shorter one decide.
 func TestACLMatchesJava(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -67,7 +67,7 @@ func TestACLMatchesJava(t *testing.T) {
 	}
 }
 
-// aclResponses asks a broker for things, and returns what it says.
+// aclResponses sends requests as various users, and returns the responses as text.
 func aclResponses(t *testing.T, addr string) []string {
 	t.Helper()
 	send := func(topic string) *protocol.Command {
@@ -115,7 +115,7 @@ func aclResponses(t *testing.T, addr string) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if resp.Status == protocol.RespSuccess { // Java has forgotten a remark there
+		if resp.Status == protocol.RespSuccess { // Java leaves a stale remark in a successful response
 			resp.Remark = ""
 		}
 		output = append(output, fmt.Sprintf("%s %v by %s: %d %s", q.cmd.Code.Name(), q.cmd.Fields, q.user, resp.Status, resp.Remark))

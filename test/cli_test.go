@@ -16,7 +16,7 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// smoke is the command line of a short run on a busy machine.
+// smoke returns the arguments of a short run that tolerates a busy machine.
 func smoke(args ...string) []string {
 	return slices.Concat([]string{"run", "smoke.yaml"}, relaxedLimits, args)
 }
@@ -82,7 +82,7 @@ func TestUsageErrors(t *testing.T) {
 					t.Errorf("lacks %q:\n%s", want, c.stderr)
 				}
 			}
-			if left, _ := os.ReadDir(c.dir); len(left) != 1 { // its tmp
+			if left, _ := os.ReadDir(c.dir); len(left) != 1 { // its temporary directory
 				t.Errorf("something was made: %v", left)
 			}
 		})
@@ -113,7 +113,7 @@ func TestFiveErrors(t *testing.T) {
 			}
 		}
 		if n := strings.Count(c.stderr.String(), "bad.yaml:"); n < 5 {
-			t.Errorf("%s names %d of 5 mistakes", verb, n)
+			t.Errorf("%s names %d of 5 errors", verb, n)
 		}
 		if left, _ := os.ReadDir(c.dir); len(left) != 2 {
 			t.Errorf("a failed parse made something: %v", left)
@@ -137,8 +137,8 @@ func TestValidateAndList(t *testing.T) {
 	}
 }
 
-// A whole run: it writes the report to standard output, progress to standard error, and
-// files into the folder, from which report and compare show the same figures.
+// TestRun checks a complete run: the report goes to standard output, progress to standard error, and the files
+// into the run directory.
 func TestRun(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"wire", "client-go"} {
@@ -260,7 +260,7 @@ func TestInterrupt(t *testing.T) {
 	}
 }
 
-// A second Ctrl-C ends a broker that does not react to anything.
+// A second Ctrl-C kills a broker that does not respond.
 func TestInterruptTwice(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--set", "phases.rush.duration=60s")...)
@@ -272,19 +272,18 @@ func TestInterruptTwice(t *testing.T) {
 	c.stderr.await <- waiter{stopping, seen}
 	<-seen
 	signal(t, c.Process.Pid, syscall.SIGINT)
-	_ = c.Wait() // on a busy machine it has to end itself, and leaves temporary files
+	_ = c.Wait() // on a busy machine it exits without cleaning up, and leaves temporary files
 	if code := c.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("exit code %d\n%s", code, c.stderr)
 	}
-	for end := time.Now().Add(waitTimeout); len(processes(c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); len(processes(t, c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("left behind: %v", processes(c.dir))
+			t.Fatalf("left behind: %v", processes(t, c.dir))
 		}
 	}
 }
 
-// If the generator is killed, no broker is left, and there is a report of what was
-// measured.
+// If the generator is killed, no broker survives it, and what was measured can still be reported.
 func TestKilledGenerator(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--set", "phases.rush.duration=60s")...)
@@ -384,7 +383,7 @@ func TestExternal(t *testing.T) {
 	}
 }
 
-// storedTopics lists the topics that have queues in a broker's store.
+// storedTopics lists the topics that have consume queues in a broker's store.
 func storedTopics(t *testing.T, data string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(data, "store", "consumequeue"))
@@ -398,8 +397,8 @@ func storedTopics(t *testing.T, data string) []string {
 	return names
 }
 
-// smallDisk returns a program that runs with a small file system of its own at
-// dir/disk. It skips the test if that needs more rights.
+// smallDisk returns a command that runs with a small tmpfs of its own at dir/disk. It skips the test if the
+// user may not mount one.
 func smallDisk(t *testing.T, kilobytes int, args ...string) *command {
 	t.Helper()
 	if err := exec.Command("unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", t.TempDir()).Run(); err != nil {
@@ -416,7 +415,7 @@ func smallDisk(t *testing.T, kilobytes int, args ...string) *command {
 	return c
 }
 
-// The brokers' disk fills up while the run goes on.
+// The broker's disk fills up during the run.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	c := smallDisk(t, 200<<10, smoke("--driver", "wire", "--data", "disk", "--out", "one",
@@ -435,8 +434,7 @@ func TestDiskFullAtStart(t *testing.T) {
 	c.wantStderrLine(t, "the disk of", "is full", "--data")
 }
 
-// The disk of the results fills up: what was written stays, and the report is still
-// printed.
+// The disk for results fills up: what was written is kept, and the report is still printed.
 func TestFullResultsDisk(t *testing.T) {
 	t.Parallel()
 	c := smallDisk(t, 96, smoke("--driver", "wire", "--out", "disk/one", "--set", "phases.rush.duration=60s",

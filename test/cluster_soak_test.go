@@ -23,7 +23,7 @@ func TestSoakJavaClusters(t *testing.T) {
 	}
 }
 
-// A master that is cut off from everybody is replaced, and gives way when it is back.
+// A master that is partitioned from all other nodes is replaced, and becomes a slave when the partition heals.
 func TestSoakPartitionedMaster(t *testing.T) {
 	p, err := profiles.Load("go-controller")
 	if err != nil {
@@ -56,7 +56,7 @@ func TestSoakChaos(t *testing.T) {
 	t.Logf("%d faults, %d messages acknowledged, %d lost", len(run.Faults), run.Ledger.Acked, run.Ledger.Lost)
 }
 
-// TestSoakWarmUp: nodes in Java get load before a run, which is not part of it.
+// TestSoakWarmUp checks that Java nodes get warm-up load that is not part of the run.
 func TestSoakWarmUp(t *testing.T) {
 	RequireJava(t)
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single", "--set", "java.heap=512m")...)

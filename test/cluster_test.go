@@ -10,7 +10,7 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// startReplicated starts a cluster of the library and returns when its replicas are in sync.
+// startReplicated starts a built-in profile and returns when its replicas are in sync.
 func startReplicated(t *testing.T, profile string, prepared ...faults.Action) profiles.Cluster {
 	t.Helper()
 	p, err := profiles.Load(profile)
@@ -37,7 +37,7 @@ func startReplicated(t *testing.T, profile string, prepared ...faults.Action) pr
 	return c
 }
 
-// currentGroup returns broker-a as the cluster has it.
+// currentGroup returns the current state of the replica group broker-a.
 func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 	t.Helper()
 	r, err := c.Roles(t.Context())
@@ -52,7 +52,7 @@ func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 	return profiles.Group{}
 }
 
-// awaitGroup waits until the group is as wanted.
+// awaitGroup waits until the state of broker-a satisfies is.
 func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) profiles.Group {
 	t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
@@ -61,7 +61,7 @@ func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.
 			return g
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("never: %s; the group is %+v", what, g)
+			t.Fatalf("timeout while waiting for: %s; the group is %+v", what, g)
 		}
 	}
 }
@@ -75,8 +75,7 @@ func allInSync(g profiles.Group) bool {
 	return len(g.Replicas) == 2
 }
 
-// injectFault injects a fault into the node with a role. It tries again if the nodes that
-// know the roles are too busy to answer in time.
+// injectFault injects a fault into the node with a role. It retries if the query for the roles times out.
 func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
 	t.Helper()
 	retry(t, func() (err error) {
@@ -86,8 +85,8 @@ func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.
 	return e
 }
 
-// checkFailover stops the master, and checks that another one takes over and that the old one
-// comes back as its slave.
+// checkFailover injects a fault into the master, and checks that the slave takes over and that the old master
+// returns as its slave.
 func checkFailover(t *testing.T, c profiles.Cluster, f faults.Fault) {
 	t.Helper()
 	before := awaitGroup(t, c, "both in sync", func(g profiles.Group) bool { return allInSync(g) && g.Epoch > 0 })
@@ -111,7 +110,7 @@ func TestGoControllerFailsOver(t *testing.T) {
 	checkFailover(t, startReplicated(t, "go-controller"), faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
 }
 
-// A cluster without controllers keeps its master, and has none while the master is down.
+// Without controllers, a group has no master while its master is down.
 func TestGoSlaveIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	checkNoFailover(t, startReplicated(t, "go-2m-2s-sync"))

@@ -21,9 +21,8 @@ const (
 	compactedKeys  = 7
 )
 
-// TestCompactedExchange lets Go and Java brokers open a folder with a compacted topic in
-// turn. Each has to serve the newest value of every key, and to compact what the one before
-// it has written.
+// TestCompactedExchange alternates Go and Java brokers on a store with a compacted topic. Each must serve the
+// newest value of every key, and compact what its predecessor wrote.
 func TestCompactedExchange(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -54,7 +53,7 @@ func TestCompactedExchange(t *testing.T) {
 	f.compareDumps(startAdmin(t, peer))
 }
 
-// compareDumps has both mqadmins print the files of the topic. They write properties in another order.
+// compareDumps compares both mqadmins' dumps of the topic's files. They print properties in different orders.
 func (f *storeDir) compareDumps(java *mqadmin) {
 	f.t.Helper()
 	files, err := filepath.Glob(filepath.Join(f.dir, "compaction/compactionLog", compactedTopic, "0/0*"))
@@ -99,8 +98,8 @@ func (n *node) awaitNewest(sent int) {
 	})
 }
 
-// newest reads the topic from the beginning, as a consumer does that wants the value of each
-// key. It returns also how many messages it got, and where the topic ends.
+// newest reads the topic from the start and returns the newest value of each key, the number of messages, and
+// the max offset.
 func (n *node) newest() (values map[string]string, count int, next int64) {
 	n.t.Helper()
 	values = map[string]string{}

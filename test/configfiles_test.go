@@ -24,9 +24,8 @@ var updateGolden = flag.Bool("update", false, "keep what Java writes as the gold
 // goldenConfigs is where the broker's own tests find the files of a Java broker.
 const goldenConfigs = "../refbroker/internal/broker/testdata/java-config"
 
-// TestConfigFiles lets a Java broker fill every file of the folder config. A Go broker
-// then runs on these files and changes them, and a Java broker reads them again.
-// Nothing may be lost.
+// TestConfigFiles makes a Java broker write every file of the config directory. A Go broker then changes these
+// files, and a Java broker reads them again. Nothing may be lost.
 func TestConfigFiles(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -62,8 +61,8 @@ func TestConfigFiles(t *testing.T) {
 	}
 }
 
-// configNames are the files of the folder config that a Java broker fills; the
-// first of them with enableLmq only, the second without.
+// configNames are the files that a Java broker writes to the config directory: the first only with enableLmq,
+// the second only without.
 var configNames = []string{
 	"lmqConsumerOffset.json", "consumerOffset.json",
 	"topics.json", "subscriptionGroup.json", "delayOffset.json", "consumerFilter.json", "consumerOrderInfo.json",
@@ -83,7 +82,7 @@ func (f *storeDir) checkFilesExist(files map[string]any, lmq bool) {
 	}
 }
 
-// configFiles reads the JSON files of the folders config and compaction.
+// configFiles reads the JSON files of the config and compaction directories.
 func (f *storeDir) configFiles() map[string]any {
 	f.t.Helper()
 	all := map[string]any{}
@@ -108,7 +107,7 @@ func (f *storeDir) configFiles() map[string]any {
 	return all
 }
 
-// checkNothingLost checks that all that was in the files still is.
+// checkNothingLost checks that the files still have all their earlier entries.
 func (f *storeDir) checkNothingLost(before, after map[string]any) {
 	f.t.Helper()
 	for name, was := range before {
@@ -118,8 +117,8 @@ func (f *storeDir) checkNothingLost(before, after map[string]any) {
 	}
 }
 
-// missingEntries tells where b lacks something of a. Versions may be newer, and which
-// groups have offsets of a topic need not be said beside the offsets.
+// missingEntries returns the paths of the entries of a that b lacks or changes. Data versions may be newer, and
+// groupTopicMap is ignored because the offsets imply it.
 func missingEntries(a, b any, path string) (all []string) {
 	was, ok := a.(map[string]any)
 	if !ok {
@@ -158,7 +157,7 @@ func newer(a, b any) bool {
 	return false
 }
 
-// saveGolden copies the files, and those beside them with a .bak.
+// saveGolden copies the config files and their .bak files to goldenConfigs.
 func (f *storeDir) saveGolden(name string) {
 	f.t.Helper()
 	to := filepath.Join(goldenConfigs, name)
@@ -181,7 +180,7 @@ func (f *storeDir) saveGolden(name string) {
 	}
 }
 
-// settings are the answers of a broker to questions about its config files.
+// settings are a broker's responses to the queries for its config tables.
 type settings struct {
 	Topics  map[string]protocol.TopicConfig
 	Groups  protocol.SubscriptionGroupTable
@@ -211,15 +210,15 @@ func (n *node) settings() map[string]any {
 	return v
 }
 
-// checkRetained checks that a broker's answers have all that was answered before.
+// checkRetained checks that a broker's config tables still have all their earlier entries.
 func (n *node) checkRetained(before, after map[string]any) {
 	n.t.Helper()
-	for _, what := range missingEntries(before, after, "answers") {
+	for _, what := range missingEntries(before, after, "tables") {
 		n.t.Errorf("%s broker: %s", n, what)
 	}
 }
 
-// fillConfig makes use of all that a Java broker writes into config files.
+// fillConfig uses every feature that a Java broker persists in config files.
 func (n *node) fillConfig(lmq bool) {
 	n.t.Helper()
 	n.fillTopics()
@@ -323,7 +322,7 @@ func (n *node) fillOrder() {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("pop in order: code %d, %s", resp.Status, resp.Remark)
 		}
-		time.Sleep(50 * time.Millisecond) // until the messages are dispatched; no request tells when
+		time.Sleep(50 * time.Millisecond) // no request reports that the messages are dispatched
 	}
 }
 
@@ -355,7 +354,7 @@ func (n *node) changeConfig() {
 	})
 }
 
-// await polls until nothing is missing any more.
+// await polls until missing returns the empty string.
 func (n *node) await(missing func() string) {
 	n.t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {

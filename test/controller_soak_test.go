@@ -86,7 +86,7 @@ type javaPair struct {
 	dirs        map[string]string
 }
 
-// newBroker reserves an address and a folder.
+// newBroker reserves an address and a directory.
 func (g *javaPair) newBroker() (addr string) {
 	addr = fmt.Sprintf("127.0.0.1:%d", brokerPort(g.t))
 	g.dirs[addr] = g.t.TempDir()

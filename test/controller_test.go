@@ -75,7 +75,7 @@ func (r *replica) kill() {
 	r.client.Close()
 }
 
-// invoke asks the controller, which may still be looking for a leader.
+// invoke sends a request to the controller, and retries while there is no leader.
 func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) *protocol.Command {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}

@@ -14,9 +14,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestSoakFullDisk fills a small disk under a Java and a Go broker. Both refuse
-// messages with the same words once their cleaners have checked the disk, a minute
-// after the start, and take messages again when there is space.
+// TestSoakFullDisk fills a small disk under a Java and a Go broker. Both reject messages with the same remark
+// once they have checked the disk, a minute after the start, and accept messages again when there is space.
 func TestSoakFullDisk(t *testing.T) {
 	peer := RequireJava(t)
 	const env = "RMQBENCH_SMALL_DISK"
@@ -74,7 +73,7 @@ func TestSoakFullDisk(t *testing.T) {
 	}
 }
 
-// until sends until the answer has a code.
+// until sends until the response has the given code.
 func (n *node) until(code protocol.ResponseCode) *protocol.Command {
 	n.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
@@ -88,7 +87,7 @@ func (n *node) until(code protocol.ResponseCode) *protocol.Command {
 	}
 }
 
-// sendOnce sends a message and returns the answer, whatever it is.
+// sendOnce sends a message and returns the response, whatever its code.
 func (n *node) sendOnce(body string) *protocol.Command {
 	n.t.Helper()
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{

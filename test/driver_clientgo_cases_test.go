@@ -95,8 +95,7 @@ func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 	in.wants("committed", "committed when asked")
 }
 
-// clientGoCheckByAnother lets the broker ask another producer than the one that sent the
-// message.
+// clientGoCheckByAnother makes the broker send its check to another producer than the sender.
 func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 1)
 	own := func(c *driver.ProducerConfig) { c.Transaction, c.Group = true, "cgo-leaving" }
@@ -200,9 +199,8 @@ func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 	return n
 }
 
-// orderChecker checks that the messages of each queue are handled in order, one at a time.
-// If a member loses several queues to another member, the client commits only one of
-// them, so the new member repeats some messages.
+// orderChecker checks that the messages of each queue are handled in order, one at a time. If a member loses
+// several queues to another, the client commits only one of them, so the new member repeats some messages.
 type orderChecker struct {
 	t     *testing.T
 	moved chan struct{}
@@ -290,7 +288,7 @@ func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 	p.text(-1, "d", "e")
 	one.wants("d", "e")
 	late.wants("d", "e")
-	g.consumer(t, topic, group, broadcast, named).wants("d", "e") // goes on where it was
+	g.consumer(t, topic, group, broadcast, named).wants("d", "e") // resumes at its stored offsets
 	if left, err := filepath.Glob(filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go", group, "*@"+second)); err != nil || len(left) != 1 {
 		t.Errorf("offsets are in %v, %v", left, err)
 	}
@@ -415,8 +413,8 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	t.Logf("history came after %s", time.Since(begin).Round(100*time.Millisecond))
 }
 
-// clientGoLeaving lets a member leave in the middle of its work. Another member finishes it,
-// and every message is handled once.
+// clientGoLeaving stops a member in the middle of a backlog. Another member finishes it, and every message is
+// handled once.
 func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 	return withoutDuplicates(func(t *testing.T, g *clientGoTarget) error {
 		const all, before = 2000, 500

@@ -26,7 +26,7 @@ import (
 // brokers. They do not run with the race detector, which finds races within that
 // client.
 
-// clientGoTarget is a target, and a driver for it.
+// clientGoTarget is a cluster with the client-go driver on it.
 type clientGoTarget struct {
 	*clientgo.Driver
 	admin  *wire.Admin
@@ -35,8 +35,8 @@ type clientGoTarget struct {
 	java   bool
 }
 
-// clientGoNameSeq counts topics, groups and instances. They need different names, because the
-// client shares state between instances of the same name in a process.
+// clientGoNameSeq numbers topics, groups and instances. Their names must differ, because the client shares
+// state between instances of the same name in a process.
 var clientGoNameSeq atomic.Int64
 
 // TestClientGoDriver tests each feature of the driver on refbroker.
@@ -75,8 +75,8 @@ func TestClientGoOffers(t *testing.T) {
 	}
 }
 
-// clientGoSettings let the broker filter by properties, ask about transactions soon,
-// and tell consumers of a rewind instead of letting them run into it.
+// clientGoSettings enable property filters and early transaction checks, and make the broker notify consumers
+// of an offset reset.
 var clientGoSettings = map[string]string{
 	"enablePropertyFilter": "true", "transactionCheckMax": "1000",
 	"transactionTimeOut": "1000", "transactionCheckInterval": "500", "transactionOpBatchInterval": "50",
@@ -102,7 +102,7 @@ func (g *clientGoTarget) name(kind string) string {
 	return fmt.Sprintf("cgo-%s-%d", kind, clientGoNameSeq.Add(1))
 }
 
-// await asks again until something is so.
+// await polls until so returns true.
 func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
 	t.Helper()
 	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(waitTimeout)
@@ -131,8 +131,8 @@ func (g *clientGoTarget) create(t *testing.T, topic string, queues int) {
 	})
 }
 
-// group is a new group whose retry topic is there already: the client asks for
-// new routes every 30 s only.
+// group returns a new group whose retry topic already exists, because the client refreshes routes only every 30
+// s.
 func (g *clientGoTarget) group(t *testing.T) string {
 	t.Helper()
 	group := g.name("group")
@@ -185,7 +185,7 @@ func (s *clientGoProducer) send(m *driver.Message) driver.Result {
 	return driver.Result{}
 }
 
-// acked sends one message that is to be acknowledged.
+// acked sends one message that must be acknowledged.
 func (s *clientGoProducer) acked(m *driver.Message) driver.Result {
 	s.t.Helper()
 	r := s.send(m)

@@ -21,7 +21,7 @@ func init() {
 	})
 }
 
-// consumer starts a member of the group that puts what it gets into box.
+// consumer starts a member of the group that adds its deliveries to box.
 func (w *wireTarget) consumer(topic, group string, box *wireInbox, change func(*driver.ConsumerConfig)) driver.Consumer {
 	w.Helper()
 	cfg := driver.ConsumerConfig{
@@ -50,13 +50,13 @@ func (b *wireInbox) get(i int) driver.Received {
 	return b.all[i]
 }
 
-// orderlyHandover: two members handle the messages of each queue in their
-// order, one at a time, also when one leaves in the middle and when it is back.
+// orderlyHandover checks that each queue is handled in order, one message at a time, while members join and
+// leave.
 func (w *wireTarget) orderlyHandover() {
 	topic, group := w.setUp(4, driver.GroupConfig{Orderly: true})
 	p, box := w.producer(topic, nil), &wireInbox{}
 	var mu sync.Mutex
-	at := map[int32]int{} // handlers at work by queue
+	at := map[int32]int{} // running handlers by queue
 	join := func(name string) driver.Consumer {
 		return w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
 			c.Instance, c.Mode, c.Threads = w.name(name), driver.Orderly, 8
@@ -89,7 +89,7 @@ func (w *wireTarget) orderlyHandover() {
 	box.wantOrder(w, 400)
 }
 
-// wantOrder checks that n messages came, each once and in the order of its queue.
+// wantOrder checks that n messages were delivered, each once and in queue order.
 func (b *wireInbox) wantOrder(w *wireTarget, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -107,8 +107,8 @@ func (b *wireInbox) wantOrder(w *wireTarget, n int) {
 
 var errPlanned = errors.New("planned")
 
-// orderlyFailures: a failed message is tried again in place and holds up its
-// queue; when its attempts are used up it is a dead letter.
+// orderlyFailures checks that a failed message is retried in place and blocks its queue, and becomes a dead
+// letter after its last attempt.
 func (w *wireTarget) orderlyFailures() {
 	topic, group := w.setUp(1, driver.GroupConfig{Orderly: true, RetryMax: 2})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -154,7 +154,8 @@ func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...
 	}
 }
 
-// broadcast: each member gets everything, failed messages pass, and nothing is committed.
+// broadcast checks that each member receives everything, that failed messages are skipped, and that no offset
+// is committed.
 func (w *wireTarget) broadcast() {
 	topic, group := w.setUp(2, driver.GroupConfig{Broadcast: true})
 	p := w.producer(topic, nil)
@@ -184,7 +185,8 @@ func (w *wireTarget) positionsOf(group, topic string) (at map[driver.Queue]drive
 	return at
 }
 
-// fromLast: a new group begins after the existing messages, and later where it left off.
+// fromLast checks that a new group starts after the existing messages, and later resumes at its committed
+// offset.
 func (w *wireTarget) fromLast() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -204,7 +206,7 @@ func (w *wireTarget) fromLast() {
 	}
 }
 
-// pull: no batch begins before the one before is handled, and all come.
+// pull checks that no batch starts before the previous one is handled, and that all messages arrive.
 func (w *wireTarget) pull() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -235,8 +237,8 @@ func (w *wireTarget) pull() {
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{{Broker: "broker-a"}: {Max: 40, Committed: 40}})
 }
 
-// retries: a failed message comes again by the retry topic, and after its last
-// attempt it is a dead letter.
+// retries checks that a failed message is redelivered through the retry topic, and becomes a dead letter after
+// its last attempt.
 func (w *wireTarget) retries() { w.checkRetries(driver.Push) }
 
 func (w *wireTarget) pullRetries() { w.checkRetries(driver.Pull) }
@@ -268,8 +270,7 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 	}
 }
 
-// pop: all members are given messages of all queues, failed ones come again,
-// and the one that fails too often is a dead letter.
+// pop checks that failed messages are redelivered, and that one that fails too often becomes a dead letter.
 func (w *wireTarget) pop() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -328,7 +329,7 @@ func (w *wireTarget) rewindByTime() {
 	w.wantCommitted(group, topic, 11)
 }
 
-// rewindByOffset is the same, by offset and for messages handled in turn.
+// rewindByOffset rewinds an orderly group to an offset while its member runs.
 func (w *wireTarget) rewindByOffset() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -346,8 +347,8 @@ func (w *wireTarget) rewindByOffset() {
 	w.wantCommitted(group, topic, 11)
 }
 
-// wakePulls sends a message to each queue: Java's broker looks for a reset only
-// when it answers a pull.
+// wakePulls sends a message to each queue, because Java's broker applies a reset only when it responds to a
+// pull.
 func (w *wireTarget) wakePulls(p *wireProducer, topic string, queues int) { p.fill(topic, queues) }
 
 // wantTail checks that the last n messages of each queue are those from an offset on.
@@ -382,7 +383,7 @@ func (w *wireTarget) wantCommitted(group, topic string, offset int64) {
 	})
 }
 
-// badSQL: an expression that the broker cannot read is an error at once.
+// badSQL checks that an expression that the broker cannot parse fails NewConsumer.
 func (w *wireTarget) badSQL() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	_, err := w.client.NewConsumer(w.Context(), driver.ConsumerConfig{

@@ -18,8 +18,7 @@ func init() {
 	wireFeatures["refusals"] = (*wireTarget).rejections
 }
 
-// batches: every message of a batch has its own tag, key and properties, of
-// which a filter sees the last two.
+// batches checks that each message of a batch has its own tag, key and properties, and that filters see them.
 func (w *wireTarget) batches() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -42,7 +41,7 @@ func (w *wireTarget) batches() {
 	}
 }
 
-// delayLevels: a message of level 2 comes after the time of that level.
+// delayLevels checks that a message of level 2 is delivered after that level's delay.
 func (w *wireTarget) delayLevels() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -55,7 +54,7 @@ func (w *wireTarget) delayLevels() {
 	}
 }
 
-// timers: a message comes at the time that it says, give or take the timer's step.
+// timers checks that a timer message is not delivered early, within the timer's precision.
 func (w *wireTarget) timers() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, box := w.producer(topic, nil), &wireInbox{}
@@ -70,9 +69,8 @@ func (w *wireTarget) timers() {
 	}
 }
 
-// transactions: committed messages come, at once or after the broker has asked, and
-// messages that are rolled back do not. Any producer of the group may answer the
-// broker's question.
+// transactions checks that committed messages are delivered, at once or after a check, and that rolled-back
+// ones are not. Any producer of the group may respond to a check.
 func (w *wireTarget) transactions() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	box := &wireInbox{}
@@ -90,13 +88,13 @@ func (w *wireTarget) transactions() {
 			w.Errorf("%s: a half message has no offset in the topic, yet %+v", tx.body, s.Result)
 		}
 	}
-	w.close(first.Producer) // before the broker asks
+	w.close(first.Producer) // before the broker's check
 	second := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("second") })
 	w.await("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
 	second.send(&driver.Message{Topic: topic, Body: []byte("last"), Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxCommit})
 	w.await("the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
 	got := box.bodies()
-	if w.java { // which commits again what is answered after its next question
+	if w.java { // Java commits twice if a response arrives after its next check
 		got = slices.Compact(got)
 	}
 	if !slices.Equal(got, []string{"committed", "committed later", "last"}) {
@@ -104,7 +102,7 @@ func (w *wireTarget) transactions() {
 	}
 }
 
-// requests: a request ends when its reply is there.
+// requests checks that a request completes when its reply arrives.
 func (w *wireTarget) requests() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
 	box := &wireInbox{}
@@ -126,7 +124,7 @@ func (w *wireTarget) requests() {
 	p.send(&driver.Message{Topic: topic, Body: []byte("no request"), Queue: -1})
 }
 
-// requestsWithoutReply: there is no consumer to answer.
+// requestsWithoutReply sends a request to a topic without consumers.
 func (w *wireTarget) requestsWithoutReply() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
@@ -140,7 +138,7 @@ func (w *wireTarget) requestsWithoutReply() {
 	})
 }
 
-// rejections: if the broker refuses a message, that is its outcome, also for a request.
+// rejections checks that a broker's rejection is the outcome of the send, also for a request.
 func (w *wireTarget) rejections() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })

@@ -17,22 +17,21 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// wireSettings have retries follow at once (level 2, which only the test of
-// levels uses, takes 2 s), timers keep to a tenth of a second, half messages
-// asked about soon, and no send refused because the machine is busy.
+// wireSettings shorten the broker's delays: 1 s for every delay level but level 2, a timer precision of 100 ms,
+// and early transaction checks. Sends are not rejected because the machine is busy.
 var wireSettings = map[string]string{
 	"enablePropertyFilter": "true", "messageDelayLevel": "1s 2s" + strings.Repeat(" 1s", 16), "timerPrecisionMs": "100",
 	"transactionTimeOut": "1000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "100",
 	"waitTimeMillsInSendQueue": "10000",
 }
 
-// benchAccess is the only user of the targets, with which the drivers under test connect.
+// benchUser is the only user of the target clusters. The drivers under test sign with it.
 var (
 	benchUser   = protocol.Credentials{AccessKey: "bench", SecretKey: "hush"}
 	benchAccess = wire.Access{Credentials: &benchUser}
 )
 
-// withACL returns settings of a broker with access control that knows only benchUser.
+// withACL adds to settings the access control that knows only benchUser.
 func withACL(settings map[string]string) map[string]string {
 	const provider = "org.apache.rocketmq.auth.%s.provider.Local%sMetadataProvider"
 	all := map[string]string{
@@ -54,7 +53,7 @@ type wireTarget struct {
 	client      *wire.Driver
 }
 
-// wireFeatures is what the driver can do, each on topics and groups of its own.
+// wireFeatures lists the driver's features. Each test has its own topics and groups.
 var wireFeatures = map[string]func(*wireTarget){
 	"positions": (*wireTarget).positions, "rewind offline": (*wireTarget).rewindOffline, "clock": (*wireTarget).clock,
 	"group settings": (*wireTarget).groupSettings,
@@ -99,7 +98,7 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	w.Helper()
 	topic, group = w.name("topic"), w.name("group")
 	g.Name = group
-	retry(w.T, func() error { // Java registers when it is up, and again later
+	retry(w.T, func() error { // Java's broker may not have registered yet
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues)
 		return err
 	})
@@ -110,8 +109,8 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	return topic, group
 }
 
-// answered asks until there is no error: an admin waits some seconds for an answer, and
-// a busy machine may need more.
+// retry calls ask until it returns nil. Admin requests time out after a few seconds, and a busy machine may
+// need longer.
 func retry(t *testing.T, ask func() error) {
 	t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; pollPause() {
@@ -125,15 +124,15 @@ func retry(t *testing.T, ask func() error) {
 	}
 }
 
-// pollPause is the pause between two questions to a broker.
+// pollPause sleeps between two polls.
 func pollPause() { time.Sleep(20 * time.Millisecond) }
 
-// await polls a broker until something is so.
+// await polls until f returns true.
 func (w *wireTarget) await(what string, f func() bool) {
 	w.Helper()
 	for deadline := time.Now().Add(waitTimeout); !f(); pollPause() {
 		if time.Now().After(deadline) {
-			w.Fatalf("never: %s", what)
+			w.Fatalf("timeout while waiting for: %s", what)
 		}
 	}
 }
@@ -191,7 +190,7 @@ func (p *wireProducer) finish() wireSent {
 	}
 }
 
-// send sends m and wants the broker to have stored it.
+// send sends m and fails the test unless the broker acknowledges it.
 func (p *wireProducer) send(m *driver.Message) wireSent {
 	p.Helper()
 	m.Called = time.Now()
@@ -256,7 +255,7 @@ func (w *wireTarget) positions() {
 
 func (w *wireTarget) wantPositions(group, topic string, want map[driver.Queue]driver.Position) {
 	w.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; pollPause() { // queues are filled after the send has returned
+	for deadline := time.Now().Add(waitTimeout); ; pollPause() { // dispatch follows the acknowledgement
 		got := w.positionsOf(group, topic)
 		if maps.Equal(got, want) {
 			return
@@ -272,7 +271,7 @@ func (w *wireTarget) rewindOffline() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
 	p, q := w.producer(topic, nil), driver.Queue{Broker: "broker-a"}
 	p.fill(topic, 10)
-	pollPause() // a store time of its own
+	pollPause() // so that the store times differ
 	middle := time.Now()
 	p.fill(topic, 10)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{q: {Max: 20, Committed: -1}})
@@ -295,7 +294,7 @@ func (w *wireTarget) rewindOffline() {
 	}
 }
 
-// clock: broker and test share a clock.
+// clock checks that the measured clock offset is within its uncertainty, since broker and test share a clock.
 func (w *wireTarget) clock() {
 	w.setUp(1, driver.GroupConfig{})
 	var ahead, uncertain time.Duration
@@ -312,7 +311,7 @@ func (w *wireTarget) clock() {
 	}
 }
 
-// groupSettings: the broker keeps what a group is created with, once.
+// groupSettings checks that creating an existing group reports it, and that a new group has no dead letters.
 func (w *wireTarget) groupSettings() {
 	_, group := w.setUp(1, driver.GroupConfig{RetryMax: 3, Orderly: true})
 	if exists, err := w.admin.CreateGroup(w.Context(), driver.GroupConfig{Name: group}); err != nil || !exists {

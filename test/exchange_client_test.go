@@ -27,7 +27,7 @@ func (m *message) header() *protocol.SendMessageRequestHeader {
 		QueueID: m.queue, BornTimestamp: time.Now().UnixMilli(), Properties: string(props), SysFlag: m.sysFlag, Flag: m.flag}
 }
 
-// send sends a message to addr and returns the answer.
+// send sends a message to addr and returns the response header.
 func (n *node) send(addr string, m message) protocol.SendMessageResponseHeader {
 	n.t.Helper()
 	here := *n
@@ -35,17 +35,17 @@ func (n *node) send(addr string, m message) protocol.SendMessageResponseHeader {
 	resp := here.mustCall(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)})
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
-		n.t.Fatalf("%s broker, answer to a send: %v", n, err)
+		n.t.Fatalf("%s broker, response to a send: %v", n, err)
 	}
 	return h
 }
 
-// record is one message as it is stored, with its unit of the consume queue.
+// record is a stored message with its consume queue entry.
 type record struct {
 	protocol.Message
 	Bytes uint32 // checksum of all bytes of the record
-	Tags  int64  // tags code of the unit
-	Ext   string // its extension with the bits of filters that match
+	Tags  int64  // tags code of the entry
+	Ext   string // the entry's extension, with the filter bit map
 }
 
 func (r *record) String() string {
@@ -100,11 +100,11 @@ func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags
 	}
 }
 
-// readUnits notes the tags codes of a queue's units.
+// readUnits adds to each record its consume queue entry.
 func (n *node) readUnits(all []record, topic string, queue int32, extent protocol.TopicOffset) {
 	n.t.Helper()
 	units := map[int64]protocol.ConsumeQueueData{}
-	// A unit of a batch consume queue stands for several offsets: one at a time.
+	// An entry of a batch consume queue covers several offsets, so query them one at a time.
 	if slices.ContainsFunc(all, func(r record) bool { return r.SysFlag&protocol.SysFlagInnerBatch != 0 }) {
 		for i := range all {
 			n.unitsFrom(units, topic, queue, all[i].QueueOffset, 1)
@@ -128,7 +128,7 @@ func (n *node) readUnits(all []record, topic string, queue int32, extent protoco
 	}
 }
 
-// unitsFrom reads units of a consume queue and returns how many there were.
+// unitsFrom reads consume queue entries and returns their number.
 func (n *node) unitsFrom(units map[int64]protocol.ConsumeQueueData, topic string, queue int32, at, count int64) int64 {
 	n.t.Helper()
 	data := query[protocol.ConsumeQueueBody](n, protocol.CodeQueryConsumeQueue, "topic", topic,

@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// TestExchangePendingDeliveries lets one broker take timer messages and half messages of
-// transactions. On the same folder, the other broker has to deliver the messages when
-// they are due, and to ask how the transactions end.
+// TestExchangePendingDeliveries sends timer messages and half messages to one broker. The other broker, on the
+// same store, must deliver the timer messages when they are due and check the transactions.
 func TestExchangePendingDeliveries(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -22,7 +21,7 @@ func TestExchangePendingDeliveries(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			f := newStoreDir(t, peer, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
-				"timerFlushIntervalMs": "1000"}) // what is delivered before the checkpoint says so is delivered again after a kill
+				"timerFlushIntervalMs": "1000"}) // a kill repeats the deliveries since the last checkpoint
 			first := f.start(row.java)
 			waiting := first.sendTimerMessages()
 			first.sendHalfMessages()
@@ -33,7 +32,7 @@ func TestExchangePendingDeliveries(t *testing.T) {
 			second.handleChecks()
 			second.checkTimerDeliveries()
 			second.checkTransactions()
-			second.stop(true) // nobody reads the folder any more
+			second.stop(true) // the store is not used again
 			if left == 0 {
 				t.Errorf("the first broker left nothing in its timer log of %d messages", waiting)
 			}

@@ -26,26 +26,26 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// storeDir is a store's folder that Go and Java brokers open in turn, always as
-// the same broker at the same address.
+// storeDir is a store directory that Go and Java brokers open one after the other, always with the same broker
+// name and address.
 type storeDir struct {
 	t            *testing.T
 	peer         *profiles.Peer
 	dir          string // the store
 	conf         string // the file that -c names
-	addr         string // clients reach the broker there, without brackets in Java's way
+	addr         string // the broker's address for clients
 	port         int
 	v6           bool     // the machine has ::1
-	allFeatures  bool     // with everything that is off by default
+	allFeatures  bool     // all features that are off by default are on
 	lightQueues  []string // light message queues
 	killed       bool     // a broker was killed on it
-	noAttributes bool     // topics get no attributes, which slaves of Java cannot copy
+	noAttributes bool     // topics get no attributes, because Java slaves cannot copy them
 	starts       int
-	startTimes   []time.Time // when each run began to
+	startTimes   []time.Time // when each broker was ready
 }
 
-// storeSettings make every file small, what is done from time to time frequent,
-// and what would change the store by itself rare.
+// storeSettings make files small and periodic flushes frequent, and keep background tasks from changing the
+// store.
 var storeSettings = map[string]string{
 	"brokerName": "broker-a", "brokerIP1": "127.0.0.1", "brokerIP2": "127.0.0.1", "bindAddress": "::",
 	"mappedFileSizeCommitLog": "131072", "mappedFileSizeConsumeQueue": "1000", "mappedFileSizeConsumeQueueExt": "4096",
@@ -57,7 +57,7 @@ var storeSettings = map[string]string{
 	"reviveInterval": "100",
 }
 
-// newStoreDir makes a folder; {} in settings stands for its path.
+// newStoreDir creates a store directory and its config file. In settings, {} stands for the directory's path.
 func newStoreDir(t *testing.T, peer *profiles.Peer, settings map[string]string) *storeDir {
 	t.Helper()
 	f := &storeDir{t: t, peer: peer, dir: filepath.Join(t.TempDir(), "store"), port: brokerPort(t)}
@@ -87,11 +87,11 @@ func newStoreDir(t *testing.T, peer *profiles.Peer, settings map[string]string) 
 	return f
 }
 
-// node is a broker that runs on a folder.
+// node is a broker process that runs on a storeDir.
 type node struct {
 	*storeDir
 	java   bool
-	home   string // of Java, for its logs
+	home   string // Java's user.home, which holds its logs
 	cmd    *exec.Cmd
 	output *processOutput
 	exited chan struct{} // closed when the process is gone; err is set then
@@ -99,7 +99,7 @@ type node struct {
 	client *remoting.Client
 }
 
-// processOutput keeps what a process prints and tells when it is ready.
+// processOutput collects a node's output, and closes ready when the node has started.
 type processOutput struct {
 	mu    sync.Mutex
 	text  bytes.Buffer
@@ -123,7 +123,7 @@ func (o *processOutput) String() string {
 	return o.text.String()
 }
 
-// start runs a broker on the folder and waits until it serves.
+// start starts a broker on the directory and waits until it is ready.
 func (f *storeDir) start(java bool) *node {
 	f.t.Helper()
 	f.starts++
@@ -167,7 +167,7 @@ func (n *node) javaCommand() *exec.Cmd {
 	return javaCommand(n.t, n.peer, n.home, []string{"-Xms128m", "-Xmx256m"}, "org.apache.rocketmq.broker.BrokerStartup", "-c", n.conf)
 }
 
-// stop ends the broker: with SIGTERM, or as a crash does.
+// stop ends the broker with SIGKILL if kill is set, and otherwise with SIGTERM.
 func (n *node) stop(kill bool) {
 	n.t.Helper()
 	n.client.Close()
@@ -188,7 +188,7 @@ func (n *node) stop(kill bool) {
 	}
 }
 
-// call sends a request and returns the answer, whatever its code.
+// call sends a request and returns the response, whatever its code.
 func (n *node) call(cmd *protocol.Command) (*protocol.Command, error) {
 	cmd.Language, cmd.Version = protocol.LanguageGo, protocol.Version
 	resp, err := n.client.Invoke(context.Background(), n.addr, cmd)
@@ -198,7 +198,7 @@ func (n *node) call(cmd *protocol.Command) (*protocol.Command, error) {
 	return resp, nil
 }
 
-// mustCall sends a request that has to succeed.
+// mustCall sends a request that must succeed.
 func (n *node) mustCall(cmd *protocol.Command) *protocol.Command {
 	n.t.Helper()
 	resp, err := n.call(cmd)
@@ -211,12 +211,13 @@ func (n *node) mustCall(cmd *protocol.Command) *protocol.Command {
 	return resp
 }
 
-// query sends a request that has to succeed, of keys and values, and reads the body of the answer.
+// query sends a request with header fields from key-value pairs, and decodes the body of the successful
+// response.
 func query[T any](n *node, code protocol.RequestCode, kv ...string) (body T) {
 	n.t.Helper()
 	resp := n.mustCall(&protocol.Command{Code: code, Fields: fieldsOf(kv...)})
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
-		n.t.Fatalf("%s broker, answer to %d: %v", n, code, err)
+		n.t.Fatalf("%s broker, response to %d: %v", n, code, err)
 	}
 	return body
 }
@@ -261,8 +262,7 @@ func goNameServer(t *testing.T) string {
 	return ""
 }
 
-// brokerPort reserves a port for a broker, with those beside it, that no
-// outgoing connection is given meanwhile.
+// brokerPort reserves the ports of a broker, outside the ephemeral range.
 func brokerPort(t *testing.T) int {
 	t.Helper()
 	port, err := profiles.ReservePort(profiles.RoleBroker)

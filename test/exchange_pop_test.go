@@ -20,12 +20,11 @@ const (
 	popOrderTopic    = "PoppedInOrder"
 	popGroup         = "Popping"
 	popCount         = 40
-	popInvisibleTime = 15 * time.Second // much longer than to acknowledge, and about as long as Java's broker takes to start on a busy machine
+	popInvisibleTime = 15 * time.Second // much longer than an ack takes, and about as long as a start of Java's broker on a busy machine
 )
 
-// TestExchangePop lets Go and Java brokers open one folder in turn, and pops messages
-// from each. It acknowledges half of them: the next broker has to deliver the others
-// again. Messages that were popped in order stay locked.
+// TestExchangePop alternates Go and Java brokers on one store, pops messages from each and acknowledges half of
+// them. The next broker must redeliver the others. Messages that were popped in order stay locked.
 func TestExchangePop(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -45,7 +44,7 @@ func TestExchangePop(t *testing.T) {
 					left = n.sendPopped()
 				}
 				left = n.popHalf(left, rnd, row.kill)
-				if !row.kill { // the file with these is written only now and then
+				if !row.kill { // the order info is persisted only periodically
 					n.popHeldInOrder(rnd)
 				}
 				n.awaitPopOffsets()
@@ -103,23 +102,23 @@ func (n *node) ackPopped(topic string, info *protocol.PopInfo) {
 		"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())})
 }
 
-// popHalf pops until it has every message that is left, acknowledges each second
-// one and returns the others. Only after a kill may others come again.
+// popHalf pops until it has all remaining messages, acknowledges every second one and returns the others.
+// Acknowledged messages may be redelivered only after a kill.
 func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 	n.t.Helper()
 	seen := map[string]bool{}
 	for deadline := time.Now().Add(waitTimeout); !hasAll(slices.Collect(maps.Keys(seen)), left); {
 		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker, turn %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
+			n.t.Fatalf("%s broker, round %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
 		}
 		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime", fmt.Sprint(popInvisibleTime.Milliseconds()))
 		for i := range messages {
 			body := string(messages[i].Body)
 			if !slices.Contains(left, body) && !killed {
-				n.t.Errorf("%s broker, turn %d: %s was acknowledged and comes again", n, rnd, body)
+				n.t.Errorf("%s broker, round %d: %s was acknowledged and comes again", n, rnd, body)
 			}
 			if want := int32(rnd); !killed && !seen[body] && messages[i].ReconsumeTimes != want {
-				n.t.Errorf("%s broker, turn %d: %s was delivered %d times before", n, rnd, body, messages[i].ReconsumeTimes)
+				n.t.Errorf("%s broker, round %d: %s was delivered %d times before", n, rnd, body, messages[i].ReconsumeTimes)
 			}
 			if at := slices.Index(left, body); at%2 == 1 && rnd < 2 {
 				if !seen[body] {
@@ -134,8 +133,8 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 	return kept
 }
 
-// popHeldInOrder pops two messages in order and ends the first. The other is held
-// for an hour, also by the next broker: only the same attempt gets it again.
+// popHeldInOrder pops two messages in order and acknowledges the first. The second stays locked for an hour,
+// also on the next broker, and only the same attempt id gets it again.
 func (n *node) popHeldInOrder(rnd int) {
 	n.t.Helper()
 	pop := func(attempt string) (string, []protocol.PopInfo) {
@@ -148,18 +147,18 @@ func (n *node) popHeldInOrder(rnd int) {
 	}
 	if rnd > 0 {
 		if got, _ := pop("other"); got != "" {
-			n.t.Errorf("%s broker, turn %d: %q is popped while another attempt holds the queue", n, rnd, got)
+			n.t.Errorf("%s broker, round %d: %q is popped while another attempt holds the queue", n, rnd, got)
 		}
 	}
 	got, handles := pop("mine")
 	if want := fmt.Sprintf("pop %d;pop %d;", rnd, rnd+1); got != want {
-		n.t.Fatalf("%s broker, turn %d: popped %q in order, want %q", n, rnd, got, want)
+		n.t.Fatalf("%s broker, round %d: popped %q in order, want %q", n, rnd, got, want)
 	}
 	n.ackPopped(popOrderTopic, &handles[0])
 }
 
-// awaitPopOffsets waits until the offsets of the group are in their file, which
-// happens from time to time: a kill before that takes them back, as it may.
+// awaitPopOffsets waits until the group's offsets are persisted. An earlier kill would legitimately roll them
+// back.
 func (n *node) awaitPopOffsets() {
 	n.t.Helper()
 	of := func(table protocol.ConsumerOffsetTable) map[string]map[int32]int64 {

@@ -25,10 +25,9 @@ const (
 	lightB       = "%LMQ%b"
 )
 
-// TestExchangeQueues lets Go and Java brokers open the same folder in turn, with batch
-// consume queues, extensions of consume queues, and light queues. Each broker has to
-// answer every request about them like the one before, and to store what the other
-// would have stored.
+// TestExchangeQueues alternates Go and Java brokers on one store with batch consume queues, consume queue
+// extensions and light message queues. Each must respond to every request like its predecessor, and store the
+// same records.
 func TestExchangeQueues(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -52,7 +51,7 @@ func TestExchangeQueues(t *testing.T) {
 				n := f.start(rnd.java)
 				now := n.queueResponses()
 				if d := cmp.Diff(before, now); before != nil && d != "" {
-					t.Fatalf("turn %d: %s broker answers (+), the one before did (-):\n%s", i, n, shorten(d))
+					t.Fatalf("round %d: %s broker's responses (+) differ from its predecessor's (-):\n%s", i, n, shorten(d))
 				}
 				if rnd.write {
 					l.write(n)
@@ -66,14 +65,13 @@ func TestExchangeQueues(t *testing.T) {
 	}
 }
 
-// queueLedger is what brokers stored of the same requests, in a form in which
-// only the writer tells them apart.
+// queueLedger holds what each broker stored for the same requests, without times and offsets.
 type queueLedger struct {
 	rounds int
-	stored map[string][]string // by kind of message: one text for each turn
+	stored map[string][]string // by kind of message: one text per round
 }
 
-// write sends the same messages in each turn.
+// write sends the same messages in each round.
 func (l *queueLedger) write(n *node) {
 	n.t.Helper()
 	if l.rounds++; l.rounds == 1 {
@@ -106,7 +104,7 @@ func (l *queueLedger) write(n *node) {
 	n.awaitQueues()
 }
 
-// sendInvalid sends messages that a broker has to refuse, and records the answers.
+// sendInvalid sends messages that a broker must reject, and records the response codes.
 func (l *queueLedger) sendInvalid(n *node) {
 	n.t.Helper()
 	for _, m := range []message{
@@ -145,8 +143,7 @@ func (l *queueLedger) one(n *node, name string, m message) {
 	l.note(n, name, &m, n.mustCall(&protocol.Command{Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body)}))
 }
 
-// note keeps the answer to a send and the record that was stored, without what
-// differs from turn to turn: times and offsets.
+// note records the response to a send and the stored record, without times and offsets.
 func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Command) {
 	n.t.Helper()
 	var h protocol.SendMessageResponseHeader
@@ -164,7 +161,7 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 		n.t.Fatal(err)
 	}
 	if r.QueueOffset != h.QueueOffset || r.QueueID != m.queue {
-		n.t.Errorf("%s broker: %s was stored at %d of queue %d, the answer says %d", n, name, r.QueueOffset, r.QueueID, h.QueueOffset)
+		n.t.Errorf("%s broker: %s was stored at %d of queue %d, the response says %d", n, name, r.QueueOffset, r.QueueID, h.QueueOffset)
 	}
 	props := map[string]string{}
 	protocol.EachProperty(r.Properties, func(k, v string) bool { props[k] = v; return true })
@@ -185,11 +182,11 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 		" ", string(r.Body), props, h.BatchUniqID, h.TransactionID, strings.Count(h.MsgID, ","), names))
 }
 
-// check compares what the turns stored.
+// check compares what the rounds stored.
 func (l *queueLedger) check(t *testing.T) {
 	t.Helper()
 	if l.rounds < 3 || len(l.stored) < 90 {
-		t.Fatalf("%d turns wrote %d kinds of messages", l.rounds, len(l.stored))
+		t.Fatalf("%d rounds wrote %d kinds of messages", l.rounds, len(l.stored))
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.stored)) {
 		texts := l.stored[name]
@@ -219,11 +216,11 @@ func (n *node) awaitQueues() {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("%s broker does not dispatch: %s bytes behind", n, behind)
 		}
-		time.Sleep(20 * time.Millisecond) // between two questions
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// queueResponses are the answers to all kinds of requests about the queues.
+// queueResponses returns the responses to all kinds of requests about the queues.
 func (n *node) queueResponses() map[string][]string {
 	n.t.Helper()
 	all := map[string][]string{}
@@ -263,7 +260,7 @@ func (n *node) offset(code protocol.RequestCode, topic string, queue int32) int6
 	return at
 }
 
-// pullResponse describes the answer to a pull, and notes the times of messages.
+// pullResponse describes the response to a pull, and adds the messages' store times to times.
 func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tags string, times map[int64]bool) string {
 	n.t.Helper()
 	resp, err := n.call(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
@@ -312,7 +309,7 @@ func (n *node) byTime(topic string, queue int32, times map[int64]bool) (lines []
 	return lines
 }
 
-// unitResponses describes the units of the queue, with their extensions.
+// unitResponses describes the entries of a consume queue, with their extensions.
 func (n *node) unitResponses(topic string, queue int32, end int64) (lines []string) {
 	n.t.Helper()
 	for at := int64(0); at < end; at += 16 {

@@ -15,7 +15,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// contents is all that a broker serves, so that two brokers on one folder can be compared.
+// contents is everything that a broker serves, for comparing two brokers on one store.
 type contents struct {
 	Topics    map[string]protocol.TopicConfig
 	Groups    map[string]protocol.SubscriptionGroupConfig
@@ -23,11 +23,11 @@ type contents struct {
 	Modes     map[string]map[string]protocol.MessageRequestMode
 	Offsets   map[string]map[int32]int64 // consumers', by topic@group
 	Light     map[string]int64           // of light message queues
-	Delayed   map[int32]int64            // how far delay levels are
+	Delayed   map[int32]int64            // offsets of the delay levels
 	Queues    map[string][]record        // by topic/queue
 
-	// Inconsistencies are disagreements of the broker with itself: a message that is
-	// found by queue and not, or otherwise, by key, by id or by time.
+	// Inconsistencies lists messages that a pull returns but that a lookup by key, id or time does not, or
+	// returns differently.
 	Inconsistencies []string
 }
 
@@ -59,8 +59,7 @@ func (n *node) read() *contents {
 	return c
 }
 
-// checkTags pulls a queue by tags: the broker goes by the codes in the units
-// and by codes that it makes of the tags itself.
+// checkTags pulls a queue by tags, which compares the stored tags codes with those that the broker computes.
 func (n *node) checkTags(queue []record, report func(string, ...any)) {
 	n.t.Helper()
 	wanted := []string{"TagA", "标签", "TagR"}
@@ -152,7 +151,7 @@ func (n *node) checkKey(r *record, key string, unique bool, report func(string, 
 func (n *node) checkTime(r *record, queue []record, report func(string, ...any)) {
 	first := slices.IndexFunc(queue, func(o record) bool { return o.StoreTimestamp >= r.StoreTimestamp })
 	if last := len(queue) - 1; r.SysFlag&protocol.SysFlagInnerBatch != 0 && r.StoreTimestamp == queue[last].StoreTimestamp {
-		first = last // a batch consume queue says so
+		first = last // the behaviour of a batch consume queue
 	}
 	resp, err := n.call(&protocol.Command{Code: protocol.CodeSearchOffsetByTimestamp, Fields: fieldsOf(
 		"topic", r.Topic, "queueId", fmt.Sprint(r.QueueID), "timestamp", fmt.Sprint(r.StoreTimestamp))})
@@ -165,7 +164,7 @@ func (n *node) checkTime(r *record, queue []record, report func(string, ...any))
 	}
 }
 
-// extended counts the messages of a queue whose unit has bits of filters.
+// extended counts the messages of a queue whose entry has a filter bit map.
 func (c *contents) extended(name string) (n int) {
 	for i := range c.Queues[name] {
 		if strings.Contains(c.Queues[name][i].Ext, "filterBitMap") {
@@ -202,8 +201,8 @@ func (c *contents) bodies(name string) (all []string) {
 	return all
 }
 
-// withoutZeros removes the delay levels that are at their start, as it is the
-// same to write them down or not, and the one that moves at any moment.
+// withoutZeros removes the delay levels at offset 0, which a broker may omit, and crossLevel, which advances at
+// any moment.
 func withoutZeros(m map[int32]int64) map[int32]int64 {
 	maps.DeleteFunc(m, func(level int32, at int64) bool { return at == 0 || level == crossLevel })
 	return m

@@ -20,16 +20,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// round is one life of a broker on the folder.
+// round is one run of a broker on the store.
 type round struct {
 	java  bool
 	write bool
-	kill  bool // ends as in a crash, else by SIGTERM
+	kill  bool // it ends with SIGKILL instead of SIGTERM
 }
 
-// TestExchange lets Go and Java brokers open the same folder in turn. Each has to
-// recover what the broker before it left, serve every earlier message by queue, key, id
-// and time, byte for byte, and write more messages.
+// TestExchange alternates Go and Java brokers on one store. Each must recover what its predecessor left, serve
+// every earlier message by queue, key, id and time, byte for byte, and store more messages.
 func TestExchange(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -60,14 +59,13 @@ func TestExchange(t *testing.T) {
 			for i, rnd := range row.turns {
 				begin := time.Now()
 				before = f.runRound(l, before, rnd)
-				t.Logf("turn %d, %+v: %d messages in %d files, %s", i, rnd, before.count(), before.files(131072), time.Since(begin).Round(time.Millisecond))
+				t.Logf("round %d, %+v: %d messages in %d files, %s", i, rnd, before.count(), before.files(131072), time.Since(begin).Round(time.Millisecond))
 			}
 		})
 	}
 }
 
-// runRound runs a broker on the folder: it has to serve what the one before it
-// served, and writes more.
+// runRound runs a broker on the store, checks that it serves what its predecessor served, and writes more.
 func (f *storeDir) runRound(l *ledger, before *contents, rnd round) *contents {
 	f.t.Helper()
 	n := f.start(rnd.java)
@@ -109,7 +107,7 @@ func (n *node) checkSameContents(before, after *contents) {
 }
 
 func differences(before, after *contents) string {
-	if reflect.DeepEqual(before, after) { // in a hundredth of the time, while a broker idles
+	if reflect.DeepEqual(before, after) { // a hundred times faster than cmp.Diff
 		return ""
 	}
 	return cmp.Diff(before, after, cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b }))
@@ -123,8 +121,8 @@ func shorten(s string) string {
 	return s
 }
 
-// awaitFiles waits until offsets and how far the timer is are in the files,
-// which happens from time to time: a kill before that takes them back, as it may.
+// awaitFiles waits until the offsets and the timer's progress are persisted. An earlier kill would legitimately
+// roll them back.
 func (n *node) awaitFiles(c *contents) {
 	n.t.Helper()
 	now := time.Now().UnixMilli()
@@ -142,7 +140,7 @@ func (n *node) awaitFiles(c *contents) {
 	})
 }
 
-// timerAt returns up to which time messages of the timer count as delivered, ms.
+// timerAt returns the timer checkpoint's read time, in Unix milliseconds.
 func (n *node) timerAt() int64 {
 	b, err := os.ReadFile(filepath.Join(n.dir, "config", "timercheck"))
 	if err != nil || len(b) < 8 {
@@ -151,7 +149,7 @@ func (n *node) timerAt() int64 {
 	return int64(binary.BigEndian.Uint64(b))
 }
 
-// configFile reads a file of the folder config; a file that is being written is read again later.
+// configFile reads a file of the config directory. Callers poll, so a file that is being written is ignored.
 func (n *node) configFile(name string, into any) {
 	text, err := os.ReadFile(filepath.Join(n.dir, "config", name))
 	if err == nil {
@@ -174,13 +172,12 @@ var harmless = regexp.MustCompile(strings.Join([]string{
 // they were scheduled, and says nothing about the files.
 var warning, javaWarning = regexp.MustCompile(`WARN|ERROR`), regexp.MustCompile(`(WARN|ERROR) main - `)
 
-// equalOffsets is harmless too when the offsets are equal: queues are cut where
-// they end, and dispatch is at the start of a file that is only being made.
+// equalOffsets matches lines that are harmless if their two offsets are equal: queues are truncated at their
+// end, or dispatch is at the start of a file that is being created.
 var equalOffsets = regexp.MustCompile(`maxPhyOffsetOfConsumeQueue\((\d+)\) >= processOffset\((\d+)\), truncate dirty logic files|` +
 	`Offset not matched. Request offset: (\d+), firstOffset: \d+, lastOffset: (\d+),`)
 
-// checkLog looks for complaints in what the broker logged of its store, of
-// recovery above all.
+// checkLog fails the test for warnings in the broker's store log, above all from recovery.
 func (n *node) checkLog() {
 	n.t.Helper()
 	suspect, log := warning, n.storeLog()
@@ -205,7 +202,7 @@ func (n *node) storeLog() string {
 	}
 	var all strings.Builder
 	for _, name := range []string{"store.log", "storeerror.log"} {
-		text, _ := os.ReadFile(filepath.Join(n.home, "logs", "rocketmqlogs", name)) // none, nothing to complain about
+		text, _ := os.ReadFile(filepath.Join(n.home, "logs", "rocketmqlogs", name)) // a missing log has no warnings
 		all.Write(text)
 	}
 	return all.String()

@@ -17,13 +17,12 @@ import (
 const (
 	timerTestTopic = "Later" // gets its messages from the timer
 	timerCount     = 24
-	txnTopic       = "Ended" // from transactions
+	txnTopic       = "Ended" // gets its messages from transactions
 	txnCount       = 6
 )
 
-// sendTimerMessages sends messages that are due within ten seconds, in no order, some of
-// them in the same second. The first is due when the broker has taken all of
-// them in, most times: Java's is slow after its start.
+// sendTimerMessages sends messages that are due within ten seconds, out of order, some in the same second. It
+// returns how many went to the timer. Java's broker is slow after its start, so its messages are due later.
 func (n *node) sendTimerMessages() (waiting int) {
 	n.t.Helper()
 	base := time.Now().Add(2 * time.Second)
@@ -50,8 +49,8 @@ func (n *node) sendHalfMessages() {
 	}
 }
 
-// awaitTimer waits until the timer's checkpoint has n messages: what comes after
-// it may be made double by a kill.
+// awaitTimer waits until the timer's checkpoint covers count messages. A kill may duplicate those after the
+// checkpoint.
 func (n *node) awaitTimer(count uint64) {
 	n.t.Helper()
 	for end := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
@@ -65,11 +64,11 @@ func (n *node) awaitTimer(count uint64) {
 	}
 }
 
-// timerRecords returns the units of the timer log, as bytes.
+// timerRecords returns the raw entries of the timer log.
 func (f *storeDir) timerRecords() (units [][]byte) {
 	names, _ := filepath.Glob(filepath.Join(f.dir, "timerlog", "*"))
 	for _, name := range names {
-		b, _ := os.ReadFile(name) // none has no units
+		b, _ := os.ReadFile(name) // an unreadable file has no entries
 		for ; len(b) >= 52 && binary.BigEndian.Uint32(b) == 52; b = b[52:] {
 			units = append(units, b[:52])
 		}
@@ -77,7 +76,7 @@ func (f *storeDir) timerRecords() (units [][]byte) {
 	return units
 }
 
-// handleChecks makes the node's client a producer that commits every other transaction.
+// handleChecks makes the node's client a producer that commits every second transaction when it is checked.
 func (n *node) handleChecks() {
 	n.t.Helper()
 	n.client.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
@@ -120,8 +119,8 @@ func (n *node) awaitQueue(topic string, count int64) []record {
 	}
 }
 
-// checkTimerDeliveries checks that each message was delivered once, in the second after
-// its time or as soon as one of the brokers on the folder had started.
+// checkTimerDeliveries checks that each message was delivered once, not early, and soon after its due time or a
+// broker's start.
 func (n *node) checkTimerDeliveries() {
 	n.t.Helper()
 	all := n.awaitQueue(timerTestTopic, timerCount)
@@ -149,7 +148,7 @@ func (n *node) checkTimerDeliveries() {
 	}
 }
 
-// isOnTime reports whether a message came soon after its time or a start.
+// isOnTime reports whether a message was delivered soon after its due time or after a broker's start.
 func (f *storeDir) isOnTime(due, came time.Time) bool {
 	const late = 30 * time.Second // of a busy machine
 	return slices.ContainsFunc(append([]time.Time{due}, f.startTimes...), func(at time.Time) bool {
@@ -157,9 +156,8 @@ func (f *storeDir) isOnTime(due, came time.Time) bool {
 	})
 }
 
-// checkTransactions checks that what the producer committed is there: once, but a Java broker
-// asks again about what has not ended after a second, or was about to when another one
-// was killed.
+// checkTransactions checks that each committed message is stored once. Java's broker may store it more often:
+// it repeats a check that has had no response for a second, or that a kill interrupted.
 func (n *node) checkTransactions() {
 	n.t.Helper()
 	for end := time.Now().Add(waitTimeout); n.hasUncheckedHalfMessages() && time.Now().Before(end); {
@@ -177,7 +175,7 @@ func (n *node) checkTransactions() {
 	}
 }
 
-// hasUncheckedHalfMessages reports whether halves are left that the check has not passed.
+// hasUncheckedHalfMessages reports whether the transaction check has yet to pass some half messages.
 func (n *node) hasUncheckedHalfMessages() bool {
 	offsets := query[protocol.ConsumerOffsetTable](n, protocol.CodeGetAllConsumerOffset).OffsetTable
 	stats := query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", "RMQ_SYS_TRANS_HALF_TOPIC").OffsetTable

@@ -22,7 +22,7 @@ const (
 	transTopic = "Transacted"
 	fifoTopic  = "Ordered"  // has attributes, order and a system flag
 	innerTopic = "Inner"    // keeps a batch as one record
-	crossTopic = "Crossing" // gets its messages in the turn after the one that they were sent in
+	crossTopic = "Crossing" // gets its messages in the round after they were sent
 	retryGroup = "G"
 )
 
@@ -34,12 +34,12 @@ type ledger struct {
 	generation int
 	plain      []sent
 	expected   map[string][]string // by topic/queue: bodies that the broker itself has to put there
-	crossing   []string            // bodies that are due in the next turn
-	open       []half              // that the next turn ends
+	crossing   []string            // bodies that are due in the next round
+	open       []half              // transactions that the next round ends
 	offsets    map[string]int64    // by topic@group: offset of queue 0
 }
 
-// half is a message of a transaction that is not ended.
+// half is a half message whose transaction is open.
 type half struct {
 	body string
 	sent protocol.SendMessageResponseHeader
@@ -115,7 +115,7 @@ func (l *ledger) create(n *node) {
 	n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&mode)})
 }
 
-// name names a message of this generation; bodies and keys are made of it.
+// name returns the body or key of a message of this generation.
 func (l *ledger) name(what string, i int) string {
 	return fmt.Sprintf("%s-%d-%d", what, l.generation, i)
 }
@@ -293,7 +293,7 @@ func (l *ledger) sendTimed(n *node) {
 	}
 }
 
-// crossLevel is the delay level of messages that are due in the next turn: 10 s.
+// crossLevel is the delay level of messages that are due in the next round: 10 s.
 const crossLevel = 3
 
 // sendCrossing sends what is to be delivered by the next broker.
@@ -322,8 +322,8 @@ func (l *ledger) awaitDispatch(n *node) {
 	})
 }
 
-// awaitCrossing waits for what the broker before was asked to deliver. A broker
-// that was killed may have delivered it, too.
+// awaitCrossing waits for the messages that the previous broker accepted for later delivery. After a kill they
+// may be delivered twice.
 func (l *ledger) awaitCrossing(n *node) {
 	n.t.Helper()
 	var got []string
@@ -341,8 +341,8 @@ func (l *ledger) awaitCrossing(n *node) {
 	}
 }
 
-// transact sends halves: one is committed, one rolled back, and two are left to
-// the next turn, which commits one of them and rolls back the other.
+// transact sends four half messages. It commits one and rolls one back; the next round does the same with the
+// other two.
 func (l *ledger) transact(n *node) {
 	n.t.Helper()
 	before := l.open
@@ -382,7 +382,7 @@ func (l *ledger) commitOffsets(n *node) {
 	}
 }
 
-// opTopic is where the ends of transactions are written down, some time later.
+// opTopic records the ends of transactions, with a delay.
 const opTopic = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
 
 // await returns when everything expected is there.

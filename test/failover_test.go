@@ -93,8 +93,7 @@ func (s *replicaSet) run(faults ...syscall.Signal) {
 	}
 }
 
-// checkSlaveLagVisible checks that runs learn how far the slave is behind, whichever broker is
-// the master.
+// checkSlaveLagVisible checks that the driver can read the slave's replication lag from the master.
 func (s *replicaSet) checkSlaveLagVisible() {
 	s.t.Helper()
 	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{s.nameServer}})
@@ -113,7 +112,7 @@ func (s *replicaSet) checkSlaveLagVisible() {
 	}
 }
 
-// awaitInSync waits until both replicas are in sync and returns which one leads.
+// awaitInSync waits until both replicas are in sync and returns the index of the master.
 func (s *replicaSet) awaitInSync() (leader int) {
 	s.t.Helper()
 	r := s.await("two replicas in sync", func(r *protocol.ReplicasInfo) bool { return len(r.InSyncReplicas) == len(s.nodes) })
@@ -126,7 +125,7 @@ func (s *replicaSet) awaitInSync() (leader int) {
 	return 0
 }
 
-// await asks the controllers for the replicas until they are as wanted.
+// await polls the controllers until f accepts the state of the replicas.
 func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *protocol.ReplicasInfo {
 	s.t.Helper()
 	var last error
@@ -152,8 +151,8 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *pr
 	return nil
 }
 
-// injectFault injects a fault into the master, waits until the other broker acknowledges
-// messages, and brings the first one back.
+// injectFault signals the master, waits until the other broker acknowledges messages, and brings the old master
+// back.
 func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	s.t.Helper()
 	next := s.dirs[1-old].addr
@@ -178,8 +177,8 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	}
 }
 
-// producerLoad keeps sending to every broker, master or not, with one message in flight for
-// each. It waits for frozen brokers.
+// producerLoad keeps sending to every broker, master or not, with one message in flight for each. It outwaits
+// frozen brokers.
 type producerLoad struct {
 	t      *testing.T
 	cancel context.CancelFunc
@@ -244,7 +243,7 @@ func (s *producerLoad) await(addr string, n int) {
 	}
 }
 
-// firstAfter returns how long after a moment a broker acknowledged its first message.
+// firstAfter returns the time from moment to a broker's first acknowledgement after it.
 func (s *producerLoad) firstAfter(addr string, moment time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -302,7 +301,7 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 
 // goNode is a Go node that runs in the test's process.
 type goNode struct {
-	output *processOutput // on both outputs
+	output *processOutput // standard output and error
 	stop   func()
 }
 

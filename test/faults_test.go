@@ -68,8 +68,8 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 // ackedInterval matches a line of --json output for an interval with acknowledged sends.
 var ackedInterval = regexp.MustCompile(`"send":\{"planned":\d+,"count":[1-9]`)
 
-// TestFaultByCommands breaks a node of a cluster that was there before, by commands in its profile,
-// and the load finds the node again.
+// TestFaultByCommands kills and starts a node of an external cluster with the commands in its profile, and
+// checks that the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
 	t.Parallel()
 	cluster, dir := goCluster(t), t.TempDir()

@@ -23,7 +23,7 @@ var filterSettings = map[string]string{
 
 const filterTopic = "Filtered"
 
-// filterScript is what a broker answers to requests about SQL92.
+// filterScript records a broker's responses to requests about SQL92 filters.
 type filterScript struct {
 	*node
 	output []string
@@ -33,8 +33,8 @@ func (s *filterScript) record(format string, args ...any) {
 	s.output = append(s.output, fmt.Sprintf(format, args...))
 }
 
-// TestFilterTranscript sends the same requests about SQL92 to a Go and to a
-// Java broker and compares what they answer, and what they keep about it.
+// TestFilterTranscript sends the same requests about SQL92 filters to a Go and a Java broker, and compares the
+// responses and consumerFilter.json.
 func TestFilterTranscript(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -55,7 +55,7 @@ func TestFilterTranscript(t *testing.T) {
 			if len(output[0]) != len(output[1]) {
 				t.Errorf("Java says %d lines, Go %d", len(output[0]), len(output[1]))
 			}
-			t.Logf("%d answers", len(output[0]))
+			t.Logf("%d responses", len(output[0]))
 		})
 	}
 }
@@ -182,7 +182,7 @@ func (s *filterScript) inline(kind, expression string) {
 	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "inline", Topic: filterTopic, Subscription: expression, ExpressionType: kind, SysFlag: protocol.PullSubscription})
 }
 
-// pull pulls from the start and says which messages came.
+// pull pulls from the start and records the messages.
 func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 	s.t.Helper()
 	h.MaxMsgNums = 32
@@ -231,7 +231,7 @@ func (s *filterScript) longPoll() {
 	}
 }
 
-// file says what consumerFilter.json has, but for the times.
+// file records consumerFilter.json without its times.
 func (s *filterScript) file() {
 	text, err := os.ReadFile(filepath.Join(s.dir, "config", "consumerFilter.json"))
 	if err != nil {

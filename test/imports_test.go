@@ -199,7 +199,7 @@ func TestTopLevel(t *testing.T) {
 	}
 }
 
-// A file that names a folder of the machine it was written on works nowhere else.
+// A file that names a directory of the machine it was written on works nowhere else.
 func TestNoMachinePaths(t *testing.T) {
 	t.Parallel()
 	paths := machinePaths(t)
@@ -216,7 +216,7 @@ func TestNoMachinePaths(t *testing.T) {
 	}
 }
 
-// machinePaths are folders of the user who runs the test, which others do not have.
+// machinePaths returns directories of the current user that other users do not have.
 func machinePaths(t *testing.T) []string {
 	paths := slices.DeleteFunc([]string{root(t) + "/", filepath.Dir(root(t)) + "/"}, func(p string) bool {
 		return strings.Count(p, "/") < 3 || p == os.TempDir()+"/" // so short that it may mean something else

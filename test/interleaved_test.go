@@ -7,15 +7,14 @@ import (
 	"testing"
 )
 
-// TestInterleavedRuns has two drivers take turns: each has a series of its own, they are
-// compared, and --resume makes only what is not there. `compare` makes the runs,
-// and `run` with two drivers finds them its own.
+// TestInterleavedRuns interleaves the runs of two drivers. Each gets its own series, the series are compared,
+// and --resume repeats nothing, also if `run` resumes what `compare` made.
 func TestInterleavedRuns(t *testing.T) {
 	t.Parallel()
 	args := smoke("--profile", "go-single", "--driver", "wire,client-go", "--repeat", "2", "--out", "turns", "--resume", "--set", "scale=0.2")
 	c := rmqbench(t, append([]string{"compare", "--cool-down", "0s"}, args[1:]...)...)
 	c.start(t)
-	_ = c.Wait() // a busy machine makes runs invalid; they count all the same
+	_ = c.Wait() // a busy machine makes runs invalid, which does not matter here
 	var before []os.FileInfo
 	for _, run := range []string{"go-single-wire/1", "go-single-wire/2", "go-single-client-go/1", "go-single-client-go/2"} {
 		if rec := c.record(t, "turns/"+run); rec.Run.Ledger.Acked == 0 || rec.Run.Driver != strings.TrimPrefix(filepath.Dir(run), "go-single-") {
@@ -46,14 +45,14 @@ func TestInterleavedRuns(t *testing.T) {
 	}
 }
 
-// TestWorkloadsShareTarget compares two workloads: each has a comparison of its own, and a
-// target that has started serves both.
+// TestWorkloadsShareTarget compares two workloads. Each gets its own comparison, and each target is started
+// once for both.
 func TestWorkloadsShareTarget(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, "compare", "smoke", "request", "--profiles", "go-single,go-2m-2s-async", "--driver", "wire", "--repeat", "1", "--cool-down", "0s",
 		"--out", "both", "--set", "scale=0.1")
 	c.start(t)
-	_ = c.Wait() // a busy machine makes runs invalid; they count all the same
+	_ = c.Wait() // a busy machine makes runs invalid, which does not matter here
 	for _, target := range []string{"go-single", "go-2m-2s-async"} {
 		if n := strings.Count(c.stderr.String(), "Starting "+target+" …"); n != 1 {
 			t.Errorf("%s was started %d times, want once:\n%s", target, n, c.stderr)
@@ -73,7 +72,7 @@ func TestWorkloadsShareTarget(t *testing.T) {
 			t.Errorf("%s: the name server is at %s, then at %s", target, nodes[0], nodes[1])
 		}
 	}
-	if left := processes(c.dir); len(left) > 0 {
+	if left := processes(t, c.dir); len(left) > 0 {
 		t.Errorf("processes were left behind: %v", left)
 	}
 }

@@ -41,15 +41,14 @@ func javaCluster(t *testing.T, settings map[string]string) profiles.Cluster {
 	return startProfile(t, p)
 }
 
-// mqadmin is a Java machine that runs commands of mqadmin.
+// mqadmin is a JVM that runs commands of Java's mqadmin.
 type mqadmin struct {
 	t     *testing.T
 	in    io.Writer
 	lines chan string
 }
 
-// startAdmin starts one machine for all commands of a test: a start takes as
-// long as ten commands.
+// startAdmin starts one JVM for all commands of a test, since a start takes as long as ten commands.
 func startAdmin(t *testing.T, peer *profiles.Peer, options ...string) *mqadmin {
 	t.Helper()
 	defer acquireJVMSlot(t)()
@@ -86,11 +85,10 @@ func startAdmin(t *testing.T, peer *profiles.Peer, options ...string) *mqadmin {
 	return a
 }
 
-// timedOut is what mqadmin prints when it did not wait for an answer: seconds,
-// which nobody can set.
+// timedOut matches mqadmin's output after a timeout. Its timeouts of a few seconds cannot be configured.
 var timedOut = regexp.MustCompile(`Remoting(Timeout|Connect)Exception`)
 
-// run runs one command and returns what it printed, again when it gave up.
+// run runs a command and returns its output. It retries after a timeout.
 func (a *mqadmin) run(args ...string) string {
 	a.t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; {
@@ -110,7 +108,7 @@ func (a *mqadmin) runOnce(args ...string) string {
 	return a.readOutput(args[0])
 }
 
-// readOutput returns what is printed until a command has ended.
+// readOutput returns the output up to the end of the current command.
 func (a *mqadmin) readOutput(command string) string {
 	a.t.Helper()
 	var out strings.Builder
@@ -119,7 +117,7 @@ func (a *mqadmin) readOutput(command string) string {
 		select {
 		case line, open := <-a.lines:
 			if !open {
-				a.t.Fatalf("mqadmin %s ended its machine:\n%s", command, out.String())
+				a.t.Fatalf("mqadmin %s ended its JVM:\n%s", command, out.String())
 			}
 			if line == "\x04" {
 				return out.String()
@@ -168,7 +166,7 @@ func TestRepliesOnJava(t *testing.T) {
 	checkReplies(newStoreDir(t, RequireJava(t), nil).start(true))
 }
 
-// The same command as on the Go broker, with one flag more; and with access control and TLS.
+// TestRunOnJava runs the smoke workload against Java's broker, with access control and TLS.
 func TestRunOnJava(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)

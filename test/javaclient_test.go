@@ -76,7 +76,7 @@ func TestJavaStaticTopic(t *testing.T) {
 			t.Parallel()
 			names := goNameServer(t)
 			for _, name := range []string{"broker-a", "broker-b"} {
-				// Consumers that wait at a Java broker learn of the move only when they have waited for long enough.
+				// Consumers in a long poll at a Java broker would see the move only when the poll expires.
 				newStoreDir(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
 			// Java's broker reports a successful start even if its first registration has failed.

@@ -16,20 +16,18 @@ import (
 	"rmqbench/profiles"
 )
 
-// Most of the time of the tests with Java goes into the start of its machines.
-// So they share what a start works out again each time: the tests' own classes,
-// compiled, and an archive of RocketMQ's, as the machine has them in memory
-// (class data sharing), which halves a start.
+// javaCache holds what makes JVMs start faster, since starts take most of the Java tests' time: the tests'
+// compiled classes, and a class data sharing archive of RocketMQ's classes, which halves a start.
 type javaCache struct {
-	classes string // folder
+	classes string // directory
 	archive string // file; empty where there is none
 }
 
-// jvmSlots limits how many Java machines start at once: one for each processor. More
-// would not be faster together, and each would take longer than its clients wait.
+// jvmSlots limits concurrent JVM starts to one per CPU. More would not finish sooner, and each start would
+// exceed its clients' timeouts.
 var jvmSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
 
-// acquireJVMSlot waits until a Java machine may start. done has to be called when it has.
+// acquireJVMSlot waits until a JVM may start. The caller calls done when it has started.
 func acquireJVMSlot(t *testing.T) (done func()) {
 	t.Helper()
 	select {
@@ -41,8 +39,8 @@ func acquireJVMSlot(t *testing.T) (done func()) {
 	}
 }
 
-// javaCommand prepares a class of RocketMQ's or of the tests' to run, with a home
-// of its own. Its machine knows the settings of options beside those that all have.
+// javaCommand prepares a JVM for a class of RocketMQ or of the tests, with its own home directory and
+// additional JVM options.
 func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []string, class string, args ...string) *exec.Cmd {
 	t.Helper()
 	parts := prepareJava(t, peer)
@@ -54,9 +52,8 @@ func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []strin
 	return cmd
 }
 
-// javaOptions make a machine start fast. Its best code costs more than these
-// tests get of it, and only one of them speaks TLS to Java, for which each node looks
-// for a key of its own first: seconds of a processor.
+// javaOptions make a JVM start fast. The optimizing compiler costs more than these tests gain from it, and TLS
+// costs each node seconds of CPU time to generate a key.
 func javaOptions(p javaCache) []string {
 	all := []string{
 		"-XX:TieredStopAtLevel=1", "-Dtls.server.mode=disabled",
@@ -69,12 +66,9 @@ func javaOptions(p javaCache) []string {
 	return all
 }
 
-// javaSettings keep Java's broker from taking half a core for doing nothing: a
-// flush of its timer wheel compares 39 MB byte by byte, a line about its progress
-// looks through all of them, and until it first writes the figures of transactions
-// it asks without a pause whether it is time to. Nor does it refuse what has waited
-// for a fifth of a second, or everything while the disk needs more than a second for
-// one message, as it does on a machine that runs many tests.
+// javaSettings keep an idle Java broker from using half a core: each flush of its timer wheel compares 39 MB
+// byte by byte, its progress log scans the same bytes, and it spins until it first writes its transaction
+// metrics. They also turn off the fast failures that a busy test machine would trigger.
 var javaSettings = map[string]string{
 	"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300",
 	"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "60000",
@@ -86,7 +80,7 @@ var javaCacheOnce struct {
 	err error
 }
 
-// prepareJava prepares the parts at the first call.
+// prepareJava fills the cache on the first call.
 func prepareJava(t *testing.T, peer *profiles.Peer) javaCache {
 	t.Helper()
 	javaCacheOnce.Do(func() {
@@ -105,7 +99,7 @@ func prepareJava(t *testing.T, peer *profiles.Peer) javaCache {
 	return javaCacheOnce.javaCache
 }
 
-// compileJava compiles testdata/*.java into a folder.
+// compileJava compiles testdata/*.java into a directory.
 func compileJava(peer *profiles.Peer, into string) error {
 	jars, _ := filepath.Glob(filepath.Join(peer.Home, "lib", "*.jar"))
 	sources, _ := filepath.Glob("testdata/*.java")
@@ -118,8 +112,7 @@ func compileJava(peer *profiles.Peer, into string) error {
 	return nil
 }
 
-// classArchive returns the archive for a peer, which the user's cache keeps. It
-// is made by a machine that ends after it has used all that the tests use.
+// classArchive returns the path of the class archive in the user's cache, and creates it if necessary.
 func classArchive(peer *profiles.Peer) (string, error) {
 	const firstThatCan = 13
 	if peer.Major < firstThatCan {
@@ -133,7 +126,7 @@ func classArchive(peer *profiles.Peer) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	jars, err := os.Stat(filepath.Join(peer.Home, "lib")) // an archive counts for these very jars
+	jars, err := os.Stat(filepath.Join(peer.Home, "lib")) // an archive is valid only for these jars
 	if err != nil {
 		return "", err
 	}
@@ -146,7 +139,8 @@ func classArchive(peer *profiles.Peer) (string, error) {
 	return path, makeArchive(peer, path)
 }
 
-// makeArchive runs testdata/Archive.java, and takes the name when all is there.
+// makeArchive runs testdata/Archive.java, which loads all classes that the tests use, and renames the finished
+// archive to path.
 func makeArchive(peer *profiles.Peer, path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -176,7 +170,7 @@ func makeArchive(peer *profiles.Peer, path string) error {
 	defer cancel()
 	args := append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:ArchiveClassesAtExit=" + made, "-Duser.home=" + work}, peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "testdata/Archive.java", names, broker, fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1]))
-	cmd := exec.CommandContext(ctx, peer.Java, args...) // from the source: an archive can have no folder in its class path
+	cmd := exec.CommandContext(ctx, peer.Java, args...) // run from source, because an archive's class path cannot contain a directory
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+peer.Home)
 	out, err := cmd.CombinedOutput()
 	if err == nil {

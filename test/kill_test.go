@@ -19,8 +19,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestKill kills a loaded broker with SIGKILL, a few times. TestSoakKillBroker
-// does it for long.
+// TestKill kills a broker under load a few times with SIGKILL. TestSoakKillBroker is the long version.
 func TestKill(t *testing.T) {
 	t.Parallel()
 	for _, flush := range []string{"SYNC_FLUSH", "ASYNC_FLUSH"} {
@@ -31,9 +30,8 @@ func TestKill(t *testing.T) {
 	}
 }
 
-// killSeed is the seed of a kill test. RMQBENCH_SEED gives that of an earlier
-// one: the same choices again, though a process is never killed at quite the
-// same instruction.
+// killSeed returns the seed of a kill test. RMQBENCH_SEED repeats the choices of an earlier run, although a
+// process is never killed at exactly the same instruction.
 func killSeed(t *testing.T) uint64 {
 	seed := uint64(time.Now().UnixNano())
 	if s := os.Getenv("RMQBENCH_SEED"); s != "" {
@@ -46,12 +44,11 @@ func killSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// roundsPerStore is how often a broker is killed before it is given a new folder.
+// roundsPerStore is how often a broker is killed before it gets a new store.
 const roundsPerStore = 10
 
-// killRounds kills a broker rounds times, checks after each that every
-// acknowledged message is there once, in its place, in order and whole, and
-// prints what it counted.
+// killRounds kills a broker rounds times. After each kill it checks that every acknowledged message is stored
+// once, intact, in order and at its acknowledged offset.
 func killRounds(t *testing.T, flush string, rounds int) {
 	seed := killSeed(t)
 	t.Logf("%s: RMQBENCH_SEED=%d", flush, seed)
@@ -68,7 +65,7 @@ func killRounds(t *testing.T, flush string, rounds int) {
 	}
 }
 
-// killOnOneStore kills the broker of one folder several times. It reports whether all was well.
+// killOnOneStore kills the broker of one store several times, and reports whether all checks passed.
 func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats) bool {
 	v := newKilledBroker(t, sum.flush)
 	defer v.kill()
@@ -91,7 +88,7 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 		c.readNew()
 		c.lookUpSome(random)
 		if l := c.ledger.Totals(); t.Failed() || c.hasViolation(&l) {
-			t.Errorf("%s, round %d on its folder: %+v", sum.flush, round+1, l)
+			t.Errorf("%s, round %d on its store: %+v", sum.flush, round+1, l)
 			break
 		}
 	}
@@ -101,13 +98,13 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 	return !t.Failed()
 }
 
-// killStats is what a kill test counted.
+// killStats holds the totals of a kill test.
 type killStats struct {
 	flush                    string
 	rounds, killsDuringStart int
 	files                    int // of commit logs
 	ledger                   results.Ledger
-	recoveryTimes            []time.Duration // recoveries
+	recoveryTimes            []time.Duration
 }
 
 func (s *killStats) add(l results.Ledger, v *killedBroker) {
@@ -140,7 +137,7 @@ func (s *killStats) String() string {
 
 var brokerProgram = buildOnce("refbroker")
 
-// buildOnce returns what builds a program of this repository at the first call, and says where it is.
+// buildOnce returns a function that builds a program of this repository on its first call and returns its path.
 func buildOnce(name string) func() (path string, err error) {
 	return sync.OnceValues(func() (string, error) {
 		path := filepath.Join(filepath.Dir(program), name)
@@ -152,7 +149,7 @@ func buildOnce(name string) func() (path string, err error) {
 	})
 }
 
-// killedBroker is a broker that is killed and started again on the same folder.
+// killedBroker is a broker that is killed and restarted on the same store.
 type killedBroker struct {
 	t                  *testing.T
 	nameServer, addr   string
@@ -162,8 +159,7 @@ type killedBroker struct {
 	readers            sync.WaitGroup
 }
 
-// newKilledBroker prepares a broker whose files are small, so that it is killed while
-// it begins a new one, too.
+// newKilledBroker prepares a broker with small files, so that some kills hit the creation of a file.
 func newKilledBroker(t *testing.T, flush string) *killedBroker {
 	t.Helper()
 	path, err := brokerProgram()
@@ -209,7 +205,7 @@ func (v *killedBroker) startAndKill(after time.Duration) {
 	v.kill()
 }
 
-// spawn starts the process. The channel tells whether it got ready.
+// spawn starts the process. The channel reports whether it became ready.
 func (v *killedBroker) spawn() <-chan bool {
 	v.t.Helper()
 	v.output.Reset()
@@ -237,7 +233,7 @@ func (v *killedBroker) spawn() <-chan bool {
 	return ready
 }
 
-// cleanUp removes the folder, or keeps it as evidence where the test has failed.
+// cleanUp removes the store, or keeps it for inspection if the test has failed.
 func (v *killedBroker) cleanUp() {
 	v.kill()
 	if !v.t.Failed() {
@@ -248,7 +244,7 @@ func (v *killedBroker) cleanUp() {
 	if err == nil {
 		err = os.Rename(filepath.Join(v.dir, "store"), filepath.Join(kept, "store"))
 	}
-	v.t.Logf("the folder of the failure is kept in %s (%v)", kept, err)
+	v.t.Logf("the store is kept in %s (%v)", kept, err)
 }
 
 // kill ends the broker with SIGKILL, if it runs, and waits until it is gone.

@@ -23,12 +23,12 @@ import (
 const (
 	killTopic     = "killed"
 	killQueues    = 4
-	killProducers = 6 // a round; the last two send batches
+	killProducers = 6 // per round; the last two send batches
 	killBatchers  = 2
 	killWindow    = 16
 )
 
-// killCheck knows what was sent to a victim, and compares it with what the victim serves.
+// killCheck records what was sent to a killedBroker and compares it with what the broker serves.
 type killCheck struct {
 	t      *testing.T
 	v      *killedBroker
@@ -38,8 +38,8 @@ type killCheck struct {
 
 	mu    sync.Mutex
 	acked []map[int64]uint64 // by queue: offset → identity of the message acknowledged there
-	next  []int64            // by queue: what was read so far
-	keys  []uint64           // messages that were read, some of them
+	next  []int64            // by queue: the next offset to read
+	keys  []uint64           // a sample of the messages that were read
 }
 
 func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
@@ -64,7 +64,7 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 	return c
 }
 
-// await repeats f until it succeeds: a broker registers a moment after it is ready.
+// await repeats f until it succeeds, since a broker registers shortly after it is ready.
 func (c *killCheck) await(what string, f func(context.Context) error) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
@@ -76,18 +76,18 @@ func (c *killCheck) await(what string, f func(context.Context) error) {
 		}
 		select {
 		case <-ctx.Done():
-			c.t.Fatalf("never: %s: %v", what, err)
+			c.t.Fatalf("timeout while waiting for: %s: %v", what, err)
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }
 
-// messageID packs the producer and the number of a message.
+// messageID packs a message's producer and sequence number.
 func messageID(producer int, sequence int64) uint64 { return uint64(producer)<<40 | uint64(sequence) }
 
 func keyOf(u uint64) string { return fmt.Sprintf("k%x", u) }
 
-// sender keeps a window of sends in flight until one of them is not answered.
+// sender keeps a window of sends in flight until one of them fails.
 type sender struct {
 	c        *killCheck
 	number   int
@@ -96,15 +96,15 @@ type sender struct {
 	acks     *atomic.Int64
 	ended    sync.WaitGroup
 
-	sendMu   sync.Mutex // one send at a time, so that they leave in the order of their numbers
+	sendMu   sync.Mutex // keeps sends in sequence order
 	random   *rand.Rand
 	sequence int64
 
-	mu      sync.Mutex // after turn
+	mu      sync.Mutex // locked after sendMu
 	batches map[*driver.Message][]*driver.Message
 }
 
-// load runs producers until a moment of its choice, when the victim is killed.
+// load runs producers and kills the broker at a random moment.
 func (c *killCheck) load(random *rand.Rand, round int) {
 	c.t.Helper()
 	d, err := wire.New(wire.Options{NameServers: []string{c.v.nameServer}})
@@ -152,7 +152,7 @@ func (s *sender) open(d driver.Driver) {
 	})
 }
 
-// done takes the outcome, and sends on until there is no answer.
+// done records the outcome, and sends the next message unless the broker is gone.
 func (s *sender) done(m *driver.Message, r driver.Result) {
 	s.settle(m, &r)
 	if r.Outcome == driver.Acked || r.Outcome == driver.Busy {
@@ -162,7 +162,7 @@ func (s *sender) done(m *driver.Message, r driver.Result) {
 	s.ended.Done()
 }
 
-// settle tells the ledger what became of a send, of each message of a batch for itself.
+// settle records the outcome of a send in the ledger, for each message of a batch.
 func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	s.mu.Lock()
 	members := s.batches[m]
@@ -182,7 +182,7 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	}
 }
 
-// recordOffset remembers where a message was acknowledged to be.
+// recordOffset records the queue and offset that were acknowledged for a message.
 func (c *killCheck) recordOffset(u uint64, r *driver.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,7 +193,7 @@ func (c *killCheck) recordOffset(u uint64, r *driver.Result) {
 }
 
 func (s *sender) send(m *driver.Message) {
-	s.sendMu.Lock() // the window may be filled while answers come already
+	s.sendMu.Lock() // responses may arrive while the window is still being filled
 	defer s.sendMu.Unlock()
 	if s.batch {
 		s.fillBatch(m)
@@ -204,7 +204,7 @@ func (s *sender) send(m *driver.Message) {
 	s.producer.Send(m)
 }
 
-// fill makes m the producer's next message. s.turn is held.
+// fill makes m the producer's next message. The caller holds s.sendMu.
 func (s *sender) fill(m *driver.Message) {
 	seq := s.sequence
 	s.sequence++
@@ -223,7 +223,7 @@ func (s *sender) fill(m *driver.Message) {
 	}
 }
 
-// fillBatch makes m the producer's next batch. s.turn is held.
+// fillBatch makes m the producer's next batch. The caller holds s.sendMu.
 func (s *sender) fillBatch(m *driver.Message) {
 	var members []*driver.Message
 	var batch []driver.Item
@@ -240,7 +240,7 @@ func (s *sender) fillBatch(m *driver.Message) {
 	s.batches[m] = members
 }
 
-// pull asks for what a queue has from an offset on.
+// pull pulls a queue from an offset.
 func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header protocol.PullMessageResponseHeader) {
 	c.t.Helper()
 	resp, err := c.client.Invoke(c.t.Context(), c.v.addr, &protocol.Command{
@@ -259,8 +259,8 @@ func (c *killCheck) pull(queue int, from int64) (resp *protocol.Command, header 
 	return resp, header
 }
 
-// read reads a queue from an offset to its end, which is returned. Its messages
-// stand at consecutive offsets, whole, and where they were acknowledged.
+// read reads a queue from an offset and returns its max offset. It checks that the messages are intact and have
+// consecutive offsets.
 func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int64 {
 	c.t.Helper()
 	for at := from; ; {
@@ -285,7 +285,7 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 	}
 }
 
-// readNew reads what came since, and gives it to the ledger.
+// readNew passes the messages since the last read to the ledger.
 func (c *killCheck) readNew() {
 	c.t.Helper()
 	for q := range c.next {
@@ -298,8 +298,8 @@ func (c *killCheck) readNew() {
 	}
 }
 
-// readAll reads everything from the beginning: what the folder held after any
-// round it still holds after the last, each message in its place.
+// readAll reads all queues from the start, and checks that every acknowledged message of every round is still
+// at its offset.
 func (c *killCheck) readAll() {
 	c.t.Helper()
 	for q := range c.next {
@@ -323,7 +323,7 @@ func (c *killCheck) readAll() {
 	}
 }
 
-// lookUpSome finds messages by key, as long as index files hold them.
+// lookUpSome looks up a few messages by key.
 func (c *killCheck) lookUpSome(random *rand.Rand) {
 	c.t.Helper()
 	for range min(5, len(c.keys)) {
@@ -351,7 +351,7 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 	}
 }
 
-// hasViolation reports whether the ledger has found a mistake of the broker.
+// hasViolation reports whether the ledger shows an error of the broker.
 func (c *killCheck) hasViolation(l *results.Ledger) bool {
 	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 || l.Sent != l.Acked+l.Failed+l.Unknown
 }

@@ -31,7 +31,7 @@ func job(t *testing.T) *batchv1.Job {
 	return j
 }
 
-// decode is as strict as the server of the API, letters' case included.
+// decode is as strict as the Kubernetes API server, including the case of letters.
 func decode(text []byte, into any) error {
 	asJSON, err := yaml.YAMLToJSONStrict(text)
 	if err != nil {
@@ -91,7 +91,7 @@ func TestKubernetesJob(t *testing.T) {
 	}
 }
 
-// TestKubernetesStrictness checks that the check above finds mistakes.
+// TestKubernetesStrictness checks that decode rejects broken manifests.
 func TestKubernetesStrictness(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../docs/kubernetes-job.yaml")

@@ -8,26 +8,24 @@ import (
 	"rmqbench/workloads"
 )
 
-// libraryOverrides are the settings by which a workload of the library becomes a test of
-// some seconds on a busy machine: what it says about messages has to hold there
-// as well, what it says about times need not.
+// libraryOverrides reduce built-in workloads to tests of a few seconds on a busy machine. Their thresholds on
+// messages must still hold; those on times need not.
 var libraryOverrides = map[string][]string{
 	"flashsale-pressure": {"--set", "intensity=0.5"},
 	"orderstream":        {"--set", "intensity=0.5"},
 	"backlog":            {"--set", "pile=2000/s"},
 	"steady":             {"--set", "intensity=0.1"},
-	"failover":           {"--set", "scale=0.4"}, // how long its faults last is not scaled
+	"failover":           {"--set", "scale=0.4"}, // fault durations are not scaled
 }
 
-// unsupportedWorkloads are the workloads that need features which the default target lacks.
+// unsupportedWorkloads need features that the default target lacks. The values are the expected errors.
 var unsupportedWorkloads = map[string]string{
 	"chaos":   "go-single has 0 controllers",
 	"catchup": "go-single has no slave of broker-a",
 }
 
-// TestLibrary runs every workload of the library against the Go cluster, a tenth as
-// long. Whatever happens to members, groups and brokers, each message has to end as the
-// workload says.
+// TestLibrary runs a shortened version of every built-in workload against the Go cluster. Whatever happens to
+// members, groups and brokers, each message must end as the workload says.
 func TestLibrary(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -74,7 +72,7 @@ func checkMessages(t *testing.T, run *results.Run) {
 		t.Errorf("verdict %+v, ledger %+v", run.Verdict, l)
 	}
 	for _, g := range l.Groups {
-		if g.Expected <= 0 { // also by an SQL expression: each asks for what producers set
+		if g.Expected <= 0 { // also for SQL filters, which select on properties that the producers set
 			t.Errorf("nobody can tell what group %s is to receive", g.Name)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// badSend is a send that a broker may refuse.
+// badSend is a send that a broker may reject.
 type badSend struct {
 	name  string
 	h     protocol.SendMessageRequestHeader
@@ -22,11 +22,9 @@ type badSend struct {
 
 const limitTopic, limitBody = "Limits", 64 << 10
 
-// badSends go up to each limit and over it. Two are left out. Of an item of a
-// batch whose properties are longer than 32767 bytes with those that the broker
-// adds, Java stores a record with a negative length that nobody can read, and
-// answers that all is well; so it does for a batch that is longer than a file
-// as records, of which it stores nothing. Both are refused here, with code 13.
+// badSends returns sends at and over each limit. Two cases are left out, which refbroker rejects with code 13
+// and Java acknowledges: a batch item whose properties exceed 32767 bytes with those that the broker adds (Java
+// stores an unreadable record), and a batch whose records exceed a file (Java stores nothing).
 func badSends() []badSend {
 	uniq := "UNIQ_KEY\x017F000001000C18B4AAC27E3A5B6C0001\x02"
 	p := func(size int) string { return uniq + "p\x01" + strings.Repeat("v", size-len(uniq)-3) + "\x02" }
@@ -87,8 +85,8 @@ func badSends() []badSend {
 	}
 }
 
-// TestLimits checks that the Go broker answers like the Java broker to sends at and
-// over each limit, and that the queue has the same end afterwards.
+// TestLimits checks that the Go and Java brokers respond alike to sends at and over each limit, and assign the
+// same offsets.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -118,7 +116,7 @@ func limitTranscript(n *node) (output []string) {
 		}
 		resp, err := n.call(cmd)
 		if err != nil {
-			output = append(output, fmt.Sprintf("%s: no answer", s.name))
+			output = append(output, fmt.Sprintf("%s: no response", s.name))
 			continue
 		}
 		remark := resp.Remark

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// TestLock starts a second broker on a folder that one uses: Go beside Java,
-// Java beside Go, and Go beside Go. It has to refuse, and the first to go on.
+// TestLock starts a second broker on a store that is in use: Go beside Java, Java beside Go, and Go beside Go.
+// The second must fail to start, and the first must keep working.
 func TestLock(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -48,8 +48,8 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// startSecondBroker runs one more broker on the folder, on ports of its own, to its end,
-// and returns what it said.
+// startSecondBroker runs another broker on the store, on its own ports, and returns its output when it has
+// exited.
 func (f *storeDir) startSecondBroker(java bool) string {
 	f.t.Helper()
 	other := node{storeDir: &storeDir{t: f.t, peer: f.peer, dir: f.dir, conf: filepath.Join(filepath.Dir(f.dir), "other.conf")}, java: java,

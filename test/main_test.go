@@ -25,8 +25,8 @@ import (
 	"rmqbench/results"
 )
 
-// waitTimeout is how long a test waits for what has to come: longer than any delay
-// of a machine that has much else to do. What does come costs no more for it.
+// waitTimeout bounds every wait for a condition. It is longer than any stall of a busy machine, and only a
+// failing test reaches it.
 const waitTimeout = 5 * time.Minute
 
 // program is the rmqbench that the tests run, built once.
@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintf(os.Stderr, "building rmqbench: %v\n%s", err, out)
 		os.Exit(1)
 	}
-	// The tests wait more than they work: more of them at once than cores.
+	// The tests mostly wait, so run more of them than there are CPUs.
 	flag.Parse()
 	if n := flag.Lookup("test.parallel"); n.Value.String() == n.DefValue {
 		_ = n.Value.Set(strconv.Itoa(4 * runtime.GOMAXPROCS(0)))
@@ -67,22 +67,23 @@ var children = sync.OnceValue(func() chan func() {
 	return work
 })
 
-// startChild starts a process that does not outlive the tests, however they end.
+// startChild starts a process in its own process group. On Linux it does not outlive the tests, however they
+// end.
 func startChild(cmd *exec.Cmd) error {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = childAttributes()
 	result := make(chan error)
 	children() <- func() { result <- cmd.Start() }
 	return <-result
 }
 
-// command is one start of the program, in a folder of its own.
+// command is one invocation of rmqbench, in a directory of its own.
 type command struct {
 	*exec.Cmd
 	dir            string
 	stdout, stderr *output
 }
 
-// output collects what the program writes, and tells when something appears.
+// output collects what the program writes, and notifies waiters when their pattern appears.
 type output struct {
 	text  bytes.Buffer
 	await chan waiter
@@ -133,11 +134,11 @@ func (o *output) Write(b []byte) (int, error) {
 
 func (o *output) String() string { return <-o.all }
 
-// relaxedLimits are the settings for a test's run: a machine that runs many tests at once
-// cannot keep a schedule, and that is not what these tests are about.
+// relaxedLimits keep a run valid on a machine that is too busy to keep the schedule, which these tests are not
+// about.
 var relaxedLimits = []string{"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds.1=send.errorRate <= 100%", "--set", "phases.drain.duration=5m"}
 
-// rmqbench prepares the program with a folder to run in and temporary files below it.
+// rmqbench prepares the program with a working directory that also holds its temporary files.
 func rmqbench(t *testing.T, args ...string) *command {
 	t.Helper()
 	dir := t.TempDir()
@@ -164,8 +165,8 @@ func (c *command) start(t *testing.T) {
 	})
 }
 
-// wait waits for the program to end and checks its exit code, that it has left
-// no process behind, and no temporary file.
+// wait waits for the program to exit. It checks the exit code, and that no process and no temporary file was
+// left behind.
 func (c *command) wait(t *testing.T, code int) {
 	t.Helper()
 	err := c.Wait()
@@ -179,7 +180,7 @@ func (c *command) wait(t *testing.T, code int) {
 	if got := c.ProcessState.ExitCode(); got != code {
 		t.Errorf("exit code %d, want %d\nstdout: %s\nstderr: %s", got, code, c.stdout, c.stderr)
 	}
-	for pid, line := range processes(c.dir) {
+	for pid, line := range processes(t, c.dir) {
 		t.Errorf("process %d was left behind: %s", pid, line)
 	}
 	if left, _ := os.ReadDir(filepath.Join(c.dir, "tmp")); len(left) != 0 {
@@ -199,7 +200,7 @@ var (
 	stopping = regexp.MustCompile("Stopping")
 )
 
-// awaitLoad waits until load runs: a line of progress has acknowledged messages.
+// awaitLoad waits until a progress line shows acknowledged messages.
 func (c *command) awaitLoad(t *testing.T) {
 	t.Helper()
 	seen := make(chan struct{})
@@ -211,34 +212,30 @@ func (c *command) awaitLoad(t *testing.T) {
 	}
 }
 
-// processes returns the processes whose command line names the folder.
-func processes(dir string) map[int]string {
-	all := map[int]string{}
-	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		line := strings.ReplaceAll(string(text), "\x00", " ")
-		if err == nil && strings.Contains(line, dir) {
-			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-			all[pid] = line
-		}
+// processes returns the command lines that contain dir, by process id.
+func processes(t *testing.T, dir string) map[int]string {
+	t.Helper()
+	lines, err := commandLines()
+	if err != nil {
+		t.Fatal(err)
 	}
-	return all
+	maps.DeleteFunc(lines, func(_ int, line string) bool { return !strings.Contains(line, dir) })
+	return lines
 }
 
 // node returns the process of a node of a running program.
 func (c *command) node(t *testing.T, role string) int {
 	t.Helper()
-	for pid, line := range processes(c.dir) {
+	for pid, line := range processes(t, c.dir) {
 		if strings.Contains(line, " node "+role+" ") {
 			return pid
 		}
 	}
-	t.Fatalf("there is no %s among %v", role, processes(c.dir))
+	t.Fatalf("there is no %s among %v", role, processes(t, c.dir))
 	return 0
 }
 
-// record reads the run in the folder below the program's.
+// record reads the run in a subdirectory of the program's directory.
 func (c *command) record(t *testing.T, name string) *results.Record {
 	t.Helper()
 	rec, err := results.Open(filepath.Join(c.dir, name))
@@ -248,7 +245,7 @@ func (c *command) record(t *testing.T, name string) *results.Record {
 	return rec
 }
 
-// wantStderrLine checks that a sentence was written to standard error, on one line.
+// wantStderrLine checks that one line of standard error contains all the words.
 func (c *command) wantStderrLine(t *testing.T, words ...string) {
 	t.Helper()
 	for line := range strings.Lines(c.stderr.String()) {
@@ -263,7 +260,7 @@ func (c *command) wantStderrLine(t *testing.T, words ...string) {
 	t.Errorf("no line of standard error has %q:\n%s", words, c.stderr)
 }
 
-// wantPartialRecord checks that an incomplete run has kept what it measured.
+// wantPartialRecord checks that an incomplete run has kept its measurements.
 func (c *command) wantPartialRecord(t *testing.T, name string) *results.Record {
 	t.Helper()
 	rec := c.record(t, name)
@@ -284,9 +281,9 @@ func (c *command) wantPartialRecord(t *testing.T, name string) *results.Record {
 	return rec
 }
 
-// runConcurrently runs the parts of a test, n at a time, which go test counts as one. As
-// parallel tests each would wait for its turn behind those of others, and so would a
-// cluster that they share: Java's broker takes a third of a core for doing nothing.
+// runConcurrently runs subtests n at a time, within one of go test's parallel slots. As parallel tests they
+// would queue behind other tests while their shared cluster idles, and an idle Java broker uses a third of a
+// core.
 func runConcurrently[F any](t *testing.T, n int, parts map[string]F, run func(*testing.T, F)) {
 	var all sync.WaitGroup
 	slots := make(chan struct{}, n)
@@ -343,7 +340,7 @@ func startProfile(t *testing.T, p *profiles.Profile) profiles.Cluster {
 	t.Cleanup(func() {
 		ctx := context.Background()
 		if p.Kind == profiles.Java {
-			ctx = t.Context() // has ended, so Java is killed: in order it would take half a minute
+			ctx = t.Context() // already canceled, so Java is killed: a clean stop takes half a minute
 		}
 		if err := c.Stop(ctx); err != nil {
 			t.Error(err)

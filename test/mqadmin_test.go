@@ -17,16 +17,15 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// Java's mqadmin against the Go cluster: every command of the first milestone,
-// in an order in which each leaves what the next looks at.
+// TestMqadminOnGo runs Java's mqadmin against the Go cluster. Each command prepares the state for the next.
 func TestMqadminOnGo(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
 	mqadminTranscript(t, goCluster(t), peer)
 }
 
-// The oracle: the same transcript holds for Apache RocketMQ itself. It is the
-// peer as a target, too, which is gone afterwards.
+// TestMqadminOnJava checks that the same transcript holds for Apache RocketMQ, and that its nodes are gone
+// after Stop.
 func TestMqadminOnJava(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)

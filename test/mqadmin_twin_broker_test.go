@@ -11,7 +11,7 @@ func brokerTwins(w *twins) {
 		{line: "clusterList -c DefaultCluster -m"},
 		{line: "brokerStatus -c DefaultCluster", hide: `: .*`, sorted: true},
 		{line: "sendMsgStatus -b broker-a -c 2 -s 20", hide: `rt=\d+|[0-9A-F]{32,}|queueOffset=\d+`},
-		{line: "brokerConsumeStats -b MASTER"}, // a second one fails in the same Java machine
+		{line: "brokerConsumeStats -b MASTER"}, // a second call fails in the same JVM
 		{line: "cleanExpiredCQ"},
 		{line: "deleteExpiredCommitLog -b MASTER"},
 		{line: "cleanUnusedTopic -c DefaultCluster"},

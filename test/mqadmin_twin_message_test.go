@@ -55,7 +55,7 @@ func messageTwins(w *twins) {
 		"printMsg -d false -s red -t "+topic,
 		"printMsg -s blue -t "+topic,
 		"printMsgByQueue -a broker-b -i 0 -p true -d true -f true -t "+topic,
-		"consumeMessage -b broker-b -i 0 -o 0 -t "+topic, // a second one fails in the same Java machine, as does sendMessage
+		"consumeMessage -b broker-b -i 0 -o 0 -t "+topic, // a second call fails in the same JVM, as does sendMessage
 	)
 	w.same([]twin{
 		{line: "sendMessage -p hello -b broker-b -i 0 -t " + topic, hide: uniqKeyForm.String()},
@@ -81,7 +81,7 @@ func messageTwins(w *twins) {
 	w.sameMessages("queryMsgByOffset -b broker-a -i 0 -t TwinStock -o 0")
 }
 
-// volatileFields is what differs from moment to moment, and with the version of the tool.
+// volatileFields matches values that vary with time or with the tool's version.
 var volatileFields = regexp.MustCompile(`("\w+Tps"|"rocketmqVersion"):(\d[\d.]*|"\w+")`)
 
 func exportTwins(w *twins) {

@@ -16,21 +16,19 @@ import (
 	"rmqbench/refbroker"
 )
 
-// Java's mqadmin and ours print the same about one cluster.
+// twin is a command for which Java's mqadmin and ours must print the same.
 //
-// To add commands, write a function such as topicTwins, in a file of your own if it is
-// long, and name it in TestMqadminTwins. It hands w.same a table of command lines; each
-// is run by Java's tool, then by ours. These words stand for addresses, also in
-// what else the function runs:
+// To add commands, write a function such as topicTwins and list it in TestMqadminTwins. It passes a table of
+// command lines to w.same, which runs each with Java's tool and then with ours. These words stand for
+// addresses:
 //
 //	MASTER SLAVE  the brokers broker-a
 //	OTHER         the master broker-b
 //	CONTROLLER    the controller
-//	NAMES         the name server, which every command is told with -n
+//	NAMES         the name server, which every command gets with -n
 //
-// What a line changes it changes twice: let it be something that can be done again, or
-// have before put it back. Times are left out of the comparison; hide is for what else
-// differs from one call to the next.
+// Each line runs twice, so it must be idempotent, or before must restore the state. Times are not compared;
+// hide covers anything else that differs between calls.
 type twin struct {
 	line   string
 	before string // a command that ours runs before each of the two
@@ -52,7 +50,7 @@ type twins struct {
 	java   *mqadmin
 	ours   string // the program
 	names  string
-	places []string // what words stand for, by turns
+	places []string // pairs of a word and its address
 }
 
 var adminProgram = buildOnce("mqadmin")
@@ -94,7 +92,7 @@ func (w *twins) args(line string) []string {
 
 // run runs a command by our tool, and returns what it wrote anywhere.
 func (w *twins) run(line string) string {
-	out, _ := exec.Command(w.ours, w.args(line)...).CombinedOutput() // it says itself what went wrong
+	out, _ := exec.Command(w.ours, w.args(line)...).CombinedOutput() // the output includes any error
 	return string(out)
 }
 
@@ -131,7 +129,7 @@ func (c *twin) lines(out string) []string {
 	return lines
 }
 
-// unsupportedCommands are commands of Java's that ours does not have, and flags that it spells in another way.
+// unsupportedCommands are Java's commands that ours lacks, and flags that it spells differently.
 var unsupportedCommands = []string{
 	"exportMetadataInRocksDB", "rocksDBConfigToJson",
 	"checkRocksdbCqWriteProgress --nameserverAddr", "printMsgByQueue --print",

@@ -13,17 +13,17 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// rejectionFile has remarks of brokers with their kinds; the load is tested with it.
+// rejectionFile lists brokers' remarks with their kinds. The tests of the drivers' explanations use it.
 const rejectionFile = "../workloads/load/testdata/refusals.tsv"
 
-// TestRejections makes brokers refuse in many ways and looks for each answer among
-// those that the load explains.
+// TestRejections provokes many kinds of rejection, and checks that rejectionFile has each response.
 func TestRejections(t *testing.T) {
 	t.Parallel()
 	checkRejections(t, nil, 13)
 }
 
-// checkRejections expects at least want different refusals of Java's broker, or of refbroker if peer is nil.
+// checkRejections expects at least want different rejections from Java's broker, or from refbroker if peer is
+// nil.
 func checkRejections(t *testing.T, peer *profiles.Peer, want int) {
 	settings := map[string]string{
 		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
@@ -36,7 +36,7 @@ func checkRejections(t *testing.T, peer *profiles.Peer, want int) {
 	r.floods()
 	r.slave()
 	if len(r.seen) < want {
-		t.Errorf("only %d different refusals were seen, want %d", len(r.seen), want)
+		t.Errorf("only %d different rejections were seen, want %d", len(r.seen), want)
 	}
 }
 
@@ -60,8 +60,8 @@ var (
 	names   = regexp.MustCompile(`(topic|broker)\[[^\]]*\]|(not exist, )\S+|(retry group )\S+|TopicConfig \[.*`)
 )
 
-// normalizeRemark takes away what differs from one refusal of a kind to the next:
-// numbers, names, and what follows an exception.
+// normalizeRemark removes what varies between rejections of one kind: numbers, names, and the text after an
+// exception.
 func normalizeRemark(remark string) string {
 	if strings.HasPrefix(remark, "java.") {
 		remark, _, _ = strings.Cut(remark, ",")
@@ -71,7 +71,7 @@ func normalizeRemark(remark string) string {
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// rejector has one broker refuse.
+// rejector provokes rejections from one broker.
 type rejector struct {
 	*node
 	known map[string]bool
@@ -79,7 +79,7 @@ type rejector struct {
 	seen  map[string]bool
 }
 
-// record notes an answer; one that the load does not know is an error.
+// record records a response. A rejection that is not in rejectionFile fails the test.
 func (r *rejector) record(name string, resp *protocol.Command) {
 	if resp.Status == protocol.RespSuccess {
 		return
@@ -98,7 +98,7 @@ func (r *rejector) record(name string, resp *protocol.Command) {
 	}
 }
 
-// wantRejected sends what has to be refused.
+// wantRejected sends a request that must be rejected.
 func (r *rejector) wantRejected(name string, cmd *protocol.Command) {
 	r.t.Helper()
 	resp, err := r.call(cmd)
@@ -114,7 +114,7 @@ func (r *rejector) wantRejected(name string, cmd *protocol.Command) {
 
 const rejectionTopic = "Orders"
 
-// sendRequest is a send with properties, wire form, and a body of so many bytes.
+// sendRequest returns a send request with encoded properties and a body of size bytes.
 func sendRequest(topic, properties string, size int) *protocol.Command {
 	return &protocol.Command{
 		Code: protocol.CodeSendMessageV2, Body: []byte(strings.Repeat("b", size)),
@@ -158,7 +158,7 @@ func (r *rejector) configure(text string) {
 	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte(text + "\n")})
 }
 
-// configured refuses what settings forbid that may change while the broker runs.
+// configured provokes the rejections that depend on settings that can change at run time.
 func (r *rejector) configured() {
 	r.configure(fmt.Sprintf("startAcceptSendRequestTimeStamp=%d", time.Now().Add(time.Hour).UnixMilli()))
 	r.wantRejected("not open yet", sendRequest(rejectionTopic, "", 1))
@@ -172,8 +172,8 @@ func (r *rejector) configured() {
 	r.configure("timerWheelEnable=true")
 }
 
-// floods sends more at once than the broker lets wait, for as long as it lets
-// it: first its queue is full, then waiting is too long, then every append is.
+// floods provokes the broker's fast failures: a full send queue, a wait that is too long, and a busy page
+// cache.
 func (r *rejector) floods() {
 	for _, settings := range []string{"waitTimeMillsInSendQueue=1", "osPageCacheBusyTimeOutMills=-1"} {
 		r.configure(settings)
@@ -207,10 +207,10 @@ func (r *rejector) flood(name string, n int) {
 	responded.Wait()
 }
 
-// slave has the broker believe that it is one.
+// slave provokes the rejection of a send by a slave.
 func (r *rejector) slave() {
 	if !r.java {
-		return // ours does not change its role while it runs
+		return // refbroker cannot change its role through its settings
 	}
 	r.configure("brokerRole=SLAVE")
 	r.wantRejected("slave", sendRequest(rejectionTopic, "", 1))

@@ -36,7 +36,7 @@ func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
 	m.awaitSlave()
 	l := newLedger()
 	l.write(m)
-	if m.awaitSlave(); !javaSlave { // whose tables take a minute
+	if m.awaitSlave(); !javaSlave { // a Java slave copies the tables only once a minute
 		s.awaitCopy(m)
 	}
 	m.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})
@@ -51,7 +51,7 @@ func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
 	m.verify()
 }
 
-// newPair makes the folders of a master and its slave.
+// newPair creates the store directories of a master and its slave.
 func newPair(t *testing.T, peer *profiles.Peer, both, ofMaster map[string]string) (master, slave *storeDir) {
 	t.Helper()
 	settings := map[string]string{
@@ -78,8 +78,8 @@ func (n *node) awaitSlave() {
 	})
 }
 
-// awaitCopy waits until the slave serves what its master serves. A Java slave takes
-// over the master's tables once a minute.
+// awaitCopy waits until the slave serves what its master serves. A Java slave copies the master's tables once a
+// minute.
 func (n *node) awaitCopy(master *node) {
 	n.t.Helper()
 	begin := time.Now()
@@ -90,7 +90,7 @@ func (n *node) awaitCopy(master *node) {
 		if n.hasTopicsOf(master) {
 			want = master.read()
 			got := n.read()
-			if n.java { // which groups may not read what is not copied by Java
+			if n.java { // Java does not copy the forbidden table
 				want.Forbidden, got.Forbidden = nil, nil
 			}
 			d = differences(want, got)

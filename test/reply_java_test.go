@@ -12,8 +12,8 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// TestJavaRepliesOnGo has the Java client ask and reply on the Go broker: itself,
-// and to and from a client in Go.
+// TestJavaRepliesOnGo runs request-reply on the Go broker between Java clients, and between a Java and a Go
+// client.
 func TestJavaRepliesOnGo(t *testing.T) {
 	t.Parallel()
 	peer := RequireJava(t)
@@ -37,7 +37,7 @@ func TestJavaRepliesOnGo(t *testing.T) {
 	output := ""
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		output += lines.Text() + "\n"
-		if lines.Text() == "ready" { // what Java asks for was answered
+		if lines.Text() == "ready" { // Java's requests have had their replies
 			w.request("JavaReplies", 5)
 			in.Close()
 		}
@@ -47,7 +47,7 @@ func TestJavaRepliesOnGo(t *testing.T) {
 	}
 }
 
-// goReplies has a client in Go reply on the topic GoReplies.
+// goReplies starts a Go consumer that replies on the topic GoReplies.
 func goReplies(t *testing.T, names []string) *wireTarget {
 	t.Helper()
 	w := &wireTarget{T: t, nameServers: names}
@@ -71,7 +71,7 @@ func goReplies(t *testing.T, names []string) *wireTarget {
 	return w
 }
 
-// request asks n times on a topic; each request has to be answered.
+// request sends n requests to a topic, each of which must get a reply.
 func (w *wireTarget) request(topic string, n int) {
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
 	for range n {

@@ -15,11 +15,11 @@ import (
 
 const replyTopic = "DefaultCluster_REPLY_TOPIC"
 
-// replier sends replies to one broker, and is the client that asked.
+// replier sends replies to one broker, and is also the client that made the requests.
 type replier struct {
 	*node
 	pushes       chan *protocol.Command
-	clientStatus chan protocol.ResponseCode // how the client answers the next push
+	clientStatus chan protocol.ResponseCode // the client's response code for the next push
 }
 
 // TestReplies sends replies to refbroker and checks the responses, the pushes and the
@@ -42,7 +42,7 @@ func checkReplies(n *node) {
 	r.checkUnstored()
 }
 
-// reply sends a reply with properties, of names and values, and returns the answer.
+// reply sends a reply with properties from name-value pairs, and returns the response.
 func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	r.t.Helper()
 	var properties []byte
@@ -64,12 +64,12 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	return resp
 }
 
-// checkResponses has replies that arrive and that do not; each is stored.
+// checkResponses sends replies that can and cannot be delivered. Each must be stored.
 func (r *replier) checkResponses() {
 	const to = protocol.PropReplyToClient
 	for n, tc := range []struct {
 		props   []string
-		verdict protocol.ResponseCode // of the client; negative: it is not asked
+		verdict protocol.ResponseCode // the client's response code; negative if nothing is pushed
 		code    protocol.ResponseCode
 		remark  string
 	}{
@@ -96,7 +96,7 @@ func (r *replier) checkResponses() {
 	}
 }
 
-// checkPush compares a push and the record in the log with what Java makes of the reply.
+// checkPush compares a pushed reply and its stored record with Java's.
 func (r *replier) checkPush() {
 	r.clientStatus <- 0
 	resp := r.reply(true, protocol.PropReplyToClient, "asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
@@ -131,12 +131,12 @@ func (r *replier) checkPush() {
 	}
 }
 
-// checkUnstored has the broker pass replies on without storing them.
+// checkUnstored checks that replies are pushed without being stored if storeReplyMessageEnable is off.
 func (r *replier) checkUnstored() {
 	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n")})
 	for _, tc := range []struct {
 		to   string
-		want string // the fields of the answer
+		want string // the response's header fields
 	}{
 		{"asks", "MSG_REGION=DefaultRegion TRACE_ON=true msgId=0 queueId=0 queueOffset=0"}, {"away", "MSG_REGION=DefaultRegion TRACE_ON=true"},
 	} {

@@ -13,9 +13,8 @@ import (
 	"rmqbench/results"
 )
 
-// shardedWorkload is a load for several generators: keys that have to stay in order, a
-// random process, a closed loop, batches, and groups whose members the
-// generators share.
+// shardedWorkload is a workload for several generators. It has ordered keys, Poisson arrivals, batches, and
+// groups whose members are spread over the generators.
 const shardedWorkload = `
 topics:
   orders: {queues: 8}
@@ -43,14 +42,13 @@ thresholds:
 limits: {lateness: 1m, drops: 100%}
 `
 
-// clusterWithoutFastFailure refuses nothing because it waited, or because the disk stands
-// still: a machine with other tests to run is busy.
+// clusterWithoutFastFailure starts a cluster that does not reject sends when a busy machine makes them wait.
 func clusterWithoutFastFailure(t *testing.T) profiles.Cluster {
 	t.Helper()
 	return goClusterWith(t, map[string]string{"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000"})
 }
 
-// startShardedRun runs the shared load, or the given part of it, on a cluster.
+// startShardedRun starts shardedWorkload, or a shard of it, against a cluster.
 func startShardedRun(t *testing.T, nameServer string, args ...string) *command {
 	t.Helper()
 	c := rmqbench(t, append([]string{"run", "shared.yaml", "--driver", "wire", "--profile", "external",
@@ -62,7 +60,7 @@ func startShardedRun(t *testing.T, nameServer string, args ...string) *command {
 	return c
 }
 
-// totals are the figures in which four generators and one have to agree.
+// totals are the values on which four generators and one must agree.
 type totals struct {
 	Planned, Acked, Delivered map[string]int64
 	Ledger                    results.Ledger
@@ -86,8 +84,8 @@ func totalsOf(r *results.Run) totals {
 	return t
 }
 
-// TestShards has four generator processes make a load, and one make all of it:
-// together they send the same messages, and know the same of each.
+// TestShards runs a workload in four generator processes and in one. Both must send the same messages and
+// account for them in the same way.
 func TestShards(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

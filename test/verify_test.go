@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// verify lets `refbroker store verify` judge the folder while no broker runs on
-// it: sound after a kill, and without a warning after a clean stop.
+// verify runs `refbroker store verify` on the stopped broker's store. It must report no errors, and after a
+// clean stop no warnings.
 func (v *killedBroker) verify(when string, warnings bool) {
 	v.t.Helper()
 	out, err := exec.Command(v.program, "store", "verify", "-c", v.conf).CombinedOutput()
@@ -16,7 +16,7 @@ func (v *killedBroker) verify(when string, warnings bool) {
 	}
 }
 
-// verify lets `refbroker store verify` judge what a broker left.
+// verify runs `refbroker store verify` on the stopped broker's store.
 func (n *node) verify() {
 	n.t.Helper()
 	path, err := brokerProgram()
@@ -30,7 +30,7 @@ func (n *node) verify() {
 	}
 }
 
-// stop ends the broker in order.
+// stop stops the broker cleanly.
 func (v *killedBroker) stop() {
 	v.t.Helper()
 	if err := v.cmd.Process.Signal(syscall.SIGTERM); err != nil {
