@@ -12,12 +12,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/target"
 )
 
 func TestReplicas(t *testing.T) {
@@ -52,17 +52,17 @@ func TestGroupMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"  - {name: a, role: broker, replicas: 2}\n":                                                                         "node a: replicas need controllers",
 		"  - {name: a, role: broker, replicas: 10}\n":                                                                        "want 1 to 9 replicas",
-		"  - {name: a, role: broker}\n  - {name: m, role: namesrv, replicas: 2}\n":                                           "name servers know nothing of each other",
+		"  - {name: a, role: broker}\n  - {name: m, role: namesrv, replicas: 2}\n":                                           "name servers are independent",
 		"  - {name: a, role: broker}\n  - {name: b, role: broker, settings: {brokerName: a}}\n":                              "nodes a and b are both a with brokerId 0",
 		"  - {name: a, role: broker, settings: {brokerId: 1}}\n":                                                             "a slave has brokerRole SLAVE and a brokerId above 0",
 		"  - {name: a, role: broker, settings: {brokerRole: SLAVE}}\n":                                                       "a slave has brokerRole SLAVE and a brokerId above 0",
 		"  - {name: c, role: controller}\n  - {name: a, role: broker, settings: {brokerRole: SYNC_MASTER}}\n":                "the controllers decide on brokerRole",
-		"  - {name: a, role: broker, kind: java}\n":                                                                          "states java.version and java.heap",
+		"  - {name: a, role: broker, kind: java}\n":                                                                          "needs java.version and java.heap",
 		"  - {name: a, role: broker, kind: external}\n":                                                                      `p.yaml:5:35: "external" is not one of go, java`,
 		"  - {name: a, role: brooker}\n":                                                                                     "did you mean broker?",
 		"  - {name: a, role: broker}\njava: {version: 5.3.3, heap: 1g}\n":                                                    "no node is of that kind",
 		"  - {name: c, role: controller, settings: {controllerDLegerPeers: x}}\n  - {name: a, role: broker, heap: 512m}\n":   "controllerDLegerPeers is set by rmqbench itself",
-		"  - {name: a, role: broker, settings: {brokerId: 1, brokerRole: SLAVE}}\n  - {name: a-1, role: broker, heap: 1g}\n": "heap belongs to kind java",
+		"  - {name: a, role: broker, settings: {brokerId: 1, brokerRole: SLAVE}}\n  - {name: a-1, role: broker, heap: 1g}\n": "heap applies only to kind java",
 	} {
 		if _, err := parse("p.yaml", []byte(head+text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%sgot %v, want %q in it", text, err, want)
@@ -89,7 +89,7 @@ func (w *town) read() {
 		conf := readProperties(file)
 		switch {
 		case conf["brokerName"] != "":
-			address, group := loopback+":"+conf["listenPort"], conf["brokerName"]
+			address, group := target.Loopback+":"+conf["listenPort"], conf["brokerName"]
 			w.brokers[group] = append(w.brokers[group], address)
 			if w.masters[group] == "" {
 				w.masters[group] = address
@@ -255,28 +255,6 @@ func TestTargetsByRole(t *testing.T) {
 	}
 }
 
-// Once the leader has answered, a frozen controller delays nothing.
-func TestFrozenController(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, testFrozenController)
-}
-
-func testFrozenController(t *testing.T) {
-	var why error // the question to the frozen one ended
-	v := &view{controllers: []string{"frozen", "leader"}}
-	v.ask = func(ctx context.Context, address string, _ int32, _ map[string]string) (map[string]string, []byte, error) {
-		if address == "leader" {
-			return map[string]string{"isLeader": "true"}, nil, nil
-		}
-		<-ctx.Done()
-		why = ctx.Err()
-		return nil, nil, why
-	}
-	if got := v.leader(t.Context()); got != "leader" || !errors.Is(why, context.Canceled) {
-		t.Errorf("%q leads; the question to the other one ended with %v", got, why)
-	}
-}
-
 // Start waits until all replicas are in sync, and reports what is missing meanwhile.
 func TestSettle(t *testing.T) {
 	t.Parallel()
@@ -306,7 +284,7 @@ func TestSettleSeesDeath(t *testing.T) {
 			return nil, nil, errors.New("nobody there")
 		},
 	})
-	if err == nil || !strings.Contains(err.Error(), "broker-a died while the cluster came together") {
+	if err == nil || !strings.Contains(err.Error(), "broker-a died while the cluster was starting") {
 		t.Error(err)
 	}
 }
@@ -320,13 +298,13 @@ func TestCheckFault(t *testing.T) {
 	}{
 		{faults.Fault{Action: faults.Kill, Target: "master of broker-a"}, ""},
 		{faults.Fault{Action: faults.Thaw}, ""},
-		{faults.Fault{Action: faults.Kill}, "kill whom?"},
+		{faults.Fault{Action: faults.Kill}, "kill needs a target"},
 		{faults.Fault{Action: "kil", Target: "x"}, "did you mean kill?"},
 		{faults.Fault{Action: faults.Kill, Target: "master of broker-b"}, "go-controller has no master of broker-b"},
 		{faults.Fault{Action: faults.Kill, Target: "broker-a-3"}, "did you mean broker-a-1?"},
 		{faults.Fault{Action: faults.Kill, Target: "master"}, `there is no node "master"`},
-		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", By: time.Second}, "only these, say by how much"},
-		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", Peers: []string{faults.Clients}}, "kill has no other end"},
+		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", By: time.Second}, "other faults take none"},
+		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", Peers: []string{faults.Clients}}, "kill takes no peers"},
 		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", For: -1}, "below 0"},
 	} {
 		err := p.CheckFault(tt.f)
@@ -349,3 +327,5 @@ func TestCheckFault(t *testing.T) {
 		}
 	}
 }
+
+const askRuntimeInfo, askClusterInfo, askReplicaInfo, askMetadata = 28, 106, 1004, 1005

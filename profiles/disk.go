@@ -1,6 +1,7 @@
 package profiles
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -9,41 +10,41 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refuseRatio is how full a disk may be before a broker refuses to write (Java's
+// maxDiskRatio is how full a disk may be before a broker rejects writes (Java's
 // rocketmq.broker.diskSpaceWarningLevelRatio).
-const refuseRatio = 0.90
+const maxDiskRatio = 0.90
 
-// leastFree is the least free space for a run.
-const leastFree = 64 << 20
+// minFreeBytes is the free space that a run needs.
+const minFreeBytes = 64 << 20
 
-// CheckDisk returns an error if the disk of a folder is too full for a broker's data.
-// The error is one sentence that says what to do.
-func CheckDisk(folder string) error {
+// checkDisk returns an error if the disk of a directory is too full for a broker's data.
+func checkDisk(dir string) error {
 	var st unix.Statfs_t
-	if err := unix.Statfs(folder, &st); err != nil {
-		return fmt.Errorf("looking at the disk of %s: %w", folder, err)
+	if err := unix.Statfs(dir, &st); err != nil {
+		return fmt.Errorf("checking the disk of %s: %w", dir, err)
 	}
-	return judgeDisk(folder, st.Blocks, st.Bfree, st.Bavail, uint64(st.Bsize))
+	return checkDiskUsage(dir, st.Blocks, st.Bfree, st.Bavail, uint64(st.Bsize))
 }
 
-// judgeDisk computes the share in use as Java does: used / (used + usable), without the
+// checkDiskUsage computes the share in use as Java does: used / (used + usable), without the
 // blocks that are reserved for the super user.
-func judgeDisk(folder string, total, free, usable, block uint64) error {
+func checkDiskUsage(dir string, total, free, usable, block uint64) error {
 	used := total - free
 	if used+usable == 0 {
 		return nil // a file system without blocks, as in some containers
 	}
 	share := float64(used) / float64(used+usable)
-	if share < refuseRatio && usable*block >= leastFree {
+	if share < maxDiskRatio && usable*block >= minFreeBytes {
 		return nil
 	}
-	return fmt.Errorf("the disk of %s is full (%.0f%% used, %d MB free; brokers refuse writes above %.0f%%): free space, or put the data elsewhere with --data or TMPDIR",
-		folder, share*100, usable*block>>20, refuseRatio*100)
+	return fmt.Errorf("the disk of %s is full (%.0f%% used, %d MB free; brokers reject writes above %.0f%%): "+
+		"free space, or put the data elsewhere with --data or TMPDIR",
+		dir, share*100, usable*block>>20, maxDiskRatio*100)
 }
 
-func (c *cluster) CheckDisks(context.Context) error {
-	for _, s := range c.seatsOf(RoleBroker) {
-		if err := CheckDisk(s.at.home); err != nil {
+func (c *localCluster) CheckDisks(context.Context) error {
+	for _, i := range c.profile.spec().WithRole(RoleBroker) {
+		if err := checkDisk(c.slots[i].Dir); err != nil {
 			return err
 		}
 	}
@@ -51,18 +52,13 @@ func (c *cluster) CheckDisks(context.Context) error {
 }
 
 // Limits for the disks of an external cluster, in percent. Others may use it, and from 85% on
-// brokers delete messages before their time (Java's diskSpaceCleanForciblyRatio).
+// brokers delete messages before they expire (Java's diskSpaceCleanForciblyRatio).
 const (
 	defaultMaxDisk = 83
 	diskReserve    = 3 // a run begins only if this much is left below the limit
 )
 
-func (p *Profile) maxDisk() int {
-	if p.MaxDisk == 0 {
-		return defaultMaxDisk
-	}
-	return p.MaxDisk
-}
+func (p *Profile) maxDisk() int { return cmp.Or(p.MaxDisk, defaultMaxDisk) }
 
 // SetMaxDisk changes the limit for the disks of an external cluster, "90%".
 func (p *Profile) SetMaxDisk(text string) error {
@@ -74,37 +70,22 @@ func (p *Profile) SetMaxDisk(text string) error {
 	return nil
 }
 
-func (a *attached) CheckDisks(ctx context.Context) error {
-	return a.checkDisks(ctx, a.profile.maxDisk())
+func (c *externalCluster) CheckDisks(ctx context.Context) error {
+	return c.checkDisks(ctx, c.profile.maxDisk())
 }
 
-// checkDisks returns an error if the disk of a master is fuller than limit, in percent. A
-// master that does not answer is passed over.
-func (a *attached) checkDisks(ctx context.Context, limit int) error {
-	if a.ask == nil {
-		return nil
-	}
-	v := a.view()
-	groups, _ := v.registered(ctx) // the load says what is wrong
+// checkDisks returns an error if the disk usage of a master is above limit, in percent. It skips
+// masters that do not respond, because the load reports those.
+func (c *externalCluster) checkDisks(ctx context.Context, limit int) error {
+	groups, _ := c.inspector.Groups(ctx)
 	for _, g := range groups {
-		if used := v.diskUse(ctx, g.Master); used > float64(limit) {
-			return fmt.Errorf("the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers delete messages before their time: "+
-				"free space, or allow more, for example with --set maxDisk=90%%", g.Name, used, limit)
+		if g.Master == "" {
+			continue
+		}
+		if used := c.inspector.DiskUsage(ctx, g.Master); used > float64(limit) {
+			return fmt.Errorf("the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
+				"delete messages early: free space, or allow more, for example with --set maxDisk=90%%", g.Name, used, limit)
 		}
 	}
 	return nil
-}
-
-// diskUse returns how full the disks of a broker are, in percent; 0 if it does not say.
-func (v *view) diskUse(ctx context.Context, address string) float64 {
-	if address == "" { // there is no master now
-		return 0
-	}
-	info, most := v.runtimeInfo(ctx, address), 0.
-	for _, key := range []string{"commitLogDiskRatio", "consumeQueueDiskRatio"} {
-		if share, err := strconv.ParseFloat(info[key], 64); err == nil {
-			most = max(most, 100*share)
-		}
-	}
-	return most
 }

@@ -27,7 +27,7 @@ func writeHere() error {
 func withDisk(t *testing.T, a faults.Action) (Cluster, net.Conn) {
 	t.Helper()
 	p, _ := Load("go-single")
-	if why := p.Misses(string(a)); why != "" {
+	if why := p.Unsupported(string(a)); why != "" {
 		t.Skip(why)
 	}
 	c, err := start(t, "talk", func(_ *Profile, o *Options) { o.Faults = []faults.Action{a} })
@@ -100,7 +100,7 @@ func TestFullDisk(t *testing.T) {
 	if _, err := ask(conn, "write"); err == nil || !strings.Contains(err.Error(), "no space left on device") {
 		t.Errorf("on a full disk: %v", err)
 	}
-	if err := CheckDisk(data); err != nil {
+	if err := checkDisk(data); err != nil {
 		t.Errorf("the disk of all others: %v", err)
 	}
 	if err := fault(t.Context(), c, faults.Heal, "", 0); err != nil {

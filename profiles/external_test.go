@@ -80,7 +80,7 @@ nodes:
   - name: one
     role: broker
     address: "%[1]s"
-    kill: echo kill >>%[2]s; cut -d' ' -f6 /proc/$$/stat | grep -qx $$
+    kill: echo kill >>%[2]s; test ! -d /proc || cut -d' ' -f6 /proc/$$/stat | grep -qx $$
     start: echo start >>%[2]s
     freeze: echo freeze >>%[2]s; echo no such host; exit 3
     thaw: echo thaw >>%[2]s

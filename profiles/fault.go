@@ -10,25 +10,43 @@ import (
 	"time"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/internal/chaos"
 )
+
+var errStopped = errors.New("the target was stopped meanwhile")
+
+func errFaultActive(node string) error {
+	return fmt.Errorf("another fault of %s is not over yet: end it first, or leave more time between them", node)
+}
 
 // Effect is a fault that has taken effect.
 type Effect struct {
 	Fault faults.Fault `json:"fault"`
-	Nodes []Node       `json:"nodes"` // the nodes that it struck, as they were just before
-	At    time.Time    `json:"at"`    // when it took effect, by the wall clock and the monotonic clock
+	Nodes []Node       `json:"nodes"` // the affected nodes, as they were just before
+	At    time.Time    `json:"at"`    // when it took effect, with a monotonic clock reading
 
-	once   sync.Once
-	undone chan struct{} // closed by Undo
-	over   chan struct{} // closed when it is over; err is set then
-	err    error
+	once sync.Once
+	undo chan struct{} // closed by Undo
+	done chan struct{} // closed when the fault is over; err is set then
+	err  error
+}
+
+func newEffect(f faults.Fault) *Effect {
+	return &Effect{Fault: f, undo: make(chan struct{}), done: make(chan struct{})}
+}
+
+// affects reports whether the fault was injected into a node with this name, or by this role. The
+// empty string matches every fault.
+func (e *Effect) affects(nameOrRole string) bool {
+	return nameOrRole == "" || e.Fault.Target == nameOrRole ||
+		slices.ContainsFunc(e.Nodes, func(n Node) bool { return n.Name == nameOrRole })
 }
 
 // Wait returns when the fault is over and its nodes serve again, or when ctx ends. The
 // error says why a node does not serve.
 func (e *Effect) Wait(ctx context.Context) error {
 	select {
-	case <-e.over:
+	case <-e.done:
 		return e.err
 	case <-ctx.Done():
 		return fmt.Errorf("%s: interrupted: %w", e.Fault, context.Cause(ctx))
@@ -37,14 +55,14 @@ func (e *Effect) Wait(ctx context.Context) error {
 
 // Undo ends the fault, if it is not over yet, and then waits like Wait.
 func (e *Effect) Undo(ctx context.Context) error {
-	e.once.Do(func() { close(e.undone) })
+	e.once.Do(func() { close(e.undo) })
 	return e.Wait(ctx)
 }
 
-// lasts waits until the fault has to end: after its time, after Undo, or when gone is closed. It
-// returns an error if the target is stopped before.
-func (e *Effect) lasts(gone, stopping <-chan struct{}) error {
-	var after <-chan time.Time // nil, which never fires, if the fault has no time
+// awaitEnd waits until the fault has to end: after its duration, after Undo, or when exited is
+// closed. It returns errStopped if stopping is closed first.
+func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
+	var after <-chan time.Time // nil, which never fires, if the fault has no duration
 	if e.Fault.For > 0 || e.Fault.Action == faults.Restart {
 		timer := time.NewTimer(e.Fault.For)
 		defer timer.Stop()
@@ -52,8 +70,8 @@ func (e *Effect) lasts(gone, stopping <-chan struct{}) error {
 	}
 	select {
 	case <-after:
-	case <-e.undone:
-	case <-gone:
+	case <-e.undo:
+	case <-exited:
 	case <-stopping:
 		return errStopped
 	}
@@ -66,132 +84,97 @@ func CheckFields(f faults.Fault) error {
 	kind := f.Action.Kind()
 	switch {
 	case kind == 0:
-		return errors.New(unknownAction(string(f.Action)))
+		var names []string
+		for _, a := range faults.Actions() {
+			names = append(names, string(a))
+		}
+		return fmt.Errorf("there is no fault %q, only %s%s", f.Action, strings.Join(names, ", "), didYouMean(string(f.Action), names))
 	case f.Target == "" && kind != faults.Repair:
-		return fmt.Errorf("%s whom? Name a node, or a role such as master of broker-a", f.Action)
+		return fmt.Errorf("%s needs a target: name a node, or a role such as master of broker-a", f.Action)
 	case f.For < 0:
-		return fmt.Errorf("%s: a time below 0 cannot be waited for", f.Action)
+		return fmt.Errorf("%s: the duration must not be below 0", f.Action)
 	case f.For > 0 && kind == faults.Repair:
-		return fmt.Errorf("%s ends faults for good: leave the time out", f.Action)
+		return fmt.Errorf("%s ends faults and takes no duration: leave it out", f.Action)
 	case kind != faults.Link && (len(f.Peers) > 0 || f.Way != faults.Both):
-		return fmt.Errorf("%s has no other end: that is for partition, delay and loss", f.Action)
+		return fmt.Errorf("%s takes no peers and no direction: those are for partition, delay and loss", f.Action)
 	case !slices.Contains([]string{faults.Both, faults.Out, faults.In}, f.Way):
-		return fmt.Errorf("%s: the way of a link is out or in (what the target sends, or is sent), not %q", f.Action, f.Way)
+		return fmt.Errorf("%s: the direction must be out (what the target sends) or in (what it receives), not %q", f.Action, f.Way)
 	case (f.Action == faults.Delay || f.Action == faults.SlowDisk) != (f.By > 0):
-		return fmt.Errorf("%s: delay and slowDisk, and only these, say by how much, for example 50ms", f.Action)
+		return fmt.Errorf("%s: delay and slowDisk need an amount such as 50ms, and other faults take none", f.Action)
 	case (f.Action == faults.Loss) != (f.Share > 0) || f.Share > 1 || f.Share != f.Share:
-		return fmt.Errorf("%s: loss, and only that, has a share of the packets, above 0 and up to 100%%", f.Action)
+		return fmt.Errorf("%s: loss needs a share of the packets, above 0 and up to 100%%, and other faults take none", f.Action)
 	}
 	return nil
 }
 
-func unknownAction(text string) string {
-	var names []string
-	for _, a := range faults.Actions() {
-		names = append(names, string(a))
-	}
-	hint := ""
-	if near := Nearest(text, names); near != "" {
-		hint = "; did you mean " + near + "?"
-	}
-	return fmt.Sprintf("there is no fault %q, only %s%s", text, strings.Join(names, ", "), hint)
-}
-
-// Fault makes a fault; see the Cluster interface.
-func (c *cluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error) {
+// CheckFault returns a one-sentence error if a fault is not possible with this profile on this machine.
+func (p *Profile) CheckFault(f faults.Fault) error {
 	if err := CheckFields(f); err != nil {
-		return nil, err
+		return err
 	}
-	e := &Effect{Fault: f, undone: make(chan struct{}), over: make(chan struct{})}
-	if !c.enter() {
-		return nil, fmt.Errorf("%s: %w", f, errStopped)
+	if why := p.Unsupported(string(f.Action)); why != "" {
+		return fmt.Errorf("%s is not possible on %s: %s", f.Action, p.Name, why)
 	}
-	last, err := c.doer(f.Action)(ctx, e)
-	if err != nil {
-		c.faults.Done()
-		return nil, fmt.Errorf("%s: %w", f, err)
-	}
-	c.mu.Lock()
-	c.effects = append(c.effects, e)
-	c.mu.Unlock()
-	go func() {
-		defer c.faults.Done()
-		if err := last(); err != nil {
-			e.err = fmt.Errorf("%s: %w", f, err)
+	for i, name := range append([]string{f.Target}, f.Peers...) {
+		if name == "" || i > 0 && name == faults.Clients {
+			continue
 		}
-		c.mu.Lock()
-		c.effects = slices.DeleteFunc(c.effects, func(other *Effect) bool { return other == e })
-		c.mu.Unlock()
-		close(e.over)
-	}()
-	return e, nil
+		if err := p.checkFaultTarget(name); err != nil {
+			return fmt.Errorf("%s: %w", f, err)
+		}
+	}
+	return nil
 }
 
-// doer returns the function for an action. That function makes the fault and sets the
-// effect's nodes and time. It returns another one, which runs until the fault is over.
-func (c *cluster) doer(a faults.Action) func(context.Context, *Effect) (last func() error, err error) {
-	switch a.Kind() {
-	case faults.Process:
-		if a == faults.Freeze {
-			return c.freeze
-		}
-		return c.takeDown
-	case faults.Link:
-		return c.spoilLinks
-	case faults.Disk:
-		return c.spoilDisk
+// Unsupported returns in one sentence why this profile does not offer a feature on this machine, and
+// what to use instead, or "" if it does. A feature is a name from the workload language ("faults",
+// "pop consumers") or the action of a fault ("partition").
+func (p *Profile) Unsupported(feature string) string {
+	action := faults.Action(feature)
+	hasCommand := func(n NodeSpec) bool { return n.Commands[injectCommand(action)] != "" }
+	switch {
+	case p.Kind != External:
+		return chaos.Unsupported(action)
+	case len(p.Nodes) == 0 && (feature == "faults" || action.Kind() != 0):
+		return ErrUnmanaged.Error()
+	case action.Kind() != 0 && !slices.ContainsFunc(p.Nodes, hasCommand):
+		return "no node of the profile has a command for it; only kill, stop and freeze can have one"
 	}
-	return c.endFaults
+	return ""
 }
 
-// enter counts a new fault, unless the target is being stopped. Stop waits for all
-// counted faults.
-func (c *cluster) enter() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.stopped() {
-		return false
+// checkFaultTarget returns an error if no node of the profile has the name, or can have the role.
+func (p *Profile) checkFaultTarget(nameOrRole string) error {
+	const seeList = "; `rmqbench list` shows other profiles"
+	role, isRole := faults.ParseRole(nameOrRole)
+	switch {
+	case slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole }):
+		return nil
+	case !isRole:
+		return p.unknownNodeError(nameOrRole)
+	case p.Kind == External: // only the running cluster knows its roles
+		return nil
 	}
-	c.faults.Add(1)
-	return true
+	if required := map[string]int{faults.Leader: 1, faults.Follower: 2}[role.Name]; required > 0 {
+		if p.Controllers() < required {
+			return fmt.Errorf("%s has %d controllers%s", p.Name, p.Controllers(), seeList)
+		}
+		return nil
+	}
+	for group, replicas := range p.Groups() {
+		if (role.Group == "" || role.Group == group) && (role.Name == faults.Master || replicas > 1) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s has no %s%s", p.Name, role, seeList)
 }
 
-// endFaults ends all faults that the action ends, of one node or of all. Start also
-// starts nodes that died by themselves.
-func (c *cluster) endFaults(ctx context.Context, e *Effect) (func() error, error) {
-	e.At = time.Now()
-	var ended []*Effect
-	c.mu.Lock()
-	for _, other := range c.effects {
-		if e.Fault.Action.Ends(other.Fault.Action) && other.hits(e.Fault.Target) {
-			ended = append(ended, other)
-			e.Nodes = append(e.Nodes, other.Nodes...)
-		}
+func (p *Profile) unknownNodeError(name string) error {
+	const roles = "master of GROUP, slave of GROUP, any master, any slave, controller leader, controller follower"
+	var names []string
+	for _, n := range p.Nodes {
+		names = append(names, n.Name)
 	}
-	c.mu.Unlock()
-	var down []*seat
-	if e.Fault.Action == faults.Start {
-		down = c.died(e)
-	}
-	if len(ended)+len(down) == 0 {
-		return nil, errors.New("there is no fault to end")
-	}
-	return func() error {
-		var all error
-		for _, s := range down {
-			all = errors.Join(all, c.bringBack(s))
-			s.busy.Unlock()
-		}
-		for _, other := range ended {
-			all = errors.Join(all, other.Undo(context.WithoutCancel(ctx)))
-		}
-		return all
-	}, nil
-}
-
-// hits reports whether a fault struck the target. That is the name of a node, or the
-// role that was used for the fault; an empty one means any.
-func (e *Effect) hits(target string) bool {
-	return target == "" || e.Fault.Target == target ||
-		slices.ContainsFunc(e.Nodes, func(n Node) bool { return n.Name == target })
+	return fmt.Errorf("there is no node %q; this target has %s, and roles such as %s%s",
+		name, strings.Join(names, ", "), roles, didYouMean(name, names))
 }

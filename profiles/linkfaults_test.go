@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/internal/chaos"
+	"rmqbench/profiles/target"
 )
 
 // talk acts as a node that answers each line with the same line. There are two
@@ -86,7 +88,7 @@ func askWithin(conn net.Conn, line string, bound time.Duration) (time.Duration, 
 // needLinks skips a test if faults of the network are not possible.
 func needLinks(t *testing.T) {
 	t.Helper()
-	if why := noLinks(); why != "" {
+	if why := chaos.Unsupported(faults.Partition); why != "" {
 		t.Skip(why)
 	}
 }
@@ -305,7 +307,7 @@ func TestLostRaceOfRelay(t *testing.T) {
 			for ; port == "" && t.Context().Err() == nil; time.Sleep(100 * time.Microsecond) {
 				port = readProperties(filepath.Join(o.Dir, "broker-a.conf"))["listenPort"]
 			}
-			l, err := net.Listen("tcp", net.JoinHostPort(loopback, port))
+			l, err := net.Listen("tcp", net.JoinHostPort(target.Loopback, port))
 			if err != nil {
 				t.Error(err)
 			}
@@ -329,7 +331,7 @@ func TestNotPrepared(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a"}); !errors.Is(err, errNoWires) {
+	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a"}); !errors.Is(err, errNoRelay) {
 		t.Error(err)
 	}
 }

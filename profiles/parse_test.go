@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
 )
 
 func TestLibrary(t *testing.T) {
@@ -39,7 +42,7 @@ func TestLibrarySettingsAgree(t *testing.T) {
 	if diff := cmp.Diff(goSingle.Settings, javaSingle.Settings); diff != "" {
 		t.Error(diff)
 	}
-	if javaSingle.Java.Heap != "2g" || javaSingle.Java.Version != peerVersion {
+	if javaSingle.Java.Heap != "2g" || javaSingle.Java.Version != javadist.DefaultVersion {
 		t.Errorf("java-single runs %+v", javaSingle.Java)
 	}
 }
@@ -65,7 +68,7 @@ nodes:
 	want := &Profile{
 		Name: "two", Kind: Java, MaxProcs: 2,
 		Settings: map[string]string{"flushDiskType": "SYNC_FLUSH", "defaultTopicQueueNums": "8", "autoCreateTopicEnable": "false"},
-		Java:     JavaSettings{Version: "5.3.3", Heap: "1g", Options: []string{"-XX:+AlwaysPreTouch"}},
+		Java:     target.JavaSettings{Version: "5.3.3", Heap: "1g", Options: []string{"-XX:+AlwaysPreTouch"}},
 		Nodes: []NodeSpec{
 			{Name: "n", Role: "namesrv", Heap: "256m"},
 			{Name: "a", Role: "broker", Settings: map[string]string{"brokerClusterName": "C"}},
@@ -85,10 +88,10 @@ func TestParseMistakes(t *testing.T) {
 		name, text string
 		want       []string // each in the message
 	}{
-		{"not yaml", "name: [a", []string{"p.yaml is not YAML"}},
-		{"empty", "", []string{"want one YAML document"}},
+		{"not yaml", "name: [a", []string{"p.yaml:1:7: not valid YAML"}},
+		{"empty", "", []string{"the file is empty"}},
 		{"unknown key", "name: a\nkind: go\nsetings: {}\n" + goodNodes,
-			[]string{`p.yaml:3:1: unknown key "setings": did you mean settings?`, "3 | setings: {}"}},
+			[]string{`p.yaml:3:1: unknown key "setings"; did you mean settings?`, "3 | setings: {}"}},
 		{"kind", "name: a\nkind: jav\n" + goodNodes, []string{"p.yaml:2:7", "did you mean java?"}},
 		{"several at once", "name: a b\nkind: go\nmaxProcs: -1\nnodes:\n  - {name: n, rol: namesrv}\n",
 			[]string{"p.yaml:1:7", "p.yaml:3:11", "p.yaml:5:15", "did you mean role?"}},
@@ -100,20 +103,20 @@ func TestParseMistakes(t *testing.T) {
 		{"no broker", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}]\n", []string{"no broker among them"}},
 		{"no nodes", "name: a\nkind: go\n", []string{"no namesrv among them", "no broker among them"}},
 		{"same name", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: n, role: broker}]\n", []string{"two nodes are called n"}},
-		{"java without heap", "name: a\nkind: java\n" + goodNodes, []string{"states java.version and java.heap"}},
+		{"java without heap", "name: a\nkind: java\n" + goodNodes, []string{"needs java.version and java.heap"}},
 		{"heap form", "name: a\nkind: java\njava: {version: 5.3.3, heap: 2gb}\n" + goodNodes, []string{`"2gb" is not a heap size`}},
-		{"heap for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, heap: 2g}]\n", []string{"heap belongs to kind java"}},
+		{"heap for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, heap: 2g}]\n", []string{"heap applies only to kind java"}},
 		{"external with nodes", "name: a\nkind: external\n" + goodNodes, []string{"starts no nodes"}},
 		{"a fault for ever", "name: a\nkind: external\nnodes: [{name: n, role: broker, address: 'h:1', kill: x, freeze: x, thaw: x}]\n",
 			[]string{"node n: kill needs a command start, which undoes it"}},
 		{"one address for two", "name: a\nkind: external\nnodes: [{name: n, role: broker, address: 'h:1'}, {name: m, role: broker, address: 'h:1'}]\n",
 			[]string{"nodes n and m have the same address, h:1"}},
-		{"commands for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, kill: x}]\n", []string{"commands belong to kind external"}},
+		{"commands for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, kill: x}]\n", []string{"commands apply only to kind external"}},
 		{"address", "name: a\nkind: external\nnamesrv: [localhost]\n", []string{`p.yaml:3:11: "localhost" is not an address`}},
-		{"namesrv for go", "name: a\nkind: go\nnamesrv: ['h:1']\n" + goodNodes, []string{"belong to kind external"}},
-		{"disks for go", "name: a\nkind: go\nmaxDisk: 90%\n" + goodNodes, []string{"maxDisk: belongs to kind external"}},
+		{"namesrv for go", "name: a\nkind: go\nnamesrv: ['h:1']\n" + goodNodes, []string{"applies only to kind external"}},
+		{"disks for go", "name: a\nkind: go\nmaxDisk: 90%\n" + goodNodes, []string{"maxDisk: applies only to kind external"}},
 		{"disks", "name: a\nkind: external\nmaxDisk: 1.5\n", []string{`p.yaml:3:10: "1.5" is not a share of a disk such as 90%`}},
-		{"cluster for go", "name: a\nkind: go\ncluster: c\n" + goodNodes, []string{"cluster: belongs to kind external"}},
+		{"cluster for go", "name: a\nkind: go\ncluster: c\n" + goodNodes, []string{"cluster: applies only to kind external"}},
 		{"scalar document", "hello", []string{"want keys and values"}},
 		{"nodes is a map", "name: a\nkind: go\nnodes: {a: b}\n", []string{"want a list"}},
 	}
@@ -157,7 +160,7 @@ func TestLoadFile(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		filepath.Join(dir, "none.yaml"): "no such file",
-		"go-singel":                     "Did you mean go-single?",
+		"go-singel":                     "did you mean go-single?",
 		"qqqqqqqqqqqqqq":                "external, go-2m-2s-async",
 	} {
 		if _, err := Load(name); err == nil || !strings.Contains(err.Error(), want) {
@@ -177,15 +180,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestProperties(t *testing.T) {
-	t.Parallel()
-	got := string(properties(map[string]string{"b": `C:\x`, "a": "1\n2", "c": " s"}))
-	if want := "a=1\\n2\nb=C:\\\\x\nc=\\ s\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestJudgeDisk(t *testing.T) {
+func TestCheckDiskUsage(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name                string
@@ -200,9 +195,35 @@ func TestJudgeDisk(t *testing.T) {
 		{"no blocks", 0, 0, 0, false},
 	}
 	for _, tt := range tests {
-		err := judgeDisk("dir", tt.total, tt.free, tt.usable, 1<<20)
+		err := checkDiskUsage("dir", tt.total, tt.free, tt.usable, 1<<20)
 		if (err != nil) != tt.full {
 			t.Errorf("%s: %v", tt.name, err)
 		}
+	}
+}
+
+func TestAccess(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "prod.yaml")
+	text := "name: prod\nkind: external\nnamesrv: ['h:1']\naccessKey: bench\nsecretKey: hush\ntls: true\ntlsCA: ca.pem\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p, err := Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := Access{AccessKey: "bench", SecretKey: "hush", TLS: true, CA: filepath.Join(dir, "ca.pem")}
+	if d := cmp.Diff(want, p.Access); d != "" {
+		t.Error(d)
+	}
+}
+
+func TestAuthenticates(t *testing.T) {
+	t.Parallel()
+	p := &Profile{Kind: Java, Settings: map[string]string{"authenticationEnabled": "true"}}
+	if !p.Authenticates(nil) || p.Authenticates(map[string]string{"authenticationEnabled": "false"}) {
+		t.Error("what is set by hand does not win over the profile")
 	}
 }

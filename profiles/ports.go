@@ -4,91 +4,80 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
+
+	"rmqbench/profiles/internal/rocketmq"
+	"rmqbench/profiles/target"
 )
 
-// A broker listens on its port, two below it (the VIP channel) and one above it
-// (replication); name servers and controllers on their port alone.
-var portOffsets = map[string][]int{
-	RoleNameServer: {0},
-	RoleController: {0}, // for elections and for requests of brokers
-	RoleBroker:     {-2, 0, 1},
-}
-
-// Ports are below the range that Linux uses for outgoing connections (32768 and up), so
-// that no client socket can take one.
+// Ports are chosen below the ephemeral range (32768 and up on Linux), so that no client socket takes one.
 const (
-	lowestPort  = 20000
-	highestPort = 32000
+	minPort = 20000
+	maxPort = 32000
 )
 
-// reserved are the ports of running nodes that this process has started. Two starts at
-// the same time must not choose the same ports, and Java takes seconds until it listens.
-// So each port is claimed among all processes, see claim.
-var reserved = struct {
-	sync.Mutex
-	ports map[int]net.Listener
-}{ports: map[int]net.Listener{}}
+// reservations has a net.PacketConn for each reserved port. A Java node takes seconds until it listens,
+// and meanwhile no other start, in any process, may choose its ports. So a TCP port is reserved by
+// binding the UDP port with the same number, which the kernel releases when this process ends.
+var reservations sync.Map
 
-// ReservePort finds a port for a node with this role. The other ports that such a node
-// needs are free as well. All of them stay reserved until ReleasePort.
-func ReservePort(role string) (int, error) {
-	offsets := portOffsets[role]
-	reserved.Lock()
-	defer reserved.Unlock()
-	for range 1000 {
-		port := lowestPort + rand.IntN(highestPort-lowestPort)
-		if claim(port, offsets) {
-			if busyPort(port, offsets) == 0 {
-				return port, nil
-			}
-			release(port, offsets)
-		}
-	}
-	return 0, fmt.Errorf("found no free ports for a %s between %d and %d: stop what holds them", role, lowestPort, highestPort)
-}
+// ReservePort finds a main port for a RocketMQ node with this role, such that its other ports are
+// free as well. All of them stay reserved until ReleasePort.
+func ReservePort(role string) (int, error) { return reservePorts(role, rocketmq.PortOffsets(role)) }
 
 // ReleasePort releases the ports that ReservePort has reserved.
-func ReleasePort(role string, port int) {
-	reserved.Lock()
-	defer reserved.Unlock()
-	release(port, portOffsets[role])
+func ReleasePort(role string, port int) { releasePorts(port, rocketmq.PortOffsets(role)) }
+
+func reservePorts(role string, offsets []int) (int, error) {
+	for range 1000 {
+		if port := minPort + rand.IntN(maxPort-minPort); tryReserve(port, offsets) {
+			if findBusyPort(port, offsets) == 0 {
+				return port, nil
+			}
+			releasePorts(port, offsets)
+		}
+	}
+	return 0, fmt.Errorf("found no free ports for a %s between %d and %d: stop the processes that use them", role, minPort, maxPort)
 }
 
-// claim reserves ports, or none of them and returns false. What stands for a port is a Unix
-// socket in the abstract namespace: no other process can have it too, and the kernel removes
-// it when this one ends.
-func claim(port int, offsets []int) bool {
-	for i, o := range offsets {
-		l, err := net.Listen("unix", fmt.Sprintf("@rmqbench-port-%d", port+o))
+// tryReserve reserves all of the ports, or none.
+func tryReserve(port int, offsets []int) bool {
+	for i, offset := range offsets {
+		conn, err := net.ListenPacket("udp4", target.Placement{Port: port + offset}.Address())
 		if err != nil {
-			release(port, offsets[:i])
+			releasePorts(port, offsets[:i])
 			return false
 		}
-		reserved.ports[port+o] = l
+		reservations.Store(port+offset, conn)
 	}
 	return true
 }
 
-func release(port int, offsets []int) {
-	for _, o := range offsets {
-		if l := reserved.ports[port+o]; l != nil {
-			_ = l.Close()
-			delete(reserved.ports, port+o)
+func releasePorts(port int, offsets []int) {
+	for _, offset := range offsets {
+		if conn, ok := reservations.LoadAndDelete(port + offset); ok {
+			_ = conn.(net.PacketConn).Close()
 		}
 	}
 }
 
-// busyPort returns the first of the ports on which a node could not listen, or 0. It
-// tries all interfaces, because a broker's replication port uses them all.
-func busyPort(port int, offsets []int) int {
-	for _, o := range offsets {
-		l, err := net.Listen("tcp", ":"+strconv.Itoa(port+o))
-		if err != nil {
-			return port + o
+// findBusyPort returns the first of the ports on which a node could not listen, or 0. A broker's
+// replication port is bound to all interfaces. On macOS that succeeds beside a loopback listener.
+func findBusyPort(port int, offsets []int) int {
+	hosts := []string{""}
+	if runtime.GOOS != "linux" {
+		hosts = append(hosts, target.Loopback)
+	}
+	for _, offset := range offsets {
+		for _, h := range hosts {
+			l, err := net.Listen("tcp", h+":"+strconv.Itoa(port+offset))
+			if err != nil {
+				return port + offset
+			}
+			_ = l.Close()
 		}
-		_ = l.Close()
 	}
 	return 0
 }

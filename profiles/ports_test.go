@@ -5,6 +5,8 @@ import (
 	"net"
 	"syscall"
 	"testing"
+
+	"rmqbench/profiles/internal/rocketmq"
 )
 
 // TestPortsOfOtherProcesses: a port that another process has claimed is not taken, though
@@ -15,21 +17,19 @@ func TestPortsOfOtherProcesses(t *testing.T) {
 	// own program, and keep them open.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	const port = highestPort + 100 // nobody else asks for it
-	other, err := net.Listen("unix", fmt.Sprintf("@rmqbench-port-%d", port+1))
+	const port = maxPort + 100 // nobody else asks for it
+	other, err := net.ListenPacket("udp4", fmt.Sprintf("127.0.0.1:%d", port+1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	reserved.Lock()
-	defer reserved.Unlock()
-	if claim(port, portOffsets[RoleBroker]) {
+	if tryReserve(port, rocketmq.PortOffsets(RoleBroker)) {
 		t.Error("a broker got a port of another process")
 	}
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if !claim(port, portOffsets[RoleBroker]) {
+	if !tryReserve(port, rocketmq.PortOffsets(RoleBroker)) {
 		t.Error("ports that were refused, or are free again, cannot be had")
 	}
-	release(port, portOffsets[RoleBroker])
+	releasePorts(port, rocketmq.PortOffsets(RoleBroker))
 }

@@ -1,11 +1,15 @@
 package profiles
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -61,7 +65,7 @@ func bounced(t *testing.T, mode string, f func(Cluster) error) (before, after No
 		conn.Close()
 	}
 	log, _ := os.ReadFile(after.Log)
-	if n := strings.Count(string(log), readyLine); n != 2 {
+	if n := strings.Count(string(log), "boot success"); n != 2 {
 		t.Errorf("the log has %d starts: %s", n, log)
 	}
 	if err := c.Stop(t.Context()); err != nil {
@@ -106,7 +110,7 @@ func TestRestartOfStubborn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.(*cluster).restartGrace = 50 * time.Millisecond
+	c.(*localCluster).restartGrace = 50 * time.Millisecond
 	before := node(c, "broker-a").PID
 	err = fault(t.Context(), c, faults.Restart, "broker-a", 0)
 	if want := "restart broker-a: it did not end within 50ms of SIGTERM and was killed"; err == nil || err.Error() != want {
@@ -150,6 +154,10 @@ func TestDownHasNoProcess(t *testing.T) {
 
 // state returns the kernel's letter for what a process does.
 func state(pid int) string {
+	if runtime.GOOS != "linux" {
+		text, _ := exec.Command("ps", "-o", "state=", "-p", strconv.Itoa(pid)).Output()
+		return fmt.Sprintf("%.1s", bytes.TrimSpace(text))
+	}
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, rest, _ := strings.Cut(string(text), ") ")
 	return strings.SplitN(rest, " ", 2)[0]
@@ -238,11 +246,11 @@ func TestStopDuringStart(t *testing.T) {
 	before := node(c, "broker-a").PID
 	over := make(chan error)
 	go func() { over <- fault(t.Context(), c, faults.Kill, "broker-a", 0) }()
-	seat := c.(*cluster).seats[1]
+	seat := c.(*localCluster).slots[1]
 	for current := before; current == before; {
-		c.(*cluster).mu.Lock()
+		c.(*localCluster).mu.Lock()
 		current = seat.proc.node.PID
-		c.(*cluster).mu.Unlock()
+		c.(*localCluster).mu.Unlock()
 	}
 	hard, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -292,7 +300,7 @@ func TestFaultOfNobody(t *testing.T) {
 	if want := "kill broker-b: there is no node \"broker-b\"; this target has namesrv, broker-a, and roles such as"; err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
-	if err := fault(t.Context(), &attached{}, faults.Kill, "x", 0); !errors.Is(err, ErrNotOurs) {
+	if err := fault(t.Context(), &externalCluster{}, faults.Kill, "x", 0); !errors.Is(err, ErrUnmanaged) {
 		t.Error(err)
 	}
 }
@@ -312,7 +320,7 @@ func TestRevive(t *testing.T) {
 		if pid := node(c, "broker-a").PID; pid != 0 {
 			t.Errorf("a node that is down has process %d", pid)
 		}
-		if err := fault(t.Context(), c, faults.Kill, "broker-a", 0); err == nil || err.Error() != "kill broker-a: broker-a does not run" {
+		if err := fault(t.Context(), c, faults.Kill, "broker-a", 0); err == nil || err.Error() != "kill broker-a: broker-a is not running" {
 			t.Errorf("a node that is down: %v", err)
 		}
 		if err := fault(t.Context(), c, faults.Start, target, 0); err != nil || !running(node(c, "broker-a").PID) {
@@ -321,7 +329,7 @@ func TestRevive(t *testing.T) {
 	}
 }
 
-func TestMisses(t *testing.T) {
+func TestUnsupported(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		kind    Kind
@@ -332,7 +340,7 @@ func TestMisses(t *testing.T) {
 		{Java, "pop consumers", ""}, {Java, "faults", ""}, {Java, "request-reply", ""},
 		{External, "faults", "not started by this program"}, {External, "pop consumers", ""},
 	} {
-		got := (&Profile{Kind: tt.kind}).Misses(tt.feature)
+		got := (&Profile{Kind: tt.kind}).Unsupported(tt.feature)
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s, %s: %q, want %q in it", tt.kind, tt.feature, got, tt.want)
 		}

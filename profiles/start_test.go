@@ -20,6 +20,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/internal/chaos"
+	"rmqbench/profiles/internal/rocketmq"
 )
 
 // The test binary started again with this variable plays a node, or a program
@@ -49,7 +51,7 @@ func playNode(mode string, args []string) int {
 		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
 	}
 	port, _ := strconv.Atoi(conf["listenPort"])
-	for _, o := range portOffsets[role] {
+	for _, o := range rocketmq.PortOffsets(role) {
 		l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port+o))
 		if err != nil {
 			fmt.Println(err)
@@ -202,7 +204,7 @@ func TestStartAndStop(t *testing.T) {
 		t.Errorf("log of the broker, which shows its GOMAXPROCS: %q", log)
 	}
 	for _, n := range nodes {
-		if group, _ := syscall.Getpgid(n.PID); group != n.PID {
+		if group, _ := syscall.Getpgid(n.PID); group == syscall.Getpgrp() {
 			t.Errorf("%s is in process group %d: Ctrl-C would reach it", n.Name, group)
 		}
 	}
@@ -372,8 +374,8 @@ func TestParentKilled(t *testing.T) {
 	for _, mode := range []string{"parent", "faultyparent", "linkedparent"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			if mode == "linkedparent" && noLinks()+noSlowDisk() != "" {
-				t.Skip(noLinks(), noSlowDisk())
+			if mode == "linkedparent" && chaos.Unsupported(faults.Partition)+chaos.Unsupported(faults.SlowDisk) != "" {
+				t.Skip(chaos.Unsupported(faults.Partition), chaos.Unsupported(faults.SlowDisk))
 			}
 			parentKilled(t, mode)
 		})
@@ -448,7 +450,7 @@ func TestExternal(t *testing.T) {
 	}
 	l.Close()
 	p.NameServers = []string{"127.0.0.1:1"} // nobody is ever there
-	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "no name server answers") {
+	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "no name server is reachable") {
 		t.Errorf("with nobody there: %v", err)
 	}
 }

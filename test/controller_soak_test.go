@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -78,7 +78,7 @@ var interesting = regexp.MustCompile(`master|replica|role|leads|lost|appeared`)
 // javaPair are Java brokers of one name with their controllers.
 type javaPair struct {
 	t           *testing.T
-	peer        *profiles.Peer
+	peer        *javadist.Distribution
 	ns          string
 	controllers []string
 	client      *remoting.Client
@@ -170,7 +170,7 @@ func (g *javaPair) route(addr string) {
 }
 
 // javaNode starts a Java node and waits until it is ready. kill ends it as a crash does.
-func javaNode(t *testing.T, peer *profiles.Peer, class string, args ...string) (kill func()) {
+func javaNode(t *testing.T, peer *javadist.Distribution, class string, args ...string) (kill func()) {
 	t.Helper()
 	cmd := javaCommand(t, peer, t.TempDir(), []string{"-Xms200m", "-Xmx200m"}, class, args...)
 	out := &processOutput{ready: make(chan struct{})}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -30,7 +31,7 @@ import (
 // name and address.
 type storeDir struct {
 	t            *testing.T
-	peer         *profiles.Peer
+	peer         *javadist.Distribution
 	dir          string // the store
 	conf         string // the file that -c names
 	addr         string // the broker's address for clients
@@ -58,7 +59,7 @@ var storeSettings = map[string]string{
 }
 
 // newStoreDir creates a store directory and its config file. In settings, {} stands for the directory's path.
-func newStoreDir(t *testing.T, peer *profiles.Peer, settings map[string]string) *storeDir {
+func newStoreDir(t *testing.T, peer *javadist.Distribution, settings map[string]string) *storeDir {
 	t.Helper()
 	f := &storeDir{t: t, peer: peer, dir: filepath.Join(t.TempDir(), "store"), port: brokerPort(t)}
 	if l, err := net.Listen("tcp", "[::1]:0"); err == nil {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -46,7 +46,7 @@ type replicaSet struct {
 
 const failoverTopic = "Failover"
 
-func newReplicaSet(t *testing.T, peer *profiles.Peer, controllers []string, java ...bool) *replicaSet {
+func newReplicaSet(t *testing.T, peer *javadist.Distribution, controllers []string, java ...bool) *replicaSet {
 	t.Helper()
 	s := &replicaSet{t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second})}
 	t.Cleanup(s.client.Close)

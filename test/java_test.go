@@ -14,12 +14,13 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/profilestest"
 	"rmqbench/results"
 )
 
 // RequireJava returns the Java peer. Only tests with the build tag "java" can call it.
-func RequireJava(t *testing.T) *profiles.Peer {
+func RequireJava(t *testing.T) *javadist.Distribution {
 	t.Helper()
 	return profilestest.JavaPeer(t)
 }
@@ -49,7 +50,7 @@ type mqadmin struct {
 }
 
 // startAdmin starts one JVM for all commands of a test, since a start takes as long as ten commands.
-func startAdmin(t *testing.T, peer *profiles.Peer, options ...string) *mqadmin {
+func startAdmin(t *testing.T, peer *javadist.Distribution, options ...string) *mqadmin {
 	t.Helper()
 	defer acquireJVMSlot(t)()
 	cmd := javaCommand(t, peer, t.TempDir(), options, "Session")

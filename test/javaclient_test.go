@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 )
 
 // javaClient prepares a class of testdata that works on a cluster.
-func javaClient(t *testing.T, peer *profiles.Peer, class, names string) *exec.Cmd {
+func javaClient(t *testing.T, peer *javadist.Distribution, class, names string) *exec.Cmd {
 	t.Helper()
 	return javaCommand(t, peer, t.TempDir(), []string{"-Drocketmq.client.logUseSlf4j=true"}, class, names)
 }

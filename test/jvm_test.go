@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 )
 
 // javaCache holds what makes JVMs start faster, since starts take most of the Java tests' time: the tests'
@@ -41,7 +42,7 @@ func acquireJVMSlot(t *testing.T) (done func()) {
 
 // javaCommand prepares a JVM for a class of RocketMQ or of the tests, with its own home directory and
 // additional JVM options.
-func javaCommand(t *testing.T, peer *profiles.Peer, home string, options []string, class string, args ...string) *exec.Cmd {
+func javaCommand(t *testing.T, peer *javadist.Distribution, home string, options []string, class string, args ...string) *exec.Cmd {
 	t.Helper()
 	parts := prepareJava(t, peer)
 	argv := append(javaOptions(parts), "-XX:+UseSerialGC", "-Duser.home="+home)
@@ -81,7 +82,7 @@ var javaCacheOnce struct {
 }
 
 // prepareJava fills the cache on the first call.
-func prepareJava(t *testing.T, peer *profiles.Peer) javaCache {
+func prepareJava(t *testing.T, peer *javadist.Distribution) javaCache {
 	t.Helper()
 	javaCacheOnce.Do(func() {
 		javaCacheOnce.classes = filepath.Join(filepath.Dir(program), "classes")
@@ -100,7 +101,7 @@ func prepareJava(t *testing.T, peer *profiles.Peer) javaCache {
 }
 
 // compileJava compiles testdata/*.java into a directory.
-func compileJava(peer *profiles.Peer, into string) error {
+func compileJava(peer *javadist.Distribution, into string) error {
 	jars, _ := filepath.Glob(filepath.Join(peer.Home, "lib", "*.jar"))
 	sources, _ := filepath.Glob("testdata/*.java")
 	args := append([]string{
@@ -113,7 +114,7 @@ func compileJava(peer *profiles.Peer, into string) error {
 }
 
 // classArchive returns the path of the class archive in the user's cache, and creates it if necessary.
-func classArchive(peer *profiles.Peer) (string, error) {
+func classArchive(peer *javadist.Distribution) (string, error) {
 	const firstThatCan = 13
 	if peer.Major < firstThatCan {
 		return "", errors.New("this version of Java cannot make one")
@@ -131,7 +132,7 @@ func classArchive(peer *profiles.Peer) (string, error) {
 		return "", err
 	}
 	sum := fnv.New64a()
-	fmt.Fprintln(sum, peer.Machine, peer.Classpath, peer.Version, jars.ModTime().UnixNano(), string(source))
+	fmt.Fprintln(sum, peer.JVM, peer.Classpath, peer.Version, jars.ModTime().UnixNano(), string(source))
 	path := filepath.Join(cache, "rmqbench", fmt.Sprintf("tests-%x.jsa", sum.Sum64()))
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
@@ -141,7 +142,7 @@ func classArchive(peer *profiles.Peer) (string, error) {
 
 // makeArchive runs testdata/Archive.java, which loads all classes that the tests use, and renames the finished
 // archive to path.
-func makeArchive(peer *profiles.Peer, path string) error {
+func makeArchive(peer *javadist.Distribution, path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -53,7 +54,7 @@ const (
 // 32 digits with an IPv4 address in it, more with IPv6.
 var uniqKeyForm = regexp.MustCompile(`\b[0-9A-F]{32,}\b`)
 
-func mqadminTranscript(t *testing.T, c profiles.Cluster, peer *profiles.Peer) {
+func mqadminTranscript(t *testing.T, c profiles.Cluster, peer *javadist.Distribution) {
 	t.Helper()
 	ns, addr := c.NameServers()[0], broker(t, c)
 	a := startAdmin(t, peer)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -24,7 +24,7 @@ func TestRejections(t *testing.T) {
 
 // checkRejections expects at least want different rejections from Java's broker, or from refbroker if peer is
 // nil.
-func checkRejections(t *testing.T, peer *profiles.Peer, want int) {
+func checkRejections(t *testing.T, peer *javadist.Distribution, want int) {
 	settings := map[string]string{
 		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",

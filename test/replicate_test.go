@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -28,7 +28,7 @@ func TestReplicate(t *testing.T) {
 	}
 }
 
-func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
+func replicate(t *testing.T, peer *javadist.Distribution, javaMaster, javaSlave bool) {
 	t.Helper()
 	master, slave := newPair(t, peer, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
 	master.noAttributes = javaSlave
@@ -52,7 +52,7 @@ func replicate(t *testing.T, peer *profiles.Peer, javaMaster, javaSlave bool) {
 }
 
 // newPair creates the store directories of a master and its slave.
-func newPair(t *testing.T, peer *profiles.Peer, both, ofMaster map[string]string) (master, slave *storeDir) {
+func newPair(t *testing.T, peer *javadist.Distribution, both, ofMaster map[string]string) (master, slave *storeDir) {
 	t.Helper()
 	settings := map[string]string{
 		"namesrvAddr": goNameServer(t), "slaveReadEnable": "true", "bindAddress": "0.0.0.0",

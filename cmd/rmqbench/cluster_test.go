@@ -108,7 +108,7 @@ func TestCluster(t *testing.T) {
 		{"down", 0, "", ""},
 		{"down", 2, "", "no cluster is up"},
 	} {
-		if strings.Contains(tt.args, "fullDisk") && target.Misses("fullDisk") != "" {
+		if strings.Contains(tt.args, "fullDisk") && target.Unsupported("fullDisk") != "" {
 			continue // refused for that reason, and earlier
 		}
 		stdout, stderr, code := execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
@@ -262,7 +262,7 @@ func TestFailing(t *testing.T) {
 	p := &profiles.Profile{Kind: profiles.Go}
 	all := s.failing(p, &upFlags{disks: true, links: true})
 	for _, a := range []faults.Action{faults.FullDisk, faults.SlowDisk, faults.Delay} {
-		if why := p.Misses(string(a)); slices.Contains(all, a) != (why == "") || !strings.Contains(said.String(), why) {
+		if why := p.Unsupported(string(a)); slices.Contains(all, a) != (why == "") || !strings.Contains(said.String(), why) {
 			t.Errorf("%s (%s): prepared are %v, and told was %s", a, why, all, &said)
 		}
 	}

@@ -144,7 +144,7 @@ func (s *state) failing(p *profiles.Profile, f *upFlags) []faults.Action {
 		disks = []faults.Action{faults.FullDisk, faults.SlowDisk}
 	}
 	for _, a := range disks {
-		if why := p.Misses(string(a)); why != "" {
+		if why := p.Unsupported(string(a)); why != "" {
 			s.say("There will be no %s: %s.\n", a, why)
 		} else {
 			all = append(all, a)
@@ -153,7 +153,7 @@ func (s *state) failing(p *profiles.Profile, f *upFlags) []faults.Action {
 	if !f.links {
 		return all
 	}
-	if why := p.Misses(string(faults.Partition)); why != "" {
+	if why := p.Unsupported(string(faults.Partition)); why != "" {
 		s.say("Links cannot fail: %s.\n", why)
 		return all
 	}

@@ -19,7 +19,7 @@ import (
 // from the plan what this machine does not allow, and returns a sentence on each thing
 // that a run will not show. It returns an error if the plan cannot be run at all.
 func serves(plan *workloads.Plan, p *profiles.Profile, driverName string) (left []string, err error) {
-	left = leaveOut(plan, p, p.Misses)
+	left = leaveOut(plan, p, p.Unsupported)
 	if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[driverName], targetCapabilities(p)); err != nil {
 		return nil, wrong(err)
 	}
@@ -84,5 +84,5 @@ func leaveOut(plan *workloads.Plan, p *profiles.Profile, misses func(feature str
 var driverCapabilities = map[string]driver.Capabilities{wire.Name: wire.Capabilities, clientgo.Name: clientgo.Capabilities}
 
 func targetCapabilities(p *profiles.Profile) driver.Capabilities {
-	return driver.Capabilities{Provider: "the target " + p.Name, Unsupported: func(f workloads.Feature) string { return p.Misses(string(f)) }}
+	return driver.Capabilities{Provider: "the target " + p.Name, Unsupported: func(f workloads.Feature) string { return p.Unsupported(string(f)) }}
 }

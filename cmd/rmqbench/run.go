@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/report"
 	"rmqbench/results"
 	"rmqbench/workloads"
@@ -155,7 +156,7 @@ func (s *state) job(workload string, f *runFlags) (*job, error) {
 		return nil, wrong(errors.New("tlsCA: the driver client-go does not verify certificates; leave tlsCA out, or use --driver wire"))
 	}
 	unchecked := s.checkSettings(profile, plan, sets)
-	if unchecked != nil && !errors.Is(unchecked, profiles.ErrNoJava) { // without jars no Java node starts either
+	if unchecked != nil && !errors.Is(unchecked, javadist.ErrNoJava) { // without jars no Java node starts either
 		return nil, unchecked
 	}
 	access, err := s.access(profile, brokerOverrides(plan, sets))

@@ -30,7 +30,7 @@ func brokerOverrides(plan *workloads.Plan, sets sets) map[string]string {
 }
 
 // checkSettings checks the settings of a profile, a workload and the command line against the
-// nodes that will run them. Its error has the exit code; it wraps profiles.ErrNoJava if the
+// nodes that will run them. Its error has the exit code; it wraps javadist.ErrNoJava if the
 // jars that Java nodes are checked against are not available.
 func (s *state) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets sets) error {
 	err := p.CheckSettings(context.Background(), profiles.CheckOptions{

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 )
 
-// JavaPeer returns the Java peer. It fails the test if this machine cannot run Java.
-func JavaPeer(t testing.TB) *profiles.Peer {
+// JavaPeer returns the default distribution of Apache RocketMQ. It fails the test if this machine cannot run Java.
+func JavaPeer(t testing.TB) *javadist.Distribution {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // Maven may have to download the jars
 	defer cancel()
-	peer, err := profiles.JavaPeer(ctx)
+	peer, err := javadist.Find(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/protocol"
 )
@@ -51,7 +51,7 @@ var javaClasses = map[string]any{
 // oracle collects files for Java to read.
 type oracle struct {
 	t     *testing.T
-	peer  *profiles.Peer
+	peer  *javadist.Distribution
 	dir   string
 	lines []string
 }

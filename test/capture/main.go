@@ -21,7 +21,7 @@ import (
 	"os/signal"
 	"path/filepath"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 )
 
 func main() {
@@ -43,7 +43,7 @@ func main() {
 // capture runs one session with each header encoding of the Java side and
 // writes what it recorded.
 func capture(ctx context.Context, logFile, out string) error {
-	peer, err := profiles.JavaPeer(ctx)
+	peer, err := javadist.Find(ctx)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 )
 
 // openings lets RocketMQ reach into Java 17.
@@ -25,7 +25,7 @@ var openings = []string{
 
 // session is one Java cluster and all that is said to it.
 type session struct {
-	peer           *profiles.Peer
+	peer           *javadist.Distribution
 	work, encoding string
 	settings       string // of the broker, beside the usual ones
 	log            io.Writer

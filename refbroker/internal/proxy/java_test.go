@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/profilestest"
 )
 
 // javaCluster starts a name server and a broker of Apache RocketMQ, and returns their
 // addresses.
-func javaCluster(t *testing.T) (peer *profiles.Peer, names, broker string) {
+func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker string) {
 	t.Helper()
 	peer = profilestest.JavaPeer(t)
 	p, err := profiles.Load("java-single")
@@ -57,7 +58,7 @@ func javaCluster(t *testing.T) (peer *profiles.Peer, names, broker string) {
 // javaProxy starts Java's proxy and returns its address. One that ends is followed by
 // another: its ports were free seconds before it binds them, and it gives up when a busy
 // broker does not make a topic for it in time.
-func javaProxy(t *testing.T, peer *profiles.Peer, names string) string {
+func javaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
 	t.Helper()
 	for range 5 {
 		if addr := tryJavaProxy(t, peer, names); addr != "" {
@@ -69,7 +70,7 @@ func javaProxy(t *testing.T, peer *profiles.Peer, names string) string {
 }
 
 // tryJavaProxy returns nothing if the proxy ends before it serves.
-func tryJavaProxy(t *testing.T, peer *profiles.Peer, names string) string {
+func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) string {
 	t.Helper()
 	ports := freePorts(t, 2)
 	config := filepath.Join(t.TempDir(), "rmq-proxy.json")

@@ -17,7 +17,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
@@ -43,7 +43,7 @@ func javaSettings() Settings {
 // away: some of a slot, some to be rolled, some that delete others, and two
 // whose time comes while the broker runs.
 func writeGolden(t *testing.T, golden string) {
-	peer, err := profiles.JavaPeer(t.Context())
+	peer, err := javadist.Find(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

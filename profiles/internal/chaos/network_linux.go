@@ -1,0 +1,132 @@
+//go:build linux && !portable
+
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// unshareNetwork moves the calling thread to a new network namespace with only a loopback device.
+func unshareNetwork() error {
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("creating a network namespace: %w", err)
+	}
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("opening a socket to configure the loopback device: %w", err)
+	}
+	defer unix.Close(fd) //nolint:errcheck // nothing was written
+	lo, err := unix.NewIfreq("lo")
+	if err != nil {
+		return err
+	}
+	lo.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
+	if err := unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo); err != nil {
+		return fmt.Errorf("bringing the loopback device up: %w", err)
+	}
+	return nil
+}
+
+// dialTimeout is how long to wait if the accept queue of a node is full.
+const dialTimeout = time.Second
+
+// dial connects to a port inside the sandbox. The sandbox's thread only creates the socket, because
+// connecting to a frozen node may block.
+func (s *Sandbox) dial(port int) (*net.TCPConn, error) {
+	var fd int
+	var err error
+	s.Do(func() {
+		fd, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	})
+	if err != nil {
+		return nil, err
+	}
+	file := os.NewFile(uintptr(fd), "connection to a node")
+	defer file.Close()
+	err = unix.Connect(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
+	if errors.Is(err, unix.EINPROGRESS) {
+		err = awaitConnect(fd)
+	}
+	if err != nil {
+		return nil, err
+	}
+	conn, err := net.FileConn(file) // it duplicates the descriptor
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.TCPConn), nil
+}
+
+// awaitConnect waits until a connection is established.
+func awaitConnect(fd int) error {
+	wait := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
+	for deadline := time.Now().Add(dialTimeout); ; {
+		n, err := unix.Poll(wait, int(time.Until(deadline).Milliseconds()))
+		switch {
+		case errors.Is(err, unix.EINTR) && time.Now().Before(deadline):
+			continue
+		case err != nil:
+			return err
+		case n == 0:
+			return unix.ETIMEDOUT
+		}
+		failed, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
+		if err == nil && failed != 0 {
+			err = unix.Errno(failed)
+		}
+		return err
+	}
+}
+
+// ListeningPorts returns the TCP ports with a listener in the network namespace of a process.
+func ListeningPorts(pid int) map[int]bool {
+	dir, err := procfs.NewFS(fmt.Sprintf("/proc/%d", pid))
+	if err != nil {
+		return nil // the process has exited
+	}
+	v4, _ := dir.NetTCP()  // fails if it exits now
+	v6, _ := dir.NetTCP6() // also fails without IPv6
+	ports := map[int]bool{}
+	for _, socket := range append(v4, v6...) {
+		if socket.St == unix.BPF_TCP_LISTEN {
+			ports[int(socket.LocalPort)] = true
+		}
+	}
+	return ports
+}
+
+// setPacketLoss makes a socket drop a share of the packets that it receives, from 0 to 1. It attaches
+// a classic BPF program (linux/filter.h) that compares a random number, which needs no privileges.
+func setPacketLoss(socket syscall.Conn, share float64) {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return // closed
+	}
+	_ = raw.Control(func(fd uintptr) { // fails only on a closed socket
+		if share == 0 {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails if there is none
+			return
+		}
+		const keepAll, random = math.MaxUint32, 0xfffff000 + 56 // SKF_AD_OFF + SKF_AD_RANDOM
+		program := []unix.SockFilter{
+			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: random},
+			{Code: unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, Jt: 0, Jf: 1, K: uint32(min(share*(1<<32), math.MaxUint32))},
+			{Code: unix.BPF_RET | unix.BPF_K, K: keepAll},
+			{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+		}
+		if share >= 1 {
+			program = program[3:]
+		}
+		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
+			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
+	})
+}

@@ -1,0 +1,80 @@
+// Package chaos injects network and disk faults into local processes. It needs Linux, and changes
+// nothing outside the namespaces that it creates.
+//
+// Each affected node runs in a Sandbox. A Relay connects the network namespaces of the sandboxes
+// and drops or delays their traffic. All types are safe for concurrent use.
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"rmqbench/profiles/faults"
+)
+
+// Options select the faults that a sandbox supports.
+type Options struct {
+	Network  bool   // a network namespace, for the faults of a Relay
+	DiskDir  string // a private file system is mounted here, for FullDisk; empty: none
+	SlowDisk bool   // sync calls can be delayed
+}
+
+// Sandbox is an OS thread of this process with its own namespaces and seccomp filter. Processes
+// started on the thread inherit them. A socket belongs to the namespace in which it was created, so
+// the thread also creates the relay's sockets while the rest of this process stays outside.
+//
+// A nil *Sandbox stands for the host.
+type Sandbox struct {
+	opt       Options
+	work      chan func()
+	syncDelay delay
+}
+
+// Do runs f on the sandbox's thread and waits for it. On a nil sandbox it calls f directly.
+func (s *Sandbox) Do(f func()) {
+	if s == nil {
+		f()
+		return
+	}
+	done := make(chan struct{})
+	s.work <- func() { defer close(done); f() }
+	<-done
+}
+
+// Close ends the thread. The processes started on it must have exited.
+func (s *Sandbox) Close() {
+	if s != nil {
+		close(s.work)
+	}
+}
+
+// InjectDiskFault makes the disk slow or full, and returns the function that ends the fault.
+func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error) {
+	switch {
+	case s != nil && f.Action == faults.SlowDisk && s.opt.SlowDisk:
+		s.syncDelay.add(f.By)
+		return func() error { s.syncDelay.add(-f.By); return nil }, nil
+	case s != nil && f.Action == faults.FullDisk && s.opt.DiskDir != "":
+		return s.fillDisk()
+	}
+	return nil, errors.New("its disk was not prepared for this fault: request that when the cluster starts (only brokers have disk faults)")
+}
+
+func (s *Sandbox) fillDisk() (undo func() error, err error) {
+	ballast := filepath.Join(s.opt.DiskDir, "ballast")
+	undo = func() (err error) {
+		s.Do(func() { err = os.Remove(ballast) })
+		return err
+	}
+	s.Do(func() { err = allocateFreeSpace(ballast) })
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return nil, errors.New("its disk is full already, by a fault that is not over")
+	case err != nil:
+		return nil, errors.Join(fmt.Errorf("filling the disk: %w", err), undo())
+	}
+	return undo, nil
+}

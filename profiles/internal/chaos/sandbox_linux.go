@@ -1,0 +1,95 @@
+//go:build linux && !portable
+
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"rmqbench/profiles/faults"
+)
+
+// NewSandbox creates a sandbox. The caller must close it.
+func NewSandbox(opt Options) (*Sandbox, error) { return newSandbox(opt, diskSize) }
+
+func newSandbox(opt Options, diskSize int64) (*Sandbox, error) {
+	s := &Sandbox{opt: opt, work: make(chan func())}
+	goOnOwnThread(func() {
+		for f := range s.work {
+			f()
+		}
+	})
+	var err error
+	s.Do(func() {
+		if opt.Network {
+			err = unshareNetwork()
+		}
+		if err == nil && opt.DiskDir != "" {
+			err = mountPrivateDisk(opt.DiskDir, diskSize)
+		}
+		if err == nil && opt.SlowDisk { // last, because mount could not gain privileges afterwards
+			err = interceptSyncCalls(&s.syncDelay)
+		}
+	})
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// goOnOwnThread runs f on an OS thread that ends with f, so that changes to the thread affect
+// nothing else. It never uses the main thread, whose namespaces /proc shows for the whole process.
+func goOnOwnThread(f func()) {
+	go func() {
+		runtime.LockOSThread()
+		if unix.Gettid() != unix.Getpid() {
+			f()
+			return // without unlocking, so that the thread ends
+		}
+		defer runtime.UnlockOSThread()
+		started := make(chan struct{})
+		goOnOwnThread(func() { close(started); f() })
+		<-started
+	}()
+}
+
+// Unsupported returns in one sentence why this machine cannot inject a fault, or "" if it can.
+// It finds out by creating a sandbox, once for each kind.
+func Unsupported(a faults.Action) string {
+	switch {
+	case a.Kind() == faults.Link && probeNetwork() != nil:
+		return fmt.Sprintf("each node needs its own network namespace, which this user may not create (%v): "+
+			"run rmqbench as root or under `unshare --user --map-root-user`; other faults need neither", errors.Unwrap(probeNetwork()))
+	case a == faults.FullDisk && probeFullDisk() != nil:
+		return fmt.Sprintf("a broker needs its own small file system, which only root can mount (%v); other faults do not", probeFullDisk())
+	case a == faults.SlowDisk && probeSlowDisk() != nil:
+		return fmt.Sprintf("the kernel does not allow delaying system calls with seccomp (%v); other faults do not need that", probeSlowDisk())
+	}
+	return ""
+}
+
+var (
+	probeNetwork  = sync.OnceValue(func() error { return probe(Options{Network: true}) })
+	probeSlowDisk = sync.OnceValue(func() error { return probe(Options{SlowDisk: true}) })
+	probeFullDisk = sync.OnceValue(func() error {
+		dir, err := os.MkdirTemp("", "rmqbench-disk-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(dir) //nolint:errcheck // empty by then
+		return probe(Options{DiskDir: filepath.Join(dir, "probe")})
+	})
+)
+
+func probe(opt Options) error {
+	s, err := newSandbox(opt, 4<<20)
+	s.Close()
+	return err
+}

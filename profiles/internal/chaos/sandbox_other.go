@@ -1,0 +1,33 @@
+//go:build !linux || portable
+
+package chaos
+
+import (
+	"errors"
+	"net"
+	"syscall"
+
+	"rmqbench/profiles/faults"
+)
+
+var errNeedsLinux = errors.New("network and disk faults need Linux; kill, stop, restart and freeze work here")
+
+// Unsupported returns in one sentence why this machine cannot inject a fault, or "" if it can.
+func Unsupported(a faults.Action) string {
+	if a.Kind() == faults.Link || a.Kind() == faults.Disk {
+		return errNeedsLinux.Error()
+	}
+	return ""
+}
+
+// NewSandbox fails, because sandboxes need Linux. The rest of this file is therefore never called.
+func NewSandbox(Options) (*Sandbox, error) { return nil, errNeedsLinux }
+
+// ListeningPorts needs Linux.
+func ListeningPorts(int) map[int]bool { return nil }
+
+func (*Sandbox) dial(int) (*net.TCPConn, error) { return nil, errNeedsLinux }
+
+func allocateFreeSpace(string) error { return errNeedsLinux }
+
+func setPacketLoss(syscall.Conn, float64) {}

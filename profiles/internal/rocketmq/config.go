@@ -1,0 +1,131 @@
+package rocketmq
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+
+	"rmqbench/profiles/target"
+)
+
+// userSettings returns the settings that the user has given a node. Those of the node override those
+// of the profile, and Options.Overrides override both, except that a slave stays a slave.
+func (a *adapter) userSettings(node int) map[string]string {
+	n, all := &a.spec.Nodes[node], map[string]string{}
+	layers := []map[string]string{n.Settings}
+	if n.Role == target.RoleBroker {
+		layers = []map[string]string{a.spec.Settings, n.Settings, a.opt.Overrides}
+	}
+	for _, layer := range layers {
+		maps.Copy(all, layer)
+	}
+	if isSlave(n.Settings) {
+		all["brokerRole"] = "SLAVE"
+	}
+	return all
+}
+
+// config returns all settings in the configuration file of a node. They confine it to the loopback
+// interface and its own directory.
+func (a *adapter) config(node int, all []target.Placement) map[string]string {
+	conf, at := a.userSettings(node), all[node]
+	conf["bindAddress"] = target.Loopback
+	switch a.spec.Nodes[node].Role {
+	case target.RoleNameServer:
+		conf["listenPort"] = strconv.Itoa(at.Port)
+		conf["kvConfigPath"] = filepath.Join(at.Dir, "kvConfig.json")
+		conf["configStorePath"] = filepath.Join(at.Dir, "namesrv.properties")
+	case target.RoleController: // it takes its port from the list of peers
+		var peers []string
+		for i, peer := range a.spec.WithRole(target.RoleController) {
+			id := "n" + strconv.Itoa(i)
+			peers = append(peers, id+"-"+all[peer].Address())
+			if peer == node {
+				conf["controllerDLegerSelfId"] = id
+			}
+		}
+		conf["controllerDLegerGroup"], conf["controllerDLegerPeers"] = "controllers", strings.Join(peers, ";")
+		conf["controllerStorePath"] = filepath.Join(at.Dir, "controller")
+		conf["configStorePath"] = filepath.Join(at.Dir, "controller.properties")
+	case target.RoleBroker:
+		conf["listenPort"], conf["haListenPort"] = strconv.Itoa(at.Port), strconv.Itoa(at.Port+1)
+		conf["namesrvAddr"] = a.addresses(target.RoleNameServer, all)
+		conf["brokerIP1"], conf["brokerIP2"] = target.Loopback, target.Loopback
+		conf["storePathRootDir"] = filepath.Join(at.Dir, "store")
+		conf["brokerName"], conf["brokerId"] = a.spec.Nodes[node].Group(), cmp.Or(conf["brokerId"], "0")
+		if a.spec.Controllers() > 0 {
+			conf["enableControllerMode"], conf["controllerAddr"] = "true", a.addresses(target.RoleController, all)
+			conf["brokerId"], conf["brokerRole"] = "-1", "SLAVE" // until it is elected
+		}
+		addSuperUser(conf, a.spec.Access)
+	}
+	return conf
+}
+
+// addresses returns the addresses of the nodes with a role, joined as in RocketMQ's settings.
+func (a *adapter) addresses(role string, all []target.Placement) string {
+	var list []string
+	for _, i := range a.spec.WithRole(role) {
+		list = append(list, all[i].Address())
+	}
+	return strings.Join(list, ";")
+}
+
+// The providers that keep users and permissions in the broker's own directory.
+const (
+	localAuthentication = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider"
+	localAuthorization  = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider"
+)
+
+// Authenticates reports whether brokers with these settings reject unknown users.
+func Authenticates(settings map[string]string) bool {
+	return strings.EqualFold(settings["authenticationEnabled"], "true")
+}
+
+// addSuperUser makes the run's user the super user of a broker with authentication, unless its
+// settings name another one. Brokers use the same user among themselves.
+func addSuperUser(conf map[string]string, user target.Access) {
+	if user.AccessKey == "" || !Authenticates(conf) {
+		return
+	}
+	initial, _ := json.Marshal(map[string]string{"username": user.AccessKey, "password": user.SecretKey}) // cannot fail
+	inner, _ := json.Marshal(map[string]string{"accessKey": user.AccessKey, "secretKey": user.SecretKey})
+	for key, value := range map[string]string{
+		"authenticationMetadataProvider": localAuthentication, "authorizationMetadataProvider": localAuthorization,
+		"initAuthenticationUser": string(initial), "innerClientAuthenticationCredentials": string(inner),
+	} {
+		conf[key] = cmp.Or(conf[key], value)
+	}
+}
+
+// formatProperties returns a Java properties file, sorted by key.
+func formatProperties(conf map[string]string) (file []byte) {
+	for _, key := range slices.Sorted(maps.Keys(conf)) {
+		file = fmt.Appendf(file, "%s=%s\n", key, escapeProperty(conf[key]))
+	}
+	return file
+}
+
+// escapeProperty escapes characters that have a meaning for java.util.Properties.
+func escapeProperty(s string) string {
+	s = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(s)
+	if strings.HasPrefix(s, " ") {
+		s = `\` + s
+	}
+	var ascii strings.Builder // Java reads the file as ISO 8859-1
+	for _, unit := range utf16.Encode([]rune(s)) {
+		if unit > unicode.MaxASCII {
+			fmt.Fprintf(&ascii, `\u%04x`, unit)
+		} else {
+			ascii.WriteByte(byte(unit))
+		}
+	}
+	return ascii.String()
+}

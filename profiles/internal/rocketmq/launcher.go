@@ -1,0 +1,190 @@
+package rocketmq
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
+)
+
+const (
+	// A Go node is ready within milliseconds, unless it has a store to recover.
+	goReadyTimeout = 30 * time.Second
+	goStopTimeout  = 10 * time.Second
+
+	// A Java node takes 2 to 4 s of CPU time to start, which can be minutes on a busy machine. Its
+	// shutdown waits for thread pools.
+	javaReadyTimeout = 5 * time.Minute
+	javaStopTimeout  = 20 * time.Second
+
+	readyLine = "boot success"
+)
+
+type launcher struct {
+	*adapter
+	java   *javadist.Distribution // nil without Java nodes
+	schema javadist.Schema        // nil if the jars cannot be read
+}
+
+func (a *adapter) Install(ctx context.Context) error {
+	_, err := a.findJava(ctx)
+	return err
+}
+
+// findJava returns nil if the profile has no Java nodes.
+func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) {
+	if !a.spec.Runs(target.Java) {
+		return nil, nil
+	}
+	java, err := javadist.FindVersion(ctx, a.spec.Java.Version, a.opt.Notice)
+	if err != nil {
+		return nil, err
+	}
+	return java, a.checkVersion(java)
+}
+
+// checkVersion returns an error if this version of RocketMQ cannot run the profile.
+func (a *adapter) checkVersion(java *javadist.Distribution) error {
+	hasSlaves := len(a.spec.WithRole(target.RoleBroker)) > len(a.spec.Groups())
+	if !java.IsVersion4() || !hasSlaves && a.spec.Controllers() == 0 {
+		return nil
+	}
+	return fmt.Errorf("Apache RocketMQ %s has no controllers and does not report when slaves are in sync, so %s cannot run it: "+
+		"use java-single, or 5.0 or later with --set java.version", java.Version, a.spec.Name)
+}
+
+func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) {
+	for key := range a.opt.Overrides {
+		if err := a.checkOverride(key); err != nil {
+			return nil, fmt.Errorf("--set broker.%s: %w", key, err)
+		}
+	}
+	if a.spec.Runs(target.Go) && len(a.opt.Command) == 0 {
+		return nil, fmt.Errorf("profile %s has Go nodes, but Options.Command is empty: "+
+			"set it to the command that starts them, such as `rmqbench node`", a.spec.Name)
+	}
+	java, err := a.findJava(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &launcher{adapter: a, java: java}
+	if java != nil {
+		a.opt.Notice("starting Java nodes, which takes a few seconds")
+		l.schema, _ = java.ReadSchema() // CheckSettings reports the error
+	}
+	return l, nil
+}
+
+func (l *launcher) Settings() map[string]string {
+	all := map[string]string{}
+	if l.spec.MaxProcs > 0 {
+		all["maxProcs"] = strconv.Itoa(l.spec.MaxProcs)
+	}
+	if l.java == nil {
+		return all
+	}
+	all["java.machine"], all["java.rocketmq"], all["java.warmUp"] = l.java.JVM, l.java.Version, "none"
+	for _, n := range l.spec.Nodes {
+		if l.spec.KindOf(&n) == target.Java {
+			all[n.Name+".heap"] = cmp.Or(n.Heap, l.spec.Java.Heap)
+		}
+	}
+	if len(l.spec.Java.Options) > 0 {
+		all["java.options"] = strings.Join(l.spec.Java.Options, " ")
+	}
+	return all
+}
+
+// PortOffsets returns the ports of a node, relative to its main port. A broker also listens two
+// below it (the VIP channel) and one above it (replication).
+func PortOffsets(role string) []int {
+	if role == target.RoleBroker {
+		return []int{-2, 0, 1}
+	}
+	return []int{0}
+}
+
+func (*launcher) PortOffsets(role string) []int { return PortOffsets(role) }
+
+func (l *launcher) FixedPort(node int) (int, error) {
+	text, given := l.userSettings(node)["listenPort"]
+	if !given {
+		return 0, nil
+	}
+	port, err := strconv.Atoi(text)
+	if err != nil || port < 3 || port > 65534 {
+		return 0, fmt.Errorf("%s: listenPort %q is not a port number", l.spec.Nodes[node].Name, text)
+	}
+	return port, nil
+}
+
+// StartOrder returns name servers, controllers, the first master of each group, and the other
+// replicas. A node that starts before those it registers with may stay unknown for 30 s.
+func (l *launcher) StartOrder() [][]int {
+	nodes, brokers := l.spec.Nodes, l.spec.WithRole(target.RoleBroker)
+	first := map[string]int{}
+	for _, i := range brokers {
+		if k, seen := first[nodes[i].Group()]; !seen || isSlave(nodes[k].Settings) && !isSlave(nodes[i].Settings) {
+			first[nodes[i].Group()] = i
+		}
+	}
+	masters := slices.Sorted(maps.Values(first))
+	others := slices.DeleteFunc(brokers, func(i int) bool { return slices.Contains(masters, i) })
+	return [][]int{l.spec.WithRole(target.RoleNameServer), l.spec.WithRole(target.RoleController), masters, others}
+}
+
+func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
+	n, at, settings := &l.spec.Nodes[node], all[node], l.config(node, all)
+	var launch target.Launch
+	if l.spec.KindOf(n) == target.Java {
+		launch = l.javaLaunch(n, at.Dir)
+		// Older versions lack some managed keys, such as bindAddress, but would report them as in force.
+		maps.DeleteFunc(settings, func(key, _ string) bool {
+			_, known := l.schema[n.Role][key]
+			return !known && len(l.schema[n.Role]) > 0 && slices.Contains(managedKeys, key)
+		})
+	} else {
+		launch = l.goLaunch(n, at.Dir)
+	}
+	if n.Role == target.RoleBroker {
+		launch.Argv = append(launch.Argv, "-n", l.addresses(target.RoleNameServer, all))
+	}
+	launch.Argv = append(launch.Argv, "-c", at.ConfigFile)
+	launch.Settings, launch.Config, launch.ReadyLine = settings, formatProperties(settings), readyLine
+	return launch
+}
+
+func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
+	launch := target.Launch{
+		Argv: append(slices.Clone(l.opt.Command), n.Role), Env: []string{"HOME=" + dir, "ROCKETMQ_HOME=" + dir},
+		Version: "refbroker", ReadyTimeout: goReadyTimeout, StopTimeout: goStopTimeout,
+	}
+	if l.spec.MaxProcs > 0 {
+		launch.Env = append(launch.Env, "GOMAXPROCS="+strconv.Itoa(l.spec.MaxProcs))
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
+		launch.Version += " " + info.Main.Version
+	}
+	return launch
+}
+
+func (l *launcher) javaLaunch(n *target.NodeSpec, dir string) target.Launch {
+	heap := cmp.Or(n.Heap, l.spec.Java.Heap)
+	argv := []string{l.java.Java, "-Duser.home=" + dir, "-Xms" + heap, "-Xmx" + heap, "-XX:+UseG1GC"}
+	if l.spec.MaxProcs > 0 {
+		argv = append(argv, "-XX:ActiveProcessorCount="+strconv.Itoa(l.spec.MaxProcs))
+	}
+	argv = slices.Concat(argv, l.spec.Java.Options, l.java.ModuleFlags(), []string{"-cp", l.java.Classpath, javadist.MainClass(n.Role)})
+	return target.Launch{
+		Argv: argv, Env: []string{"ROCKETMQ_HOME=" + l.java.Home},
+		Version: l.java.Version, ReadyTimeout: javaReadyTimeout, StopTimeout: javaStopTimeout,
+	}
+}

@@ -1,0 +1,96 @@
+// Package rocketmq is the target.Adapter for RocketMQ. It knows the configuration files, command
+// lines and start order of nodes, and how to find out which broker is master.
+//
+// Go nodes (refbroker) and Java nodes get the same configuration files, and are reached only through
+// their sockets, so that both are measured in the same way.
+package rocketmq
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"rmqbench/profiles/target"
+)
+
+type adapter struct {
+	spec *target.Spec
+	opt  target.Options
+}
+
+// New returns the adapter for a profile. It does no I/O.
+func New(spec *target.Spec, opt target.Options) target.Adapter { return &adapter{spec, opt} }
+
+var (
+	keyPattern = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]*$`)
+
+	// managedKeys are set by this package.
+	managedKeys = []string{
+		"namesrvAddr", "brokerIP1", "brokerIP2", "bindAddress", "storePathRootDir", "storePathCommitLog", "rocketmqHome",
+		"kvConfigPath", "configStorePath", "haListenPort", "brokerConfigPath", "enableControllerMode", "controllerAddr",
+		"controllerStorePath", "controllerDLegerGroup", "controllerDLegerPeers", "controllerDLegerSelfId",
+	}
+	// electedKeys are decided by the controllers, if there are any.
+	electedKeys = []string{"brokerId", "brokerRole"}
+
+	errSlaveID = errors.New("a slave has brokerRole SLAVE and a brokerId above 0, a master neither")
+)
+
+func (*adapter) CheckKey(key string, allBrokers bool) error {
+	switch {
+	case allBrokers && key == "brokerName":
+		return errors.New("brokerName belongs to a single broker: write it into the settings of that node, in a profile")
+	case !keyPattern.MatchString(key):
+		return fmt.Errorf("%q is not the name of a setting", key)
+	case slices.Contains(managedKeys, key):
+		return fmt.Errorf("%s is set by rmqbench itself: leave it out", key)
+	}
+	return nil
+}
+
+// checkOverride returns an error if a key cannot be set for all brokers of this profile.
+func (a *adapter) checkOverride(key string) error {
+	if a.spec.Controllers() > 0 && slices.Contains(electedKeys, key) {
+		return fmt.Errorf("the controllers of %s decide on %s: leave it out", a.spec.Name, key)
+	}
+	return a.CheckKey(key, true)
+}
+
+func (a *adapter) CheckTopology() (errs []error) {
+	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	for _, role := range []string{target.RoleNameServer, target.RoleBroker} {
+		if len(a.spec.WithRole(role)) == 0 {
+			fail("nodes: there is no %s among them", role)
+		}
+	}
+	nodeWithID := map[string]string{}
+	for _, i := range a.spec.WithRole(target.RoleBroker) {
+		n := &a.spec.Nodes[i]
+		if a.spec.Controllers() > 0 {
+			for _, key := range electedKeys {
+				if a.spec.Settings[key]+n.Settings[key] != "" {
+					fail("node %s: the controllers decide on %s: leave it out", n.Name, key)
+				}
+			}
+			continue
+		}
+		if n.Entry != "" {
+			fail("node %s: replicas need controllers, which elect the master; "+
+				"without them each slave is a node with brokerName, brokerId and brokerRole", n.Entry)
+		}
+		brokerID := cmp.Or(n.Settings["brokerId"], "0")
+		id := n.Group() + " with brokerId " + brokerID
+		if other := nodeWithID[id]; other != "" {
+			fail("nodes %s and %s are both %s", other, n.Name, id)
+		}
+		nodeWithID[id] = n.Name
+		if isSlave(n.Settings) == (brokerID == "0") {
+			fail("node %s: %w", n.Name, errSlaveID)
+		}
+	}
+	return errs
+}
+
+func isSlave(settings map[string]string) bool { return settings["brokerRole"] == "SLAVE" }

@@ -1,0 +1,103 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
+)
+
+// Once the leader has answered, a frozen controller delays nothing.
+func TestFrozenController(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testFrozenController)
+}
+
+func testFrozenController(t *testing.T) {
+	var why error // the question to the frozen one ended
+	v := &inspector{Endpoints: target.Endpoints{Controllers: []string{"frozen", "leader"}}}
+	v.ask = func(ctx context.Context, address string, _ int32, _ map[string]string) (map[string]string, []byte, error) {
+		if address == "leader" {
+			return map[string]string{"isLeader": "true"}, nil, nil
+		}
+		<-ctx.Done()
+		why = ctx.Err()
+		return nil, nil, why
+	}
+	if got := v.leader(t.Context()); got != "leader" || !errors.Is(why, context.Canceled) {
+		t.Errorf("%q leads; the question to the other one ended with %v", got, why)
+	}
+}
+
+// TestAddSuperUser: brokers with authentication get the run's user, unless they have other
+// users.
+func TestAddSuperUser(t *testing.T) {
+	t.Parallel()
+	user := target.Access{AccessKey: "bench", SecretKey: `hu"sh`}
+	open := map[string]string{"flushDiskType": "SYNC_FLUSH"}
+	addSuperUser(open, user)
+	if len(open) != 1 {
+		t.Errorf("a broker that lets everybody in was told %v", open)
+	}
+	conf := map[string]string{"authenticationEnabled": "true", "innerClientAuthenticationCredentials": "{}"}
+	addSuperUser(conf, target.Access{})
+	if len(conf) != 2 {
+		t.Errorf("without a user: %v", conf)
+	}
+	addSuperUser(conf, user)
+	if d := cmp.Diff(map[string]string{
+		"authenticationEnabled": "true", "innerClientAuthenticationCredentials": "{}",
+		"initAuthenticationUser":         `{"password":"hu\"sh","username":"bench"}`,
+		"authenticationMetadataProvider": localAuthentication, "authorizationMetadataProvider": localAuthorization,
+	}, conf); d != "" {
+		t.Error(d)
+	}
+}
+
+func TestJavaCommand(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		major int
+		want  string
+	}{
+		{8, "java -Duser.home=/d -Xms2g -Xmx2g -XX:+UseG1GC -XX:ActiveProcessorCount=1 -Xfoo -cp cp org.apache.rocketmq.broker.BrokerStartup -n 127.0.0.1:1 -c b.conf"},
+		{17, "java -Duser.home=/d -Xms2g -Xmx2g -XX:+UseG1GC -XX:ActiveProcessorCount=1 -Xfoo --add-exports=java.base/jdk.internal.ref=ALL-UNNAMED"},
+	}
+	spec := &target.Spec{
+		Kind: target.Java, MaxProcs: 1, Java: target.JavaSettings{Heap: "2g", Options: []string{"-Xfoo"}},
+		Nodes: []target.NodeSpec{{Role: target.RoleNameServer, Heap: "512m"}, {Role: target.RoleBroker}},
+	}
+	placements := []target.Placement{{Port: 1, ConfigFile: "n.conf"}, {Dir: "/d", ConfigFile: "b.conf"}}
+	for _, tt := range tests {
+		l := &launcher{adapter: &adapter{spec: spec}, java: &javadist.Distribution{Java: "java", Major: tt.major, Home: "/h", Classpath: "cp"}}
+		broker := l.Configure(1, placements)
+		if got := strings.Join(broker.Argv, " "); !strings.HasPrefix(got, tt.want) || broker.Env[0] != "ROCKETMQ_HOME=/h" {
+			t.Errorf("Java %d: %v %s", tt.major, broker.Env, got)
+		}
+		got := strings.Join(l.Configure(0, placements).Argv, " ")
+		if !strings.Contains(got, "-Xmx512m") || !strings.HasSuffix(got, "NamesrvStartup -c n.conf") {
+			t.Errorf("name server: %s", got)
+		}
+	}
+}
+
+func TestProperties(t *testing.T) {
+	t.Parallel()
+	got := string(formatProperties(map[string]string{"b": `C:\x`, "a": "1\n2", "c": " s"}))
+	if want := "a=1\\n2\nb=C:\\\\x\nc=\\ s\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPropertiesAreASCII(t *testing.T) {
+	t.Parallel()
+	if got, want := string(formatProperties(map[string]string{"regionId": "é杭😀"})), `regionId=\u00e9\u676d\ud83d\ude00`+"\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

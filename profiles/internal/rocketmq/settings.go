@@ -1,0 +1,182 @@
+package rocketmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/strictyaml"
+	"rmqbench/profiles/target"
+)
+
+func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) error {
+	// Configuration files are computed with placeholders for ports, directories and the secret key.
+	spec := *a.spec
+	spec.Access.SecretKey = "placeholder"
+	dry := &adapter{spec: &spec, opt: target.Options{Overrides: map[string]string{}}}
+	for _, o := range opt.Overrides {
+		maps.Copy(dry.opt.Overrides, o.Values)
+	}
+	var placements []target.Placement
+	for i, n := range spec.Nodes {
+		placements = append(placements, target.Placement{Port: 10000 + 4*i, Dir: "/" + n.Name})
+	}
+	checkers := map[target.Kind]*settingsChecker{target.Go: {dry, "refbroker", opt.Go, opt.Overrides}}
+	var unchecked error
+	// The settings in the library exist in every version, so an unmodified profile needs no jars here.
+	if spec.Runs(target.Java) && (spec.File != "" || len(dry.opt.Overrides) > 0 || spec.Java.VersionRequired) {
+		checkers[target.Java], unchecked = dry.javaChecker(ctx, opt)
+	}
+	var problems []error
+	for i := range spec.Nodes {
+		checker := checkers[spec.KindOf(&spec.Nodes[i])]
+		if checker == nil {
+			continue
+		}
+		for _, problem := range checker.checkNode(i, placements) {
+			if !slices.ContainsFunc(problems, func(e error) bool { return e.Error() == problem.Error() }) {
+				problems = append(problems, problem)
+			}
+		}
+	}
+	return cmp.Or(errors.Join(problems...), unchecked)
+}
+
+func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*settingsChecker, error) {
+	want := a.spec.Java
+	java, err := javadist.FindJars(ctx, want.Version, opt.Download, opt.Notice)
+	if err != nil {
+		return nil, err
+	}
+	name := "Apache RocketMQ " + java.Version
+	if want.VersionRequired && java.Version != want.Version {
+		return nil, &target.SettingError{Source: "java.version=" + want.Version, Key: "java.version",
+			Reason: "ROCKETMQ_HOME has " + name + ", which would run instead; unset ROCKETMQ_HOME or leave java.version out"}
+	}
+	if err := a.checkVersion(java); err != nil {
+		return nil, &target.SettingError{Source: "profile " + a.spec.Name, Key: "java.version", Reason: err.Error()}
+	}
+	schema, err := java.ReadSchema()
+	for _, n := range a.spec.Nodes {
+		if err == nil && a.spec.KindOf(&n) == target.Java && len(schema[n.Role]) == 0 {
+			err = fmt.Errorf("found no configuration classes of %s", javadist.MainClass(n.Role))
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the settings of %s from %s: %w", name, java.Home, err)
+	}
+	return &settingsChecker{a, name, schema, opt.Overrides}, nil
+}
+
+// settingsChecker checks the nodes of one implementation.
+type settingsChecker struct {
+	*adapter
+	name      string // of the implementation
+	schema    target.Schema
+	overrides []target.Overrides
+}
+
+// checkNode returns the problems of the settings that the user has given one node.
+func (k *settingsChecker) checkNode(node int, placements []target.Placement) (problems []*target.SettingError) {
+	n := &k.spec.Nodes[node]
+	role, requested := n.Role, k.userSettings(node)
+	keys, file := k.schema.Keys(role), k.config(node, placements)
+	if port, fixed := requested["listenPort"]; fixed && role == target.RoleController {
+		delete(requested, "listenPort") // it becomes part of controllerDLegerPeers
+	} else if fixed {
+		file["listenPort"] = port
+	}
+	for _, key := range slices.Sorted(maps.Keys(requested)) {
+		problem := &target.SettingError{Source: k.source(n, key), Key: key}
+		if err := k.checkOverride(key); err != nil && k.findOverride(n, key) != nil { // parsing has checked the others
+			problem.Reason = err.Error()
+		} else if !slices.Contains(keys, key) {
+			problem.Reason = fmt.Sprintf("%s has no %s setting %s", k.name, role, key)
+			problem.Unknown, problem.Similar = true, similarKey(key, keys)
+		} else if err := cmp.Or(k.schema.CheckValue(role, key, requested[key]), checkRange(key, requested[key])); err != nil {
+			problem.Reason = fmt.Sprintf("%s: %v", key, err)
+		} else {
+			continue
+		}
+		problems = append(problems, problem)
+	}
+	if len(problems) > 0 {
+		return problems
+	}
+	effective, err := k.schema.Effective(role, file)
+	if err == nil && role == target.RoleBroker && k.spec.Controllers() == 0 && isSlave(file) == (file["brokerId"] == "0") {
+		err = errSlaveID
+	}
+	if err != nil {
+		return []*target.SettingError{{Source: k.name + " would not start as " + role, Reason: err.Error()}}
+	}
+	for _, key := range slices.Sorted(maps.Keys(requested)) {
+		if !SameValue(requested[key], effective[key]) {
+			problems = append(problems, &target.SettingError{Source: k.source(n, key), Key: key,
+				Reason: fmt.Sprintf("%s: %s would use %q instead of %q", key, k.name, effective[key], requested[key])})
+		}
+	}
+	return problems
+}
+
+// findOverride returns the last of the overrides that sets a key of a node, or nil.
+func (k *settingsChecker) findOverride(n *target.NodeSpec, key string) *target.Overrides {
+	for i, o := range slices.Backward(k.overrides) {
+		if _, set := o.Values[key]; set && n.Role == target.RoleBroker {
+			return &k.overrides[i]
+		}
+	}
+	return nil
+}
+
+// source says where the user has set a key of a node.
+func (k *settingsChecker) source(n *target.NodeSpec, key string) string {
+	if o := k.findOverride(n, key); o != nil {
+		return o.Source
+	}
+	profile := "profile " + cmp.Or(k.spec.File, k.spec.Name)
+	if _, set := n.Settings[key]; set {
+		return profile + ", node " + cmp.Or(n.Entry, n.Name)
+	}
+	return profile
+}
+
+// similarKey is Nearest with a stricter limit: among hundreds of long keys, some key is always near.
+func similarKey(key string, keys []string) string {
+	if near := strictyaml.Nearest(key, keys); strictyaml.Distance(strings.ToLower(key), strings.ToLower(near)) <= 6 {
+		return near
+	}
+	return ""
+}
+
+// clampedSettings are forced into a range when they are used, in Java and in Go alike, while the
+// node goes on reporting the value that it was given.
+var clampedSettings = map[string]struct{ min, max int64 }{
+	"registerNameServerPeriod":    {10_000, 60_000},
+	"diskMaxUsedSpaceRatio":       {10, 95},
+	"diskSpaceWarningLevelRatio":  {35, 90},
+	"diskSpaceCleanForciblyRatio": {30, 85},
+}
+
+func checkRange(key, value string) error {
+	limits, clamped := clampedSettings[key]
+	if n, err := strconv.ParseInt(value, 10, 64); clamped && (err != nil || n < limits.min || n > limits.max) {
+		return fmt.Errorf("brokers use only values from %d to %d, not %s", limits.min, limits.max, value)
+	}
+	return nil
+}
+
+// SameValue reports whether a node that reports the value got has the requested one. Nodes print
+// what they have parsed, so that the case of words and the notation of numbers may differ.
+func SameValue(requested, got string) bool {
+	requested, got = strings.TrimSpace(requested), strings.TrimSpace(got)
+	a, errA := strconv.ParseFloat(requested, 64)
+	b, errB := strconv.ParseFloat(got, 64)
+	return strings.EqualFold(requested, got) || errA == nil && errB == nil && a == b
+}

@@ -1,0 +1,156 @@
+package javadist
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+func WriteScript(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	syscall.ForkLock.RLock() // a process that another test starts now would keep the file open, and nobody could run it
+	defer syscall.ForkLock.RUnlock()
+	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+text), 0o755); err != nil { //nolint:gosec // a program
+		t.Fatal(err)
+	}
+}
+
+// FakeMachine gives the test a PATH of its own with a pretended java.
+func FakeMachine(t *testing.T) (bin, cache string) {
+	t.Helper()
+	bin, cache = t.TempDir(), t.TempDir()
+	t.Setenv("PATH", bin+":/usr/bin:/bin")
+	t.Setenv("XDG_CACHE_HOME", cache)
+	t.Setenv("HOME", cache)
+	cache, _ = os.UserCacheDir() // below HOME on macOS
+	t.Setenv("ROCKETMQ_HOME", "")
+	t.Setenv("JAVA_HOME", "")
+	WriteScript(t, filepath.Join(bin, "java"), `echo 'openjdk version "17.0.15" 2025-04-15' >&2`)
+	return bin, cache
+}
+
+func TestNoMaven(t *testing.T) {
+	bin, _ := FakeMachine(t)
+	t.Setenv("PATH", bin)
+	_, err := Find(t.Context())
+	if !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), "install Maven, or set ROCKETMQ_HOME") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestDistribution(t *testing.T) {
+	FakeMachine(t)
+	home := t.TempDir()
+	t.Setenv("ROCKETMQ_HOME", home)
+	if _, err := Find(t.Context()); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), home) {
+		t.Errorf("empty folder: %v", err)
+	}
+	WriteScript(t, filepath.Join(home, "lib", "rocketmq-broker-5.2.0.jar"), "")
+	p, err := Find(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p.Version != "5.2.0" || p.Home != home || p.Major != 17 || p.Classpath != home+"/conf:"+home+"/lib/*" {
+		t.Errorf("got %+v", p)
+	}
+	said := ""
+	if p, err := FindVersion(t.Context(), "5.3.3", func(text string) { said += text }); err != nil || p.Version != "5.2.0" || !strings.Contains(said, "5.2.0, which is run instead of 5.3.3") {
+		t.Errorf("another version than asked for: %+v, %v, %q", p, err, said)
+	}
+	// Nodes start elsewhere, where a relative path would lead to nothing.
+	WriteScript(t, filepath.Join(home, "jdk", "bin", "java"), `echo 'openjdk version "21"' >&2`)
+	t.Chdir(home)
+	t.Setenv("ROCKETMQ_HOME", ".")
+	t.Setenv("JAVA_HOME", "jdk")
+	if p, err = Find(t.Context()); err != nil || p.Home != home || p.Java != home+"/jdk/bin/java" {
+		t.Errorf("relative: %+v, %v", p, err)
+	}
+}
+
+// Several callers that need the jars at the same time get them from one run of Maven. What a killed
+// one has left goes.
+func TestFetchOnce(t *testing.T) {
+	bin, cache := FakeMachine(t)
+	runs := filepath.Join(t.TempDir(), "runs")
+	WriteScript(t, filepath.Join(bin, "mvn"), `echo run >>`+runs+`
+for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}" && touch "${a#*=}/rocketmq-broker-5.3.3.jar";; esac; done
+grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.3.3</version>' "$4"`)
+	work := filepath.Join(cache, "rmqbench", "rocketmq-5.3.3", "fetch")
+	if err := os.MkdirAll(filepath.Join(work, "lib", "half.jar"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	var all sync.WaitGroup
+	for range 4 {
+		all.Go(func() {
+			p, err := Find(t.Context())
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if jars, _ := filepath.Glob(strings.TrimSuffix(p.Classpath, "*") + "*.jar"); len(jars) != 1 {
+				t.Errorf("jars %v", jars)
+			}
+		})
+	}
+	all.Wait()
+	if text, _ := os.ReadFile(runs); string(text) != "run\n" {
+		t.Errorf("Maven ran: %q", text)
+	}
+	if left, _ := filepath.Glob(work + "*"); len(left) != 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+// Files that a failed run of Maven leaves are not used as jars.
+func TestFetchFails(t *testing.T) {
+	bin, _ := FakeMachine(t)
+	WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
+echo 'Could not transfer artifact'; exit 1`)
+	for range 2 {
+		_, err := Find(t.Context())
+		if err == nil || !strings.Contains(err.Error(), "Could not transfer artifact") || !strings.Contains(err.Error(), "check the network") {
+			t.Fatalf("got %v", err)
+		}
+	}
+}
+
+func TestLockWaitsNoLongerThanAsked(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "lock")
+	unlock, err := lockFile(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := lockFile(over, path); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+	unlock()
+	if unlock, err = lockFile(t.Context(), path); err != nil {
+		t.Fatal(err)
+	}
+	unlock()
+}
+
+func TestJavaMajor(t *testing.T) {
+	t.Parallel()
+	for out, want := range map[string]int{
+		`openjdk version "17.0.15" 2025-04-15`: 17,
+		`java version "1.8.0_402"`:             8,
+		`openjdk version "21" 2023-09-19`:      21,
+		"something else":                       0,
+	} {
+		if got := javaMajor(out); got != want {
+			t.Errorf("%s: %d, want %d", out, got, want)
+		}
+	}
+}

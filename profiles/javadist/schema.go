@@ -1,0 +1,214 @@
+package javadist
+
+import (
+	"archive/zip"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+var mainClasses = map[string]string{
+	"namesrv":    "org.apache.rocketmq.namesrv.NamesrvStartup",
+	"broker":     "org.apache.rocketmq.broker.BrokerStartup",
+	"controller": "org.apache.rocketmq.controller.ControllerStartup",
+}
+
+// MainClass returns the class that RocketMQ's scripts start for a namesrv, broker or controller.
+func MainClass(role string) string { return mainClasses[role] }
+
+// Schema has the settings of one version of Apache RocketMQ, by role and key.
+//
+// A Java node instantiates its configuration classes in its main class, and for each key in its
+// file calls the public setter of that name (MixAll.properties2Object). It silently ignores keys
+// without a setter and values that do not parse, and still lists such keys when it is asked for
+// its settings. So the class files are the only reliable list.
+type Schema map[string]map[string]setting
+
+// setting is the type of a setting.
+type setting struct {
+	kind      string   // a value of setterKinds
+	constants []string // of an enum; nil for other types
+}
+
+// setterKinds has the parameter types that RocketMQ converts a value to, by descriptor.
+var setterKinds = map[string]string{
+	"I": "int", "Ljava/lang/Integer;": "int", "J": "long", "Ljava/lang/Long;": "long",
+	"D": "double", "Ljava/lang/Double;": "double", "F": "double", "Ljava/lang/Float;": "double",
+	"Z": "boolean", "Ljava/lang/Boolean;": "boolean", "Ljava/lang/String;": "String",
+}
+
+// overwrittenAtStartup have setters, but the main class calls these again after it has read the file.
+var overwrittenAtStartup = []string{"configName", "clusterName", "authConfigPath", "inBrokerContainer"}
+
+const (
+	rocketMQPackage = "org/apache/rocketmq/"
+	maxClassSize    = 16 << 20 // bytes
+	maxClassDepth   = 16       // superclasses; bounds a cycle in damaged jars
+)
+
+// Keys returns the sorted keys that nodes of a role use.
+func (s Schema) Keys(role string) []string { return slices.Sorted(maps.Keys(s[role])) }
+
+// CheckValue returns an error if a node cannot parse the value of one of its keys.
+func (s Schema) CheckValue(role, key, value string) error {
+	var err error
+	var want string
+	switch t := s[role][key]; {
+	case t.constants != nil && !slices.Contains(t.constants, strings.TrimSpace(value)):
+		return fmt.Errorf("%q is none of %s", value, strings.Join(t.constants, ", "))
+	case t.kind == "boolean" && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false"):
+		return fmt.Errorf("%q is neither true nor false", value)
+	case t.kind == "int":
+		_, err = strconv.ParseInt(value, 10, 32)
+		want = "a whole number of 32 bits"
+	case t.kind == "long":
+		_, err = strconv.ParseInt(value, 10, 64)
+		want = "a whole number"
+	case t.kind == "double":
+		_, err = strconv.ParseFloat(strings.TrimSpace(value), 64)
+		want = "a number"
+	}
+	if err != nil {
+		return fmt.Errorf("%q is not %s", value, want)
+	}
+	return nil
+}
+
+// Effective returns settings unchanged: what Java overrides shows only once the node runs.
+func (Schema) Effective(_ string, settings map[string]string) (map[string]string, error) {
+	return settings, nil
+}
+
+// ReadSchema reads the settings of the roles that this version has from its jars.
+func (d *Distribution) ReadSchema() (Schema, error) {
+	lib := filepath.Join(d.Home, "lib")
+	entries, err := os.ReadDir(lib)
+	if err != nil {
+		return nil, err
+	}
+	classes := classPath{}
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), "rocketmq-") || !strings.HasSuffix(entry.Name(), ".jar") {
+			continue
+		}
+		jar, err := zip.OpenReader(filepath.Join(lib, entry.Name()))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", filepath.Join(lib, entry.Name()), err)
+		}
+		defer jar.Close() //nolint:errcheck,gocritic // only read from, and needed until the end
+		for _, f := range jar.File {
+			if name, ok := strings.CutSuffix(f.Name, ".class"); ok && strings.HasPrefix(name, rocketMQPackage) {
+				classes[name] = f
+			}
+		}
+	}
+	schema := Schema{}
+	for role, main := range mainClasses {
+		if main = strings.ReplaceAll(main, ".", "/"); classes[main] == nil {
+			continue
+		}
+		if schema[role], err = classes.settingsOf(role, main); err != nil {
+			return nil, err
+		}
+	}
+	return schema, nil
+}
+
+// classPath has the class files of RocketMQ by class name.
+type classPath map[string]*zip.File
+
+func (cp classPath) load(name string) (*javaClass, error) {
+	if cp[name] == nil {
+		return nil, fmt.Errorf("class %s is in none of the jars", name)
+	}
+	r, err := cp[name].Open()
+	if err != nil {
+		return nil, fmt.Errorf("class %s: %w", name, err)
+	}
+	data, err := io.ReadAll(io.LimitReader(r, maxClassSize))
+	class, invalid := parseClass(data)
+	if err = errors.Join(err, r.Close(), invalid); err != nil {
+		return nil, fmt.Errorf("class %s: %w", name, err)
+	}
+	return class, nil
+}
+
+// settingsOf returns the settings of the configuration classes that a main class instantiates.
+func (cp classPath) settingsOf(role, main string) (map[string]setting, error) {
+	startup, err := cp.load(main)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]setting{}
+	for _, name := range startup.instantiates {
+		// A name server uses these only for an embedded controller, which profiles do not offer.
+		embedded := role == "namesrv" && (strings.HasSuffix(name, "/ControllerConfig") || strings.HasSuffix(name, "/JraftConfig"))
+		if embedded || !strings.HasSuffix(name, "Config") {
+			continue
+		}
+		for depth := 0; strings.HasPrefix(name, rocketMQPackage) && depth < maxClassDepth; depth++ {
+			class, err := cp.load(name)
+			if err != nil {
+				return nil, err
+			}
+			if err := cp.addSetters(all, class); err != nil {
+				return nil, err
+			}
+			name = class.super
+		}
+	}
+	for _, key := range startup.literals {
+		if strings.HasPrefix(key, "rmqAddressServer") { // the main class reads these itself
+			all[key] = setting{kind: "String"}
+		}
+	}
+	for _, key := range overwrittenAtStartup {
+		delete(all, key)
+	}
+	return all, nil
+}
+
+func (cp classPath) addSetters(all map[string]setting, class *javaClass) error {
+	for _, m := range class.methods {
+		name, isSetter := strings.CutPrefix(m.name, "set")
+		parameter, _, _ := strings.Cut(strings.TrimPrefix(m.descriptor, "("), ")")
+		if !isSetter || name == "" || m.access&(accPublic|accStatic) != accPublic || setterKinds[parameter] == "" {
+			continue
+		}
+		key := string(unicode.ToLower(rune(name[0]))) + name[1:]
+		constants, err := cp.enumConstants(class, key)
+		if err != nil {
+			return err
+		}
+		all[key] = setting{kind: setterKinds[parameter]}
+		if constants != nil { // of several overloaded setters, the one that takes the name counts
+			all[key] = setting{kind: "String", constants: constants}
+		}
+	}
+	return nil
+}
+
+// enumConstants returns the values that a field can have, or nil if it is not an enum.
+func (cp classPath) enumConstants(class *javaClass, field string) (constants []string, err error) {
+	i := slices.IndexFunc(class.fields, func(f javaMember) bool { return f.name == field })
+	if i < 0 || !strings.HasPrefix(class.fields[i].descriptor, "L"+rocketMQPackage) {
+		return nil, nil
+	}
+	enum, err := cp.load(strings.TrimSuffix(class.fields[i].descriptor[1:], ";"))
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range enum.fields {
+		if f.access&accEnum != 0 {
+			constants = append(constants, f.name)
+		}
+	}
+	return constants, nil
+}

@@ -1,0 +1,434 @@
+package profiles
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/profiles/internal/chaos"
+	"rmqbench/profiles/internal/proc"
+	"rmqbench/profiles/target"
+)
+
+// localCluster is a cluster whose nodes are child processes of this one.
+type localCluster struct {
+	profile  *Profile
+	opt      Options // with absolute paths
+	adapter  target.Adapter
+	launcher target.Launcher
+	tempDir  string       // the data directory, if Stop has to remove it
+	slots    []*nodeSlot  // in the profile's order
+	relay    *chaos.Relay // nil unless network faults were requested
+
+	restartGrace time.Duration // shorter in tests
+	exits        chan Exit
+	stopping     chan struct{}
+	stopOnce     sync.Once
+
+	// mu guards the fields below, and the port and process of each slot. A process is started, or one of
+	// the wait groups incremented, only under mu and while stopping is open, so Stop misses none.
+	mu       sync.Mutex
+	settings map[string]string // constant once Start has returned
+	effects  []*Effect         // active faults
+	watchers sync.WaitGroup
+	faults   sync.WaitGroup // active faults, and those that are being injected
+}
+
+// nodeSlot is what a node keeps across restarts.
+type nodeSlot struct {
+	target.Placement
+	index        int
+	spec         NodeSpec
+	portOffsets  []int
+	portReserved bool
+	launch       target.Launch
+	sandbox      *chaos.Sandbox // nil unless network or disk faults were requested
+	faultMu      sync.Mutex     // held during a process fault; a node has one at a time
+	proc         *nodeProcess   // nil before the first start
+}
+
+// nodeProcess is one incarnation of a node.
+type nodeProcess struct {
+	*proc.Process
+	node         Node
+	exitExpected atomic.Bool   // its exit is not reported on Exits
+	terminating  chan struct{} // closed when a fault tells it to exit
+	reachable    chan struct{} // closed when the relay forwards its main port; nil without a relay
+}
+
+// maxPortAttempts bounds how often new ports are chosen because another process took the old ones.
+const maxPortAttempts = 5
+
+// errPortTaken means that a node lost a port that other nodes already know, so all must start again.
+var errPortTaken = errors.New("its port was taken meanwhile")
+
+// startLocal starts all nodes of p, or none.
+func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
+	adapter := p.adapter(opt)
+	launcher, err := adapter.Launcher(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for attempt := 1; ; attempt++ {
+		c := &localCluster{
+			profile: p, opt: opt, adapter: adapter, launcher: launcher, settings: launcher.Settings(),
+			restartGrace: restartGrace, exits: make(chan Exit, len(p.Nodes)), stopping: make(chan struct{}),
+		}
+		err := c.start(ctx)
+		if err == nil {
+			return c, nil
+		}
+		canceled, cancel := context.WithCancel(ctx)
+		cancel() // no need for a graceful stop
+		if err = errors.Join(err, c.Stop(canceled)); !errors.Is(err, errPortTaken) || attempt == maxPortAttempts {
+			return nil, err
+		}
+	}
+}
+
+func (c *localCluster) start(ctx context.Context) error {
+	for _, step := range []func() error{c.createDirs, c.createSlots, c.createSandboxes} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	for _, stage := range c.launcher.StartOrder() {
+		if len(stage) == 0 {
+			continue
+		}
+		if err := c.startStage(ctx, stage); err != nil {
+			return err
+		}
+		if err := c.awaitHealthy(ctx); err != nil {
+			return err
+		}
+	}
+	for _, s := range c.slots {
+		if err := c.watchForExit(s.proc); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createDirs creates the directories for logs and data, and checks that the disk has room.
+func (c *localCluster) createDirs() (err error) {
+	if c.opt.Data == "" {
+		parent := cmp.Or(c.opt.Temp, os.TempDir())
+		if c.opt.Temp != "" {
+			err = os.MkdirAll(parent, 0o755)
+		}
+		if err == nil {
+			c.tempDir, err = os.MkdirTemp(parent, "rmqbench-"+c.profile.Name+"-")
+		}
+		if err != nil {
+			return fmt.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err)
+		}
+		c.opt.Data = c.tempDir
+		if c.opt.Temporary != nil {
+			c.opt.Temporary(c.tempDir)
+		}
+	}
+	c.opt.Dir = cmp.Or(c.opt.Dir, c.opt.Data)
+	for _, dir := range []*string{&c.opt.Dir, &c.opt.Data} {
+		abs, err := filepath.Abs(*dir)
+		if err == nil {
+			err = os.MkdirAll(abs, 0o755)
+		}
+		if err != nil {
+			return fmt.Errorf("creating %s: %w; choose a writable directory", *dir, err)
+		}
+		*dir = abs
+	}
+	return checkDisk(c.opt.Data)
+}
+
+// createSlots assigns all ports before any node starts, because controllers must know each other's.
+func (c *localCluster) createSlots() (err error) {
+	for i, spec := range c.profile.Nodes {
+		s := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(spec.Role)}
+		s.Dir, s.ConfigFile = filepath.Join(c.opt.Data, spec.Name), filepath.Join(c.opt.Dir, spec.Name+".conf")
+		c.slots = append(c.slots, s)
+		if s.Port, err = c.launcher.FixedPort(i); err != nil {
+			return err
+		}
+		if s.Port == 0 {
+			if err := c.assignPort(s); err != nil {
+				return err
+			}
+		} else if busy := findBusyPort(s.Port, s.portOffsets); busy != 0 {
+			return fmt.Errorf("%s cannot start: port %d is in use by another process; stop that one, "+
+				"or leave listenPort out and let free ports be chosen", spec.Name, busy)
+		}
+	}
+	return nil
+}
+
+// assignPort reserves new ports for a node, in place of those that it has.
+func (c *localCluster) assignPort(s *nodeSlot) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.portReserved {
+		releasePorts(s.Port, s.portOffsets)
+	}
+	s.Port, err = reservePorts(s.spec.Role, s.portOffsets)
+	s.portReserved = err == nil
+	return err
+}
+
+// startStage starts nodes concurrently. The first error cancels the others.
+func (c *localCluster) startStage(ctx context.Context, nodes []int) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, i := range nodes {
+		group.Go(func() error { return c.startNode(ctx, c.slots[i]) })
+	}
+	return group.Wait()
+}
+
+// startNode starts a node for the first time and waits until it is ready.
+func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
+	for attempt := 1; ; attempt++ {
+		if err := c.writeConfig(s); err != nil {
+			return err
+		}
+		p, err := c.startProcess(s, false)
+		if err != nil {
+			return err
+		}
+		if err = c.awaitReady(ctx, s, p); err == nil {
+			return nil
+		}
+		portTaken := strings.Contains(strings.ToLower(strings.Join(p.Log.Tail(), "\n")), "address already in use")
+		switch {
+		case !s.portReserved || !portTaken || attempt == maxPortAttempts:
+			return err
+		case s.spec.Role == RoleController:
+			return fmt.Errorf("%w: %w", errPortTaken, err)
+		}
+		if err := c.assignPort(s); err != nil {
+			return err
+		}
+	}
+}
+
+// writeConfig creates the data directory and the configuration file of a node.
+func (c *localCluster) writeConfig(s *nodeSlot) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var placements []target.Placement
+	for _, other := range c.slots {
+		placements = append(placements, other.Placement)
+	}
+	s.launch = c.launcher.Configure(s.index, placements)
+	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+		return fmt.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
+	}
+	if err := os.WriteFile(s.ConfigFile, s.launch.Config, 0o600); err != nil { // it may contain secrets
+		return fmt.Errorf("writing the config file of %s: %w", s.spec.Name, err)
+	}
+	for key, value := range s.launch.Settings {
+		c.settings[s.spec.Name+"."+key] = value
+	}
+	return nil
+}
+
+// startProcess starts a new process in a slot, unless the cluster is stopping. Until watchForExit is
+// called, it is the caller who reports if the process exits.
+func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if isClosed(c.stopping) {
+		return nil, errStopped
+	}
+	node := Node{
+		Name: s.spec.Name, Role: s.spec.Role, Group: s.spec.Group(), Kind: c.profile.spec().KindOf(&s.spec),
+		Version: s.launch.Version, Address: s.Address(), Command: strings.Join(s.launch.Argv, " "),
+		Data: s.Dir, Log: filepath.Join(c.opt.Dir, s.spec.Name+".log"),
+	}
+	process, err := proc.Start(proc.Config{
+		Name: node.Name, Argv: s.launch.Argv, Env: slices.Concat(s.launch.Env, c.opt.Env), Dir: s.Dir,
+		LogFile: node.Log, AppendLog: restart, ReadyLine: s.launch.ReadyLine, OnThread: s.sandbox.Do,
+	})
+	if err != nil {
+		return nil, err
+	}
+	node.PID = process.PID()
+	s.proc = &nodeProcess{Process: process, node: node, terminating: make(chan struct{})}
+	s.proc.exitExpected.Store(true)
+	if c.relay != nil {
+		s.proc.reachable = make(chan struct{})
+		go c.relayPorts(s, s.proc, s.Port, restart)
+	}
+	return s.proc, nil
+}
+
+// awaitReady waits until a process is ready. After an error the process has exited.
+func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProcess) error {
+	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, p.reachable)
+	if err != nil {
+		p.Kill()
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.node.Boot = boot
+	return nil
+}
+
+// A Java slave joins the SyncStateSet 20 to 30 s after its start, and a broker whose first
+// registration failed tries again after 30 s. The timeout allows for a busy machine on top of that.
+const (
+	healthTimeout     = 5 * time.Minute
+	healthPollMax     = 300 * time.Millisecond
+	healthNoticeAfter = 2 * time.Second
+)
+
+// awaitHealthy waits until the nodes that were started so far have joined the cluster, and tells the
+// user what it is waiting for.
+func (c *localCluster) awaitHealthy(ctx context.Context) error {
+	if c.opt.Ask == nil {
+		return nil
+	}
+	for start, reported := time.Now(), ""; ; {
+		pending := c.inspector().Pending(ctx, c.Nodes())
+		if pending == "" {
+			return nil
+		}
+		for _, s := range c.slots {
+			if p := s.proc; p != nil && p.HasExited() {
+				return fmt.Errorf("%s died while the cluster was starting: %w; %s", s.spec.Name, p.ExitError(), p.Log.Excerpt())
+			}
+		}
+		if elapsed := time.Since(start); elapsed > healthTimeout {
+			return fmt.Errorf("the nodes are running, but after %s %s; their logs are in %s", healthTimeout, pending, c.opt.Dir)
+		} else if elapsed > healthNoticeAfter && pending != reported {
+			reported = pending
+			c.opt.Notice("waiting: " + pending)
+		}
+		select {
+		case <-time.After(pollInterval(start, healthPollMax)):
+		case <-ctx.Done():
+			return fmt.Errorf("start interrupted while %s: %w", pending, context.Cause(ctx))
+		}
+	}
+}
+
+// pollInterval returns 2% of the time waited so far, within bounds. Polling then costs little and
+// adds little delay.
+func pollInterval(start time.Time, limit time.Duration) time.Duration {
+	return min(max(time.Since(start)/50, 2*time.Millisecond), limit)
+}
+
+// watchForExit reports on Exits if the process exits although nothing told it to.
+func (c *localCluster) watchForExit(p *nodeProcess) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if isClosed(c.stopping) {
+		return errStopped
+	}
+	p.exitExpected.Store(false)
+	c.watchers.Go(func() {
+		<-p.Exited() // Stop ends all processes before it waits for the watchers
+		if isClosed(c.stopping) || p.exitExpected.Load() {
+			return
+		}
+		select {
+		case c.exits <- Exit{Node: p.node, At: time.Now(), Err: p.ExitError(), Last: p.Log.Tail()}:
+		case <-c.stopping:
+		}
+	})
+	return nil
+}
+
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *localCluster) addresses(role string) (all []string) {
+	for _, i := range c.profile.spec().WithRole(role) {
+		all = append(all, c.slots[i].Address())
+	}
+	return all
+}
+
+func (c *localCluster) inspector() target.Inspector {
+	return c.adapter.Inspector(target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController)})
+}
+
+func (c *localCluster) NameServers() []string                     { return c.addresses(RoleNameServer) }
+func (c *localCluster) Settings() map[string]string               { return maps.Clone(c.settings) }
+func (c *localCluster) Exits() <-chan Exit                        { return c.exits }
+func (c *localCluster) Roles(ctx context.Context) (*Roles, error) { return c.inspector().Roles(ctx) }
+func (c *localCluster) Offsets(ctx context.Context, r *Roles)     { c.inspector().FetchOffsets(ctx, r) }
+
+// Nodes leaves out the nodes that were never started, of which there are none once Start has returned.
+func (c *localCluster) Nodes() (all []Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.slots {
+		if s.proc == nil {
+			continue
+		}
+		node := s.proc.node
+		if (s.proc.exitExpected.Load() || s.proc.HasExited()) && !isClosed(c.stopping) {
+			node.PID = 0
+		}
+		all = append(all, node)
+	}
+	return all
+}
+
+func (c *localCluster) Stop(ctx context.Context) (err error) {
+	c.stopOnce.Do(func() { err = c.shutdown(ctx) })
+	return err
+}
+
+// shutdown stops the brokers first, so that they can unregister.
+func (c *localCluster) shutdown(ctx context.Context) error {
+	c.mu.Lock()
+	close(c.stopping)
+	c.mu.Unlock()
+	for _, role := range []string{RoleBroker, RoleController, RoleNameServer} {
+		var exited sync.WaitGroup
+		for _, s := range c.slots {
+			if s.spec.Role == role && s.proc != nil {
+				_ = s.proc.Signal(syscall.SIGTERM)
+				exited.Go(func() { s.proc.AwaitExit(ctx, s.launch.StopTimeout) })
+			}
+		}
+		exited.Wait()
+	}
+	c.faults.Wait()
+	c.watchers.Wait()
+	close(c.exits)
+	if c.relay != nil {
+		c.relay.Close()
+	}
+	for _, s := range c.slots {
+		s.sandbox.Close()
+		if s.portReserved {
+			releasePorts(s.Port, s.portOffsets)
+		}
+	}
+	if err := os.RemoveAll(c.tempDir); err != nil { // does nothing for ""
+		return fmt.Errorf("removing the nodes' temporary data: %w", err)
+	}
+	return nil
+}

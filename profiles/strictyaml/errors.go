@@ -1,0 +1,172 @@
+package strictyaml
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/width"
+)
+
+// Error is one error in a file or in a --set.
+type Error struct {
+	File       string `json:"file"`
+	Set        string `json:"set,omitempty"` // the --set with the error; Line is then 0
+	Line       int    `json:"line"`          // from 1; 0: the file as a whole
+	Column     int    `json:"column"`        // from 1, in characters
+	Width      int    `json:"width"`         // characters under the caret
+	Path       string `json:"path"`          // "phases.rush.duration"
+	Message    string `json:"message"`
+	Suggestion string `json:"suggestion,omitempty"` // a sentence: what to write instead
+	Excerpt    string `json:"excerpt,omitempty"`    // the line with the error, made safe for a terminal
+
+	caret string // the line below the excerpt
+	at    Span
+}
+
+// Error returns the position and message, an excerpt and a suggestion, on several
+// lines, without a final line break.
+func (e *Error) Error() string {
+	var b strings.Builder
+	switch {
+	case e.Set != "":
+		fmt.Fprintf(&b, "--set %s: %s", Printable(e.Set), e.Message)
+	case e.Line == 0:
+		fmt.Fprintf(&b, "%s: %s", e.File, e.Message)
+	default:
+		fmt.Fprintf(&b, "%s:%d:%d: %s", e.File, e.Line, e.Column, e.Message)
+	}
+	if e.Excerpt != "" {
+		number := "    "
+		if e.Line > 0 {
+			number = fmt.Sprintf("%4d", e.Line)
+		}
+		fmt.Fprintf(&b, "\n%s | %s\n     | %s", number, e.Excerpt, e.caret)
+	}
+	if e.Suggestion != "" {
+		b.WriteString("\n       " + e.Suggestion)
+	}
+	return b.String()
+}
+
+// Errors has all errors of a document: first those in its files, in the order in which they were
+// parsed, then those in --set flags.
+type Errors struct {
+	File string   `json:"file"`
+	List []*Error `json:"errors"`
+	More int      `json:"more,omitempty"` // errors beyond the first maxErrors
+}
+
+// maxErrors bounds the number of errors that are shown.
+const maxErrors = 100
+
+// Error returns all errors, one after the other, and their number.
+func (e *Errors) Error() string {
+	var b strings.Builder
+	for _, one := range e.List {
+		b.WriteString(one.Error())
+		b.WriteString("\n\n")
+	}
+	count := "1 error"
+	if n := len(e.List) + e.More; n != 1 {
+		count = fmt.Sprintf("%d errors", n)
+	}
+	if e.More > 0 {
+		fmt.Fprintf(&b, "(%d more are not shown)\n", e.More)
+	}
+	fmt.Fprintf(&b, "%s in %s; nothing was started.", count, Printable(e.File))
+	return b.String()
+}
+
+// Unwrap returns the individual errors, for errors.As.
+func (e *Errors) Unwrap() []error {
+	all := make([]error, len(e.List))
+	for i, one := range e.List {
+		all[i] = one
+	}
+	return all
+}
+
+// Errors returns the reported errors in the order of the text and without duplicates, or nil if there
+// are none.
+func (r *Reader) Errors() *Errors {
+	if len(r.errs) == 0 {
+		return nil
+	}
+	compare := func(a, b *Error) int {
+		return cmp.Or(a.at.Set-b.at.Set, a.at.File-b.at.File, a.Line-b.Line, a.Column-b.Column)
+	}
+	list := slices.SortedStableFunc(slices.Values(r.errs), compare)
+	list = slices.CompactFunc(list, func(a, b *Error) bool { return compare(a, b) == 0 && a.Message == b.Message })
+	all := &Errors{File: r.files[0].name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
+	for _, e := range all.List {
+		if lines := r.files[e.at.File].lines; e.at.Set > 0 {
+			e.Set = r.Sets[e.at.Set-1]
+			e.Excerpt, e.caret = excerpt(SetPrefix+e.Set, e.Column, e.Width)
+		} else if e.Line > 0 && e.Line <= len(lines) {
+			e.Excerpt, e.caret = excerpt(lines[e.Line-1], e.Column, e.Width)
+		}
+	}
+	return all
+}
+
+// excerptWidth is the longest part of a line that is shown. A longer line is cropped around the caret.
+const excerptWidth = 100
+
+// excerpt returns a line, made safe for a terminal, and the line of carets to print below it.
+func excerpt(line string, column, width int) (text, carets string) {
+	runes := []rune(strings.TrimRight(line, "\r\n"))
+	from := min(max(column-1, 0), len(runes))
+	head, tail := "", ""
+	if start := from - excerptWidth/2; len(runes) > excerptWidth && start > 0 {
+		runes, from, head, carets = runes[start:], from-start, "…", " "
+	}
+	if len(runes) > excerptWidth {
+		runes, tail = runes[:excerptWidth], "…"
+	}
+	for _, r := range runes[:from] {
+		carets += [...]string{"", " ", "\u3000"}[columns(r)]
+	}
+	for _, r := range runes[from:min(from+max(width, 1), len(runes))] {
+		carets += strings.Repeat("^", columns(r))
+	}
+	if from == len(runes) {
+		carets += "^"
+	}
+	return head + Printable(string(runes)) + tail, carets
+}
+
+// columns returns the number of columns that r takes on a terminal.
+func columns(r rune) int {
+	switch kind := width.LookupRune(r).Kind(); {
+	case unicode.Is(unicode.Mn, r):
+		return 0
+	case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:
+		return 2
+	}
+	return 1
+}
+
+// Printable replaces each character that a terminal could interpret by one that takes one column.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == '\t':
+			return ' '
+		case unicode.IsPrint(r) || r == '\u3000':
+			return r
+		}
+		return '·'
+	}, s)
+}
+
+// Quote returns user input for an error message: in backquotes, printable, and truncated if it is long.
+func Quote(s string) string {
+	const maxRunes = 60
+	if r := []rune(s); len(r) > maxRunes {
+		s = string(r[:maxRunes]) + "…"
+	}
+	return "`" + Printable(s) + "`"
+}

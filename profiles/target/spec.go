@@ -1,0 +1,138 @@
+package target
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"rmqbench/profiles/faults"
+)
+
+// Kind says which implementation a node runs, or that the cluster is not started by this program.
+type Kind string
+
+// The kinds of target.
+const (
+	Go       Kind = "go"       // refbroker
+	Java     Kind = "java"     // Apache RocketMQ
+	External Kind = "external" // a cluster that is already running, given by its addresses
+)
+
+// Roles of nodes.
+const (
+	RoleNameServer = "namesrv"
+	RoleBroker     = "broker"
+	RoleController = "controller"
+)
+
+// Spec is the content of a profile file.
+type Spec struct {
+	Name        string
+	Description string
+	File        string // the file it was read from; empty for a profile of the library
+	Kind        Kind
+	MaxProcs    int               // CPUs that each node uses (GOMAXPROCS, ActiveProcessorCount); 0: all
+	Settings    map[string]string // of every broker, with Java's keys
+	Java        JavaSettings
+	Nodes       []NodeSpec // the nodes to start; in an external cluster, those that can have faults
+	NameServers []string   // external only: their addresses
+	Cluster     string     // external only: its name, if the name servers know several
+	MaxDisk     int        // external only: limit for the disk usage of masters, in percent; 0: the default
+	Access      Access     // for every client
+}
+
+// Access has the credentials and TLS settings of clients. The zero value is for a cluster without
+// access control, over plain connections.
+type Access struct {
+	AccessKey string // user name; empty: requests are not signed
+	SecretKey string // the user's password, which signs the requests
+	TLS       bool
+	CA        string // PEM file with the certificate authorities; empty: certificates are not verified
+}
+
+// JavaSettings select the version of Apache RocketMQ and the options of its JVMs.
+type JavaSettings struct {
+	Version string   // of RocketMQ
+	Heap    string   // -Xms and -Xmx of each node that has no heap of its own, "2g"
+	Options []string // further JVM options
+	Cold    bool     // the nodes are not warmed up before a run
+
+	VersionRequired bool // the user requested Version, so ROCKETMQ_HOME must not replace it
+}
+
+var (
+	versionPattern = regexp.MustCompile(`^\d+\.\d+\.\d+$`)
+	heapPattern    = regexp.MustCompile(`^[1-9]\d*[mMgG]$`)
+)
+
+// SetHeap sets Heap, or returns an error if s is not a size such as "2g" or "512m".
+func (j *JavaSettings) SetHeap(s string) error {
+	if !heapPattern.MatchString(s) {
+		return fmt.Errorf("%q is not a heap size such as 2g or 512m", s)
+	}
+	j.Heap = s
+	return nil
+}
+
+// SetVersion sets Version and VersionRequired, or returns an error if s is not like "5.3.3".
+func (j *JavaSettings) SetVersion(s string) error {
+	if !versionPattern.MatchString(s) {
+		return fmt.Errorf("%q is not a version such as 5.3.3", s)
+	}
+	j.Version, j.VersionRequired = s, true
+	return nil
+}
+
+// NodeSpec is one node of a profile.
+type NodeSpec struct {
+	Name     string
+	Role     string
+	Kind     Kind              // empty: that of the profile
+	Entry    string            // name of its entry in the file, if that has `replicas`; else empty
+	Heap     string            // overrides JavaSettings.Heap
+	Settings map[string]string // override those of the profile
+
+	Address  string                   // external only: host:port
+	Commands map[faults.Action]string // external only: shell commands for kill, stop, freeze, start and thaw
+}
+
+// Group returns the broker name, which replicas of the same messages share. It is empty if the node
+// is not a broker.
+func (n *NodeSpec) Group() string {
+	if n.Role != RoleBroker {
+		return ""
+	}
+	return cmp.Or(n.Settings["brokerName"], n.Entry, n.Name)
+}
+
+// Groups returns the number of replicas for each broker name.
+func (s *Spec) Groups() map[string]int {
+	replicas := map[string]int{}
+	for _, i := range s.WithRole(RoleBroker) {
+		replicas[s.Nodes[i].Group()]++
+	}
+	return replicas
+}
+
+// Controllers returns the number of controllers. Without any, the settings decide which brokers are
+// masters, and that never changes.
+func (s *Spec) Controllers() int { return len(s.WithRole(RoleController)) }
+
+// WithRole returns the indexes of the nodes that have a role.
+func (s *Spec) WithRole(role string) (indexes []int) {
+	for i := range s.Nodes {
+		if s.Nodes[i].Role == role {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// KindOf returns the kind of a node.
+func (s *Spec) KindOf(n *NodeSpec) Kind { return cmp.Or(n.Kind, s.Kind) }
+
+// Runs reports whether any node is of the kind.
+func (s *Spec) Runs(kind Kind) bool {
+	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return s.KindOf(&n) == kind })
+}

@@ -1,0 +1,164 @@
+// Package target is the boundary between package profiles, which starts, watches, breaks and stops
+// processes, and the messaging system that those processes run.
+//
+// To support another system, implement Adapter in a package of its own and select it by Kind in
+// profiles. Users of profiles need not import this package: profiles has aliases for its types.
+package target
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"rmqbench/profiles/faults"
+)
+
+// Adapter has what is specific to one messaging system. It is created for one Spec and Options.
+type Adapter interface {
+	// CheckKey returns an error if users may not set a key for one node or, with allBrokers, for all
+	// brokers. It does not check whether nodes know the key.
+	CheckKey(key string, allBrokers bool) error
+	// CheckTopology returns an error for each way in which the nodes cannot form a cluster.
+	CheckTopology() []error
+	// CheckSettings checks the settings of every node against the implementation that will run it.
+	CheckSettings(context.Context, CheckOptions) error
+	// Install finds the software that the nodes need, and downloads it if necessary.
+	Install(context.Context) error
+	// Launcher checks the options, installs the software, and returns how to start the nodes.
+	Launcher(context.Context) (Launcher, error)
+	// Inspector returns a client for the running cluster.
+	Inspector(Endpoints) Inspector
+}
+
+// Options are the parts of profiles.Options that an Adapter needs.
+type Options struct {
+	Overrides map[string]string
+	Command   []string
+	Ask       Ask
+	Notice    func(string)
+}
+
+// Ask sends one request of RocketMQ's remoting protocol and returns the header fields and the body,
+// in standard JSON, of the response. A response code other than success is an error.
+type Ask func(ctx context.Context, address string, code int32, fields map[string]string) (map[string]string, []byte, error)
+
+// Launcher says how to start nodes as local processes. A node is identified by its index in
+// Spec.Nodes. A Launcher is safe for concurrent use.
+type Launcher interface {
+	// Settings returns how the processes are started, for the record of a run: "broker-a.heap".
+	Settings() map[string]string
+	// PortOffsets returns the ports on which a node listens, relative to its main port.
+	PortOffsets(role string) []int
+	// FixedPort returns the main port that the user has set for a node, or 0.
+	FixedPort(node int) (int, error)
+	// StartOrder returns the nodes in stages. A stage starts when the one before has joined the cluster.
+	StartOrder() [][]int
+	// Configure returns the configuration and command line of a node, given the placement of all.
+	Configure(node int, all []Placement) Launch
+}
+
+// Loopback is the address on which local nodes listen.
+const Loopback = "127.0.0.1"
+
+// Placement is the port and the paths that are assigned to a local node.
+type Placement struct {
+	Port       int
+	Dir        string // data directory and working directory
+	ConfigFile string
+}
+
+// Address returns the host:port of the node.
+func (p Placement) Address() string { return fmt.Sprintf("%s:%d", Loopback, p.Port) }
+
+// Launch describes the process of one node.
+type Launch struct {
+	Argv, Env    []string
+	Config       []byte            // content of Placement.ConfigFile
+	Settings     map[string]string // the keys and values in Config
+	Version      string
+	ReadyLine    string        // part of the line that the node prints once it serves
+	ReadyTimeout time.Duration // from the start to that line
+	StopTimeout  time.Duration // from SIGTERM to SIGKILL
+}
+
+// Endpoints are the addresses at which a cluster can be queried.
+type Endpoints struct{ NameServers, Controllers []string }
+
+// Inspector queries a running cluster. Each request has a short timeout, because nodes may be frozen.
+type Inspector interface {
+	// Groups returns the registered brokers, without what only the controllers know.
+	Groups(context.Context) ([]Group, error)
+	// Roles returns the current roles, without offsets. With an error it returns a partial result.
+	Roles(context.Context) (*Roles, error)
+	// FetchOffsets sets Offset in all replicas.
+	FetchOffsets(context.Context, *Roles)
+	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
+	Pending(ctx context.Context, started []Node) string
+	// DiskUsage returns how full the disks of a broker are, in percent; 0 if it does not respond.
+	DiskUsage(ctx context.Context, address string) float64
+}
+
+// Node is one process of a cluster.
+type Node struct {
+	Name    string // "namesrv", "broker-a", …
+	Role    string // RoleNameServer, RoleBroker or RoleController
+	Kind    Kind
+	Group   string // the broker name; empty if it is not a broker
+	Address string // host:port that clients use
+	Version string
+	PID     int // 0 if the node is down or external
+	Command string
+	Log     string        // path of its captured output
+	Data    string        // its data directory
+	Boot    time.Duration // from the start of its process to its ready line; 0 for external nodes
+}
+
+// Roles is a snapshot of the roles in a cluster.
+type Roles struct {
+	Leader string  `json:"leader,omitempty"` // address of the controller leader; empty if there is none
+	Groups []Group `json:"groups"`           // sorted by name
+}
+
+// Group is the set of replicas with one broker name.
+type Group struct {
+	Name     string    `json:"name"`
+	Master   string    `json:"master,omitempty"` // its address; empty if there is none
+	Epoch    int       `json:"epoch,omitempty"`  // master epoch; 0 without controllers
+	Replicas []Replica `json:"replicas"`         // registered replicas, sorted by broker ID
+}
+
+// Has reports whether the group has a replica at the address.
+func (g Group) Has(address string) bool {
+	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Address == address })
+}
+
+// Replica is one broker of a group.
+type Replica struct {
+	Address string `json:"address"`
+	ID      int64  `json:"id"`     // the broker ID in routes; the master has 0
+	InSync  bool   `json:"inSync"` // it is in the SyncStateSet; always false without controllers
+	Offset  int64  `json:"offset"` // end of its commit log; -1 if unknown, see Inspector.FetchOffsets
+}
+
+// Of returns the role of a node. A node that is down has none, even if the cluster has not noticed
+// yet. While there is no controller leader, there are no followers.
+func (r *Roles) Of(n Node) faults.Role {
+	switch {
+	case n.PID == 0 && n.Kind != External, n.Role == RoleController && r.Leader == "":
+		return faults.Role{}
+	case n.Role == RoleController && n.Address == r.Leader:
+		return faults.Role{Name: faults.Leader}
+	case n.Role == RoleController:
+		return faults.Role{Name: faults.Follower}
+	}
+	for _, g := range r.Groups {
+		if n.Address == g.Master {
+			return faults.Role{Name: faults.Master, Group: g.Name}
+		}
+		if g.Has(n.Address) {
+			return faults.Role{Name: faults.Slave, Group: g.Name}
+		}
+	}
+	return faults.Role{}
+}
