@@ -31,7 +31,7 @@ func TestVersion4(t *testing.T) {
 	bin, _ := javadist.FakeMachine(t)
 	javadist.WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
 ! grep -q controller "$4"`)
-	for profile, want := range map[string]string{"java-single": "", "java-2m-2s-sync": "take java-single", "mixed-controller": "take java-single"} {
+	for profile, want := range map[string]string{"java-single": "", "java-2m-2s-sync": "use java-single", "mixed-controller": "use java-single"} {
 		p, err := profiles.Load(profile)
 		if err != nil {
 			t.Fatal(err)
