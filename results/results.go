@@ -121,6 +121,14 @@ type Verdict struct {
 	Reasons []string `json:"reasons"` // sentences, each with its figure and what to do
 }
 
+// Cause returns the first reason; the others follow from it.
+func (v Verdict) Cause() string {
+	if len(v.Reasons) == 0 {
+		return "no reason is recorded"
+	}
+	return v.Reasons[0]
+}
+
 // Threshold is one threshold of the workload, with its result.
 type Threshold struct {
 	Expression string `json:"expression"` // as written, "rush.send.p99 <= 50ms"

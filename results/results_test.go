@@ -350,7 +350,7 @@ func TestFolderNames(t *testing.T) {
 	}
 	root := t.TempDir()
 	for _, want := range []string{"a", "a-2", "a-3"} {
-		dir, err := NewDir(filepath.Join(root, "deep"), "a")
+		dir, err := newDir(filepath.Join(root, "deep"), "a")
 		if err != nil || filepath.Base(dir) != want {
 			t.Errorf("got %s, %v", dir, err)
 		}

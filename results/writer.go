@@ -50,9 +50,11 @@ func fileName(s string) string {
 
 // NewDir creates the folder of a run below root and returns its path. If another run began
 // in the same second, a number is added to the name.
-func NewDir(root, id string) (string, error) {
+func NewDir(id string) (string, error) { return newDir(DefaultRoot, id) }
+
+func newDir(root, id string) (string, error) {
 	if err := os.MkdirAll(root, 0o755); err != nil {
-		return "", fmt.Errorf("create the folder for runs: %w", err)
+		return "", fmt.Errorf("creating the directory for runs: %w; name a writable one with --out", err)
 	}
 	for n := 1; ; n++ {
 		dir := filepath.Join(root, id)
@@ -64,7 +66,7 @@ func NewDir(root, id string) (string, error) {
 			return dir, nil
 		}
 		if !errors.Is(err, os.ErrExist) || n == 1000 {
-			return "", fmt.Errorf("create the run's folder: %w", err)
+			return "", fmt.Errorf("creating the run's directory: %w; name a writable one with --out", err)
 		}
 	}
 }

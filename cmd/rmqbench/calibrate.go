@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -37,7 +36,7 @@ func newCalibrate(s *state) *cobra.Command {
 			calibrate.FileEnv + " names, where runs look for it. --file writes it elsewhere.",
 		Example: "  rmqbench calibrate\n  rmqbench calibrate --data /var/lib/rocketmq",
 		Args:    nothing,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return s.calibrate(cmd, f) },
+		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
 	}
 	cmd.Flags().StringVar(&f.data, "data", os.TempDir(), "`DIR` on the disk that brokers use")
 	cmd.Flags().StringVar(&f.file, "file", "", "`FILE` to write the result to")
@@ -53,15 +52,12 @@ func newEcho(s *state) *cobra.Command {
 		Hidden: true,
 		Args:   nothing,
 		RunE: func(*cobra.Command, []string) error {
-			if err := calibrate.ServeEcho(os.Stdin, s.stdout); err != nil {
-				return failed(err)
-			}
-			return nil
+			return calibrate.ServeEcho(os.Stdin, s.stdout)
 		},
 	}
 }
 
-func (s *state) calibrate(cmd *cobra.Command, f calibrateFlags) error {
+func (s *state) calibrate(f calibrateFlags) error {
 	found, err := calibrate.File(s.getenv) // by runs
 	file := cmp.Or(f.file, found)
 	if file == "" {
@@ -75,31 +71,26 @@ func (s *state) calibrate(cmd *cobra.Command, f calibrateFlags) error {
 	}
 	echo, err := itself("echo")
 	if err != nil {
-		return failed(err)
+		return err
 	}
-	stop := s.interruptible(cmd.Context())
-	defer stop.release()
 	others := loadAverage()
 	began := time.Now()
-	c, err := calibrate.Measure(stop.ctx, calibrate.Options{
-		Folder: f.data, Quick: f.quick, Command: echo, Notice: func(text string) { s.say("%s\n", text) },
+	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
+		Folder: f.data, Quick: f.quick, Command: echo, Notice: s.note,
 	})
 	if err != nil {
-		return failed(err)
+		return err
 	}
 	s.warnOthers(others)
 	if err := calibrate.Save(file, c); err != nil {
-		return failed(err)
+		return err
 	}
 	if f.json {
-		err = json.NewEncoder(s.stdout).Encode(c)
+		err = s.printJSON(c)
 	} else {
 		err = printLimits(s.stdout, c, time.Since(began), file, file == found)
 	}
-	if err != nil {
-		return failed(err)
-	}
-	return nil
+	return err
 }
 
 // busyLoad is the load per core above which other work distorts the measurement.

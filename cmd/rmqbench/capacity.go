@@ -1,17 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"rmqbench/profiles"
+	"rmqbench/report"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/capacity"
+	"rmqbench/workloads/runner"
 )
 
 // capacityFlags are what the user asks of a search beside the workload.
@@ -20,7 +25,7 @@ type capacityFlags struct {
 	slo                []string
 	maxRate, tolerance string
 	maxTime            time.Duration
-	markdown           bool
+	markdown, resume   bool
 
 	target, headroom  string // of the plan
 	retention, outage string
@@ -49,16 +54,16 @@ func newCapacity(s *state) *cobra.Command {
 			"  rmqbench capacity my.yaml --profile external --set namesrv=10.0.0.1:9876 --max-rate 50k/s --slo 'send.p99<=50ms'",
 		Args:              oneArgument("WORKLOAD, for example: rmqbench capacity flashsale.yaml"),
 		ValidArgsFunction: completeWorkload,
-		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(cmd.Context(), args[0], f) },
+		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(args[0], f) },
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.slo, "slo", nil, "`OBJECTIVE`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
 	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target: one that rmqbench list names, or a file")
-	flags.StringVar(&f.run.driver, "driver", clientgo.Name, "`NAME` of the driver: client-go (what applications see) or wire (what the broker does)")
+	flags.StringVar(&f.run.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go (what applications see) or wire (what the broker does)")
 	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
 	flags.StringVar(&f.run.out, "out", "", "folder of the search (default results/runs/<UTC time>-<workload>-<profile>-capacity)")
 	flags.StringVar(&f.run.data, "data", "", "`DIR` for the brokers' data: each run makes a new folder in it, and removes it afterwards (default TMPDIR)")
-	flags.BoolVar(&f.run.resume, "resume", false, "continue the search in --out; a finished one only gets a new plan")
+	flags.BoolVar(&f.resume, "resume", false, "continue the search in --out; a finished one only gets a new plan")
 	flags.BoolVar(&f.run.dryRun, "dry-run", false, "check everything and print what would be run, and how long it takes; start nothing")
 	flags.BoolVar(&f.run.json, "json", false, "write JSON, one object a line, the last one with the whole result")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
@@ -130,29 +135,148 @@ func flagMistake(name, value string, err error, want string) error {
 	return fmt.Errorf("--%s %s: want %s", name, value, want)
 }
 
-// capacity checks all that is asked for, searches, and reports.
-func (s *state) capacity(ctx context.Context, workload string, f *capacityFlags) error {
-	h, err := s.newHunt(workload, f)
+// capacityConfig checks the flags and converts them.
+func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Config, err error) {
+	c = capacity.Config{Objectives: f.slo, MaxTime: f.maxTime, Resume: f.resume}
+	if c.MaxRate, c.Tolerance, err = f.bounds(); err != nil {
+		return c, wrong(err)
+	}
+	if c.Ask, err = f.asked(); err != nil {
+		return c, wrong(err)
+	}
+	c.Run, err = s.runOptions(workload, &f.run)
+	return c, err
+}
+
+func (s *state) capacity(workload string, f *capacityFlags) error {
+	config, err := s.capacityConfig(workload, f)
 	if err != nil {
 		return err
 	}
+	search, err := capacity.Prepare(config)
+	if err != nil {
+		return s.badWorkload(err, f.run.json)
+	}
 	if f.run.dryRun {
-		return h.dryRun()
+		return s.dryRunSearch(search, config)
 	}
-	if err := h.open(); err != nil {
-		return wrong(err)
-	}
-	h.stop = s.interruptible(ctx)
-	defer h.stop.release()
-	problem := h.search()
-	if problem == nil {
-		problem = h.drain()
-	}
-	if err := h.conclude(); err != nil {
-		return failed(errors.Join(problem, err))
-	}
-	if problem != nil {
+	_, isTerminal := s.screen(s.stdout)
+	p := &stepPrinter{runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json}
+	ctx := s.stop.listen()
+	c, problem := search.Run(ctx, p)
+	if c == nil {
 		return problem
 	}
-	return h.ending()
+	printErr := s.printCapacity(c, search.Dir(), f)
+	return cmp.Or(problem, printErr, capacityError(ctx, c, search.Dir(), f.maxTime))
+}
+
+// dryRunSearch prints what the search would run, and about how long that takes.
+func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) error {
+	e, limit := search.Estimate(), "any rate"
+	if config.MaxRate > 0 {
+		limit = report.Rate(config.MaxRate) + " at any moment"
+	}
+	took := e.Longest.Round(time.Minute).String()
+	if shortest := e.Shortest.Round(time.Minute).String(); shortest != took {
+		took = shortest + " to " + took
+	}
+	return s.printf("Target: %s\nObjectives: %s\nThe search begins with %s at %s, and may go up to %s.\n"+
+		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
+		"Nothing was started.\n",
+		describeTarget(search.Job()), strings.Join(e.Objectives, " · "), e.Phase, report.Rate(e.FirstRate), limit, e.Runs, took, config.MaxTime)
+}
+
+// stepPrinter is the capacity.Observer that prints the progress of a search.
+type stepPrinter struct {
+	runPrinter
+	json bool
+}
+
+// StepStarting implements capacity.Observer.
+func (p *stepPrinter) StepStarting(number int, phase string, step capacity.Step) {
+	kind := "step"
+	if step.Hold {
+		kind = "hold"
+	}
+	p.Note(fmt.Sprintf("Step %d, %s: %s at %s", number, kind, phase, report.Rate(step.Rate)))
+}
+
+// StepEnded implements capacity.Observer.
+func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
+	if p.json {
+		_ = p.s.printJSON(struct { // a closed output is reported with the result
+			Event string                `json:"event"`
+			Step  *results.CapacityStep `json:"step"`
+		}{"step", step})
+		return
+	}
+	var parts []string
+	for _, o := range step.Objectives {
+		parts = append(parts, o.Expression+": "+o.Actual)
+	}
+	if step.Reason != "" && step.Outcome != string(capacity.Missed) || len(parts) == 0 {
+		parts = []string{step.Reason}
+	}
+	p.Note("  " + step.Outcome + " · " + strings.Join(parts, " · "))
+}
+
+// DrainStarting implements capacity.Observer.
+func (p *stepPrinter) DrainStarting(phase string, rate float64) {
+	p.Note(fmt.Sprintf("Backlog: %s at %s with the consumers stopped, then they drain it", phase, report.Rate(rate)))
+}
+
+// printCapacity writes the report files of a search, and prints its result even if that fails.
+func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags) error {
+	page, unsaved := report.SaveCapacity(c, dir, s.language())
+	switch {
+	case f.run.json:
+		return cmp.Or(unsaved, s.printJSON(struct {
+			Event    string            `json:"event"`
+			Dir      string            `json:"dir"`
+			Capacity *results.Capacity `json:"capacity"`
+		}{"result", dir, c}))
+	case f.markdown:
+		return cmp.Or(unsaved, s.printf("%s", report.CapacityMarkdown(c, s.language())))
+	}
+	screen, _ := s.screen(s.stdout)
+	text := "\n" + report.CapacityText(c, screen) + "\n"
+	if unsaved == nil {
+		text += "Report: " + page + "\n"
+	}
+	return cmp.Or(unsaved, s.printf("%s", text))
+}
+
+// capacityError turns the end of the search into an exit code, with the sentence that is
+// worth repeating below the report.
+func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
+	so := "no rate has met the objectives so far"
+	if c.Answer.Rate > 0 {
+		so = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, report.Rate(c.Answer.Rate))
+	}
+	again := "go on with --resume --out " + dir
+	switch capacity.End(c.Answer.End) {
+	case capacity.None:
+		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", report.Rate(c.Answer.Missed), lastReason(c, capacity.Missed))}
+	case capacity.Blind:
+		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", report.Rate(c.Answer.Unmeasurable), lastReason(c, capacity.Invalid))}
+	case capacity.TooShort:
+		return wrong(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))
+	case capacity.OutOfSteps:
+		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), so)
+	case capacity.OutOfTime:
+		return fmt.Errorf("the next step would have ended after --max-time %s: %s; %s and a new --max-time", maxTime, so, again)
+	case capacity.Interrupted:
+		return fmt.Errorf("%w: %s; %s", context.Cause(ctx), so, again)
+	}
+	return nil
+}
+
+func lastReason(c *results.Capacity, outcome capacity.Outcome) string {
+	for _, s := range slices.Backward(c.Steps) {
+		if s.Outcome == string(outcome) {
+			return strings.TrimSuffix(s.Reason, ".")
+		}
+	}
+	return "no reason is recorded"
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,8 +11,6 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/results"
-	"rmqbench/workloads"
-	"rmqbench/workloads/capacity"
 )
 
 const tinySale = `
@@ -69,7 +66,7 @@ phases:
 		{"the lag of a warm-up", "`warm-up` is a warm-up", []string{two, "--slo", "warm-up.lag bounded"}},
 		{"no retention", "--retention 0s: want a time above 0", []string{sale, "--slo", "lost==0", "--retention", "0s"}},
 		{"no backlog of a silent phase", "there would be no backlog: nothing is sent in phase drain", []string{sale, "--slo", "drain.lag bounded"}},
-		{"a window with too few messages", "at 300/s, the most that is allowed, an objective `per` window has too few messages", []string{sale, "--slo", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
+		{"a window with too few messages", "at 300/s, the highest rate allowed, an objective `per` window has too few messages", []string{sale, "--slo", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
 		{"no consumers", "there would be no backlog: the workload has no consumers", []string{"steady", "--slo", "lag bounded"}},
 		{"a fault that nobody makes", "is about a fault `kill`, and no phase has one", []string{sale, "--slo", "kill.server<=5s"}},
 		{"a fault that nobody consumes after", "needs a consumer group, and there is none", []string{"steady", "--set", struck, "--slo", "kill.consume<=5s"}},
@@ -183,147 +180,6 @@ func TestCapacity(t *testing.T) {
 	}
 }
 
-// A backlog is judged in the phase that an objective names, by what arrives there.
-func TestLagBounded(t *testing.T) {
-	t.Parallel()
-	rec := &results.Record{}
-	for i := range int64(20) {
-		p := results.Point{Phase: "rush", EndMillis: 100 * i, SpanMillis: 100, Backlog: 20 * i, Ops: map[string]results.OpPoint{results.OpSend: {Count: 200}}}
-		calm := p
-		calm.Phase, calm.Backlog = "calm", 500
-		rec.Points = append(rec.Points, p, calm)
-	}
-	for phase, want := range map[string]results.Threshold{
-		"rush": {Actual: "+200 messages a second (+10.00% of what arrived)"}, "calm": {Actual: "+0 messages a second (+0.00% of what arrived)", Passed: true},
-	} {
-		got, short := new(hunt).lag(rec, slo{lag: true, Threshold: workloads.Threshold{Phase: phase}})
-		if got != want || short != "" {
-			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
-		}
-	}
-}
-
-// A rate that the target turns away is none that it takes, though no acknowledged
-// message is late or lost; an objective may allow for it.
-func TestTurnedAway(t *testing.T) {
-	t.Parallel()
-	plan := &workloads.Plan{
-		Producers: []workloads.Producer{{Name: "shop"}, {Name: "desk", Request: true}},
-		Phases:    []workloads.Phase{{Name: "rush", Arrivals: []workloads.Arrivals{{Producer: "shop"}, {Producer: "desk"}}}},
-	}
-	lost := slo{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
-	errors := func(group, op string) slo {
-		return slo{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
-	}
-	for _, tt := range []struct {
-		shop, desk int64 // refused
-		slos       []slo
-		want       capacity.Outcome
-		reason     string
-	}{
-		{760, 0, []slo{lost}, capacity.Missed, "rush.send.errorRate <= 0.1% (it was 38%)"},
-		{1, 0, []slo{lost}, capacity.Met, ""},
-		{760, 760, []slo{lost, errors("", results.OpSend)}, capacity.Met, ""},
-		{0, 760, []slo{lost, errors("", results.OpReply)}, capacity.Met, ""},
-		{760, 0, []slo{lost, errors("", results.OpReply)}, capacity.Missed, "rush.shop.send.errorRate <= 0.1% (it was 76%)"},
-		{760, 0, []slo{lost, errors("shop", results.OpSend)}, capacity.Met, ""},
-	} {
-		sends := func(group string, planned, refused int64) results.Operation {
-			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - refused, Errors: map[string]int64{"SYSTEM_BUSY": refused}}
-		}
-		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{
-			Verdict: results.Verdict{Status: results.Valid}, Thresholds: []results.Threshold{{Expression: lost.Text, Passed: true}},
-			Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{
-				sends("", 2000, tt.shop+tt.desk), sends("shop", 1000, tt.shop), sends("desk", 1000, tt.desk)}}},
-		}}
-		h := &hunt{job: &job{plan: plan}, slos: tt.slos, record: &results.Capacity{Phase: "rush"}}
-		if got, reason := h.judge(rec, new(results.CapacityStep)); got != tt.want || reason != tt.reason {
-			t.Errorf("%d and %d refused, %+v: %s, %q; want %s, %q", tt.shop, tt.desk, tt.slos, got, reason, tt.want, tt.reason)
-		}
-	}
-}
-
-// A run that broke off because a node died says that the rate is too high. One that has filled a disk
-// does not.
-func TestBrokenOff(t *testing.T) {
-	t.Parallel()
-	h := &hunt{job: &job{plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
-	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Verdict: results.Verdict{Status: results.Incomplete, Reasons: []string{"of this"}}}}
-	for action, want := range map[string]capacity.Outcome{results.Died: capacity.Missed, "kill": capacity.Invalid} {
-		rec.Run.Faults = []results.Fault{{Action: action}}
-		if got, reason := h.judge(rec, new(results.CapacityStep)); got != want || reason != "the run broke off: of this" {
-			t.Errorf("%s: %s, %q; want %s", action, got, reason, want)
-		}
-	}
-}
-
-// Messages that failed are no lack of samples: a longer run would have no p99 either.
-func TestFailedAreSamples(t *testing.T) {
-	t.Parallel()
-	p99 := slo{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
-	for failed, want := range map[int64]string{60: "", 10: "send.p99 <= 1ms needs 100 samples and had 20"} {
-		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Ledger: results.Ledger{Acked: 1}, Phases: []results.Phase{
-			{Name: "calm", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
-			{Name: "rush", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
-		}}}
-		_, short := (&hunt{job: &job{plan: &workloads.Plan{}}}).objective(rec, p99)
-		if short != want {
-			t.Errorf("twice %d failed: %q, want %q", failed, short, want)
-		}
-	}
-}
-
-// Who gets everything is never away: its deliveries are no part of a backlog. Those of a group
-// of which only the broker knows what it is to get are.
-func TestDrainedWithoutBroadcast(t *testing.T) {
-	t.Parallel()
-	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}, {Name: "caches", Broadcast: true}}}
-	rec := &results.Record{
-		Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
-			Acked: 1000, Groups: []results.GroupLedger{{Name: "billing", Expected: 1000}, {Name: "audit", Expected: -1, Received: 500}, {Name: "caches", Expected: 3000}}}},
-		Points: []results.Point{{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: 1000}}}},
-	}
-	if d := drained(rec, plan); d == nil || d.PerMessage != 1.5 || d.Rate != 10_000 {
-		t.Errorf("a group was away and another broadcasts: %+v", d)
-	}
-}
-
-// A backlog lasts as long as the slower group needs, not as long as all of them together.
-func TestDrainedBySlowerGroup(t *testing.T) {
-	t.Parallel()
-	const backlog = 20_000 // of each group
-	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}}}
-	for slower, faster := range map[int64]int64{6000: 10_000, 2500: 10_000, 800: 500_000} { // messages a second
-		rec := &results.Record{Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
-			Acked: backlog, Groups: []results.GroupLedger{{Name: "billing", Expected: backlog}, {Name: "audit", Expected: backlog}}}}}
-		for left := [2]int64{backlog, backlog}; left[0]+left[1] > 0; {
-			a, b := min(left[0], slower/10), min(left[1], faster/10)
-			left = [2]int64{left[0] - a, left[1] - b}
-			rec.Points = append(rec.Points, results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
-		}
-		d := drained(rec, plan)
-		if d == nil || math.Abs(d.Rate/d.PerMessage/float64(slower)-1) > 0.05 {
-			t.Errorf("one group takes %d a second and the other %d: %+v", slower, faster, d)
-		}
-		rec.Run.Verdict.Status = results.Incomplete
-		if d := drained(rec, plan); d != nil {
-			t.Errorf("it broke off, maybe before the consumers were back: %+v", d)
-		}
-	}
-}
-
-// The threads of the only consumer group are looked at like those of several.
-func TestBusyConsumers(t *testing.T) {
-	t.Parallel()
-	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "desk", Members: 1, Threads: 4, Processing: workloads.Dist{A: 20_000}}}}
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpReceive, Count: 400, Rate: 190}}}}}
-	var u results.StepUse
-	(&hunt{job: &job{plan: plan}, record: &results.Capacity{Phase: "rush"}}).consumers(run, &u)
-	if u.Consumer != "desk" || u.ConsumerBusy != 0.95 {
-		t.Errorf("four threads had 190 messages of 20 ms in a second: %+v", u)
-	}
-}
-
 // A dry run says what the search would do to the target, and for how long.
 func TestCapacityDryRun(t *testing.T) {
 	t.Parallel()
@@ -350,42 +206,15 @@ func TestCapacityDryRun(t *testing.T) {
 	}
 }
 
-// What is held against the loopback are sends, of which a batch is one.
-func TestSendsOfAStep(t *testing.T) {
-	t.Parallel()
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}}}}
-	var u results.StepUse
-	(&hunt{job: &job{plan: &workloads.Plan{}}, record: &results.Capacity{Phase: "rush"}}).messages(run, new(witness), &u)
-	if u.SendsSec != 60 {
-		t.Errorf("120 sends in two seconds: %+v", u)
-	}
-}
-
 // A result for which there is no room on the disk is printed all the same.
 func TestCapacityUnsaved(t *testing.T) {
 	t.Parallel()
 	var stdout bytes.Buffer
-	h := &hunt{
-		s: &state{stdout: &stdout, getenv: func(string) string { return "" }}, f: new(capacityFlags),
-		record: &results.Capacity{Phase: "rush", Answer: results.CapacityAnswer{End: "found", Rate: 2000, Missed: 2100}},
-	}
-	h.f.run.out = filepath.Join(t.TempDir(), "gone")
-	err := h.conclude()
+	s := &state{stdout: &stdout, getenv: func(string) string { return "" }}
+	c := &results.Capacity{Phase: "rush", Answer: results.CapacityAnswer{End: "found", Rate: 2000, Missed: 2100}}
+	err := s.printCapacity(c, filepath.Join(t.TempDir(), "gone"), new(capacityFlags))
 	if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(stdout.String(), "met at up to 2,000/s") || strings.Contains(stdout.String(), "Report:") {
 		t.Errorf("%v, printed %s", err, stdout.String())
-	}
-}
-
-// The index has an entry for each key, and the official client adds one to every message.
-func TestKeysOfAStep(t *testing.T) {
-	t.Parallel()
-	plan := &workloads.Plan{Producers: []workloads.Producer{{Batch: 1, Keys: workloads.Keys{Kind: workloads.KeyUniform}}}}
-	for driver, want := range map[string]float64{"wire": 1, "client-go": 2} {
-		var u results.StepUse
-		(&hunt{job: &job{plan: plan}, record: &results.Capacity{}}).messages(&results.Run{Driver: driver}, new(witness), &u)
-		if u.KeysPerRecord != want {
-			t.Errorf("%s: %v keys for a message, want %v", driver, u.KeysPerRecord, want)
-		}
 	}
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/daemon"
 	"rmqbench/profiles/faults"
 )
 
@@ -38,22 +38,22 @@ func newCluster(s *state) *cobra.Command {
 }
 
 // clusterDir is the folder that the user means.
-func (s *state) clusterDir(dir string) (string, error) {
+func (s *state) clusterClient(dir string) (daemon.Client, error) {
 	if dir == "" {
 		base := s.getenv("XDG_STATE_HOME")
 		if home := s.getenv("HOME"); base == "" && home != "" {
 			base = filepath.Join(home, ".local", "state")
 		}
 		if base == "" {
-			return "", wrong(errors.New("there is no HOME to keep the cluster's state in: name a folder with --dir"))
+			return daemon.Client{}, wrong(errors.New("there is no HOME to keep the cluster's state in: name a folder with --dir"))
 		}
 		dir = filepath.Join(base, "rmqbench", "cluster")
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return "", wrong(fmt.Errorf("--dir: %w", err))
+		return daemon.Client{}, wrong(fmt.Errorf("--dir: %w", err))
 	}
-	return dir, nil
+	return daemon.Client{Dir: dir}, nil
 }
 
 func newClusterStatus(s *state, dir *string) *cobra.Command {
@@ -66,20 +66,28 @@ func newClusterStatus(s *state, dir *string) *cobra.Command {
 		Example: "  rmqbench cluster status\n  rmqbench cluster status --json",
 		Args:    nothing,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var status clusterStatus
-			if err := s.tellCluster(cmd.Context(), *dir, "status", nil, &status); err != nil {
+			status, err := s.clusterStatus(*dir)
+			if err != nil {
 				return err
 			}
-			return s.printCluster(&status, asJSON)
+			return s.printCluster(status, asJSON)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "answer in JSON")
 	return cmd
 }
 
-func (s *state) printCluster(status *clusterStatus, asJSON bool) error {
+func (s *state) clusterStatus(dir string) (*daemon.Status, error) {
+	client, err := s.clusterClient(dir)
+	if err != nil {
+		return nil, err
+	}
+	return client.Status(s.stop.ctx)
+}
+
+func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(s.stdout).Encode(status)
+		return s.printJSON(status)
 	}
 	w := tabwriter.NewWriter(s.stdout, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(w, "NODE\tKIND\tROLE\tPID\tADDRESS\tEPOCH\tLAG")
@@ -100,7 +108,7 @@ func (s *state) printCluster(status *clusterStatus, asJSON bool) error {
 		return err
 	}
 	for _, f := range status.Faults {
-		if _, err := fmt.Fprintf(s.stdout, "fault: %s\n", f); err != nil {
+		if err := s.printf("fault: %s\n", f); err != nil {
 			return err
 		}
 	}
@@ -119,7 +127,15 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 		Example: "  rmqbench cluster down",
 		Args:    nothing,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.clusterDown(cmd.Context(), *dir)
+			client, err := s.clusterClient(*dir)
+			if err != nil {
+				return err
+			}
+			wasKilled, err := client.Down(cmd.Context())
+			if wasKilled {
+				s.note("The cluster had been killed; its leftovers have been removed.")
+			}
+			return err
 		},
 	}
 }
@@ -207,16 +223,16 @@ var lasting = []faults.Action{
 }
 
 func (s *state) breakCluster(ctx context.Context, dir string, fault faults.Fault, f faultFlags) error {
-	var effect profiles.Effect
-	path := "fault"
-	if f.wait {
-		path = "fault?wait"
+	client, err := s.clusterClient(dir)
+	if err != nil {
+		return err
 	}
-	if err := s.tellCluster(ctx, dir, path, fault, &effect); err != nil {
+	effect, err := client.Fault(ctx, fault, f.wait)
+	if err != nil {
 		return err
 	}
 	if f.json {
-		return json.NewEncoder(s.stdout).Encode(&effect)
+		return s.printJSON(effect)
 	}
 	var who []string
 	for _, n := range effect.Nodes {
@@ -229,8 +245,7 @@ func (s *state) breakCluster(ctx context.Context, dir string, fault faults.Fault
 	case fault.For > 0:
 		lasts = ", for " + fault.For.String()
 	}
-	_, err := fmt.Fprintf(s.stdout, "%s: %s at %s%s\n", fault, strings.Join(who, ", "), effect.At.Format("15:04:05.000000"), lasts)
-	return err
+	return s.printf("%s: %s at %s%s\n", fault, strings.Join(who, ", "), effect.At.Format("15:04:05.000000"), lasts)
 }
 
 // completeFault offers actions, and then nodes and roles of the cluster that is up.
@@ -243,8 +258,8 @@ func (s *state) completeFault(dir *string) cobra.CompletionFunc {
 			}
 			return out, cobra.ShellCompDirectiveNoFileComp
 		}
-		var status clusterStatus
-		if len(args) > 1 || s.tellCluster(cmd.Context(), *dir, "status", nil, &status) != nil {
+		status, err := s.clusterStatus(*dir)
+		if len(args) > 1 || err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		for _, n := range status.Nodes {

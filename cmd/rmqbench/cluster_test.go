@@ -16,7 +16,15 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/daemon"
+	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
+)
+
+// Files in the directory of a cluster.
+const (
+	upFile      = "cluster.json"
+	clusterLock = "cluster.lock"
 )
 
 // hold runs `cluster up --foreground` in this process until the test ends or it
@@ -69,7 +77,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func clusterNow(t *testing.T, dir string) (status clusterStatus, broker nodeStatus) {
+func clusterNow(t *testing.T, dir string) (status daemon.Status, broker daemon.NodeStatus) {
 	t.Helper()
 	out, errs, code := execute(t, "cluster", "status", "--json", "--dir", dir)
 	if err := json.Unmarshal([]byte(out), &status); err != nil || code != 0 || len(status.Nodes) != 2 {
@@ -122,7 +130,7 @@ func TestCluster(t *testing.T) {
 		if tt.args != "down" {
 			continue
 		}
-		if lock, err := lockCluster(t.Context(), dir); err != nil {
+		if lock, err := daemon.Lock(t.Context(), dir); err != nil {
 			t.Errorf("it is down, and there is no room for the next one: %v", err)
 		} else {
 			lock.Close()
@@ -185,7 +193,7 @@ func TestClusterMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	busy := t.TempDir()
-	lock, err := lockCluster(t.Context(), busy)
+	lock, err := daemon.Lock(t.Context(), busy)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,9 +204,9 @@ func TestClusterMistakes(t *testing.T) {
 		"up":                               "want PROFILE",
 		"up nope":                          "there is no profile",
 		"up external":                      "an external cluster is up already",
-		"up go-single --set seed=1":        "--set seed=1: a cluster has broker.KEY",
+		"up go-single --set seed=1":        "--set seed=1: a cluster accepts only broker.KEY",
 		"up go-single --set replicas=2":    "take a profile with controllers",
-		"up go-single --set secretKey=x":   "--set secretKey: everybody could read it in the list of processes",
+		"up go-single --set secretKey=x":   "--set secretKey: all users could read it in the process list",
 		"status x":                         `takes no argument, found "x"`,
 		"fault":                            "say what to do",
 		"fault kill":                       "kill whom?",
@@ -268,51 +276,17 @@ func TestFailing(t *testing.T) {
 	}
 }
 
-func TestStatusOf(t *testing.T) {
-	t.Parallel()
-	roles := &profiles.Roles{Leader: "c:1", Groups: []profiles.Group{{Name: "a", Master: "b:2", Epoch: 3, Replicas: []profiles.Replica{
-		{Address: "b:2", Offset: 100, InSync: true}, {Address: "b:1", ID: 1, Offset: 60}, {Address: "b:3", ID: 3, Offset: -1},
-	}}}}
-	broker := func(address string) profiles.Node {
-		return profiles.Node{Role: profiles.RoleBroker, Group: "a", Address: address, PID: 1}
-	}
-	for _, tt := range []struct {
-		node  profiles.Node
-		role  string
-		epoch int
-		lag   int64 // -1: not known
-	}{
-		{broker("b:2"), "master of a", 3, 0},
-		{broker("b:1"), "slave of a", 3, 40},
-		{broker("b:3"), "slave of a", 3, -1},
-		{broker("b:4"), "broker, not registered", 0, -1},
-		{profiles.Node{Role: profiles.RoleBroker}, "down", 0, -1},
-		{profiles.Node{Role: profiles.RoleController, Address: "c:1", PID: 1}, "controller leader", 0, -1},
-		{profiles.Node{Role: profiles.RoleController, Address: "c:2", PID: 1}, "controller follower", 0, -1},
-		{profiles.Node{Role: profiles.RoleNameServer, PID: 1}, "namesrv", 0, -1},
-	} {
-		got := statusOf(tt.node, roles, true)
-		lag := int64(-1)
-		if got.Lag != nil {
-			lag = *got.Lag
-		}
-		if got.Role != tt.role || got.Epoch != tt.epoch || lag != tt.lag {
-			t.Errorf("%+v: %+v, lag %d", tt.node, got, lag)
-		}
-	}
-}
-
 // TestClusterElsewhere: a cluster that cannot be reached from here keeps the file
 // without which nobody could stop it.
 func TestClusterElsewhere(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file := writeFile(t, dir, upFile, `{"host":"another-machine","pid":1,"control":"127.0.0.1:1"}`)
-	lock, err := lockCluster(t.Context(), dir) // as its holder has it
+	lock, err := daemon.Lock(t.Context(), dir) // as its holder has it
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lock.Close()
+	file := writeFile(t, dir, upFile, `{"host":"another-machine","pid":1,"control":"127.0.0.1:1"}`)
 	for _, args := range []string{"status", "fault heal", "down"} {
 		_, stderr, code := execute(t, append(strings.Fields("cluster "+args), "--dir", dir)...)
 		if code != exitUsage || !strings.Contains(stderr, "it was started on another-machine") || !isFile(file) {
@@ -322,7 +296,7 @@ func TestClusterElsewhere(t *testing.T) {
 	if err := errors.Join(os.Remove(file), os.Mkdir(file, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, _ := execute(t, "cluster", "status", "--dir", dir); !strings.Contains(stderr, "reading where the cluster is") {
+	if _, stderr, _ := execute(t, "cluster", "status", "--dir", dir); !strings.Contains(stderr, "reading the cluster's state") {
 		t.Errorf("a file that cannot be read: %s", stderr)
 	}
 }
@@ -332,7 +306,11 @@ func TestDownAfterKill(t *testing.T) {
 	t.Parallel()
 	for _, begun := range []bool{true, false} { // killed when it was up, or before
 		dir := t.TempDir()
-		owner, err := renewData(filepath.Join(dir, clusterData))
+		data := filepath.Join(dir, "data")
+		if err := os.Mkdir(data, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		owner, err := dirlock.Claim(data)
 		if err == nil {
 			err = owner.Close() // as the system does for a process that was killed
 		}
@@ -348,19 +326,5 @@ func TestDownAfterKill(t *testing.T) {
 		if _, _, code := execute(t, "cluster", "down", "--dir", dir); code != exitUsage {
 			t.Errorf("once more: exit code %d", code)
 		}
-	}
-}
-
-// TestClusterLeavesForeignData: a folder called data may be anybody's.
-func TestClusterLeavesForeignData(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	mine := filepath.Join(dir, "data", "precious")
-	if err := os.MkdirAll(mine, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	_, err := renewData(filepath.Join(dir, "data")) // before anything is started
-	if err == nil || !strings.Contains(err.Error(), "is not the data of a stopped cluster") || !isFolder(mine) {
-		t.Errorf("got %v", err)
 	}
 }

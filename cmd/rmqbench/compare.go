@@ -1,9 +1,9 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,7 +16,7 @@ import (
 	"rmqbench/report"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/runner"
 )
 
 // compareFlags are what the user asks of a comparison: how it is made, and, for
@@ -73,7 +73,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 		return pflag.NormalizedName(name)
 	})
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
-	commaVar(flags, &f.driver, "driver", clientgo.Name, "`NAME` of the driver: client-go, wire, or both with a comma")
+	commaVar(flags, &f.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go, wire, or both with a comma")
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all sides; may be repeated")
 	flags.StringArrayVar(&f.vary, "vary", nil, "`KEY=VALUE,VALUE…`: a side for each value of a broker's setting, or of what --set takes; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each side `N` times")
@@ -82,7 +82,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and, at the end, one line with the answer, or what --markdown and --csv ask for")
-	flags.DurationVar(&f.coolDown, "cool-down", coolDown, "longest time to wait before a run until the machine is quiet again; 0s: do not wait")
+	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest time to wait before a run until the machine is quiet again; 0s: do not wait")
 	flags.BoolVar(&f.itself, "aa", false, "compare one target with itself: the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
 	flags.StringVar(&f.metric, "metric", "", "`NAME` of the figure that decides, for example rush.send.p99 (default: chosen by the workload)")
@@ -117,7 +117,7 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 	opt.Lang = s.language()
 	isRun := runFolder(args[0]) != "" || strings.HasSuffix(args[0], results.ArchiveSuffix)
 	if !isRun && (len(args) == 1 || isWorkload(args[0])) {
-		return s.compareWorkloads(cmd.Context(), args, f, opt)
+		return s.compareWorkloads(args, f, opt)
 	}
 	for _, name := range making {
 		if cmd.Flags().Changed(name) {
@@ -140,7 +140,7 @@ func isWorkload(name string) bool {
 
 // compareWorkloads makes the runs and compares them, for each workload by itself. Runs that
 // are not valid or miss a threshold are part of the answer, not the end of it.
-func (s *state) compareWorkloads(ctx context.Context, names []string, f *compareFlags, opt report.CompareOptions) error {
+func (s *state) compareWorkloads(names []string, f *compareFlags, opt report.CompareOptions) error {
 	if f.itself { // one series of twice the length, taken apart in the order A B B A
 		f.repeat *= 2
 	}
@@ -148,13 +148,13 @@ func (s *state) compareWorkloads(ctx context.Context, names []string, f *compare
 	if root == "" && len(names) > 1 && !f.resume {
 		root = filepath.Join(results.DefaultRoot, results.ID(time.Now(), fmt.Sprintf("%d-workloads", len(names)), "turns"))
 	}
-	var all []*turns
+	var all []*interleavedSeries
 	for _, name := range names {
 		own := *f
 		if len(names) > 1 && root != "" {
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
-		if slices.ContainsFunc(all, func(t *turns) bool { return t.flags.out == own.out }) {
+		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
 			return wrong(fmt.Errorf("two workloads would be kept in one folder, %s: name each of them once, and give the files different names", own.out))
 		}
 		t, err := s.comparison(name, &own, opt)
@@ -163,7 +163,7 @@ func (s *state) compareWorkloads(ctx context.Context, names []string, f *compare
 		}
 		all = append(all, t)
 	}
-	all = alikeTogether(all)
+	groupBySettings(all)
 	if f.dryRun {
 		for _, t := range all {
 			if err := t.dryRun(); err != nil {
@@ -172,61 +172,46 @@ func (s *state) compareWorkloads(ctx context.Context, names []string, f *compare
 		}
 		return nil
 	}
-	if err := takeTurns(ctx, all); isBroken(err) {
+	if err := s.runRounds(all); isBroken(err) {
 		return err
 	}
 	var worst error
 	for _, t := range all {
-		worst = worse(worst, t.unsound())
+		worst = worse(worst, t.checkValidRuns())
 	}
 	return worst
 }
 
-// alikeTogether puts workloads that ask for the same settings of the brokers one after the
-// other, so that they can share a start.
-func alikeTogether(all []*turns) []*turns {
-	var settings []string
-	for _, t := range all {
-		settings = append(settings, fmt.Sprint(t.sides[0].job.plan.Broker))
+// groupBySettings moves workloads with equal broker settings next to each other, so that they can share
+// a start of the target. It keeps the order otherwise.
+func groupBySettings(all []*interleavedSeries) {
+	given := slices.Clone(all)
+	rank := func(t *interleavedSeries) int {
+		return slices.IndexFunc(given, func(o *interleavedSeries) bool { return maps.Equal(o.jobs[0].Plan.Broker, t.jobs[0].Plan.Broker) })
 	}
-	var sorted []*turns
-	for i, like := range settings {
-		if slices.Index(settings, like) < i { // it is there already
-			continue
-		}
-		for k, t := range all {
-			if settings[k] == like {
-				sorted = append(sorted, t)
-			}
-		}
-	}
-	return sorted
+	slices.SortStableFunc(all, func(a, b *interleavedSeries) int { return rank(a) - rank(b) })
 }
 
 // comparison checks what is asked of one workload.
-func (s *state) comparison(workload string, f *compareFlags, opt report.CompareOptions) (*turns, error) {
-	vary, err := axes(workload, f.set, f.vary)
+func (s *state) comparison(workload string, f *compareFlags, opt report.CompareOptions) (*interleavedSeries, error) {
+	t, err := s.newInterleavedSeries(workload, &f.runFlags, f.vary)
 	if err != nil {
-		return nil, wrong(neitherNor(workload, err))
-	}
-	t, err := s.newTurns(workload, &f.runFlags, vary)
-	if err != nil {
-		return nil, neitherNor(workload, explainUnknown(vary, err))
+		return nil, neitherNor(workload, err)
 	}
 	switch {
-	case f.itself && len(t.sides) > 1:
+	case f.itself && len(t.jobs) > 1:
 		return nil, wrong(errors.New("--aa compares one target with itself: name one target, and vary nothing"))
-	case !f.itself && len(t.sides) < 2:
+	case !f.itself && len(t.jobs) < 2:
 		return nil, wrong(errors.New("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa"))
 	}
-	if err := t.hasMetric(f.metric); err != nil {
+	if err := t.checkMetric(f.metric); err != nil {
 		return nil, wrong(err)
 	}
-	if err := t.comparable(); err != nil && !f.force {
+	if err := t.checkComparable(); err != nil && !f.force {
 		return nil, wrong(forced(err))
 	}
-	t.opt, t.quiet.limit = opt, f.coolDown
-	t.show = func(c *report.Comparison) string { return s.written(c, f) }
+	t.opt, t.coolDown = opt, f.coolDown
+	t.render = func(c *report.Comparison) string { return s.written(c, f) }
 	return t, nil
 }
 
@@ -268,20 +253,20 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt report.CompareOp
 	if err := savePage(out, c); err != nil {
 		return wrong(fmt.Errorf("%w with --out", err))
 	}
-	if _, err := fmt.Fprint(s.stdout, s.written(c, f)); err != nil {
-		return failed(err)
+	if err := s.printf("%s", s.written(c, f)); err != nil {
+		return err
 	}
 	if !f.quiet {
 		s.say("Comparison: %s\n", out)
 	}
-	if sides := c.Unsound(); len(sides) > 0 {
-		return noneValid(sides)
-	}
-	return nil
+	return noneValid(c.Unsound())
 }
 
 // noneValid ends a comparison that has sides without a valid run.
 func noneValid(sides []string) error {
+	if len(sides) == 0 {
+		return nil
+	}
 	return &exitError{exitInvalid, fmt.Errorf("no run of %s is valid as a measurement; the page says why", strings.Join(sides, " and of "))}
 }
 

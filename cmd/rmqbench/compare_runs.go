@@ -8,11 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"rmqbench/report"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // compareFile is the name of the page of a comparison.
@@ -32,10 +31,6 @@ func runFolder(arg string) string {
 	return ""
 }
 
-// depth is how far below an argument runs are looked for: the folder of a
-// comparison has one for each side, with a folder for each run.
-const depth = 3
-
 // openRuns opens every run in and below the arguments, in order. left counts
 // those that were moved aside because they were made again.
 func openRuns(args []string) (recs []*results.Record, left int, err error) {
@@ -52,7 +47,7 @@ func openRuns(args []string) (recs []*results.Record, left int, err error) {
 			recs = append(recs, rec)
 			continue
 		}
-		dirs, aside := runsBelow(dir, depth)
+		dirs, aside := runner.Find(dir)
 		if len(dirs) == 0 {
 			return nil, 0, noRunIn(dir)
 		}
@@ -97,66 +92,7 @@ func openFound(path string) (*results.Record, error) {
 	if isArchive(path) {
 		return openArchive(path)
 	}
-	return results.Open(path)
-}
-
-// runsBelow finds the folders of runs in dir, or else archives and links to runs: where there
-// are both, those mostly stand for these. left counts the runs that were moved aside.
-func runsBelow(dir string, levels int) (runs []string, left int) {
-	var f finder
-	f.look(dir, levels)
-	if len(f.folders) == 0 {
-		return f.others, f.left
-	}
-	return f.folders, f.left
-}
-
-// finder collects what runsBelow finds.
-type finder struct {
-	folders, others []string
-	left            int
-}
-
-// holdsRun reports whether a folder is that of a run, even of one that has lost its summary: to
-// pass over it might turn a verdict.
-func holdsRun(dir string) bool {
-	return isFile(filepath.Join(dir, results.RunFile)) || isFile(filepath.Join(dir, results.TimelineFile))
-}
-
-// look goes through dir. A folder that cannot be read counts as a run, so that opening it
-// returns the error.
-func (f *finder) look(dir string, levels int) {
-	if holdsRun(dir) {
-		f.folders = append(f.folders, dir)
-		return
-	}
-	if levels == 0 {
-		return
-	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		f.folders = append(f.folders, dir)
-		return
-	}
-	slices.SortStableFunc(entries, func(a, b os.DirEntry) int { return number(a) - number(b) })
-	for _, e := range entries {
-		switch path := filepath.Join(dir, e.Name()); {
-		case !e.IsDir() && (strings.HasSuffix(path, results.ArchiveSuffix) || holdsRun(path)):
-			f.others = append(f.others, path)
-		case !e.IsDir():
-		case strings.Contains(e.Name(), asideMark):
-			f.left++
-		default:
-			f.look(path, levels-1)
-		}
-	}
-}
-
-// number is that of a run in its series, which is the name of its folder; 0 for
-// other names.
-func number(e os.DirEntry) int {
-	n, _ := strconv.Atoi(e.Name())
-	return n
+	return runner.Open(path)
 }
 
 // checkPage refuses to write over a file that is no page of ours.

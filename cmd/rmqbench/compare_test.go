@@ -1,18 +1,16 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // written writes runs of two targets below a folder, as turns leave them.
@@ -114,7 +112,7 @@ func TestSeriesOfArchives(t *testing.T) {
 	if err := os.Rename(kept, filepath.Join(runs, "copies")); err != nil {
 		t.Fatal(err)
 	}
-	if found, _ := runsBelow(runs, depth); len(found) != 10 {
+	if found, _ := runner.Find(runs); len(found) != 10 {
 		t.Errorf("copies of runs count as runs: %v", found)
 	}
 }
@@ -184,7 +182,7 @@ func TestCompareBadInput(t *testing.T) {
 		{"there is nothing to compare", []string{"smoke.yaml"}},
 		{"two workloads would be kept in one folder", []string{"smoke.yaml", "smoke", "--profiles", "go-single,java-single"}},
 		{"nosuch is neither a run nor a workload", []string{"smoke", "nosuch", "--profiles", "go-single,java-single"}},
-		{"--resume goes on with a series", []string{"smoke", "steady", "--profiles", "go-single,java-single", "--resume"}},
+		{"--resume continues a series", []string{"smoke", "steady", "--profiles", "go-single,java-single", "--resume"}},
 		{"go-single is named twice", []string{"smoke.yaml", "--profiles", "go-single,go-single"}},
 		{"go-single is named twice", []string{"smoke.yaml", "--profile", "go-single", "--profiles", "go-single"}},
 		{"name one target, and vary nothing", []string{"smoke.yaml", "--aa", "--driver", "wire,client-go"}},
@@ -227,7 +225,7 @@ func TestTargetsOneByOne(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"run", "compare"} {
 		stdout, stderr, code := execute(t, command, "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single", "--profile", "java-single", "--driver", "wire", "--driver", "client-go")
-		if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each side, of up to 16s each; some 4m10s with the starts") || !strings.Contains(stdout, "into go-single-wire\n") {
+		if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each variant, of up to 16s each; about 4m10s including the start") || !strings.Contains(stdout, "into go-single-wire\n") {
 			t.Errorf("%s: exit code %d: %s%s", command, code, stdout, stderr)
 		}
 	}
@@ -244,9 +242,6 @@ func TestVary(t *testing.T) {
 			t.Errorf("exit code %d, no %q in\n%s%s", code, want, stdout, stderr)
 		}
 	}
-	if got := splitValues(`a, {b: 1, c: [2,3]},"d,e"`); !slices.Equal(got, []string{"a", "{b: 1, c: [2,3]}", `"d,e"`}) {
-		t.Errorf("%q", got)
-	}
 }
 
 // TestAlikeTogether: workloads that can share a start of the brokers follow each other.
@@ -259,40 +254,5 @@ func TestAlikeTogether(t *testing.T) {
 	}
 	if want := []string{"mixed", "transaction", "smoke", "steady"}; code != 0 || !slices.Equal(order, want) {
 		t.Errorf("exit code %d, order %q, want %q\n%s%s", code, order, want, stdout, stderr)
-	}
-}
-
-// TestQuiet: a run waits until the machine is as quiet as before the first one,
-// and no longer than it may.
-func TestQuiet(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		name  string
-		share []float64 // in use in each second; the last one goes on
-		took  time.Duration
-		quiet bool
-		err   error
-	}{
-		{"at once", []float64{0.1, 0.1}, 2 * time.Second, true, nil},
-		{"after a while", []float64{0.1, 0.9, 0.5, 0.12, 0.3, 0.1}, 6 * time.Second, true, nil},
-		{"never", []float64{0.1, 0.9}, 10 * time.Second, false, nil},
-		{"a busy machine is as quiet as it was", []float64{0.8, 0.82}, 2 * time.Second, true, nil},
-		{"nobody tells", nil, 0, true, errors.New("no /proc")},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			began, busy, at := time.Now(), 0.0, 0
-			q := &quietness{limit: 10 * time.Second, busy: func() (float64, float64, error) {
-				for ; at < int(time.Since(began)/time.Second); at++ {
-					busy += tt.share[min(at, len(tt.share)-1)]
-				}
-				return busy, time.Since(began).Seconds(), tt.err
-			}}
-			if took, quiet := q.wait(context.Background()); took != 0 || !quiet {
-				t.Errorf("%s: the first run waited %s", tt.name, took)
-			}
-			if took, quiet := q.wait(context.Background()); took != tt.took || quiet != tt.quiet {
-				t.Errorf("%s: %s, %v", tt.name, took, quiet)
-			}
-		})
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // What the shell offers for arguments and flags. Files are offered too where a
@@ -59,7 +59,7 @@ func completeRuns(_ *cobra.Command, args []string, toComplete string) ([]cobra.C
 func completeTarget(cmd *cobra.Command) {
 	fixed := map[string]cobra.CompletionFunc{
 		"profile": completeProfile,
-		"driver":  cobra.FixedCompletions(slices.Sorted(maps.Keys(drivers)), cobra.ShellCompDirectiveNoFileComp),
+		"driver":  cobra.FixedCompletions(runner.Drivers(), cobra.ShellCompDirectiveNoFileComp),
 		"set":     cobra.NoFileCompletions,
 	}
 	for name, f := range fixed {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/runner"
 )
 
 var (
@@ -65,7 +66,7 @@ func TestDocumentedCommands(t *testing.T) {
 					continue
 				}
 				begun++
-				_, stderr, code := executeWith(t, map[string]string{envSecret: "hush"}, append(args, "--dry-run")...)
+				_, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"}, append(args, "--dry-run")...)
 				if code != exitFine {
 					t.Errorf("%s: %q ends with %d: %s", page, args, code, stderr)
 				}

@@ -1,32 +1,45 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
-// dryRun says what a run would do.
-func (s *state) dryRun(j *job) error {
-	if j.flags.json {
-		return json.NewEncoder(s.stdout).Encode(struct {
+// dryRun prints what a run would do.
+func (s *state) dryRun(j *runner.Job, f *runFlags) error {
+	out := f.out
+	if out == "" {
+		_, name, _ := strings.Cut(results.ID(time.Time{}, j.Plan.Name, j.Profile.Name), "-")
+		out = results.DefaultRoot + "/<UTC time>-" + name
+	} else if f.repeat > 1 {
+		out += fmt.Sprintf(", one directory for each of %d runs", f.repeat)
+	}
+	if f.json {
+		return s.printJSON(struct {
 			Plan   any            `json:"plan"`
 			Target string         `json:"target"`
 			Out    string         `json:"out"`
 			Shard  *results.Shard `json:"shard,omitempty"`
-		}{j.plan, j.target(), j.where(), j.part.record()})
+		}{j.Plan, describeTarget(j), out, j.Describe().Shard})
 	}
+	lines, shard := []string{"Target: " + describeTarget(j), "Results: " + out}, j.Options.Shard
+	if shard.Of > 1 {
+		lines = append(lines, fmt.Sprintf("Shard: %d of %d (from 0) of run %s", shard.Index, shard.Of, shard.RunID))
+	}
+	if !shard.Start.IsZero() {
+		lines = append(lines, "Start: "+shard.Start.UTC().Format(time.RFC3339))
+	}
+	if lines = append(lines, j.Warnings...); j.Unchecked != nil {
+		lines = append(lines, j.Unchecked.Error())
+	}
+	const curveHeight = 10 // lines
 	screen, _ := s.screen(s.stdout)
-	_, err := fmt.Fprintf(s.stdout, "%s\n%s\nTarget: %s\nResults: %s\n%s%sNothing was started.\n",
-		j.plan.Summary(), j.plan.Curve(min(screen.Width, 100)-12, curveHeight), j.target(), j.where(), j.turn(), asLines(j.left))
-	if err != nil {
-		return failed(err)
-	}
-	return nil
+	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(), j.Plan.Curve(min(screen.Width, 100)-12, curveHeight), asLines(lines))
 }
 
 // asLines ends each text with a newline.
@@ -37,12 +50,9 @@ func asLines(all []string) string {
 	return strings.Join(all, "\n") + "\n"
 }
 
-// curveHeight is how many lines the arrival curve takes.
-const curveHeight = 10
-
-// target describes what would be measured, and by which driver.
-func (j *job) target() string {
-	p := j.profile
+// describeTarget describes what would be measured, and by which driver.
+func describeTarget(j *runner.Job) string {
+	p := j.Profile
 	what := p.Name
 	if p.Kind == profiles.External {
 		what += ", the cluster of " + strings.Join(p.NameServers, ";")
@@ -52,34 +62,9 @@ func (j *job) target() string {
 			nodes = append(nodes, n.Name)
 		}
 		what += fmt.Sprintf(", %s nodes that are started for it (%s)", p.Kind, strings.Join(nodes, ", "))
-		if j.warms() {
+		if j.WarmsUp() {
 			what += " and warmed up first"
 		}
 	}
-	return what + ", by " + j.flags.driver
-}
-
-// where returns the folder of the results.
-func (j *job) where() string {
-	switch f := j.flags; {
-	case f.out == "":
-		_, name, _ := strings.Cut(results.ID(time.Time{}, j.plan.Name, j.profile.Name), "-")
-		return results.DefaultRoot + "/<UTC time>-" + name
-	case f.repeat > 1:
-		return fmt.Sprintf("%s, one folder for each of %d runs", f.out, f.repeat)
-	default:
-		return f.out
-	}
-}
-
-// turn says which part of the load this generator makes, and when it begins.
-func (j *job) turn() string {
-	var b strings.Builder
-	if j.part.Of > 1 {
-		fmt.Fprintf(&b, "Shard: %d of %d (from 0) of run %s\n", j.part.Index, j.part.Of, j.part.RunID)
-	}
-	if !j.part.Start.IsZero() {
-		fmt.Fprintf(&b, "Start: %s\n", j.part.Start.UTC().Format(time.RFC3339))
-	}
-	return b.String()
+	return what + ", by " + j.Options.Driver
 }

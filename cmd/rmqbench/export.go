@@ -131,7 +131,7 @@ func (s *state) archive(rec *results.Record, out string) error {
 	if out == "" {
 		dir, err := filepath.Abs(rec.Dir)
 		if err != nil {
-			return failed(err)
+			return err
 		}
 		out = filepath.Base(dir) + results.ArchiveSuffix
 	}
@@ -155,16 +155,10 @@ func (s *state) writeNew(path string, write func(io.Writer) error) error {
 		if err == nil {
 			err = w.Flush()
 		}
-		if err != nil {
-			return failed(err)
-		}
-		return nil
+		return err
 	}
 	if isStream(path) {
-		if err := writeStream(path, write); err != nil {
-			return failed(err)
-		}
-		return nil
+		return writeStream(path, write)
 	}
 	there := wrong(fmt.Errorf("%s is there already: remove it, or name another file with --out", path))
 	if _, err := os.Lstat(path); err == nil {

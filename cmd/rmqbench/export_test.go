@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 const goldenRun = "../../results/testdata/runs/before-identity"
@@ -33,7 +34,7 @@ func TestFolderOfRuns(t *testing.T) {
 		t.Errorf("report ends with %d: %s", code, stderr)
 	}
 	gone := filepath.Join(root, "gone") // as one that must not be read
-	if runs, _ := runsBelow(gone, depth); len(runs) != 1 || runs[0] != gone {
+	if runs, _ := runner.Find(gone); len(runs) != 1 || runs[0] != gone {
 		t.Errorf("a folder that cannot be read is passed over: %v", runs)
 	}
 	for _, dir := range dirs {

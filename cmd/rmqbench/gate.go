@@ -182,8 +182,7 @@ func (s *state) printGate(g *report.Gate, f *gateFlags) error {
 	if f.github || s.getenv("GITHUB_ACTIONS") == "true" {
 		text += "\n" + g.Annotations()
 	}
-	_, err := fmt.Fprint(s.stdout, text)
-	return err
+	return s.printf("%s", text)
 }
 
 // writeGate writes the decision into the files that are wanted.
@@ -203,7 +202,7 @@ func (s *state) writeGate(g *report.Gate, f *gateFlags) error {
 		}
 		var body bytes.Buffer
 		if err := out.write(&body); err != nil {
-			return failed(err)
+			return err
 		}
 		if err := replaceOurs(out.file, body.Bytes()); err != nil {
 			return fmt.Errorf("writing --%s: %w", out.flag, err)
@@ -276,7 +275,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	}
 	body, err := now.Encode()
 	if err != nil {
-		return failed(err)
+		return err
 	}
 	if err := os.MkdirAll(cmp.Or(filepath.Dir(f.baseline), "."), 0o755); err != nil {
 		return wrong(fmt.Errorf("making the folder of the baseline: %w", err))
@@ -285,10 +284,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return wrong(fmt.Errorf("writing the baseline: %w", err))
 	}
 	screen, _ := s.screen(s.stdout)
-	if _, err := fmt.Fprintf(s.stdout, "%s\nBaseline: %s\n", report.BaselineDiff(old, now, screen), f.baseline); err != nil {
-		return failed(err)
-	}
-	return nil
+	return s.printf("%s\nBaseline: %s\n", report.BaselineDiff(old, now, screen), f.baseline)
 }
 
 // newBaseline returns the baseline of runs that are fine. If there was an old one, it has that

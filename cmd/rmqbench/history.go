@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/report"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // historyFlags are what the user asks of a history beside the runs.
@@ -66,7 +67,7 @@ func (s *state) history(args []string, f *historyFlags) error {
 	if f.out != "" {
 		var page bytes.Buffer
 		if err := h.HTML(&page); err != nil {
-			return failed(err)
+			return err
 		}
 		if err := replaceOurs(f.out, page.Bytes()); err != nil {
 			return wrong(fmt.Errorf("writing --out: %w", err))
@@ -77,17 +78,14 @@ func (s *state) history(args []string, f *historyFlags) error {
 	case f.json:
 		err = h.JSON(s.stdout)
 	case f.markdown:
-		_, err = fmt.Fprint(s.stdout, h.Markdown())
+		err = s.printf("%s", h.Markdown())
 	default:
-		_, err = fmt.Fprint(s.stdout, h.Text(screen))
+		err = s.printf("%s", h.Text(screen))
 		if err == nil && f.out != "" {
-			_, err = fmt.Fprintf(s.stdout, "\nHistory: %s\n", f.out)
+			err = s.printf("\nHistory: %s\n", f.out)
 		}
 	}
-	if err != nil {
-		return failed(err)
-	}
-	return nil
+	return err
 }
 
 // openReadable opens every run in and below the arguments that can be read, and
@@ -109,7 +107,7 @@ func openReadable(args []string) (recs []*results.Record, left []string, err err
 		case dir == "":
 			return nil, nil, fmt.Errorf("%s is not there; give a folder with runs, such as %s", arg, results.DefaultRoot)
 		}
-		dirs, _ := runsBelow(dir, depth)
+		dirs, _ := runner.Find(dir)
 		dirs, searches := withoutSteps(filepath.Clean(dir), dirs)
 		for _, search := range searches {
 			left = append(left, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))

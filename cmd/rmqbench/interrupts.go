@@ -9,62 +9,65 @@ import (
 	"time"
 )
 
-// interrupts turn signals into the end of contexts.
+// interrupts turns signals into the cancellation of contexts, once listen has been called. Until then
+// signals have their default effect.
 type interrupts struct {
-	// ctx ends with the first signal: stop in an orderly way.
-	ctx context.Context
-	// hard ends with the second: stop at once.
-	hard context.Context
+	s          *state
+	ctx        context.Context // canceled by the first signal: stop cleanly
+	hard       context.Context // canceled by the second Ctrl-C: stop immediately
+	cancel     context.CancelCauseFunc
+	cancelHard context.CancelFunc
+	released   chan struct{}
+	unlisten   func()
 
-	mu      sync.Mutex
-	note    func(string) // where signals are acknowledged
-	last    func()       // see beforeEnd; may be nil
-	release func()
+	mu   sync.Mutex
+	note func(string) // acknowledges signals to the user
+	last func()       // see beforeEnd; may be nil
 }
 
 // hangBound is how long an end at once may take before the process is ended
 // under it. Its children die with it.
 const hangBound = 3 * time.Second
 
-// interruptible listens for signals until release is called.
-func (s *state) interruptible(parent context.Context) *interrupts {
-	ctx, cancel := context.WithCancelCause(parent)
-	hard, cancelHard := context.WithCancel(context.WithoutCancel(parent))
-	i := &interrupts{ctx: ctx, hard: hard}
-	i.onNote(func(text string) { s.say("%s\n", text) })
-	signals, unlisten := s.signals()
-	done := make(chan struct{})
-	i.release = sync.OnceFunc(func() {
-		unlisten()
-		close(done)
-		cancel(nil)
-		cancelHard()
-	})
-	go func() {
-		if !i.await(signals, done, cancel) || !hurried(signals, done) {
-			return
-		}
-		cancelHard()
-		i.doLast(signals)
-		select {
-		case <-done:
-		case <-time.After(hangBound):
-			s.exit(exitFailed)
-		}
-	}()
+func (s *state) newInterrupts(parent context.Context) *interrupts {
+	i := &interrupts{s: s, note: s.note, released: make(chan struct{}), unlisten: func() {}}
+	i.ctx, i.cancel = context.WithCancelCause(parent)
+	i.hard, i.cancelHard = context.WithCancel(context.WithoutCancel(parent))
 	return i
 }
 
-// await handles the first signal; false when the listening ended before it.
-func (i *interrupts) await(signals <-chan os.Signal, done <-chan struct{}, cancel context.CancelCauseFunc) bool {
-	select {
-	case sig := <-signals:
-		cancel(fmt.Errorf("interrupted by %s", signalName(sig)))
-		i.say("Stopping: what was measured is kept. Ctrl-C again stops at once.")
-		return true
-	case <-done:
-		return false
-	}
+// release stops listening and cancels both contexts. It must be called once.
+func (i *interrupts) release() {
+	i.unlisten()
+	close(i.released)
+	i.cancel(nil)
+	i.cancelHard()
+}
+
+// listen handles signals until release is called. It returns the context that the first one cancels.
+func (i *interrupts) listen() context.Context {
+	signals, unlisten := i.s.signals()
+	i.unlisten = unlisten
+	go func() {
+		select {
+		case sig := <-signals:
+			i.cancel(fmt.Errorf("interrupted by %s", signalName(sig)))
+			i.say("Stopping: what was measured is kept. Ctrl-C again stops at once.")
+		case <-i.released:
+			return
+		}
+		if !hurried(signals, i.released) {
+			return
+		}
+		i.cancelHard()
+		i.doLast(signals)
+		select {
+		case <-i.released:
+		case <-time.After(hangBound):
+			i.s.exit(exitFailed)
+		}
+	}()
+	return i.ctx
 }
 
 // hurried waits for a second Ctrl-C; false when done was closed before it. Other signals come twice

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"text/tabwriter"
 
@@ -29,7 +28,7 @@ func newList(s *state) *cobra.Command {
 		Args:    nothing,
 		RunE: func(*cobra.Command, []string) error {
 			if asJSON {
-				return json.NewEncoder(s.stdout).Encode(struct {
+				return s.printJSON(struct {
 					Workloads []listed `json:"workloads"`
 					Profiles  []listed `json:"profiles"`
 				}{libraryWorkloads(), libraryProfiles()})

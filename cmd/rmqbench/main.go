@@ -1,46 +1,11 @@
-// Command rmqbench runs scripted load against RocketMQ, and ends with a report, a
-// comparison and an exit code.
+// Command rmqbench runs scripted load against RocketMQ, and ends with a report, a comparison or an exit code.
 //
-// # Files of the package
+// This package only parses flags, handles signals, prints, and chooses the exit code. The work is done by
+// workloads/runner (runs and series), workloads/capacity (the capacity search), profiles/daemon
+// (long-lived clusters) and report.
 //
-// To follow a run, begin with run.go, which checks the flags and makes a job of them. attempt.go
-// carries the job out.
-//
-//	state.go         what a command has of the world; root.go: the commands, arguments.go: what they take
-//	complete.go      what the shell offers; language.go: --lang, view.go: what shows while a run goes on
-//	interrupts.go    Ctrl-C, once and twice
-//	node.go          this program as a node
-//
-// A run:
-//
-//	run.go           flags and job; sets.go: --set, shard.go: --shard, access.go: users and TLS, sql.go: filters
-//	needs.go         what the target does not offer; dryrun.go: what a run would do
-//	attempt.go       one run, from nothing to its report
-//	target.go        clients and faults of the target; identity.go, settings.go: what it is and how it is set
-//	warmup.go        load before the run; deaths.go: nodes that die, metrics.go: Prometheus
-//	abandoned.go     data of runs that were killed
-//
-// Several runs:
-//
-//	series.go        --repeat and --resume
-//	turns.go         targets that take turns; quiet.go waits until the machine is quiet, host.go keeps a target up
-//	compare.go       the command compare; compare_runs.go finds finished runs, vary.go: --vary
-//	merge.go         the shards of a load; mergewindows.go: thresholds in windows
-//	gate.go          pass or fail
-//	history.go       since when
-//
-// The search for the highest rate:
-//
-//	capacity.go      its flags; capacity_ask.go: objectives and bounds, capacity_dry.go: how long it takes
-//	capacity_run.go  the search; capacity_step.go judges a run, capacity_use.go: what it used
-//	capacity_drain.go  how fast a backlog goes down; capacity_queue.go: whether sends queue up
-//
-// Other commands:
-//
-//	report.go        report; export.go, with unpacked.go for archives
-//	cluster.go       cluster; clusterup.go starts one, clusterhold.go keeps it up
-//	calibrate.go     calibrate
-//	validate.go      validate; list.go, schema.go
+// Commands reach the process only through a state, so that tests run them in-process and in parallel. All
+// output passes through a terminal.Writer. Results go to standard output, and progress to standard error.
 package main
 
 import (

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -14,11 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
-
-	"github.com/google/go-cmp/cmp"
 )
 
 // The nodes of a target are this binary, started again, and so are the server
@@ -91,9 +89,9 @@ func TestCommands(t *testing.T) {
 		{[]string{"gate", "--help"}, 0, "--markdown[=FILE]  ", ""},
 		{[]string{"run", "smoke.yaml", "--dry-run"}, 0, "Target: go-single, go nodes that are started for it", ""},
 		{[]string{"run", "smoke.yaml", "--dry-run"}, 0, "Results: results/runs/<UTC time>-smoke-go-single\n", ""},
-		{[]string{"run", "smoke.yaml", "--dry-run", "--json", "--out", "x", "--repeat", "2"}, 0, `"out":"x, one folder for each of 2 runs"`, ""},
+		{[]string{"run", "smoke.yaml", "--dry-run", "--json", "--out", "x", "--repeat", "2"}, 0, `"out":"x, one directory for each of 2 runs"`, ""},
 		{[]string{"run", "smoke.yaml", "--dry-run", "--start", "+90s"}, 0, "Start: 2", ""},
-		{[]string{"run", "smoke.yaml", "--start", "+90s", "--driver", "wire,client-go"}, 2, "", "runs that take turns begin one after the other"},
+		{[]string{"run", "smoke.yaml", "--start", "+90s", "--driver", "wire,client-go"}, 2, "", "interleaved runs start one after the other"},
 		{[]string{"run", "smoke.yaml", "--start", "+90s", "--repeat", "2"}, 2, "", "--start is for one run"},
 		{[]string{"validate", "smoke.yaml", "--profile", "external", "--driver", "wire"}, 0, "fulfilment", ""},
 		{[]string{"validate", "smoke.yaml", "--driver", "x"}, 2, "", "no driver"},
@@ -155,84 +153,6 @@ func TestReaderLeaves(t *testing.T) {
 	}
 }
 
-func TestSplitSets(t *testing.T) {
-	t.Parallel()
-	got, err := splitSets([]string{
-		"phases.rush.duration=1s", "broker.flushDiskType=SYNC_FLUSH", "namesrv=h:1", "java.heap=1g", "maxProcs=2", "seed", "cluster=c",
-	}, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := sets{
-		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the language says what is wrong with the second
-		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
-		target:   map[string]string{"namesrv": "h:1", "java.heap": "1g", "maxProcs": "2"},
-	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(sets{})); diff != "" {
-		t.Error(diff)
-	}
-	if got, err := splitSets([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
-		t.Errorf("the cluster of an external target: %+v, %v", got, err)
-	}
-	for _, bad := range []string{"broker.flushDiskType", "namesrv=", "broker.namesrvAddr=h:1", "broker.a b=1"} {
-		if _, err := splitSets([]string{bad}, true); err == nil {
-			t.Errorf("%q was accepted", bad)
-		}
-	}
-}
-
-func TestProfileSets(t *testing.T) {
-	t.Parallel()
-	tests := []struct {
-		profile, key, value string
-		want                string // in the error; none when empty
-		check               func(*profiles.Profile) bool
-	}{
-		{"java-single", "java.heap", "1g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "1g" }},
-		{"java-single", "java.version", "5.5.0", "", func(p *profiles.Profile) bool { return p.Java.Version == "5.5.0" }},
-		{"java-single", "java.heap", "1 gig", "not a heap size", nil},
-		{"java-single", "java.warmUp", "false", "", func(p *profiles.Profile) bool { return p.Java.Cold }},
-		{"java-single", "java.warmUp", "no", "want true or false", nil},
-		{"java-single", "java.hip", "1g", "there is no java.hip", nil},
-		{"go-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
-		{"go-single", "maxProcs", "many", "whole number", nil},
-		{"go-single", "namesrv", "h:1", "belongs to an external target", nil},
-		{"external", "namesrv", "a:1;b:2", "", func(p *profiles.Profile) bool { return len(p.NameServers) == 2 }},
-		{"java-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
-		{"external", "maxProcs", "1", "belongs to a target that is started", nil},
-		{"go-single", "java.heap", "1g", "belongs to a target with Java nodes", nil},
-		{"mixed-go-controllers", "java.heap", "3g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "3g" }},
-		{"mixed-controller", "java.heap", "3g", "has a heap of its own", nil},
-		{"go-controller", "replicas", "3", "", func(p *profiles.Profile) bool { return p.Groups()["broker-a"] == 3 }},
-		{"go-2m-2s-sync", "replicas", "3", "take a profile with controllers", nil},
-		{"go-controller", "replicas", "99", "want 1 to 9 replicas", nil},
-		{"external", "maxDisk", "full", "not a share of a disk", nil},
-		{"external", "namesrv", "a", "not an address", nil},
-		{"go-single", "tls", "true", "", func(p *profiles.Profile) bool { return p.Access.TLS }},
-		{"go-single", "tls", "yes", "want true or false", nil},
-		{"external", "cluster", "blue", "needs the address", nil}, // and nothing else
-		{"go-single", "cluster", "blue", "belongs to an external target", nil},
-	}
-	for _, tt := range tests {
-		p, err := sets{target: map[string]string{tt.key: tt.value}}.profile(tt.profile)
-		switch {
-		case tt.want == "" && (err != nil || !tt.check(p)):
-			t.Errorf("%s %s=%s: %v, %+v", tt.profile, tt.key, tt.value, err, p)
-		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
-			t.Errorf("%s %s=%s: %v", tt.profile, tt.key, tt.value, err)
-		}
-	}
-}
-
-func TestInMemory(t *testing.T) {
-	t.Parallel()
-	for filesystem, want := range map[string]string{"ext4": "", "": "", "tmpfs": "/tmp/x, on tmpfs"} {
-		if got := inMemory(results.Environment{Filesystem: filesystem}, "/tmp/x"); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("on %q: %q", filesystem, got)
-		}
-	}
-}
-
 func TestEnding(t *testing.T) {
 	t.Parallel()
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
@@ -281,7 +201,8 @@ func TestInterrupts(t *testing.T) {
 			signals: func() (<-chan os.Signal, func()) { return signals, func() {} },
 			exit:    func(code int) { exited <- code },
 		}
-		i := s.interruptible(t.Context())
+		i := s.newInterrupts(t.Context())
+		i.listen()
 		signals <- os.Interrupt
 		<-i.ctx.Done()
 		synctest.Wait()
@@ -314,7 +235,8 @@ func TestLastThings(t *testing.T) {
 				signals: func() (<-chan os.Signal, func()) { return signals, func() {} },
 				exit:    func(code int) { exited <- code },
 			}
-			i := s.interruptible(t.Context())
+			i := s.newInterrupts(t.Context())
+			i.listen()
 			defer i.release()
 			i.beforeEnd(func() { <-undone })
 			signals <- os.Interrupt
@@ -341,66 +263,11 @@ func TestReleasedInterrupts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &state{signals: func() (<-chan os.Signal, func()) { return make(chan os.Signal), func() {} }}
-		i := s.interruptible(t.Context())
-		i.release()
+		i := s.newInterrupts(t.Context())
+		i.listen()
 		i.release()
 		synctest.Wait() // its goroutine has ended, or synctest.Test would say so
 	})
-}
-
-func TestFold(t *testing.T) {
-	t.Parallel()
-	got := fold(map[string]string{
-		"a.flushDiskType": "SYNC_FLUSH", "b.flushDiskType": "SYNC_FLUSH", "a.brokerRole": "SYNC_MASTER", "b.brokerRole": "ASYNC_MASTER",
-		"a.listenPort": "1", "b.listenPort": "1", "a.heap": "2g", "n.heap": "1g", "java.machine": "17",
-	}, []string{"a", "b"})
-	want := map[string]string{
-		"flushDiskType": "SYNC_FLUSH", "a.brokerRole": "SYNC_MASTER", "b.brokerRole": "ASYNC_MASTER",
-		"a.listenPort": "1", "b.listenPort": "1", "a.heap": "2g", "n.heap": "1g", "java.machine": "17",
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-}
-
-// fakeCluster has no processes; its nodes die when the test says so.
-type fakeCluster struct {
-	profiles.Cluster
-	exits chan profiles.Exit
-}
-
-func (c fakeCluster) Exits() <-chan profiles.Exit { return c.exits }
-
-func TestDeaths(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		c := fakeCluster{exits: make(chan profiles.Exit, 1)}
-		d := watchNodes(ctx, c)
-		if got := d.first(deathGrace); got != nil {
-			t.Errorf("a death before any: %+v", got)
-		}
-		c.exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "b.log"}, Err: errors.New("killed")}
-		death := d.first(deathGrace)
-		if death == nil || (<-d.exits).Node.Name != "broker-a" {
-			t.Fatal("the death was not passed on")
-		}
-		err := notStarted(errors.New("connection refused"), death)
-		if want := "broker-a died before the load began (killed): its log is b.log"; err.Error() != want {
-			t.Errorf("got %q, want %q", err, want)
-		}
-		if err := notStarted(errors.New("x"), nil); err.Error() != "the load could not be started: x" {
-			t.Error(err)
-		}
-		cancel()
-		watchNodes(t.Context(), fakeCluster{exits: closedExits()}) // ends, or synctest.Test would say so
-	})
-}
-
-func closedExits() chan profiles.Exit {
-	c := make(chan profiles.Exit)
-	close(c)
-	return c
 }
 
 // Every command explains itself, with an example.
@@ -414,5 +281,22 @@ func TestHelp(t *testing.T) {
 		if code != 0 || stderr != "" || !strings.Contains(stdout, "Examples:\n  rmqbench "+cmd.Name()) {
 			t.Errorf("%s: exit code %d, %s%s", cmd.Name(), code, stdout, stderr)
 		}
+	}
+}
+
+func TestMetricsAddressTaken(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	out := t.TempDir() + "/run"
+	_, stderr, code := execute(t, "run", "smoke.yaml", "--metrics", l.Addr().String(), "--out", out)
+	if code != exitUsage || !strings.Contains(stderr, "address already in use; choose another") {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+	if isFolder(out) {
+		t.Error("something was begun")
 	}
 }

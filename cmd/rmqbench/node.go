@@ -26,10 +26,10 @@ func newNode(s *state) *cobra.Command {
 }
 
 // itself is the command line that starts this program again with a hidden command.
-func itself(hidden string) ([]string, error) {
+func itself(args ...string) ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("finding this program's own file: %w", err)
 	}
-	return []string{self, hidden}, nil
+	return append([]string{self}, args...), nil
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 
 	"rmqbench/report"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 func newReport(s *state) *cobra.Command {
@@ -58,9 +58,9 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 	}
 	switch {
 	case asJSON:
-		err = json.NewEncoder(s.stdout).Encode(&rec.Run)
+		err = s.printJSON(&rec.Run)
 	case asMarkdown:
-		_, err = fmt.Fprint(s.stdout, report.Markdown(rec, s.language()))
+		err = s.printf("%s", report.Markdown(rec, s.language()))
 	default:
 		err = s.printReport(rec)
 	}
@@ -76,7 +76,7 @@ func eachRun(args []string) (runs []string) {
 	for _, arg := range args {
 		var below []string
 		if dir := runFolder(arg); dir != "" {
-			below, _ = runsBelow(dir, depth)
+			below, _ = runner.Find(dir)
 		}
 		if len(below) == 0 {
 			below = []string{arg}
@@ -91,7 +91,7 @@ func openRun(arg string) (*results.Record, error) {
 	if isArchive(arg) {
 		return openArchive(arg)
 	}
-	rec, err := results.Open(cmp.Or(runFolder(arg), arg))
+	rec, err := runner.Open(cmp.Or(runFolder(arg), arg))
 	if errors.Is(err, results.ErrSchema) {
 		return nil, err
 	}
@@ -113,6 +113,5 @@ func (s *state) printReport(rec *results.Record) error {
 	if page := filepath.Join(rec.Dir, results.ReportFile); isFile(page) && rec.Archive == "" {
 		more = "\nReport: " + page + "\n"
 	}
-	_, err := fmt.Fprintf(s.stdout, "\n%s%s", report.Text(rec, screen), more)
-	return err
+	return s.printf("\n%s%s", report.Text(rec, screen), more)
 }

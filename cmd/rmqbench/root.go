@@ -3,14 +3,12 @@ package main
 import (
 	"errors"
 	"fmt"
-	"runtime"
-	"runtime/debug"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 const firstSteps = `rmqbench shows what a RocketMQ cluster does when it is busy, or when part of it dies.
@@ -48,8 +46,7 @@ func newRoot(s *state) *cobra.Command {
 		SilenceErrors: true,
 		Args:          unknownCommand,
 		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprint(s.stdout, firstSteps)
-			return err
+			return s.printf("%s", firstSteps)
 		},
 	}
 	root.SetOut(s.stdout)
@@ -113,7 +110,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 
 // version is the module's version and the commit it was built from.
 func version() string {
-	t := tool()
+	t := runner.Tool()
 	switch {
 	case t.Commit == "":
 		return t.Version
@@ -121,23 +118,4 @@ func version() string {
 		return t.Version + " (" + t.Commit + ", modified)"
 	}
 	return t.Version + " (" + t.Commit + ")"
-}
-
-// tool returns what the Go tool recorded; a build without version control has no commit.
-func tool() results.Tool {
-	t := results.Tool{Version: "unknown", Go: runtime.Version()}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return t
-	}
-	t.Version = info.Main.Version
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			t.Commit = s.Value
-		case "vcs.modified":
-			t.Modified = s.Value == "true"
-		}
-	}
-	return t
 }

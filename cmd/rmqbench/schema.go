@@ -16,7 +16,7 @@ func newSchema(s *state) *cobra.Command {
 		Args:    nothing,
 		RunE: func(*cobra.Command, []string) error {
 			if _, err := s.stdout.Write(workloads.Schema); err != nil {
-				return failed(err)
+				return err
 			}
 			return nil
 		},

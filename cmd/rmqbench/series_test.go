@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"rmqbench/refbroker/cli"
 	"rmqbench/results"
-	"rmqbench/workloads"
+	"rmqbench/workloads/runner"
 )
 
 // series writes runs into folders 1, 2, … of a folder of its own.
@@ -38,45 +38,6 @@ func series(t *testing.T, base results.Run, edits ...func(*results.Run)) string 
 	return root
 }
 
-func TestResume(t *testing.T) {
-	t.Parallel()
-	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"}}}
-	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
-	cut := func(r *results.Run) {
-		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
-	}
-	killed := func(r *results.Run) { r.Finished = time.Time{} }
-	elsewhere := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
-	tests := []struct {
-		name   string
-		edits  []func(*results.Run)
-		kept   string // numbers
-		folder string // what is there afterwards
-	}{
-		{"nothing yet", nil, "", ""},
-		{"two of four", []func(*results.Run){nil, late}, "01", "1 2"},
-		{"the last was cut", []func(*results.Run){nil, cut}, "0", "1 2-incomplete"},
-		{"the last was killed", []func(*results.Run){nil, nil, killed}, "01", "1 2 3-incomplete"},
-		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = []string{"b=2", "a=1"} }}, "0", "1"},
-		{"all there, of another machine", []func(*results.Run){elsewhere, nil, nil, nil}, "0123", "1 2 3 4"},
-		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
-	}
-	for _, tt := range tests {
-		root := series(t, own, tt.edits...)
-		f := &runFlags{out: root, repeat: 4, resume: true}
-		kept, err := f.kept(&own)
-		got := ""
-		for i := range 4 {
-			if kept[i] {
-				got += string(rune('0' + i))
-			}
-		}
-		if err != nil || got != tt.kept || names(t, root) != tt.folder {
-			t.Errorf("%s: kept %q, folder has %q, %v", tt.name, got, names(t, root), err)
-		}
-	}
-}
-
 func names(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -90,70 +51,19 @@ func names(t *testing.T, dir string) string {
 	return strings.Join(all, " ")
 }
 
-// A generator may be killed before it wrote anything, and more than once.
-func TestResumeTwiceKilled(t *testing.T) {
-	t.Parallel()
-	root := t.TempDir()
-	f := &runFlags{out: root, repeat: 2, resume: true}
-	for i, want := range []string{"1-incomplete", "1-incomplete 1-incomplete-2", "1-incomplete 1-incomplete-2 1-incomplete-3"} {
-		if err := os.Mkdir(filepath.Join(root, "1"), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if kept, err := f.kept(&results.Run{}); err != nil || len(kept) != 0 || names(t, root) != want {
-			t.Errorf("%d: %v, %q", i, err, names(t, root))
-		}
-	}
-}
-
-func TestResumeRefuses(t *testing.T) {
-	t.Parallel()
-	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)}}
-	cut := func(r *results.Run) { r.Finished = time.Time{} }
-	for want, edit := range map[string]func(*results.Run){
-		"differs in its workload":                           func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) },
-		"differs in its warm-up":                            func(r *results.Run) { r.Workload.LongWarmUp = true },
-		"differs in its driver (client-go, asked for wire)": func(r *results.Run) { r.Driver = "client-go" },
-		"differs in its target (q, asked for p)":            func(r *results.Run) { r.Profile.Name = "q" },
-		"differs in its settings (x=1, asked for none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
-		"was made on another machine (x, 2 cores":           func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} },
-	} {
-		root := series(t, own, cut, edit)
-		_, err := (&runFlags{out: root, repeat: 3, resume: true}).kept(&own)
-		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "--out") {
-			t.Errorf("%s: %v", want, err)
-		}
-		if names(t, root) != "1 2" {
-			t.Errorf("something was moved before the series was refused: %s", names(t, root))
-		}
-	}
-	if _, err := (&runFlags{out: series(t, own, nil, nil), repeat: 2}).kept(&own); err == nil || !strings.Contains(err.Error(), "--resume") {
-		t.Errorf("a series that is there, without --resume: %v", err)
-	}
-	root := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(root, "1"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(root, "1", results.RunFile), []byte(`{"schema":"x"}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := (&runFlags{out: root, repeat: 2, resume: true}).kept(&own); err == nil || !strings.Contains(err.Error(), "run 1 of the series") {
-		t.Errorf("a run of another making: %v", err)
-	}
-}
-
 // firstRound writes the first run of each side of a comparison, complete and valid.
 func firstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
-	all, err := (&state{getenv: func(string) string { return "" }}).newTurns(workload, &runFlags{profile: "go-single", driver: drivers, repeat: 2}, nil)
+	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{Workload: workload, NodeSchema: cli.Schema{}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, one := range all.sides {
-		run := one.job.record()
+	for i, one := range jobs {
+		run := one.Describe()
 		run.Started, run.Verdict.Status = shardNow.Add(time.Duration(i)*time.Minute), results.Valid
 		run.Finished = run.Started.Add(time.Second)
 		run.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 9, Count: 9, Rate: 9}}}}
-		w, err := results.Create(filepath.Join(out, one.flags.out, "1"), run)
+		w, err := results.Create(filepath.Join(out, one.Options.Out, "1"), run)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -240,13 +150,9 @@ func TestTurnsTellWhatIsToNote(t *testing.T) {
 	for quiet, want := range map[bool]string{false: "Stopping\n", true: ""} {
 		var said bytes.Buffer
 		s := &state{getenv: func(string) string { return "" }, stdout: &said, stderr: &said}
-		all, err := s.newTurns("smoke.yaml", &runFlags{profile: "go-single", driver: "wire,client-go", repeat: 1, quiet: quiet}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		v := s.newView("t", all.sides[0].flags)
-		v.note("Stopping")
-		v.show(results.Snapshot{Phase: "rush"})
+		v := (&runPrinter{s: s, flags: &runFlags{quiet: quiet}, brief: true}).newView("t")
+		v.Note("Stopping")
+		v.Progress(results.Snapshot{Phase: "rush"})
 		if said.String() != want {
 			t.Errorf("quiet %t: %q", quiet, said.String())
 		}
@@ -330,57 +236,18 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	}
 }
 
-// TestUnsavedResult: what was measured is reported when it cannot be kept.
-func TestUnsavedResult(t *testing.T) {
+// A result that could not be saved is still printed.
+func TestUnsavedResultIsPrinted(t *testing.T) {
 	t.Parallel()
-	run := &results.Run{Started: shardNow}
-	dir := filepath.Join(t.TempDir(), "run")
-	w, err := results.Create(dir, run)
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, results.RunFile)
-	if err := errors.Join(os.Remove(file), os.MkdirAll(filepath.Join(file, "in-the-way"), 0o700)); err != nil {
-		t.Fatal(err)
-	}
-	var said bytes.Buffer
-	s := &state{getenv: func(string) string { return "" }, stdout: &said, stderr: &said}
-	measured := *run
-	measured.Finished, measured.Verdict.Status = shardNow.Add(time.Second), results.Valid
-	measured.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}}
-	err = (&attempt{s: s, job: &job{flags: &runFlags{}}, dir: dir, run: &measured, writer: w}).finish(nil)
-	if err == nil || !strings.Contains(err.Error(), "keeping the result in "+dir) || !strings.Contains(said.String(), "4,321") {
-		t.Errorf("%v; the report: %s", err, said.String())
-	}
-}
-
-// Runs that start in the same second differ in their ID and in the names they use on the target.
-func TestRunIDsAreUnique(t *testing.T) {
-	t.Parallel()
-	j, err := secretJob("", "go-single", "wire")
-	if err != nil {
-		t.Fatal(err)
-	}
-	synctest.Test(t, func(t *testing.T) { // the clock does not advance
-		first, second := &attempt{job: j, out: t.TempDir()}, &attempt{job: j, out: t.TempDir()}
-		if err := errors.Join(first.prepare(), second.prepare(), first.writer.Close(), second.writer.Close()); err != nil {
-			t.Fatal(err)
-		}
-		if first.run.ID == second.run.ID || first.runID() == second.runID() {
-			t.Errorf("IDs %s and %s, on the target %s and %s", first.run.ID, second.run.ID, first.runID(), second.runID())
-		}
-	})
-}
-
-// TestBegun: a run whose generator is killed has what was planned of its phases.
-func TestBegun(t *testing.T) {
-	t.Parallel()
-	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := attempt{job: &job{plan: plan}, run: &results.Run{ID: "x"}}
-	if run := a.begun(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup || len(a.run.Phases) > 0 {
-		t.Errorf("%+v, and of the run itself %+v", run, a.run.Phases)
+	var out bytes.Buffer
+	p := &runPrinter{s: &state{getenv: func(string) string { return "" }, stdout: &out, stderr: &out}, flags: &runFlags{}}
+	p.view = p.newView("t")
+	rec := &results.Record{Dir: filepath.Join(t.TempDir(), "gone"), Run: results.Run{
+		Started: shardNow, Finished: shardNow.Add(time.Second), Verdict: results.Verdict{Status: results.Valid},
+		Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}},
+	}}
+	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
+	if codeOf(p.worst) != exitFailed || !strings.Contains(out.String(), "4,321") {
+		t.Errorf("%v; the report: %s", p.worst, out.String())
 	}
 }

@@ -1,16 +1,12 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
-	"rmqbench/results"
-	"rmqbench/workloads"
 )
 
 func writeYAML(t *testing.T, text string) string {
@@ -68,39 +64,6 @@ func TestVaryJavaSetting(t *testing.T) {
 	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--profile", "java-single", "--vary", "transferMsgByHeap=true,false")
 	if code != exitFine || !strings.Contains(stdout, "broker.transferMsgByHeap=false") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
-	}
-}
-
-func TestLibrarySettings(t *testing.T) {
-	t.Parallel()
-	s := new(state)
-	for _, p := range profiles.Library() {
-		for _, entry := range workloads.Library() {
-			plan, err := workloads.Load(entry.Name, workloads.Options{})
-			if err == nil && !inJava(p) {
-				err = s.checkSettings(p, plan, sets{})
-			}
-			if err != nil {
-				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
-			}
-		}
-	}
-}
-
-// What a running node has overridden ends the run, except for what follows from its role.
-func TestVerifySettings(t *testing.T) {
-	t.Parallel()
-	a := &attempt{job: &job{profile: &profiles.Profile{Kind: profiles.Java}}}
-	written := map[string]string{"b.brokerRole": "SLAVE", "b.traceOn": "TRUE", "b.ratio": "1", "b.configStorePath": "/a", "b.timerPrecisionMs": "300"}
-	nodes := []results.Node{{Name: "b", Role: profiles.RoleBroker, Settings: map[string]string{
-		"enableControllerMode": "true", "brokerRole": "SYNC_MASTER", "traceOn": "true", "ratio": "1.0", "configStorePath": "/b", "timerPrecisionMs": "200",
-	}}}
-	const want = `a setting is not in force: b uses timerPrecisionMs="200" instead of "300"`
-	if err := a.verifySettings(written, nodes); !errors.Is(err, errNotInForce) || err.Error() != want {
-		t.Errorf("got %v, want %s", err, want)
-	}
-	if got := a.settings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
-		t.Errorf("the record has the role %q, want the elected one", got)
 	}
 }
 

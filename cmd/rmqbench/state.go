@@ -2,17 +2,23 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/profiles/daemon"
 	"rmqbench/report"
+	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // state is all that a command has of the world around it, so that tests run
@@ -28,7 +34,8 @@ type state struct {
 	// mayDownload allows a check of settings to download the jars of a Java version.
 	mayDownload bool
 
-	noColor bool // --no-color
+	stop    *interrupts // set by main
+	noColor bool        // --no-color
 	lang    language
 }
 
@@ -71,6 +78,8 @@ func codeOf(err error) int {
 		return exitFine
 	case errors.As(err, &ending):
 		return ending.code
+	case errors.Is(err, runner.ErrUsage), errors.Is(err, daemon.ErrUsage):
+		return exitUsage
 	}
 	return exitFailed
 }
@@ -82,25 +91,42 @@ func isBroken(err error) bool { return codeOf(err) == exitFailed || codeOf(err) 
 // main runs the command line and returns the exit code.
 func (s *state) main(ctx context.Context) int {
 	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
+	s.stop = s.newInterrupts(ctx)
+	defer s.stop.release()
 	root := newRoot(s)
 	root.SetArgs(s.args)
+	addExitCodes(root)
 	err := root.ExecuteContext(ctx)
-	if err == nil {
-		return exitFine
-	}
-	var ending *exitError
-	var output *fs.PathError
+	var exit *exitError
 	switch {
-	case errors.As(err, &ending):
-	case errors.As(err, &output): // standard output cannot be written
-		ending = &exitError{exitFailed, err}
-	default: // cobra's own: an unknown command or flag
-		ending = &exitError{exitUsage, fmt.Errorf("%w\nType `rmqbench help` for a list of commands", err)}
+	case err == nil:
+		return exitFine
+	case errors.As(err, &exit):
+	case errors.As(err, new(*fs.PathError)): // help could not be written
+		exit = &exitError{exitFailed, err}
+	default: // from cobra: an unknown command or flag
+		exit = &exitError{exitUsage, fmt.Errorf("%w\nType `rmqbench help` for a list of commands", err)}
 	}
-	if ending.err != nil && !readerLeft(ending.err) {
-		s.say("rmqbench: %v\n", ending.err)
+	if exit.err != nil && !readerLeft(exit.err) {
+		s.say("rmqbench: %v\n", exit.err)
 	}
-	return ending.code
+	return exit.code
+}
+
+// addExitCodes makes cmd and its subcommands return only exitErrors, which distinguishes their errors from cobra's.
+func addExitCodes(cmd *cobra.Command) {
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			err := run(cmd, args)
+			if err == nil || errors.As(err, new(*exitError)) {
+				return err
+			}
+			return &exitError{codeOf(err), err}
+		}
+	}
+	for _, sub := range cmd.Commands() {
+		addExitCodes(sub)
+	}
 }
 
 // readerLeft reports whether the only error is that the reader of standard output has
@@ -124,6 +150,16 @@ func (s *state) say(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.stderr, format, args...)
 }
 
+// note writes a line to standard error.
+func (s *state) note(text string) { s.say("%s\n", text) }
+
+func (s *state) printf(format string, args ...any) error {
+	_, err := fmt.Fprintf(s.stdout, format, args...)
+	return err
+}
+
+func (s *state) printJSON(v any) error { return json.NewEncoder(s.stdout).Encode(v) }
+
 // screen describes the terminal that w is, if it is one.
 func (s *state) screen(w io.Writer) (opt report.Options, isTerminal bool) {
 	f, ok := terminal.Unwrap(w).(*os.File)
@@ -139,4 +175,52 @@ func terminalWidth(f *os.File) int {
 		return 80
 	}
 	return w
+}
+
+// ending turns a verdict and thresholds into an exit code, with the one sentence
+// that is worth repeating below the report.
+func ending(run *results.Run) error {
+	if run.Verdict.Status == results.Incomplete {
+		return failed(errors.New(run.Verdict.Cause()))
+	}
+	if missed := missedBy(run); len(missed) > 0 {
+		return &exitError{exitThreshold, fmt.Errorf("threshold failed: %s", strings.Join(missed, "; "))}
+	}
+	if run.Verdict.Status == results.Invalid {
+		return &exitError{exitInvalid, fmt.Errorf("not valid as a measurement: %s", run.Verdict.Cause())}
+	}
+	return nil
+}
+
+// missedBy names the thresholds that a run missed. If the run is not valid as a
+// measurement, only thresholds on counts are named: a lost message is not noise. For a
+// shard there are none, because merge judges the whole load.
+func missedBy(run *results.Run) (missed []string) {
+	for _, t := range run.Thresholds {
+		if !t.Passed && run.Shard == nil && run.Judges(t) {
+			missed = append(missed, t.Miss())
+		}
+	}
+	return missed
+}
+
+// worse returns the ending that weighs more: of a run that failed, of one that missed
+// a threshold, of one that is not valid. Of two alike it is the first.
+func worse(a, b error) error {
+	if weight(b) > weight(a) {
+		return b
+	}
+	return a
+}
+
+func weight(err error) int {
+	switch codeOf(err) {
+	case exitFine:
+		return 0
+	case exitInvalid:
+		return 1
+	case exitThreshold:
+		return 2
+	}
+	return 3
 }

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"sync"
 
+	"rmqbench/profiles/dirlock"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // unpacked are the temporary folders of the archives that were given as runs.
@@ -47,7 +49,7 @@ func openArchive(file string) (*results.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	rec, err := results.OpenArchive(file, into)
+	rec, err := runner.OpenArchive(file, into)
 	unpacked.Lock()
 	defer unpacked.Unlock()
 	return rec, err
@@ -61,7 +63,7 @@ func unpackedFolder(file string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("making a folder for what is in %s: %w; set TMPDIR to one that can be written", file, err)
 	}
-	lock, err := lockFolder(dir)
+	lock, err := dirlock.Claim(dir)
 	unpacked.dirs, unpacked.locks = append(unpacked.dirs, dir), append(unpacked.locks, lock)
 	if err != nil {
 		return "", err
@@ -109,23 +111,4 @@ func removeAll() {
 		_ = unpacked.locks[i].Close()
 	}
 	unpacked.dirs, unpacked.locks = nil, nil
-}
-
-// lockFolder marks a temporary folder as this process's until what it returns is
-// closed.
-func lockFolder(dir string) (lockFile, error) {
-	file, err := os.CreateTemp(dir, "."+ownerFile)
-	if err != nil {
-		return lockFile{}, err
-	}
-	f := lockFile{file}
-	// Locked before it has its name, so that nobody finds it free.
-	if err = f.lock(); err == nil {
-		err = os.Rename(f.Name(), filepath.Join(dir, ownerFile))
-	}
-	if err != nil {
-		_ = f.Close()
-		return lockFile{}, err
-	}
-	return f, nil
 }

@@ -1,41 +1,112 @@
 package main
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
 	"rmqbench/results"
+	"rmqbench/results/export"
+	"rmqbench/workloads/runner"
 )
+
+// runPrinter is the runner.SeriesObserver of the commands. It shows each run while it is in progress,
+// writes its report files, and prints its result.
+type runPrinter struct {
+	s        *state
+	flags    *runFlags
+	brief    bool             // no live view, and one line per run: the runs are part of a larger command
+	silent   bool             // do not print results
+	endpoint *export.Endpoint // nil without --metrics
+
+	view        *view // of the run in progress
+	last, worst error // outcome of the latest and of the worst run, with their exit codes
+}
+
+// Note implements runner.SeriesObserver.
+func (p *runPrinter) Note(text string) {
+	if !p.flags.quiet {
+		p.s.note(text)
+	}
+}
+
+// RunStarting implements runner.SeriesObserver.
+func (p *runPrinter) RunStarting(j *runner.Job) runner.Observer {
+	p.view = p.newView(fmt.Sprintf("%s on %s by %s", j.Plan.Name, j.Profile.Name, j.Options.Driver))
+	p.s.stop.onNote(p.view.Note)
+	return p.view
+}
+
+// RunEnded implements runner.SeriesObserver.
+func (p *runPrinter) RunEnded(r runner.Result) {
+	if !r.Kept {
+		p.view.done()
+	}
+	p.last = r.Err
+	if rec := r.Record; rec != nil {
+		var unsaved error
+		if !r.Kept || !isFile(filepath.Join(rec.Dir, results.ReportFile)) { // the generator may have been killed before the report
+			_, unsaved = report.Save(rec, p.s.language())
+		}
+		p.last = cmp.Or(errors.Join(r.Err, unsaved, p.printResult(rec, r.Kept)), ending(&rec.Run))
+	}
+	p.worst = worse(p.worst, p.last)
+}
+
+func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
+	switch {
+	case p.silent:
+	case p.flags.json:
+		return p.s.printJSON(struct {
+			Event string       `json:"event"`
+			Dir   string       `json:"dir"`
+			Run   *results.Run `json:"run"`
+		}{"result", rec.Dir, &rec.Run})
+	case p.flags.quiet, p.brief:
+		screen, _ := p.s.screen(p.s.stdout)
+		return p.s.printf("%s · %s\n", report.Line(rec, screen), filepath.Join(rec.Dir, results.ReportFile))
+	case kept:
+		p.s.say("%s is complete and is kept.\n", rec.Dir)
+	default:
+		return p.s.printReport(rec)
+	}
+	return nil
+}
 
 // view shows a run while it goes on: a block on a terminal, lines elsewhere,
 // JSON for machines. Nothing it writes is worth failing a measurement for, so
 // its errors are left alone.
 type view struct {
-	mu    sync.Mutex
-	live  *report.Live
-	brief bool // only what there is to note
+	mu       sync.Mutex
+	live     *report.Live
+	brief    bool             // show only notes
+	endpoint *export.Endpoint // nil without --metrics
 }
 
 // newView chooses the form by where standard output goes. Lines that only a
 // person wants go to standard error, so that a pipe gets the report alone.
-func (s *state) newView(title string, f *runFlags) *view {
+func (p *runPrinter) newView(title string) *view {
+	s, f := p.s, p.flags
 	opt := report.LiveOptions{Mode: report.LivePlain, Title: title}
 	w := s.stderr
 	screen, isTerminal := s.screen(s.stdout)
 	switch {
 	case f.quiet:
 		opt.Mode = report.LiveQuiet
-	case f.brief:
+	case p.brief:
 	case f.json:
 		opt.Mode, w = report.LiveJSON, s.stdout
 	case isTerminal:
 		opt.Mode, opt.Color, w = report.LiveTerminal, screen.Color, s.stdout
 		opt.Width, opt.ControlTag = widthNow(w), screen.ControlTag
 	}
-	return &view{live: report.NewLive(w, opt), brief: f.brief}
+	return &view{live: report.NewLive(w, opt), brief: p.brief, endpoint: p.endpoint}
 }
 
 // widthNow asks for the width at each redraw: windows are resized.
@@ -44,7 +115,18 @@ func widthNow(w io.Writer) func() int {
 	return func() int { return terminalWidth(f) }
 }
 
-func (v *view) show(snap results.Snapshot) {
+// LoadStarting implements runner.LoadObserver.
+func (v *view) LoadStarting(run *results.Run) {
+	if v.endpoint != nil {
+		v.endpoint.Begin(run)
+	}
+}
+
+// Progress implements runner.Observer.
+func (v *view) Progress(snap results.Snapshot) {
+	if v.endpoint != nil {
+		v.endpoint.Update(snap)
+	}
 	if v.brief {
 		return
 	}
@@ -53,7 +135,8 @@ func (v *view) show(snap results.Snapshot) {
 	_ = v.live.Show(snap)
 }
 
-func (v *view) note(text string) {
+// Note implements runner.Observer.
+func (v *view) Note(text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	_ = v.live.Note(text)

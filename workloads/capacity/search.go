@@ -1,303 +1,308 @@
-// Package capacity finds the highest rate at which a target meets its
-// objectives, says which resource is used up above it, and computes a plan from that.
+// Package capacity finds the highest rate at which a target meets its objectives, names the resource that
+// is exhausted above it, and computes a capacity plan. It is the library behind `rmqbench capacity`.
 //
-// It does not run a load itself. The search is a function that gets the results of all
-// steps so far and returns the next step. So a search can be interrupted and resumed,
-// and tested without a target.
+// [Prepare] validates a search and [Search.Run] executes it. Each step is an ordinary run of the workload
+// with all rates multiplied by one factor, and can be repeated by hand with the same --set flags.
+//
+// The choice of the next step, [Next], is a pure function of the steps so far. A search can therefore be
+// resumed from its record, and tested without a target. Like runner, the package prints nothing.
 package capacity
 
 import (
-	"math"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
-// Outcome is the result of a step.
-type Outcome string
-
-// The outcomes of a step.
-const (
-	Met     Outcome = "met"     // it met every objective
-	Missed  Outcome = "missed"  // it missed at least one objective
-	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
-	Short   Outcome = "short"   // too few samples to judge an objective
-)
-
-// Step is a run at one rate.
-type Step struct {
-	Rate   float64 `json:"rate"`   // messages a second
-	Length float64 `json:"length"` // relative to the workload as written: 2 is twice as long
-	Hold   bool    `json:"hold"`   // a longer run, to confirm the rate
+// Observer follows a search. Its methods are called by the goroutine of Search.Run.
+type Observer interface {
+	runner.SeriesObserver
+	// StepStarting is called before the run of a step, with the step's number from 1 and the reference phase.
+	StepStarting(number int, phase string, step Step)
+	// StepEnded is called with the evaluation of a step that was not interrupted.
+	StepEnded(*results.CapacityStep)
+	// DrainStarting is called before the run that measures how fast a backlog drains.
+	DrainStarting(phase string, rate float64)
 }
 
-// Result is a step with its outcome.
-type Result struct {
-	Step
-	Outcome Outcome
-	// Need is the length that a Short step should have had.
-	Need float64
-}
-
-// Options bound a search. Rates are in messages a second.
-type Options struct {
-	Start     float64 // the first rate
-	Max       float64 // the highest rate to try
-	Min       float64 // the lowest rate to try
-	Grow      float64 // factor from a good rate to the next one, above 1
-	Tolerance float64 // how exact the answer has to be, for example 0.05
-	Hold      float64 // length of the hold run, relative to other steps
-	MaxSteps  int     // of all kinds
-	// Length returns how long a step at a rate has to be, so that there are enough
-	// samples for its percentiles; nil: as long as the workload is written.
-	Length func(rate float64) float64
-}
-
-// longest is the greatest length of a step, relative to the workload as written.
-const longest = 1000
-
-// End says why a search is over.
-type End string
-
-// The ends of a search.
-const (
-	Open         End = ""             // it is not over
-	Found        End = "found"        // a hold run confirmed the rate, and the next rate misses the objectives
-	AtMost       End = "max"          // a hold run confirmed the highest rate allowed
-	Unmeasurable End = "unmeasurable" // a hold run confirmed the rate, and above it nothing can be measured
-	None         End = "none"         // the lowest rate misses the objectives
-	Blind        End = "blind"        // nothing could be measured at any rate
-	TooShort     End = "short"        // no step is long enough for an objective
-	OutOfSteps   End = "steps"        // the maximum number of steps was reached
-)
-
-// Standing is what a search knows after some steps.
-type Standing struct {
-	Rate         float64 // highest rate that met the objectives; 0: none did
-	Held         bool    // a hold run has confirmed Rate
-	Missed       float64 // lowest rate above Rate that missed them; 0: none did
-	Unmeasurable float64 // lowest rate above Rate that could not be measured; 0: none
-	End          End
-}
-
-// ceiling is the lowest rate from which on no other needs to be tried; 0: there is none.
-func (s Standing) ceiling() float64 {
-	switch {
-	case s.Missed == 0:
-		return s.Unmeasurable
-	case s.Unmeasurable == 0:
-		return s.Missed
-	}
-	return min(s.Missed, s.Unmeasurable)
-}
-
-// Next returns the next step of a search, and what is known after the steps in done,
-// which have to be in their order. If the Standing has an End, the search is over and
-// there is no next step.
+// Run searches, measures the drain rate and computes the plan. The record is saved after every step, so a
+// search can be resumed. Answer.End says why it ended; cancellation of ctx and MaxTime are not errors.
 //
-// From the first rate the search goes up by the factor Grow until a rate is bad, or
-// down until one is good. Then it halves the distance until that is within Tolerance,
-// and confirms the highest good rate with a longer hold run. If the hold run is bad,
-// that rate is bad, and the search goes on below it.
+// The record is nil if the directory of the search cannot be used. Otherwise it is returned even with an error.
+func (h *Search) Run(ctx context.Context, observer Observer) (*results.Capacity, error) {
+	h.observer = observer
+	if err := h.open(); err != nil {
+		return nil, runner.UsageError(err)
+	}
+	err := h.search(ctx)
+	if err == nil {
+		err = h.drain(ctx)
+	}
+	return h.record, errors.Join(err, h.finish())
+}
+
+// finish computes the plan and saves the record.
+func (h *Search) finish() error {
+	c := h.record
+	c.Plan = PlanFor(c)
+	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Answer.End))
+	if !resumable && c.Finished.IsZero() { // a new plan does not change when the search ended
+		c.Finished = time.Now().UTC()
+	}
+	return c.Save(h.dir)
+}
+
+func (h *Search) notef(format string, args ...any) { h.observer.Note(fmt.Sprintf(format, args...)) }
+
+// open begins the folder of the search, or reads what it has.
+func (h *Search) open() (err error) {
+	if h.dir == "" {
+		if h.dir, err = results.NewDir(results.ID(time.Now(), h.job.Plan.Name, h.job.Profile.Name) + "-capacity"); err != nil {
+			return err
+		}
+	}
+	kept, err := results.OpenCapacity(h.dir)
+	switch {
+	case err == nil && !h.config.Resume:
+		return fmt.Errorf("%s holds a search already: go on with it with --resume, or choose another folder with --out", h.dir)
+	case err == nil:
+		return h.adopt(kept)
+	case !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w; nothing was changed; choose another folder with --out", err)
+	}
+	entries, err := os.ReadDir(h.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("--out %s: %w", h.dir, err)
+	}
+	if len(entries) > 0 {
+		return fmt.Errorf("%s holds other files and no search: choose another folder with --out", h.dir)
+	}
+	if err := os.MkdirAll(h.dir, 0o755); err != nil {
+		return fmt.Errorf("making the folder of the search: %w", err)
+	}
+	h.record.Started = time.Now().UTC()
+	return h.record.Save(h.dir)
+}
+
+// adopt goes on with a search that was begun, if it is the same one.
+func (h *Search) adopt(kept *results.Capacity) error {
+	own := h.record
+	why := runner.SeriesDiff(&results.Run{Workload: own.Workload, Profile: own.Profile, Driver: own.Driver},
+		&results.Run{Workload: kept.Workload, Profile: kept.Profile, Driver: kept.Driver})
+	if why == "" && !slices.Equal(own.Objectives, kept.Objectives) {
+		why = fmt.Sprintf("its objectives (%s, asked for %s)", strings.Join(kept.Objectives, ", "), strings.Join(own.Objectives, ", "))
+	}
+	if why != "" {
+		return fmt.Errorf("%s holds another search: it differs in %s; choose another folder with --out", h.dir, why)
+	}
+	for _, s := range kept.Steps {
+		if s.Rate <= 0 || s.Length <= 0 || s.Outcome == "" {
+			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, h.dir, s.Folder)
+		}
+	}
+	kept.Ask, kept.MaxRate, kept.Tolerance, kept.Tool = own.Ask, own.MaxRate, own.Tolerance, own.Tool
+	kept.Latencies, kept.Peak = own.Latencies, own.Peak
+	h.record = kept
+	if _, at := Next(h.options, h.done()); at.End != "" { // its answer can be planned with on any machine
+		return nil
+	}
+	return runner.CheckSameMachine(h.dir, kept.Environment)
+}
+
+func (h *Search) done() []Result {
+	var all []Result
+	for _, s := range h.record.Steps {
+		all = append(all, Result{
+			Step: Step{Rate: s.Rate, Length: s.Length, Hold: s.Hold}, Outcome: Outcome(s.Outcome), Need: s.Need,
+		})
+	}
+	return all
+}
+
+// search makes steps until it has the answer, the time is over, or the user interrupts
+// it. Each step is saved at once. An error ends the search.
 //
-// A rate is good if steps met the objectives once more often than they missed them. It
-// is bad if they missed them twice more often than they met them; the rate that limits
-// the answer is tried once more than that. So a disturbance of the machine does not end
-// a search. A step that is not valid as a measurement does not count as a failure of
-// the target. It is repeated, and if that does not help, the rate counts as one that
-// cannot be measured.
-func Next(o Options, done []Result) (Step, Standing) {
-	s := search{Options: o, done: done}
-	return s.next()
-}
-
-type search struct {
-	Options
-	done []Result
-}
-
-func (s *search) next() (Step, Standing) {
-	at := s.standing()
-	step, end := s.choose(at)
-	switch {
-	case end != Open:
-	case len(s.done) >= s.MaxSteps:
-		end = OutOfSteps
-	case step.Length > longest:
-		end = TooShort
-	}
-	at.End = end
-	if end != Open {
-		return Step{}, at
-	}
-	return step, at
-}
-
-// choose returns the next step, or the end.
-func (s *search) choose(at Standing) (Step, End) {
-	if n := len(s.done); n > 0 {
-		if last := s.done[n-1].Step; s.judge(last.Rate, last.Hold) == undecided {
-			return s.step(last.Rate, last.Hold), Open
+// A run that cannot be started is tried once more: a machine that is busy enough
+// keeps a target from answering in time.
+func (h *Search) search(ctx context.Context) error {
+	failures := 0
+	for {
+		step, at := Next(h.options, h.done())
+		end := at.End
+		switch {
+		case end != Open:
+		case ctx.Err() != nil:
+			end = Interrupted
+		case time.Since(h.began)+h.estimate(step) > h.config.MaxTime:
+			end = OutOfTime
 		}
-	}
-	top := at.ceiling()
-	switch {
-	case len(s.done) == 0:
-		return s.step(min(max(s.Start, s.Min), s.Max), false), Open
-	case at.Rate == 0:
-		return s.down(top, at)
-	case top == 0 && at.Rate < s.Max:
-		return s.step(min(s.round(at.Rate*s.Grow), s.Max), false), Open
-	case top > at.Rate*(1+s.Tolerance):
-		if middle := s.between(at.Rate, top); middle > 0 {
-			return s.step(middle, false), Open
+		h.record.Answer.End = string(end)
+		AnswerOf(h.record, at)
+		if end != Open {
+			return nil
 		}
-	}
-	switch {
-	case !at.Held && top > 0 && s.doubted(top):
-		return s.step(top, false), Open
-	case !at.Held:
-		return s.step(at.Rate, true), Open
-	case top == 0:
-		return Step{}, AtMost
-	case top == at.Missed:
-		return Step{}, Found
-	}
-	return Step{}, Unmeasurable
-}
-
-// down looks for a rate that meets the objectives at all, in growing steps.
-func (s *search) down(top float64, at Standing) (Step, End) {
-	if top <= s.Min {
-		if at.Missed > 0 {
-			return Step{}, None
-		}
-		return Step{}, Blind
-	}
-	tried := map[float64]bool{}
-	for _, r := range s.done {
-		tried[r.Rate] = true
-	}
-	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Open
-}
-
-// between returns the geometric mean of two rates, 0 if they are too close.
-func (s *search) between(low, high float64) float64 {
-	middle := math.Sqrt(low * high)
-	if r := s.round(middle); r > low && r < high {
-		return r
-	}
-	if middle > low && middle < high {
-		return middle
-	}
-	return 0
-}
-
-// round makes a rate easy to read. It changes it by much less than the tolerance.
-func (s *search) round(rate float64) float64 {
-	digits := math.Ceil(-math.Log10(max(s.Tolerance, 1e-9))) + 1
-	unit := math.Pow(10, math.Floor(math.Log10(rate))-digits+1)
-	if unit >= 1 {
-		return math.Round(rate/unit) * unit
-	}
-	return math.Round(rate*math.Round(1/unit)) / math.Round(1/unit)
-}
-
-// step returns a step at a rate, with the length that earlier steps have shown to be
-// needed.
-func (s *search) step(rate float64, hold bool) Step {
-	length := 1.
-	if s.Length != nil {
-		length = max(length, s.Length(rate))
-	}
-	for _, r := range s.done {
-		if r.Outcome == Short && r.Need > 0 { // a lower rate needs more time
-			length = max(length, r.Need*r.Rate/rate)
-		}
-	}
-	if hold {
-		length *= max(1, s.Hold)
-	}
-	return Step{Rate: rate, Length: length, Hold: hold}
-}
-
-// verdict is what is known about a rate.
-type verdict int
-
-const (
-	undecided verdict = iota
-	good
-	bad
-	blind
-)
-
-const (
-	badBy       = 2 // this many more misses than passes make a rate bad
-	invalidMost = 2 // invalid tries after which a rate cannot be measured
-	triesMost   = 7 // tries at one rate; if it is still open then, it is at the limit
-)
-
-// judge returns the verdict on a rate, either from its hold runs or from its other steps.
-func (s *search) judge(rate float64, hold bool) verdict {
-	met, missed, invalid := s.count(rate, hold)
-	switch {
-	case met > missed:
-		return good
-	case missed-met >= badBy, met+missed >= triesMost:
-		return bad
-	case invalid >= invalidMost:
-		return blind
-	}
-	return undecided
-}
-
-func (s *search) count(rate float64, hold bool) (met, missed, invalid int) {
-	for _, r := range s.done {
-		if r.Rate != rate || r.Hold != hold {
+		h.record.Finished = time.Time{}
+		made, err := h.step(ctx, step)
+		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil {
+			failures++
+			h.notef("  not started, trying again · %v", err)
 			continue
 		}
-		switch r.Outcome {
-		case Met:
-			met++
-		case Missed:
-			missed++
-		case Invalid:
-			invalid++
+		if err != nil {
+			h.record.Answer.End = string(Failed)
+			return err
+		}
+		failures = 0
+		if made != nil {
+			h.record.Steps = append(h.record.Steps, *made)
+			h.observer.StepEnded(made)
+		}
+		if err := h.record.Save(h.dir); err != nil {
+			return err
 		}
 	}
-	return met, missed, invalid
 }
 
-// doubted reports whether a rate was found bad, or impossible to measure, with only the
-// least number of tries. A bad hold run leaves no doubt.
-func (s *search) doubted(rate float64) bool {
-	if s.judge(rate, true) != undecided {
-		return false
+// step runs the workload at a rate and judges the result. It returns nil if it was
+// interrupted.
+func (h *Search) step(ctx context.Context, step Step) (*results.CapacityStep, error) {
+	h.observer.StepStarting(len(h.record.Steps)+1, h.record.Phase, step)
+	rec, seen, err := h.run(ctx, h.settings(step), h.thresholds(), h.interval(step))
+	if err != nil || rec == nil {
+		return nil, err
 	}
-	met, missed, invalid := s.count(rate, false)
-	return missed-met <= badBy && met+missed < triesMost && invalid <= invalidMost
+	made := h.measure(step, rec, seen)
+	h.learn(rec, seen)
+	return made, nil
 }
 
-// standing sums up what is known of all rates. Hold runs count more than other steps.
-func (s *search) standing() Standing {
-	var at Standing
-	met := map[float64]bool{} // good rates; true if a hold run confirmed it
-	for _, r := range s.done {
-		v, held := s.judge(r.Rate, true), true
-		if v == undecided {
-			v, held = s.judge(r.Rate, false), false
-		}
-		switch {
-		case v == good:
-			met[r.Rate] = held
-		case v == bad && (at.Missed == 0 || r.Rate < at.Missed):
-			at.Missed = r.Rate
-		case v == blind && (at.Unmeasurable == 0 || r.Rate < at.Unmeasurable):
-			at.Unmeasurable = r.Rate
+// run makes one run with further overrides, in a directory of its own. The record is nil without an
+// error if the run was interrupted.
+func (h *Search) run(ctx context.Context, sets ...[]string) (*results.Record, *witness, error) {
+	seen := &witness{phase: h.record.Phase}
+	o := h.config.Run
+	o.Set, o.Out, o.Inspect = slices.Concat(o.Set, slices.Concat(sets...)), h.freeFolder(), seen.look
+	job, err := runner.Prepare(o)
+	if err != nil {
+		return nil, nil, err
+	}
+	seen.next = h.observer.RunStarting(job)
+	rec, problem := job.Run(ctx, seen)
+	h.observer.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
+	if rec, err = runner.Open(o.Out); err != nil { // a run that measured nothing has a verdict too
+		return nil, nil, errors.Join(problem, err)
+	}
+	if ctx.Err() != nil && rec.Run.Verdict.Status == results.Incomplete {
+		h.record.Runs = append(h.record.Runs, results.CapacityBroken{Folder: folderOf(rec), Reason: rec.Run.Verdict.Cause()})
+		return nil, nil, nil
+	}
+	if len(rec.Run.Phases) == 0 {
+		return nil, nil, cmp.Or(problem, errors.New(rec.Run.Verdict.Cause()))
+	}
+	return rec, seen, nil
+}
+
+// freeFolder names the folder of the next run. That of a run which was killed
+// stays as it is.
+func (h *Search) freeFolder() string {
+	for n := 1; ; n++ {
+		dir := filepath.Join(h.dir, fmt.Sprintf("%02d", n))
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+			return dir
 		}
 	}
-	top := at.ceiling()
-	for rate, held := range met {
-		if rate > at.Rate && (top == 0 || rate < top) {
-			at.Rate, at.Held = rate, held
+}
+
+// settings make the workload that of a step: an ordinary run could be given them.
+func (h *Search) settings(step Step) []string {
+	plan, factor := h.job.Plan, step.Rate/h.base
+	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+	sets := []string{"intensity=" + number(plan.Intensity*factor)}
+	if step.Length != 1 {
+		sets = append(sets, "scale="+strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64)) // 0.669, not 0.6689999999999999
+	}
+	return append(sets, h.room(factor)...)
+}
+
+// interval gives a step with a short phase enough intervals for judgeSendQueue.
+func (h *Search) interval(step Step) []string {
+	own := h.job.Plan.Limits.Interval
+	phase := time.Duration(float64(phaseOf(h.job.Plan, h.record.Phase).Duration) * step.Length)
+	if interval := stepInterval(own, phase); interval != own {
+		return []string{fmt.Sprintf("limits.interval=%dus", interval.Microseconds())}
+	}
+	return nil
+}
+
+// room lets producers have enough messages in flight that none is dropped before an
+// objective on latency is certainly missed.
+func (h *Search) room(factor float64) (sets []string) {
+	const most = 65536
+	wait := 0.1 // seconds
+	for _, o := range h.slos {
+		if o.Op == results.OpSend && o.Unit == "us" {
+			wait = max(wait, 2*o.Value/1e6)
 		}
 	}
-	return at
+	for _, p := range h.job.Plan.Producers {
+		top := 0.
+		for _, ph := range h.job.Plan.Phases {
+			for _, a := range ph.Arrivals {
+				if a.Producer == p.Name && len(a.Rate) > 0 {
+					top = max(top, a.Peak()*factor)
+				}
+			}
+		}
+		need := int(top*wait/float64(max(1, p.Count*p.Batch))) + 1
+		if need > p.MaxInFlight {
+			// A workload without the section has one producer group, which --set may add to.
+			sets = append(sets, fmt.Sprintf("producers.%s.maxInFlight=%d", p.Name, min(need, most)))
+		}
+	}
+	return sets
+}
+
+// thresholds have the run judge the objectives itself.
+func (h *Search) thresholds() []string {
+	if len(h.config.Objectives) == 0 {
+		return nil
+	}
+	all := []string{}
+	for _, o := range h.slos {
+		if !o.lag {
+			all = append(all, o.Text)
+		}
+	}
+	list, _ := json.Marshal(all) // strings always can
+	text := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(list))
+	return []string{"thresholds=" + text}
+}
+
+// learn takes from the first step what is the same in all steps.
+func (h *Search) learn(rec *results.Record, seen *witness) {
+	c := h.record
+	if c.Environment.Cores > 0 {
+		return
+	}
+	c.Environment, c.Calibration, c.Profile = rec.Run.Environment, rec.Run.Calibration, rec.Run.Profile
+	c.Brokers, c.Replicas = max(1, seen.masters), max(1, seen.replicas)
+	if h.job.Profile.Kind != profiles.External {
+		c.NodeCores = c.Environment.Cores
+		if n := h.job.Profile.MaxProcs; n > 0 {
+			c.NodeCores = min(n, c.NodeCores)
+		}
+	}
 }

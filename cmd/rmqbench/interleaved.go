@@ -1,0 +1,284 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/report"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+	"rmqbench/workloads/load"
+	"rmqbench/workloads/runner"
+)
+
+const (
+	defaultCoolDown = 30 * time.Second
+	// busyBaseCPU is the CPU share in use before the first run above which a comparison carries a warning.
+	busyBaseCPU = 0.25
+)
+
+var errInterleavedShard = fmt.Errorf("interleaved runs start one after the other and are not sharded: omit --start, %s and %s", envStart, envIndex)
+
+// interleavedSeries is the comparison of one workload's variants. Each variant has a series of runs in a
+// directory below out. It serves both `compare`, and `run` with several targets or drivers.
+type interleavedSeries struct {
+	s        *state
+	flags    *runFlags
+	out      string
+	jobs     []*runner.Job // one per variant
+	opt      report.CompareOptions
+	coolDown time.Duration
+	render   func(*report.Comparison) string // the final text
+
+	made, noisy int // runs made, and how many of them began on a busy machine
+}
+
+// runInterleaved is `run` with several targets or drivers. Its exit code is that of the worst run.
+func (s *state) runInterleaved(workload string, f *runFlags) error {
+	t, err := s.newInterleavedSeries(workload, f, nil)
+	if err != nil {
+		return err
+	}
+	if err := t.checkComparable(); err != nil {
+		return wrong(err)
+	}
+	if f.dryRun {
+		return t.dryRun()
+	}
+	t.opt.Lang, t.coolDown = s.language(), defaultCoolDown
+	t.render = func(c *report.Comparison) string { return s.written(c, &compareFlags{runFlags: *f}) }
+	return s.runRounds([]*interleavedSeries{t})
+}
+
+// newInterleavedSeries checks the input for all variants. It starts nothing.
+func (s *state) newInterleavedSeries(workload string, f *runFlags, vary []string) (*interleavedSeries, error) {
+	if f.shard.shard != "" || f.shard.shards > 0 || f.metrics != "" || f.json {
+		return nil, wrong(errors.New("interleaved runs do not work with --shard, --metrics or --json"))
+	}
+	base, err := s.runOptions(workload, f)
+	if err != nil {
+		return nil, err
+	}
+	if !base.Shard.Start.IsZero() {
+		return nil, wrong(errInterleavedShard)
+	}
+	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: vary}.Prepare(base)
+	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
+}
+
+// checkComparable rejects variants whose results could not be compared.
+func (t *interleavedSeries) checkComparable() error {
+	var runs []*results.Run
+	for _, j := range t.jobs {
+		run := j.Describe()
+		run.ID = j.Options.Out
+		runs = append(runs, run)
+	}
+	return report.Comparable(runs)
+}
+
+// checkMetric rejects a metric that no variant can have. It accepts the empty name.
+func (t *interleavedSeries) checkMetric(name string) (err error) {
+	for _, j := range slices.Backward(t.jobs) { // so that the first variant's error is returned
+		if err = report.CheckMetric(name, load.Figures(j.Plan)); err == nil || name == "" {
+			return nil
+		}
+	}
+	return fmt.Errorf("--metric: %w", err)
+}
+
+// dryRun prints what would be run, and in which order.
+func (t *interleavedSeries) dryRun() error {
+	var list strings.Builder
+	var longest, total time.Duration
+	repeat := t.flags.repeat
+	for i, j := range t.jobs {
+		length := j.Plan.Duration()
+		longest, total = max(longest, length), total+time.Duration(repeat)*(length+j.Overhead())
+		variant := describeTarget(j)
+		if sets := runner.RedactSets(j.Options.Set); len(sets) > 0 {
+			variant += ", with " + strings.Join(sets, " ")
+		}
+		fmt.Fprintf(&list, "  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))
+	}
+	each := repeat
+	if t.opt.Itself { // one target provides both variants
+		each /= 2
+	}
+	if enough := stats.Enough(0); each < enough {
+		fmt.Fprintf(&list, "These are too few to show a difference: that takes --repeat %d.\n", enough)
+	}
+	return t.s.printf("%d runs, %d of each variant, of up to %s each; about %s including the start and warm-up of the targets:\n%s"+
+		"The variants are interleaved, in reverse order in every second round. Nothing was started.\n",
+		len(t.jobs)*repeat, each, longest.Round(time.Second), total.Round(10*time.Second), &list)
+}
+
+// createDir creates the directory of the comparison if it has none, and places the variants below it.
+func (t *interleavedSeries) createDir() (err error) {
+	if t.out == "" {
+		if t.out, err = results.NewDir(results.ID(time.Now(), t.jobs[0].Plan.Name, "turns")); err != nil {
+			return err
+		}
+	}
+	for i, j := range t.jobs {
+		t.jobs[i] = j.WithOut(filepath.Join(t.out, j.Options.Out))
+	}
+	return checkPage(filepath.Join(t.out, compareFile))
+}
+
+// runRounds runs the series of one or more workloads with the same variants, and compares the runs
+// after each round. It returns the outcome of the worst run.
+func (s *state) runRounds(all []*interleavedSeries) error {
+	var jobs []*runner.Job
+	for _, t := range all {
+		if err := t.createDir(); err != nil {
+			return wrong(err)
+		}
+		jobs = append(jobs, t.jobs...)
+	}
+	f := all[0].flags
+	progress := *s // standard output is reserved for the comparison
+	progress.stdout = s.stderr
+	p := &runPrinter{s: &progress, flags: f, brief: true, silent: f.quiet}
+	ctx := s.stop.listen()
+	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, CoolDown: all[0].coolDown, Observer: p}) {
+		if errors.Is(err, runner.ErrUsage) || err != nil && ctx.Err() == nil {
+			return err
+		}
+		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
+			return errors.Join(failed(context.Cause(ctx)), compareInterrupted(all, round))
+		}
+		for _, t := range all {
+			if err := t.compareRound(round, true); err != nil {
+				return err
+			}
+		}
+	}
+	return p.worst
+}
+
+// compareInterrupted compares the runs so far, and prints how to resume.
+func compareInterrupted(all []*interleavedSeries, round runner.Round) (err error) {
+	if first := all[0]; first.flags.repeat > 1 {
+		out := first.out
+		if len(all) > 1 {
+			out = filepath.Dir(out)
+		}
+		first.say("The same command with --resume --out %s makes the runs that are missing.\n", out)
+	}
+	for _, t := range all {
+		err = errors.Join(err, t.compareRound(round, false))
+	}
+	return err
+}
+
+// say prints progress, unless --quiet is set.
+func (t *interleavedSeries) say(format string, args ...any) {
+	if !t.flags.quiet {
+		t.s.say(format, args...)
+	}
+}
+
+// openRuns returns the readable runs of a variant's first rounds.
+func (t *interleavedSeries) openRuns(j *runner.Job, rounds int) (all []*results.Record) {
+	layout := runner.SeriesOptions{Repeat: t.flags.repeat}
+	for round := range rounds {
+		if rec, err := runner.Open(layout.Dir(j.Options.Out, round)); err == nil {
+			all = append(all, rec)
+		}
+	}
+	return all
+}
+
+// noiseNotes counts the runs of a round, and returns the warnings about other work on the machine.
+func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
+	for _, r := range round.Results {
+		if !r.Kept && slices.Contains(t.jobs, r.Job) {
+			if t.made++; r.Noisy {
+				t.noisy++
+			}
+		}
+	}
+	if round.BaseCPU > busyBaseCPU {
+		notes = append(notes, fmt.Sprintf("The machine was not quiet when it began: %s of its processors was in use.", report.Percent(round.BaseCPU)))
+	}
+	if t.noisy > 0 {
+		notes = append(notes, fmt.Sprintf("Before %d of %d runs the machine was busy with something else for more than %s.", t.noisy, t.made, t.coolDown))
+	}
+	return notes
+}
+
+// compareRound compares the runs up to a round and rewrites the page. After the last round it prints
+// the comparison; before that, a summary goes to standard error.
+func (t *interleavedSeries) compareRound(round runner.Round, complete bool) error {
+	opt, last := t.opt, complete && round.Index+1 == t.flags.repeat
+	_, superseded := runner.Find(t.out)
+	opt.Folder, opt.Notes = t.out, append(madeAgain(superseded), t.noiseNotes(round)...)
+	opt.OrAnother = last // finished runs deserve a page even without the chosen metric
+	var recs []*results.Record
+	for _, j := range t.jobs {
+		recs = append(recs, t.openRuns(j, round.Index+1)...)
+	}
+	c, err := report.Compare(recs, opt)
+	switch {
+	case errors.Is(err, report.ErrTooFew) && !last:
+		return nil
+	case errors.Is(err, report.ErrNoMetric) && !last && t.checkValidRuns() == nil && !inSomeRuns(opt.Metric):
+		// Every variant has a valid run without the metric, so later runs will lack it too.
+		return wrong(fmt.Errorf("%w; name one of them, and continue with --resume --out %s", err, t.out))
+	case err != nil && !last:
+		t.say("Not compared yet: %v\n", err)
+		return nil
+	case err != nil:
+		return wrong(err)
+	}
+	page := filepath.Join(t.out, compareFile)
+	if err := savePage(page, c); err != nil {
+		return err
+	}
+	if !last {
+		when := "After"
+		if !complete {
+			when = "Interrupted in"
+		}
+		screen, _ := t.s.screen(t.s.stderr)
+		t.say("%s round %d of %d: %s\n%s", when, round.Index+1, t.flags.repeat, c.Answer(), c.Faults(screen))
+		return nil
+	}
+	if err := t.s.printf("%s", t.render(c)); err != nil {
+		return err
+	}
+	t.say("Comparison: %s\n", page)
+	return nil
+}
+
+// checkValidRuns returns an error that names the variants without any valid run.
+func (t *interleavedSeries) checkValidRuns() error {
+	var variants []string
+	for _, j := range t.jobs {
+		if !slices.ContainsFunc(t.openRuns(j, t.flags.repeat), func(r *results.Record) bool { return r.Run.Verdict.Status == results.Valid }) {
+			variants = append(variants, filepath.Base(j.Options.Out))
+		}
+	}
+	return noneValid(variants)
+}
+
+func commaList(list string) []string {
+	all := strings.Split(list, ",")
+	for i := range all {
+		all[i] = strings.TrimSpace(all[i])
+	}
+	return all
+}
+
+// inSomeRuns reports whether later runs may have a figure that the first ones lack,
+// such as the time in which a group caught up, or that of a fault.
+func inSomeRuns(metric string) bool {
+	some := []string{"catchUp", "drainRate", results.GapServer, results.GapRead, results.GapClient, results.GapConsume}
+	return slices.Contains(some, metric[strings.LastIndexByte(metric, '.')+1:])
+}

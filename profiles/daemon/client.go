@@ -1,0 +1,151 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/dirlock"
+	"rmqbench/profiles/faults"
+)
+
+var (
+	errNotUp       = errors.New("no cluster is up: start one, for example with `rmqbench cluster up go-controller`")
+	errUnreachable = errors.New("does not respond")
+)
+
+// Client controls the cluster whose state is in Dir.
+type Client struct{ Dir string }
+
+// PID returns the process ID of the daemon that last published a cluster in Dir, or 0.
+func (c Client) PID() int {
+	if u, err := readUp(c.Dir); err == nil {
+		return u.PID
+	}
+	return 0
+}
+
+// Status returns the current role of each node.
+func (c Client) Status(ctx context.Context) (*Status, error) {
+	status := new(Status)
+	return status, c.call(ctx, "status", nil, status)
+}
+
+// Fault injects a fault or repairs one. With wait, it returns only when the fault is over.
+func (c Client) Fault(ctx context.Context, f faults.Fault, wait bool) (*profiles.Effect, error) {
+	path, effect := "fault", new(profiles.Effect)
+	if wait {
+		path += "?wait"
+	}
+	return effect, c.call(ctx, path, f, effect)
+}
+
+// Down stops the cluster, and returns when Dir is free for the next one. If the daemon had been killed,
+// Down removes its state and data instead, and reports that.
+func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
+	err = c.call(ctx, "down", nil, nil)
+	if !errors.Is(err, errNotUp) && !errors.Is(err, errUnreachable) {
+		return false, err
+	}
+	if info, statErr := os.Stat(c.Dir); statErr != nil || !info.IsDir() {
+		return false, err
+	}
+	lock, busy := lockDir(ctx, c.Dir)
+	switch {
+	case busy != nil && errors.Is(err, errUnreachable): // it is running on another machine
+		return false, err
+	case busy != nil:
+		return false, busy
+	}
+	defer lock.Close()
+	var leftovers []string
+	if data := filepath.Join(c.Dir, clusterData); dirlock.IsAbandoned(data) {
+		leftovers = append(leftovers, data)
+	}
+	if errors.Is(err, errUnreachable) {
+		leftovers = append(leftovers, filepath.Join(c.Dir, upFile))
+	}
+	if len(leftovers) == 0 {
+		return false, err
+	}
+	for _, path := range leftovers {
+		if err := os.RemoveAll(path); err != nil {
+			return false, fmt.Errorf("cleaning up after a killed cluster: %w", err)
+		}
+	}
+	return true, nil
+}
+
+// call sends a request to the daemon, and decodes the response into out unless that is nil.
+func (c Client) call(ctx context.Context, path string, in, out any) error {
+	u, err := readUp(c.Dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return usageError{errNotUp}
+	case err != nil:
+		return usagef("reading the cluster's state: %w", err)
+	case !u.answers(ctx):
+		return usagef("the cluster in %s %w: %s", c.Dir, errUnreachable, u.whySilent())
+	}
+	response, err := u.post(ctx, path, in)
+	if err != nil {
+		return fmt.Errorf("sending a request to the cluster: %w", err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		text, _ := io.ReadAll(io.LimitReader(response.Body, 1<<16))
+		err := errors.New(strings.TrimSpace(string(text)))
+		if response.StatusCode == http.StatusBadRequest {
+			return usageError{err}
+		}
+		return err
+	}
+	if out == nil {
+		return nil
+	}
+	return json.NewDecoder(response.Body).Decode(out)
+}
+
+func (u *up) post(ctx context.Context, what string, in any) (*http.Response, error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return nil, err
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+u.Control+"/"+what, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Authorization", "Bearer "+u.Token)
+	r.Close = true
+	return http.DefaultClient.Do(r)
+}
+
+// whySilent is for a cluster that does not answer. Its file stays: a folder may be
+// shared by machines, and only on its own can a cluster be reached.
+func (u *up) whySilent() string {
+	if here, _ := os.Hostname(); u.Host != "" && u.Host != here {
+		return fmt.Sprintf("it was started on %s, and this is %s; type that there, or name another folder with --dir", u.Host, here)
+	}
+	return fmt.Sprintf("it has ended with the rmqbench that held it (process %d); `rmqbench cluster down` removes what it left", u.PID)
+}
+
+// answers reports whether the process that holds the cluster is there.
+func (u *up) answers(ctx context.Context) bool {
+	d := net.Dialer{Timeout: 10 * time.Second}
+	conn, err := d.DialContext(ctx, "tcp", u.Control)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}

@@ -1,0 +1,339 @@
+// Package daemon keeps a cluster running between commands. It is the library behind `rmqbench cluster`.
+//
+// [Serve] starts the cluster and accepts control requests over HTTP on loopback. It publishes its address
+// and a random token in a state file that only the user can read; a [Client] finds it there. The nodes
+// are children of the serving process and end with it.
+//
+// A directory belongs to at most one cluster: its lock is held from before the start until the nodes
+// have stopped. What a killed daemon leaves behind is recognized by the free lock.
+package daemon
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/dirlock"
+	"rmqbench/profiles/faults"
+)
+
+// In the folder of a cluster, as long as it is up.
+const (
+	upFile      = "cluster.json"
+	lockFile    = "cluster.lock"
+	clusterData = "data" // of its nodes, unless the user has named another folder
+)
+
+// up says where the process is that holds a cluster. It takes HTTP requests from
+// everybody who can read this file.
+type up struct {
+	Profile     string   `json:"profile"`
+	Host        string   `json:"host"` // whose process PID is
+	PID         int      `json:"pid"`
+	NameServers []string `json:"nameServers"`
+	Control     string   `json:"control"` // host:port
+	Token       string   `json:"token"`
+}
+
+func readUp(dir string) (*up, error) {
+	text, err := os.ReadFile(filepath.Join(dir, upFile))
+	if err != nil {
+		return nil, err
+	}
+	u := new(up)
+	return u, json.Unmarshal(text, u)
+}
+
+// Status is what `cluster status` prints.
+type Status struct {
+	Profile     string       `json:"profile"`
+	NameServers []string     `json:"nameServers"`
+	Nodes       []NodeStatus `json:"nodes"`
+	Faults      []string     `json:"faults,omitempty"`
+	Problem     string       `json:"problem,omitempty"` // why roles are not known
+}
+
+type NodeStatus struct {
+	Name    string        `json:"name"`
+	Kind    profiles.Kind `json:"kind"`
+	Role    string        `json:"role"` // now: namesrv, leader, follower, master, slave, down, …
+	Group   string        `json:"group,omitempty"`
+	PID     int           `json:"pid,omitempty"`
+	Address string        `json:"address"`
+	Epoch   int           `json:"epoch,omitempty"`
+	InSync  bool          `json:"inSync,omitempty"`
+	Lag     *int64        `json:"lag,omitempty"` // bytes behind the master; nil: not known
+}
+
+// holder keeps a cluster up, and carries out the requests of other commands.
+type holder struct {
+	notice  func(string)
+	profile *profiles.Profile
+	cluster profiles.Cluster
+	token   string
+	down    func()        // ends the holding
+	gone    chan struct{} // closed when the cluster has been stopped; err is set then
+	err     error
+
+	mu     sync.Mutex
+	faults []*profiles.Effect
+}
+
+// ErrUsage is wrapped by errors that the caller can fix: a bad directory or fault, or no cluster to talk to.
+var ErrUsage = errors.New("invalid usage or input")
+
+type usageError struct{ error }
+
+func (e usageError) Unwrap() error        { return e.error }
+func (e usageError) Is(target error) bool { return target == ErrUsage }
+
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// Lock reserves dir for a new cluster until the result is closed. It creates dir if necessary, and removes
+// the state file of a daemon that was killed.
+func Lock(ctx context.Context, dir string) (io.Closer, error) {
+	lock, err := lockDir(ctx, dir)
+	if err == nil {
+		_ = os.Remove(filepath.Join(dir, upFile)) // usually there is none
+	}
+	return lock, err
+}
+
+func lockDir(ctx context.Context, dir string) (io.Closer, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, usagef("creating the cluster's directory: %w; name a writable one with --dir", err)
+	}
+	lock, err := dirlock.Open(filepath.Join(dir, lockFile))
+	switch {
+	case err == nil:
+		return lock, nil
+	case !errors.Is(err, dirlock.ErrLocked):
+		return nil, usagef("locking the cluster's directory %s: %w; name another one with --dir", dir, err)
+	}
+	if u, err := readUp(dir); err == nil && u.answers(ctx) {
+		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir", dir, u.Profile)
+	}
+	return nil, usagef("a cluster is starting or stopping in %s: wait until it is done, or use another --dir", dir)
+}
+
+// Serve starts a cluster with its state in dir, and returns once it has been stopped, by a Client or by
+// canceling ctx. Canceling abort kills the nodes instead of waiting for them.
+//
+// The nodes' logs go below dir. So does their data, which is removed at the end, unless opt.Data is set.
+// opt.Notice also learns when the cluster is up and when a node dies.
+func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt profiles.Options) error {
+	lock, err := Lock(ctx, dir)
+	if err != nil {
+		return err
+	}
+	if opt.Notice == nil {
+		opt.Notice = func(string) {}
+	}
+	opt.Dir = filepath.Join(dir, "nodes")
+	clean := lock.Close
+	if opt.Data == "" {
+		opt.Data = filepath.Join(dir, clusterData)
+		owner, err := renewData(opt.Data)
+		if err != nil {
+			return usageError{errors.Join(err, lock.Close())}
+		}
+		clean = func() error { return errors.Join(os.RemoveAll(opt.Data), owner.Close(), lock.Close()) }
+	}
+	opt.Notice("Starting " + p.Name + " …")
+	cluster, err := p.Start(ctx, opt)
+	if err != nil {
+		return errors.Join(err, clean())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	h := &holder{notice: opt.Notice, profile: p, cluster: cluster, token: rand.Text(), down: cancel, gone: make(chan struct{})}
+	go h.watch()
+	return h.hold(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
+}
+
+// renewData makes a folder for the data of a cluster that lasts as long as it is up.
+// What a killed one has left there goes; anything else stays, and is an error.
+func renewData(dir string) (*dirlock.Lock, error) {
+	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 && !dirlock.IsAbandoned(dir) {
+		return nil, fmt.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another folder with --dir", dir)
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+		return nil, fmt.Errorf("making a new folder for the nodes' data: %w", err)
+	}
+	return dirlock.Claim(dir)
+}
+
+// watch reports nodes that die by themselves.
+func (h *holder) watch() {
+	for exit := range h.cluster.Exits() {
+		h.notice(fmt.Sprintf("%s died: %v; its log is %s", exit.Node.Name, exit.Err, exit.Node.Log))
+	}
+}
+
+// hold answers requests until one asks to stop the cluster, and stops it. That request
+// is answered last.
+func (h *holder) hold(held context.Context, dir string, stop func() error) error {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return errors.Join(fmt.Errorf("listening for commands: %w", err), stop())
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /status", h.status)
+	mux.HandleFunc("POST /fault", h.fault)
+	mux.HandleFunc("POST /down", h.end)
+	server := &http.Server{Handler: h.known(mux), ReadHeaderTimeout: 5 * time.Second}
+	go func() { _ = server.Serve(l) }()
+	file := filepath.Join(dir, upFile)
+	if err = h.writeUp(file, l.Addr().String()); err == nil {
+		h.notice(fmt.Sprintf("%s is up; name server %s", h.profile.Name, h.cluster.NameServers()[0]))
+		<-held.Done()
+		err = os.Remove(file)
+	}
+	h.err = errors.Join(err, stop())
+	close(h.gone)
+	over, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_ = server.Shutdown(over) // clients that do not take their answer do without
+	return h.err
+}
+
+func (h *holder) writeUp(file, control string) error {
+	host, _ := os.Hostname() // "" is taken for this one
+	text, err := json.Marshal(&up{h.profile.Name, host, os.Getpid(), h.cluster.NameServers(), control, h.token})
+	if err == nil {
+		err = os.WriteFile(file+".new", text, 0o600)
+	}
+	if err == nil {
+		err = os.Rename(file+".new", file)
+	}
+	if err != nil {
+		return fmt.Errorf("writing the state of the cluster: %w", err)
+	}
+	return nil
+}
+
+func (h *holder) end(w http.ResponseWriter, _ *http.Request) {
+	h.down()
+	<-h.gone
+	if h.err != nil {
+		http.Error(w, h.err.Error(), http.StatusConflict)
+	}
+}
+
+// known accepts only requests with the token from the state file.
+func (h *holder) known(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+h.token {
+			http.Error(w, "not with this token", http.StatusUnauthorized)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func (h *holder) fault(w http.ResponseWriter, r *http.Request) {
+	var f faults.Fault
+	err := json.NewDecoder(io.LimitReader(r.Body, 1<<16)).Decode(&f)
+	if err == nil {
+		err = h.profile.CheckFault(f)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	e, err := h.cluster.Fault(r.Context(), f)
+	if err == nil {
+		h.remember(e)
+		if r.URL.RawQuery == "wait" || f.Action.Kind() == faults.Repair {
+			err = e.Wait(r.Context())
+		}
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(e)
+}
+
+// remember shows a fault in the status until it is over, and says what went
+// wrong in the end.
+func (h *holder) remember(e *profiles.Effect) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.faults = append(h.faults, e)
+	go func() {
+		if err := e.Wait(context.Background()); err != nil {
+			h.notice(err.Error())
+		}
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.faults = slices.DeleteFunc(h.faults, func(other *profiles.Effect) bool { return other == e })
+	}()
+}
+
+func (h *holder) status(w http.ResponseWriter, r *http.Request) {
+	status := Status{Profile: h.profile.Name, NameServers: h.cluster.NameServers()}
+	roles, err := h.cluster.Roles(r.Context())
+	if err != nil {
+		roles, status.Problem = &profiles.Roles{}, "The roles of the nodes are not known: "+err.Error()
+	}
+	h.cluster.Offsets(r.Context(), roles)
+	for _, n := range h.cluster.Nodes() {
+		status.Nodes = append(status.Nodes, statusOf(n, roles, err == nil))
+	}
+	h.mu.Lock()
+	for _, e := range h.faults {
+		status.Faults = append(status.Faults, fmt.Sprintf("%s, since %s", e.Fault, e.At.Format("15:04:05.000")))
+	}
+	h.mu.Unlock()
+	_ = json.NewEncoder(w).Encode(status)
+}
+
+func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
+	out := NodeStatus{Name: n.Name, Kind: n.Kind, Role: n.Role, Group: n.Group, PID: n.PID, Address: n.Address}
+	switch role := roles.Of(n); {
+	case n.PID == 0:
+		out.Role = "down"
+	case role.Name != "":
+		out.Role = role.String()
+		out.placeIn(roles)
+	case known && n.Role == profiles.RoleBroker:
+		out.Role = "broker, not registered"
+	}
+	return out
+}
+
+// placeIn fills in how a broker stands in its group.
+func (n *NodeStatus) placeIn(roles *profiles.Roles) {
+	for _, g := range roles.Groups {
+		if g.Name != n.Group {
+			continue
+		}
+		end := int64(-1)
+		for _, r := range g.Replicas {
+			if r.Address == g.Master {
+				end = r.Offset
+			}
+		}
+		for _, r := range g.Replicas {
+			if r.Address != n.Address {
+				continue
+			}
+			n.Epoch, n.InSync = g.Epoch, r.InSync
+			if lag := end - r.Offset; end >= 0 && r.Offset >= 0 {
+				n.Lag = &lag
+			}
+		}
+	}
+}

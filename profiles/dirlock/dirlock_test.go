@@ -1,0 +1,50 @@
+package dirlock
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestRemoveAbandoned: data whose run has died goes, that of others stays.
+func TestRemoveAbandoned(t *testing.T) {
+	t.Parallel()
+	temp := t.TempDir()
+	data := func(folder string) string {
+		dir := filepath.Join(temp, folder)
+		if err := os.MkdirAll(filepath.Join(dir, "broker-a"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	take := func(folder string) *Lock {
+		l, err := Claim(data(folder))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	alive, dead := take("rmqbench-alive"), take("rmqbench-dead")
+	defer alive.Close()
+	copied, err := unix.Dup(int(dead.file.Fd())) // as a process has it that is being started
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(copied)
+	if err := dead.Close(); err != nil { // as the system does for a process that was killed
+		t.Fatal(err)
+	}
+	data("rmqbench-by-hand")
+	if err := take("others").Close(); err != nil {
+		t.Fatal(err)
+	}
+	if gone := RemoveAbandoned(temp); len(gone) != 1 || filepath.Base(gone[0]) != "rmqbench-dead" {
+		t.Errorf("removed %v", gone)
+	}
+	left, err := os.ReadDir(temp)
+	if err != nil || len(left) != 3 {
+		t.Errorf("left %v, %v", left, err)
+	}
+}

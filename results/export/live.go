@@ -1,0 +1,215 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"rmqbench/results"
+)
+
+// metrics is the Prometheus endpoint of a live run: the latest snapshot, as it is
+// asked for. Counters go on from zero with each run of a series.
+type Endpoint struct {
+	mu       sync.Mutex
+	run      prometheus.Labels
+	last     *results.Snapshot
+	refusals map[string]int64 // so far; a snapshot has those of its interval
+
+	server  *http.Server
+	Address string // host:port that it listens on
+	served  chan error
+}
+
+// Serve listens on address until close is called.
+func Serve(address string) (*Endpoint, error) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	m := &Endpoint{Address: l.Addr().String(), served: make(chan error, 1)}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(m)
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "rmqbench: see /metrics") })
+	m.server = &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	go func() { m.served <- m.server.Serve(l) }()
+	return m, nil
+}
+
+// close ends the endpoint; a scrape under way is finished.
+func (m *Endpoint) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	err := m.server.Shutdown(ctx)
+	if served := <-m.served; !errors.Is(served, http.ErrServerClosed) {
+		err = errors.Join(err, served)
+	}
+	if err != nil {
+		return fmt.Errorf("ending the metrics endpoint: %w", err)
+	}
+	return nil
+}
+
+// begin is called at the start of each run, and forgets the one before.
+func (m *Endpoint) Begin(run *results.Run) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.last, m.refusals = nil, map[string]int64{}
+	m.run = prometheus.Labels{"run": run.ID, "workload": run.Workload.Name, "profile": run.Profile.Name, "driver": run.Driver, "shard": ""}
+	if s := run.Shard; s != nil {
+		m.run["shard"] = fmt.Sprintf("%d/%d", s.Index, s.Of)
+	}
+}
+
+// show takes the next snapshot.
+func (m *Endpoint) Update(s results.Snapshot) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.last = &s
+	for key, n := range s.Point.Refusals {
+		m.refusals[key] += n
+	}
+}
+
+// What is exported. Names and labels are part of what other programs rely on;
+// docs/metrics.md lists them.
+var (
+	descInfo     = desc("run_info", "What runs: always 1.", "run", "workload", "profile", "driver", "shard")
+	descPhase    = desc("phase", "The phase that the run is in: 1 for that one.", "phase")
+	descPhases   = desc("phase_index", "Number of the phase, from 1.")
+	descElapsed  = desc("elapsed_seconds", "Time since the load began.")
+	descDuration = desc("duration_seconds", "Planned time of the load, the drain phase included.")
+	descPlanned  = desc("messages_planned_total", "Arrivals of the schedule that came due.")
+	descSent     = desc("messages_sent_total", "Messages given to the driver.")
+	descAcked    = desc("messages_acked_total", "Messages acknowledged as stored.")
+	descFailed   = desc("messages_failed_total", "Messages that were answered with an error or could not be sent, by outcome.", "outcome")
+	descUnknown  = desc("messages_unknown_total", "Messages without a response, which may have been stored, by outcome.", "outcome")
+	descDropped  = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
+	descRefused  = desc("messages_refused_total", "Sends that brokers turned away, by response code and kind of remark.", "code", "kind")
+	descReceived = desc("messages_received_total", "First deliveries, over all consumer groups.")
+	descWrong    = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
+	descAwaited  = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
+	descLag      = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
+	descBacklog  = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the last interval.")
+	descRate     = desc("rate_per_second", "Completed in the last interval.", "operation")
+	descTarget   = desc("planned_rate_per_second", "Planned in the last interval.", "operation")
+	descLatency  = desc("latency_seconds", "Percentile of the last interval, from the intended time; absent when its sample is too small.",
+		"operation", "quantile")
+	descLate = desc("lateness_seconds", "Greatest lateness of the generator in the last interval.")
+	descCPU  = desc("process_cpu_cores", "Cores that a process used in the last interval.", "process")
+	descRAM  = desc("process_memory_bytes", "Anonymous memory of a process.", "process")
+)
+
+func desc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("rmqbench_"+name, help, labels, nil)
+}
+
+// Describe says nothing: what there is depends on the run.
+func (m *Endpoint) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	out := sink(ch)
+	if m.run != nil {
+		out.gauge(descInfo, 1, m.run["run"], m.run["workload"], m.run["profile"], m.run["driver"], m.run["shard"])
+	}
+	if m.last == nil {
+		return
+	}
+	out.progress(m.last)
+	out.messages(m.last)
+	out.interval(&m.last.Point)
+	if m.last.HasConsumers() && m.run["shard"] == "" { // whose messages go to the consumers of all shards
+		out.gauge(descBacklog, float64(m.last.Point.Backlog))
+	}
+	for key, n := range m.refusals {
+		code, kind, _ := strings.Cut(key, " ")
+		out.counter(descRefused, n, code, kind)
+	}
+}
+
+// sink is where the metrics of a scrape go.
+type sink chan<- prometheus.Metric
+
+func (c sink) gauge(d *prometheus.Desc, v float64, labels ...string) {
+	c <- metric(d, prometheus.GaugeValue, v, labels)
+}
+
+func (c sink) counter(d *prometheus.Desc, n int64, labels ...string) {
+	c <- metric(d, prometheus.CounterValue, float64(n), labels)
+}
+
+// metric makes labels valid first: a name of a broker's answer may be any bytes.
+func metric(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
+	for i, l := range labels {
+		labels[i] = strings.ToValidUTF8(l, "�")
+	}
+	m, err := prometheus.NewConstMetric(d, kind, v, labels...)
+	if err != nil {
+		return prometheus.NewInvalidMetric(d, err)
+	}
+	return m
+}
+
+func (c sink) progress(s *results.Snapshot) {
+	c.gauge(descPhase, 1, s.Phase)
+	c.gauge(descPhases, float64(s.PhaseIndex+1))
+	c.gauge(descElapsed, s.Elapsed.Seconds())
+	c.gauge(descDuration, s.Duration.Seconds())
+}
+
+func (c sink) messages(s *results.Snapshot) {
+	c.counter(descPlanned, s.Total.Planned)
+	c.counter(descSent, s.Ledger.Sent)
+	c.counter(descAcked, s.Ledger.Acked)
+	byOutcome := map[results.Outcome]*prometheus.Desc{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
+	for kind, n := range s.Outcomes {
+		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
+	}
+	if s.HasConsumers() {
+		c.counter(descReceived, s.Ledger.Received)
+		c.gauge(descAwaited, float64(s.Ledger.Lost))
+	}
+	for kind, n := range s.Anomalies() {
+		c.counter(descWrong, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
+	}
+}
+
+func (c sink) interval(p *results.Point) {
+	span := float64(max(1, p.SpanMillis)) / 1000
+	for name, op := range p.Ops {
+		c.gauge(descRate, float64(op.Count)/span, name)
+		c.gauge(descTarget, float64(op.Planned)/span, name)
+		carried := op.Carried()
+		for q, us := range map[string]int64{"0.5": carried.P50, "0.99": carried.P99, "0.999": carried.P999, "1": carried.Max} {
+			if us > 0 {
+				c.gauge(descLatency, float64(us)/1e6, name, q)
+			}
+		}
+	}
+	for group, n := range p.Lag {
+		if n >= 0 {
+			c.gauge(descLag, float64(n), group)
+		}
+	}
+	for name, n := range p.Nodes {
+		c.gauge(descCPU, n.CPU, name)
+		c.gauge(descRAM, float64(n.AnonBytes), name)
+	}
+	if p.HasLateness() {
+		c.gauge(descLate, float64(p.LateMicros)/1e6)
+	}
+}

@@ -1,0 +1,302 @@
+package capacity
+
+import (
+	"math"
+)
+
+// Outcome is the result of a step.
+type Outcome string
+
+// The outcomes of a step.
+const (
+	Met     Outcome = "met"     // it met every objective
+	Missed  Outcome = "missed"  // it missed at least one objective
+	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
+	Short   Outcome = "short"   // too few samples to judge an objective
+)
+
+// Step is a run at one rate.
+type Step struct {
+	Rate   float64 `json:"rate"`   // messages a second
+	Length float64 `json:"length"` // relative to the workload as written: 2 is twice as long
+	Hold   bool    `json:"hold"`   // a longer run, to confirm the rate
+}
+
+// Result is a step with its outcome.
+type Result struct {
+	Step
+	Outcome Outcome
+	// Need is the length that a Short step should have had.
+	Need float64
+}
+
+// Options bound a search. Rates are in messages a second.
+type Options struct {
+	Start     float64 // the first rate
+	Max       float64 // the highest rate to try
+	Min       float64 // the lowest rate to try
+	Grow      float64 // factor from a good rate to the next one, above 1
+	Tolerance float64 // how exact the answer has to be, for example 0.05
+	Hold      float64 // length of the hold run, relative to other steps
+	MaxSteps  int     // of all kinds
+	// Length returns how long a step at a rate has to be, so that there are enough
+	// samples for its percentiles; nil: as long as the workload is written.
+	Length func(rate float64) float64
+}
+
+// longest is the greatest length of a step, relative to the workload as written.
+const longest = 1000
+
+// End says why a search is over.
+type End string
+
+// The ends of a search.
+const (
+	Open         End = ""             // it is not over
+	Found        End = "found"        // a hold run confirmed the rate, and the next rate misses the objectives
+	AtMost       End = "max"          // a hold run confirmed the highest rate allowed
+	Unmeasurable End = "unmeasurable" // a hold run confirmed the rate, and above it nothing can be measured
+	None         End = "none"         // the lowest rate misses the objectives
+	Blind        End = "blind"        // nothing could be measured at any rate
+	TooShort     End = "short"        // no step is long enough for an objective
+	OutOfSteps   End = "steps"        // the maximum number of steps was reached
+
+	// Only Search.Run ends in these ways, after which a search can be resumed.
+	OutOfTime   End = "time"        // the next step would have ended after Config.MaxTime
+	Interrupted End = "interrupted" // the context was canceled
+	Failed      End = "failed"      // a run could not be made, for example because the target did not start
+)
+
+// Standing is what a search knows after some steps.
+type Standing struct {
+	Rate         float64 // highest rate that met the objectives; 0: none did
+	Held         bool    // a hold run has confirmed Rate
+	Missed       float64 // lowest rate above Rate that missed them; 0: none did
+	Unmeasurable float64 // lowest rate above Rate that could not be measured; 0: none
+	End          End
+}
+
+// ceiling is the lowest rate from which on no other needs to be tried; 0: there is none.
+func (s Standing) ceiling() float64 {
+	switch {
+	case s.Missed == 0:
+		return s.Unmeasurable
+	case s.Unmeasurable == 0:
+		return s.Missed
+	}
+	return min(s.Missed, s.Unmeasurable)
+}
+
+// Next returns the next step of a search, and what is known after the steps in done,
+// which have to be in their order. If the Standing has an End, the search is over and
+// there is no next step.
+//
+// From the first rate the search goes up by the factor Grow until a rate is bad, or
+// down until one is good. Then it halves the distance until that is within Tolerance,
+// and confirms the highest good rate with a longer hold run. If the hold run is bad,
+// that rate is bad, and the search goes on below it.
+//
+// A rate is good if steps met the objectives once more often than they missed them. It
+// is bad if they missed them twice more often than they met them; the rate that limits
+// the answer is tried once more than that. So a disturbance of the machine does not end
+// a search. A step that is not valid as a measurement does not count as a failure of
+// the target. It is repeated, and if that does not help, the rate counts as one that
+// cannot be measured.
+func Next(o Options, done []Result) (Step, Standing) {
+	s := bisection{Options: o, done: done}
+	return s.next()
+}
+
+type bisection struct {
+	Options
+	done []Result
+}
+
+func (s *bisection) next() (Step, Standing) {
+	at := s.standing()
+	step, end := s.choose(at)
+	switch {
+	case end != Open:
+	case len(s.done) >= s.MaxSteps:
+		end = OutOfSteps
+	case step.Length > longest:
+		end = TooShort
+	}
+	at.End = end
+	if end != Open {
+		return Step{}, at
+	}
+	return step, at
+}
+
+// choose returns the next step, or the end.
+func (s *bisection) choose(at Standing) (Step, End) {
+	if n := len(s.done); n > 0 {
+		if last := s.done[n-1].Step; s.judge(last.Rate, last.Hold) == undecided {
+			return s.step(last.Rate, last.Hold), Open
+		}
+	}
+	top := at.ceiling()
+	switch {
+	case len(s.done) == 0:
+		return s.step(min(max(s.Start, s.Min), s.Max), false), Open
+	case at.Rate == 0:
+		return s.down(top, at)
+	case top == 0 && at.Rate < s.Max:
+		return s.step(min(s.round(at.Rate*s.Grow), s.Max), false), Open
+	case top > at.Rate*(1+s.Tolerance):
+		if middle := s.between(at.Rate, top); middle > 0 {
+			return s.step(middle, false), Open
+		}
+	}
+	switch {
+	case !at.Held && top > 0 && s.doubted(top):
+		return s.step(top, false), Open
+	case !at.Held:
+		return s.step(at.Rate, true), Open
+	case top == 0:
+		return Step{}, AtMost
+	case top == at.Missed:
+		return Step{}, Found
+	}
+	return Step{}, Unmeasurable
+}
+
+// down looks for a rate that meets the objectives at all, in growing steps.
+func (s *bisection) down(top float64, at Standing) (Step, End) {
+	if top <= s.Min {
+		if at.Missed > 0 {
+			return Step{}, None
+		}
+		return Step{}, Blind
+	}
+	tried := map[float64]bool{}
+	for _, r := range s.done {
+		tried[r.Rate] = true
+	}
+	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Open
+}
+
+// between returns the geometric mean of two rates, 0 if they are too close.
+func (s *bisection) between(low, high float64) float64 {
+	middle := math.Sqrt(low * high)
+	if r := s.round(middle); r > low && r < high {
+		return r
+	}
+	if middle > low && middle < high {
+		return middle
+	}
+	return 0
+}
+
+// round makes a rate easy to read. It changes it by much less than the tolerance.
+func (s *bisection) round(rate float64) float64 {
+	digits := math.Ceil(-math.Log10(max(s.Tolerance, 1e-9))) + 1
+	unit := math.Pow(10, math.Floor(math.Log10(rate))-digits+1)
+	if unit >= 1 {
+		return math.Round(rate/unit) * unit
+	}
+	return math.Round(rate*math.Round(1/unit)) / math.Round(1/unit)
+}
+
+// step returns a step at a rate, with the length that earlier steps have shown to be
+// needed.
+func (s *bisection) step(rate float64, hold bool) Step {
+	length := 1.
+	if s.Length != nil {
+		length = max(length, s.Length(rate))
+	}
+	for _, r := range s.done {
+		if r.Outcome == Short && r.Need > 0 { // a lower rate needs more time
+			length = max(length, r.Need*r.Rate/rate)
+		}
+	}
+	if hold {
+		length *= max(1, s.Hold)
+	}
+	return Step{Rate: rate, Length: length, Hold: hold}
+}
+
+// verdict is what is known about a rate.
+type verdict int
+
+const (
+	undecided verdict = iota
+	good
+	bad
+	blind
+)
+
+const (
+	badBy       = 2 // this many more misses than passes make a rate bad
+	invalidMost = 2 // invalid tries after which a rate cannot be measured
+	triesMost   = 7 // tries at one rate; if it is still open then, it is at the limit
+)
+
+// judge returns the verdict on a rate, either from its hold runs or from its other steps.
+func (s *bisection) judge(rate float64, hold bool) verdict {
+	met, missed, invalid := s.count(rate, hold)
+	switch {
+	case met > missed:
+		return good
+	case missed-met >= badBy, met+missed >= triesMost:
+		return bad
+	case invalid >= invalidMost:
+		return blind
+	}
+	return undecided
+}
+
+func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
+	for _, r := range s.done {
+		if r.Rate != rate || r.Hold != hold {
+			continue
+		}
+		switch r.Outcome {
+		case Met:
+			met++
+		case Missed:
+			missed++
+		case Invalid:
+			invalid++
+		}
+	}
+	return met, missed, invalid
+}
+
+// doubted reports whether a rate was found bad, or impossible to measure, with only the
+// least number of tries. A bad hold run leaves no doubt.
+func (s *bisection) doubted(rate float64) bool {
+	if s.judge(rate, true) != undecided {
+		return false
+	}
+	met, missed, invalid := s.count(rate, false)
+	return missed-met <= badBy && met+missed < triesMost && invalid <= invalidMost
+}
+
+// standing sums up what is known of all rates. Hold runs count more than other steps.
+func (s *bisection) standing() Standing {
+	var at Standing
+	met := map[float64]bool{} // good rates; true if a hold run confirmed it
+	for _, r := range s.done {
+		v, held := s.judge(r.Rate, true), true
+		if v == undecided {
+			v, held = s.judge(r.Rate, false), false
+		}
+		switch {
+		case v == good:
+			met[r.Rate] = held
+		case v == bad && (at.Missed == 0 || r.Rate < at.Missed):
+			at.Missed = r.Rate
+		case v == blind && (at.Unmeasurable == 0 || r.Rate < at.Unmeasurable):
+			at.Unmeasurable = r.Rate
+		}
+	}
+	top := at.ceiling()
+	for rate, held := range met {
+		if rate > at.Rate && (top == 0 || rate < top) {
+			at.Rate, at.Held = rate, held
+		}
+	}
+	return at
+}

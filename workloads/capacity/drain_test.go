@@ -1,0 +1,48 @@
+package capacity
+
+import (
+	"math"
+	"testing"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+// Who gets everything is never away: its deliveries are no part of a backlog. Those of a group
+// of which only the broker knows what it is to get are.
+func TestDrainedWithoutBroadcast(t *testing.T) {
+	t.Parallel()
+	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}, {Name: "caches", Broadcast: true}}}
+	rec := &results.Record{
+		Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
+			Acked: 1000, Groups: []results.GroupLedger{{Name: "billing", Expected: 1000}, {Name: "audit", Expected: -1, Received: 500}, {Name: "caches", Expected: 3000}}}},
+		Points: []results.Point{{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: 1000}}}},
+	}
+	if d := drained(rec, plan); d == nil || d.PerMessage != 1.5 || d.Rate != 10_000 {
+		t.Errorf("a group was away and another broadcasts: %+v", d)
+	}
+}
+
+// A backlog lasts as long as the slower group needs, not as long as all of them together.
+func TestDrainedBySlowerGroup(t *testing.T) {
+	t.Parallel()
+	const backlog = 20_000 // of each group
+	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}}}
+	for slower, faster := range map[int64]int64{6000: 10_000, 2500: 10_000, 800: 500_000} { // messages a second
+		rec := &results.Record{Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
+			Acked: backlog, Groups: []results.GroupLedger{{Name: "billing", Expected: backlog}, {Name: "audit", Expected: backlog}}}}}
+		for left := [2]int64{backlog, backlog}; left[0]+left[1] > 0; {
+			a, b := min(left[0], slower/10), min(left[1], faster/10)
+			left = [2]int64{left[0] - a, left[1] - b}
+			rec.Points = append(rec.Points, results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
+		}
+		d := drained(rec, plan)
+		if d == nil || math.Abs(d.Rate/d.PerMessage/float64(slower)-1) > 0.05 {
+			t.Errorf("one group takes %d a second and the other %d: %+v", slower, faster, d)
+		}
+		rec.Run.Verdict.Status = results.Incomplete
+		if d := drained(rec, plan); d != nil {
+			t.Errorf("it broke off, maybe before the consumers were back: %+v", d)
+		}
+	}
+}

@@ -1,0 +1,206 @@
+package capacity
+
+import (
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/judge"
+	"rmqbench/workloads/runner"
+)
+
+func folderOf(rec *results.Record) string { return filepath.Base(rec.Dir) }
+
+// use sums up what a run took of the machine and its target.
+func (h *Search) use(rec *results.Record, seen *witness) results.StepUse {
+	run := &rec.Run
+	u := results.StepUse{
+		MachineCPU: run.Generator.MachineCPU, StealShare: run.Generator.StealShare, Lateness: run.Generator.Lateness.P99,
+		Dropped: run.Generator.Dropped, Late: h.late(&run.Generator), Refused: map[string]int{}, SyncFlush: syncs(run.Profile.Settings),
+	}
+	for _, r := range run.Refusals {
+		u.Refused[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
+	}
+	for _, n := range run.Nodes {
+		if n.Role == profiles.RoleBroker {
+			u.PeakAnonBytes = max(u.PeakAnonBytes, n.PeakAnonBytes)
+		}
+	}
+	if seen.span > 0 {
+		share := float64(seen.waited) / float64(seen.span)
+		u.IOStall = &share
+	}
+	h.messages(run, seen, &u)
+	addPoints(rec, h.record.Phase, &u)
+	h.consumers(run, &u)
+	return u
+}
+
+// syncs reports whether a broker acknowledges only what is on its disk.
+func syncs(settings map[string]string) bool {
+	for key, value := range settings {
+		if strings.HasSuffix(key, "flushDiskType") && strings.HasPrefix(value, "SYNC_FLUSH") {
+			return true
+		}
+	}
+	return false
+}
+
+// messages tells how many there were, and how large.
+func (h *Search) messages(run *results.Run, seen *witness, u *results.StepUse) {
+	for _, p := range run.Phases {
+		for _, o := range p.Operations {
+			if o.Name == results.OpSend && o.Group == "" {
+				u.Planned += o.Planned
+			}
+			if p.Name != h.record.Phase || o.Group != "" {
+				continue
+			}
+			switch {
+			case o.Name == results.OpReceive:
+				u.DeliveredSec = o.Rate
+			case o.Name == results.OpSend && o.Count > 0:
+				u.BodyBytes = float64(o.Bytes) / float64(o.Count)
+				u.SendsSec = o.SendRate()
+			}
+		}
+	}
+	if n := len(seen.stored); n > 1 && seen.stored[0] >= 0 && seen.stored[n-1] > seen.stored[0] && run.Ledger.Acked > 0 {
+		u.StoredBytes = float64(seen.stored[n-1]-seen.stored[0]) / float64(run.Ledger.Acked)
+	}
+	for _, p := range h.job.Plan.Producers {
+		keys := 0.
+		if p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "" {
+			keys++
+		}
+		if run.Driver == clientgo.Name && p.Batch <= 1 { // the client gives each message a unique key
+			keys++
+		}
+		u.KeysPerRecord = max(u.KeysPerRecord, keys)
+	}
+}
+
+// addPoints adds what the timeline has of a phase, averages over its length.
+func addPoints(rec *results.Record, phase string, u *results.StepUse) {
+	brokers := map[string]float64{} // core seconds
+	var span float64
+	for _, p := range rec.Points {
+		if p.Phase != phase {
+			continue
+		}
+		s := float64(p.SpanMillis) / 1e3
+		span += s
+		for name, n := range p.Nodes {
+			if name == results.GeneratorNode {
+				u.GeneratorCPU += n.CPU * s
+				continue
+			}
+			u.NodesCPU += n.CPU * s
+			if roleOf(&rec.Run, name) == profiles.RoleBroker {
+				brokers[name] += n.CPU * s
+				u.WriteBytesSec += float64(n.WriteBytes)
+				u.ReadBytesSec += float64(n.ReadBytes)
+			}
+		}
+	}
+	if span <= 0 {
+		return
+	}
+	for _, v := range brokers {
+		u.BrokerCPU = max(u.BrokerCPU, v/span)
+	}
+	for _, v := range []*float64{&u.GeneratorCPU, &u.NodesCPU, &u.WriteBytesSec, &u.ReadBytesSec} {
+		*v /= span
+	}
+}
+
+func roleOf(run *results.Run, name string) string {
+	for _, n := range run.Nodes {
+		if n.Name == name {
+			return n.Role
+		}
+	}
+	return ""
+}
+
+// consumers finds the group whose threads had most to do: what it received, times
+// the work on a message, of the time that its threads had.
+func (h *Search) consumers(run *results.Run, u *results.StepUse) {
+	for _, p := range run.Phases {
+		if p.Name != h.record.Phase {
+			continue
+		}
+		for _, c := range h.job.Plan.Consumers {
+			for _, o := range p.Operations {
+				threads := float64(c.Members * max(1, c.Threads))
+				if o.Name != results.OpReceive || o.Group != judge.GroupName(h.job.Plan, o.Name, c.Name) || threads == 0 {
+					continue
+				}
+				if busy := o.Rate * c.Processing.Mean() / (threads * 1e6); busy > u.ConsumerBusy {
+					u.ConsumerBusy, u.Consumer = busy, c.Name
+				}
+			}
+		}
+	}
+}
+
+// witness sees what is not in the record of a run: how much the brokers stored, how
+// many brokers there are, and how long processes waited for a disk.
+type witness struct {
+	phase string
+	next  runner.Observer // may be nil
+
+	masters, replicas int
+	stored            []int64 // end of all commit logs together, at each look; -1: not known
+
+	last    results.Snapshot
+	stalled time.Duration // until the last snapshot
+	at      time.Time
+	waited  time.Duration // in the phase
+	span    time.Duration // of the phase, as far as it was seen
+}
+
+func (w *witness) look(state runner.BrokerState) {
+	w.masters, w.replicas = max(w.masters, state.Masters), max(w.replicas, state.Replicas)
+	w.stored = append(w.stored, state.LogBytes)
+}
+
+// Note implements runner.Observer.
+func (w *witness) Note(text string) {
+	if w.next != nil {
+		w.next.Note(text)
+	}
+}
+
+// Progress adds up the waits for a disk in the phase.
+func (w *witness) Progress(s results.Snapshot) {
+	if w.next != nil {
+		w.next.Progress(s)
+	}
+	now, stalled := time.Now(), ioStalled()
+	if w.last.Phase == w.phase && s.Phase == w.phase && stalled >= 0 {
+		w.waited += stalled - w.stalled
+		w.span += now.Sub(w.at)
+	}
+	w.last, w.at, w.stalled = s, now, stalled
+}
+
+// ioStalled returns how long some process was waiting for a disk since this machine
+// started, -1 if the kernel does not say.
+func ioStalled() time.Duration {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return -1
+	}
+	stats, err := fs.PSIStatsForResource("io")
+	if err != nil || stats.Some == nil {
+		return -1
+	}
+	return time.Duration(stats.Some.Total) * time.Microsecond
+}

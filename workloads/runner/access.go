@@ -1,0 +1,95 @@
+package runner
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"syscall"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+)
+
+// SecretKeyEnv is the environment variable from which rmqbench fills Credentials.SecretKey, and which
+// error messages recommend. A command line would be visible to all users of the machine.
+const SecretKeyEnv = "RMQBENCH_SECRET_KEY"
+
+// Credentials identify the user on a target with access control. The profile and Options.Set take
+// precedence. SecretKey is ignored if there is no access key.
+type Credentials struct{ AccessKey, SecretKey string }
+
+// resolve completes the credentials in p, so that started brokers know the user, and returns how
+// clients connect. broker holds the overrides of broker settings.
+func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (access wire.Access, err error) {
+	if err := wire.CheckFrameLimit(); err != nil {
+		return access, err
+	}
+	a := &p.Access
+	if a.AccessKey = cmp.Or(a.AccessKey, c.AccessKey); a.AccessKey != "" {
+		a.SecretKey = cmp.Or(a.SecretKey, c.SecretKey)
+	}
+	switch {
+	case a.AccessKey != "" && a.SecretKey == "":
+		return access, fmt.Errorf("the secret key of %s is missing: put it into the environment variable %s, or into a profile file as secretKey", a.AccessKey, SecretKeyEnv)
+	case a.AccessKey == "" && a.SecretKey != "":
+		return access, errors.New("there is a secretKey without an accessKey: add --set accessKey=NAME")
+	case a.AccessKey == "" && p.Authenticates(broker):
+		return access, fmt.Errorf("brokers with authenticationEnabled accept only known users: add --set accessKey=NAME, and a secret key in %s; the brokers are started with that user", SecretKeyEnv)
+	case a.CA != "" && !a.TLS:
+		return access, errors.New("tlsCA needs TLS: add --set tls=true")
+	}
+	if access, err = wire.NewAccess(a.AccessKey, a.SecretKey, a.TLS, a.CA); err != nil {
+		return access, fmt.Errorf("tlsCA: %w", err)
+	}
+	return access, nil
+}
+
+// RedactSets returns --set flags as a record has them: secrets are hidden, and the secret
+// key is not there, which may as well come from elsewhere.
+func RedactSets(sets []string) []string {
+	told := []string{}
+	for _, set := range sets {
+		if !strings.HasPrefix(set, "secretKey=") {
+			told = append(told, results.ConcealSet(set))
+		}
+	}
+	return told
+}
+
+// secured puts how clients came into the target beside its settings.
+func secured(all map[string]string, a *profiles.Access) {
+	if a.AccessKey != "" {
+		all["accessKey"] = results.Concealed
+	}
+	if a.TLS {
+		all["tls"] = "true"
+	}
+}
+
+// keptOut puts advice in front of an error by which a target refused its clients.
+func keptOut(err error, a *profiles.Access) error {
+	var help string
+	switch {
+	case errors.Is(err, driver.ErrUnauthenticated) && a.AccessKey == "":
+		help = "the target has access control: add --set accessKey=NAME, and put the secret key of that user into " + SecretKeyEnv
+	case errors.Is(err, driver.ErrUnauthenticated):
+		help = "access control does not know the user: check accessKey, and the secret key in " + SecretKeyEnv + " or the profile"
+	case errors.Is(err, driver.ErrForbidden):
+		help = "access control does not allow it: docs/security.md has the permissions that rmqbench needs"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		help = "no authority in tlsCA has signed the target's certificate"
+	case a.TLS && (errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
+		help = "the target does not speak TLS: leave tls out"
+	case !a.TLS && errors.Is(err, wire.ErrConnectionClosed):
+		help = "the target closes connections: if it wants TLS, add --set tls=true"
+	default:
+		return err
+	}
+	return fmt.Errorf("%s (%w)", help, err)
+}

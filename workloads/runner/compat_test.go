@@ -1,0 +1,84 @@
+package runner
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/load"
+)
+
+func TestImpossible(t *testing.T) {
+	t.Parallel()
+	target, err := profiles.Load("go-controller")
+	if err != nil {
+		t.Fatal(err)
+	}
+	of := func(targets ...string) *workloads.Plan {
+		p := &workloads.Plan{Phases: []workloads.Phase{{Name: "rush", Events: []workloads.Event{{}}}}}
+		for _, n := range targets {
+			p.Phases[0].Events = append(p.Phases[0].Events, workloads.Event{Fault: &faults.Fault{Action: "kill", Target: n}})
+		}
+		return p
+	}
+	if err := impossible(of("namesrv", "master of broker-a", "any slave", "controller leader"), target); err != nil {
+		t.Error(err)
+	}
+	err = impossible(of("any slave", "nope", "master of broker-z", "nope"), target)
+	if !errors.Is(err, ErrUsage) || strings.Count(err.Error(), "\n") != 1 ||
+		!strings.Contains(err.Error(), "kill nope") || !strings.Contains(err.Error(), "kill master of broker-z") {
+		t.Errorf("%v", err)
+	}
+	if err := impossible(of("broker-a"), &profiles.Profile{Name: "external", Kind: profiles.External}); err == nil {
+		t.Error("the nodes of somebody else's cluster can be killed")
+	}
+}
+
+// TestLeaveOut: what a machine does not allow is left out, with a sentence, and the
+// rest runs.
+func TestLeaveOut(t *testing.T) {
+	t.Parallel()
+	target, err := profiles.Load("go-controller")
+	if err != nil {
+		t.Fatal(err)
+	}
+	noLinks := func(feature string) string {
+		if feature == "partition" {
+			return "each node needs a network of its own"
+		}
+		return ""
+	}
+	plan, err := workloads.Load("chaos.yaml", workloads.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	left := leaveOut(plan, target, noLinks)
+	if len(left) != 1 || left[0] != "2 of 7 faults were left out, because partition is not possible here: each node needs a network of its own" {
+		t.Errorf("said %q", left)
+	}
+	for _, f := range plan.Faults() {
+		if f.Action == "partition" {
+			t.Error("a partition is still planned")
+		}
+	}
+	if n := len(plan.Faults()); n != 5 {
+		t.Errorf("%d faults are left of 7", n)
+	}
+	if got := load.Workload(plan, nil).LeftOut; !slices.Equal(got, []string{"partition"}) {
+		t.Errorf("the record of the load leaves out %q", got)
+	}
+	a := &run{Job: &Job{Warnings: left}, result: &results.Run{}}
+	a.adopt(&results.Run{Verdict: results.Verdict{Status: results.Valid}})
+	if !slices.Equal(a.result.Verdict.Reasons, left) {
+		t.Errorf("the record says %q", a.result.Verdict.Reasons)
+	}
+	nothing := func(string) string { return "not here" }
+	if left := leaveOut(plan, target, nothing); left != nil || len(plan.Faults()) != 5 {
+		t.Errorf("nothing would remain, and it is left out: %q", left)
+	}
+}

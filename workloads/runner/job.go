@@ -1,0 +1,294 @@
+// Package runner runs workloads: it starts the target, warms it up, drives the load, saves the result
+// and stops the target. It is the library behind `rmqbench run` and `rmqbench compare`.
+//
+// [Prepare] does every check that needs no running target, so that bad input starts nothing and
+// creates no file. [Job.Run] makes one run, and [Series] repeats and interleaves runs. [Open] and
+// [Merge] read and combine the runs on disk.
+//
+// The package prints nothing and renders no report; progress goes to an [Observer]. A missed threshold
+// or an invalid measurement is part of the record, not an error. Brokers are reached only through a driver.
+//
+// A Job is immutable, and may run concurrently with itself if each run has its own directory.
+package runner
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/load"
+)
+
+// ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
+var ErrUsage = errors.New("invalid usage or input")
+
+// UsageError returns an error with the text of err that wraps both err and ErrUsage.
+func UsageError(err error) error { return usageError{err} }
+
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+type usageError struct{ error }
+
+func (e usageError) Unwrap() error        { return e.error }
+func (e usageError) Is(target error) bool { return target == ErrUsage }
+
+// Options describe a run. Error messages name them by the flags of `rmqbench run`.
+type Options struct {
+	Workload    string   // file, or name of a built-in workload
+	Profile     string   // file, or name of a built-in profile; default profiles.DefaultName
+	Driver      string   // one of Drivers; default DefaultDriver
+	Out         string   // directory of the run; default a new one below results.DefaultRoot
+	Data        string   // parent of the nodes' temporary data directory; default os.TempDir
+	Set         []string // path=value overrides of the workload, the profile and broker settings
+	Shard       Shard
+	Credentials Credentials
+	Calibration string // file written by `rmqbench calibrate`; optional
+
+	// NodeCommand starts a Go node: the path of refbroker, or that of rmqbench and "node".
+	NodeCommand []string
+	// NodeSchema validates the settings of Go nodes: refbroker/cli.Schema{}. Like NodeCommand, it is
+	// not needed for an external target.
+	NodeSchema target.Schema
+	// Download allows Prepare to download the Java jars that settings are validated against.
+	Download bool
+	// Notice is called when such a download begins. It may be nil.
+	Notice func(string)
+
+	// Abort stops the target immediately when it is closed. To end a run cleanly, cancel its context.
+	Abort <-chan struct{}
+	// BeforeExit registers a cleanup that must finish even if the process exits right after Abort: it
+	// undoes the faults of an external target. It may be nil.
+	BeforeExit func(cleanup func())
+	// Inspect is called with the state of the brokers right before and after the load. It may be nil.
+	Inspect func(BrokerState)
+}
+
+// Job is a validated run. Its fields are read-only.
+type Job struct {
+	Options  Options // with the defaults filled in
+	Plan     *workloads.Plan
+	Profile  *profiles.Profile
+	Warnings []string // what the run omits or cannot show on this machine or target
+	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
+	Unchecked error
+
+	sets   sets
+	access wire.Access
+}
+
+// Prepare loads the workload and the profile, and checks that they and the driver fit together.
+// Errors in the input wrap ErrUsage; those in the workload file also wrap *workloads.Errors.
+func Prepare(o Options) (*Job, error) {
+	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, DefaultDriver)
+	if err := checkDriver(o.Driver); err != nil {
+		return nil, err
+	}
+	if isFile(o.Data) {
+		return nil, usagef("--data %s is a file; name a directory on the disk that brokers should use", o.Data)
+	}
+	plan, sets, err := o.loadPlan()
+	if err != nil {
+		return nil, err
+	}
+	j := &Job{Options: o, Plan: plan, sets: sets}
+	if j.Profile, err = sets.profile(o.Profile); err != nil {
+		return nil, UsageError(err)
+	}
+	if j.Profile.Access.CA != "" && o.Driver == clientgo.Name {
+		return nil, usagef("tlsCA: the driver client-go does not verify certificates; omit tlsCA, or use --driver wire")
+	}
+	// Missing jars are no error yet: starting the nodes downloads them, or fails.
+	if j.Unchecked = o.checkSettings(j.Profile, plan, sets); j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {
+		return nil, j.Unchecked
+	}
+	if j.access, err = o.Credentials.resolve(j.Profile, brokerOverrides(plan, sets)); err != nil {
+		return nil, UsageError(err)
+	}
+	if j.Warnings, err = checkCompatible(plan, j.Profile, o.Driver); err != nil {
+		return nil, err
+	}
+	if j.Options.Shard, err = o.Shard.resolve(plan, j.Profile); err != nil {
+		return nil, UsageError(err)
+	}
+	return j, nil
+}
+
+func (o *Options) loadPlan() (*workloads.Plan, sets, error) {
+	sets, err := splitSets(o.Set, isExternal(o.Profile))
+	if err != nil {
+		return nil, sets, UsageError(err)
+	}
+	plan, err := workloads.Load(o.Workload, workloads.Options{Set: sets.workload, CheckSQL: checkSQL})
+	if err != nil {
+		return nil, sets, UsageError(err)
+	}
+	return plan, sets, nil
+}
+
+// Validate checks a workload like Prepare, but needs no name server address and no credentials. It
+// checks support by the profile and the driver only if they are named. Without a profile, broker
+// settings are checked against the default one.
+func Validate(o Options) (plan *workloads.Plan, warnings []string, err error) {
+	plan, sets, err := o.loadPlan()
+	if err == nil && o.Driver != "" {
+		err = checkDriver(o.Driver)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	profile, err := sets.named(cmp.Or(o.Profile, profiles.DefaultName))
+	switch {
+	case err != nil:
+		err = UsageError(err)
+	case o.Profile == "":
+		if err = driver.CheckNeeds(plan.Needs(), driverCapabilities[o.Driver]); err != nil {
+			err = UsageError(err)
+		}
+	default:
+		warnings, err = checkCompatible(plan, profile, o.Driver)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if profile.Kind == profiles.External && len(requiredOfExternal(plan)) > 0 {
+		return plan, append(warnings, "The broker settings were not checked: a run compares them with those of the external cluster before it begins."), nil
+	}
+	if err = o.checkSettings(profile, plan, sets); err != nil && o.Profile == "" {
+		err = usagef("%w\nThe settings were checked against %s; name another target with --profile", err, profiles.DefaultName)
+	}
+	return plan, warnings, err
+}
+
+// PrepareCluster checks o.Profile and o.Set for a cluster that runs without a workload. It returns
+// the profile and the options to start it with; the caller adds directories and faults.
+func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
+	var none profiles.Options
+	sets, err := splitSets(o.Set, false)
+	if err != nil {
+		return nil, none, UsageError(err)
+	}
+	if len(sets.workload) > 0 {
+		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey and tls", sets.workload[0])
+	}
+	p, err := sets.named(o.Profile)
+	if err != nil {
+		return nil, none, UsageError(err)
+	}
+	if p.Kind == profiles.External {
+		return nil, none, usagef("an external cluster is up already: name a profile whose nodes rmqbench starts")
+	}
+	if err := o.checkSettings(p, new(workloads.Plan), sets); err != nil {
+		return nil, none, err
+	}
+	access, err := o.Credentials.resolve(p, sets.broker)
+	if err != nil {
+		return nil, none, UsageError(err)
+	}
+	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Ask: access.Ask, Notice: o.Notice}, nil
+}
+
+// WithOut returns a copy of the job that writes to dir.
+func (j *Job) WithOut(dir string) *Job {
+	moved := *j
+	moved.Options.Out = dir
+	return &moved
+}
+
+// Describe returns the part of the run's record that is known before it begins. It has no secrets.
+func (j *Job) Describe() *results.Run {
+	set := RedactSets(j.Options.Set)
+	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
+		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
+	}
+	tool := Tool()
+	if tool.Commit == "" || tool.Modified {
+		tool.SHA256 = binaryHash()
+	}
+	return &results.Run{
+		Schema: results.Schema, Driver: j.Options.Driver, Tool: tool,
+		Workload: load.Workload(j.Plan, set),
+		Profile:  results.Profile{Name: j.Profile.Name, File: j.Profile.File, Kind: string(j.Profile.Kind), Settings: map[string]string{}},
+		Shard:    j.Options.Shard.record(),
+	}
+}
+
+// WarmsUp reports whether the target gets warm-up load before the run. Only Java nodes do.
+func (j *Job) WarmsUp() bool { return hasJavaNodes(j.Profile) && !j.Profile.Java.Cold }
+
+func hasJavaNodes(p *profiles.Profile) bool { return p.Java.Version != "" }
+
+// Overhead estimates generously how long the target takes to start, warm up and stop. On two cores,
+// one Java broker warmed up in about a minute, and four in up to five minutes.
+func (j *Job) Overhead() time.Duration {
+	if !hasJavaNodes(j.Profile) {
+		return 5 * time.Second
+	}
+	total := 20 * time.Second
+	if j.WarmsUp() {
+		for _, replicas := range j.Profile.Groups() {
+			total += time.Duration(replicas) * 70 * time.Second
+		}
+	}
+	return total
+}
+
+// Tool returns what the Go Tool recorded; a build without version control has no commit.
+func Tool() results.Tool {
+	t := results.Tool{Version: "unknown", Go: runtime.Version()}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return t
+	}
+	t.Version = info.Main.Version
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			t.Commit = s.Value
+		case "vcs.modified":
+			t.Modified = s.Value == "true"
+		}
+	}
+	return t
+}
+
+// binaryHash is worked out once for all runs of a series. It is empty where the
+// binary cannot be read.
+var binaryHash = sync.OnceValue(func() string {
+	path, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, f); err != nil {
+		return ""
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+})
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && !info.IsDir()
+}

@@ -1,0 +1,158 @@
+package runner
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/judge"
+)
+
+// Merge combines the shards of one load into a new run in out, or in a new directory below
+// results.DefaultRoot if out is empty, and evaluates the thresholds on the whole load. After an error
+// no partial run is left.
+func Merge(shards []*results.Record, out string) (*results.Record, error) {
+	if err := results.Together(shards); err != nil {
+		return nil, err
+	}
+	_, err := os.Lstat(out)
+	created := errors.Is(err, fs.ErrNotExist) // also for ""
+	entries, err := os.ReadDir(out)
+	wasEmpty := err == nil && len(entries) == 0
+	if out == "" {
+		first := &shards[0].Run
+		if out, err = results.NewDir(results.ID(time.Now(), first.Workload.Name+"-merged", first.Profile.Name)); err != nil {
+			return nil, err
+		}
+	}
+	rec, err := mergeInto(out, shards)
+	switch {
+	case err == nil:
+		return rec, nil
+	case created:
+		err = errors.Join(err, os.RemoveAll(out))
+	case wasEmpty:
+		err = errors.Join(err, removeWithin(out))
+	}
+	return nil, err
+}
+
+// removeWithin removes everything in a folder.
+func removeWithin(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
+}
+
+// mergeInto writes the merged run with the thresholds judged on the whole of it.
+func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
+	rec, err := results.Merge(recs, out)
+	if err != nil {
+		return nil, err
+	}
+	if rec.Run.Thresholds, err = wholeThresholds(rec, recs); err != nil {
+		rec.Run.Verdict.Reasons = append(rec.Run.Verdict.Reasons, err.Error())
+	}
+	return rec, rec.Save()
+}
+
+// wholeThresholds judges the thresholds of a merged run. Times have to keep to a window in each
+// shard, which judged those of its own share. If the workload cannot be read, so do all
+// thresholds, and an error is returned too.
+func wholeThresholds(rec *results.Record, shards []*results.Record) ([]results.Threshold, error) {
+	w := &rec.Run.Workload
+	var out []results.Threshold
+	plan, err := workloads.Parse(w.File, []byte(w.Text), nil)
+	if err != nil {
+		for _, t := range shards[0].Run.Thresholds {
+			out = append(out, byShards(t.Expression, shards))
+		}
+		why, _, _ := strings.Cut(err.Error(), "\n")
+		return out, fmt.Errorf("the workload that the runs carry cannot be read, so each shard judged the thresholds for itself: %s", why)
+	}
+	whole := judge.Of(plan, rec)
+	for _, t := range plan.Thresholds {
+		switch {
+		case t.Window > 0 && t.Unit == "us", t.Window > 0 && t.Metric == "errorRate":
+			out = append(out, byShards(t.Text, shards))
+		case t.Window > 0:
+			out = append(out, inWindows(t, plan, rec))
+		default:
+			out = append(out, whole.Threshold(t))
+		}
+	}
+	return out, nil
+}
+
+// byShards passes a threshold that every shard has passed.
+func byShards(expression string, shards []*results.Record) results.Threshold {
+	out := results.Threshold{Expression: expression, Passed: true}
+	var actual []string
+	for _, r := range shards {
+		i := slices.IndexFunc(r.Run.Thresholds, func(o results.Threshold) bool { return o.Expression == expression })
+		if i < 0 {
+			out.Passed = false
+			actual = append(actual, "not judged")
+			continue
+		}
+		out.Passed = out.Passed && r.Run.Thresholds[i].Passed
+		actual = append(actual, r.Run.Thresholds[i].Actual)
+	}
+	out.Actual = "by shard: " + strings.Join(actual, ", ")
+	return out
+}
+
+// inWindows judges a threshold on a rate or a count in each of its windows. A shard has only its
+// share of them, so they are added up from the timeline of the merged run. That has no groups.
+func inWindows(t workloads.Threshold, plan *workloads.Plan, rec *results.Record) results.Threshold {
+	if judge.GroupName(plan, t.Op, t.Group) != "" {
+		return results.Threshold{Expression: t.Text, Actual: "not known", Open: true}
+	}
+	out := results.Threshold{Expression: t.Text, Actual: "no samples"}
+	from, to := stretchOf(t, plan, &rec.Run)
+	var worst float64
+	var count, span int64
+	_ = rec.EachPoint(func(p results.Point) error { // f has no error
+		slack := p.SpanMillis / 10 // intervals end a little late
+		if p.EndMillis-p.SpanMillis < from-slack || p.EndMillis > to+slack {
+			return nil
+		}
+		count, span = count+p.Ops[t.Op].Count, span+p.SpanMillis
+		if span+slack < t.Window.Milliseconds() {
+			return nil
+		}
+		v := float64(count)
+		if t.Metric == "rate" {
+			v = results.PerSecond(count, time.Duration(span)*time.Millisecond)
+		}
+		if out.Actual == "no samples" || t.Worse(v, worst) {
+			until := (time.Duration(p.EndMillis) * time.Millisecond).Round(100 * time.Millisecond)
+			worst, out.Passed, out.Actual = v, t.Holds(v), fmt.Sprintf("%s in the %s until %s", t.Shown(v), t.Window, until)
+		}
+		count, span = 0, 0
+		return nil
+	})
+	return out
+}
+
+// stretchOf returns when what a threshold is about began and ended, in milliseconds of the run.
+func stretchOf(t workloads.Threshold, plan *workloads.Plan, run *results.Run) (from, to int64) {
+	from = math.MaxInt64
+	for _, p := range plan.Phases {
+		i := slices.IndexFunc(run.Phases, func(q results.Phase) bool { return q.Name == p.Name })
+		if i >= 0 && (p.Name == t.Phase || t.Phase == "" && !p.Warmup && !p.Drain) {
+			from, to = min(from, run.Phases[i].StartMillis), max(to, run.Phases[i].EndMillis)
+		}
+	}
+	return from, to
+}

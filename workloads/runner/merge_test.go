@@ -1,0 +1,20 @@
+package runner
+
+import (
+	"testing"
+
+	"rmqbench/results"
+)
+
+// TestByShards: a threshold over a window has to hold for each generator.
+func TestByShards(t *testing.T) {
+	t.Parallel()
+	const window = "x"
+	pass := &results.Record{Run: results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: "1ms", Passed: true}}}}
+	if got := byShards(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms, 1ms" {
+		t.Errorf("%+v", got)
+	}
+	if got := byShards(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms, not judged" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,141 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/driver/wire"
+)
+
+// identityBound limits the time in which all nodes have to return their settings.
+const identityBound = 10 * time.Second
+
+// identify returns every node of the target, with the settings that it reports. In an
+// external cluster, the name servers know the brokers, and the brokers know their
+// controllers.
+func (r *run) identify(ctx context.Context, cluster profiles.Cluster) []results.Node {
+	ctx, cancel := context.WithTimeout(ctx, identityBound)
+	defer cancel()
+	client := wire.NewInspector(r.access)
+	defer client.Close()
+	var nodes []results.Node
+	for _, n := range cluster.Nodes() {
+		nodes = append(nodes, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
+	}
+	if r.Profile.Kind == profiles.External {
+		nodes = append(nodes, unknown(nodes, registered(ctx, client, cluster.NameServers(), r.Profile.Cluster))...)
+	}
+	r.askSettings(ctx, client, nodes)
+	if r.Profile.Kind == profiles.External {
+		found := unknown(nodes, controllersOf(nodes))
+		r.askSettings(ctx, client, found)
+		nodes = append(nodes, found...)
+	}
+	return nodes
+}
+
+// unknown returns those of found that known lacks. The profile has names of its own for some.
+func unknown(known, found []results.Node) []results.Node {
+	return slices.DeleteFunc(found, func(n results.Node) bool {
+		return slices.ContainsFunc(known, func(k results.Node) bool { return k.Address == n.Address })
+	})
+}
+
+// askSettings asks all nodes at once. A node that does not answer is only logged.
+func (r *run) askSettings(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
+	var all sync.WaitGroup
+	for i := range nodes {
+		n := &nodes[i]
+		all.Go(func() {
+			settings, err := client.Settings(ctx, n.Role, n.Address)
+			if err != nil {
+				r.log.Warn("asking a node for its settings", "node", n.Name, "error", err)
+			}
+			n.Settings = settings
+		})
+	}
+	all.Wait()
+}
+
+// registered asks the name servers which brokers the cluster has. A master has the
+// name of its broker; for a slave its id follows, "broker-a/1".
+func registered(ctx context.Context, client *wire.Inspector, nameServers []string, cluster string) (all []results.Node) {
+	brokers := client.Brokers(ctx, nameServers, cluster)
+	for _, name := range slices.Sorted(maps.Keys(brokers)) {
+		replicas := brokers[name]
+		for _, id := range slices.Sorted(maps.Keys(replicas)) {
+			n := results.Node{Name: name, Role: profiles.RoleBroker, Address: replicas[id]}
+			if id != 0 {
+				n.Name += "/" + strconv.FormatInt(id, 10)
+			}
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// controllersOf returns the controllers that brokers say they have.
+func controllersOf(brokers []results.Node) (all []results.Node) {
+	for _, b := range brokers {
+		if b.Role != profiles.RoleBroker || b.Settings["enableControllerMode"] != "true" {
+			continue
+		}
+		for address := range strings.SplitSeq(b.Settings["controllerAddr"], ";") {
+			known := slices.ContainsFunc(all, func(n results.Node) bool { return n.Address == address })
+			if address != "" && !known {
+				all = append(all, results.Node{Name: address, Role: profiles.RoleController, Address: address})
+			}
+		}
+	}
+	return all
+}
+
+// withSettings adds the settings of the nodes to their use of resources. It includes
+// nodes whose resources could not be watched.
+func withSettings(watched, told []results.Node) []results.Node {
+	for _, t := range told {
+		i := slices.IndexFunc(watched, func(n results.Node) bool { return n.Name == t.Name })
+		if i < 0 {
+			watched = append(watched, t)
+			continue
+		}
+		watched[i].Settings, watched[i].Command = t.Settings, cmp.Or(watched[i].Command, t.Command)
+	}
+	return watched
+}
+
+// BrokerState is what the name servers and the masters report at one moment.
+type BrokerState struct {
+	Masters  int
+	Replicas int   // of the largest broker group, including its master
+	LogBytes int64 // sum of the masters' commit log offsets; -1 if a master did not respond or none is known
+}
+
+// inspect reports the state of the brokers to Options.Inspect.
+func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
+	if r.Options.Inspect == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, identityBound)
+	defer cancel()
+	client := wire.NewInspector(r.access)
+	defer client.Close()
+	brokers := client.Brokers(ctx, cluster.NameServers(), r.Profile.Cluster)
+	state, known := BrokerState{Masters: len(brokers)}, len(brokers) > 0
+	for _, replicas := range brokers {
+		end, err := client.LogEnd(ctx, replicas[0])
+		state.Replicas, state.LogBytes, known = max(state.Replicas, len(replicas)), state.LogBytes+end, known && err == nil
+	}
+	if !known {
+		state.LogBytes = -1
+	}
+	r.Options.Inspect(state)
+}

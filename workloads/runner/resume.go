@@ -1,0 +1,137 @@
+package runner
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/results"
+)
+
+// A series is the runs of --repeat in a folder, one in each of 1, 2, 3, …. They
+// are their own record: a run is complete when its run.json says so, and that
+// changes in one step with the last thing that a run does. So nothing is lost
+// whenever the generator is killed.
+
+// kept returns the runs of the series that --resume does not repeat, by number, and
+// moves incomplete ones aside. It moves nothing if a run belongs to another series.
+func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, error) {
+	if !o.Resume {
+		for i := range o.Repeat {
+			if dir := o.Dir(out, i); o.Repeat > 1 && isFile(filepath.Join(dir, results.RunFile)) {
+				return nil, fmt.Errorf("%s already holds a run: continue its series with --resume, or choose another directory with --out", dir)
+			}
+		}
+		return nil, nil
+	}
+	kept := map[int]bool{}
+	if _, err := Open(out); o.Repeat > 1 && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s holds a run, not a series of them; begin a new series in another folder with --out", out)
+	}
+	var aside []string
+	var elsewhere error
+	for i := range o.Repeat {
+		dir := o.Dir(out, i)
+		rec, err := Open(dir)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			if info, err := os.Stat(dir); err == nil && info.IsDir() { // its run.json was never written
+				aside = append(aside, dir)
+			}
+			continue
+		case err != nil:
+			return nil, fmt.Errorf("run %d of the series: %w; begin a new series in another folder with --out", i+1, err)
+		}
+		if why := SeriesDiff(own, &rec.Run); why != "" {
+			return nil, fmt.Errorf("%s holds a run of another series: it differs in %s; begin a new series in another folder with --out", dir, why)
+		}
+		if rec.Recovered || rec.Run.Verdict.Status == results.Incomplete {
+			aside = append(aside, dir)
+			continue
+		}
+		kept[i] = true
+		elsewhere = cmp.Or(elsewhere, CheckSameMachine(dir, rec.Run.Environment))
+	}
+	if len(kept) < o.Repeat && elsewhere != nil {
+		return nil, elsewhere
+	}
+	for _, dir := range aside {
+		if err := moveAside(dir); err != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
+}
+
+// SeriesDiff names the difference that shows that two runs are not of one series.
+func SeriesDiff(own, kept *results.Run) string {
+	switch {
+	case !own.Workload.SameLoad(&kept.Workload) || own.Workload.Seed != kept.Workload.Seed:
+		return "its workload"
+	case own.Workload.LongWarmUp != kept.Workload.LongWarmUp:
+		return "its warm-up, which nodes in Java get before the run now"
+	case own.RatesByDueTime != kept.RatesByDueTime:
+		return "its rates, which an older rmqbench counted by due time"
+	case own.Profile.Name != kept.Profile.Name || own.Profile.Kind != kept.Profile.Kind:
+		return fmt.Sprintf("its target (%s, asked for %s)", kept.Profile.Name, own.Profile.Name)
+	case own.Driver != kept.Driver:
+		return fmt.Sprintf("its driver (%s, asked for %s)", kept.Driver, own.Driver)
+	case !sameSets(own.Workload.Set, kept.Workload.Set):
+		return fmt.Sprintf("its settings (%s, asked for %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
+	}
+	return ""
+}
+
+// CheckSameMachine refuses to add runs of this machine to what dir has of another: their
+// figures could not be compared. What was never started is of no machine.
+func CheckSameMachine(dir string, kept results.Environment) error {
+	there, here := describeMachine(kept), describeMachine(results.Probe(dir))
+	if kept.Cores == 0 || there == here {
+		return nil
+	}
+	return fmt.Errorf("%s was made on another machine (%s; this one is %s): go on there, or begin anew in another folder with --out", dir, there, here)
+}
+
+func sameSets(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+func settingsText(all []string) string {
+	if len(all) == 0 {
+		return "none"
+	}
+	return strings.Join(all, " ")
+}
+
+// asideMark is in the name of a folder that was moved aside.
+const asideMark = "-incomplete"
+
+// moveAside gives a folder a name that no run of a series has, and keeps it.
+func moveAside(dir string) error {
+	for n := 1; ; n++ {
+		to := dir + asideMark
+		if n > 1 {
+			to += "-" + strconv.Itoa(n)
+		}
+		if _, err := os.Lstat(to); err == nil {
+			continue
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("moving %s aside: %w", dir, err)
+		}
+		if err := os.Rename(dir, to); err != nil {
+			return fmt.Errorf("moving the incomplete run %s aside: %w", filepath.Base(dir), err)
+		}
+		return nil
+	}
+}
+
+// describeMachine rounds the memory size, which varies slightly from one boot to the next.
+func describeMachine(e results.Environment) string {
+	return fmt.Sprintf("%s, %s, %.3g GiB, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), float64(e.MemoryBytes)/(1<<30), e.Kernel)
+}

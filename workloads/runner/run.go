@@ -1,0 +1,322 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/dirlock"
+	"rmqbench/results"
+	"rmqbench/workloads/calibrate"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load"
+)
+
+// Observer follows a run. Its methods may be called concurrently, and should return quickly.
+type Observer interface {
+	// Note receives a sentence for the user, such as which target is being started.
+	Note(string)
+	// Progress receives the state of the load once per interval.
+	Progress(results.Snapshot)
+}
+
+// LoadObserver is an Observer that also receives the run's identity right before the load begins.
+type LoadObserver interface {
+	Observer
+	LoadStarting(*results.Run)
+}
+
+type nopObserver struct{}
+
+func (nopObserver) Note(string)               {}
+func (nopObserver) Progress(results.Snapshot) {}
+
+// abortContext is a context that is canceled when Options.Abort is closed.
+type abortContext struct {
+	context.Context
+	abort <-chan struct{}
+}
+
+func (c abortContext) Done() <-chan struct{} { return c.abort }
+
+func (c abortContext) Err() error {
+	select {
+	case <-c.abort:
+		return context.Canceled
+	default:
+		return nil
+	}
+}
+
+func (j *Job) abortContext() context.Context {
+	return abortContext{context.Background(), j.Options.Abort}
+}
+
+// run is one execution of a Job.
+type run struct {
+	*Job
+	observer Observer
+	abort    context.Context
+	host     *host // keeps the target up for other workloads; nil if the run owns its target
+
+	dir    string
+	suffix string       // random; distinguishes runs that start in the same second
+	result *results.Run // what is known so far
+	writer *results.Writer
+	log    *slog.Logger
+	owner  *dirlock.Lock // held while the nodes have temporary data
+	cold   string        // a warning, if the Java nodes did not finish warming up
+}
+
+// Run starts the target, drives the load, saves the result and stops the target. observer may be nil.
+// Canceling ctx ends the load early and marks the run incomplete.
+//
+// The record is nil if nothing was measured. Otherwise it is returned even with an error, for example
+// if it could not be saved or the target could not be stopped.
+func (j *Job) Run(ctx context.Context, observer Observer) (*results.Record, error) {
+	return j.newRun(observer, nil).execute(ctx)
+}
+
+func (j *Job) newRun(observer Observer, shared *host) *run {
+	if observer == nil {
+		observer = nopObserver{}
+	}
+	return &run{Job: j, observer: observer, abort: j.abortContext(), host: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
+}
+
+func (r *run) execute(ctx context.Context) (*results.Record, error) {
+	if err := r.createRecord(); err != nil {
+		return nil, UsageError(err)
+	}
+	logFile, err := os.Create(filepath.Join(r.dir, results.LogFile))
+	if err != nil {
+		return nil, usagef("creating the log of the run: %w", errors.Join(err, r.writer.Close()))
+	}
+	defer logFile.Close()
+	r.log = slog.New(slog.NewTextHandler(logFile, nil))
+	problem := r.measure(ctx)
+	_ = r.owner.Close() // its directory is gone
+	if problem != nil {
+		r.result.Verdict.Reasons = append(r.result.Verdict.Reasons, problem.Error())
+	}
+	return r.finish(problem)
+}
+
+// createRecord creates the run's directory and run.json, so that an unwritable directory is found
+// before anything is started.
+func (r *run) createRecord() (err error) {
+	r.result = r.Describe()
+	r.result.Started = time.Now().UTC()
+	id := results.ID(r.result.Started, r.Plan.Name, r.Profile.Name)
+	if r.dir = r.Options.Out; r.dir != "" { // no directory reserves the ID, and baselines and exports identify runs by it
+		r.result.ID = id + "-" + r.suffix
+	} else if r.dir, err = results.NewDir(id); err != nil {
+		return err
+	}
+	r.writer, err = results.Create(r.dir, r.result)
+	return err
+}
+
+// finish saves the result and reads it back. A result that cannot be saved is still returned.
+func (r *run) finish(problem error) (*results.Record, error) {
+	unsaved := errors.Join(r.writer.Save(r.result), r.writer.Close())
+	if unsaved != nil {
+		problem = errors.Join(problem, fmt.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))
+	}
+	if problem != nil && len(r.result.Phases) == 0 {
+		problem = fmt.Errorf("%w\nNothing was measured; logs are in %s", problem, r.dir)
+		if errors.Is(problem, driver.ErrUnauthenticated) || errors.Is(problem, errNotInForce) { // every other run would fail too
+			problem = UsageError(problem)
+		}
+		return nil, problem
+	}
+	rec, err := Open(r.dir)
+	switch {
+	case unsaved != nil: // the directory has only what was known when the load began
+		if err != nil {
+			rec = &results.Record{Dir: r.dir}
+		}
+		rec.Run, rec.Recovered = results.WithoutSecrets(*r.result), false
+	case err != nil:
+		return nil, errors.Join(problem, fmt.Errorf("reading the result back: %w", err))
+	}
+	return rec, problem
+}
+
+// measure starts the target, drives the load and stops the target again. What
+// it learned is in r.result, also when it returns an error.
+func (r *run) measure(ctx context.Context) (err error) {
+	for _, text := range r.Warnings {
+		r.observer.Note(text)
+	}
+	external := r.Profile.Kind == profiles.External
+	opt := profiles.Options{
+		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
+		Command: r.Options.NodeCommand, Ask: r.access.Ask, Faults: prepared(r.Plan), Temporary: r.claim,
+	}
+	if !external {
+		opt.Overrides = brokerOverrides(r.Plan, r.sets)
+	}
+	var cluster profiles.Cluster
+	if r.host != nil {
+		cluster, err = r.host.cluster(ctx, r, opt)
+	} else {
+		cluster, err = r.launch(ctx, opt)
+	}
+	if err != nil {
+		return fmt.Errorf("the target could not be started: %w", err)
+	}
+	if external && r.Options.BeforeExit != nil { // nobody else starts the nodes again that the run has stopped
+		r.Options.BeforeExit(func() { _ = cluster.Stop(r.abort) })
+	}
+	// A second interrupt ends the nodes under the load: what waits for them ends too.
+	defer context.AfterFunc(r.abort, func() { _ = cluster.Stop(r.abort) })()
+	defer func() {
+		if serr := cluster.Stop(r.abort); serr != nil {
+			err = errors.Join(err, fmt.Errorf("stopping the target: %w", serr))
+		}
+	}()
+	data := dataFolder(cluster.Nodes(), r.dir)
+	r.result.Environment = results.Probe(data)
+	if external { // whose data is elsewhere
+		r.result.Environment.Filesystem, r.result.Environment.Disk = "", results.Disk{}
+	} else if text := inMemory(r.result.Environment, data); text != "" {
+		r.observer.Note(text)
+	}
+	if r.Options.Calibration != "" {
+		var why string
+		if r.result.Calibration, why = calibrate.Load(r.Options.Calibration, data, time.Now()); r.result.Calibration == nil {
+			r.log.Info("this machine is not calibrated", "reason", why)
+		}
+	}
+	return r.load(ctx, cluster)
+}
+
+// launch starts the target, or connects to it.
+func (r *run) launch(ctx context.Context, opt profiles.Options) (profiles.Cluster, error) {
+	if r.Profile.Kind != profiles.External {
+		for _, dir := range dirlock.RemoveAbandoned(cmp.Or(r.Options.Data, os.TempDir())) {
+			r.observer.Note("Removed the data of a run that was killed: " + dir)
+		}
+		r.observer.Note("Starting " + r.Profile.Name + " …")
+	}
+	return r.Profile.Start(ctx, opt)
+}
+
+// claim marks the nodes' temporary data as this run's, see removeAbandoned.
+func (r *run) claim(dir string) {
+	_ = r.owner.Close() // of a start that lost its ports, where there was one
+	var err error
+	if r.owner, err = dirlock.Claim(dir); err != nil {
+		r.log.Warn("the nodes' temporary data will stay if this process is killed", "error", err)
+	}
+}
+
+// dataFolder is where the nodes keep their data, fallback for nodes elsewhere.
+func dataFolder(nodes []profiles.Node, fallback string) string {
+	for _, n := range nodes {
+		if n.Role == profiles.RoleBroker && n.Data != "" {
+			return n.Data
+		}
+	}
+	return fallback
+}
+
+// load runs the workload against the target.
+func (r *run) load(ctx context.Context, cluster profiles.Cluster) error {
+	client, admin, err := r.clients(cluster)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = admin.Close() }()
+	defer func() { _ = client.Close() }()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go r.watchDisks(ctx, cluster, cancel)
+	deaths := watchNodes(ctx, cluster)
+	r.result.Nodes = r.identify(ctx, cluster)
+	if err := r.verifySettings(cluster.Settings(), r.result.Nodes); err != nil {
+		return err
+	}
+	r.result.Profile.Settings = r.settings(cluster.Settings(), r.result.Nodes)
+	if err := r.writer.Save(r.begun()); err != nil {
+		return err
+	}
+	if err := r.warmUp(ctx, cluster, deaths); err != nil {
+		return err
+	}
+	if o, ok := r.observer.(LoadObserver); ok {
+		o.LoadStarting(r.result)
+	}
+	r.inspect(ctx, cluster)
+	measured, err := load.Run(ctx, load.Config{
+		Plan: r.Plan, Driver: client, Admin: admin, RunID: r.runID(), Isolate: r.Profile.Kind == profiles.External || r.host != nil,
+		Out: r.writer, Progress: r.observer.Progress, Nodes: cluster.Nodes, Faults: r.faultInjector(cluster), Exits: deaths.exits, Log: r.log,
+		Broker: brokersSay(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
+		Ledger:     filepath.Join(r.dir, results.LedgerFile),
+		CompileSQL: compileSQL,
+	})
+	if err != nil {
+		return notStarted(keptOut(err, &r.Profile.Access), deaths.first(deathGrace))
+	}
+	if death := deaths.first(0); death != nil && len(death.Last) > 0 {
+		r.observer.Note(death.Node.Name + " printed last:")
+		for _, line := range death.Last {
+			r.observer.Note("    " + line)
+		}
+	}
+	r.inspect(ctx, cluster)
+	r.adopt(measured)
+	return nil
+}
+
+// begun records what is known when the load begins, in case the generator is killed.
+func (r *run) begun() *results.Run {
+	run := *r.result
+	run.Phases = load.Planned(r.Plan)
+	return &run
+}
+
+// deathGrace is how long a node that died may take to be missed, after an error
+// that its death explains.
+const deathGrace = 300 * time.Millisecond
+
+func notStarted(err error, death *profiles.Exit) error {
+	if death != nil {
+		return fmt.Errorf("%s died before the load began (%w): its log is %s", death.Node.Name, death.Err, death.Node.Log)
+	}
+	return fmt.Errorf("the load could not be started: %w", err)
+}
+
+// runID names what the run makes on the target and marks its messages: unlike
+// the folder's name it differs between two runs of the same second.
+func (r *run) runID() string {
+	if r.Options.Shard.RunID != "" {
+		return r.Options.Shard.RunID
+	}
+	return r.result.Started.Format("20060102T150405") + "-" + r.suffix
+}
+
+// adopt takes what the engine measured and keeps what only the command knows.
+func (r *run) adopt(measured *results.Run) {
+	known := r.result
+	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
+	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver, known.Environment, known.Calibration
+	measured.Nodes = withSettings(measured.Nodes, known.Nodes)
+	if known.Shard != nil && measured.Shard != nil {
+		known.Shard.ClockAheadUs, known.Shard.ClockUncertain = measured.Shard.ClockAheadUs, measured.Shard.ClockUncertain
+	}
+	measured.Shard = known.Shard
+	measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.Warnings...)
+	if r.cold != "" {
+		measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.cold)
+	}
+	r.result = measured
+}

@@ -1,0 +1,89 @@
+package runner
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+// TestUnsavedResult: what was measured is reported when it cannot be kept.
+func TestUnsavedResult(t *testing.T) {
+	t.Parallel()
+	begun := &results.Run{Started: shardNow}
+	dir := filepath.Join(t.TempDir(), "run")
+	w, err := results.Create(dir, begun)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(dir, results.RunFile)
+	if err := errors.Join(os.Remove(file), os.MkdirAll(filepath.Join(file, "in-the-way"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	measured := *begun
+	measured.Finished, measured.Verdict.Status = shardNow.Add(time.Second), results.Valid
+	measured.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}}
+	rec, err := (&run{dir: dir, result: &measured, writer: w}).finish(nil)
+	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil || rec.Run.Phases[0].Operations[0].Count != 4321 {
+		t.Errorf("%v; the record: %+v", err, rec)
+	}
+}
+
+// Runs that start in the same second differ in their ID and in the names they use on the target.
+func TestRunIDsAreUnique(t *testing.T) {
+	t.Parallel()
+	j, err := secretJob("", "go-single", "wire")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) { // the clock does not advance
+		first, second := j.WithOut(t.TempDir()).newRun(nil, nil), j.WithOut(t.TempDir()).newRun(nil, nil)
+		if err := errors.Join(first.createRecord(), second.createRecord(), first.writer.Close(), second.writer.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if first.result.ID == second.result.ID || first.runID() == second.runID() {
+			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.runID(), second.runID())
+		}
+	})
+}
+
+// TestBegun: a run whose generator is killed has what was planned of its phases.
+func TestBegun(t *testing.T) {
+	t.Parallel()
+	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := run{Job: &Job{Plan: plan}, result: &results.Run{ID: "x"}}
+	if run := a.begun(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup || len(a.result.Phases) > 0 {
+		t.Errorf("%+v, and of the run itself %+v", run, a.result.Phases)
+	}
+}
+
+// The nodes' data is claimed before they start, in case the run is killed meanwhile. With Options.Data it
+// is a new directory too, and is removed afterwards.
+func TestClaimedBeforeStart(t *testing.T) {
+	t.Parallel()
+	p, err := profiles.Load("go-single")
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := t.TempDir()
+	j := &Job{Plan: &workloads.Plan{}, Profile: p, Options: Options{Data: data, NodeCommand: []string{"false"}}}
+	r := j.newRun(nil, nil)
+	r.dir = t.TempDir()
+	if err := r.measure(t.Context()); err == nil || r.owner == nil {
+		t.Fatalf("the start ended with %v, its data was locked by %v", err, r.owner)
+	}
+	defer r.owner.Close()
+	if left := names(t, data); left != "" || filepath.Dir(r.owner.Dir()) != data {
+		t.Errorf("the data was in %s, and left is %q", r.owner.Dir(), left)
+	}
+}

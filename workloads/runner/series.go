@@ -1,0 +1,176 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"rmqbench/results"
+)
+
+// SeriesOptions configure Series.
+type SeriesOptions struct {
+	Repeat int  // runs of each job
+	Resume bool // keep the complete runs that the jobs' directories hold, and make only the missing ones
+	// CoolDown is the longest wait before each run for the machine to become idle, so that a run does not
+	// suffer from its predecessor's leftovers, such as dirty pages. With 0 runs follow each other at once.
+	CoolDown time.Duration
+	Observer SeriesObserver // may be nil
+}
+
+// Dir returns the directory of the run in a round, counted from 0, for a job whose Options.Out is out: a
+// numbered directory below out, or out itself if there is only one round or out is empty.
+func (o *SeriesOptions) Dir(out string, round int) string {
+	if out == "" || o.Repeat == 1 {
+		return out
+	}
+	return filepath.Join(out, strconv.Itoa(round+1))
+}
+
+// SeriesObserver follows a sequence of runs. Its methods are called by the goroutine that makes the runs.
+type SeriesObserver interface {
+	// Note receives a sentence for the user between runs.
+	Note(string)
+	// RunStarting returns the observer of a run, or nil.
+	RunStarting(*Job) Observer
+	// RunEnded is called after each run, and for each one that a resumed series keeps.
+	RunEnded(Result)
+}
+
+func (nopObserver) RunStarting(*Job) Observer { return nil }
+func (nopObserver) RunEnded(Result)           {}
+
+// Result is the outcome of one run of a series.
+type Result struct {
+	Job    *Job
+	Record *results.Record // as from Job.Run
+	Err    error
+	Kept   bool // it was complete already, and was read from disk
+	Noisy  bool // it began although the machine had not become idle within CoolDown
+}
+
+// Round is one run of every job.
+type Round struct {
+	Index   int      // from 0
+	Results []Result // in the order of execution
+	// BaseCPU is the share of all CPUs that was in use before the first run. It is only measured with CoolDown.
+	BaseCPU float64
+}
+
+// Series runs each job o.Repeat times, and yields after every round.
+//
+// Jobs with the same profile, driver and overrides form a variant. Variants are interleaved, A B, B A,
+// A B, …, so that drift of the machine affects all alike. The workloads of one variant run back to back,
+// and share a start of the target if they need the same broker settings.
+//
+// A failed run is one of the round's Results, and does not end the series. An error is yielded last,
+// with the runs of its round so far: if the series cannot begin, if a run's error wraps ErrUsage, or if ctx
+// is canceled while runs remain in the round.
+func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, error] {
+	if o.Observer == nil {
+		o.Observer = nopObserver{}
+	}
+	return func(yield func(Round, error) bool) {
+		s := &series{SeriesOptions: o, kept: map[*Job]map[int]bool{}, idle: quietness{limit: o.CoolDown, busy: busyTimes}}
+		if err := s.prepare(ctx, jobs); err != nil {
+			yield(Round{}, err)
+			return
+		}
+		variants := groupByVariant(jobs)
+		for i := range o.Repeat {
+			round := Round{Index: i}
+			var err error
+			for _, variant := range variants {
+				if err = s.runVariant(ctx, variant, &round); err != nil {
+					break
+				}
+			}
+			round.BaseCPU = s.idle.before
+			if !yield(round, err) || err != nil {
+				return
+			}
+			slices.Reverse(variants)
+		}
+	}
+}
+
+type series struct {
+	SeriesOptions
+	kept map[*Job]map[int]bool // by round
+	idle quietness
+}
+
+// prepare finds the runs to keep, and checks that the targets of the others can be started, so that
+// no variant runs in vain because another one cannot.
+func (s *series) prepare(ctx context.Context, jobs []*Job) (err error) {
+	for _, j := range jobs {
+		if s.kept[j], err = s.keptRuns(j.Options.Out, j.Describe()); err != nil {
+			return UsageError(err)
+		}
+	}
+	for _, j := range jobs {
+		if len(s.kept[j]) == s.Repeat || len(jobs)*s.Repeat == 1 {
+			continue
+		}
+		if err := j.Profile.Prepare(ctx, s.Observer.Note); err != nil {
+			return fmt.Errorf("%s cannot be started: %w", j.Profile.Name, err)
+		}
+	}
+	return nil
+}
+
+func groupByVariant(jobs []*Job) (variants [][]*Job) {
+	for _, j := range jobs {
+		i := slices.IndexFunc(variants, func(v []*Job) bool {
+			a, b := &v[0].Options, &j.Options
+			return a.Profile == b.Profile && a.Driver == b.Driver && slices.Equal(a.Set, b.Set)
+		})
+		if i < 0 {
+			i, variants = len(variants), append(variants, nil)
+		}
+		variants[i] = append(variants[i], j)
+	}
+	return variants
+}
+
+// runVariant adds one run of each job of a variant to round.
+func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) error {
+	var shared *host
+	if len(jobs) > 1 {
+		shared = &host{}
+		defer shared.close(jobs[0].abortContext())
+	}
+	for _, j := range jobs {
+		dir := s.Dir(j.Options.Out, round.Index)
+		result := Result{Job: j, Kept: s.kept[j][round.Index]}
+		if result.Kept {
+			result.Record, result.Err = Open(dir)
+		} else {
+			if result.Noisy = !s.awaitIdle(ctx); ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			result.Record, result.Err = j.WithOut(dir).newRun(s.Observer.RunStarting(j), shared).execute(ctx)
+		}
+		s.Observer.RunEnded(result)
+		round.Results = append(round.Results, result)
+		if errors.Is(result.Err, ErrUsage) {
+			return result.Err
+		}
+	}
+	return nil
+}
+
+func (s *series) awaitIdle(ctx context.Context) bool {
+	took, idle := s.idle.wait(ctx)
+	if !idle && ctx.Err() == nil {
+		s.Observer.Note(fmt.Sprintf("The machine is busy with something else: it did not become idle within %s. Continuing.", took.Round(time.Second)))
+	} else if took > 0 {
+		s.Observer.Note(fmt.Sprintf("The machine was idle again after %s.", took.Round(100*time.Millisecond)))
+	}
+	return idle
+}

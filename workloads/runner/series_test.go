@@ -1,0 +1,208 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/refbroker/cli"
+	"rmqbench/results"
+)
+
+var shardNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
+
+// writeSeries writes runs into folders 1, 2, … of a folder of its own.
+func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
+	t.Helper()
+	root := t.TempDir()
+	for i, edit := range edits {
+		run := base
+		run.Started = shardNow
+		run.Finished = shardNow.Add(time.Second)
+		run.Verdict.Status = results.Valid
+		if edit != nil {
+			edit(&run)
+		}
+		w, err := results.Create(filepath.Join(root, string(rune('1'+i))), &run)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return root
+}
+
+func names(t *testing.T, dir string) string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []string
+	for _, e := range entries {
+		all = append(all, e.Name())
+	}
+	return strings.Join(all, " ")
+}
+
+func TestResume(t *testing.T) {
+	t.Parallel()
+	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"}}}
+	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
+	cut := func(r *results.Run) {
+		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
+	}
+	killed := func(r *results.Run) { r.Finished = time.Time{} }
+	elsewhere := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
+	tests := []struct {
+		name   string
+		edits  []func(*results.Run)
+		kept   string // numbers
+		folder string // what is there afterwards
+	}{
+		{"nothing yet", nil, "", ""},
+		{"two of four", []func(*results.Run){nil, late}, "01", "1 2"},
+		{"the last was cut", []func(*results.Run){nil, cut}, "0", "1 2-incomplete"},
+		{"the last was killed", []func(*results.Run){nil, nil, killed}, "01", "1 2 3-incomplete"},
+		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = []string{"b=2", "a=1"} }}, "0", "1"},
+		{"all there, of another machine", []func(*results.Run){elsewhere, nil, nil, nil}, "0123", "1 2 3 4"},
+		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
+	}
+	for _, tt := range tests {
+		root := writeSeries(t, own, tt.edits...)
+		kept, err := resume(root, 4, &own)
+		got := ""
+		for i := range 4 {
+			if kept[i] {
+				got += string(rune('0' + i))
+			}
+		}
+		if err != nil || got != tt.kept || names(t, root) != tt.folder {
+			t.Errorf("%s: kept %q, folder has %q, %v", tt.name, got, names(t, root), err)
+		}
+	}
+}
+
+// A generator may be killed before it wrote anything, and more than once.
+func TestResumeTwiceKilled(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	for i, want := range []string{"1-incomplete", "1-incomplete 1-incomplete-2", "1-incomplete 1-incomplete-2 1-incomplete-3"} {
+		if err := os.Mkdir(filepath.Join(root, "1"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if kept, err := resume(root, 2, &results.Run{}); err != nil || len(kept) != 0 || names(t, root) != want {
+			t.Errorf("%d: %v, %q", i, err, names(t, root))
+		}
+	}
+}
+
+func TestResumeRefuses(t *testing.T) {
+	t.Parallel()
+	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)}}
+	cut := func(r *results.Run) { r.Finished = time.Time{} }
+	for want, edit := range map[string]func(*results.Run){
+		"differs in its workload":                           func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) },
+		"differs in its warm-up":                            func(r *results.Run) { r.Workload.LongWarmUp = true },
+		"differs in its driver (client-go, asked for wire)": func(r *results.Run) { r.Driver = "client-go" },
+		"differs in its target (q, asked for p)":            func(r *results.Run) { r.Profile.Name = "q" },
+		"differs in its settings (x=1, asked for none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
+		"was made on another machine (x, 2 cores":           func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} },
+	} {
+		root := writeSeries(t, own, cut, edit)
+		_, err := resume(root, 3, &own)
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "--out") {
+			t.Errorf("%s: %v", want, err)
+		}
+		if names(t, root) != "1 2" {
+			t.Errorf("something was moved before the series was refused: %s", names(t, root))
+		}
+	}
+	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(writeSeries(t, own, nil, nil), &own); err == nil || !strings.Contains(err.Error(), "--resume") {
+		t.Errorf("a series that is there, without --resume: %v", err)
+	}
+	root := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(root, "1"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(root, "1", results.RunFile), []byte(`{"schema":"x"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := resume(root, 2, &own); err == nil || !strings.Contains(err.Error(), "run 1 of the series") {
+		t.Errorf("a run of another making: %v", err)
+	}
+}
+
+// TestQuiet: a run waits until the machine is as quiet as before the first one,
+// and no longer than it may.
+func TestQuiet(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name  string
+		share []float64 // in use in each second; the last one goes on
+		took  time.Duration
+		quiet bool
+		err   error
+	}{
+		{"at once", []float64{0.1, 0.1}, 2 * time.Second, true, nil},
+		{"after a while", []float64{0.1, 0.9, 0.5, 0.12, 0.3, 0.1}, 6 * time.Second, true, nil},
+		{"never", []float64{0.1, 0.9}, 10 * time.Second, false, nil},
+		{"a busy machine is as quiet as it was", []float64{0.8, 0.82}, 2 * time.Second, true, nil},
+		{"nobody tells", nil, 0, true, errors.New("no /proc")},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began, busy, at := time.Now(), 0.0, 0
+			q := &quietness{limit: 10 * time.Second, busy: func() (float64, float64, error) {
+				for ; at < int(time.Since(began)/time.Second); at++ {
+					busy += tt.share[min(at, len(tt.share)-1)]
+				}
+				return busy, time.Since(began).Seconds(), tt.err
+			}}
+			if took, quiet := q.wait(context.Background()); took != 0 || !quiet {
+				t.Errorf("%s: the first run waited %s", tt.name, took)
+			}
+			if took, quiet := q.wait(context.Background()); took != tt.took || quiet != tt.quiet {
+				t.Errorf("%s: %s, %v", tt.name, took, quiet)
+			}
+		})
+	}
+}
+
+func resume(out string, repeat int, own *results.Run) (map[int]bool, error) {
+	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(out, own)
+}
+
+// The variants alternate in order, and the workloads of one variant follow each other.
+func TestSeriesOrder(t *testing.T) {
+	t.Parallel()
+	var jobs []*Job
+	for _, workload := range []string{"smoke", "steady"} {
+		for _, driver := range []string{"wire", "client-go"} {
+			j, err := Prepare(Options{Workload: workload, Driver: driver, NodeSchema: cli.Schema{}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			jobs = append(jobs, j.WithOut(writeSeries(t, *j.Describe(), nil, nil)))
+		}
+	}
+	var order []int
+	for round, err := range Series(t.Context(), jobs, SeriesOptions{Repeat: 2, Resume: true}) {
+		for _, r := range round.Results {
+			if err != nil || r.Err != nil || !r.Kept {
+				t.Errorf("round %d: %v, %+v", round.Index, err, r)
+			}
+			order = append(order, slices.Index(jobs, r.Job))
+		}
+	}
+	if want := []int{0, 2, 1, 3, 1, 3, 0, 2}; !slices.Equal(order, want) {
+		t.Errorf("order %v, want %v", order, want)
+	}
+}

@@ -1,0 +1,191 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+// reported are the settings of a foreign broker that belong in a report.
+var reported = []string{
+	"brokerClusterName", "brokerName", "brokerRole", "flushDiskType", "mappedFileSizeCommitLog",
+	"autoCreateTopicEnable", "defaultTopicQueueNums", "transientStorePoolEnable", "sendMessageThreadPoolNums",
+	"pullMessageThreadPoolNums", "diskMaxUsedSpaceRatio", "maxMessageSize", "inSyncReplicas", "allAckInSyncStateSet",
+}
+
+// brokerOverrides returns the broker settings of the workload, overridden by those of --set.
+func brokerOverrides(plan *workloads.Plan, sets sets) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, plan.Broker)
+	maps.Copy(all, sets.broker)
+	return all
+}
+
+// checkSettings checks the settings of a profile, a workload and the command line against the
+// nodes that will run them. Its error has the exit code; it wraps javadist.ErrNoJava if the
+// jars that Java nodes are checked against are not available.
+func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets sets) error {
+	if o.NodeSchema == nil && p.Kind != profiles.External {
+		return usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
+	}
+	notice := func(text string) {
+		if o.Notice != nil {
+			o.Notice(text)
+		}
+	}
+	err := p.CheckSettings(context.Background(), profiles.CheckOptions{
+		Overrides: []profiles.Overrides{{Source: "workload " + plan.Name, Values: plan.Broker}, {Source: "command line", Values: sets.broker}},
+		Go:        o.NodeSchema, Download: o.Download, Notice: notice,
+	})
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, new(*profiles.SettingError)):
+		return UsageError(err)
+	}
+	return fmt.Errorf("the settings of the Java nodes cannot be checked: %w", err)
+}
+
+// errNotInForce means that a running node reports another value than was asked for.
+var errNotInForce = errors.New("a setting is not in force")
+
+// verifySettings compares what was asked for with what the running nodes report. It finds the
+// values that a Java node overrides, and is the only check that an external cluster allows.
+// written are the settings of the nodes that were started.
+func (r *run) verifySettings(written map[string]string, nodes []results.Node) error {
+	if r.Profile.Kind == profiles.External {
+		return verifyExternal(requiredOfExternal(r.Plan), nodes)
+	}
+	var problems []error
+	written = results.ConcealSettings(written)
+	for _, n := range nodes {
+		inForce := results.ConcealSettings(n.Settings)
+		for _, key := range slices.Sorted(maps.Keys(inForce)) {
+			want, set := written[n.Name+"."+key]
+			usersKey := set && profiles.CheckSetting(key) == nil // not an address or a path that rmqbench chose
+			if usersKey && !dependsOnRole(key, inForce) && !profiles.SameValue(want, inForce[key]) {
+				problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotInForce, n.Name, key, inForce[key], want))
+			}
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// dependsOnRole reports whether a broker with these settings derives the value of key from its
+// role. Java lowers accessMessageInMemoryMaxRatio by 10 in a broker that starts as a slave.
+func dependsOnRole(key string, settings map[string]string) bool {
+	elected := settings["enableControllerMode"] == "true" || settings["enableDLegerCommitLog"] == "true"
+	slave := settings["brokerRole"] == "SLAVE"
+	return (elected || slave) && (slices.Contains(results.Elected, key) || key == "accessMessageInMemoryMaxRatio")
+}
+
+// requiredOfExternal returns the settings that the brokers of an external cluster must have.
+// Whether they allow SQL filters is left to the consumers, which get the broker's own reason.
+func requiredOfExternal(plan *workloads.Plan) map[string]string {
+	required := maps.Clone(plan.Broker)
+	if slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.SQL != "" }) {
+		delete(required, "enablePropertyFilter")
+	}
+	return required
+}
+
+func verifyExternal(required map[string]string, nodes []results.Node) error {
+	const advice = "rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')"
+	if len(required) > 0 && brokersSay(nodes) == nil {
+		return fmt.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
+	}
+	var problems []error
+	required = results.ConcealSettings(required)
+	for _, n := range nodes {
+		if n.Role != profiles.RoleBroker || n.Settings == nil {
+			continue
+		}
+		inForce := results.ConcealSettings(n.Settings)
+		for _, key := range slices.Sorted(maps.Keys(required)) {
+			got, known := inForce[key]
+			switch {
+			case !known:
+				problems = append(problems, fmt.Errorf("%w: broker %q reports no setting %s", errNotInForce, n.Name, key))
+			case !dependsOnRole(key, inForce) && !profiles.SameValue(required[key], got):
+				problems = append(problems, fmt.Errorf("%w: broker %q uses %s=%q instead of %q", errNotInForce, n.Name, key, got, required[key]))
+			}
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w\n%s", errors.Join(problems...), advice)
+}
+
+// settings returns the settings for the record of a run: those that the nodes were given, with
+// the roles that were elected, or the main ones that the brokers of an external cluster report.
+func (r *run) settings(written map[string]string, nodes []results.Node) map[string]string {
+	all := results.ConcealSettings(written)
+	var brokers []string
+	for _, n := range nodes {
+		name, keys := n.Name, results.Elected
+		if r.Profile.Kind == profiles.External {
+			name, _, _ = strings.Cut(name, "/")
+			keys = reported
+		}
+		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
+			continue
+		}
+		brokers = append(brokers, name)
+		for _, key := range keys {
+			_, set := all[name+"."+key]
+			if value, ok := n.Settings[key]; ok && (set || r.Profile.Kind == profiles.External) {
+				all[name+"."+key] = value
+			}
+		}
+	}
+	slices.Sort(brokers)
+	all = fold(all, brokers)
+	secured(all, &r.Profile.Access)
+	return all
+}
+
+// brokersSay returns the settings in force of the first broker that answered, because
+// all are set up alike. It returns nil if none answered.
+func brokersSay(nodes []results.Node) map[string]string {
+	for _, n := range nodes {
+		if n.Role == profiles.RoleBroker && n.Settings != nil {
+			return n.Settings
+		}
+	}
+	return nil
+}
+
+// placed are the settings that say where a node is, not how it behaves.
+var placed = []string{
+	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "storePathRootDir",
+	"brokerName", "brokerId",
+}
+
+// fold gives a setting that all brokers share its own name, so that runs on
+// targets with other names for their brokers can be compared.
+func fold(all map[string]string, brokers []string) map[string]string {
+	out := maps.Clone(all)
+	if len(brokers) == 0 {
+		return out
+	}
+	for name, value := range all {
+		key, first := strings.CutPrefix(name, brokers[0]+".")
+		differs := func(broker string) bool { v, ok := all[broker+"."+key]; return !ok || v != value }
+		if !first || slices.Contains(placed, key) || slices.ContainsFunc(brokers, differs) {
+			continue
+		}
+		out[key] = value
+		for _, broker := range brokers {
+			delete(out, broker+"."+key)
+		}
+	}
+	return out
+}

@@ -1,0 +1,104 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+)
+
+// An interrupted run waits for a node that goes on after it, because its topics are there.
+func TestInterruptedFault(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	here := l.Addr().String()
+	var away atomic.Int32 // answers of the name server in which the broker is missing
+	p := &profiles.Profile{Name: "staging", Kind: profiles.External, NameServers: []string{here}, Nodes: []profiles.NodeSpec{{
+		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
+	}}}
+	cluster, err := p.Start(t.Context(), profiles.Options{Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+		if away.Add(-1) >= 0 {
+			return nil, []byte(`{}`), nil
+		}
+		return nil, fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":%q}}}}`, here), nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Stop(t.Context()) //nolint:errcheck // it has nothing to undo
+	for _, lasts := range []time.Duration{0, time.Hour} {
+		away.Store(3)
+		effect, err := control{cluster, true}.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "one", For: lasts})
+		if err != nil {
+			t.Fatal(err)
+		}
+		interrupted, cancel := context.WithCancel(t.Context())
+		cancel()
+		_ = effect.Over(interrupted)
+		if left := away.Load(); left >= 0 {
+			t.Errorf("a fault of %s: the run goes on while %d more answers lack the broker", lasts, left)
+		}
+	}
+}
+
+func TestInMemory(t *testing.T) {
+	t.Parallel()
+	for filesystem, want := range map[string]string{"ext4": "", "": "", "tmpfs": "/tmp/x, on tmpfs"} {
+		if got := inMemory(results.Environment{Filesystem: filesystem}, "/tmp/x"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("on %q: %q", filesystem, got)
+		}
+	}
+}
+
+// fakeCluster has no processes; its nodes die when the test says so.
+type fakeCluster struct {
+	profiles.Cluster
+	exits chan profiles.Exit
+}
+
+func (c fakeCluster) Exits() <-chan profiles.Exit { return c.exits }
+
+func TestDeaths(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		c := fakeCluster{exits: make(chan profiles.Exit, 1)}
+		d := watchNodes(ctx, c)
+		if got := d.first(deathGrace); got != nil {
+			t.Errorf("a death before any: %+v", got)
+		}
+		c.exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "b.log"}, Err: errors.New("killed")}
+		death := d.first(deathGrace)
+		if death == nil || (<-d.exits).Node.Name != "broker-a" {
+			t.Fatal("the death was not passed on")
+		}
+		err := notStarted(errors.New("connection refused"), death)
+		if want := "broker-a died before the load began (killed): its log is b.log"; err.Error() != want {
+			t.Errorf("got %q, want %q", err, want)
+		}
+		if err := notStarted(errors.New("x"), nil); err.Error() != "the load could not be started: x" {
+			t.Error(err)
+		}
+		cancel()
+		watchNodes(t.Context(), fakeCluster{exits: closedExits()}) // ends, or synctest.Test would say so
+	})
+}
+
+func closedExits() chan profiles.Exit {
+	c := make(chan profiles.Exit)
+	close(c)
+	return c
+}

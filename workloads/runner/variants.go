@@ -1,0 +1,202 @@
+package runner
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmqbench/profiles"
+	"rmqbench/workloads"
+)
+
+// Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of
+// each varied setting.
+type Matrix struct {
+	Profiles, Drivers []string
+	Vary              []string // KEY=VALUE,VALUE…; KEY is a path of Options.Set, or the plain name of a broker setting
+}
+
+// Prepare returns a job for each variant of base. The Options.Out of each is a relative directory that
+// is named after the variant; place it with Job.WithOut.
+func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
+	vary, err := axes(base.Workload, base.Set, m.Vary)
+	if err != nil {
+		return nil, UsageError(err)
+	}
+	for _, profile := range m.Profiles {
+		for _, driver := range m.Drivers {
+			for _, sets := range combined(vary) {
+				if err := checkDriver(driver); err != nil || profile == "" { // an empty list element does not mean the default
+					return nil, cmp.Or(err, usagef("--profile lists an empty name"))
+				}
+				o := base
+				o.Profile, o.Driver, o.Set, o.Out = profile, driver, slices.Concat(base.Set, sets), sideFolder(profile, driver, sets)
+				j, err := Prepare(o)
+				if err != nil {
+					return nil, explainUnknown(vary, err)
+				}
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	return jobs, checkDistinct(jobs)
+}
+
+// sideFolder is the name of a series: go-single-wire-flushDiskType=SYNC_FLUSH.
+func sideFolder(profile, driver string, sets []string) string {
+	parts := []string{strings.TrimSuffix(filepath.Base(profile), ".yaml"), driver}
+	for _, set := range RedactSets(sets) {
+		parts = append(parts, strings.TrimPrefix(set, "broker."))
+	}
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || strings.ContainsRune(`/\:*?"<>| `, r) {
+			return '_'
+		}
+		return r
+	}, strings.Join(parts, "-"))
+}
+
+// checkDistinct rejects variants whose runs could not be distinguished afterwards.
+func checkDistinct(jobs []*Job) error {
+	byName, byDir := map[string]string{}, map[string]bool{}
+	for _, j := range jobs {
+		o := &j.Options
+		name := strings.Join(append([]string{j.Profile.Name, o.Driver}, o.Set...), "\x00")
+		switch other, known := byName[name]; {
+		case known && other == o.Profile:
+			return usagef("%s is named twice; to compare it with itself, name it once and add --aa to `rmqbench compare`", o.Profile)
+		case known:
+			return usagef("the targets %s and %s are both called %s: give one of them another `name`", other, o.Profile, j.Profile.Name)
+		case byDir[o.Out]:
+			return usagef("two variants would be saved in one directory, %s: rename one of the files", o.Out)
+		}
+		byName[name], byDir[o.Out] = o.Profile, true
+	}
+	return nil
+}
+
+// axis is one --vary: a setting, and the values that it takes.
+type axis struct {
+	key    string // as --set takes it
+	values []string
+	// notInWorkload is set for a plain name that is taken for a broker setting because the
+	// workload does not have it. It is the workload's error, which may suggest another name.
+	notInWorkload error
+}
+
+// maxSides bounds a matrix: a slip of the pen is not to run for a week.
+const maxSides = 200
+
+// combined returns the --set flags of every combination of values; one without
+// any where nothing varies.
+func combined(all []axis) [][]string {
+	out := [][]string{nil}
+	for _, a := range all {
+		var next [][]string
+		for _, sets := range out {
+			for _, v := range a.values {
+				next = append(next, append(slices.Clone(sets), a.key+"="+v))
+			}
+		}
+		out = next
+	}
+	return out
+}
+
+// axes reads the --vary flags. A key is what --set takes, or the plain name of a
+// broker's setting.
+func axes(workload string, set, vary []string) ([]axis, error) {
+	var all []axis
+	sides := 1
+	for _, text := range vary {
+		key, list, found := strings.Cut(text, "=")
+		values := splitValues(list)
+		if !found || key == "" || len(values) < 2 || slices.Contains(values, "") {
+			return nil, fmt.Errorf("--vary %s: want KEY=VALUE,VALUE, for example flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", text)
+		}
+		for i, v := range values {
+			if slices.Contains(values[:i], v) {
+				return nil, fmt.Errorf("--vary %s: %s is there twice", text, v)
+			}
+		}
+		next, err := newAxis(workload, set, key, values)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(all, func(a axis) bool { return a.key == next.key }) {
+			return nil, fmt.Errorf("--vary %s is given twice: put all its values into one", next.key)
+		}
+		if sides *= len(values); sides > maxSides {
+			return nil, fmt.Errorf("--vary asks for more than %d combinations: vary less at once", maxSides)
+		}
+		all = append(all, next)
+	}
+	return all, nil
+}
+
+// splitValues splits at the commas that are in no brackets and no quotes.
+func splitValues(list string) []string {
+	var out []string
+	depth, quote, from := 0, rune(0), 0
+	for i, r := range list {
+		switch {
+		case quote != 0:
+			if r == quote {
+				quote = 0
+			}
+		case r == '"' || r == '\'':
+			quote = r
+		case r == '{' || r == '[':
+			depth++
+		case r == '}' || r == ']':
+			depth--
+		case r == ',' && depth == 0:
+			out, from = append(out, strings.TrimSpace(list[from:i])), i+1
+		}
+	}
+	return append(out, strings.TrimSpace(list[from:]))
+}
+
+// newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else
+// a broker setting by its plain name. Each side checks the latter against its own brokers.
+func newAxis(workload string, set []string, key string, values []string) (axis, error) {
+	own, err := splitSets([]string{key + "=" + values[0]}, true) // which of the sides are, is not known yet
+	if err != nil {
+		return axis{}, errors.New(strings.Replace(err.Error(), "--set", "--vary", 1))
+	}
+	if len(own.workload) == 0 {
+		return axis{key: key, values: values}, nil
+	}
+	rest, err := splitSets(set, true)
+	if err != nil {
+		return axis{}, err
+	}
+	if _, err := workloads.Load(workload, workloads.Options{Set: rest.workload, CheckSQL: checkSQL}); err != nil {
+		return axis{}, err
+	}
+	_, unknown := workloads.Load(workload, workloads.Options{Set: append(rest.workload, own.workload...), CheckSQL: checkSQL})
+	if unknown == nil || strings.Contains(key, ".") || !strings.Contains(unknown.Error(), "unknown key") {
+		return axis{key: key, values: values}, unknown
+	}
+	a, err := newAxis(workload, set, "broker."+key, values)
+	a.notInWorkload = unknown
+	return a, err
+}
+
+// explainUnknown adds the workload's suggestion to the error for a plain name that is neither a
+// broker setting nor similar to one.
+func explainUnknown(all []axis, err error) error {
+	var setting *profiles.SettingError
+	if !errors.As(err, &setting) || !setting.Unknown || setting.Similar != "" {
+		return err
+	}
+	for _, a := range all {
+		if a.key == "broker."+setting.Key && a.notInWorkload != nil {
+			return UsageError(fmt.Errorf("%w\nThe workload does not have it either: %w", err, a.notInWorkload))
+		}
+	}
+	return err
+}
