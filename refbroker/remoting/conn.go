@@ -61,7 +61,6 @@ type Conn struct {
 type addrs struct {
 	peer, local netip.AddrPort // of the socket
 	remote      netip.AddrPort // peer, or what the proxy protocol says
-	proxy       *ProxyHeader
 }
 
 // limits of a connection.
@@ -107,10 +106,6 @@ func (c *Conn) Peer() netip.AddrPort { return c.addrs.Load().peer }
 
 // Local returns the address of this end of the socket.
 func (c *Conn) Local() netip.AddrPort { return c.addrs.Load().local }
-
-// Proxy returns the header of the proxy protocol at the start of the connection, nil if
-// there was none.
-func (c *Conn) Proxy() *ProxyHeader { return c.addrs.Load().proxy }
 
 // Pending returns how many bytes wait to be written.
 func (c *Conn) Pending() int64 { return c.output.pending.Load() }

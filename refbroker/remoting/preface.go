@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
@@ -9,8 +10,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strings"
 	"time"
+
+	"github.com/pires/go-proxyproto"
 )
 
 // What a connection may begin with. The first byte tells which it is. That of a
@@ -35,19 +37,6 @@ var (
 	errOther    = errors.New("handed over to another protocol")
 )
 
-// ProxyHeader is the header of the proxy protocol, version 1 or 2 (haproxy.org,
-// proxy-protocol.txt), with which a load balancer names the client of a connection.
-type ProxyHeader struct {
-	Source, Destination netip.AddrPort // zero: unknown, or a health check of the load balancer
-	TLVs                []TLV
-}
-
-// TLV is one typed value of version 2.
-type TLV struct {
-	Type  byte
-	Value []byte
-}
-
 // HandleOther shares the server's ports with another protocol. Connections that begin
 // with the byte first go to f, which reads that byte again. f owns the connection: the
 // server applies neither idle time nor TLS to it, only the memory budget.
@@ -67,8 +56,7 @@ func (s *Server) handOver(c *Conn) error {
 	if closed {
 		return errShutdown
 	}
-	f := &c.frames
-	s.other(newMeteredConn(&bufferedConn{Conn: nc, head: bytes.Clone(f.buf[f.start:f.end])}, s.opts.Budget))
+	s.other(newMeteredConn(c.frames.takeBuffered(nc), s.opts.Budget))
 	return errOther
 }
 
@@ -80,175 +68,133 @@ func (s *Server) preface(c *Conn) error {
 	if s.other != nil && c.frames.buf[c.frames.start] == s.otherFirst {
 		return s.handOver(c)
 	}
-	switch first := c.frames.buf[c.frames.start]; first {
-	case proxyV1Start[0], proxyV2Start[0]:
-		if err := c.readProxy(first == proxyV1Start[0]); err != nil {
+	if first := c.frames.buf[c.frames.start]; first == proxyV1Start[0] || first == proxyV2Start[0] {
+		source, err := c.frames.readProxyHeader()
+		if err != nil {
 			return err
 		}
-		if err := c.frames.need(1); err != nil {
-			return err
+		if source.IsValid() {
+			a := *c.addrs.Load()
+			a.remote = source
+			c.addrs.Store(&a)
 		}
 	}
-	secure := c.frames.buf[c.frames.start] == tlsHello
-	switch {
-	case secure && s.opts.TLS == TLSDisabled:
-		return errNoTLS
-	case !secure && s.opts.TLS == TLSEnforcing:
-		return errTLSOnly
-	case secure:
-		return s.startTLS(c)
-	}
-	return nil
-}
-
-func (c *Conn) readProxy(v1 bool) error {
-	var h *ProxyHeader
-	var err error
-	if v1 {
-		h, err = c.frames.proxyV1()
-	} else {
-		h, err = c.frames.proxyV2()
-	}
-	if err != nil {
+	secure, err := c.frames.detectTLS(s.opts.TLS)
+	if err != nil || !secure {
 		return err
 	}
-	a := *c.addrs.Load()
-	a.proxy = h
-	if h.Source.IsValid() {
-		a.remote = h.Source
-	}
-	c.addrs.Store(&a)
-	return nil
+	return s.startTLS(c)
 }
 
-func (f *frameReader) proxyV1() (*ProxyHeader, error) {
-	for n := len(proxyV1Start); ; n++ {
-		if n > proxyV1Longest {
-			return nil, fmt.Errorf("%w: line too long", errBadProxy)
-		}
-		if err := f.need(n); err != nil {
-			return nil, err
-		}
-		line := f.buf[f.start : f.start+n]
-		if !bytes.HasPrefix(line, proxyV1Start) {
-			return nil, fmt.Errorf("%w: starts with %q", errBadProxy, line)
-		}
-		if line[n-1] == '\n' {
-			f.start += n
-			return parseProxyV1(strings.TrimRight(string(line), "\r\n"))
-		}
+// detectTLS reports whether a TLS handshake follows. It returns an error if mode rejects what follows.
+func (f *frameReader) detectTLS(mode TLSMode) (secure bool, err error) {
+	if err := f.need(1); err != nil {
+		return false, err
 	}
+	switch secure = f.buf[f.start] == tlsHello; {
+	case secure && mode == TLSDisabled:
+		return false, errNoTLS
+	case !secure && mode == TLSEnforcing:
+		return false, errTLSOnly
+	}
+	return secure, nil
 }
 
-// parseProxyV1 reads "PROXY TCP4 source destination sourceport destinationport".
-func parseProxyV1(line string) (*ProxyHeader, error) {
-	w := strings.Split(line, " ")
-	if len(w) >= 2 && w[1] == "UNKNOWN" {
-		return &ProxyHeader{}, nil
+// readProxyHeader consumes a PROXY protocol header of version 1 or 2, and returns the client's address.
+// The address is zero for a load balancer's health check, and for anything but TCP.
+func (f *frameReader) readProxyHeader() (source netip.AddrPort, err error) {
+	size, err := f.bufferProxyHeader()
+	if err != nil {
+		return source, err
 	}
-	if len(w) != 6 || w[1] != "TCP4" && w[1] != "TCP6" {
-		return nil, fmt.Errorf("%w: %q", errBadProxy, line)
+	h, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(f.buf[f.start : f.start+size])))
+	if err == nil {
+		_, err = h.TLVs()
 	}
-	source, err1 := netip.ParseAddrPort(net.JoinHostPort(w[2], w[4]))
-	destination, err2 := netip.ParseAddrPort(net.JoinHostPort(w[3], w[5]))
-	if err := errors.Join(err1, err2); err != nil {
-		return nil, fmt.Errorf("%w: %q: %w", errBadProxy, line, err)
+	if err != nil {
+		return source, fmt.Errorf("%w: %w", errBadProxy, err)
 	}
-	return &ProxyHeader{Source: source, Destination: destination}, nil
+	f.start += size
+	if tcp, ok := h.SourceAddr.(*net.TCPAddr); ok && h.Command.IsProxy() {
+		source = addrPort(tcp)
+	}
+	return source, nil
 }
 
-// proxyV2 reads the binary form:
-//
-//	offset  bytes  field
-//	     0     12  signature
-//	    12      1  version 2 in the high half; command 0 LOCAL, 1 PROXY
-//	    13      1  family in the high half: 1 IPv4, 2 IPv6; protocol: 1 stream
-//	    14      2  length of what follows
-//	    16         source and destination address, source and destination port, TLVs
-func (f *frameReader) proxyV2() (*ProxyHeader, error) {
+// bufferProxyHeader reads until the whole header is buffered, and returns its length. proxyproto would
+// reject a version 1 header that arrives in pieces.
+func (f *frameReader) bufferProxyHeader() (size int, err error) {
+	if err := f.need(len(proxyV1Start)); err != nil {
+		return 0, err
+	}
+	if bytes.HasPrefix(f.buf[f.start:f.end], proxyV1Start) {
+		for size = len(proxyV1Start); size <= proxyV1Longest; size++ {
+			if err := f.need(size); err != nil || f.buf[f.start+size-1] == '\n' {
+				return size, err
+			}
+		}
+		return 0, fmt.Errorf("%w: line too long", errBadProxy)
+	}
+	if head := f.buf[f.start : f.start+len(proxyV1Start)]; !bytes.HasPrefix(proxyV2Start, head) {
+		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, head)
+	}
 	if err := f.need(proxyV2Fixed); err != nil {
-		return nil, err
+		return 0, err
 	}
 	fixed := f.buf[f.start : f.start+proxyV2Fixed]
-	if !bytes.HasPrefix(fixed, proxyV2Start) || fixed[12]>>4 != 2 {
-		return nil, fmt.Errorf("%w: starts with %q", errBadProxy, fixed)
+	size = proxyV2Fixed + int(binary.BigEndian.Uint16(fixed[proxyV2Fixed-2:]))
+	if !bytes.HasPrefix(fixed, proxyV2Start) || size > proxyV2Longest {
+		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, fixed)
 	}
-	command, family := fixed[12]&15, fixed[13]
-	size := int(binary.BigEndian.Uint16(fixed[14:]))
-	if size > proxyV2Longest-proxyV2Fixed {
-		return nil, fmt.Errorf("%w: %d bytes", errBadProxy, size)
-	}
-	if err := f.need(proxyV2Fixed + size); err != nil {
-		return nil, err
-	}
-	rest := bytes.Clone(f.buf[f.start+proxyV2Fixed : f.start+proxyV2Fixed+size])
-	f.start += proxyV2Fixed + size
-	if command == 0 {
-		return &ProxyHeader{}, nil
-	}
-	return parseProxyV2(family, rest)
+	return size, f.need(size)
 }
 
-func parseProxyV2(family byte, b []byte) (*ProxyHeader, error) {
-	size := map[byte]int{0x11: 4, 0x21: 16}[family]
-	if size == 0 { // UDP, UNIX or unspecified: no address that we could use
-		return &ProxyHeader{}, nil
+// takeBuffered returns a connection that reads the buffered bytes, and then from nc.
+func (f *frameReader) takeBuffered(nc net.Conn) *bufferedConn {
+	head := bytes.Clone(f.buf[f.start:f.end])
+	f.start, f.end = 0, 0
+	return &bufferedConn{Conn: nc, head: head}
+}
+
+func acceptTLS(nc net.Conn, config *tls.Config) (net.Conn, error) {
+	tc := tls.Server(nc, config)
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeWithin)
+	defer cancel()
+	if err := tc.HandshakeContext(ctx); err != nil {
+		return nil, fmt.Errorf("TLS handshake: %w", err)
 	}
-	if len(b) < 2*size+4 {
-		return nil, fmt.Errorf("%w: %d bytes of addresses", errBadProxy, len(b))
-	}
-	source, _ := netip.AddrFromSlice(b[:size])
-	destination, _ := netip.AddrFromSlice(b[size : 2*size])
-	ports := b[2*size:]
-	h := &ProxyHeader{
-		Source:      netip.AddrPortFrom(source, binary.BigEndian.Uint16(ports)),
-		Destination: netip.AddrPortFrom(destination, binary.BigEndian.Uint16(ports[2:])),
-	}
-	for b = ports[4:]; len(b) > 0; {
-		if len(b) < 3 || int(binary.BigEndian.Uint16(b[1:])) > len(b)-3 {
-			return nil, fmt.Errorf("%w: TLV cut short", errBadProxy)
-		}
-		n := int(binary.BigEndian.Uint16(b[1:]))
-		h.TLVs = append(h.TLVs, TLV{b[0], b[3 : 3+n]})
-		b = b[3+n:]
-	}
-	return h, nil
+	return tc, nil
 }
 
 // startTLS puts TLS between the socket and the frames.
 func (s *Server) startTLS(c *Conn) error {
-	config, err := s.tls()
+	config, err := s.tlsConfig()
 	if err != nil {
 		return err
 	}
 	c.account.AddFixed(tlsCost)
-	f := &c.frames
-	tc := tls.Server(&bufferedConn{Conn: c.nc, head: bytes.Clone(f.buf[f.start:f.end])}, config)
-	f.start, f.end = 0, 0
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeWithin)
-	defer cancel()
-	if err := tc.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("TLS handshake: %w", err)
+	tc, err := acceptTLS(c.frames.takeBuffered(c.nc), config)
+	if err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.nc, c.raw, f.src = tc, nil, tc
+	c.nc, c.raw, c.frames.src = tc, nil, tc
 	return nil
-}
-
-func (s *Server) tls() (*tls.Config, error) {
-	s.tlsOnce.Do(func() {
-		if s.tlsConfig = s.opts.TLSConfig; s.tlsConfig == nil {
-			s.tlsConfig, s.tlsErr = SelfSigned()
-		}
-	})
-	return s.tlsConfig, s.tlsErr
 }
 
 // bufferedConn reads head before the rest.
 type bufferedConn struct {
 	net.Conn
-	head []byte
+	head   []byte
+	source netip.AddrPort // from the PROXY protocol; zero: none
+}
+
+func (b *bufferedConn) RemoteAddr() net.Addr {
+	if b.source.IsValid() {
+		return net.TCPAddrFromAddrPort(b.source)
+	}
+	return b.Conn.RemoteAddr()
 }
 
 func (b *bufferedConn) Read(p []byte) (int, error) {
@@ -258,4 +204,34 @@ func (b *bufferedConn) Read(p []byte) (int, error) {
 		return n, nil
 	}
 	return b.Conn.Read(p)
+}
+
+// Unwrap prepares a connection for another protocol as Server does for its own: it
+// reads the header of the proxy protocol if there is one, and starts TLS as mode says.
+// RemoteAddr of the returned connection is the address from the header. On an error nc
+// stays open. The client has to send first. The read deadline that Unwrap sets for it is
+// still set when Unwrap returns.
+func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
+	if err := nc.SetReadDeadline(time.Now().Add(handshakeWithin)); err != nil {
+		return nil, err
+	}
+	f := &frameReader{src: nc}
+	err := f.need(len(proxyV1Start))
+	var source netip.AddrPort
+	// The first byte is not enough: HTTP/2 begins with "PRI ".
+	if head := f.buf[f.start:f.end]; bytes.HasPrefix(head, proxyV1Start) || bytes.HasPrefix(head, proxyV2Start[:len(proxyV1Start)]) {
+		source, err = f.readProxyHeader()
+	}
+	if err != nil {
+		return nil, err
+	}
+	secure, err := f.detectTLS(mode)
+	if err != nil {
+		return nil, err
+	}
+	inner := f.takeBuffered(nc)
+	if inner.source = source; secure {
+		return acceptTLS(inner, config)
+	}
+	return inner, nil
 }

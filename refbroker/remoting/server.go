@@ -22,9 +22,7 @@ type Server struct {
 	stop   chan struct{}
 	wg     sync.WaitGroup // accept loops, connections and the sweeper
 
-	tlsOnce   sync.Once
-	tlsConfig *tls.Config
-	tlsErr    error
+	tlsConfig func() (*tls.Config, error)
 
 	otherFirst byte // see HandleOther
 	other      func(net.Conn)
@@ -43,6 +41,12 @@ func NewServer(opts ServerOptions) *Server {
 	opts.fill()
 	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
 	s.routes.interceptors = opts.Interceptors
+	s.tlsConfig = sync.OnceValues(func() (*tls.Config, error) {
+		if opts.TLSConfig != nil {
+			return opts.TLSConfig, nil
+		}
+		return SelfSigned()
+	})
 	return s
 }
 

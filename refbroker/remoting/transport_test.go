@@ -18,8 +18,6 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"rmqbench/refbroker/protocol"
 )
 
@@ -179,24 +177,22 @@ func TestProxyProtocol(t *testing.T) {
 	v4 := []byte{10, 1, 2, 3, 10, 4, 5, 6, 0x1f, 0x90, 0x23, 0x28}
 	v6 := append(append(netip.MustParseAddr("2001:db8::1").AsSlice(), netip.MustParseAddr("2001:db8::2").AsSlice()...), 0, 1, 0, 2)
 	source := netip.MustParseAddrPort("10.1.2.3:8080")
-	destination := netip.MustParseAddrPort("10.4.5.6:9000")
-	six := &ProxyHeader{Source: netip.MustParseAddrPort("[2001:db8::1]:1"), Destination: netip.MustParseAddrPort("[2001:db8::2]:2")}
+	six := new(netip.MustParseAddrPort("[2001:db8::1]:1"))
 	for _, tc := range []struct {
 		name, head string
-		want       *ProxyHeader // nil: the connection is closed
+		want       *netip.AddrPort // the client; zero: the socket's peer; nil: the connection is closed
 	}{
-		{"v1", "PROXY TCP4 10.1.2.3 10.4.5.6 8080 9000\r\n", &ProxyHeader{Source: source, Destination: destination}},
+		{"v1", "PROXY TCP4 10.1.2.3 10.4.5.6 8080 9000\r\n", &source},
 		{"v1 IPv6", "PROXY TCP6 2001:db8::1 2001:db8::2 1 2\r\n", six},
-		{"v1 unknown", "PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n", &ProxyHeader{}},
+		{"v1 unknown", "PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n", &netip.AddrPort{}},
 		{"v1 damaged", "PROXY TCP4 10.1.2 10.4.5.6 8080 9000\r\n", nil},
 		{"v1 without an end", "PROXY TCP4 " + strings.Repeat("1", 200), nil},
 		{"v1 of something else", "POST / HTTP/1.1\r\n", nil},
-		{"v2", v2(1, 0x11, v4...), &ProxyHeader{Source: source, Destination: destination}},
-		{"v2 with TLVs", v2(1, 0x11, append(v4, 4, 0, 0, 0xEA, 0, 2, 'v', 'p')...),
-			&ProxyHeader{Source: source, Destination: destination, TLVs: []TLV{{4, []byte{}}, {0xEA, []byte("vp")}}}},
+		{"v2", v2(1, 0x11, v4...), &source},
+		{"v2 with TLVs", v2(1, 0x11, append(v4, 4, 0, 0, 0xEA, 0, 2, 'v', 'p')...), &source},
 		{"v2 IPv6", v2(1, 0x21, v6...), six},
-		{"v2 local", v2(0, 0), &ProxyHeader{}},
-		{"v2 UNIX", v2(1, 0x31, make([]byte, 216)...), &ProxyHeader{}},
+		{"v2 local", v2(0, 0), &netip.AddrPort{}},
+		{"v2 UNIX", v2(1, 0x31, make([]byte, 216)...), &netip.AddrPort{}},
 		{"v2 too short", v2(1, 0x11, v4[:8]...), nil},
 		{"v2 TLV cut short", v2(1, 0x11, append(v4, 4, 0, 9, 1)...), nil},
 		{"v2 too long", v2(1, 0x11, make([]byte, 5000)...), nil},
@@ -225,15 +221,12 @@ func TestProxyProtocol(t *testing.T) {
 				t.Fatal(err)
 			}
 			conn := <-seen
-			if diff := cmp.Diff(tc.want, conn.Proxy(), cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })); diff != "" {
-				t.Error(diff)
-			}
 			remote := addrPort(c.LocalAddr())
 			if conn.Peer() != remote {
 				t.Errorf("peer %v, want the socket's %v", conn.Peer(), remote)
 			}
-			if tc.want.Source.IsValid() {
-				remote = tc.want.Source
+			if tc.want.IsValid() {
+				remote = *tc.want
 			}
 			if conn.Remote() != remote {
 				t.Errorf("remote %v, want %v", conn.Remote(), remote)
@@ -249,12 +242,8 @@ func TestProxyHeaderByteByByte(t *testing.T) {
 		"\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\x0a\x01\x02\x03\x0a\x04\x05\x06\x1f\x90\x23\x28",
 	} {
 		f := frameReader{src: iotest.OneByteReader(strings.NewReader(head + "rest"))}
-		h, err := f.proxyV1()
-		if head[0] != 'P' {
-			f = frameReader{src: iotest.OneByteReader(strings.NewReader(head + "rest"))}
-			h, err = f.proxyV2()
-		}
-		if err != nil || h.Source.String() != "10.1.2.3:8080" {
+		h, err := f.readProxyHeader()
+		if err != nil || h.String() != "10.1.2.3:8080" {
 			t.Errorf("%q: %+v, %v", head, h, err)
 		}
 		if err := f.need(4); err != nil || string(f.buf[f.start:f.end]) != "rest" {
@@ -585,11 +574,9 @@ func FuzzProxyHeader(f *testing.F) {
 	f.Add([]byte("PROXY TCP4 10.1.2.3 10.4.5.6 8080 9000\r\n"))
 	f.Add([]byte("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\x0a\x01\x02\x03\x0a\x04\x05\x06\x1f\x90\x23\x28"))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		for _, parse := range []func(*frameReader) (*ProxyHeader, error){(*frameReader).proxyV1, (*frameReader).proxyV2} {
-			h, err := parse(&frameReader{src: bytes.NewReader(in)})
-			if err == nil && h == nil {
-				t.Error("neither header nor error")
-			}
+		f := &frameReader{src: bytes.NewReader(in)}
+		if _, err := f.readProxyHeader(); err == nil && (f.start == 0 || f.start > f.end) {
+			t.Errorf("a header of %d bytes in %d", f.start, f.end)
 		}
 	})
 }
@@ -629,7 +616,7 @@ func TestConnValue(t *testing.T) {
 	g.mustEcho("x")
 	c := g.server.Conns()[0]
 	c.SetValue("mine")
-	if c.Value() != "mine" || c.Remote() != c.Peer() || c.Local().String() != g.addr || c.Proxy() != nil {
+	if c.Value() != "mine" || c.Remote() != c.Peer() || c.Local().String() != g.addr {
 		t.Errorf("%v %v %v %v", c.Value(), c.Remote(), c.Peer(), c.Local())
 	}
 }
