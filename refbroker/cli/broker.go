@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func brokerCommand() *cobra.Command {
   refbroker broker -n 127.0.0.1:9876 -c conf/2m-noslave/broker-a.properties
   refbroker broker -c broker.conf -m     # the important settings in force`,
 		Args: noWords,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runBroker(cmd, &f) },
+		RunE: f.withLog(f.runBroker),
 	}
 	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false, "print the important settings with their values, and exit")
@@ -43,18 +44,14 @@ func brokerCommand() *cobra.Command {
 	return cmd
 }
 
-func runBroker(cmd *cobra.Command, f *brokerFlags) error {
-	log, err := f.logger(cmd)
-	if err != nil {
-		return err
-	}
+func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 	if f.enableProxy {
 		around := &proxyFlags{
-			nodeFlags: nodeFlags{namesrvAddr: f.namesrvAddr, logLevel: f.logLevel}, configPath: f.proxyConfigPath,
+			nodeFlags: nodeFlags{namesrvAddr: f.namesrvAddr}, configPath: f.proxyConfigPath,
 			mode: proxy.Local, brokerConfigPath: f.configFile,
 		}
 		if !f.printAll && !f.printImportant {
-			return runProxy(cmd, around)
+			return around.runProxy(cmd, log)
 		}
 		cfg, err := around.config(log)
 		if err != nil {
@@ -102,21 +99,14 @@ func (f *brokerFlags) config(log *slog.Logger) (broker.Config, error) {
 		return cfg, err
 	}
 	cfg.File = file
-	if f.configFile != "" {
-		cfg.BrokerConfigPath = f.configFile
-	}
-	if f.namesrvAddr != "" {
-		cfg.NamesrvAddr = f.namesrvAddr
-	}
+	cfg.BrokerConfigPath = cmp.Or(f.configFile, cfg.BrokerConfigPath)
+	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
 	return cfg, nil
 }
 
 // where names the place where the user can correct a setting.
 func (f *brokerFlags) where() string {
-	if f.configFile == "" {
-		return "a file given with -c, or the flags"
-	}
-	return f.configFile
+	return cmp.Or(f.configFile, "a file given with -c, or the flags")
 }
 
 func brokerStartError(err error, where string) error {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,11 +28,11 @@ import (
 
 // containerConfig has the keys of Java's BrokerContainerConfig, and of its server.
 type containerConfig struct {
-	NamesrvAddr       string `conf:"namesrvAddr" important:"true"` // for all its brokers, whatever their files say
-	BrokerConfigPaths string `conf:"brokerConfigPaths"`            // files of brokers, separated by :
+	NamesrvAddr       string `conf:"namesrvAddr"`       // for all its brokers, whatever their files say
+	BrokerConfigPaths string `conf:"brokerConfigPaths"` // files of brokers, separated by :
 	ConfigBlackList   string `conf:"configBlackList"`
 	BindAddress       string `conf:"bindAddress"`
-	ListenPort        int    `conf:"listenPort" important:"true"`
+	ListenPort        int    `conf:"listenPort"`
 	MaxIdle           int    `conf:"serverChannelMaxIdleTimeSeconds"`
 	remoting.TLSSettings
 	Memory budget.Settings // of the container's own port; each broker has its own
@@ -60,7 +61,7 @@ own, on which mqadmin addBroker and removeBroker start and stop others.`,
 		Example: `  refbroker container -n 127.0.0.1:9876 -b broker-a.conf:broker-b-s.conf
   refbroker container -c conf/container/2container-2m-2s/broker-container1.conf`,
 		Args: noWords,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runContainer(cmd, &f) },
+		RunE: f.withLog(f.runContainer),
 	}
 	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false, "print the important settings with their values, and exit")
@@ -68,22 +69,14 @@ own, on which mqadmin addBroker and removeBroker start and stop others.`,
 	return cmd
 }
 
-func runContainer(cmd *cobra.Command, f *containerFlags) error {
-	log, err := f.logger(cmd)
-	if err != nil {
-		return err
-	}
+func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) error {
 	cfg := defaultContainerConfig()
 	file, err := f.load(log, &cfg)
 	if err != nil {
 		return err
 	}
-	if f.namesrvAddr != "" {
-		cfg.NamesrvAddr = f.namesrvAddr
-	}
-	if f.brokerFiles != "" {
-		cfg.BrokerConfigPaths = f.brokerFiles
-	}
+	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
+	cfg.BrokerConfigPaths = cmp.Or(f.brokerFiles, cfg.BrokerConfigPaths)
 	out := cmd.OutOrStdout()
 	switch {
 	case f.printAll:
@@ -147,8 +140,8 @@ func startContainer(ctx context.Context, cfg containerConfig, file *conf.Propert
 	}
 	c := &container{running: ctx, live: conf.NewLive(&cfg, file), path: path, log: log, began: time.Now(), brokers: map[brokerIdentity]*broker.Broker{}}
 	c.server = remoting.NewServer(options)
-	c.server.Handle(protocol.CodeAddBroker, c.addBroker)
-	c.server.Handle(protocol.CodeRemoveBroker, c.removeBroker)
+	c.server.Handle(protocol.CodeAddBroker, remoting.WithHeader(c.addBroker).Handle)
+	c.server.Handle(protocol.CodeRemoveBroker, remoting.WithHeader(c.removeBroker).Handle)
 	c.server.Handle(protocol.CodeGetBrokerConfig, c.showConfig)
 	c.server.Handle(protocol.CodeUpdateBrokerConfig, c.updateConfig)
 	addr, err := c.server.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(cfg.ListenPort)))
@@ -227,72 +220,41 @@ func (c *container) Close() error {
 	return errors.Join(all, c.server.Close())
 }
 
-func (c *container) addBroker(r *remoting.Request) {
-	path, _ := r.Fields.Get("configPath")
-	if path == "" {
-		r.Error(protocol.RespSystemError, "addBroker config path is empty")
-		return
+func (c *container) addBroker(r *remoting.Request, h *protocol.AddBrokerRequestHeader) *protocol.Command {
+	if h.ConfigPath == "" {
+		return &protocol.Command{Status: protocol.RespSystemError, Remark: "addBroker config path is empty"}
 	}
-	who, err := c.add(path)
+	who, err := c.add(h.ConfigPath)
 	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
-		return
+		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
 	c.log.Info("broker added", "broker", who, "by", r.Conn.Remote())
-	r.Reply(r.Response())
+	return &protocol.Command{}
 }
 
-func (c *container) removeBroker(r *remoting.Request) {
-	var who protocol.RemoveBrokerRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &who); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
-		return
-	}
-	id := brokerIdentity{who.BrokerClusterName, who.BrokerName, who.BrokerID}
+func (c *container) removeBroker(r *remoting.Request, h *protocol.RemoveBrokerRequestHeader) *protocol.Command {
+	id := brokerIdentity{h.BrokerClusterName, h.BrokerName, h.BrokerID}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.brokers[id]
 	if b == nil {
-		r.Error(protocol.RespBrokerNotExist, "Broker not exist")
-		return
+		return &protocol.Command{Status: protocol.RespBrokerNotExist, Remark: "Broker not exist"}
 	}
 	delete(c.brokers, id)
 	c.changed()
 	if err := b.Close(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
-		return
+		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
 	c.log.Info("broker removed", "broker", id, "by", r.Conn.Remote())
-	r.Reply(r.Response())
+	return &protocol.Command{}
 }
 
 func (c *container) showConfig(r *remoting.Request) {
-	resp := r.Response()
-	resp.Fields = protocol.Fields{{Key: "version", Value: string(protocol.Marshal(&protocol.DataVersion{Timestamp: c.began.UnixMilli()}))}}
-	resp.Body = []byte(c.live.Lines())
-	r.Reply(resp)
+	version := protocol.Marshal(&protocol.DataVersion{Timestamp: c.began.UnixMilli()})
+	r.Reply(&protocol.Command{Header: &protocol.GetBrokerConfigResponseHeader{Version: string(version)}, Body: []byte(c.live.Lines())})
 }
 
 func (c *container) updateConfig(r *remoting.Request) {
-	p, err := conf.Parse("request of "+r.Conn.Remote().String(), r.Body)
-	if err != nil {
-		r.Error(protocol.RespSystemError, "string2Properties error")
-		return
-	}
-	problems, err := c.live.Update(p, conf.BlackList(c.live.Get().ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPaths")...)
-	if errors.Is(err, conf.ErrBlacklisted) {
-		r.Error(protocol.RespNoPermission, "Can not update config in black list.")
-		return
-	}
-	if err != nil {
-		r.Error(protocol.RespInvalidParameter, err.Error())
-		return
-	}
-	conf.Warn(c.log, problems)
-	if c.path != "" {
-		if err := c.live.Save(c.path); err != nil {
-			c.log.Error("settings are not saved", "err", err)
-		}
-	}
-	r.Reply(r.Response())
+	black := conf.BlackList(c.live.Get().ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPaths")
+	r.Reply(c.live.ServeUpdate(c.log, r.Conn.Remote(), r.Body, c.path, black))
 }

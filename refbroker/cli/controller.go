@@ -26,17 +26,13 @@ brokers and for the other controllers, as Java's does.`,
   refbroker controller -c conf/controller/cluster-3n-independent/controller-n0.conf
   refbroker controller -c controller.conf -p   # what would be in force`,
 		Args: noWords,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runController(cmd, &f) },
+		RunE: f.withLog(f.runController),
 	}
 	f.register(cmd, "accepted because mqcontroller accepts it; has no effect")
 	return cmd
 }
 
-func runController(cmd *cobra.Command, f *nodeFlags) error {
-	log, err := f.logger(cmd)
-	if err != nil {
-		return err
-	}
+func (f *nodeFlags) runController(cmd *cobra.Command, log *slog.Logger) (err error) {
 	cfg := controller.DefaultConfig()
 	if cfg.File, err = f.load(log, &cfg); err != nil {
 		return err
@@ -58,12 +54,10 @@ func runController(cmd *cobra.Command, f *nodeFlags) error {
 // startController starts a controller. Its errors say what the user can do.
 func startController(cfg controller.Config, log *slog.Logger) (*controller.Controller, error) {
 	c := controller.New(cfg, log)
-	err := c.Start()
-	if err == nil {
-		return c, nil
+	if err := c.Start(); err != nil {
+		return nil, errors.Join(controllerStartError(err), c.Close())
 	}
-	err = errors.Join(controllerStartError(err), c.Close())
-	return nil, err
+	return c, nil
 }
 
 func controllerStartError(err error) error {

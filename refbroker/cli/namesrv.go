@@ -23,17 +23,13 @@ func namesrvCommand() *cobra.Command {
   refbroker namesrv -c namesrv.conf -p   # what would be in force
   refbroker namesrv -c conf/controller/quick-start/namesrv.conf   # with a controller in it`,
 		Args: noWords,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runNamesrv(cmd, &f) },
+		RunE: f.withLog(f.runNamesrv),
 	}
 	f.register(cmd, "accepted because mqnamesrv accepts it; has no effect")
 	return cmd
 }
 
-func runNamesrv(cmd *cobra.Command, f *nodeFlags) error {
-	log, err := f.logger(cmd)
-	if err != nil {
-		return err
-	}
+func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error) {
 	cfg, control := namesrv.DefaultConfig(), controller.DefaultConfig()
 	if cfg.File, err = f.load(log, &cfg, &control); err != nil {
 		return err

@@ -36,13 +36,15 @@ func (f *nodeFlags) registerLog(cmd *cobra.Command) {
 	cmd.RegisterFlagCompletionFunc("log", cobra.FixedCompletions([]string{"debug", "info", "warn", "error"}, cobra.ShellCompDirectiveNoFileComp)) //nolint:errcheck // the flag exists
 }
 
-// logger returns the node's log.
-func (f *nodeFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
-		return nil, usagef("--log is %q, want debug, info, warn or error", f.logLevel)
+// withLog returns a RunE that calls run with the node's logger.
+func (f *nodeFlags) withLog(run func(*cobra.Command, *slog.Logger) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, _ []string) error {
+		var level slog.Level
+		if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
+			return usagef("--log is %q, want debug, info, warn or error", f.logLevel)
+		}
+		return run(cmd, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level})))
 	}
-	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level})), nil
 }
 
 // loadTLS reads the TLS settings that the nodes of a machine share into targets. own are the node's

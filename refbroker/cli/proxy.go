@@ -43,7 +43,7 @@ its process, and every broker is to have its own.`,
   refbroker proxy -n 127.0.0.1:9876 -pc rmq-proxy.json       # with {"grpcServerPort": 18081} in it
   refbroker proxy -n 127.0.0.1:9876 -pm local -bc broker.conf`,
 		Args: noWords,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runProxy(cmd, &f) },
+		RunE: f.withLog(f.runProxy),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
@@ -76,11 +76,7 @@ func longFlags(args []string) []string {
 	return long
 }
 
-func runProxy(cmd *cobra.Command, f *proxyFlags) error {
-	log, err := f.logger(cmd)
-	if err != nil {
-		return err
-	}
+func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	cfg, err := f.config(log)
 	if err != nil {
 		return err
@@ -173,11 +169,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 	if err := loadTLS(log, nil, &cfg, new(remoting.TLSSettings)); err != nil { // it has settings of other nodes too
 		return cfg, err
 	}
-	path := f.configPath
-	if path == "" {
-		path = inHome("rmq-proxy.json")
-	}
-	if path != "" {
+	if path := cmp.Or(f.configPath, inHome("rmq-proxy.json")); path != "" {
 		file, err := loadProxyFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return cfg, usagef("configuration file %s does not exist; check the path given with -pc", path)
@@ -187,13 +179,8 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 		}
 		conf.Warn(log, conf.Apply(file, &cfg))
 	}
-	for _, flag := range []struct{ value, setting *string }{
-		{&f.namesrvAddr, &cfg.NamesrvAddr}, {&f.mode, &cfg.Mode}, {&f.brokerConfigPath, &cfg.BrokerConfigPath},
-	} {
-		if *flag.value != "" {
-			*flag.setting = *flag.value
-		}
-	}
+	cfg.NamesrvAddr, cfg.Mode = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr), cmp.Or(f.mode, cfg.Mode)
+	cfg.BrokerConfigPath = cmp.Or(f.brokerConfigPath, cfg.BrokerConfigPath)
 	if cfg.TLSKeyPath == "" && cfg.TLSCertPath == "" {
 		cfg.TLSKeyPath, cfg.TLSCertPath = inHome("tls/rocketmq.key"), inHome("tls/rocketmq.crt")
 	}
@@ -214,10 +201,7 @@ func loadProxyFile(path string) (*conf.Properties, error) {
 
 // inHome returns the path of a file in RocketMQ's installation, "" if it does not exist.
 func inHome(name string) string {
-	home := os.Getenv("RMQ_PROXY_HOME")
-	if home == "" {
-		home = conf.RocketMQHome()
-	}
+	home := cmp.Or(os.Getenv("RMQ_PROXY_HOME"), conf.RocketMQHome())
 	path := filepath.Join(home, "conf", name)
 	if _, err := os.Stat(path); home == "" || err != nil {
 		return ""

@@ -5,11 +5,14 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
@@ -57,8 +60,7 @@ func NewClient(opts ClientOptions) *Client {
 		stop:   make(chan struct{}),
 		conns:  map[*Conn]struct{}{},
 	}
-	cl.wg.Add(1)
-	go cl.sweepLoop()
+	cl.wg.Go(cl.sweepLoop)
 	return cl
 }
 
@@ -137,7 +139,7 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 	if len(t.slots) > 1 {
 		slot = &t.slots[int(t.next.Add(1))%len(t.slots)]
 	}
-	if c := slot.Load(); c != nil && !c.dead() {
+	if c := slot.Load(); c != nil && !task.Stopped(c.done) {
 		return c, nil
 	}
 	return cl.connect(addr, t, slot)
@@ -147,13 +149,13 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 func (cl *Client) connect(addr string, t *target, slot *atomic.Pointer[Conn]) (*Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c := slot.Load(); c != nil && !c.dead() {
+	if c := slot.Load(); c != nil && !task.Stopped(c.done) {
 		return c, nil
 	}
 	if t.failed != nil && time.Now().Before(t.retryAt) {
 		return nil, fmt.Errorf("%s: %w", addr, t.failed)
 	}
-	c, err := cl.begin(addr, func(err error) { t.dialled(err) })
+	c, err := cl.begin(addr, t.dialled)
 	if err != nil {
 		return nil, err
 	}
@@ -165,15 +167,6 @@ func (t *target) dialled(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.failed, t.retryAt = err, time.Now().Add(redialDelay)
-}
-
-func (c *Conn) dead() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
 }
 
 // Dial makes a connection for the caller alone: the client uses it for no other call.
@@ -209,13 +202,11 @@ func (cl *Client) begin(addr string, dialled func(error)) (*Conn, error) {
 		return nil, fmt.Errorf("%s: client: %w", addr, ErrClosed)
 	}
 	cl.conns[c] = struct{}{}
-	cl.wg.Add(1)
-	go cl.run(c, dialled)
+	cl.wg.Go(func() { cl.run(c, dialled) })
 	return c, nil
 }
 
 func (cl *Client) run(c *Conn, dialled func(error)) {
-	defer cl.wg.Done()
 	defer cl.forget(c)
 	nc, err := cl.dial(c)
 	if err == nil {
@@ -232,16 +223,10 @@ func (cl *Client) run(c *Conn, dialled func(error)) {
 }
 
 func (cl *Client) dial(c *Conn) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), cl.opts.DialTimeout)
+	open, release := task.Until(c.done) // Close does not wait for the dial
+	defer release()
+	ctx, cancel := context.WithTimeout(open, cl.opts.DialTimeout)
 	defer cancel()
-	go func() { // Close does not wait for the dial
-
-		select {
-		case <-c.done:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	nc, err := vnet.OrTCP(cl.opts.Network).Dial(ctx, c.target)
 	if err == nil && cl.opts.TLS != nil {
 		nc, err = handshake(ctx, nc, cl.opts.TLS)
@@ -269,15 +254,10 @@ func (cl *Client) forget(c *Conn) {
 func (cl *Client) all() []*Conn {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	all := make([]*Conn, 0, len(cl.conns))
-	for c := range cl.conns {
-		all = append(all, c)
-	}
-	return all
+	return slices.AppendSeq(make([]*Conn, 0, len(cl.conns)), maps.Keys(cl.conns))
 }
 
 func (cl *Client) sweepLoop() {
-	defer cl.wg.Done()
 	t := time.NewTimer(clientTick)
 	defer t.Stop()
 	for {
@@ -303,12 +283,11 @@ func (cl *Client) sweep(now time.Time) time.Duration {
 // not be called from a callback.
 func (cl *Client) Close() {
 	cl.mu.Lock()
-	again := cl.closed
-	cl.closed = true
-	cl.mu.Unlock()
-	if !again {
+	if !cl.closed {
 		close(cl.stop)
 	}
+	cl.closed = true
+	cl.mu.Unlock()
 	for _, c := range cl.all() {
 		c.Close()
 	}

@@ -382,26 +382,23 @@ func (c *Conn) Oneway(cmd *protocol.Command) error {
 // Invoke sends a request and waits for its answer, which the caller may keep.
 func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 	w := waiters.Get().(*waiter)
+	defer waiters.Put(w)
 	opaque, err := c.start(cmd, 0, w.complete, true)
 	if err != nil {
-		waiters.Put(w)
 		return nil, err
 	}
 	select {
 	case a := <-w.answer:
-		waiters.Put(w)
 		return a.resp, a.err
 	case <-ctx.Done():
 	}
 	c.mu.Lock()
 	_, waiting := c.calls.take(opaque)
 	c.mu.Unlock()
-	if !waiting { // its answer is on the way to us
+	if !waiting { // the reader has taken the call and is about to complete it
 		a := <-w.answer
-		waiters.Put(w)
 		return a.resp, a.err
 	}
-	waiters.Put(w)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, c.timeout()
 	}

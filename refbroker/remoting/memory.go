@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -108,10 +109,7 @@ func (c *Conn) release(n int64) {
 // wakeReader makes a paused reader check its share again.
 func (c *Conn) wakeReader() {
 	if c.paused.Load() {
-		select {
-		case c.resume <- struct{}{}:
-		default:
-		}
+		task.Notify(c.resume)
 	}
 }
 

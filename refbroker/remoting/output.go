@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -88,10 +89,7 @@ func (o *output) append(cmd *protocol.Command, body part) error {
 		o.pending.Add(int64(len(buf) - before))
 		return nil
 	}
-	size := 0
-	for _, s := range segs {
-		size += len(s)
-	}
+	size := int(body.size())
 	buf, err := protocol.AppendHead(o.buf, cmd, size, o.limit)
 	if err != nil {
 		return err
@@ -198,10 +196,7 @@ func (c *Conn) wakeWriter() {
 		c.output.writer = true
 		go c.writeLoop()
 	}
-	select {
-	case c.output.wake <- struct{}{}:
-	default:
-	}
+	task.Notify(c.output.wake)
 }
 
 func (c *Conn) writeLoop() {

@@ -15,6 +15,7 @@
 package remoting
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -124,11 +125,9 @@ func IdleSeconds(n int) time.Duration {
 
 func (o *ServerOptions) fill() {
 	o.frame, _ = FrameLimit()
-	setDefault(&o.Idle, 120*time.Second)
-	setDefault(&o.pending, serverPending)
-	if o.Log == nil {
-		o.Log = slog.Default()
-	}
+	o.Idle = cmp.Or(o.Idle, 120*time.Second)
+	o.pending = cmp.Or(o.pending, serverPending)
+	o.Log = cmp.Or(o.Log, slog.Default())
 	if o.Budget == nil {
 		o.Budget = budget.New(budget.DefaultLimit)
 	}
@@ -147,19 +146,10 @@ func environmentEncoding() *Encoding {
 
 func (o *ClientOptions) fill() {
 	o.frame, _ = FrameLimit()
-	setDefault(&o.Conns, 1)
-	setDefault(&o.DialTimeout, 3*time.Second)
-	setDefault(&o.Timeout, 3*time.Second)
-	setDefault(&o.Idle, 120*time.Second)
-	setDefault(&o.MaxInFlight, maxSlots)
-	o.MaxInFlight = min(o.MaxInFlight, maxSlots)
-	if o.Log == nil {
-		o.Log = slog.Default()
-	}
-}
-
-func setDefault[T int | int64 | time.Duration](v *T, def T) {
-	if *v == 0 {
-		*v = def
-	}
+	o.Conns = cmp.Or(o.Conns, 1)
+	o.DialTimeout = cmp.Or(o.DialTimeout, 3*time.Second)
+	o.Timeout = cmp.Or(o.Timeout, 3*time.Second)
+	o.Idle = cmp.Or(o.Idle, 120*time.Second)
+	o.MaxInFlight = min(cmp.Or(o.MaxInFlight, maxSlots), maxSlots)
+	o.Log = cmp.Or(o.Log, slog.Default())
 }

@@ -134,3 +134,24 @@ func (r *Request) address(out *protocol.Command) {
 		out.Encoding = *forced
 	}
 }
+
+// Responder is a handler that returns its response instead of calling Reply.
+type Responder func(*Request) *protocol.Command
+
+// Handle is f as a Handler.
+func (f Responder) Handle(r *Request) { r.Reply(f(r)) }
+
+// WithHeader returns a Responder that decodes the request's header and passes it to f. The strings in
+// the header are copies, which f may keep. A header that cannot be decoded gets SYSTEM_ERROR.
+func WithHeader[H any, P interface {
+	*H
+	protocol.HeaderDecoder
+}](f func(*Request, P) *protocol.Command) Responder {
+	return func(r *Request) *protocol.Command {
+		h := P(new(H))
+		if err := protocol.DecodeHeader(r.Fields, h); err != nil {
+			return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
+		}
+		return f(r, h)
+	}
+}

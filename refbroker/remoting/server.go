@@ -5,12 +5,15 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
@@ -96,17 +99,14 @@ func (s *Server) Listen(addr string) (netip.AddrPort, error) {
 		return netip.AddrPort{}, fmt.Errorf("listen on %s: %w", addr, net.ErrClosed)
 	}
 	if len(s.listeners) == 0 {
-		s.wg.Add(1)
-		go s.sweepLoop()
+		s.wg.Go(s.sweepLoop)
 	}
 	s.listeners = append(s.listeners, l)
-	s.wg.Add(1)
-	go s.acceptLoop(l)
+	s.wg.Go(func() { s.acceptLoop(l) })
 	return addrPort(l.Addr()), nil
 }
 
 func (s *Server) acceptLoop(l net.Listener) {
-	defer s.wg.Done()
 	for {
 		nc, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -114,10 +114,7 @@ func (s *Server) acceptLoop(l net.Listener) {
 		}
 		if err != nil { // out of file descriptors, most likely
 			s.opts.Log.Error("accept", "address", l.Addr(), "err", err)
-			select {
-			case <-time.After(serverTick):
-			case <-s.stop:
-			}
+			task.Sleep(s.stop, serverTick)
 			continue
 		}
 		s.begin(nc)
@@ -142,12 +139,10 @@ func (s *Server) begin(nc net.Conn) {
 		return
 	}
 	s.conns[c] = struct{}{}
-	s.wg.Add(1)
-	go s.serve(c)
+	s.wg.Go(func() { s.serve(c) })
 }
 
 func (s *Server) serve(c *Conn) {
-	defer s.wg.Done()
 	defer s.forget(c)
 	err := s.preface(c)
 	if err == nil && s.onConnect != nil {
@@ -167,12 +162,8 @@ func (s *Server) serve(c *Conn) {
 
 // peerIsWrong reports whether a connection ended for another reason than the usual ones.
 func peerIsWrong(err error) bool {
-	for _, wrong := range []error{protocol.ErrBadFrame, errSlow, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge} {
-		if errors.Is(err, wrong) {
-			return true
-		}
-	}
-	return false
+	unusual := []error{protocol.ErrBadFrame, errSlow, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge}
+	return slices.ContainsFunc(unusual, func(target error) bool { return errors.Is(err, target) })
 }
 
 func (s *Server) forget(c *Conn) {
@@ -185,35 +176,21 @@ func (s *Server) forget(c *Conn) {
 func (s *Server) Conns() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]*Conn, 0, len(s.conns))
-	for c := range s.conns {
-		all = append(all, c)
-	}
-	return all
+	return slices.AppendSeq(make([]*Conn, 0, len(s.conns)), maps.Keys(s.conns))
 }
 
-// sweepLoop finds idle connections and late calls.
+// sweepLoop closes idle connections and times out calls.
 func (s *Server) sweepLoop() {
-	defer s.wg.Done()
-	t := time.NewTicker(s.sweepPeriod())
-	defer t.Stop()
-	for {
-		select {
-		case now := <-t.C:
-			for _, c := range s.Conns() {
-				c.sweep(clockTime(now))
-			}
-		case <-s.stop:
-			return
+	period := serverTick
+	if s.opts.Idle > 0 {
+		period = min(max(s.opts.Idle/8, time.Millisecond), serverTick)
+	}
+	task.Every(s.stop, period, func() {
+		now := clockTime(time.Now())
+		for _, c := range s.Conns() {
+			c.sweep(now)
 		}
-	}
-}
-
-func (s *Server) sweepPeriod() time.Duration {
-	if s.opts.Idle > 0 && s.opts.Idle/8 < serverTick {
-		return max(s.opts.Idle/8, time.Millisecond)
-	}
-	return serverTick
+	})
 }
 
 // Shutdown stops accepting connections and requests, waits until all accepted requests
@@ -252,25 +229,11 @@ func (s *Server) Close() error {
 
 // drain waits until no connection owes an answer or has one unwritten.
 func (s *Server) drain(ctx context.Context) error {
-	t := time.NewTicker(2 * time.Millisecond)
-	defer t.Stop()
-	for {
-		if s.drained() {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
+	busy := func(c *Conn) bool { return c.owed.Load() > 0 || c.output.pending.Load() > 0 }
+	for slices.ContainsFunc(s.Conns(), busy) {
+		if !task.Sleep(ctx.Done(), 2*time.Millisecond) {
 			return ctx.Err()
-		case <-t.C:
 		}
 	}
-}
-
-func (s *Server) drained() bool {
-	for _, c := range s.Conns() {
-		if c.owed.Load() > 0 || c.output.pending.Load() > 0 {
-			return false
-		}
-	}
-	return true
+	return nil
 }

@@ -79,10 +79,8 @@ func Apply(p *Properties, targets ...any) []Problem {
 // Format returns the settings of targets as sorted lines key=value, without passwords. This
 // is the form of the answers to GET_…_CONFIG requests. extra adds keys that no target has.
 func Format(extra map[string]string, targets ...any) string {
-	values := maps.Clone(extra)
-	if values == nil {
-		values = map[string]string{}
-	}
+	values := map[string]string{}
+	maps.Copy(values, extra)
 	maps.Copy(values, Values(targets...))
 	return shown(values)
 }
@@ -101,13 +99,8 @@ func Keys(targets ...any) []string { return slices.Sorted(maps.Keys(index(target
 
 // FormatOnly is Format for the given keys, as far as a target has them.
 func FormatOnly(keys []string, targets ...any) string {
-	values := map[string]string{}
-	known := index(targets)
-	for _, key := range keys {
-		if fields, ok := known[key]; ok {
-			values[key] = fields[0].String()
-		}
-	}
+	values := Values(targets...)
+	maps.DeleteFunc(values, func(key, _ string) bool { return !slices.Contains(keys, key) })
 	return lines(values)
 }
 
@@ -178,24 +171,25 @@ func (f field) set(s string) error {
 		return f.setBool(s)
 	case reflect.String:
 		return f.setString(protocol.Trim(s))
-	case reflect.Int, reflect.Int32:
-		n, err := strconv.ParseInt(s, 10, 32)
-		return f.setNumber(s, err, "a whole number of 32 bits", func() { f.value.SetInt(n) })
-	case reflect.Int64:
-		n, err := strconv.ParseInt(s, 10, 64)
-		return f.setNumber(s, err, "a whole number", func() { f.value.SetInt(n) })
+	case reflect.Int, reflect.Int32, reflect.Int64:
+		bits, want := 32, "a whole number of 32 bits" // Java's int
+		if f.value.Kind() == reflect.Int64 {
+			bits, want = 64, "a whole number"
+		}
+		n, err := strconv.ParseInt(s, 10, bits)
+		if err != nil {
+			return fmt.Errorf("%q is not %s", s, want)
+		}
+		f.value.SetInt(n)
 	case reflect.Float64, reflect.Float32:
 		x, err := strconv.ParseFloat(protocol.Trim(s), 64)
-		return f.setNumber(s, err, "a number", func() { f.value.SetFloat(x) })
+		if err != nil {
+			return fmt.Errorf("%q is not a number", s)
+		}
+		f.value.SetFloat(x)
+	default:
+		return fmt.Errorf("settings of type %s cannot be set", f.value.Type())
 	}
-	return fmt.Errorf("settings of type %s cannot be set", f.value.Type())
-}
-
-func (f field) setNumber(s string, err error, want string, set func()) error {
-	if err != nil {
-		return fmt.Errorf("%q is not %s", s, want)
-	}
-	set()
 	return nil
 }
 

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
+	"net/netip"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -13,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"rmqbench/refbroker/protocol"
 )
 
 // ErrBlacklisted means that a setting must not be changed at run time.
@@ -96,6 +100,33 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) 
 	}
 	l.current.Store(&next)
 	return problems, nil
+}
+
+// ServeUpdate applies the body of an UPDATE_…_CONFIG request from the address remote, and returns the
+// response, with Java's remarks. It saves the new settings to path, unless that is empty. A failed save
+// is only logged, because the change is in force until the process ends.
+func (l *Live[T]) ServeUpdate(log *slog.Logger, remote netip.AddrPort, body []byte, path string, blacklist []string) *protocol.Command {
+	if len(body) == 0 {
+		return &protocol.Command{}
+	}
+	p, err := Parse("request of "+remote.String(), body)
+	if err != nil {
+		return &protocol.Command{Status: protocol.RespSystemError, Remark: "string2Properties error"}
+	}
+	problems, err := l.Update(p, blacklist...)
+	if errors.Is(err, ErrBlacklisted) {
+		return &protocol.Command{Status: protocol.RespNoPermission, Remark: "Can not update config in black list."}
+	}
+	if err != nil {
+		return &protocol.Command{Status: protocol.RespInvalidParameter, Remark: err.Error()}
+	}
+	Warn(log, problems)
+	if path != "" {
+		if err := l.Save(path); err != nil {
+			log.Error("configuration not saved", "err", err)
+		}
+	}
+	return &protocol.Command{}
 }
 
 // Lines returns the settings as sorted lines key=value, without passwords. As in Java,

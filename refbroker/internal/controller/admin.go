@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"errors"
 	"maps"
 	"slices"
 
@@ -33,26 +32,9 @@ func (c *Controller) replicasInfo(name string, s *set) protocol.ReplicasInfo {
 // updateConfig changes settings in the running process, and saves them to the file
 // configStorePath. A later start uses them only if it is given that file.
 func (c *Controller) updateConfig(r *remoting.Request) *protocol.Command {
-	if len(r.Body) == 0 {
-		return answer(fine, nil, nil)
-	}
-	p, err := conf.Parse("request of "+r.Conn.Remote().String(), r.Body)
-	if err != nil {
-		return refuse(err)
-	}
-	black := conf.BlackList(c.config.Get().ConfigBlackList, "configBlackList", "configStorePath", "rocketmqHome")
-	problems, err := c.config.Update(p, black...)
-	if errors.Is(err, conf.ErrBlacklisted) {
-		return fail(protocol.RespNoPermission, err.Error())
-	}
-	if err != nil {
-		return fail(protocol.RespInvalidParameter, err.Error())
-	}
-	conf.Warn(c.log, problems)
-	if err := c.config.Save(c.config.Get().ConfigStorePath); err != nil {
-		c.log.Error("configuration not saved", "err", err)
-	}
-	return answer(fine, nil, nil)
+	cfg := c.config.Get()
+	black := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "rocketmqHome")
+	return c.config.ServeUpdate(c.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, black)
 }
 
 func (c *Controller) getConfig(*remoting.Request) *protocol.Command {

@@ -102,7 +102,7 @@ func join(cfg *Config, f *folder, s *stream, log *slog.Logger, patience time.Dur
 	if c.raft, err = raft.NewRaft(rc, c.tables, f.logs, &patient{f.logs, log, c.stop}, f.snaps, between); err != nil {
 		close(c.stop)
 		c.wg.Wait()
-		return nil, errors.Join(badStore("%s is damaged (%w); move it away, the other controllers have what was in it", f.path, err), c.transport.Close())
+		return nil, errors.Join(damaged(f.path, "%w", err), c.transport.Close())
 	}
 	c.wg.Go(func() { c.follow(changes, log, led) })
 	return c, nil

@@ -12,6 +12,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,9 +57,7 @@ type Controller struct {
 
 // New makes a controller. Call Start to start it.
 func New(cfg Config, log *slog.Logger) *Controller {
-	if log == nil {
-		log = slog.Default()
-	}
+	log = cmp.Or(log, slog.Default())
 	cfg.Metrics.Network = cfg.Hooks.Network
 	encrypted, wrongTLS := cfg.ToOthers(log)
 	c := &Controller{
@@ -123,8 +122,7 @@ func (c *Controller) Start() error {
 		return err
 	}
 	c.review() // this controller may have become leader before c.votes was set
-	c.wg.Add(1)
-	go c.watch()
+	c.wg.Go(c.watch)
 	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "folder", f.path)
 	return nil
 }
@@ -132,22 +130,19 @@ func (c *Controller) Start() error {
 // listen opens the port for brokers, and the one for controllers if that is another.
 func (c *Controller) listen() error {
 	g := *c.group()
-	if _, port, _ := net.SplitHostPort(g.self.addr); port == "0" && len(g.peers) == 1 {
-		return c.listenAnywhere(&g)
+	var err error
+	if c.addr, err = c.bind(g.self.addr); err != nil {
+		return err
 	}
-	for i, addr := range []string{g.self.addr, g.self.raft} {
-		if i > 0 && addr == g.self.addr {
-			break
-		}
-		at, err := c.bind(addr)
-		if err != nil {
-			return err
-		}
-		if i == 0 {
-			c.addr = at
-		}
+	if host, port, _ := net.SplitHostPort(g.self.addr); port == "0" && len(g.peers) == 1 { // any free port
+		g.self.addr = net.JoinHostPort(host, strconv.Itoa(int(c.addr.Port())))
+		g.self.raft, g.peers = g.self.addr, []peer{g.self}
+		c.stream.group.Store(&g)
 	}
-	return nil
+	if g.self.raft != g.self.addr {
+		_, err = c.bind(g.self.raft)
+	}
+	return err
 }
 
 func (c *Controller) bind(addr string) (netip.AddrPort, error) {
@@ -156,20 +151,6 @@ func (c *Controller) bind(addr string) (netip.AddrPort, error) {
 		return netip.AddrPort{}, err
 	}
 	return c.server.Listen(net.JoinHostPort(c.config.Get().BindAddress, port))
-}
-
-// listenAnywhere opens a free port, for a single controller whose settings say port 0.
-func (c *Controller) listenAnywhere(g *group) error {
-	at, err := c.bind(g.self.addr)
-	if err != nil {
-		return err
-	}
-	host, _, _ := net.SplitHostPort(g.self.addr)
-	g.self.addr = net.JoinHostPort(host, strconv.Itoa(int(at.Port())))
-	g.self.raft, g.peers = g.self.addr, []peer{g.self}
-	c.addr = at
-	c.stream.group.Store(g)
-	return nil
 }
 
 // group returns the controllers of the group.
@@ -231,6 +212,15 @@ func (c *Controller) leading() *consensus {
 	return nil
 }
 
+// leaderState returns the state of a broker name, or nil if the name is unknown or this controller is not
+// the leader.
+func (c *Controller) leaderState(name string) *set {
+	if votes := c.leading(); votes != nil {
+		return votes.tables.get(name)
+	}
+	return nil
+}
+
 // propose has an event applied by all controllers.
 func (c *Controller) propose(e *event) (outcome, error) {
 	votes := c.leading()
@@ -250,25 +240,25 @@ func (c *Controller) handle(cfg Config) {
 	c.server.Handle(protocol.CodeBrokerHeartbeat, c.heartbeat, remoting.Inline())
 	c.handleOn(remoting.NewPool("questions", cfg.Threads, cfg.QueueCapacity), handlers{
 		protocol.CodeControllerGetMetadataInfo:  c.metadata,
-		protocol.CodeControllerGetReplicaInfo:   c.replicaInfo,
+		protocol.CodeControllerGetReplicaInfo:   remoting.WithHeader(c.replicaInfo),
 		protocol.CodeControllerGetSyncStateData: c.syncStateData,
-		protocol.CodeControllerGetNextBrokerID:  c.nextBrokerID,
+		protocol.CodeControllerGetNextBrokerID:  remoting.WithHeader(c.nextBrokerID),
 		protocol.CodeGetControllerConfig:        c.getConfig,
 	})
 	c.handleOn(remoting.NewPool("changes", cfg.Threads, cfg.QueueCapacity), handlers{
 		protocol.CodeControllerAlterSyncStateSet: c.alterSyncStateSet,
-		protocol.CodeControllerElectMaster:       c.electMaster,
-		protocol.CodeControllerRegisterBroker:    c.registerBroker,
-		protocol.CodeControllerApplyBrokerID:     c.applyBrokerID,
-		protocol.CodeCleanBrokerData:             c.cleanBrokerData,
+		protocol.CodeControllerElectMaster:       remoting.WithHeader(c.electMaster),
+		protocol.CodeControllerRegisterBroker:    remoting.WithHeader(c.registerBroker),
+		protocol.CodeControllerApplyBrokerID:     remoting.WithHeader(c.applyBrokerID),
+		protocol.CodeCleanBrokerData:             remoting.WithHeader(c.cleanBrokerData),
 		protocol.CodeUpdateControllerConfig:      c.updateConfig,
 	})
 }
 
-type handlers map[protocol.RequestCode]func(*remoting.Request) *protocol.Command
+type handlers map[protocol.RequestCode]remoting.Responder
 
 func (c *Controller) handleOn(pool *remoting.Pool, all handlers) {
 	for code, h := range all {
-		c.server.Handle(code, func(r *remoting.Request) { r.Reply(h(r)) }, remoting.On(pool))
+		c.server.Handle(code, h.Handle, remoting.On(pool))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -28,18 +29,10 @@ const (
 
 // watch looks for brokers without heartbeats and, on the leader, for sets without a master.
 func (c *Controller) watch() {
-	defer c.wg.Done()
 	cfg := c.config.Get()
 	interval := max(min(watchInterval, time.Duration(cfg.ScanInterval)*time.Millisecond), time.Millisecond)
-	t := time.NewTicker(interval)
-	defer t.Stop()
 	last, reviewed := time.Now(), time.Now()
-	for {
-		select {
-		case <-t.C:
-		case <-c.stop:
-			return
-		}
+	task.Every(c.stop, interval, func() {
 		now := time.Now()
 		if pause := now.Sub(last) - interval; pause > hiccup {
 			c.log.Warn("controller did not run", "for", pause)
@@ -51,7 +44,7 @@ func (c *Controller) watch() {
 			reviewed = now
 			c.review()
 		}
-	}
+	})
 }
 
 // bury handles the loss of brokers.
@@ -96,11 +89,7 @@ func (c *Controller) turn(name string) (end func()) {
 // replace elects a new master if the lost broker was the master.
 func (c *Controller) replace(l loss) {
 	defer c.turn(l.name)()
-	votes := c.leading()
-	if votes == nil {
-		return
-	}
-	s := votes.tables.get(l.name)
+	s := c.leaderState(l.name)
 	if _, dead := c.live.death(l.identity); !dead || s == nil || s.identity(l.name, s.Master) != l.identity {
 		return
 	}
@@ -112,11 +101,7 @@ func (c *Controller) replace(l loss) {
 // that never had a master gets one when its first broker asks.
 func (c *Controller) fill(name string) {
 	defer c.turn(name)()
-	votes := c.leading()
-	if votes == nil {
-		return
-	}
-	s := votes.tables.get(name)
+	s := c.leaderState(name)
 	if s == nil || s.Master != 0 || s.MasterEpoch == 0 {
 		return
 	}
@@ -139,11 +124,7 @@ func (c *Controller) ballot(name string, s *set) *elect {
 // findMaster elects a master. since is when the old one was lost.
 func (c *Controller) findMaster(name string, since time.Time) {
 	for range max(c.config.Get().ElectRetries, 1) {
-		votes := c.leading()
-		if votes == nil {
-			return
-		}
-		s := votes.tables.get(name)
+		s := c.leaderState(name)
 		if s == nil {
 			return
 		}
@@ -208,11 +189,7 @@ func (c *Controller) notify(name string, id int64, s *set, since time.Time) {
 func (c *Controller) appeared(who identity) {
 	c.log.Info("broker appeared", "cluster", who.cluster, "broker", who.name, "id", who.id, "addr", who.addr)
 	c.spawn(func() {
-		votes := c.leading()
-		if votes == nil {
-			return
-		}
-		s := votes.tables.get(who.name)
+		s := c.leaderState(who.name)
 		if s == nil || s.identity(who.name, who.id) != who {
 			return // it has not registered yet
 		}

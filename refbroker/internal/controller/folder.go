@@ -55,6 +55,11 @@ func badStore(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrStore, fmt.Errorf(format, args...))
 }
 
+// damaged returns an ErrStore that says how the directory at path is damaged, and what to do.
+func damaged(path, format string, args ...any) error {
+	return badStore("%s is damaged (%w); move it away, the other controllers have a copy of its data", path, fmt.Errorf(format, args...))
+}
+
 // openFolder opens the controller's folder, and makes it if it does not exist. It does not
 // change a folder that it refuses.
 func openFolder(cfg *Config, g *group) (*folder, error) {
@@ -76,7 +81,7 @@ func openFolder(cfg *Config, g *group) (*folder, error) {
 		return nil, err
 	}
 	if err := f.verify(); err != nil {
-		return nil, errors.Join(badStore("%s is damaged (%w); move it away, the other controllers have what was in it", path, err), f.close())
+		return nil, errors.Join(damaged(path, "%w", err), f.close())
 	}
 	return f, nil
 }
@@ -142,7 +147,7 @@ func checkOwner(path string, mine *owner) error {
 	}
 	var o owner
 	if err := json.Unmarshal(text, &o); err != nil {
-		return badStore("%s is damaged (%s: %w); move it away, the other controllers have what was in it", path, ownerFile, err)
+		return damaged(path, "%s: %w", ownerFile, err)
 	}
 	switch {
 	case o.Version != ownerVersion:
@@ -163,7 +168,7 @@ func open(path string) (f *folder, err error) {
 	defer recoverDamage(path, &err)
 	name := filepath.Join(path, logFile)
 	if info, missing := os.Stat(name); !strings.HasSuffix(path, draft) && (missing != nil || info.Size() == 0) {
-		return nil, badStore("%s is damaged (it lacks %s, or that is empty); move it away, the other controllers have what was in it", path, logFile)
+		return nil, damaged(path, "it lacks %s, or that is empty", logFile)
 	}
 	logs, err := raftboltdb.New(raftboltdb.Options{Path: name, BoltOptions: &bbolt.Options{Timeout: lockPatience}})
 	if errors.Is(err, bolterrors.ErrTimeout) {
@@ -173,7 +178,7 @@ func open(path string) (f *folder, err error) {
 		return nil, fmt.Errorf("open controller's folder: %w", err)
 	}
 	if err != nil {
-		return nil, badStore("%s is damaged (%s: %w); move it away, the other controllers have what was in it", path, logFile, err)
+		return nil, damaged(path, "%s: %w", logFile, err)
 	}
 	snaps, err := raft.NewFileSnapshotStore(path, keptSnapshots, io.Discard)
 	if err != nil {
@@ -185,7 +190,7 @@ func open(path string) (f *folder, err error) {
 // recoverDamage turns a panic from reading damaged pages into an error.
 func recoverDamage(path string, err *error) {
 	if p := recover(); p != nil {
-		*err = badStore("%s is damaged (%v); move it away, the other controllers have what was in it", path, p)
+		*err = damaged(path, "%v", p)
 	}
 }
 

@@ -27,10 +27,7 @@ func unable(err error) *protocol.Command {
 
 // answer makes the response for a verdict, with a header, and with a body if it is not nil.
 func answer(v verdict, header protocol.Header, body any) *protocol.Command {
-	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark}
-	if header != nil {
-		cmd.Header = header
-	}
+	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark, Header: header}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
 	}
@@ -78,11 +75,7 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 	return answer(fine, &m, nil)
 }
 
-func (c *Controller) nextBrokerID(r *remoting.Request) *protocol.Command {
-	var q protocol.GetNextBrokerIDRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
+func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBrokerIDRequestHeader) *protocol.Command {
 	votes, err := c.reader()
 	if err != nil {
 		return unable(err)
@@ -103,12 +96,8 @@ func (c *Controller) reader() (*consensus, error) {
 	return votes, votes.read(c.config.Get().VerifiedReads)
 }
 
-func (c *Controller) applyBrokerID(r *remoting.Request) *protocol.Command {
-	var q protocol.ApplyBrokerIDRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
-	if err := c.admitID(&q); err != nil {
+func (c *Controller) applyBrokerID(_ *remoting.Request, q *protocol.ApplyBrokerIDRequestHeader) *protocol.Command {
+	if err := c.admitID(q); err != nil {
 		return fail(protocol.RespControllerInvalidRequest, err.Error())
 	}
 	addr, _, _ := strings.Cut(q.CheckCode, ";")
@@ -119,19 +108,13 @@ func (c *Controller) applyBrokerID(r *remoting.Request) *protocol.Command {
 	return answer(o.verdict, &protocol.ApplyBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
 }
 
-func (c *Controller) registerBroker(r *remoting.Request) *protocol.Command {
-	var q protocol.RegisterBrokerToControllerRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
+func (c *Controller) registerBroker(_ *remoting.Request, q *protocol.RegisterBrokerToControllerRequestHeader) *protocol.Command {
 	if len(q.BrokerAddress) > maxNameBytes {
 		return fail(protocol.RespControllerInvalidRequest, errLongName.Error())
 	}
 	e := &register{ID: q.BrokerID, Addr: q.BrokerAddress}
-	if votes := c.leading(); votes != nil {
-		if s := votes.tables.get(q.BrokerName); s != nil && c.live.lives(s.identity(q.BrokerName, q.BrokerID)) {
-			e.Lives = s.Replicas[q.BrokerID].Addr
-		}
+	if s := c.leaderState(q.BrokerName); s != nil && c.live.lives(s.identity(q.BrokerName, q.BrokerID)) {
+		e.Lives = s.Replicas[q.BrokerID].Addr
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Register: e})
 	if err != nil {
@@ -157,11 +140,9 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 		return refuse(err)
 	}
 	a := &alter{Master: q.MasterBrokerID, MasterEpoch: q.MasterEpoch, SetEpoch: wanted.SyncStateSetEpoch, InSync: wanted.SyncStateSet}
-	if votes := c.leading(); votes != nil {
-		a.Alive = c.aliveIDs(votes, q.BrokerName)
-		if s := votes.tables.get(q.BrokerName); s != nil {
-			a.Alive = append(a.Alive, s.InSync...) // who stays need not be alive, or nobody else could leave
-		}
+	if s := c.leaderState(q.BrokerName); s != nil {
+		// Remaining members need not be alive; otherwise one dead member would keep all others from leaving.
+		a.Alive = append(c.aliveIDs(q.BrokerName), s.InSync...)
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Alter: a})
 	if err != nil {
@@ -174,9 +155,9 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	return answer(fine, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
 }
 
-func (c *Controller) aliveIDs(votes *consensus, name string) []int64 {
+func (c *Controller) aliveIDs(name string) []int64 {
 	var ids []int64
-	if s := votes.tables.get(name); s != nil {
+	if s := c.leaderState(name); s != nil {
 		for _, l := range c.live.alive(name, s, false) {
 			ids = append(ids, l.ID)
 		}
@@ -184,19 +165,13 @@ func (c *Controller) aliveIDs(votes *consensus, name string) []int64 {
 	return ids
 }
 
-func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
-	var q protocol.ElectMasterRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
+func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterRequestHeader) *protocol.Command {
 	since := time.Now()
 	e := &elect{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
-	if votes := c.leading(); votes != nil {
-		if s := votes.tables.get(q.BrokerName); s != nil {
-			e.Alive = c.live.alive(q.BrokerName, s, false)
-			if !e.Designate && s.Master != 0 && !e.lives(s.Master) && c.live.mayLive(s.identity(q.BrokerName, s.Master)) {
-				e.Alive = append(e.Alive, candidate{ID: s.Master})
-			}
+	if s := c.leaderState(q.BrokerName); s != nil {
+		e.Alive = c.live.alive(q.BrokerName, s, false)
+		if !e.Designate && s.Master != 0 && !e.lives(s.Master) && c.live.mayLive(s.identity(q.BrokerName, s.Master)) {
+			e.Alive = append(e.Alive, candidate{ID: s.Master})
 		}
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Elect: e})
@@ -215,11 +190,7 @@ func (c *Controller) electMaster(r *remoting.Request) *protocol.Command {
 	return answer(o.verdict, nil, nil)
 }
 
-func (c *Controller) replicaInfo(r *remoting.Request) *protocol.Command {
-	var q protocol.GetReplicaInfoRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
+func (c *Controller) replicaInfo(_ *remoting.Request, q *protocol.GetReplicaInfoRequestHeader) *protocol.Command {
 	votes, err := c.reader()
 	if err != nil {
 		return unable(err)
@@ -254,11 +225,7 @@ func (c *Controller) syncStateData(r *remoting.Request) *protocol.Command {
 	return answer(fine, nil, &info)
 }
 
-func (c *Controller) cleanBrokerData(r *remoting.Request) *protocol.Command {
-	var q protocol.CleanControllerBrokerDataRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &q); err != nil {
-		return refuse(err)
-	}
+func (c *Controller) cleanBrokerData(_ *remoting.Request, q *protocol.CleanControllerBrokerDataRequestHeader) *protocol.Command {
 	e := &clean{Living: q.CleanLiving}
 	for _, text := range strings.FieldsFunc(q.BrokerIDs, func(r rune) bool { return r == ';' || r == ' ' }) {
 		id, err := strconv.ParseInt(text, 10, 64)
@@ -267,9 +234,7 @@ func (c *Controller) cleanBrokerData(r *remoting.Request) *protocol.Command {
 		}
 		e.IDs = append(e.IDs, id)
 	}
-	if votes := c.leading(); votes != nil {
-		e.Alive = c.aliveIDs(votes, q.BrokerName)
-	}
+	e.Alive = c.aliveIDs(q.BrokerName)
 	o, err := c.propose(&event{Broker: q.BrokerName, Clean: e})
 	if err != nil {
 		return unable(err)

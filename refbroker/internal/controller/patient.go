@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"rmqbench/refbroker/internal/task"
 )
 
 // patient is a raft.StableStore that waits while the disk is full or failing. Without it Raft
@@ -28,9 +30,7 @@ func (p *patient) SetUint64(key []byte, n uint64) error {
 		if tries == 0 {
 			p.log.Error("controller waits for its disk", "err", err)
 		}
-		select {
-		case <-time.After(diskPause):
-		case <-p.stop:
+		if !task.Sleep(p.stop, diskPause) {
 			return nil
 		}
 	}

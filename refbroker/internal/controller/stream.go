@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -370,10 +371,5 @@ func (s *stream) probe() error {
 		})
 	}
 	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err // one is enough to act on
-		}
-	}
-	return nil
+	return cmp.Or(errs...) // one is enough to act on
 }

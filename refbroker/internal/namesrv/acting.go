@@ -2,7 +2,6 @@ package namesrv
 
 import (
 	"maps"
-	"strconv"
 	"strings"
 
 	"rmqbench/refbroker/protocol"
@@ -56,15 +55,9 @@ func (n *NameServer) tellMin(c *minChange) {
 		if id == least && c.offline == "" && len(c.members) > 1 {
 			continue
 		}
-		cmd := &protocol.Command{Code: protocol.CodeNotifyMinBrokerIDChange, Fields: protocol.Fields{
-			{Key: "minBrokerId", Value: strconv.FormatInt(least, 10)}, {Key: "minBrokerAddr", Value: c.members[least]},
-		}}
-		if c.offline != "" {
-			cmd.Fields.Set("offlineBrokerAddr", c.offline)
-		}
-		if c.haAddr != "" {
-			cmd.Fields.Set("haBrokerAddr", c.haAddr)
-		}
+		cmd := protocol.NewRequest(protocol.CodeNotifyMinBrokerIDChange, &protocol.NotifyMinBrokerIDChangeRequestHeader{
+			MinBrokerID: least, MinBrokerAddr: c.members[least], OfflineBrokerAddr: c.offline, HABrokerAddr: c.haAddr,
+		})
 		if err := n.client.Oneway(addr, cmd); err != nil {
 			n.log.Info("broker is not told who has the lowest id", "addr", addr, "err", err)
 		}

@@ -1,9 +1,6 @@
 package namesrv
 
 import (
-	"errors"
-	"strings"
-
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -15,42 +12,37 @@ const (
 	flagUnitSub = 2
 )
 
-func (n *NameServer) putKV(r *remoting.Request) *protocol.Command {
-	namespace, ok1 := r.Fields.Get("namespace")
-	key, ok2 := r.Fields.Get("key")
-	value, ok3 := r.Fields.Get("value")
-	if !ok1 || !ok2 {
+func (n *NameServer) putKV(r *remoting.Request, h *protocol.KVConfigRequestHeader) *protocol.Command {
+	if !h.Namespace.Set || !h.Key.Set {
 		return fail(protocol.RespSystemError, "namespace or key is null")
 	}
-	if !ok3 {
+	if !h.Value.Set {
 		return fail(protocol.RespSystemError, "value is null")
 	}
-	if err := n.kv.put(strings.Clone(namespace), strings.Clone(key), strings.Clone(value)); err != nil {
+	namespace, key, value := h.Namespace.Value, h.Key.Value, h.Value.Value
+	if err := n.kv.put(namespace, key, value); err != nil {
 		return refuse(err)
 	}
 	n.log.Info("key-value put", "namespace", namespace, "key", key, "value", value, "remote", r.Conn.Remote())
 	return success(nil)
 }
 
-func (n *NameServer) getKV(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
-	namespace, key := f.StringOr("namespace", "null"), f.StringOr("key", "null")
+func (n *NameServer) getKV(_ *remoting.Request, h *protocol.KVConfigRequestHeader) *protocol.Command {
+	namespace, key := h.Namespace.Or("null"), h.Key.Or("null")
 	value, ok := n.kv.get(namespace, key)
 	if !ok {
 		return fail(protocol.RespQueryNotFound, "No config item, Namespace: "+namespace+" Key: "+key)
 	}
-	return &protocol.Command{Fields: protocol.Fields{{Key: "value", Value: value}}}
+	return protocol.NewResponse(&protocol.GetKVConfigResponseHeader{Value: value})
 }
 
-func (n *NameServer) deleteKV(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
-	n.kv.delete(f.StringOr("namespace", ""), f.StringOr("key", ""))
+func (n *NameServer) deleteKV(_ *remoting.Request, h *protocol.KVConfigRequestHeader) *protocol.Command {
+	n.kv.delete(h.Namespace.Value, h.Key.Value)
 	return success(nil)
 }
 
-func (n *NameServer) listKV(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
-	namespace := f.StringOr("namespace", "null")
+func (n *NameServer) listKV(_ *remoting.Request, h *protocol.KVConfigRequestHeader) *protocol.Command {
+	namespace := h.Namespace.Or("null")
 	table := n.kv.namespace(namespace)
 	if table == nil {
 		return fail(protocol.RespQueryNotFound, "No config item, Namespace: "+namespace)
@@ -58,31 +50,21 @@ func (n *NameServer) listKV(r *remoting.Request) *protocol.Command {
 	return success(protocol.Marshal(&protocol.KVTable{Table: table}))
 }
 
-func (n *NameServer) registerTopic(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic := strings.Clone(f.String("topic"))
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
+func (n *NameServer) registerTopic(r *remoting.Request, h *protocol.TopicRequestHeader) *protocol.Command {
 	var route protocol.TopicRouteData
 	if len(r.Body) > 0 {
 		if err := protocol.UnmarshalRequest(r.Body, &route); err != nil {
 			return refuse(err)
 		}
 	}
-	if err := n.table.addTopic(topic, route.QueueDatas); err != nil {
+	if err := n.table.addTopic(h.Topic, route.QueueDatas); err != nil {
 		return refuse(err)
 	}
 	return success(nil)
 }
 
-func (n *NameServer) deleteTopic(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic := f.String("topic")
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
-	n.table.deleteTopic(topic, f.StringOr("clusterName", ""))
+func (n *NameServer) deleteTopic(_ *remoting.Request, h *protocol.DeleteTopicFromNamesrvRequestHeader) *protocol.Command {
+	n.table.deleteTopic(h.Topic, h.ClusterName)
 	return success(nil)
 }
 
@@ -90,12 +72,11 @@ func (n *NameServer) allTopics(*remoting.Request) *protocol.Command {
 	return n.list(n.config.Get().EnableAllTopicList, func(map[string]*protocol.QueueData) bool { return true })
 }
 
-func (n *NameServer) topicsByCluster(r *remoting.Request) *protocol.Command {
-	f := protocol.FieldReader{Fields: r.Fields}
+func (n *NameServer) topicsByCluster(_ *remoting.Request, h *protocol.GetTopicsByClusterRequestHeader) *protocol.Command {
 	if !n.config.Get().EnableTopicList {
 		return disabled()
 	}
-	return topicList(n.table.ofCluster(f.StringOr("cluster", "")))
+	return topicList(n.table.ofCluster(h.Cluster))
 }
 
 func (n *NameServer) systemTopics(*remoting.Request) *protocol.Command {
@@ -138,27 +119,9 @@ func disabled() *protocol.Command { return fail(protocol.RespSystemError, "disab
 // updateConfig changes settings in the running process, and saves them to the file
 // configStorePath for the next start.
 func (n *NameServer) updateConfig(r *remoting.Request) *protocol.Command {
-	if len(r.Body) == 0 {
-		return success(nil)
-	}
-	name := "request of " + r.Conn.Remote().String()
-	p, err := conf.Parse(name, r.Body)
-	if err != nil {
-		return fail(protocol.RespSystemError, "string2Properties error")
-	}
-	black := conf.BlackList(n.config.Get().ConfigBlackList, "configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome")
-	problems, err := n.config.Update(p, black...)
-	if errors.Is(err, conf.ErrBlacklisted) {
-		return fail(protocol.RespNoPermission, "Can not update config in black list.")
-	}
-	if err != nil {
-		return fail(protocol.RespInvalidParameter, err.Error())
-	}
-	conf.Warn(n.log, problems)
-	if err := n.config.Save(n.config.Get().ConfigStorePath); err != nil {
-		n.log.Error("configuration not saved", "err", err)
-	}
-	return success(nil)
+	cfg := n.config.Get()
+	black := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome")
+	return n.config.ServeUpdate(n.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, black)
 }
 
 func (n *NameServer) getConfig(*remoting.Request) *protocol.Command {

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+	"unicode/utf16"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -23,15 +23,14 @@ func fail(code protocol.ResponseCode, remark string) *protocol.Command {
 // refuse answers a request whose fields cannot be read.
 func refuse(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
 
-func (n *NameServer) getRoute(r *remoting.Request) { r.Reply(n.routeAnswer(r)) }
-
-func (n *NameServer) routeAnswer(r *remoting.Request) *protocol.Command {
+func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	cfg := n.config.Get()
 	if cfg.NeedWaitForService && time.Since(n.started) < time.Duration(cfg.WaitSecondsForService)*time.Second {
 		return fail(protocol.RespSystemError, "name server not ready")
 	}
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic := f.StringOr("topic", "null")
+	var h protocol.GetRouteInfoRequestHeader
+	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
+	topic := h.Topic
 	d := n.table.route(topic)
 	if d == nil && n.outside != nil {
 		d = n.outside.route(topic)
@@ -42,7 +41,7 @@ func (n *NameServer) routeAnswer(r *remoting.Request) *protocol.Command {
 	if cfg.SupportActingMaster {
 		showActing(topic, d)
 	}
-	if zone := f.StringOr("__ZONE_NAME", ""); f.BoolOr("__ZONE_MODE", false) && !protocol.IsBlank(zone) {
+	if zone := h.ZoneName.Value; strings.EqualFold(h.ZoneMode.Value, "true") && !protocol.IsBlank(zone) {
 		keepNear(zone, d)
 	}
 	if cfg.OrderMessageEnable || n.outside != nil {
@@ -50,7 +49,7 @@ func (n *NameServer) routeAnswer(r *remoting.Request) *protocol.Command {
 			d.OrderTopicConf = order
 		}
 	}
-	if r.Version >= protocol.VersionStandardJSON || f.BoolOr("acceptStandardJsonOnly", false) {
+	if r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly {
 		return success(escapeNonASCII(d.Marshal(true)))
 	}
 	return success(d.Marshal(false))
@@ -70,52 +69,32 @@ func keepNear(zone string, d *protocol.TopicRouteData) {
 
 // escapeNonASCII makes JSON plain ASCII, as fastjson's BrowserCompatible does.
 func escapeNonASCII(json []byte) []byte {
-	ascii := true
-	for _, b := range json {
-		ascii = ascii && b < 0x80
-	}
-	if ascii {
+	if !slices.ContainsFunc(json, func(b byte) bool { return b >= 0x80 }) {
 		return json
 	}
 	var out []byte
 	for _, r := range string(json) {
-		switch {
-		case r < 0x80:
+		if r < 0x80 {
 			out = append(out, byte(r))
-		case r > 0xFFFF:
-			r -= 0x10000
-			out = fmt.Appendf(out, `\u%04X\u%04X`, 0xD800+(r>>10), 0xDC00+(r&0x3FF))
-		default:
-			out = fmt.Appendf(out, `\u%04X`, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			out = fmt.Appendf(out, `\u%04X`, unit)
 		}
 	}
 	return out
 }
 
-// brokerOf reads the fields that identify a broker. The strings stay valid after the request.
-func brokerOf(f *protocol.FieldReader) (brokerKey, string) {
-	return brokerKey{strings.Clone(f.String("clusterName")), strings.Clone(f.String("brokerAddr"))},
-		strings.Clone(f.String("brokerName"))
-}
-
-func (n *NameServer) registerBroker(r *remoting.Request) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	reg := registration{conn: r.Conn, dropTopic: n.config.Get().DeleteTopicWithBroker}
-	reg.key, reg.name = brokerOf(f)
-	reg.id = f.Int64("brokerId")
-	reg.haAddr = strings.Clone(f.StringOr("haServerAddr", ""))
-	reg.zone = strings.Clone(f.StringOr("__ZONE_NAME", ""))
-	reg.timeout = protocol.Millis(f.Int64Or("heartbeatTimeoutMillis", 0))
-	_, reg.newKind = r.Fields.Get("enableActingMaster")
-	reg.acting = f.BoolOr("enableActingMaster", false)
-	sum := f.Int32Or("bodyCrc32", 0)
-	if err := f.Err(); err != nil {
-		return refuse(err)
+func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBrokerRequestHeader) *protocol.Command {
+	reg := registration{
+		key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID, haAddr: h.HAServerAddr, zone: h.ZoneName,
+		timeout: protocol.Millis(h.HeartbeatTimeoutMillis.Value), newKind: h.EnableActingMaster.Set, acting: h.EnableActingMaster.Value,
+		conn: r.Conn, dropTopic: n.config.Get().DeleteTopicWithBroker,
 	}
 	if max(len(reg.key.cluster), len(reg.key.addr), len(reg.name), len(reg.haAddr), len(reg.zone)) > maxNameBytes {
 		return refuse(errLongName)
 	}
-	if sum != 0 && int32(crc32.ChecksumIEEE(r.Body)&0x7FFFFFFF) != sum {
+	if h.BodyCRC32 != 0 && int32(crc32.ChecksumIEEE(r.Body)&0x7FFFFFFF) != h.BodyCRC32 {
 		n.log.Warn("registration damaged", "broker", reg.name, "remote", r.Conn.Remote())
 		return fail(protocol.RespSystemError, "crc32 not match")
 	}
@@ -135,13 +114,9 @@ func (n *NameServer) registerBroker(r *remoting.Request) *protocol.Command {
 		n.log.Info("broker registered", "cluster", reg.key.cluster, "broker", reg.name, "id", reg.id, "addr", reg.key.addr)
 	}
 	n.tellMin(change)
-	return n.registerAnswer(master)
-}
-
-func (n *NameServer) registerAnswer(master registered) *protocol.Command {
 	answer := &protocol.Command{}
 	if master.masterAddr != "" {
-		answer.Fields = protocol.Fields{{Key: "haServerAddr", Value: master.haAddr}, {Key: "masterAddr", Value: master.masterAddr}}
+		answer.Header = &protocol.RegisterBrokerResponseHeader{HAServerAddr: master.haAddr, MasterAddr: master.masterAddr}
 	}
 	if table := n.kv.namespace(orderTopics); table != nil && n.config.Get().ReturnOrderConfig {
 		answer.Body = protocol.Marshal(&protocol.KVTable{Table: table})
@@ -149,14 +124,8 @@ func (n *NameServer) registerAnswer(master registered) *protocol.Command {
 	return answer
 }
 
-func (n *NameServer) unregisterBroker(r *remoting.Request) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	u := unregistration{id: f.Int64("brokerId")}
-	u.key, u.name = brokerOf(f)
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
-	if !n.submit(u) {
+func (n *NameServer) unregisterBroker(_ *remoting.Request, h *protocol.UnregisterBrokerRequestHeader) *protocol.Command {
+	if !n.submit(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID}) {
 		return fail(protocol.RespSystemError, "")
 	}
 	return success(nil)
@@ -164,64 +133,43 @@ func (n *NameServer) unregisterBroker(r *remoting.Request) *protocol.Command {
 
 // queryDataVersion tells a broker whether the name server lacks its latest changes. The
 // request also counts as a heartbeat.
-func (n *NameServer) queryDataVersion(r *remoting.Request) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	key, _ := brokerOf(f)
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
+func (n *NameServer) queryDataVersion(r *remoting.Request, h *protocol.QueryDataVersionRequestHeader) *protocol.Command {
+	key := brokerKey{h.ClusterName, h.BrokerAddr}
 	var theirs protocol.DataVersion
 	if err := protocol.UnmarshalRequest(r.Body, &theirs); err != nil {
 		return refuse(err)
 	}
 	ours := n.table.version(key)
 	n.table.refresh(key)
-	answer := &protocol.Command{}
+	answer := protocol.NewResponse(&protocol.QueryDataVersionResponseHeader{Changed: ours == nil || *ours != theirs})
 	if ours != nil {
 		answer.Body = protocol.Marshal(ours)
 	}
-	answer.Fields.Set("changed", strconv.FormatBool(ours == nil || *ours != theirs))
 	return answer
 }
 
-func (n *NameServer) heartbeat(r *remoting.Request) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	key := brokerKey{f.String("clusterName"), f.String("brokerAddr")}
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
-	n.table.refresh(key)
+func (n *NameServer) heartbeat(_ *remoting.Request, h *protocol.NamesrvHeartbeatRequestHeader) *protocol.Command {
+	n.table.refresh(brokerKey{h.ClusterName, h.BrokerAddr})
 	return success(nil)
 }
 
-func (n *NameServer) memberGroup(r *remoting.Request) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	cluster, name := f.String("clusterName"), f.String("brokerName")
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
-	return success(protocol.MarshalUnquoted(&protocol.BrokerMemberGroupBody{BrokerMemberGroup: n.table.members(cluster, name)}))
+func (n *NameServer) memberGroup(_ *remoting.Request, h *protocol.GetBrokerMemberGroupRequestHeader) *protocol.Command {
+	group := n.table.members(h.ClusterName, h.BrokerName)
+	return success(protocol.MarshalUnquoted(&protocol.BrokerMemberGroupBody{BrokerMemberGroup: group}))
 }
 
 func (n *NameServer) clusterInfo(*remoting.Request) *protocol.Command {
 	return success(protocol.MarshalUnquoted(n.table.clusterInfo()))
 }
 
-func (n *NameServer) wipeWritePerm(r *remoting.Request) *protocol.Command {
-	return n.changePerm(r, "wipeTopicCount", func(perm int32) int32 { return perm &^ protocol.PermWrite })
+func (n *NameServer) wipeWritePerm(r *remoting.Request, h *protocol.WipeWritePermOfBrokerRequestHeader) *protocol.Command {
+	count := n.table.setPerm(h.BrokerName, func(perm int32) int32 { return perm &^ protocol.PermWrite })
+	n.log.Info("write permission changed", "broker", h.BrokerName, "wipeTopicCount", count, "remote", r.Conn.Remote())
+	return protocol.NewResponse(&protocol.WipeWritePermOfBrokerResponseHeader{WipeTopicCount: int32(count)})
 }
 
-func (n *NameServer) addWritePerm(r *remoting.Request) *protocol.Command {
-	return n.changePerm(r, "addTopicCount", func(int32) int32 { return protocol.PermRead | protocol.PermWrite })
-}
-
-func (n *NameServer) changePerm(r *remoting.Request, counter string, change func(int32) int32) *protocol.Command {
-	f := &protocol.FieldReader{Fields: r.Fields}
-	name := f.String("brokerName")
-	if err := f.Err(); err != nil {
-		return refuse(err)
-	}
-	count := n.table.setPerm(name, change)
-	n.log.Info("write permission changed", "broker", name, counter, count, "remote", r.Conn.Remote())
-	return &protocol.Command{Fields: protocol.Fields{{Key: counter, Value: strconv.Itoa(count)}}}
+func (n *NameServer) addWritePerm(r *remoting.Request, h *protocol.AddWritePermOfBrokerRequestHeader) *protocol.Command {
+	count := n.table.setPerm(h.BrokerName, func(int32) int32 { return protocol.PermRead | protocol.PermWrite })
+	n.log.Info("write permission changed", "broker", h.BrokerName, "addTopicCount", count, "remote", r.Conn.Remote())
+	return protocol.NewResponse(&protocol.AddWritePermOfBrokerResponseHeader{AddTopicCount: int32(count)})
 }

@@ -3,6 +3,7 @@
 package namesrv
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -40,9 +42,7 @@ type NameServer struct {
 
 // New makes a name server. Call Start to start it.
 func New(cfg Config, log *slog.Logger) *NameServer {
-	if log == nil {
-		log = slog.Default()
-	}
+	log = cmp.Or(log, slog.Default())
 	n := &NameServer{
 		config: conf.NewLive(&cfg, cfg.File),
 		log:    log,
@@ -81,9 +81,8 @@ func (n *NameServer) Start() error {
 		n.client.Close()
 		return err
 	}
-	n.wg.Add(2)
-	go n.unregisterLoop()
-	go n.scanLoop(time.Duration(max(cfg.ScanInterval, 1)) * time.Millisecond)
+	n.wg.Go(n.unregisterLoop)
+	n.wg.Go(func() { task.Every(n.stop, time.Duration(max(cfg.ScanInterval, 1))*time.Millisecond, n.scan) })
 	return nil
 }
 
@@ -95,18 +94,16 @@ func (n *NameServer) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	err := n.server.Shutdown(ctx)
-	select {
-	case <-n.stop:
+	if task.Stopped(n.stop) {
 		return nil
-	default:
-		close(n.stop)
 	}
+	close(n.stop)
 	n.wg.Wait()
 	if n.client != nil {
 		n.client.Close()
 	}
 	if n.outside != nil {
-		n.outside.close()
+		n.outside.client.Close()
 	}
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("stop name server: %w", err)
@@ -135,7 +132,6 @@ func (n *NameServer) submit(u unregistration) bool {
 
 // unregisterLoop unregisters brokers in batches.
 func (n *NameServer) unregisterLoop() {
-	defer n.wg.Done()
 	for {
 		select {
 		case u := <-n.queue:
@@ -153,21 +149,7 @@ func (n *NameServer) unregisterLoop() {
 	}
 }
 
-// scanLoop unregisters brokers that have sent nothing for too long.
-func (n *NameServer) scanLoop(interval time.Duration) {
-	defer n.wg.Done()
-	t := time.NewTicker(interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			n.scan()
-		case <-n.stop:
-			return
-		}
-	}
-}
-
+// scan unregisters brokers whose heartbeat has timed out.
 func (n *NameServer) scan() {
 	for _, u := range n.table.expired() {
 		n.log.Warn("broker not heard of in time", "broker", u.name, "id", u.id, "addr", u.key.addr)
@@ -182,28 +164,28 @@ func (n *NameServer) scan() {
 func (n *NameServer) handle(cfg Config) {
 	clients := remoting.On(remoting.NewPool("client", cfg.ClientThreads, cfg.ClientQueueCapacity))
 	rest := remoting.On(remoting.NewPool("default", cfg.DefaultThreads, cfg.DefaultQueueCapacity))
-	n.server.Handle(protocol.CodeGetRouteInfoByTopic, n.getRoute, clients)
+	n.server.Handle(protocol.CodeGetRouteInfoByTopic, remoting.Responder(n.getRoute).Handle, clients)
 	if cfg.ClusterTest {
-		n.server.HandleRest(n.getRoute, rest)
+		n.server.HandleRest(remoting.Responder(n.getRoute).Handle, rest)
 		return
 	}
-	for code, h := range map[protocol.RequestCode]func(*remoting.Request) *protocol.Command{
-		protocol.CodePutKVConfig:                   n.putKV,
-		protocol.CodeGetKVConfig:                   n.getKV,
-		protocol.CodeDeleteKVConfig:                n.deleteKV,
-		protocol.CodeGetKVListByNamespace:          n.listKV,
-		protocol.CodeRegisterBroker:                n.registerBroker,
-		protocol.CodeUnregisterBroker:              n.unregisterBroker,
-		protocol.CodeQueryDataVersion:              n.queryDataVersion,
-		protocol.CodeBrokerHeartbeat:               n.heartbeat,
-		protocol.CodeGetBrokerMemberGroup:          n.memberGroup,
+	for code, h := range map[protocol.RequestCode]remoting.Responder{
+		protocol.CodePutKVConfig:                   remoting.WithHeader(n.putKV),
+		protocol.CodeGetKVConfig:                   remoting.WithHeader(n.getKV),
+		protocol.CodeDeleteKVConfig:                remoting.WithHeader(n.deleteKV),
+		protocol.CodeGetKVListByNamespace:          remoting.WithHeader(n.listKV),
+		protocol.CodeRegisterBroker:                remoting.WithHeader(n.registerBroker),
+		protocol.CodeUnregisterBroker:              remoting.WithHeader(n.unregisterBroker),
+		protocol.CodeQueryDataVersion:              remoting.WithHeader(n.queryDataVersion),
+		protocol.CodeBrokerHeartbeat:               remoting.WithHeader(n.heartbeat),
+		protocol.CodeGetBrokerMemberGroup:          remoting.WithHeader(n.memberGroup),
 		protocol.CodeGetBrokerClusterInfo:          n.clusterInfo,
-		protocol.CodeWipeWritePermOfBroker:         n.wipeWritePerm,
-		protocol.CodeAddWritePermOfBroker:          n.addWritePerm,
+		protocol.CodeWipeWritePermOfBroker:         remoting.WithHeader(n.wipeWritePerm),
+		protocol.CodeAddWritePermOfBroker:          remoting.WithHeader(n.addWritePerm),
 		protocol.CodeGetAllTopicListFromNameServer: n.allTopics,
-		protocol.CodeDeleteTopicInNamesrv:          n.deleteTopic,
-		protocol.CodeRegisterTopicInNamesrv:        n.registerTopic,
-		protocol.CodeGetTopicsByCluster:            n.topicsByCluster,
+		protocol.CodeDeleteTopicInNamesrv:          remoting.WithHeader(n.deleteTopic),
+		protocol.CodeRegisterTopicInNamesrv:        remoting.WithHeader(n.registerTopic),
+		protocol.CodeGetTopicsByCluster:            remoting.WithHeader(n.topicsByCluster),
 		protocol.CodeGetSystemTopicListFromNS:      n.systemTopics,
 		protocol.CodeGetUnitTopicList:              n.unitTopics,
 		protocol.CodeGetHasUnitSubTopicList:        n.unitSubTopics,
@@ -211,6 +193,6 @@ func (n *NameServer) handle(cfg Config) {
 		protocol.CodeUpdateNamesrvConfig:           n.updateConfig,
 		protocol.CodeGetNamesrvConfig:              n.getConfig,
 	} {
-		n.server.Handle(code, func(r *remoting.Request) { r.Reply(h(r)) }, rest)
+		n.server.Handle(code, h.Handle, rest)
 	}
 }

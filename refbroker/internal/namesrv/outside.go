@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -30,18 +31,16 @@ func newOutside(cfg Config, log *slog.Logger, encrypted *tls.Config) *outside {
 	}
 }
 
-func (o *outside) close() {
-	o.client.Close()
-}
-
 // route asks one name server after the other. It returns nil if none knows the topic.
 func (o *outside) route(topic string) *protocol.TopicRouteData {
-	addrs, err := o.addresses()
+	ctx, cancel := context.WithTimeout(context.Background(), outsideTimeout)
+	defer cancel()
+	addrs, err := conf.AskAddressServer(ctx, o.domain, o.environment)
 	if err != nil {
 		o.log.Warn("other environment not found", "err", err)
 	}
 	for _, addr := range addrs {
-		d, err := o.ask(addr, topic)
+		d, err := o.query(addr, topic)
 		if err == nil {
 			return d
 		}
@@ -50,22 +49,10 @@ func (o *outside) route(topic string) *protocol.TopicRouteData {
 	return nil
 }
 
-// addresses asks the address server.
-func (o *outside) addresses() ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), outsideTimeout)
-	defer cancel()
-	return conf.AskAddressServer(ctx, o.domain, o.environment)
-}
-
-func (o *outside) ask(addr, topic string) (*protocol.TopicRouteData, error) {
-	resp, err := o.client.Invoke(context.Background(), addr, &protocol.Command{
-		Code:   protocol.CodeGetRouteInfoByTopic,
-		Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "acceptStandardJsonOnly", Value: "true"}},
-	})
+func (o *outside) query(addr, topic string) (*protocol.TopicRouteData, error) {
+	h := &protocol.GetRouteInfoRequestHeader{Topic: topic, AcceptStandardJSONOnly: true}
+	resp, err := admin.At(o.client, addr).Do(context.Background(), protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h))
 	if err != nil {
-		return nil, err
-	}
-	if err := resp.Err(); err != nil {
 		return nil, err
 	}
 	d := &protocol.TopicRouteData{}

@@ -1,6 +1,7 @@
 package namesrv
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"time"
@@ -58,7 +59,8 @@ func (t *table) register(r *registration) (_ registered, _ *minChange, err error
 	}
 	g, first := t.group(r)
 	before := maps.Clone(g.BrokerAddrs)
-	moveAddress(g.BrokerAddrs, r)
+	// A slave that has become master is still listed under its old id.
+	maps.DeleteFunc(g.BrokerAddrs, func(id int64, addr string) bool { return addr == r.key.addr && id != r.id })
 	if t.conflicts(g, r) {
 		delete(t.live, r.key)
 		return registered{}, nil, nil
@@ -92,15 +94,6 @@ func (t *table) group(r *registration) (*protocol.BrokerData, bool) {
 	}
 	g.EnableActingMaster, g.ZoneName = r.acting, r.zone
 	return g, !known
-}
-
-// moveAddress removes the address of r under its old id, when a slave has become master.
-func moveAddress(addrs map[int64]string, r *registration) {
-	for id, addr := range addrs {
-		if addr == r.key.addr && id != r.id {
-			delete(addrs, id)
-		}
-	}
 }
 
 // conflicts reports whether another living broker has r's id, and was elected in a later term.
@@ -154,11 +147,7 @@ func (t *table) takeMappings(r *registration) {
 }
 
 func (t *table) setLive(r *registration) {
-	timeout := r.timeout
-	if timeout == 0 {
-		timeout = defaultTimeout
-	}
-	t.live[r.key] = &liveBroker{t.now(), timeout, r.topics.DataVersion, r.conn, r.haAddr}
+	t.live[r.key] = &liveBroker{t.now(), cmp.Or(r.timeout, defaultTimeout), r.topics.DataVersion, r.conn, r.haAddr}
 	switch {
 	case len(r.filters) > 0:
 		t.filters[r.key] = r.filters
@@ -195,11 +184,7 @@ func (t *table) unregister(batch []unregistration) (changes []*minChange) {
 		least := false
 		if g != nil {
 			least = g.BrokerAddrs[lowest(g.BrokerAddrs)] == u.key.addr
-			for id, addr := range g.BrokerAddrs {
-				if addr == u.key.addr {
-					delete(g.BrokerAddrs, id)
-				}
-			}
+			maps.DeleteFunc(g.BrokerAddrs, func(_ int64, addr string) bool { return addr == u.key.addr })
 		}
 		switch {
 		case g == nil:

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -65,7 +64,7 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 		if where.anyAddr(broker) == "" {
 			continue
 		}
-		resp, addr, failed := p.askBroker(ctx, where, broker, &protocol.Command{Code: protocol.CodeAuthGetUser, Fields: protocol.Fields{{Key: "username", Value: name}}})
+		resp, addr, failed := p.askBroker(ctx, where, broker, protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name}))
 		switch {
 		case failed == nil && len(resp.Body) > 0:
 			return p.withList(ctx, addr, name, resp)
@@ -86,7 +85,7 @@ func (p *Proxy) withList(ctx context.Context, addr, name string, answer *protoco
 	if err != nil {
 		return nil, err
 	}
-	resp, err := p.ask(ctx, addr, &protocol.Command{Code: protocol.CodeAuthGetACL, Fields: protocol.Fields{{Key: "subject", Value: "User:" + name}}})
+	resp, err := p.ask(ctx, addr, protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
 	if err != nil {
 		return nil, err
 	}
@@ -121,18 +120,15 @@ func (p *Proxy) judgeUnary(ctx context.Context, r any, info *grpc.UnaryServerInf
 // judgeStream is judge for streams with one request. Telemetry checks its requests itself.
 func (p *Proxy) judgeStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if p.gate != nil && srv == any(p) && !info.IsClientStream {
-		s = &judged{s, p, s.Context()}
+		s = &judged{contextStream{s, s.Context()}, p}
 	}
 	return handler(srv, s)
 }
 
 type judged struct {
-	grpc.ServerStream
-	p   *Proxy
-	ctx context.Context
+	contextStream
+	p *Proxy
 }
-
-func (s *judged) Context() context.Context { return s.ctx }
 
 func (s *judged) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
@@ -301,14 +297,17 @@ func (p *Proxy) refusesReference(ctx context.Context, r *remoting.Request, broke
 	if !p.config.Access.Authorization {
 		return false
 	}
-	f := protocol.FieldReader{Fields: r.Fields}
 	var phys int64
 	var need func(*protocol.Message) auth.Need
 	switch r.Code {
 	case protocol.CodeConsumerSendMsgBack:
-		phys, need = f.Int64("offset"), func(m *protocol.Message) auth.Need { return auth.Found(m, f.String("group")) }
+		var h protocol.ConsumerSendMsgBackRequestHeader
+		_ = h.Decode(r.Fields) // the broker rejects a malformed header
+		phys, need = h.Offset, func(m *protocol.Message) auth.Need { return auth.Found(m, h.Group) }
 	case protocol.CodeEndTransaction:
-		phys, need = f.Int64("commitLogOffset"), auth.EndTransaction
+		var h protocol.EndTransactionRequestHeader
+		_ = h.Decode(r.Fields) // likewise
+		phys, need = h.CommitLogOffset, auth.EndTransaction
 	default:
 		return false
 	}
@@ -344,7 +343,7 @@ func (s *session) mayCheck(check *remoting.Request) bool {
 
 // lookUp returns the message at a place in a broker's log.
 func (p *Proxy) lookUp(ctx context.Context, h *handle) (*protocol.Message, error) {
-	resp, err := p.tell(ctx, h, protocol.CodeViewMessageByID, protocol.Fields{{Key: "offset", Value: strconv.FormatInt(h.log, 10)}})
+	resp, err := p.tell(ctx, h, protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: h.log})
 	if err != nil {
 		return nil, err
 	}

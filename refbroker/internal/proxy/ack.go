@@ -1,10 +1,10 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"time"
 
@@ -16,7 +16,7 @@ import (
 var errNoBroker = refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
 // tell sends a request about a popped message to the broker of the message.
-func (p *Proxy) tell(ctx context.Context, h *handle, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
+func (p *Proxy) tell(ctx context.Context, h *handle, code protocol.RequestCode, header protocol.Header) (*protocol.Command, error) {
 	addr, err := p.brokerAddr(ctx, h.BrokerName)
 	if isGone(err) {
 		return nil, errNoBroker
@@ -24,7 +24,7 @@ func (p *Proxy) tell(ctx context.Context, h *handle, code protocol.RequestCode, 
 	if err != nil {
 		return nil, fmt.Errorf("the broker of the receipt handle: %w", err)
 	}
-	resp, err := p.ask(ctx, addr, &protocol.Command{Code: code, Fields: fields})
+	resp, err := p.ask(ctx, addr, protocol.NewRequest(code, header))
 	if err != nil {
 		p.suspect(err, h.BrokerName)
 		return nil, fmt.Errorf("%s: %w", h.BrokerName, err)
@@ -37,7 +37,7 @@ func (p *Proxy) ack(ctx context.Context, h *handle, topic, group string) error {
 	if err := h.valid(); err != nil {
 		return err
 	}
-	_, err := p.tell(ctx, h, protocol.CodeAckMessage, h.Fields(topic, group))
+	_, err := p.tell(ctx, h, protocol.CodeAckMessage, h.AckHeader(topic, group))
 	return err
 }
 
@@ -46,25 +46,22 @@ func (p *Proxy) changeInvisible(ctx context.Context, h *handle, topic, group str
 	if err := h.valid(); err != nil {
 		return handle{}, err
 	}
-	wait := protocol.Field{Key: "invisibleTime", Value: strconv.FormatInt(d.Milliseconds(), 10)}
-	resp, err := p.tell(ctx, h, protocol.CodeChangeMessageInvisibleTime, append(h.Fields(topic, group), wait))
+	resp, err := p.tell(ctx, h, protocol.CodeChangeMessageInvisibleTime, h.ChangeInvisibleTimeHeader(topic, group, d))
 	if err != nil {
 		return handle{}, err
 	}
+	var changed protocol.ChangeInvisibleTimeResponseHeader
+	err = changed.Decode(resp.Fields)
 	next := *h
-	f := protocol.FieldReader{Fields: resp.Fields}
 	next.StartOffset = h.QueueOffset
-	next.PopTime, next.InvisibleTime, next.ReviveQueueID = f.Int64("popTime"), f.Int64("invisibleTime"), f.Int32("reviveQid")
-	return next, f.Err()
+	next.PopTime, next.InvisibleTime, next.ReviveQueueID = changed.PopTime, changed.InvisibleTime, changed.ReviveQueueID
+	return next, err
 }
 
 // AckMessage acknowledges messages.
 func (p *Proxy) AckMessage(ctx context.Context, r *v2.AckMessageRequest) (*v2.AckMessageResponse, error) {
 	c, err := callerOf(ctx)
-	if err == nil {
-		err = checkTopicAndGroup(r.GetTopic(), r.GetGroup())
-	}
-	if err != nil {
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup())); err != nil {
 		return &v2.AckMessageResponse{Status: statusOf(err)}, nil
 	}
 	entries := make([]*v2.AckMessageResultEntry, len(r.GetEntries()))
@@ -133,14 +130,8 @@ func (p *Proxy) ChangeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisib
 
 func (p *Proxy) postpone(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (handle, error) {
 	c, err := callerOf(ctx)
-	if err != nil {
-		return handle{}, err
-	}
-	if err := checkTopicAndGroup(r.GetTopic(), r.GetGroup()); err != nil {
-		return handle{}, err
-	}
 	wait := r.GetInvisibleDuration().AsDuration()
-	if err := p.checkInvisible(wait, 0); err != nil {
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), p.checkInvisible(wait, 0)); err != nil {
 		return handle{}, err
 	}
 	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
@@ -167,10 +158,7 @@ func (p *Proxy) checkInvisible(d, least time.Duration) error {
 // ForwardMessageToDeadLetterQueue moves a message to the group's dead letter queue.
 func (p *Proxy) ForwardMessageToDeadLetterQueue(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
 	c, err := callerOf(ctx)
-	if err == nil {
-		err = checkTopicAndGroup(r.GetTopic(), r.GetGroup())
-	}
-	if err == nil {
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup())); err == nil {
 		topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
 		err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *handle) error {
 			if err := p.mayGiveUp(ctx, r, h); err != nil {
@@ -187,10 +175,9 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *handle, topic, group, id st
 	if h.log < 0 {
 		return refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the place in the commit log")
 	}
-	_, err := p.tell(ctx, h, protocol.CodeConsumerSendMsgBack, protocol.Fields{
-		{Key: "offset", Value: strconv.FormatInt(h.log, 10)}, {Key: "group", Value: group}, {Key: "delayLevel", Value: "-1"},
-		{Key: "originMsgId", Value: id}, {Key: "originTopic", Value: h.Topic(topic, group)}, {Key: "unitMode", Value: "false"},
-		{Key: "maxReconsumeTimes", Value: "0"}, {Key: "bname", Value: h.BrokerName},
+	_, err := p.tell(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
+		Offset: h.log, Group: group, DelayLevel: -1, OriginMsgID: id, OriginTopic: h.Topic(topic, group),
+		MaxReconsumeTimes: protocol.Some[int32](0), BrokerName: h.BrokerName,
 	})
 	if err != nil {
 		return err

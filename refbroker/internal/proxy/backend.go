@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,16 +31,7 @@ const patience = 2 * time.Second
 func (p *Proxy) ask(ctx context.Context, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.patience)
 	defer cancel()
-	return p.askLong(ctx, addr, cmd, fine...)
-}
-
-// askLong is ask for as long as ctx allows.
-func (p *Proxy) askLong(ctx context.Context, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
-	return askOver(ctx, p.client, addr, cmd, fine...)
-}
-
-func askOver(ctx context.Context, client *remoting.Client, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
-	resp, err := client.Invoke(ctx, addr, cmd)
+	resp, err := p.client.Invoke(ctx, addr, cmd)
 	return checked(resp, err, fine...)
 }
 
@@ -152,15 +144,12 @@ func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	cmd := &protocol.Command{Code: protocol.CodeGetTopicConfig, Fields: protocol.Fields{{Key: "topic", Value: topic}}}
+	cmd := protocol.NewRequest(protocol.CodeGetTopicConfig, &protocol.GetTopicConfigRequestHeader{Topic: topic})
 	config, err := decoded[protocol.TopicConfigAndMapping](p.askAny(ctx, where, cmd))
 	if err != nil {
 		return "", err
 	}
-	if kind := config.Attributes["message.type"]; kind != "" {
-		return kind, nil
-	}
-	return typeNormal, nil
+	return cmp.Or(config.Attributes["message.type"], typeNormal), nil
 }
 
 // fetchGroup asks a broker for the configuration of a consumer group.
@@ -169,7 +158,7 @@ func (p *Proxy) fetchGroup(ctx context.Context, group string) (*protocol.Subscri
 	if err != nil {
 		return nil, err
 	}
-	cmd := &protocol.Command{Code: protocol.CodeGetSubscriptionGroupConfig, Fields: protocol.Fields{{Key: "group", Value: group}}}
+	cmd := protocol.NewRequest(protocol.CodeGetSubscriptionGroupConfig, &protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
 	return decoded[protocol.SubscriptionGroupConfig](p.askAny(ctx, where, cmd))
 }
 

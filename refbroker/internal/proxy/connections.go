@@ -12,8 +12,9 @@ import (
 // connections handles GET_CONSUMER_CONNECTION_LIST, with which RocketMQ's dashboard asks a proxy
 // who is in a group. Brokers know only remoting clients; the proxy adds its gRPC clients.
 func (s *session) connections(ctx context.Context, r *remoting.Request) {
-	group, _ := r.Fields.Get("consumerGroup")
-	body := s.p.clients.consuming(group)
+	var h protocol.GetConsumerConnectionListRequestHeader
+	_ = h.Decode(r.Fields) // the brokers reject a request without a group
+	body := s.p.clients.consuming(h.ConsumerGroup)
 	if len(body.ConnectionSet) == 0 {
 		s.toAny(ctx, r)
 		return

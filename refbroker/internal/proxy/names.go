@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"strings"
 	"unicode/utf8"
 
@@ -31,10 +32,7 @@ func checkGroup(group *v2.Resource) error {
 }
 
 func checkTopicAndGroup(topic, group *v2.Resource) error {
-	if err := checkTopic(topic); err != nil {
-		return err
-	}
-	return checkGroup(group)
+	return cmp.Or(checkTopic(topic), checkGroup(group))
 }
 
 // badName returns what is wrong with the name of a topic or group, or "".

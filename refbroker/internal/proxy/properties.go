@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -45,18 +46,11 @@ func (b *properties) set(name, value string) {
 func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	b := &properties{p: p}
 	system := m.GetSystemProperties()
-	for _, step := range []func() error{
-		func() error { return b.addUser(m.GetUserProperties()) },
-		func() error { return b.addTagAndKeys(system) },
-		func() error { return b.addIdentity(system) },
-		func() error { return b.addTransaction(system) },
-		func() error { return b.addDelivery(system) },
-		func() error { return b.addGroup(system) },
-		func() error { return b.addOrigin(system, c.remote) },
-	} {
-		if err := step(); err != nil {
-			return "", err
-		}
+	if err := cmp.Or(
+		b.addUser(m.GetUserProperties()), b.addTagAndKeys(system), b.addIdentity(system), b.addTransaction(system),
+		b.addDelivery(system), b.addGroup(system), b.addOrigin(system, c.remote),
+	); err != nil {
+		return "", err
 	}
 	b.set(protocol.PropReconsumeTime, strconv.Itoa(int(system.GetDeliveryAttempt())))
 	b.set(protocol.PropProducerGroup, m.GetTopic().GetName())

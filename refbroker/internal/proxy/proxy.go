@@ -30,6 +30,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -162,18 +163,7 @@ func (p *Proxy) Ended() <-chan struct{} { return p.ended }
 
 // every calls f from time to time until the proxy is closed.
 func (p *Proxy) every(period time.Duration, f func()) {
-	p.work.Go(func() {
-		t := time.NewTicker(period)
-		defer t.Stop()
-		for {
-			select {
-			case <-t.C:
-				p.guard(f)
-			case <-p.running.Done():
-				return
-			}
-		}
-	})
+	p.work.Go(func() { task.Every(p.running.Done(), period, func() { p.guard(f) }) })
 }
 
 // clean removes clients that are gone, and transactions that nobody has ended.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -30,13 +31,8 @@ func (p *Proxy) QueryRoute(ctx context.Context, r *v2.QueryRouteRequest) (*v2.Qu
 }
 
 func (p *Proxy) queues(ctx context.Context, r *v2.QueryRouteRequest) ([]*v2.MessageQueue, error) {
-	if _, err := callerOf(ctx); err != nil {
-		return nil, err
-	}
-	if err := checkTopic(r.GetTopic()); err != nil {
-		return nil, err
-	}
-	if err := checkQuestion(r); err != nil {
+	_, err := callerOf(ctx)
+	if err = cmp.Or(err, checkTopic(r.GetTopic()), checkQuestion(r)); err != nil {
 		return nil, err
 	}
 	where, err := p.routes.get(ctx, r.GetTopic().GetName())
@@ -137,13 +133,8 @@ func (p *Proxy) QueryAssignment(ctx context.Context, r *v2.QueryAssignmentReques
 }
 
 func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) ([]*v2.Assignment, error) {
-	if _, err := callerOf(ctx); err != nil {
-		return nil, err
-	}
-	if err := checkTopicAndGroup(r.GetTopic(), r.GetGroup()); err != nil {
-		return nil, err
-	}
-	if err := checkQuestion(r); err != nil {
+	_, err := callerOf(ctx)
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkQuestion(r)); err != nil {
 		return nil, err
 	}
 	where, err := p.routes.get(ctx, r.GetTopic().GetName())

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 
 	"rmqbench/refbroker/internal/proxy/v2"
@@ -14,10 +15,8 @@ func (p *Proxy) RecallMessage(ctx context.Context, r *v2.RecallMessageRequest) (
 }
 
 func (p *Proxy) recall(ctx context.Context, r *v2.RecallMessageRequest) (string, error) {
-	if _, err := callerOf(ctx); err != nil {
-		return "", err
-	}
-	if err := checkTopic(r.GetTopic()); err != nil {
+	_, err := callerOf(ctx)
+	if err = cmp.Or(err, checkTopic(r.GetTopic())); err != nil {
 		return "", err
 	}
 	topic := r.GetTopic().GetName()
@@ -32,13 +31,13 @@ func (p *Proxy) recall(ctx context.Context, r *v2.RecallMessageRequest) (string,
 	if err != nil {
 		return "", refuse(v2.Code_BAD_REQUEST, "recall of a message on %s: %v", handle.BrokerName, err)
 	}
-	resp, err := p.ask(ctx, addr, &protocol.Command{Code: protocol.CodeRecallMessage, Fields: protocol.Fields{
-		{Key: "topic", Value: topic}, {Key: "recallHandle", Value: r.GetRecallHandle()}, {Key: "bname", Value: handle.BrokerName},
-	}})
+	h := &protocol.RecallMessageRequestHeader{Topic: topic, RecallHandle: r.GetRecallHandle(), BrokerName: handle.BrokerName}
+	resp, err := p.ask(ctx, addr, protocol.NewRequest(protocol.CodeRecallMessage, h))
 	if err != nil {
 		p.suspect(err, handle.BrokerName)
 		return "", err
 	}
-	id, _ := resp.Fields.Get("msgId")
-	return id, nil
+	var recalled protocol.RecallMessageResponseHeader
+	err = recalled.Decode(resp.Fields)
+	return recalled.MsgID, err
 }

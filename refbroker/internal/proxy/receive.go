@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,21 +94,15 @@ type popping struct {
 // toPop reads the request of a consumer.
 func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*popping, error) {
 	c, err := callerOf(ctx)
-	if err != nil {
-		return nil, err
-	}
 	topic, group := r.GetMessageQueue().GetTopic(), r.GetGroup()
-	if err := checkTopicAndGroup(topic, group); err != nil {
+	if err = cmp.Or(err, checkTopicAndGroup(topic, group)); err != nil {
 		return nil, err
 	}
 	q := &popping{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageRequestHeader: protocol.PopMessageRequestHeader{
 		ConsumerGroup: group.GetName(), Topic: topic.GetName(), MaxMsgNums: min(max(r.GetBatchSize(), 1), mostReceived),
 		InitMode: protocol.PopFromMax, AttemptID: r.GetAttemptId(),
 	}}
-	if err := p.setTimes(ctx, q, r); err != nil {
-		return nil, err
-	}
-	if err := q.filter(r.GetFilterExpression()); err != nil {
+	if err := cmp.Or(p.setTimes(ctx, q, r), q.filter(r.GetFilterExpression())); err != nil {
 		return nil, err
 	}
 	settings, err := p.group(ctx, q.ConsumerGroup)
@@ -227,7 +222,8 @@ func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
 func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error) {
 	defer p.recovered("ReceiveMessage", &err)
 	cmd := &protocol.Command{Code: protocol.CodePopMessage, Header: &q.PopMessageRequestHeader}
-	resp, err := p.askLong(ctx, q.addr, cmd, protocol.RespPollingTimeout, protocol.RespPullNotFound)
+	resp, err := p.client.Invoke(ctx, q.addr, cmd)
+	resp, err = checked(resp, err, protocol.RespPollingTimeout, protocol.RespPullNotFound)
 	switch {
 	case protocol.IsResponseError(err, protocol.RespPollingFull):
 		return nil, refuse(v2.Code_TOO_MANY_REQUESTS, "polling full")

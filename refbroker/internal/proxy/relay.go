@@ -110,17 +110,19 @@ func (r *relay) handle(pool *remoting.Pool, f relaying, codes ...protocol.Reques
 
 // patience returns how long the proxy waits for a broker's answer to a request.
 func (r *relay) patience(cmd *protocol.Command) time.Duration {
-	f := protocol.FieldReader{Fields: cmd.Fields}
 	poll := int64(0)
 	switch cmd.Code {
 	case protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ:
 		return min(lockPatience, r.p.relayPatience)
 	case protocol.CodePullMessage, protocol.CodeLitePullMessage:
-		if f.Int32Or("sysFlag", 0)&protocol.PullSuspend != 0 {
-			poll = f.Int64Or("suspendTimeoutMillis", 0)
+		var h protocol.PullMessageRequestHeader
+		if _ = h.Decode(cmd.Fields); h.SysFlag&protocol.PullSuspend != 0 { // the broker rejects a malformed header
+			poll = h.SuspendTimeoutMillis
 		}
 	case protocol.CodePopMessage:
-		poll = f.Int64Or("pollTime", 0)
+		var h protocol.PopMessageRequestHeader
+		_ = h.Decode(cmd.Fields) // likewise
+		poll = h.PollTime
 	default:
 		return r.p.relayPatience
 	}

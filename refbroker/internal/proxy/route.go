@@ -175,14 +175,11 @@ func jumpHash(key int64, n int) int {
 
 // fetchRoute asks the name servers for the route of a topic.
 func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
-	cmd := &protocol.Command{Code: protocol.CodeGetRouteInfoByTopic, Fields: protocol.Fields{
-		{Key: "topic", Value: topic}, {Key: "acceptStandardJsonOnly", Value: "true"},
-	}}
+	h := &protocol.GetRouteInfoRequestHeader{Topic: topic, AcceptStandardJSONOnly: true}
 	if p.config.ZoneMode != "" { // the name server leaves out the brokers of other zones
-		cmd.Fields.Set("__ZONE_NAME", p.config.Zone)
-		cmd.Fields.Set("__ZONE_MODE", p.config.ZoneMode)
+		h.ZoneName, h.ZoneMode = protocol.Some(p.config.Zone), protocol.Some(p.config.ZoneMode)
 	}
-	data, err := decoded[protocol.TopicRouteData](p.askNames(ctx, cmd))
+	data, err := decoded[protocol.TopicRouteData](p.askNames(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
 	if err != nil {
 		return nil, err
 	}

@@ -78,18 +78,18 @@ func (p *Proxy) recoverStream(srv any, s grpc.ServerStream, info *grpc.StreamSer
 		ctx, cancel := context.WithCancel(s.Context())
 		defer cancel()
 		defer context.AfterFunc(p.running, cancel)()
-		s = &ending{s, ctx}
+		s = &contextStream{s, ctx}
 	}
 	return handler(srv, s)
 }
 
-// ending is a stream that ends when the proxy is closed, such as that of a health check.
-type ending struct {
+// contextStream is a stream with another context.
+type contextStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-func (s *ending) Context() context.Context { return s.ctx }
+func (s *contextStream) Context() context.Context { return s.ctx }
 
 // spawn runs f on another goroutine, for which Close waits.
 func (p *Proxy) spawn(f func()) { p.work.Go(func() { p.guard(f) }) }

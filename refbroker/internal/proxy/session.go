@@ -430,8 +430,9 @@ func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (an
 
 // route answers with the route of a topic, in which all brokers have the proxy's address.
 func (s *session) route(ctx context.Context, r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	where, err := s.p.relayRoute(ctx, f.String("topic"))
+	var h protocol.GetRouteInfoRequestHeader
+	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
+	where, err := s.p.relayRoute(ctx, h.Topic)
 	var said *protocol.ResponseError
 	switch {
 	case errors.As(err, &said):
@@ -451,7 +452,7 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 		}
 		data.BrokerDatas[i].BrokerAddrs = addrs
 	}
-	r.Reply(&protocol.Command{Body: data.Marshal(r.Version >= protocol.VersionStandardJSON || f.BoolOr("acceptStandardJsonOnly", false))})
+	r.Reply(&protocol.Command{Body: data.Marshal(r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly)})
 }
 
 // access returns the address at which clients reach the relay: the one in the settings, or

@@ -10,6 +10,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/internal/task"
 )
 
 // mostCommands is how many commands wait for a client that does not read them. Further ones
@@ -132,7 +133,7 @@ func (p *Proxy) applySettings(ctx context.Context, c *caller, settings *v2.Setti
 		return nil, err
 	}
 	if settings.GetPublishing() != nil {
-		p.heartbeatSoon()
+		task.Notify(p.newProducer) // register it at the brokers soon
 	}
 	return p.settingsFor(ctx, settings)
 }

@@ -2,9 +2,9 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -80,10 +80,8 @@ func (p *Proxy) EndTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 }
 
 func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest) error {
-	if _, err := callerOf(ctx); err != nil {
-		return err
-	}
-	if err := checkTopic(r.GetTopic()); err != nil {
+	_, err := callerOf(ctx)
+	if err = cmp.Or(err, checkTopic(r.GetTopic())); err != nil {
 		return err
 	}
 	if protocol.IsBlank(r.GetTransactionId()) {
@@ -99,14 +97,13 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 		return refuse(v2.Code_BAD_REQUEST, "the broker of the transaction: %v", err)
 	}
 	end := map[v2.TransactionResolution]int32{v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback}
-	number := func(n int64) string { return strconv.FormatInt(n, 10) }
-	return p.client.Oneway(addr, &protocol.Command{Code: protocol.CodeEndTransaction, Remark: "end transaction from proxy", Fields: protocol.Fields{
-		{Key: "topic", Value: topic}, {Key: "producerGroup", Value: topic},
-		{Key: "tranStateTableOffset", Value: number(h.queueOffset)}, {Key: "commitLogOffset", Value: number(h.logOffset)},
-		{Key: "commitOrRollback", Value: number(int64(end[r.GetResolution()]))},
-		{Key: "fromTransactionCheck", Value: strconv.FormatBool(r.GetSource() == v2.TransactionSource_SOURCE_SERVER_CHECK)},
-		{Key: "msgId", Value: r.GetMessageId()}, {Key: "transactionId", Value: r.GetTransactionId()}, {Key: "bname", Value: h.broker},
-	}})
+	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
+		Topic: topic, ProducerGroup: topic, TranStateTableOffset: h.queueOffset, CommitLogOffset: h.logOffset,
+		CommitOrRollback: end[r.GetResolution()], FromTransactionCheck: r.GetSource() == v2.TransactionSource_SOURCE_SERVER_CHECK,
+		MsgID: r.GetMessageId(), TransactionID: r.GetTransactionId(), BrokerName: h.broker,
+	})
+	cmd.Remark = "end transaction from proxy"
+	return p.client.Oneway(addr, cmd)
 }
 
 // checkTransaction passes a broker's question about a half message to one of the producers
@@ -114,18 +111,14 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 func (p *Proxy) checkTransaction(r *remoting.Request) {
 	defer r.Ignore()
 	var m protocol.Message
-	if _, err := protocol.DecodeMessage(bytes.Clone(r.Body), &m); err != nil {
-		p.log.Warn("a broker asks about a transaction", "remote", r.Conn.Remote(), "err", err)
+	var h protocol.CheckTransactionStateRequestHeader
+	_, err := protocol.DecodeMessage(bytes.Clone(r.Body), &m)
+	if err = cmp.Or(err, h.Decode(r.Fields)); err != nil || h.BrokerName == "" {
+		p.log.Warn("malformed transaction check", "remote", r.Conn.Remote(), "broker", h.BrokerName, "err", err)
 		return
 	}
-	f := protocol.FieldReader{Fields: r.Fields}
-	id := f.StringOr("transactionId", "")
-	h := half{broker: f.String("bname"), queueOffset: f.Int64("tranStateTableOffset"), logOffset: f.Int64("commitLogOffset")}
-	if err := f.Err(); err != nil {
-		p.log.Warn("a broker asks about a transaction", "remote", r.Conn.Remote(), "err", err)
-		return
-	}
-	p.halfMessages.add(halfKey{m.Topic, id}, h)
+	id := h.TransactionID
+	p.halfMessages.add(halfKey{m.Topic, id}, half{broker: h.BrokerName, queueOffset: h.TranStateTableOffset, logOffset: h.CommitLogOffset})
 	command := &v2.TelemetryCommand{Command: &v2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{Message: toMessage(&m, m.Topic, ""), TransactionId: id},
 	}}
@@ -136,14 +129,6 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 
 // proxyProducer is the client id of the proxy at brokers, as in Java.
 const proxyProducer = "rmq-proxy-producer-client"
-
-// heartbeatSoon makes heartbeatProducers run soon, without waiting for it.
-func (p *Proxy) heartbeatSoon() {
-	select {
-	case p.newProducer <- struct{}{}:
-	default: // it will run anyway
-	}
-}
 
 // heartbeatLoop keeps the proxy known to the brokers.
 func (p *Proxy) heartbeatLoop() {
@@ -222,9 +207,8 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 		}
 		delete(p.registered[addr], topic)
 		if err == nil { // otherwise the broker notices when the connection ends
-			err = p.askProducer(ctx, addr, &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: protocol.Fields{
-				{Key: "clientID", Value: proxyProducer}, {Key: "producerGroup", Value: topic},
-			}})
+			h := &protocol.UnregisterClientRequestHeader{ClientID: proxyProducer, ProducerGroup: topic}
+			err = p.askProducer(ctx, addr, protocol.NewRequest(protocol.CodeUnregisterClient, h))
 		}
 	}
 	if len(p.registered[addr]) == 0 {
@@ -236,6 +220,6 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 func (p *Proxy) askProducer(ctx context.Context, addr string, cmd *protocol.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, p.patience)
 	defer cancel()
-	_, err := askOver(ctx, p.producer, addr, cmd)
+	_, err := checked(p.producer.Invoke(ctx, addr, cmd))
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -412,7 +413,7 @@ func TestCloseWithoutNameServer(t *testing.T) {
 	if err := p.clients.keepSettings(&caller{id: "c"}, producer("A", "B", "C", "D"), nil); err != nil {
 		t.Fatal(err)
 	}
-	p.heartbeatSoon()
+	task.Notify(p.newProducer)
 	first := <-asked
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
