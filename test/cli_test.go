@@ -57,7 +57,7 @@ func TestUsageErrors(t *testing.T) {
 		{"flag", []string{"run", "--profil", "x"}, []string{"unknown flag: --profil"}},
 		{"no workload", []string{"run"}, []string{"rmqbench run flashsale.yaml"}},
 		{"unknown workload", []string{"run", "flashsail.yaml"}, []string{"did you mean `flashsale.yaml`?"}},
-		{"profile", []string{"run", "smoke.yaml", "--profile", "go-singel"}, []string{"Did you mean go-single?"}},
+		{"profile", []string{"run", "smoke.yaml", "--profile", "go-singel"}, []string{"did you mean go-single?"}},
 		{"driver", []string{"run", "smoke.yaml", "--driver", "kafka"}, []string{"client-go or wire"}},
 		{"repeat", []string{"run", "smoke.yaml", "--repeat", "0"}, []string{"--repeat"}},
 		{"workload set", []string{"run", "smoke.yaml", "--set", "phases.rsh.duration=1s"}, []string{"did you mean `rush`?"}},
@@ -350,7 +350,7 @@ func TestUnreachableExternalCluster(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--out", "one", "--profile", "external", "--set", "namesrv=127.0.0.1:1")...)
 	c.run(t, 1)
-	c.wantStderrLine(t, "no name server answers", "127.0.0.1:1")
+	c.wantStderrLine(t, "no name server is reachable", "127.0.0.1:1")
 }
 
 // On an external cluster the run leaves everything as it was.
