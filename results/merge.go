@@ -20,11 +20,7 @@ var ErrNotTogether = errors.New("not the shards of one run")
 // none is averaged. The merged run is incomplete if a shard is missing or did not reach its
 // end. Merge returns ErrNotTogether for runs that do not belong together. It does not judge
 // thresholds, which the caller has to do for the whole load.
-func Merge(recs []*Record, out string) (*Record, error) {
-	return merge(recs, out, joinLedgers)
-}
-
-func merge(recs []*Record, out string, ledgers ledgerJoin) (*Record, error) {
+func Merge(recs []*Record, out string, ledgers LedgerJoin) (*Record, error) {
 	recs = slices.Clone(recs)
 	if err := Together(recs); err != nil {
 		return nil, err
@@ -42,6 +38,10 @@ func merge(recs []*Record, out string, ledgers ledgerJoin) (*Record, error) {
 	}
 	return Open(out)
 }
+
+// LedgerJoin joins the ledgers of shards; see ledger.Join. The notes say what could not be joined, in which
+// case the merged run is incomplete.
+type LedgerJoin func([]*Record) (whole Ledger, notes []string, err error)
 
 // mostShards limits the number of shards that a run may claim, because each missing one
 // is named.
@@ -180,7 +180,7 @@ func (m *merger) bounds(slot int) (from, to time.Duration) {
 }
 
 // write fills the folder of the merged run.
-func (m *merger) write(w *Writer, ledgers ledgerJoin) error {
+func (m *merger) write(w *Writer, ledgers LedgerJoin) error {
 	whole := slices.ContainsFunc(m.recs, func(r *Record) bool { return slices.Contains(r.Logs(), LogPhases) })
 	for _, r := range m.recs {
 		r.lookForLogs(whole)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,7 +122,7 @@ func TestMergeEqualsOne(t *testing.T) {
 			late := time.Duration(rnd.IntN(200)) * time.Millisecond
 			recs = append([]*Record{shardOf(t, i, n, seconds, late, draw, nil)}, recs...)
 		}
-		merged, err := merge(recs, filepath.Join(t.TempDir(), "merged"), noLedgers)
+		merged, err := Merge(recs, filepath.Join(t.TempDir(), "merged"), noLedgers)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -205,7 +206,7 @@ func TestMergeAddsUp(t *testing.T) {
 		r.Phases[0].CatchUp = &CatchUp{Backlog: 50, Millis: 2000, Received: 60, Rate: 30}
 		r.Verdict = Verdict{Status: Invalid, Reasons: []string{"late"}}
 	})
-	m, err := merge([]*Record{b, a}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Merge([]*Record{b, a}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +244,7 @@ func TestMergeUsesTheTargetsClock(t *testing.T) {
 	t.Parallel()
 	a := shardOf(t, 0, 2, 2, 0, few(100), nil)
 	b := shardOf(t, 1, 2, 2, 10*time.Second, few(100), func(r *Run) { r.Shard.ClockAheadUs = -9_997_000 })
-	m, err := merge([]*Record{a, b}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Merge([]*Record{a, b}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil || len(m.Points) != 2 || m.Points[0].Ops[OpSend].Count != 20 {
 		t.Errorf("%v: %+v", err, m.Points)
 	}
@@ -267,7 +268,7 @@ func TestMergeOfKilledAndMissingShards(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(a.Dir, LogPhases+".hlog"), whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, err := merge([]*Record{a, c}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Merge([]*Record{a, c}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,19 +299,19 @@ func TestMergeRefuses(t *testing.T) {
 		"their driver":             shard(1, func(r *Run) { r.Driver = "client-go" }),
 		"their target":             shard(1, func(r *Run) { r.Profile.Name = "x" }),
 	} {
-		_, err := merge([]*Record{a, other}, filepath.Join(t.TempDir(), "m"), noLedgers)
+		_, err := Merge([]*Record{a, other}, filepath.Join(t.TempDir(), "m"), noLedgers)
 		if !errors.Is(err, ErrNotTogether) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
-	if _, err := merge(nil, t.TempDir(), noLedgers); !errors.Is(err, ErrNotTogether) {
+	if _, err := Merge(nil, t.TempDir(), noLedgers); !errors.Is(err, ErrNotTogether) {
 		t.Errorf("nothing: %v", err)
 	}
-	if _, err := merge([]*Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "holds a run already") {
+	if _, err := Merge([]*Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "holds a run already") {
 		t.Errorf("into a run: %v", err)
 	}
 	fails := errors.New("no ledger")
-	if _, err := merge([]*Record{a}, filepath.Join(t.TempDir(), "m"), func([]*Record) (Ledger, []string, error) { return Ledger{}, nil, fails }); !errors.Is(err, fails) {
+	if _, err := Merge([]*Record{a}, filepath.Join(t.TempDir(), "m"), func([]*Record) (Ledger, []string, error) { return Ledger{}, nil, fails }); !errors.Is(err, fails) {
 		t.Errorf("a ledger that fails: %v", err)
 	}
 }
@@ -335,11 +336,84 @@ func TestMergeOfDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := merge([]*Record{rec}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Merge([]*Record{rec}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if all := strings.Join(m.Run.Verdict.Reasons, "\n"); !strings.Contains(all, "send.hlog is incomplete") {
 		t.Errorf("%q", all)
+	}
+}
+
+// TestMergeWholePhases has intervals whose samples belong to another phase than
+// the one that they were answered in: the log of whole phases tells.
+func TestMergeWholePhases(t *testing.T) {
+	t.Parallel()
+	var recs []*Record
+	for i := range 2 {
+		rec := shardOf(t, i, 2, 2, 0, few(100), func(r *Run) {
+			whole := r.Phases[0].Operations[0]
+			whole.Count, whole.Latency = 15, latencyOf(15, 100)
+			late := whole
+			late.Count, late.Latency = 5, latencyOf(5, 700)
+			r.Phases = []Phase{
+				{Name: "calm sea", EndMillis: 1000, Operations: []Operation{whole, {Name: OpSend, Group: "web", Count: 5, Latency: latencyOf(5, 100)}}},
+				{Name: "rush", StartMillis: 1000, EndMillis: 2000, Operations: []Operation{late}},
+			}
+		})
+		var lines []byte
+		var enc encoder
+		lines = append(lines, logHeader(LogPhases, t0)...)
+		for tag, h := range map[string][2]int64{PhaseTag(LogSend, "", "calm sea"): {15, 100}, PhaseTag(LogSend, "", "rush"): {5, 700}, PhaseTag(LogSend, "web", "calm sea"): {5, 100}} {
+			hist := NewHistogram()
+			if err := hist.RecordValues(h[1], h[0]); err != nil {
+				t.Fatal(err)
+			}
+			line, err := enc.logLine(t0, t0, second(1), tag, hist)
+			if err != nil {
+				t.Fatal(err)
+			}
+			lines = append(lines, line...)
+		}
+		if err := os.WriteFile(filepath.Join(rec.Dir, LogPhases+".hlog"), lines, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		recs = append(recs, rec)
+	}
+	m, err := Merge(recs, filepath.Join(t.TempDir(), "m"), noLedgers)
+	if err != nil {
+		t.Fatal(err)
+	}
+	calm, rush := m.Run.Phases[0].Operations, m.Run.Phases[1].Operations
+	if calm[0].Latency.Count != 30 || calm[0].Latency.Max != 100 || calm[1].Group != "web" || calm[1].Latency.P90 == nil || rush[0].Latency.Count != 10 || rush[0].Latency.Max != 700 {
+		t.Errorf("%+v\n%+v", calm, rush)
+	}
+	if h := m.Samples(LogSend, "", func(p string) bool { return p == "rush" }); h.TotalCount() != 10 || h.Max() != 700 {
+		t.Errorf("%d samples of rush up to %d", h.TotalCount(), h.Max())
+	}
+	if h := m.Samples(LogReceive, "", nil); h.TotalCount() != 40 {
+		t.Errorf("%d samples of a log that has no whole phases", h.TotalCount())
+	}
+}
+
+func latencyOf(n, us int64) Latency {
+	h := NewHistogram()
+	_ = h.RecordValues(us, n) // cannot fail: within the range
+	return LatencyOf(h)
+}
+
+// A note of the ledgers makes the merged run incomplete.
+func TestMergeWithoutAllLedgers(t *testing.T) {
+	t.Parallel()
+	const note = "shard 1 has no ledger"
+	recs := []*Record{shardOf(t, 0, 2, 1, 0, few(1), nil), shardOf(t, 1, 2, 1, 0, few(1), nil)}
+	m, err := Merge(recs, filepath.Join(t.TempDir(), "m"), func([]*Record) (Ledger, []string, error) {
+		return Ledger{Sent: 10}, []string{note}, nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v := m.Run.Verdict; v.Status != Incomplete || !slices.Contains(v.Reasons, note) || m.Run.Ledger.Sent != 10 {
+		t.Errorf("verdict %+v, ledger %+v", v, m.Run.Ledger)
 	}
 }

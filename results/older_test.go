@@ -55,9 +55,9 @@ func TestOpenOlderRuns(t *testing.T) {
 		sent, received int64
 		phases, nodes  int
 	}{
-		"first-release":        {sent: 2210, received: 3343, phases: 4, nodes: 2},
-		"killed-with-ledger-1": {sent: 1960, received: 2965, phases: 3},
-		"before-identity":      {sent: 2210, received: 3343, phases: 4, nodes: 2},
+		"first-release":   {sent: 2210, received: 3343, phases: 4, nodes: 2},
+		"killed":          {phases: 3},
+		"before-identity": {sent: 2210, received: 3343, phases: 4, nodes: 2},
 	} {
 		r, err := Open("testdata/runs/" + name)
 		if err != nil {
@@ -67,8 +67,8 @@ func TestOpenOlderRuns(t *testing.T) {
 		if len(r.Problems) > 0 || l.Sent != want.sent || l.Received != want.received || len(r.Run.Phases) != want.phases || len(r.Run.Nodes) != want.nodes {
 			t.Errorf("%s: problems %v, sent %d, received %d, %d phases, %d nodes", name, r.Problems, l.Sent, l.Received, len(r.Run.Phases), len(r.Run.Nodes))
 		}
-		if killed := strings.HasPrefix(name, "killed"); killed != r.Recovered || killed == r.LedgerAsOf.IsZero() {
-			t.Errorf("%s: recovered %v, ledger as of %v", name, r.Recovered, r.LedgerAsOf)
+		if killed := strings.HasPrefix(name, "killed"); killed != r.Recovered {
+			t.Errorf("%s: recovered %v", name, r.Recovered)
 		}
 		if p := r.Run.Phases; !p[0].Warmup || p[1].Warmup {
 			t.Errorf("%s: its warm-up counts, or its first phase does not: %+v", name, p[:2])

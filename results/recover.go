@@ -3,7 +3,6 @@ package results
 import (
 	"cmp"
 	"errors"
-	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +35,6 @@ func (r *Record) recoverPhases() {
 	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 }) // never begun
 	r.fillLatencies()
 	r.recoverRefusals()
-	r.recoverLedger()
 	r.recoverNodes()
 	if r.Run.Generator.Lateness.Count == 0 {
 		r.Run.Generator.Lateness = LatencyOf(r.Histogram(LogLateness, nil))
@@ -129,28 +127,6 @@ func fillPhase(p *Phase, sums map[string]*hdrhistogram.Histogram, m timed) {
 			*m.of(o) = LatencyOfDue(sums[p.Name], p.failed(o, m.from))
 		}
 	}
-}
-
-// recoverLedger settles the accounts as they were last saved. Nothing counts as lost,
-// because missing messages may have been on their way.
-func (r *Record) recoverLedger() {
-	if r.Run.Ledger.Sent > 0 {
-		return
-	}
-	state, err := ReadLedger(r.Dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return
-	}
-	if err != nil {
-		r.problem("The ledger could not be read: %v.", err)
-		return
-	}
-	r.Run.Ledger, _ = state.Figures(func(int) bool { return false })
-	r.Run.Ledger.Groups, r.Run.Ledger.Violations = list(r.Run.Ledger.Groups), list(r.Run.Ledger.Violations)
-	for i := range r.Run.Ledger.Groups {
-		r.Run.Ledger.Groups[i].Unordered = true // the saved ledger does not say whether order was checked
-	}
-	r.LedgerAsOf = state.Saved
 }
 
 // recoverNodes sums up from the timeline what each node used.

@@ -221,6 +221,9 @@ func saveRun(dir string, run *Run) error {
 // syncs it, and renames it. A reader sees all of the old file, or all of the new one.
 func ReplaceFile(path string, body []byte) error { return replaceFile(path, body, true) }
 
+// ReplaceFileUnsynced is ReplaceFile without the sync, for a file that is rewritten during the load.
+func ReplaceFileUnsynced(path string, body []byte) error { return replaceFile(path, body, false) }
+
 func replaceFile(path string, body []byte, synced bool) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {

@@ -73,7 +73,7 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 	c := newKillCheck(t, v, rounds)
 	defer c.client.Close()
 	defer func() {
-		sum.add(c.ledger.Totals(), v)
+		sum.add(c.ledger.Finish([]bool{true}), v)
 		v.cleanUp()
 	}()
 	for round := range rounds {
@@ -87,7 +87,7 @@ func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats)
 		sum.rounds++
 		c.readNew()
 		c.lookUpSome(random)
-		if l := c.ledger.Totals(); t.Failed() || c.hasViolation(&l) {
+		if l := c.ledger.Finish([]bool{true}); t.Failed() || c.hasViolation(&l) {
 			t.Errorf("%s, round %d on its store: %+v", sum.flush, round+1, l)
 			break
 		}

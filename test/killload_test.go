@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,7 +17,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	msgledger "rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -33,7 +34,7 @@ type killCheck struct {
 	t      *testing.T
 	v      *killedBroker
 	run    uint64
-	ledger *load.Ledger
+	ledger *msgledger.Ledger
 	client *remoting.Client
 
 	mu    sync.Mutex
@@ -48,7 +49,10 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 		t: t, v: v, run: rand.Uint64(), next: make([]int64, killQueues), acked: make([]map[int64]uint64, killQueues),
 		client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: 30 * time.Second}),
 	}
-	c.ledger = load.NewLedger(c.run, killTopic, rounds*killProducers)
+	c.ledger = msgledger.New(msgledger.Config{
+		Run: c.run, Ordered: true, Groups: []msgledger.Group{{Name: "reader", Topic: killTopic}},
+		Producers: slices.Repeat([]msgledger.Producer{{Topic: killTopic}}, rounds*killProducers),
+	})
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}
@@ -174,7 +178,7 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	for i, one := range members {
 		at := *r
 		at.Offset += int64(i)
-		s.c.ledger.Resolved(one, &at)
+		s.c.ledger.RecordResult(one, &at)
 		if r.Outcome == driver.Acked {
 			s.acks.Add(1)
 			s.c.recordOffset(messageID(one.Producer, one.Sequence), &at)
@@ -199,7 +203,7 @@ func (s *sender) send(m *driver.Message) {
 		s.fillBatch(m)
 	} else {
 		s.fill(m)
-		s.c.ledger.Sent(m)
+		s.c.ledger.RecordSend(m)
 	}
 	s.producer.Send(m)
 }
@@ -230,7 +234,7 @@ func (s *sender) fillBatch(m *driver.Message) {
 	for range 1 + s.random.IntN(16) {
 		one := new(driver.Message)
 		s.fill(one)
-		s.c.ledger.Sent(one)
+		s.c.ledger.RecordSend(one)
 		batch = append(batch, driver.Item{Key: one.Key, Body: one.Body})
 		members = append(members, one)
 	}
@@ -290,8 +294,8 @@ func (c *killCheck) readNew() {
 	c.t.Helper()
 	for q := range c.next {
 		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
-			id, first := c.ledger.Received(&driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body})
-			if first && m.QueueOffset%64 == 0 {
+			id, delivery := c.ledger.RecordDelivery(0, &driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body})
+			if delivery == msgledger.First && m.QueueOffset%64 == 0 {
 				c.keys = append(c.keys, messageID(id.Producer, id.Sequence))
 			}
 		})

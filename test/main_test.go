@@ -23,6 +23,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // waitTimeout bounds every wait for a condition. It is longer than any stall of a busy machine, and only a
@@ -238,7 +239,7 @@ func (c *command) node(t *testing.T, role string) int {
 // record reads the run in a subdirectory of the program's directory.
 func (c *command) record(t *testing.T, name string) *results.Record {
 	t.Helper()
-	rec, err := results.Open(filepath.Join(c.dir, name))
+	rec, err := runner.Open(filepath.Join(c.dir, name))
 	if err != nil {
 		t.Fatalf("%v\nstdout: %s\nstderr: %s", err, c.stdout, c.stderr)
 	}

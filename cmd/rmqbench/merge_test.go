@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 )
 
 const mergedWorkload = `name: sale
@@ -59,7 +61,7 @@ func shards(t *testing.T, edit func(i int, r *results.Run)) []string {
 		if err := errors.Join(w.Point(point), w.Interval(results.LogSend, shardNow, shardNow.Add(time.Second), h), w.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if err := ledgerOf(i).Save(filepath.Join(w.Dir(), results.LedgerFile), shardNow); err != nil {
+		if err := ledgerOf(7, i).Save(filepath.Join(w.Dir(), results.LedgerFile), shardNow); err != nil {
 			t.Fatal(err)
 		}
 		dirs = append(dirs, w.Dir())
@@ -68,13 +70,14 @@ func shards(t *testing.T, edit func(i int, r *results.Run)) []string {
 }
 
 // ledgerOf is the ledger of a shard whose one producer had 200 messages acknowledged.
-func ledgerOf(shard int) *results.LedgerState {
-	s := &results.LedgerState{Run: 7, Accounts: []*results.LedgerAccount{{Number: 0}, {Number: 1}}}
-	own := s.Accounts[shard]
-	own.Own = true
-	own.Next.Store(200)
-	own.Acked.AddRange(0, 200)
-	return s
+func ledgerOf(run uint64, shard int) *ledger.Ledger {
+	l := ledger.New(ledger.Config{Run: run, Producers: []ledger.Producer{{Remote: shard != 0}, {Remote: shard != 1}}})
+	for seq := range int64(200) {
+		m := &driver.Message{Producer: shard, Sequence: seq}
+		l.RecordSend(m)
+		l.RecordResult(m, &driver.Result{Offset: -1})
+	}
+	return l
 }
 
 func TestMergeCommand(t *testing.T) {
@@ -141,8 +144,7 @@ func TestMergeCommandLeavesNothing(t *testing.T) {
 	if err := errors.Join(os.WriteFile(mine, []byte("my own"), 0o600), os.Mkdir(empty, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	other := ledgerOf(1)
-	other.Run++ // found when half of the merged run is written
+	other := ledgerOf(8, 1) // of another run: found when half of the merged run is written
 	if err := other.Save(filepath.Join(both[1], results.LedgerFile), shardNow); err != nil {
 		t.Fatal(err)
 	}

@@ -188,7 +188,7 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 	}
 	p.Steal = c.e.usage.machine.steal()
 	if len(c.e.plan.Consumers) > 0 && !c.e.sharded() {
-		_, st := c.e.ledger.counts()
+		_, st := c.e.ledger.Counts()
 		p.Backlog = c.e.backlog(st)
 	}
 	return p
@@ -245,7 +245,7 @@ func (c *collector) keepLedger(last bool) {
 	if c.e.cfg.Ledger == "" || !last && now.Before(c.saveLedger) {
 		return
 	}
-	err := c.e.ledger.save(c.e.cfg.Ledger, now)
+	err := c.e.ledger.Save(c.e.cfg.Ledger, now)
 	c.saveLedger = now.Add(ledgerPause(c.e.clock.Since(now)))
 	if err != nil && c.sinkErr == nil {
 		c.unwritten(c.last, err)
@@ -268,8 +268,8 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 			s.Outcomes[name] += n
 		}
 	})
-	s.Ledger, _ = c.e.ledger.counts()
-	s.Ordered = c.e.ledger.ordered
+	s.Ledger, _ = c.e.ledger.Counts()
+	s.Ordered = asksForOrder(c.e.plan)
 	op := p.Ops[results.OpSend]
 	c.total.Planned += op.Planned
 	c.total.Acked += op.Count

@@ -5,6 +5,7 @@ import (
 
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -27,18 +28,18 @@ func (m *member) handle(r *driver.Received) error {
 // says that this consumer fails on it.
 func (m *member) account(r *driver.Received, now time.Time) (failed bool) {
 	e := m.g.e
-	id, d := e.ledger.receive(m.view, r)
+	id, d := e.ledger.RecordDelivery(m.view, r)
 	switch d {
-	case deliveryForeign:
+	case ledger.Foreign:
 		return false
-	case deliveryFirst:
+	case ledger.First:
 		m.record(id, r, now)
 		e.witnesses.received(m.g.index, id, r, now)
-	case deliveryReplayed:
+	case ledger.Replayed:
 		m.g.replay.CompareAndSwap(0, now.UnixNano())
 	}
 	if m.g.c.Fail.Share > 0 && payload.ShouldFail(m.g.c.Fail, e.plan.Seed, m.g.index, id, r.Attempt) {
-		e.ledger.failedAttempt(m.view, id)
+		e.ledger.RecordHandlerFailure(m.view, id)
 		return true
 	}
 	return false
@@ -57,7 +58,7 @@ func (m *member) record(id payload.Identity, r *driver.Received, now time.Time) 
 	}
 	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano()) + e.targetClock.shared
 	if late < -e.targetClock.blur {
-		e.ledger.early(m.view, id, r)
+		e.ledger.RecordEarly(m.view, id, r)
 	}
 	m.lane.deliver(phase, completedIn, len(r.Body), late)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -62,8 +63,8 @@ func (e *engine) keep(m *driver.Message, n int, now time.Time) {
 }
 
 // backlog returns by how many deliveries the consumers are behind.
-func (e *engine) backlog(st ledgerState) int64 {
-	return max(0, st.outstanding-e.kept.count(e.clock.Now()))
+func (e *engine) backlog(st ledger.Pending) int64 {
+	return max(0, st.Deliveries-e.kept.count(e.clock.Now()))
 }
 
 // promised counts a message that consumer group g should receive.

@@ -9,6 +9,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -46,18 +47,18 @@ type deadLetters struct {
 // have been received, for at least a moment, or the time for that is up. It is called
 // again and again once everything has been sent.
 func (e *engine) drained(d *drain) (at time.Duration, ok bool) {
-	l, st := e.ledger.counts()
+	l, st := e.ledger.Counts()
 	d.hear(l.Received, e.elapsed())
 	patience := e.longestTimeout() + closeTimeout
 	if n := len(e.phases); n > 0 && e.phases[n-1].Drain {
 		patience = e.phases[n-1].Duration
-	} else if st.inFlight == 0 {
+	} else if st.Sends == 0 {
 		return e.elapsed(), true
 	}
-	if st.outstanding == 0 && st.owed > 0 {
+	if st.Deliveries == 0 && st.Retries > 0 {
 		e.lookForDead()
 	}
-	if st.inFlight > 0 || e.waitsFor(st) || !e.allDone.Load() {
+	if st.Sends > 0 || e.waitsFor(st) || !e.allDone.Load() {
 		d.settled = time.Time{}
 	} else if d.settled.IsZero() {
 		d.settled = e.clock.Now()
@@ -90,9 +91,9 @@ func (d *drain) look(now time.Duration) {
 // waitsFor reports whether consumers still have something to do. With several generators
 // the ledger cannot know: consumers of one also receive what others sent. Then the lag of
 // the groups decides.
-func (e *engine) waitsFor(st ledgerState) bool {
+func (e *engine) waitsFor(st ledger.Pending) bool {
 	if !e.sharded() {
-		return st.outstanding > 0 || st.owed > 0
+		return st.Deliveries > 0 || st.Retries > 0
 	}
 	for i := range e.plan.Consumers {
 		if e.elapsed() < e.loadEnd()+e.longestWay(&e.plan.Consumers[i]) {
@@ -130,7 +131,7 @@ func (e *engine) troubled() bool {
 	e.diary.mu.Lock()
 	struck := len(e.diary.faults) > 0
 	e.diary.mu.Unlock()
-	l, _ := e.ledger.counts()
+	l, _ := e.ledger.Counts()
 	return struck || l.Failed+l.Unknown > 0
 }
 
@@ -210,7 +211,7 @@ func (e *engine) readDead() (unread []bool) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), deadTimeout)
-		err := e.admin.deadLetters.DeadLetters(ctx, e.names.of(c.Name), func(r *driver.Received) { e.ledger.dead(g, r) })
+		err := e.admin.deadLetters.DeadLetters(ctx, e.names.of(c.Name), func(r *driver.Received) { e.ledger.RecordDeadLetter(g, r) })
 		cancel()
 		if err != nil {
 			unread[g] = true

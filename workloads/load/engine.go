@@ -17,6 +17,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -50,7 +51,7 @@ type engine struct {
 	delayed  grid[atomic.Int64] // of those, the ones of delayed messages
 	kept     *kept
 	rec      *recorder
-	ledger   *ledger
+	ledger   *ledger.Ledger
 	totals   grid[tally] // of streams, see recorder; only the collector touches them until it has ended
 	limits   workloads.Limits
 	usage    *usage
@@ -146,14 +147,10 @@ func newEngine(cfg Config) (*engine, error) {
 	e.expected, e.delayed = newGrid[atomic.Int64](phases, consumers), newGrid[atomic.Int64](phases, consumers)
 	e.totals = newGrid[tally](phases, producers+consumers)
 	e.rec = newRecorder(4*runtime.NumCPU(), phases, producers, producers+consumers)
-	e.ledger = newLedger(ledgerConfig{
+	e.ledger = ledger.New(ledger.Config{
 		Run: e.runID, Producers: e.ledgerProducers(), Groups: consumerGroups(&cfg), Ordered: asksForOrder(cfg.Plan),
-		Queues: totalQueues(cfg.Plan),
+		Queues: totalQueues(cfg.Plan), OnExpected: e.promised,
 	})
-	for i, v := range e.ledger.views {
-		g := e.ledger.groupOf(i)
-		v.promise = func(intended int64, delayed bool) { e.promised(g, intended, delayed) }
-	}
 	e.levels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
 	e.kept = newKept(e.clock.Now())
 	for g := range cfg.Plan.Consumers {

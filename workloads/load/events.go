@@ -127,7 +127,7 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 				ev.Rewind.Exact++
 			}
 		}
-		ev.Rewind.Expected, _ = e.ledger.replay(g.index)
+		ev.Rewind.Expected, _ = e.ledger.ReplayProgress(g.index)
 		e.awaitHistory(g, ev.Rewind, begin)
 		return setTo(place, len(set)), nil
 	})
@@ -146,9 +146,9 @@ func (g *group) rewind(ctx context.Context, to driver.Place, before map[driver.Q
 	g.change.Lock()
 	defer g.change.Unlock()
 	g.replay.Store(0)
-	g.e.ledger.rewinding(g.index, g.e.clock.Now())
+	g.e.ledger.BeginRewind(g.index, g.e.clock.Now())
 	set, err := g.e.admin.rewinder.Rewind(ctx, g.e.names.of(g.c.Name), g.e.names.of(g.c.Topic), to, g.size() > 0)
-	g.e.ledger.rewound(g.index, set, before)
+	g.e.ledger.EndRewind(g.index, set, before)
 	return set, err
 }
 
@@ -206,7 +206,7 @@ func (e *engine) awaitHistory(g *group, r *results.Rewind, begin time.Time) {
 			return
 		}
 		e.clock.SleepUntil(e.clock.Now().Add(historyStep), e.clientsClosed)
-		_, r.Replayed = e.ledger.replay(g.index)
+		_, r.Replayed = e.ledger.ReplayProgress(g.index)
 	}
 	if at := g.replay.Load(); at != 0 && r.FirstMillis < 0 {
 		r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)

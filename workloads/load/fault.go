@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -166,7 +167,7 @@ func (w *faultWatch) run(ctx context.Context, at time.Duration) error {
 	e.diary.doing.Go(func() {
 		w.awaitQuiet()
 		w.end()
-		e.diary.addFault(w.result(err), e.ledger.acked())
+		e.diary.addFault(w.result(err), e.ledger.SnapshotAcked())
 	})
 	return err
 }
@@ -214,7 +215,7 @@ func (w *faultWatch) expectRedelivery(ctx context.Context) {
 		other := w.seen.moved()
 		if waited && !waits || other && !moved {
 			for _, g := range w.e.groups {
-				for range min(g.size(), maxWindows/4) {
+				for range min(g.size(), ledger.MaxEvents/4) {
 					g.expectRedelivery()
 				}
 			}
@@ -261,11 +262,11 @@ func (w *faultWatch) result(over error) results.Fault {
 // seenFault is a fault that is no longer watched.
 type seenFault struct {
 	results.Fault
-	acked []results.SequenceSet // messages that were acknowledged by then, by producer
-	nth   int                   // its place in the order in which faults ended
+	acked []ledger.SequenceSet // messages that were acknowledged by then, by producer
+	nth   int                  // its place in the order in which faults ended
 }
 
-func (d *diary) addFault(f results.Fault, acked []results.SequenceSet) {
+func (d *diary) addFault(f results.Fault, acked []ledger.SequenceSet) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faults = append(d.faults, seenFault{f, acked, len(d.faults)})

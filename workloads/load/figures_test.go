@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/ledger"
 )
 
 // collected is what a recorder has, all streams of each phase together.
@@ -233,12 +234,12 @@ func TestFailedSends(t *testing.T) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
 		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]
-		l := oneLedger("*")
+		l := ledger.New(ledger.Config{Producers: []ledger.Producer{{Topic: "t"}}})
 		if m := (driver.Message{}); o != driver.Dropped { // never sent
-			l.send(&m)
-			l.resolve(&m, &driver.Result{Outcome: o})
+			l.RecordSend(&m)
+			l.RecordResult(&m, &driver.Result{Outcome: o})
 		}
-		if want, _ := l.close(func(int) bool { return false }); failed != want.Failed || unknown != want.Unknown {
+		if want := l.Finish(nil); failed != want.Failed || unknown != want.Unknown {
 			t.Errorf("%v: %d failed, %d unknown; in the ledger %d and %d", o, failed, unknown, want.Failed, want.Unknown)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/ledger"
 )
 
 // follower watches how a backlog shrinks. Consumers that are behind at the start of a
@@ -63,11 +64,11 @@ func (e *engine) follow() {
 	}
 	if !e.sharded() {
 		e.excuse(now)
-		l, st := e.ledger.counts()
+		l, st := e.ledger.Counts()
 		e.follower.look(e.phaseAt(now), now, &l, e.backlog(st))
 	}
 	if e.ticks++; e.ticks%int(time.Second/followEvery) == 0 {
-		e.ledger.tick(e.clock.Now())
+		e.ledger.Tick(e.clock.Now())
 	}
 }
 
@@ -79,7 +80,7 @@ const regroup = time.Minute
 // it. Somebody may restart the brokers of an external cluster: no event of the plan tells that.
 func (e *engine) excuse(now time.Duration) {
 	since := e.now().UnixNano() - e.cut.Load()
-	if since < int64(regroup) && len(e.plan.Faults()) == 0 && (e.excused == 0 || now-e.excused >= settleAhead) {
+	if since < int64(regroup) && len(e.plan.Faults()) == 0 && (e.excused == 0 || now-e.excused >= ledger.RebalanceWindow) {
 		e.excused = now
 		e.expectRedelivery()
 	}

@@ -267,7 +267,7 @@ func awaitReady(ctx context.Context, members []*member) error {
 
 // expectRedelivery tells the ledger that members of the group come or go, so that messages
 // may be delivered twice. Each generator calls it, also for members of the others.
-func (g *group) expectRedelivery() { g.e.ledger.expectRedelivery(g.index, g.e.clock.Now()) }
+func (g *group) expectRedelivery() { g.e.ledger.ExpectRedelivery(g.index, g.e.clock.Now()) }
 
 // churn makes one member leave every Period, and another come after For, until the load is
 // over. Several generators take turns. Events of the plan do not wait for churn. It returns
@@ -381,7 +381,7 @@ func newMember(g *group, n int) *member {
 	e, c := g.e, g.c
 	threads := max(1, c.Threads)
 	m := &member{
-		g: g, view: e.ledger.view(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
+		g: g, view: e.ledger.SubscriberOf(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
 		lane: e.rec.lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
 		stagger: random.Stagger(g.index*c.Members + e.own(n)),
 	}

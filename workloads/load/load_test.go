@@ -92,10 +92,14 @@ func TestPlantAndFind(t *testing.T) {
 				want := clean
 				c.want(&want)
 				got := r.Ledger
-				if want := fmt.Sprintf("0 0 %d - -", want.Lost); !strings.HasPrefix(consistencyOf(&got), want) {
-					t.Errorf("consistency %q, want %q", consistencyOf(&got), want)
+				for i, n := range []*int64{new(int64), new(int64), &want.Lost, nil, nil} {
+					if check := results.ConsistencyChecks[i]; !cmp.Equal(got.Count(check), n) {
+						t.Errorf("%s (-want +got):\n%s", check, cmp.Diff(n, got.Count(check)))
+					}
 				}
-				violations := withoutConsistency(got).Violations
+				violations := slices.DeleteFunc(slices.Clone(got.Violations), func(v results.Violation) bool {
+					return slices.Contains(results.ConsistencyChecks, v.Kind)
+				})
 				got.Violations, want.Violations, got.Groups, got.Consistency = nil, nil, nil, results.Consistency{}
 				if d := cmp.Diff(want, got); d != "" {
 					t.Errorf("ledger (-want +got):\n%s", d)

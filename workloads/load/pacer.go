@@ -91,7 +91,7 @@ func (i *instance) transmit(m *driver.Message) {
 // done receives the result of a send, from any goroutine.
 func (i *instance) done(m *driver.Message, r driver.Result) {
 	now := i.e.now()
-	if n := i.e.ledger.resolve(m, &r); n > 0 {
+	if n := i.e.ledger.RecordResult(m, &r); n > 0 {
 		i.e.keep(m, n, now)
 	}
 	i.lane.done(m, &r, now, i.e.completionPhase(m.Phase, now))
@@ -186,7 +186,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *insta
 	if !m.DeliverAt.IsZero() {
 		m.DeliverAt = m.DeliverAt.Add(s.e.targetClock.skew)
 	}
-	s.e.ledger.send(m)
+	s.e.ledger.RecordSend(m)
 	return i, s.order == nil || s.order.enter(m)
 }
 

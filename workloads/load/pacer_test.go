@@ -1,10 +1,14 @@
 package load
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 // sendPlan sends at a constant rate, as one producer group of so many producers.
@@ -62,4 +66,44 @@ func BenchmarkPacer(b *testing.B) {
 			}
 		})
 	}
+}
+
+// TestNoAllocationPerMessage: the generator's own garbage stays out of the latency.
+func TestNoAllocationPerMessage(t *testing.T) {
+	tg, plan := newTarget(), simplePlan(1, 1)
+	plan.Producers[0].Size.A = 1024
+	cfg := configOf(tg, plan)
+	cfg.Driver = nullDriver{tg}
+	e, err := newEngine(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := e.startProducers(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	e.start = e.clock.Now()
+	p := e.pacers()[0]
+	member := newMember(e.groups[0], 0)
+	body := make([]byte, 1024)
+	var r driver.Received
+	seq := int64(0)
+	one := func() {
+		p.send(arrival.Arrival{Number: seq, Index: seq, Messages: 1}, false)
+		payload.Stamp(body, payload.Identity{Run: e.runID, Sequence: seq, Intended: e.start.UnixNano()})
+		r = driver.Received{Body: body, Broker: "b"}
+		if err := member.handle(&r); err != nil {
+			t.Fatal(err)
+		}
+		seq++
+	}
+	for range 5000 { // every slot's body and the first pages exist now
+		one()
+	}
+	if n := testing.AllocsPerRun(20_000, one); n > 0 {
+		t.Errorf("%.3f allocations a message, want none", n)
+	}
+	if got, _ := e.ledger.Counts(); got.Received != seq || got.Acked != seq {
+		t.Errorf("ledger %+v", got)
+	}
+	runtime.KeepAlive(e)
 }

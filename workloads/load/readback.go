@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
@@ -24,7 +25,6 @@ import (
 // threshold asks for it, or if an offset conflict shows that a log was rewritten.
 
 const (
-	readBackMost   = 2_000_000 // messages
 	readBackWithin = time.Minute
 	extentsTimeout = 5 * time.Second
 	keptAcks       = 1 << 16 // the latest ones, while a fault is watched
@@ -71,17 +71,6 @@ func (a *acks) place(producer int, sequence int64) (q driver.Queue, offset int64
 	return q, -1, false
 }
 
-// acked copies which messages of each producer are acknowledged now.
-func (l *ledger) acked() []results.SequenceSet {
-	all := make([]results.SequenceSet, len(l.accounts))
-	for i, a := range l.accounts {
-		a.Lock()
-		all[i].Union(&a.Acked)
-		a.Unlock()
-	}
-	return all
-}
-
 // errCutShort says why a run does not read its topics back: it was cut short, and has
 // to end at once.
 var errCutShort = errors.New("the run was cut short")
@@ -95,13 +84,13 @@ func (e *engine) readBack(ctx context.Context) {
 	e.diary.mu.Lock()
 	defer e.diary.mu.Unlock()
 	e.readExtentsForSkips(ctx)
-	if len(e.diary.faults) == 0 && !e.asksForDisappeared() && !e.ledger.hasConflicts() {
+	if len(e.diary.faults) == 0 && !e.asksForDisappeared() && !e.ledger.HasConflicts() {
 		return
 	}
 	found, err := e.stored(ctx)
 	e.end.readBackErr = err
 	if err == nil && len(e.plan.Consumers) > 0 {
-		e.ledger.findDisappeared(found)
+		e.ledger.RecordReadBack(found)
 	}
 	if e.sharded() {
 		return
@@ -128,7 +117,7 @@ func (e *engine) asksForDisappeared() bool {
 func (e *engine) readExtents(ctx context.Context, group int) error {
 	c := &e.plan.Consumers[group]
 	extents, err := e.admin.positions.Positions(ctx, e.names.of(c.Name), e.names.of(c.Topic))
-	if err == nil && e.ledger.setExtents(group, extents) {
+	if err == nil && e.ledger.SetOffsetRanges(group, extents) {
 		return errExpired
 	}
 	return err
@@ -143,7 +132,7 @@ func (e *engine) readExtentsForSkips(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, extentsTimeout)
 	defer cancel()
 	for g := range e.plan.Consumers {
-		if !e.ledger.needsExtents(g) {
+		if !e.ledger.NeedsOffsetRanges(g) {
 			continue
 		}
 		if err := e.readExtents(ctx, g); err != nil && !errors.Is(err, errExpired) {
@@ -161,20 +150,20 @@ func (d *diary) inOrderOfEnd() []*seenFault {
 }
 
 // stored returns which messages of each producer are in the topics.
-func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
+func (e *engine) stored(ctx context.Context) ([]ledger.SequenceSet, error) {
 	if e.end.why != "" || e.end.death != nil {
 		return nil, errCutShort
 	}
 	if e.admin.topics == nil {
 		return nil, errNoTopicReader
 	}
-	total, _ := e.ledger.counts()
-	if n := total.Acked * int64(e.shards()); n > readBackMost || e.ledger.readBeyondLimit() {
+	total, _ := e.ledger.Counts()
+	if n := total.Acked * int64(e.shards()); n > ledger.MaxReadBack || e.ledger.ExceedsReadBack() {
 		return nil, fmt.Errorf("%d messages are too many to be read back", max(n, total.Sent))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readBackWithin)
 	defer cancel()
-	found := make([]results.SequenceSet, len(e.ledger.accounts))
+	found := make([]ledger.SequenceSet, len(e.ledgerProducers()))
 	for _, t := range e.plan.Topics {
 		err := e.admin.topics.Messages(ctx, e.names.of(t.Name), func(r *driver.Received) {
 			id, err := payload.ReadIdentity(r.Body)
@@ -186,7 +175,7 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 			return nil, err
 		}
 	}
-	if e.ledger.allStored(found) {
+	if e.ledger.AllStored(found) {
 		return found, nil
 	}
 	for g := range e.plan.Consumers { // afterwards, because retention may run during the read
@@ -197,31 +186,10 @@ func (e *engine) stored(ctx context.Context) ([]results.SequenceSet, error) {
 	return found, nil
 }
 
-// allStored reports whether every message that was received is in stored.
-func (l *ledger) allStored(stored []results.SequenceSet) bool {
-	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
-		a.Lock()
-		defer a.Unlock()
-		for range a.received().Minus(&stored[a.Number]) {
-			return true
-		}
-		return false
-	})
-}
-
-// readBeyondLimit reports whether a message may have been received that account.read does not have.
-func (l *ledger) readBeyondLimit() bool {
-	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		a.Lock()
-		defer a.Unlock()
-		return a.filtered && slices.ContainsFunc(a.views, func(v accountView) bool { return v.highest >= readBackMost })
-	})
-}
-
 // nameMissing records the messages of a producer that were acknowledged by the end of
 // the fault and are not in found. It adds them to found, so that later faults are not
 // blamed for them as well.
-func (e *engine) nameMissing(f *seenFault, producer int, found *results.SequenceSet) {
+func (e *engine) nameMissing(f *seenFault, producer int, found *ledger.SequenceSet) {
 	if !e.keepsPlace(producer) {
 		return
 	}
@@ -249,16 +217,9 @@ func (e *engine) keepsPlace(producer int) bool {
 }
 
 func (e *engine) missing(producer int, seq int64) results.Missing {
-	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1}
-	if q, offset, ok := e.witnesses.acks.place(producer, seq); ok {
+	m := e.ledger.Locate(producer, seq)
+	if q, offset, ok := e.witnesses.acks.place(producer, seq); ok && q.Broker != "" {
 		m.Broker, m.Queue, m.Offset = q.Broker, int(q.ID), offset
 	}
-	a := e.ledger.accounts[producer]
-	a.Lock()
-	defer a.Unlock()
-	if at, ok := a.Places.Get(seq); ok && m.Broker == "" {
-		m.Broker, m.Queue, m.Offset = (*e.ledger.brokers.Load())[at.Broker], int(at.Queue), at.Offset
-	}
-	m.Consumed = a.received().Has(seq)
 	return m
 }

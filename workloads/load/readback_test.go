@@ -1,10 +1,17 @@
 package load
 
 import (
+	"context"
 	"errors"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/payload"
 )
 
 // TestCutShortReadsNothingBack: an interrupted run ends without reading its topics.
@@ -35,5 +42,50 @@ func TestFaultsWithinFaults(t *testing.T) {
 	}
 	if ended[0] != "kill" || ended[1] != "partition" || struck[0] != "partition" || struck[1] != "kill" {
 		t.Errorf("over %v, struck %v", ended, struck)
+	}
+}
+
+// trimmedTopic is a topic whose queue has lost message 0, and begins at offset min.
+type trimmedTopic struct {
+	driver.Admin
+	min int64
+}
+
+func (trimmedTopic) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, payload.Identity{Run: 1, Sequence: 1})
+	f(&driver.Received{Broker: "b", Offset: 1, Body: body})
+	return nil
+}
+
+func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Queue]driver.Position, error) {
+	return map[driver.Queue]driver.Position{{Broker: "b"}: {Min: a.min, Max: 2}}, nil
+}
+
+// TestRetentionIsNoDisappearance: a message that retention has deleted has neither disappeared
+// nor been lost by a fault.
+func TestRetentionIsNoDisappearance(t *testing.T) {
+	t.Parallel()
+	for minOffset, want := range []*int64{new(int64(1)), nil} {
+		l := ledger.New(ledger.Config{Run: 1, Producers: []ledger.Producer{{Topic: "t"}}, Groups: []ledger.Group{{Name: "g", Topic: "t"}}})
+		e := &engine{runID: 1, ledger: l, admin: newAdmin(trimmedTopic{min: int64(minOffset)}), plan: &workloads.Plan{
+			Topics: []workloads.Topic{{Name: "t"}}, Producers: []workloads.Producer{{Topic: "t"}}, Consumers: []workloads.Consumer{{Name: "g", Topic: "t"}},
+		}}
+		for seq := range int64(2) {
+			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
+			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: seq})
+			l.RecordSend(m)
+			l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
+			l.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body})
+		}
+		e.diary.addFault(results.Fault{Action: "kill"}, e.ledger.SnapshotAcked())
+		e.readBack(t.Context())
+		got := l.Finish([]bool{true})
+		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != 1-minOffset {
+			t.Errorf("queue from %d: %+v", minOffset, got)
+		}
+		if f := &e.diary.faults[0]; f.MissingCount != int64(1-minOffset) || f.Unread != (minOffset > 0) {
+			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
+		}
 	}
 }

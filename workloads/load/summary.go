@@ -21,8 +21,7 @@ func (e *engine) summary() *results.Run {
 			run.Phases = append(run.Phases, p)
 		}
 	}
-	run.Ledger, _ = e.ledger.close(func(view int) bool { return e.end.consumedAll[e.ledger.groupOf(view)] })
-	e.ledger.markUnordered(run.Ledger.Groups)
+	run.Ledger = e.ledger.Finish(e.end.consumedAll)
 	e.collector.keepLedger(true)
 	e.keepPhases()
 	run.Events, run.Faults = e.diary.happened()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -68,7 +70,7 @@ type target struct {
 
 type fakeGroup struct {
 	topic string
-	tags  filter
+	tags  string
 	queue chan *driver.Received
 }
 
@@ -218,7 +220,7 @@ func flipped(r *driver.Received, at int) *driver.Received {
 
 func (t *target) deliver(r *driver.Received, everywhere bool) {
 	for _, g := range t.groups {
-		if g.topic == r.Topic && (everywhere || g.tags.matches(r.Tag)) {
+		if g.topic == r.Topic && (everywhere || g.tags == "" || g.tags == "*" || slices.Contains(strings.Fields(g.tags), r.Tag)) {
 			g.queue <- r
 		}
 	}
@@ -241,7 +243,7 @@ func (t *target) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driv
 	t.open++
 	g := t.groups[cfg.Group]
 	if g == nil {
-		g = &fakeGroup{topic: cfg.Topic, tags: parseFilter(cfg.Tags), queue: make(chan *driver.Received, 1<<16)}
+		g = &fakeGroup{topic: cfg.Topic, tags: cfg.Tags, queue: make(chan *driver.Received, 1<<16)}
 		t.groups[cfg.Group] = g
 	}
 	unready := t.unready

@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/judge"
+	"rmqbench/workloads/ledger"
 )
 
 // Merge combines the shards of one load into a new run in out, or in a new directory below
@@ -56,7 +57,7 @@ func removeWithin(dir string) error {
 
 // mergeInto writes the merged run with the thresholds judged on the whole of it.
 func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
-	rec, err := results.Merge(recs, out)
+	rec, err := results.Merge(recs, out, ledger.Join)
 	if err != nil {
 		return nil, err
 	}

@@ -8,14 +8,24 @@ import (
 	"strings"
 
 	"rmqbench/results"
+	"rmqbench/workloads/ledger"
 )
 
 // Open reads the run in dir. If its generator was killed, the summary and the ledger are recovered
 // from what was written until then. The error wraps fs.ErrNotExist if dir holds no run.
-func Open(dir string) (*results.Record, error) { return results.Open(dir) }
+func Open(dir string) (*results.Record, error) { return withLedger(results.Open(dir)) }
 
 // OpenArchive unpacks an archive into the empty directory into, and reads its run like Open.
-func OpenArchive(file, into string) (*results.Record, error) { return results.OpenArchive(file, into) }
+func OpenArchive(file, into string) (*results.Record, error) {
+	return withLedger(results.OpenArchive(file, into))
+}
+
+func withLedger(rec *results.Record, err error) (*results.Record, error) {
+	if err == nil {
+		ledger.Recover(rec)
+	}
+	return rec, err
+}
 
 // depth is how far below an argument runs are looked for: the folder of a
 // comparison has one for each side, with a folder for each run.

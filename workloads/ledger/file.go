@@ -1,0 +1,312 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"rmqbench/results"
+)
+
+// The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the
+// generator:
+//
+//	8 bytes   "RMQBLDG3"; the digit is the version
+//	…         the state, in the order of the code methods below
+//	4 bytes   CRC-32C of all preceding bytes, big-endian
+//
+// Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the
+// integer 1 or 0, and sets are as appendSet writes them. Version 2, which is still read, lacks the
+// consistency checks.
+const (
+	oldestVersion   = 2
+	fileMagicPrefix = "RMQBLDG"
+	fileVersion     = 3
+	fileMagic       = fileMagicPrefix + "3"
+)
+
+// maxFileSize bounds what is read.
+const maxFileSize = 4 << 30
+
+// errBadFile reports a ledger.bin that cannot be read, because it is torn, damaged, or of
+// another version.
+var errBadFile = errors.New("not a ledger that this rmqbench can read")
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// coder is told of every part of a state in the order of the file: one writes
+// it, the other reads it.
+type coder interface {
+	number(*int64)
+	text(*string)
+	set(*SequenceSet)
+	length(n int) int // of a list: n when it is written
+	failed() bool
+	has(version int) bool // the file has what came with a version
+}
+
+type writer struct{ b []byte }
+
+func (w *writer) number(v *int64) { w.b = binary.AppendVarint(w.b, *v) }
+func (w *writer) text(s *string) {
+	w.b = append(binary.AppendUvarint(w.b, uint64(len(*s))), *s...)
+}
+func (w *writer) set(s *SequenceSet) { w.b = appendSet(w.b, s) }
+func (w *writer) failed() bool       { return false }
+func (w *writer) has(int) bool       { return true }
+func (w *writer) length(n int) int {
+	w.b = binary.AppendUvarint(w.b, uint64(n))
+	return n
+}
+
+type reader struct {
+	cursor
+	version int
+}
+
+func (r *reader) number(v *int64)    { *v = r.varint() }
+func (r *reader) text(s *string)     { *s = r.cursor.text() }
+func (r *reader) set(s *SequenceSet) { r.cursor.set(s) }
+func (r *reader) failed() bool       { return r.err != nil }
+func (r *reader) has(v int) bool     { return r.version >= v }
+func (r *reader) length(int) int     { return r.cursor.length() }
+
+// codeList codes the items of l with f; what is read is made item by item, so that
+// a length alone allocates nothing.
+func codeList[T any](c coder, l *[]T, f func(*T)) {
+	n := c.length(len(*l))
+	for i := 0; i < n && !c.failed(); i++ {
+		if i == len(*l) {
+			*l = append(*l, *new(T))
+		}
+		f(&(*l)[i])
+	}
+}
+
+// codePointers is items for items that are locked while they are coded.
+func codePointers[T any](c coder, l *[]*T, f func(*T)) {
+	codeList(c, l, func(p **T) {
+		if *p == nil {
+			*p = new(T)
+		}
+		f(*p)
+	})
+}
+
+func codeBool(c coder, b *bool) {
+	n := boolToInt(*b)
+	c.number(&n)
+	if v := n != 0; v != *b { // others may read it while it is written to a file
+		*b = v
+	}
+}
+
+func codeInts(c coder, all ...*int64) {
+	for _, n := range all {
+		c.number(n)
+	}
+}
+
+func codeSets(c coder, all ...*SequenceSet) {
+	for _, s := range all {
+		c.set(s)
+	}
+}
+
+// code tells c of the state. What is written of it is as it is at that moment,
+// part by part, when others change it meanwhile.
+func (s *state) code(c coder) {
+	run, saved := int64(s.run), s.savedAt.UnixNano()
+	codeInts(c, &run, &saved)
+	if _, ok := c.(*reader); ok { // others read Run while the file is written
+		s.run = uint64(run)
+	}
+	s.savedAt = time.Unix(0, saved).UTC()
+	codePointers(c, &s.subscribers, func(v *subscriber) { v.code(c) })
+	codePointers(c, &s.accounts, func(a *account) { a.code(c, len(s.subscribers)) })
+	s.mu.Lock() // last, so that it names every broker of the accounts
+	defer s.mu.Unlock()
+	codeInts(c, &s.foreign, &s.corrupt)
+	codeList(c, &s.brokers, c.text)
+	codeList(c, &s.violations, func(v *results.Violation) { codeViolation(c, v) })
+	if c.has(3) {
+		codeBool(c, &s.offsetsObserved)
+		codeBool(c, &s.readBack)
+		codePointers(c, &s.conflicts, func(q *queueConflicts) {
+			c.text(&q.Topic)
+			c.text(&q.Broker)
+			c.number(&q.Queue)
+			c.set(&q.Offsets)
+		})
+	}
+}
+
+func (v *subscriber) code(c coder) {
+	v.Lock()
+	defer v.Unlock()
+	c.text(&v.groupName)
+	c.number(&v.member)
+	codeBool(c, &v.filterUnknown)
+	codeBool(c, &v.consumedAll)
+	if c.has(3) {
+		c.text(&v.topic)
+		codeBool(c, &v.contiguous)
+	}
+	codeInts(c, &v.replayed, &v.redelivered, &v.duplicated, &v.explained)
+	codePointers(c, &v.queues, func(q *queueState) { q.code(c) })
+}
+
+func (q *queueState) code(c coder) {
+	q.Lock()
+	defer q.Unlock()
+	c.text(&q.broker)
+	codeBool(c, &q.retry)
+	codeInts(c, &q.id, &q.highest, &q.replayed, &q.redelivered, &q.duplicated, &q.notReplayed)
+	codeSets(c, &q.received, &q.skipped)
+	if c.has(3) {
+		codeSets(c, &q.foreign, &q.fetchGaps)
+		codeInts(c, &q.minOffset, &q.maxOffset, &q.backwardSteps)
+		codeBool(c, &q.fetchOrderKnown)
+	}
+	codeList(c, &q.windows, func(w *redeliveryWindow) {
+		codeInts(c, &w.event, &w.lo, &w.hi, &w.growUntil)
+		codeSets(c, &w.used, &w.before)
+	})
+	codeList(c, &q.rewinds, func(r *rewind) {
+		codeInts(c, &r.event, &r.from, &r.to)
+		codeBool(c, &r.pending)
+		codeSets(c, &r.replayed, &r.fresh)
+	})
+}
+
+func (a *account) code(c coder, views int) {
+	a.Lock()
+	defer a.Unlock()
+	codeBool(c, &a.local)
+	next := a.next.Load()
+	codeInts(c, &a.producer, &next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
+	a.next.CompareAndSwap(0, next) // of a writer it is that, or has grown since
+	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.stored)
+	if c.has(3) {
+		c.number(&a.offsetsCompared)
+		codeSets(c, &a.mismatched, &a.disappeared)
+	}
+	a.locations.code(c)
+	codeList(c, &a.subs, func(v *subscription) {
+		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.deferred)
+		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, &v.firstSeenAsRetry, &v.dead)
+		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(views)) {
+			r.fail("an account is about a group that there is none of")
+			v.subscriberIndex = 0
+		}
+	})
+}
+
+// storedLocation is a place as it is written.
+type storedLocation struct{ sequence, broker, queue, offset int64 }
+
+func (p *locationTable) code(c coder) {
+	var all []storedLocation
+	for sequence, at := range p.All() {
+		all = append(all, storedLocation{sequence, int64(at.Broker), int64(at.Queue), at.Offset})
+	}
+	codeList(c, &all, func(a *storedLocation) { codeInts(c, &a.sequence, &a.broker, &a.queue, &a.offset) })
+	if r, ok := c.(*reader); ok && r.err == nil {
+		p.maxOverflow = len(all)
+		for _, a := range all {
+			p.putOverflow(a.sequence, location{a.offset, int32(max(0, min(a.broker, maxBrokerIndex))), int32(a.queue)})
+		}
+	}
+}
+
+// maxBrokerIndex is more brokers than there are anywhere.
+const maxBrokerIndex = 1 << 20
+
+func codeViolation(c coder, v *results.Violation) {
+	producer, queue := int64(v.Producer), int64(v.Queue)
+	c.text(&v.Kind)
+	c.text(&v.Group)
+	c.text(&v.Broker)
+	codeInts(c, &producer, &v.Sequence, &queue, &v.Offset)
+	codeBool(c, &v.Retry)
+	v.Producer, v.Queue = int(producer), int(queue)
+	if c.has(3) {
+		codeObservation(c, &v.Earlier)
+	}
+}
+
+func codeObservation(c coder, o *results.Observation) {
+	producer, queue := int64(o.Producer), int64(o.Queue)
+	c.text(&o.Broker)
+	codeInts(c, &producer, &o.Sequence, &queue, &o.Offset)
+	o.Producer, o.Queue = int(producer), int(queue)
+}
+
+// Save writes the state to path in one step: a reader sees the old file or the new one.
+// readState returns now as the time of the state. Only one Save may run at a time; the
+// parts of the state may change meanwhile, under their locks. The file is not synced: brokers
+// may use the same disk, and a sync would hold up theirs again and again during the load.
+func (s *state) Save(path string, now time.Time) error {
+	s.savedAt = now
+	w := &writer{b: []byte(fileMagic)}
+	s.code(w)
+	w.b = binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
+	if err := results.ReplaceFileUnsynced(path, w.b); err != nil {
+		return fmt.Errorf("save the ledger: %w", err)
+	}
+	return nil
+}
+
+// readState reads the ledger of a run; path is its ledger.bin, or the run's folder. The
+// field Saved is the time at which it was written, and its figures are as of then: if the
+// generator was killed, that is some time before its death. Errors are errBadFile, or those
+// of the file system.
+func readState(path string) (*state, error) {
+	if filepath.Base(path) != results.LedgerFile {
+		path = filepath.Join(path, results.LedgerFile)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the ledger: %w", err)
+	}
+	if info.Size() > maxFileSize || info.Mode()&fs.ModeType != 0 {
+		return nil, fmt.Errorf("read the ledger %s of %d bytes: %w", path, info.Size(), errBadFile)
+	}
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the ledger: %w", err)
+	}
+	s, err := decodeState(b)
+	if err != nil {
+		return nil, fmt.Errorf("read the ledger %s: %w", path, err)
+	}
+	return s, nil
+}
+
+func decodeState(b []byte) (*state, error) {
+	end := len(b) - crc32.Size
+	if end < len(fileMagic) || string(b[:len(fileMagicPrefix)]) != fileMagicPrefix {
+		return nil, fmt.Errorf("%w: it does not begin with %s", errBadFile, fileMagicPrefix)
+	}
+	version := int(b[len(fileMagicPrefix)]) - '0'
+	switch {
+	case version < oldestVersion || version > fileVersion:
+		return nil, fmt.Errorf("%w: its layout is %q, and this one reads versions %d to %d; use the rmqbench that wrote it", errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
+	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
+		return nil, fmt.Errorf("%w: its checksum does not match", errBadFile)
+	}
+	s, r := new(state), &reader{cursor{b: b[len(fileMagic):end]}, version}
+	s.code(r)
+	if r.err == nil && len(r.b) > 0 {
+		r.fail("there is more than a ledger")
+	}
+	if r.err != nil {
+		return nil, fmt.Errorf("%w: %w", errBadFile, r.err)
+	}
+	return s, nil
+}

@@ -1,0 +1,219 @@
+package ledger
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// sampleState has something of everything.
+func sampleState() *state {
+	a := &account{local: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
+	a.recordSend(0, 7)
+	a.acked.AddRange(0, 5)
+	a.failed.Add(5)
+	a.unknown.Add(6)
+	a.locations.Put(3, location{Offset: 33, Queue: 1})
+	a.subs[0].seen.AddRange(0, 3)
+	a.subs[0].seen.Add(4)
+	for i := int64(100_000); i < 110_000; i += 3 {
+		a.subs[0].filtered.Add(i)
+	}
+	q := &queueState{broker: "b", id: 1, highest: 40, windows: []redeliveryWindow{{event: 1, hi: 3}}, rewinds: []rewind{{event: 2, from: 1, to: 2}}}
+	q.received.AddRange(30, 41)
+	return &state{
+		run: 1<<63 + 5, brokers: []string{"b"}, accounts: []*account{a}, foreign: 2, corrupt: 1,
+		subscribers: []*subscriber{{groupName: "g", member: -1, consumedAll: true, queues: []*queueState{q}}},
+		violations:  []results.Violation{{Kind: results.KindForeign, Group: "g", Producer: -1, Sequence: -1, Broker: "b", Queue: 3, Offset: 4}},
+	}
+}
+
+func TestLedgerFile(t *testing.T) {
+	t.Parallel()
+	dir, now := t.TempDir(), time.Unix(1_700_000_000, 5).UTC()
+	s := sampleState()
+	if err := s.Save(filepath.Join(dir, results.LedgerFile), now); err != nil {
+		t.Fatal(err)
+	}
+	got, err := readState(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, again := &writer{}, &writer{}
+	s.code(w)
+	got.code(again)
+	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
+		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
+	}
+	l, rest := got.summarizeAsSaved()
+	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 || rest != (remainder{}) || l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
+		t.Errorf("ledger %+v, %+v", l, rest)
+	}
+	if files, _ := os.ReadDir(dir); len(files) != 1 {
+		t.Errorf("%d files are there after one was saved", len(files))
+	}
+	if _, err := readState(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("of a folder that is not there: %v", err)
+	}
+}
+
+// encodedLedger is a file as Save writes it.
+func encodedLedger(body []byte) []byte {
+	b := append([]byte(fileMagic), body...)
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// TestDamagedLedgerFiles: each is refused with a sentence.
+func TestDamagedLedgerFiles(t *testing.T) {
+	t.Parallel()
+	w := &writer{}
+	sampleState().code(w)
+	whole := encodedLedger(w.b)
+	flipped := append([]byte{}, whole...)
+	flipped[len(flipped)/2] ^= 4
+	for name, c := range map[string]struct {
+		file []byte
+		want string
+	}{
+		"empty":                {nil, "does not begin"},
+		"other magic":          {[]byte("RMQBXXX2 and more"), "does not begin"},
+		"newer":                {[]byte("RMQBLDG9 and more"), "use the rmqbench that wrote it"},
+		"version 1":            {[]byte("RMQBLDG1 and more"), "use the rmqbench that wrote it"},
+		"torn":                 {whole[:len(whole)-1], "checksum"},
+		"a flipped bit":        {flipped, "checksum"},
+		"cut, with a checksum": {encodedLedger(w.b[:len(w.b)/3]), "damaged"},
+		"more than a ledger":   {encodedLedger(append(append([]byte{}, w.b...), 0)), "more than a ledger"},
+		"huge length":          {encodedLedger([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), "are said to follow"},
+	} {
+		path := filepath.Join(t.TempDir(), results.LedgerFile)
+		if err := os.WriteFile(path, c.file, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readState(path); !errors.Is(err, errBadFile) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// FuzzReadLedger: whatever is in a file, reading and settling it ends, and what
+// was read is written the same way again.
+func FuzzReadLedger(f *testing.F) {
+	w := &writer{}
+	sampleState().code(w)
+	f.Add(w.b)
+	f.Add([]byte{})
+	f.Fuzz(func(t *testing.T, body []byte) {
+		s, err := decodeState(encodedLedger(body))
+		if err != nil {
+			return
+		}
+		first, second := &writer{}, &writer{}
+		s.code(first)
+		again, err := decodeState(encodedLedger(first.b))
+		if err != nil {
+			t.Fatal(err)
+		}
+		again.code(second)
+		if len(first.b) != len(second.b) {
+			t.Errorf("%d bytes became %d", len(first.b), len(second.b))
+		}
+	})
+}
+
+func TestReadVersion2(t *testing.T) {
+	t.Parallel()
+	s, err := readState("testdata/version2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if l, _ := s.summarizeAsSaved(); l.Sent != 2210 || l.Received != 3343 {
+		t.Errorf("%+v", l)
+	}
+}
+
+// saved saves the ledger and returns how large its file is.
+func saved(t testing.TB, l *Ledger, path string) int64 {
+	t.Helper()
+	if err := l.Save(path, time.Unix(1_800_000_000, 0)); err != nil {
+		t.Fatal(err)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return info.Size()
+}
+
+// heapInUse returns what is in use after a collection.
+func heapInUse() int64 {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// TestSentCountDuringBurst: at any moment, the number of sent messages in the figures
+// and in the file is right to one message. So it never falls, and it is not too high
+// when the generator is killed. Some sequence numbers are left out, and some come late.
+func TestSentCountDuringBurst(t *testing.T) {
+	t.Parallel()
+	const looks = 30
+	l := oneLedger("*")
+	path := filepath.Join(t.TempDir(), results.LedgerFile)
+	var begun, done atomic.Int64
+	var over atomic.Bool
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		one := func(sequence int64) {
+			m := &driver.Message{Topic: "t", Sequence: sequence}
+			begun.Add(1)
+			l.RecordSend(m)
+			done.Add(1)
+			l.RecordResult(m, &driver.Result{Broker: "b", Offset: sequence})
+			take(l, 0, sequence, "")
+		}
+		for base := int64(0); !over.Load(); base += 20 { // of 20 the last is dropped
+			for i := range int64(16) {
+				one(base + i)
+			}
+			one(base + 18)
+			one(base + 16)
+			one(base + 17)
+			runtime.Gosched()
+		}
+	}()
+	last := int64(0)
+	for i := range looks {
+		least := done.Load()
+		var got int64
+		if i%3 == 0 {
+			saved(t, l, path)
+			state, err := readState(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = state.accounts[0].sent()
+		} else {
+			figures, _ := l.Counts()
+			got = figures.Sent
+		}
+		if most := begun.Load(); got < max(last, least) || got > most {
+			t.Errorf("%d are said to be sent, after %d: there were %d to %d", got, last, least, most)
+		}
+		last = got
+	}
+	over.Store(true)
+	<-stopped
+}

@@ -1,0 +1,308 @@
+package ledger
+
+import (
+	"math/bits"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
+)
+
+// The consistency checks on offsets; results.Consistency defines what they count.
+//
+//   - Mismatches: the place in an acknowledgement is compared with the place of each view's
+//     first delivery. Whichever comes first waits for the other in a results.Places.
+//   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. Beyond
+//     the ring, a conflict shows as a new message at an offset that the view has received,
+//     or at the end as a missing message at such an offset.
+//   - Skips: holes in the offsets that a view received, and gaps in the order of fetching.
+//   - Backward steps: from the order of fetching, which only the driver knows (driver.Fetch).
+//     Handlers run concurrently, so the order of deliveries proves nothing.
+//   - Disappeared messages: see readback.go.
+
+const (
+	// ringBudget is the number of slots, of 8 bytes each, that the offset rings of one
+	// broker share. minRing and maxRing bound the slots of one queue.
+	ringBudget       = 1 << 19
+	minRing, maxRing = 1 << 6, 1 << 16
+
+	// A slot has the lap of its offset in the high bits and a message number in the rest.
+	messageBits = 40
+	maxMessage  = 1<<messageBits - 1
+	laps        = 1 << (64 - messageBits)
+
+	// earlyLocations is the table size, for all producers of a view together, for messages that
+	// are received before their acknowledgement.
+	earlyLocations = 1 << 12
+)
+
+// offsetRing remembers which message was first observed at each of the latest offsets of a
+// queue. It is safe for concurrent use without a lock: a slot is one word, and is only ever
+// replaced by an offset of a later lap.
+type offsetRing struct {
+	topicQueue
+	slots    []atomic.Uint64 // by offset modulo their number; 0: empty
+	shift    int             // log2 of that number
+	firstLap int64           // the lap that a slot stores as 0
+}
+
+// observe records that a message, numbered from 1, is at an offset. It returns the number
+// of another message that was observed there before, or 0.
+func (r *offsetRing) observe(offset int64, message uint64) (other uint64) {
+	lap := uint64(offset>>r.shift - r.firstLap)
+	if lap >= laps || message > maxMessage {
+		return 0
+	}
+	slot, word := &r.slots[int(offset)&(len(r.slots)-1)], lap<<messageBits|message
+	for {
+		old := slot.Load()
+		switch {
+		case old == word || old>>messageBits > lap:
+			return 0
+		case old != 0 && old>>messageBits == lap:
+			return old & maxMessage
+		case slot.CompareAndSwap(old, word):
+			return 0
+		}
+	}
+}
+
+// all yields the offsets that the ring remembers, with their messages.
+func (r *offsetRing) all(yield func(offset int64, message uint64) bool) {
+	for i := range r.slots {
+		if word := r.slots[i].Load(); word != 0 && !yield((int64(word>>messageBits)+r.firstLap)<<r.shift+int64(i), word&maxMessage) {
+			return
+		}
+	}
+}
+
+// topicRings has the offset rings of one topic.
+type topicRings struct {
+	name  string
+	mu    sync.Mutex                      // held while a ring is added
+	rings atomic.Pointer[[][]*offsetRing] // by broker and queue; copied on write
+}
+
+// ringsOf returns the rings of a topic. Only New calls it.
+func (l *Ledger) ringsOf(topic string) *topicRings {
+	if l.topics[topic] == nil {
+		l.topics[topic] = &topicRings{name: topic}
+		l.topics[topic].rings.Store(new([][]*offsetRing))
+	}
+	return l.topics[topic]
+}
+
+// ringShift returns log2 of the slots of each ring, for a run with that many queues on a
+// broker.
+func ringShift(queues int) int {
+	return bits.Len(uint(min(max(ringBudget/max(1, queues), minRing), maxRing))) - 1
+}
+
+// ring returns the ring of the queue of a place, or nil if the queue number is invalid.
+func (l *Ledger) ring(t *topicRings, at location) *offsetRing {
+	if all := *t.rings.Load(); int(at.Broker) < len(all) && uint(at.Queue) < uint(len(all[at.Broker])) {
+		if r := all[at.Broker][at.Queue]; r != nil {
+			return r
+		}
+	}
+	return l.addRing(t, at)
+}
+
+func (l *Ledger) addRing(t *topicRings, at location) *offsetRing {
+	if at.Queue < 0 || at.Queue >= maxQueue {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := cloneWithIndex(*t.rings.Load(), int(at.Broker))
+	queues := cloneWithIndex(all[at.Broker], int(at.Queue))
+	if queues[at.Queue] == nil {
+		queues[at.Queue] = &offsetRing{
+			topicQueue: topicQueue{Topic: t.name, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int64(at.Queue)},
+			slots:      make([]atomic.Uint64, 1<<l.ringShift), shift: l.ringShift, firstLap: at.Offset>>l.ringShift - laps/2,
+		}
+	}
+	all[at.Broker] = queues
+	t.rings.Store(&all)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.offsetsObserved = true
+	return queues[at.Queue]
+}
+
+// cloneWithIndex returns a copy of s that is long enough to have the index i.
+func cloneWithIndex[T any](s []T, i int) []T {
+	return append(slices.Clone(s), make([]T, max(0, i+1-len(s)))...)
+}
+
+// messageNumber packs an identity into a number from 1, which identityOf unpacks.
+func (l *Ledger) messageNumber(a *account, seq int64) uint64 {
+	return uint64(min(seq, maxMessage))*uint64(len(l.accounts)) + uint64(a.producer) + 1
+}
+
+func (l *Ledger) identityOf(message uint64) payload.Identity {
+	n := uint64(len(l.accounts))
+	return payload.Identity{Producer: int((message - 1) % n), Sequence: int64((message - 1) / n)}
+}
+
+// checkConflict checks that no other message was observed at a place. group is empty for an
+// acknowledgement. occupied says that the caller knows of another message there.
+func (l *Ledger) checkConflict(a *account, seq int64, at location, group string, occupied bool) {
+	r := l.ring(a.topic, at)
+	if r == nil {
+		return
+	}
+	if other := r.observe(at.Offset, l.messageNumber(a, seq)); other != 0 || occupied {
+		l.reportConflict(r, l.observation(a.identity(seq), at), other, group)
+	}
+}
+
+func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other uint64, group string) {
+	l.mu.Lock()
+	isNew := l.conflictsOf(r.topicQueue).Add(second.Offset)
+	l.mu.Unlock()
+	if !isNew {
+		return
+	}
+	v := violation(results.KindOffsetConflict, group, second)
+	if other != 0 {
+		id := l.identityOf(other)
+		v.Earlier = second
+		v.Earlier.Producer, v.Earlier.Sequence = id.Producer, id.Sequence
+	}
+	l.addViolation(v)
+}
+
+func (l *Ledger) observation(id payload.Identity, at location) results.Observation {
+	return results.Observation{
+		Producer: id.Producer, Sequence: id.Sequence, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int(at.Queue), Offset: at.Offset,
+	}
+}
+
+func violation(kind, group string, o results.Observation) results.Violation {
+	return results.Violation{
+		Kind: kind, Group: group, Producer: o.Producer, Sequence: o.Sequence, Broker: o.Broker, Queue: o.Queue, Offset: o.Offset,
+	}
+}
+
+// noLocation stands for a place that is not known.
+var noLocation = location{Offset: -1}
+
+// locationOf returns the place in its topic from which r was delivered, or noLocation. Retries
+// come from another topic, or repeat an earlier delivery within the client.
+func (q *queueState) locationOf(r *driver.Received) location {
+	if q == nil || r.Offset < 0 || r.Retry || r.Attempt > 0 {
+		return noLocation
+	}
+	return location{Offset: r.Offset, Broker: q.brokerIndex, Queue: r.Queue}
+}
+
+// compareOffsets checks that view k received a message from where it was acknowledged.
+func (l *Ledger) compareOffsets(a *account, k int, seq int64, acked, received location) {
+	if acked.Offset < 0 || received.Offset < 0 {
+		return
+	}
+	a.offsetsCompared++
+	if acked != received {
+		l.reportMismatch(a, k, seq, acked, received)
+	}
+}
+
+func (l *Ledger) reportMismatch(a *account, k int, seq int64, acked, received location) {
+	if a.mismatched.Add(seq) {
+		v := violation(results.KindOffsetMismatch, a.subs[k].subscriber.name, l.observation(a.identity(seq), received))
+		v.Earlier = l.observation(a.identity(seq), acked)
+		l.addViolation(v)
+	}
+}
+
+// compareEarlyDeliveries compares the deliveries that came before the result of their send
+// with acked, which is noLocation if the result has no offset.
+func (l *Ledger) compareEarlyDeliveries(a *account, seq int64, acked location) {
+	for k := range a.subs {
+		if received, ok := a.subs[k].early.Take(seq); ok {
+			l.compareOffsets(a, k, seq, acked, received)
+		}
+	}
+}
+
+// checkRepeat checks the place from which view k received a message again. before says that
+// the view has received that offset before. If it has not, the message was stored twice: that
+// is a duplicate and no mismatch, whichever copy reached a handler first.
+func (l *Ledger) checkRepeat(a *account, k int, seq int64, at location, before bool) {
+	if at.Offset < 0 {
+		return
+	}
+	l.checkConflict(a, seq, at, a.subs[k].subscriber.name, false)
+	if before {
+		return
+	}
+	a.subs[k].early.Take(seq)
+	if a.mismatched.Remove(seq) {
+		l.removeViolations(results.KindOffsetMismatch, int(a.producer), seq)
+	}
+}
+
+// inOrder is the fast path of checkFetch: it reports whether r needs no further check.
+func (q *queueState) inOrder(r *driver.Received) bool {
+	return !r.Fetch.Known || q.fetchOrderKnown && r.Fetch.Gap == 0 && r.Offset > r.Fetch.Previous
+}
+
+// checkFetch checks the order in which a member fetched r. duplicate says that its offset was
+// delivered before, and that no event explains the repetition. The caller holds q's lock.
+func (l *Ledger) checkFetch(v *subscriber, q *queueState, id payload.Identity, r *driver.Received, duplicate bool) {
+	f := &r.Fetch
+	if r.Retry || r.Attempt > 0 {
+		return
+	}
+	q.fetchOrderKnown = true
+	if f.Gap > 0 && v.contiguous {
+		q.fetchGaps.AddRange(r.Offset-f.Gap, r.Offset)
+	}
+	// Every event of the group opens a window. The rewind of another generator may take
+	// effect before this one has opened its window.
+	if r.Offset > f.Previous || f.Moved && (!l.unsharded || len(q.windows) > 0 && !duplicate) {
+		return
+	}
+	q.backwardSteps++
+	at := results.Observation{Producer: id.Producer, Sequence: id.Sequence, Broker: strings.Clone(r.Broker), Queue: int(r.Queue), Offset: r.Offset}
+	step := violation(results.KindBackwardStep, v.name, at)
+	step.Earlier = results.Observation{Producer: -1, Sequence: -1, Broker: at.Broker, Queue: at.Queue, Offset: f.Previous}
+	l.addViolation(step)
+}
+
+// NeedsOffsetRanges reports whether a group may have skipped offsets. Only the broker can then
+// tell which of them retention had deleted.
+func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
+	l.forEachQueue(group, func(v *subscriber, q *queueState) {
+		if !v.contiguous || q.retry {
+			return
+		}
+		needs = needs || !l.unsharded || q.fetchGaps.Len() > 0 || q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest()
+	})
+	return needs
+}
+
+// lowest returns the lowest offset that was received, or -1.
+func (q *queueState) lowest() int64 {
+	for from := range q.received.Ranges() {
+		return from
+	}
+	return -1
+}
+
+// SetOffsetRanges records which offsets the queues of a group have at the end of the run. It
+// reports whether retention has deleted an offset that the group received.
+func (l *Ledger) SetOffsetRanges(group int, extents map[driver.Queue]driver.Position) (expired bool) {
+	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
+		if p, ok := extents[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
+			q.minOffset, q.maxOffset = p.Min, p.Max
+			expired = expired || q.received.Len() > 0 && q.lowest() < p.Min
+		}
+	})
+	return expired
+}

@@ -1,0 +1,112 @@
+package ledger
+
+import (
+	"slices"
+
+	"rmqbench/results"
+)
+
+// HasConflicts reports whether two messages were observed at some offset.
+func (l *Ledger) HasConflicts() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.conflicts) > 0
+}
+
+// received returns the messages that some view received. The caller holds the lock.
+func (a *account) received() *SequenceSet {
+	if a.filtered {
+		return &a.readFiltered
+	}
+	if len(a.subs) == 1 {
+		return &a.subs[0].seen
+	}
+	all := new(SequenceSet)
+	for k := range a.subs {
+		all.Union(&a.subs[k].seen)
+	}
+	return all
+}
+
+// RecordReadBack records the messages that were received and are not in stored, which has
+// the content of the topics by producer.
+func (l *Ledger) RecordReadBack(stored []SequenceSet) {
+	var examples []results.Observation
+	index := map[uint64]int{} // of examples, by message number
+	for i, a := range l.accounts {
+		a.Lock()
+		for from, to := range a.received().Minus(&stored[i]) {
+			a.disappeared.AddRange(from, to)
+			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
+				index[l.messageNumber(a, seq)] = len(examples)
+				examples = append(examples, results.Observation{Producer: i, Sequence: seq, Queue: -1, Offset: -1})
+			}
+		}
+		a.Unlock()
+	}
+	for _, t := range l.topics {
+		for _, r := range slices.Concat(*t.rings.Load()...) {
+			if r == nil {
+				continue
+			}
+			for offset, message := range r.all {
+				if i, ok := index[message]; ok {
+					examples[i].Broker, examples[i].Queue, examples[i].Offset = r.Broker, int(r.Queue), offset
+				}
+			}
+		}
+	}
+	for _, o := range examples {
+		l.addViolation(violation(results.KindDisappeared, "", o))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.readBack = true
+}
+
+const MaxReadBack = 2_000_000 // messages
+
+// SnapshotAcked copies which messages of each producer are acknowledged now.
+func (l *Ledger) SnapshotAcked() []SequenceSet {
+	all := make([]SequenceSet, len(l.accounts))
+	for i, a := range l.accounts {
+		a.Lock()
+		all[i].Union(&a.acked)
+		a.Unlock()
+	}
+	return all
+}
+
+// AllStored reports whether every message that was received is in stored.
+func (l *Ledger) AllStored(stored []SequenceSet) bool {
+	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
+		a.Lock()
+		defer a.Unlock()
+		for range a.received().Minus(&stored[a.producer]) {
+			return true
+		}
+		return false
+	})
+}
+
+// ExceedsReadBack reports whether a message may have been received that account.read does not have.
+func (l *Ledger) ExceedsReadBack() bool {
+	return slices.ContainsFunc(l.accounts, func(a *account) bool {
+		a.Lock()
+		defer a.Unlock()
+		return a.filtered && slices.ContainsFunc(a.subs, func(v subscription) bool { return v.highest >= MaxReadBack })
+	})
+}
+
+// Locate returns what the ledger knows of an acknowledged message that is in no queue any more: whether it
+// was consumed and, if it still remembers, where it was stored.
+func (l *Ledger) Locate(producer int, seq int64) results.Missing {
+	a := l.accounts[producer]
+	a.Lock()
+	defer a.Unlock()
+	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.received().Has(seq)}
+	if at, ok := a.locations.Get(seq); ok {
+		m.Broker, m.Queue, m.Offset = (*l.brokerNames.Load())[at.Broker], int(at.Queue), at.Offset
+	}
+	return m
+}

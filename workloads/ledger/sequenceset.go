@@ -1,0 +1,605 @@
+package ledger
+
+import (
+	"iter"
+	"math/bits"
+	"slices"
+)
+
+const (
+	pageShift = 12
+	// pageSize is how many numbers one page of a SequenceSet covers.
+	pageSize = 1 << pageShift
+	// pageFew is how many numbers, present or missing, a page lists before it
+	// becomes a bitmap.
+	pageFew = 32
+	// minSweep is how many bitmaps there are before any is looked at for
+	// whether a list would do.
+	minSweep = 16
+	// maxNumber is the greatest number of a set.
+	maxNumber = 1<<61 - 1
+	// maxSpare bounds the bitmaps that are kept for use again.
+	maxSpare = 8
+)
+
+// A SequenceSet is a set of numbers from 0 on. It is made for several streams of numbers
+// that mostly arrive in order, with some missing.
+//
+// It is a sorted list of pieces: stretches of pages in which nothing is missing,
+// which are joined when they meet; bitmaps of pages that fill up just now; and
+// lists for pages that are left with few missing, or few present. So its memory
+// is bounded by what is in flight or missing, however long the run: 56 bytes for
+// each full stretch, about 130 for a page with few missing, and 600 for any
+// other. A jump far ahead costs one piece. The zero value is the empty set.
+//
+// Only one goroutine may use it at a time. Add allocates only once in thousands of numbers
+// that arrive in order.
+type SequenceSet struct {
+	pieces []piece
+	n      int64
+	cache  [8]cached // bitmaps of late, by page
+	full   piece     // a full stretch that was looked at; it may have grown since
+	spare  []*bitmap
+	// bitmaps counts them, sweepAt is the count at which those that nobody
+	// touched since the last time are looked at.
+	bitmaps, sweepAt int
+}
+
+// piece covers the pages from ≤ page < to, more than one only when it is full.
+type piece struct {
+	from, to int64
+	bits     *bitmap  // kind isBitmap
+	few      []uint16 // kinds isHoles, isFew: sorted numbers within the page
+	kind     pieceKind
+}
+
+type pieceKind uint8
+
+const (
+	isFull   pieceKind = iota
+	isBitmap           // any
+	isHoles            // few lists what is missing
+	isFew              // few lists what is there
+)
+
+type bitmap struct {
+	words   [pageSize / 64]uint64
+	n       int
+	touched bool // since the last sweep
+}
+
+type cached struct {
+	page int64
+	bits *bitmap
+}
+
+// Len returns how many numbers there are in s.
+func (s *SequenceSet) Len() int64 { return s.n }
+
+// Add adds i and reports whether it was new. Numbers below 0 or beyond 2^61 are ignored.
+func (s *SequenceSet) Add(i int64) bool {
+	if uint64(i) > maxNumber {
+		return false
+	}
+	page := i >> pageShift
+	c := &s.cache[page&7]
+	if c.bits == nil || c.page != page {
+		return s.addSlow(page, uint16(i&(pageSize-1)))
+	}
+	word, bit := &c.bits.words[i&(pageSize-1)>>6], uint64(1)<<(i&63)
+	if *word&bit != 0 {
+		return false
+	}
+	*word |= bit
+	s.n++
+	if c.bits.n++; c.bits.n == pageSize {
+		s.filled(page)
+	}
+	return true
+}
+
+// Has reports whether i is in s.
+func (s *SequenceSet) Has(i int64) bool {
+	if i < 0 {
+		return false
+	}
+	page := i >> pageShift
+	if c := &s.cache[page&7]; c.bits != nil && c.page == page {
+		return c.bits.words[i&(pageSize-1)>>6]&(1<<(i&63)) != 0
+	}
+	return s.full.from <= page && page < s.full.to || s.hasSlow(page, uint16(i&(pageSize-1)))
+}
+
+func (s *SequenceSet) hasSlow(page int64, i uint16) bool {
+	j, ok := s.find(page)
+	if ok && s.pieces[j].kind == isFull {
+		s.full = s.pieces[j]
+	}
+	return ok && s.pieces[j].has(i)
+}
+
+func (p *piece) has(i uint16) bool {
+	switch p.kind {
+	case isBitmap:
+		return p.bits.words[i>>6]&(1<<(i&63)) != 0
+	case isHoles:
+		_, missing := slices.BinarySearch(p.few, i)
+		return !missing
+	case isFew:
+		_, there := slices.BinarySearch(p.few, i)
+		return there
+	}
+	return true
+}
+
+// find returns the piece that covers page, or where one would have to be put.
+// It looks from the end, where a set grows, in steps that double.
+func (s *SequenceSet) find(page int64) (int, bool) {
+	hi := len(s.pieces)
+	lo := hi - 1
+	for step := 1; lo >= 0 && s.pieces[lo].from > page; step *= 2 {
+		hi = lo
+		lo -= step
+	}
+	lo = max(lo, -1) // pieces[lo] begins at page or before it, pieces[hi] after it
+	for lo+1 < hi {
+		if mid := int(uint(lo+hi) / 2); s.pieces[mid].from <= page {
+			lo = mid
+		} else {
+			hi = mid
+		}
+	}
+	if lo >= 0 && page < s.pieces[lo].to {
+		return lo, true
+	}
+	return hi, false
+}
+
+// addSlow is Add to a page that is not in the cache.
+func (s *SequenceSet) addSlow(page int64, i uint16) bool {
+	j, ok := s.find(page)
+	if !ok {
+		s.insert(j, page)
+	}
+	p := &s.pieces[j]
+	switch p.kind {
+	case isFull:
+		return false
+	case isHoles:
+		return s.fillHole(j, i)
+	case isFew:
+		if len(p.few) < pageFew {
+			var fresh bool
+			p.few, fresh = insertFew(p.few, i)
+			s.n += boolToInt(fresh)
+			return fresh
+		}
+		s.inflate(p)
+	}
+	p.bits.touched = true
+	s.cache[page&7] = cached{page, p.bits}
+	return s.Add(page<<pageShift | int64(i))
+}
+
+// insert puts an empty page in at j: a bitmap beside others that are filling
+// up or full, a list where numbers are rare.
+func (s *SequenceSet) insert(j int, page int64) {
+	p := piece{from: page, to: page + 1, kind: isFew}
+	if page == 0 || j > 0 && s.pieces[j-1].kind != isFew {
+		p.kind, p.bits = isBitmap, s.newBitmap()
+		p.bits.touched = true
+	}
+	s.pieces = slices.Insert(s.pieces, j, p)
+	s.sweep()
+}
+
+func (s *SequenceSet) fillHole(j int, i uint16) bool {
+	p := &s.pieces[j]
+	at, missing := slices.BinarySearch(p.few, i)
+	if !missing {
+		return false
+	}
+	s.n++
+	if p.few = slices.Delete(p.few, at, at+1); len(p.few) == 0 {
+		s.becomeFull(j)
+	}
+	return true
+}
+
+func insertFew(few []uint16, i uint16) ([]uint16, bool) {
+	at, there := slices.BinarySearch(few, i)
+	if there {
+		return few, false
+	}
+	return slices.Insert(few, at, i), true
+}
+
+func (s *SequenceSet) newBitmap() *bitmap {
+	s.bitmaps++
+	if n := len(s.spare); n > 0 {
+		b := s.spare[n-1]
+		s.spare = s.spare[:n-1]
+		return b
+	}
+	return new(bitmap)
+}
+
+// recycle takes a page's bitmap away.
+func (s *SequenceSet) recycle(p *piece) {
+	s.bitmaps--
+	if c := &s.cache[p.from&7]; c.bits == p.bits {
+		*c = cached{}
+	}
+	if len(s.spare) < maxSpare {
+		*p.bits = bitmap{}
+		s.spare = append(s.spare, p.bits)
+	}
+	p.bits = nil
+}
+
+// inflate turns a list into a bitmap.
+func (s *SequenceSet) inflate(p *piece) {
+	b := s.newBitmap()
+	p.words(&b.words)
+	for _, w := range b.words {
+		b.n += bits.OnesCount64(w)
+	}
+	b.touched = true
+	p.bits, p.few, p.kind = b, nil, isBitmap
+}
+
+// words writes the numbers of a piece of one page, or of any page of a full one.
+func (p *piece) words(out *[pageSize / 64]uint64) {
+	switch p.kind {
+	case isBitmap:
+		*out = p.bits.words
+		return
+	case isFew:
+		*out = [pageSize / 64]uint64{}
+	default:
+		for w := range out {
+			out[w] = ^uint64(0)
+		}
+	}
+	for _, i := range p.few { // holes are taken away, what is there is put in
+		out[i>>6] ^= 1 << (i & 63)
+	}
+}
+
+// filled makes the page's bitmap, in which nothing is missing any more, a full piece.
+func (s *SequenceSet) filled(page int64) {
+	j, _ := s.find(page)
+	s.recycle(&s.pieces[j])
+	s.becomeFull(j)
+}
+
+// becomeFull joins the page with full neighbours.
+func (s *SequenceSet) becomeFull(j int) {
+	p := s.pieces[j]
+	p.kind, p.few = isFull, nil
+	from, to := j, j+1
+	if j > 0 && s.pieces[j-1].kind == isFull && s.pieces[j-1].to == p.from {
+		from, p.from = j-1, s.pieces[j-1].from
+	}
+	if to < len(s.pieces) && s.pieces[to].kind == isFull && s.pieces[to].from == p.to {
+		p.to = s.pieces[to].to
+		to++
+	}
+	s.pieces[from] = p
+	s.pieces = slices.Delete(s.pieces, from+1, to)
+}
+
+// sweep makes lists of the bitmaps that have few missing or few present, when
+// bitmaps have become twice as many as the last time had left. A page that was
+// touched since then is given one more round.
+func (s *SequenceSet) sweep() {
+	if s.bitmaps < max(minSweep, s.sweepAt) {
+		return
+	}
+	for j := range s.pieces {
+		if p := &s.pieces[j]; p.kind == isBitmap {
+			s.compact(p)
+		}
+	}
+	s.cache = [8]cached{} // so that the next touch is seen
+	s.sweepAt = 2 * s.bitmaps
+}
+
+func (s *SequenceSet) compact(p *piece) {
+	n := p.bits.n
+	switch {
+	case p.bits.touched:
+		p.bits.touched = false
+		return
+	case n > pageFew && n < pageSize-pageFew:
+		return
+	}
+	p.kind = isFew
+	flip := uint64(0)
+	if n > pageFew {
+		p.kind, flip = isHoles, ^uint64(0)
+		n = pageSize - n
+	}
+	p.few = make([]uint16, 0, n)
+	for w, word := range p.bits.words {
+		for m := word ^ flip; m != 0; m &= m - 1 {
+			p.few = append(p.few, uint16(w<<6|bits.TrailingZeros64(m)))
+		}
+	}
+	s.recycle(p)
+}
+
+// Remove removes i and reports whether it was in s.
+func (s *SequenceSet) Remove(i int64) bool {
+	if !s.Has(i) {
+		return false
+	}
+	s.n--
+	s.full = piece{}
+	page, at := i>>pageShift, uint16(i&(pageSize-1))
+	j, _ := s.find(page)
+	switch p := &s.pieces[j]; p.kind {
+	case isFull:
+		s.split(j, page)
+	case isHoles:
+		if len(p.few) == pageFew {
+			s.inflate(p)
+		}
+	}
+	p := &s.pieces[j]
+	if p.from < page {
+		j++
+		p = &s.pieces[j]
+	}
+	s.takeFrom(j, p, at)
+	return true
+}
+
+// split cuts page out of the full piece j, as one with no holes yet.
+func (s *SequenceSet) split(j int, page int64) {
+	p := s.pieces[j]
+	parts := make([]piece, 0, 3)
+	if p.from < page {
+		parts = append(parts, piece{from: p.from, to: page})
+	}
+	parts = append(parts, piece{from: page, to: page + 1, kind: isHoles})
+	if page+1 < p.to {
+		parts = append(parts, piece{from: page + 1, to: p.to})
+	}
+	s.pieces = slices.Replace(s.pieces, j, j+1, parts...)
+}
+
+func (s *SequenceSet) takeFrom(j int, p *piece, at uint16) {
+	switch p.kind {
+	case isHoles:
+		p.few, _ = insertFew(p.few, at)
+		return
+	case isFew:
+		k, _ := slices.BinarySearch(p.few, at)
+		p.few = slices.Delete(p.few, k, k+1)
+	case isBitmap:
+		p.bits.words[at>>6] &^= 1 << (at & 63)
+		if p.bits.n--; p.bits.n == 0 {
+			s.recycle(p)
+			p.kind = isFew
+		}
+	}
+	if p.kind == isFew && len(p.few) == 0 {
+		s.pieces = slices.Delete(s.pieces, j, j+1)
+	}
+}
+
+func boolToInt(b bool) int64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+type pageWords = [pageSize / 64]uint64
+
+// Ranges returns the numbers of s as ranges from ≤ i < to, in order and as long as
+// possible.
+func (s *SequenceSet) Ranges() iter.Seq2[int64, int64] { return s.RangesFrom(0) }
+
+// RangesFrom is Ranges for the numbers from first on.
+func (s *SequenceSet) RangesFrom(first int64) iter.Seq2[int64, int64] {
+	return func(yield func(from, to int64) bool) {
+		j, _ := s.find(max(0, first) >> pageShift)
+		r := runs{first: first, yield: yield}
+		for ; j < len(s.pieces); j++ {
+			if !s.pieces[j].each(&r) {
+				return
+			}
+		}
+		r.flush()
+	}
+}
+
+// runs joins stretches that meet before it yields them.
+type runs struct {
+	first    int64 // what is before is left away
+	from, to int64
+	yield    func(from, to int64) bool
+}
+
+func (r *runs) add(from, to int64) bool {
+	from = max(from, r.first)
+	switch {
+	case from >= to:
+		return true
+	case from == r.to && r.from < r.to:
+		r.to = to
+		return true
+	}
+	ok := r.flush()
+	r.from, r.to = from, to
+	return ok
+}
+
+func (r *runs) flush() bool { return r.from >= r.to || r.yield(r.from, r.to) }
+
+func (p *piece) each(r *runs) bool {
+	if p.kind == isFull {
+		return r.add(p.from<<pageShift, p.to<<pageShift)
+	}
+	var w pageWords
+	p.words(&w)
+	return eachRun(&w, p.from<<pageShift, r.add)
+}
+
+// eachRun calls f for each stretch of ones in w, whose first bit stands for base.
+func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
+	for i := 0; i < pageSize; {
+		from := nextBit(w, i, 0)
+		if from == pageSize {
+			return true
+		}
+		i = nextBit(w, from, ^uint64(0))
+		if !f(base+int64(from), base+int64(i)) {
+			return false
+		}
+	}
+	return true
+}
+
+// nextBit returns the first bit of w from i on that is set (flip 0) or not
+// (flip all ones), or pageSize.
+func nextBit(w *pageWords, i int, flip uint64) int {
+	for i < pageSize {
+		if m := (w[i>>6] ^ flip) >> (i & 63); m != 0 {
+			return i + bits.TrailingZeros64(m)
+		}
+		i = (i | 63) + 1
+	}
+	return pageSize
+}
+
+// Minus returns the ranges of numbers that are in s and not in t, in order.
+func (s *SequenceSet) Minus(t *SequenceSet) iter.Seq2[int64, int64] { return s.combine(t, false) }
+
+// And returns the ranges of numbers that are in both sets, in order.
+func (s *SequenceSet) And(t *SequenceSet) iter.Seq2[int64, int64] { return s.combine(t, true) }
+
+// combine goes through both page by page, and through full stretches at once.
+func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64] {
+	return func(yield func(from, to int64) bool) {
+		r := runs{yield: yield}
+		for j := range s.pieces {
+			p := &s.pieces[j]
+			for page := p.from; page < p.to; {
+				next, ok := p.combine(t, page, both, &r)
+				if !ok {
+					return
+				}
+				page = next
+			}
+		}
+		r.flush()
+	}
+}
+
+// combine does p's pages from page up to the returned one.
+func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next int64, ok bool) {
+	j, there := t.find(page)
+	if !there || t.pieces[j].kind == isFull {
+		next = p.to
+		if j < len(t.pieces) {
+			next = min(next, t.pieces[j].from)
+		}
+		if there {
+			next = min(p.to, t.pieces[j].to)
+		}
+		if there != both {
+			return next, true
+		}
+		part := *p
+		part.from, part.to = page, next
+		return next, part.each(r)
+	}
+	var a, b pageWords
+	p.words(&a)
+	t.pieces[j].words(&b)
+	for w := range a {
+		if !both {
+			b[w] = ^b[w]
+		}
+		a[w] &= b[w]
+	}
+	return page + 1, eachRun(&a, page<<pageShift, r.add)
+}
+
+// CountBetween returns how many numbers from ≤ i < to are in s.
+func (s *SequenceSet) CountBetween(from, to int64) (n int64) {
+	for a, b := range s.RangesFrom(from) {
+		if a >= to {
+			break
+		}
+		n += min(b, to) - a
+	}
+	return n
+}
+
+// AddRange adds the numbers from ≤ i < to and returns how many of them were new.
+func (s *SequenceSet) AddRange(from, to int64) (added int64) {
+	before := s.n
+	from, to = max(0, from), min(to, maxNumber+1)
+	for from < to {
+		page := from >> pageShift
+		if whole := to >> pageShift; from&(pageSize-1) == 0 && page < whole {
+			s.addPages(page, whole)
+			from = whole << pageShift
+			continue
+		}
+		for end := min(to, (page+1)<<pageShift); from < end; from++ {
+			s.Add(from)
+		}
+	}
+	return s.n - before
+}
+
+// addPages makes the pages from ≤ page < to full.
+func (s *SequenceSet) addPages(from, to int64) {
+	for page := from; page < to; {
+		j, there := s.find(page)
+		if !there {
+			end := to
+			if j < len(s.pieces) {
+				end = min(end, s.pieces[j].from)
+			}
+			s.n += (end - page) << pageShift
+			s.pieces = append(s.pieces, piece{})
+			copy(s.pieces[j+1:], s.pieces[j:])
+			s.pieces[j] = piece{from: page, to: end}
+			page = end
+		} else {
+			page = s.pieces[j].to
+			s.fillPiece(j)
+		}
+		j, _ = s.find(page - 1)
+		s.becomeFull(j)
+	}
+}
+
+// fillPiece puts in what is missing in a piece.
+func (s *SequenceSet) fillPiece(j int) {
+	p := &s.pieces[j]
+	switch p.kind {
+	case isBitmap:
+		s.n += int64(pageSize - p.bits.n)
+		s.recycle(p)
+	case isHoles:
+		s.n += int64(len(p.few))
+	case isFew:
+		s.n += int64(pageSize - len(p.few))
+	}
+	p.kind, p.few = isFull, nil
+}
+
+// Union adds the numbers of t to s, and returns how many s had already.
+func (s *SequenceSet) Union(t *SequenceSet) (twice int64) {
+	for from, to := range t.Ranges() {
+		twice += to - from - s.AddRange(from, to)
+	}
+	return twice
+}

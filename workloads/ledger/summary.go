@@ -1,0 +1,421 @@
+package ledger
+
+import (
+	"math"
+
+	"rmqbench/results"
+)
+
+// remainder holds counts of a ledger that have no figure of their own in Ledger.
+type remainder struct {
+	InFlight int64 // sent, and no outcome; counted as unknown
+	Skipped  int64 // left out by a rewind forward
+}
+
+// summarize settles the accounts. A message without an outcome is unknown. A message is
+// lost if it was acknowledged and not received, or failed by the consumer and not delivered
+// again, provided that its view had consumed everything there was, or was well past it in
+// its queue. Otherwise it had not been reached. A message in the dead letter queue is not
+// lost. consumed reports whether the view with an index had consumed everything.
+func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
+	f := newSummarizer(s, consumed)
+	defer f.lockQueues()()
+	f.countUnclaimed()
+	for _, a := range s.accounts {
+		f.addAccount(a)
+	}
+	for i, v := range s.subscribers {
+		f.addQueues(i, v)
+	}
+	f.finish()
+	return f.out, f.rest
+}
+
+// summarizeAsSaved is Figures with the state of the views as they were saved.
+func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
+	return s.summarize(func(sub int) bool { return s.subscribers[sub].consumedAll })
+}
+
+type summarizer struct {
+	s        *state
+	consumed []bool
+	group    []int // by view: index of out.Groups
+	queueOf  []map[queueKey]*queueState
+	// unclaimed is, by view, how many offsets a rewind forward left out whose messages are not
+	// known. Each explains one missing message whose offset is not known.
+	unclaimed []int64
+
+	out             results.Ledger
+	rest            remainder
+	violationCounts kindCounts // of out.Violations
+
+	conflicts                 map[topicQueue]*SequenceSet
+	mismatches, disappeared   int64
+	offsetsObserved, readBack bool
+	allShards                 bool // the state has the final ledger of every generator
+}
+
+type queueKey struct {
+	broker string
+	queue  int64
+	retry  bool
+}
+
+func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
+	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}, allShards: true}
+	s.mu.Lock()
+	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
+	f.out.Violations = append([]results.Violation{}, s.violations...)
+	f.offsetsObserved, f.readBack = s.offsetsObserved, s.readBack
+	for _, c := range s.conflicts {
+		f.conflicts[c.topicQueue] = new(SequenceSet)
+		f.conflicts[c.topicQueue].Union(&c.Offsets)
+	}
+	s.mu.Unlock()
+	for i, v := range s.subscribers {
+		f.consumed = append(f.consumed, consumed(i))
+		f.group = append(f.group, f.groupOf(v))
+	}
+	return f
+}
+
+// groupOf returns the group to which the figures of a view are added.
+func (f *summarizer) groupOf(v *subscriber) int {
+	for i := range f.out.Groups {
+		if f.out.Groups[i].Name == v.groupName {
+			return i
+		}
+	}
+	g := results.GroupLedger{Name: v.groupName}
+	if v.filterUnknown {
+		g.Expected = -1
+	}
+	f.out.Groups = append(f.out.Groups, g)
+	return len(f.out.Groups) - 1
+}
+
+// lockQueues locks every queue, and returns what unlocks them.
+func (f *summarizer) lockQueues() (unlock func()) {
+	var locked []*queueState
+	for _, v := range f.s.subscribers {
+		v.Lock()
+		queues := v.queues
+		v.Unlock()
+		byKey := map[queueKey]*queueState{}
+		for _, q := range queues {
+			q.Lock()
+			locked = append(locked, q)
+			byKey[queueKey{q.broker, q.id, q.retry}] = q
+		}
+		f.queueOf = append(f.queueOf, byKey)
+	}
+	return func() {
+		for _, q := range locked {
+			q.Unlock()
+		}
+	}
+}
+
+func (f *summarizer) countUnclaimed() {
+	f.unclaimed = make([]int64, len(f.s.subscribers))
+	for sub, queues := range f.queueOf {
+		for _, q := range queues {
+			for from, to := range q.skipped.Minus(&q.received) {
+				f.unclaimed[sub] += to - from
+			}
+		}
+	}
+	for _, a := range f.s.accounts {
+		a.Lock()
+		for k := range a.subs {
+			sub := a.subs[k].subscriberIndex
+			if f.unclaimed[sub] == 0 {
+				continue
+			}
+			for _, p := range a.locations.All() {
+				if q := f.queueAt(sub, p); q != nil && q.skipped.Has(p.Offset) && !q.received.Has(p.Offset) {
+					f.unclaimed[sub]--
+				}
+			}
+		}
+		a.Unlock()
+	}
+}
+
+// queueAt returns what a view received from the queue of a place, or nil.
+func (f *summarizer) queueAt(sub int64, p location) *queueState {
+	if int(p.Broker) >= len(f.s.brokers) {
+		return nil
+	}
+	return f.queueOf[sub][queueKey{broker: f.s.brokers[p.Broker], queue: int64(p.Queue)}]
+}
+
+func (f *summarizer) addAccount(a *account) {
+	a.Lock()
+	defer a.Unlock()
+	o := &f.out
+	o.Sent += a.sent()
+	o.Acked += a.acked.Len()
+	o.Failed += a.failed.Len()
+	o.Unknown += a.unknown.Len()
+	o.RolledBack += a.rolledBack.Len()
+	o.FailedReceived += a.failedReceived
+	o.UnknownReceived += a.unknownReceived
+	o.Visible += a.visible
+	o.Corrupt += a.corrupt
+	o.Early += a.early
+	o.OffsetsCompared += a.offsetsCompared
+	f.mismatches += a.mismatched.Len()
+	f.disappeared += a.disappeared.Len()
+	f.allShards = f.allShards && a.local
+	f.rest.InFlight += a.inFlight()
+	for k := range a.subs {
+		f.addSubscription(a, &a.subs[k])
+	}
+}
+
+// inFlight returns how many messages have no outcome yet.
+func (a *account) inFlight() int64 {
+	return a.sent() - a.acked.Len() - a.failed.Len() - a.unknown.Len() - a.rolledBack.Len()
+}
+
+func (f *summarizer) addSubscription(a *account, v *subscription) {
+	g := &f.out.Groups[f.group[v.subscriberIndex]]
+	if g.Expected >= 0 {
+		g.Expected += v.expected
+	}
+	g.Received += v.received
+	g.Duplicated += v.duplicated + v.deferred
+	g.OutOfOrder += v.outOfOrder
+	g.Retried += v.retried
+	g.Dead += v.dead.Len()
+	if a.local { // in a merged ledger, only now known
+		never := v.seen.CountBetween(a.next.Load(), math.MaxInt64)
+		g.Received -= never
+		f.out.Foreign += never
+	}
+	if !f.s.subscribers[v.subscriberIndex].filterUnknown {
+		f.classifyMissing(a, v, g)
+	}
+	for from, to := range v.pendingRetries.Minus(&v.dead) {
+		for ; from < to; from++ {
+			f.classify(a, v, g, from)
+		}
+	}
+}
+
+func (f *summarizer) classifyMissing(a *account, v *subscription, g *results.GroupLedger) {
+	for from, to := range a.acked.Minus(&v.seen) {
+		for ; from < to; from++ {
+			if !v.dead.Has(from) {
+				f.classify(a, v, g, from)
+			}
+		}
+	}
+}
+
+// classify judges a message that did not arrive.
+func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) {
+	out := results.Violation{
+		Kind: results.KindLost, Group: f.s.subscribers[v.subscriberIndex].displayName(), Producer: int(a.producer), Sequence: sequence, Queue: -1, Offset: -1,
+	}
+	passed := false
+	if p, ok := a.locations.Get(sequence); ok && int(p.Broker) < len(f.s.brokers) {
+		out.Broker, out.Queue, out.Offset = f.s.brokers[p.Broker], int(p.Queue), p.Offset
+		if q := f.queueAt(v.subscriberIndex, p); q != nil {
+			if f.offsetsObserved && q.received.Has(p.Offset) && !v.seen.Has(sequence) {
+				f.reportReplaced(f.s.subscribers[v.subscriberIndex], out)
+			}
+			if q.skipped.Has(p.Offset) {
+				f.rest.Skipped++
+				return
+			}
+			// One without an offset may not be in its queue yet, and one that failed
+			// comes again by another topic: the group has passed neither.
+			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && f.s.subscribers[v.subscriberIndex].member != popMember
+		}
+	}
+	if out.Offset < 0 && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
+		f.unclaimed[v.subscriberIndex]--
+		f.rest.Skipped++
+		return
+	}
+	if !passed && !f.consumed[v.subscriberIndex] {
+		g.Left++
+		return
+	}
+	g.Lost++
+	f.addViolation(out)
+}
+
+func (f *summarizer) addViolation(v results.Violation) {
+	f.out.Violations = f.violationCounts.appendTo(f.out.Violations, v)
+}
+
+func (f *summarizer) addQueues(sub int, v *subscriber) {
+	g := &f.out.Groups[f.group[sub]]
+	g.Replayed += v.replayed
+	g.Redelivered += v.redelivered
+	g.Duplicated += v.duplicated - v.explained
+	for _, q := range f.queueOf[sub] {
+		g.Replayed += q.replayed
+		g.Redelivered += q.redelivered
+		g.Duplicated += q.duplicated
+		g.NotReplayed += q.notReplayed
+	}
+	v.Lock()
+	queues := v.queues
+	v.Unlock()
+	for _, q := range queues { // in their order, so that the same ones are named every time
+		if f.queueOf[sub][queueKey{q.broker, q.id, q.retry}] != q {
+			continue // came since the others were locked
+		}
+		g.ConsumerOrder.Add(new(f.consumerOrder(sub, q)))
+		for i := range q.rewinds {
+			missed := q.countNotReplayed(i, f.consumed[sub], func(offset int64) {
+				f.addViolation(results.Violation{Kind: results.KindNotReplayed, Group: v.displayName(), Producer: -1, Sequence: -1, Broker: q.broker, Queue: int(q.id), Offset: offset, Retry: q.retry})
+			})
+			g.NotReplayed += missed
+			g.NotReached += q.countNotReplayed(i, true, nil) - missed
+		}
+	}
+}
+
+// countNotReplayed returns how many messages the i-th rewind of the list should have brought
+// again and did not. It calls f, unless nil, for their offsets. If not everything was
+// consumed, or another rewind came in between, only messages count that the replay had
+// passed, and had passed by far if the other rewind is to bring them again.
+func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n int64) {
+	r := &q.rewinds[i]
+	if r.pending {
+		return 0
+	}
+	end := r.to
+	if i+1 < len(q.rewinds) {
+		passed := r.highestReplayed()
+		if next := &q.rewinds[i+1]; !next.pending {
+			passed = min(passed, next.from)
+		}
+		end = min(end, max(passed, r.highestReplayed()-maxOvertaking))
+	} else if !all {
+		end = min(end, r.highestReplayed()-maxOvertaking)
+	}
+	for from, to := range q.received.RangesFrom(r.from) {
+		for o := from; o < min(to, end); o++ {
+			if !r.replayed.Has(o) && !r.fresh.Has(o) {
+				n++
+				if f != nil {
+					f(o)
+				}
+			}
+		}
+		if to >= end {
+			break
+		}
+	}
+	return n
+}
+
+// highestReplayed returns the highest offset that was delivered once more, or -1.
+func (r *rewind) highestReplayed() int64 {
+	if n := len(r.replayed.pieces); n > 0 {
+		top := int64(-1)
+		for _, to := range r.replayed.RangesFrom(r.replayed.pieces[n-1].from << pageShift) {
+			top = to - 1
+		}
+		return top
+	}
+	return -1
+}
+
+func (f *summarizer) finish() {
+	f.out.Unknown += f.rest.InFlight
+	f.countConsistency()
+	for i := range f.out.Groups {
+		g := &f.out.Groups[i]
+		f.out.Received += g.Received
+		f.out.Lost += g.Lost
+		f.out.Duplicated += g.Duplicated
+		f.out.OutOfOrder += g.OutOfOrder
+		f.out.Retried += g.Retried
+		f.out.Replayed += g.Replayed
+		f.out.Redelivered += g.Redelivered
+		f.out.NotReplayed += g.NotReplayed
+		f.out.Dead += g.Dead
+		f.out.Left += g.Left
+		f.out.NotReached += g.NotReached
+	}
+}
+
+// Pending says how far the accounts are settled.
+type Pending struct {
+	Sends      int64 // sent, outcome not known yet
+	Deliveries int64 // acknowledged, and not yet received by a group that should receive it
+	Retries    int64 // failed by a handler, and neither delivered again since nor found dead
+}
+
+// Counts returns the figures so far. Lost has the messages that have not been received yet;
+// with several generators that includes those that consumers of the others received.
+func (l *Ledger) Counts() (results.Ledger, Pending) {
+	var out results.Ledger
+	var st Pending
+	for _, a := range l.accounts {
+		a.Lock()
+		out.Sent += a.sent()
+		out.Acked += a.acked.Len()
+		out.Failed += a.failed.Len()
+		out.Unknown += a.unknown.Len()
+		out.RolledBack += a.rolledBack.Len()
+		out.FailedReceived += a.failedReceived
+		out.UnknownReceived += a.unknownReceived
+		out.Visible += a.visible
+		out.Early += a.early
+		out.Corrupt += a.corrupt
+		for k := range a.subs {
+			v := &a.subs[k]
+			out.Received += v.received
+			out.Duplicated += v.duplicated + v.deferred
+			out.OutOfOrder += v.outOfOrder
+			out.Retried += v.retried
+			out.Dead += v.dead.Len()
+		}
+		st.Deliveries += a.outstanding
+		st.Retries += a.pendingRetries
+		st.Sends += a.inFlight()
+		a.Unlock()
+	}
+	for g := range l.groups {
+		l.forEachQueue(g, func(_ *subscriber, q *queueState) {
+			out.Replayed += q.replayed
+			out.Redelivered += q.redelivered
+			out.Duplicated += q.duplicated
+		})
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	out.Lost = st.Deliveries
+	out.Foreign += l.foreign
+	out.Corrupt += l.corrupt
+	return out, st
+}
+
+// Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each
+// group whether it had consumed everything. More messages may be recorded afterwards.
+func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
+	out, _ := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
+	l.markUnordered(out.Groups)
+	return out
+}
+
+// finish returns the final figures; see results.state.Figures. consumedAll reports
+// whether a view (a group, or a member of a broadcast group) had consumed everything.
+// Messages that it had not reached are not lost: they are in the remainder.
+func (l *Ledger) finish(consumedAll func(sub int) bool) (results.Ledger, remainder) {
+	for i, v := range l.subscribers {
+		all := consumedAll(i)
+		v.Lock()
+		v.consumedAll = all
+		v.Unlock()
+	}
+	return l.summarizeAsSaved()
+}

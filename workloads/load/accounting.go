@@ -1,0 +1,93 @@
+package load
+
+import (
+	"slices"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+)
+
+// ledgerProducers lists the producer instances of all generators by number, those of
+// the first generator first. If some producer groups send in order, only theirs are
+// checked for order.
+func (e *engine) ledgerProducers() []ledger.Producer {
+	var all []ledger.Producer
+	ordered := slices.ContainsFunc(e.plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
+	for shard := range e.shards() {
+		for g := range e.plan.Producers {
+			p := &e.plan.Producers[g]
+			one := ledger.Producer{Topic: p.Topic, Remote: shard != e.cfg.Shard.Index, Unordered: ordered && !p.Ordered}
+			one.MessagesPerKey, one.Steps = life(p)
+			for range max(1, p.Count) {
+				all = append(all, one)
+			}
+		}
+	}
+	return all
+}
+
+// life returns how many messages each key of a group has, 0 if that is not known, and
+// their tags.
+func life(p *workloads.Producer) (messages int, steps []string) {
+	switch p.Keys.Kind {
+	case workloads.KeySequential:
+		return 1, nil
+	case workloads.KeyFlow:
+		if len(p.Tags) == 0 {
+			steps = p.Keys.Steps
+		}
+		return len(p.Keys.Steps), steps
+	}
+	return 0, nil
+}
+
+func consumerGroups(cfg *Config) []ledger.Group {
+	var out []ledger.Group
+	for i := range cfg.Plan.Consumers {
+		c := &cfg.Plan.Consumers[i]
+		g := ledger.Group{Name: c.Name, Topic: c.Topic, Tags: c.Tags, SQL: c.SQL, Match: cfg.matcher(c), InvisibleTime: c.Invisible}
+		if c.Broadcast {
+			g.Members = max(1, c.Members)
+		}
+		g.MaySkip = c.Broadcast && c.FromLast // a member that replaces another has no offsets, and starts at the end
+		out = append(out, g)
+	}
+	return out
+}
+
+// totalQueues returns how many queues the topics of a plan have on each broker.
+func totalQueues(plan *workloads.Plan) (n int) {
+	for _, t := range plan.Topics {
+		n += t.Queues
+	}
+	return n
+}
+
+// asksForOrder reports whether the ledger has to check the order of messages: some
+// producers send in order, or a threshold is about it.
+func asksForOrder(plan *workloads.Plan) bool {
+	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }) ||
+		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
+}
+
+// matcher returns a function that reports whether a group should receive a message. It is nil if the
+// group has no SQL expression, or one that only a broker can evaluate because it uses system properties.
+func (c *Config) matcher(group *workloads.Consumer) func(tag string, properties []driver.Property) bool {
+	if group.SQL == "" || c.CompileSQL == nil {
+		return nil
+	}
+	selector, err := c.CompileSQL(group.SQL)
+	if err != nil {
+		return nil
+	}
+	for _, name := range selector.SystemProperties() {
+		setsIt := func(p workloads.Producer) bool {
+			return p.Topic == group.Topic && slices.ContainsFunc(p.Properties, func(q workloads.Property) bool { return q.Name == name })
+		}
+		if !slices.ContainsFunc(c.Plan.Producers, setsIt) {
+			return nil
+		}
+	}
+	return selector.Match
+}
