@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
+	"rmqbench/refbroker/protocol"
 )
 
 func TestReplicas(t *testing.T) {
@@ -101,13 +102,13 @@ func (w *town) read() {
 	}
 }
 
-func (w *town) ask(_ context.Context, address string, code int32, fields map[string]string) (map[string]string, []byte, error) {
+func (w *town) ask(address string, request *protocol.Command) (protocol.Header, []byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked++
 	w.read()
-	switch code {
-	case askClusterInfo:
+	switch request.Code {
+	case protocol.CodeGetBrokerClusterInfo:
 		table := map[string]any{}
 		for group, all := range w.brokers {
 			byID := map[string]string{}
@@ -122,10 +123,10 @@ func (w *town) ask(_ context.Context, address string, code int32, fields map[str
 		}
 		body, err := json.Marshal(map[string]any{"brokerAddrTable": table})
 		return nil, body, err
-	case askMetadata:
-		return map[string]string{"controllerLeaderAddress": w.leader, "isLeader": strconv.FormatBool(address == w.leader)}, nil, nil
-	case askReplicaInfo:
-		group := fields["brokerName"]
+	case protocol.CodeControllerGetMetadataInfo:
+		return &protocol.GetMetaDataResponseHeader{LeaderAddress: w.leader, IsLeader: address == w.leader}, nil, nil
+	case protocol.CodeControllerGetReplicaInfo:
+		group := request.Header.(*protocol.GetReplicaInfoRequestHeader).BrokerName
 		var inSync []int
 		master := 0
 		for i, a := range w.brokers[group] {
@@ -137,11 +138,11 @@ func (w *town) ask(_ context.Context, address string, code int32, fields map[str
 			}
 		}
 		body, err := json.Marshal(map[string]any{"syncStateSet": inSync, "syncStateSetEpoch": 1})
-		return map[string]string{"masterAddress": w.masters[group], "masterEpoch": "7", "masterBrokerId": strconv.Itoa(master)}, body, err
-	case askRuntimeInfo:
+		return &protocol.GetReplicaInfoResponseHeader{MasterAddress: w.masters[group], MasterEpoch: 7, MasterBrokerID: int64(master)}, body, err
+	case protocol.CodeGetBrokerRuntimeInfo:
 		return nil, []byte(`{"table":{"commitLogMaxOffset":"42"}}`), nil
 	}
-	return nil, nil, fmt.Errorf("code %d refused", code)
+	return nil, nil, fmt.Errorf("code %d rejected", request.Code)
 }
 
 func elect(t *testing.T, patience int, change func(*Options)) (Cluster, *town) {
@@ -151,7 +152,7 @@ func elect(t *testing.T, patience int, change func(*Options)) (Cluster, *town) {
 		t.Fatal(err)
 	}
 	w := &town{dir: t.TempDir(), masters: map[string]string{}, patience: patience}
-	opt := Options{Dir: w.dir, Data: t.TempDir(), Ask: w.ask, Command: []string{os.Args[0]}, Env: []string{playEnv + "=node"}}
+	opt := Options{Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.ask), Command: []string{os.Args[0]}, Env: []string{playEnv + "=node"}}
 	if change != nil {
 		change(&opt)
 	}
@@ -279,10 +280,10 @@ func TestSettleSeesDeath(t *testing.T) {
 	dir := t.TempDir()
 	_, err := p.Start(t.Context(), Options{
 		Dir: dir, Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=short"},
-		Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+		Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 			firstTime(dir, "polled") // the broker exits now
 			return nil, nil, errors.New("nobody there")
-		},
+		}),
 	})
 	if err == nil || !strings.Contains(err.Error(), "broker-a died while the cluster was starting") {
 		t.Error(err)
@@ -328,4 +329,14 @@ func TestCheckFault(t *testing.T) {
 	}
 }
 
-const askRuntimeInfo, askClusterInfo, askReplicaInfo, askMetadata = 28, 106, 1004, 1005
+// fakeAdmin responds to each request with the header and JSON body that it returns.
+type fakeAdmin func(address string, request *protocol.Command) (protocol.Header, []byte, error)
+
+func (f fakeAdmin) Invoke(_ context.Context, address string, request *protocol.Command) (*protocol.Command, error) {
+	header, body, err := f(address, request)
+	response := &protocol.Command{Body: body}
+	if header != nil {
+		response.Fields = protocol.HeaderFields(header)
+	}
+	return response, err
+}

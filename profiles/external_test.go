@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/refbroker/protocol"
 )
 
 // diskUse plays a cluster of two masters and their disks, one of which is of another cluster.
 type diskUse struct{ ours, theirs float64 }
 
-func (d *diskUse) ask(_ context.Context, address string, code int32, _ map[string]string) (map[string]string, []byte, error) {
-	if code == askClusterInfo {
+func (d *diskUse) ask(address string, request *protocol.Command) (protocol.Header, []byte, error) {
+	if request.Code == protocol.CodeGetBrokerClusterInfo {
 		return nil, []byte(`{"brokerAddrTable":{
 			"broker-a":{"cluster":"C","brokerAddrs":{"0":"a:1","1":"a:2"}},
 			"broker-x":{"cluster":"X","brokerAddrs":{"0":"x:1"}}}}`), nil
@@ -42,7 +43,7 @@ func TestDisksOfOthers(t *testing.T) {
 	defer l.Close()
 	p := &Profile{Name: "staging", Kind: External, NameServers: []string{l.Addr().String()}, Cluster: "C"}
 	use := &diskUse{ours: 0.81, theirs: 0.99}
-	start := func() (Cluster, error) { return p.Start(t.Context(), Options{Ask: use.ask}) }
+	start := func() (Cluster, error) { return p.Start(t.Context(), Options{Admin: fakeAdmin(use.ask)}) }
 	if _, err := start(); err == nil || !strings.Contains(err.Error(), "the disk of broker-a is 81% full, and the limit is 80%") {
 		t.Errorf("a start at 81%%: %v", err)
 	}
@@ -88,9 +89,9 @@ nodes:
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := p.Start(t.Context(), Options{Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+	c, err := p.Start(t.Context(), Options{Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 		return nil, fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":"%s"}}}}`, l.Addr()), nil
-	}})
+	})})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,12 +139,12 @@ func TestNodesComeBack(t *testing.T) {
 		p := &Profile{Name: "staging", Kind: External, NameServers: []string{here}, Nodes: []NodeSpec{{
 			Name: "one", Role: RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
 		}}}
-		c, err := p.Start(t.Context(), Options{Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+		c, err := p.Start(t.Context(), Options{Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 			if left.Add(-1) >= 0 {
 				return nil, []byte(`{}`), nil
 			}
 			return nil, fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":%q}}}}`, here), nil
-		}})
+		})})
 		if err == nil {
 			_, err = c.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "one", For: time.Hour})
 		}

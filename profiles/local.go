@@ -298,7 +298,7 @@ const (
 // awaitHealthy waits until the nodes that were started so far have joined the cluster, and tells the
 // user what it is waiting for.
 func (c *localCluster) awaitHealthy(ctx context.Context) error {
-	if c.opt.Ask == nil {
+	if c.opt.Admin == nil {
 		return nil
 	}
 	for start, reported := time.Now(), ""; ; {

@@ -19,6 +19,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
+	"rmqbench/refbroker/admin"
 )
 
 // These types are shared with the adapters; see package target.
@@ -90,9 +91,9 @@ type Options struct {
 	Command []string
 	// Env is added to the environment of every node.
 	Env []string
-	// Ask sends requests to nodes. With it, Start waits until all brokers are registered, have a master
+	// Admin carries requests to nodes. With it, Start waits until all brokers are registered, have a master
 	// and are in sync. Without it, nodes cannot be found by their roles.
-	Ask target.Ask
+	Admin admin.Invoker
 	// Faults lists the network and disk faults that will be injected. Preparing for them makes the
 	// cluster a little slower. Process faults need no preparation.
 	Faults []faults.Action
@@ -104,7 +105,7 @@ type Options struct {
 
 // adapter returns the adapter for the kind of the profile. So far all kinds are RocketMQ.
 func (p *Profile) adapter(opt Options) target.Adapter {
-	return rocketmq.New(p.spec(), target.Options{Overrides: opt.Overrides, Command: opt.Command, Ask: opt.Ask, Notice: opt.Notice})
+	return rocketmq.New(p.spec(), target.Options{Overrides: opt.Overrides, Command: opt.Command, Admin: opt.Admin, Notice: opt.Notice})
 }
 
 // Start starts the nodes and returns when all are ready, or connects to an external cluster. After an

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/profiles/faults"
+	"rmqbench/refbroker/admin"
 )
 
 // Adapter has what is specific to one messaging system. It is created for one Spec and Options.
@@ -35,13 +36,9 @@ type Adapter interface {
 type Options struct {
 	Overrides map[string]string
 	Command   []string
-	Ask       Ask
+	Admin     admin.Invoker
 	Notice    func(string)
 }
-
-// Ask sends one request of RocketMQ's remoting protocol and returns the header fields and the body,
-// in standard JSON, of the response. A response code other than success is an error.
-type Ask func(ctx context.Context, address string, code int32, fields map[string]string) (map[string]string, []byte, error)
 
 // Launcher says how to start nodes as local processes. A node is identified by its index in
 // Spec.Nodes. A Launcher is safe for concurrent use.

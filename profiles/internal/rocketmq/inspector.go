@@ -3,7 +3,6 @@ package rocketmq
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,211 +12,135 @@ import (
 	"time"
 
 	"rmqbench/profiles/target"
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/protocol"
 )
 
-// Request codes for nodes.
-const (
-	askRuntimeInfo = 28   // GET_BROKER_RUNTIME_INFO, of a broker
-	askClusterInfo = 106  // GET_BROKER_CLUSTER_INFO, of a name server
-	askHAStatus    = 907  // GET_BROKER_HA_STATUS, of a master
-	askReplicaInfo = 1004 // CONTROLLER_GET_REPLICA_INFO, of the controllers' leader
-	askMetadata    = 1005 // CONTROLLER_GET_METADATA_INFO, of any controller
-)
-
-// askBound is how long a node may take to answer. A frozen node never does.
-const askBound = 2 * time.Second
+// requestTimeout is how long a node may take to respond. A frozen node never does.
+const requestTimeout = 2 * time.Second
 
 // inspector implements target.Inspector with administrative requests.
 type inspector struct {
 	target.Endpoints
-	ask     target.Ask
-	cluster string // only its brokers count; empty: all that the name servers know
+	transport admin.Invoker
+	cluster   string // only its brokers count; empty: all that the name servers know
 }
 
 func (a *adapter) Inspector(endpoints target.Endpoints) target.Inspector {
-	return &inspector{endpoints, a.opt.Ask, a.spec.Cluster}
+	return &inspector{endpoints, a.opt.Admin, a.spec.Cluster}
 }
 
-func (v *inspector) one(ctx context.Context, address string, code int32, fields map[string]string) (map[string]string, []byte, error) {
-	if v.ask == nil {
-		return nil, nil, errNoClient
-	}
-	ctx, cancel := context.WithTimeout(ctx, askBound)
-	defer cancel()
-	return v.ask(ctx, address, code, fields)
+// at returns a client for one node.
+func (v *inspector) at(address string) admin.Client {
+	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		return v.transport.Invoke(ctx, address, request)
+	})
 }
-
-var errNoClient = errors.New("nodes cannot be found by role here: name the node")
 
 func (v *inspector) Roles(ctx context.Context) (r *target.Roles, err error) {
 	r = new(target.Roles)
 	if r.Groups, err = v.Groups(ctx); err != nil {
 		return r, err
 	}
-	if r.Leader = v.leader(ctx); r.Leader == "" {
+	if r.Leader = v.findLeader(ctx); r.Leader == "" {
 		return r, nil
 	}
 	for i := range r.Groups {
-		if err := v.elected(ctx, r.Leader, &r.Groups[i]); err != nil {
+		if err := v.fetchElection(ctx, r.Leader, &r.Groups[i]); err != nil {
 			return r, err
 		}
 	}
 	return r, nil
 }
 
-// Groups returns the groups that the name servers know. It takes the first answer.
-func (v *inspector) Groups(ctx context.Context) ([]target.Group, error) {
-	var failed error
+// Groups uses the first name server that responds.
+func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs error) {
+	if v.transport == nil {
+		return nil, errors.New("nodes cannot be found by role here: name the node")
+	}
 	for _, address := range v.NameServers {
-		_, body, err := v.one(ctx, address, askClusterInfo, nil)
-		var info struct {
-			BrokerAddrTable map[string]struct {
-				Cluster     string            `json:"cluster"`
-				BrokerAddrs map[string]string `json:"brokerAddrs"`
-			} `json:"brokerAddrTable"`
-		}
-		if err == nil {
-			err = json.Unmarshal(body, &info)
-		}
+		info, err := v.at(address).ClusterInfo(ctx)
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("asking name server %s for the brokers: %w", address, err))
+			errs = errors.Join(errs, fmt.Errorf("querying name server %s for the brokers: %w", address, err))
 			continue
 		}
-		var all []target.Group
 		for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
-			if broker := info.BrokerAddrTable[name]; v.cluster == "" || v.cluster == broker.Cluster {
-				all = append(all, newGroup(name, broker.BrokerAddrs))
+			broker := info.BrokerAddrTable[name]
+			if v.cluster != "" && v.cluster != broker.Cluster {
+				continue
 			}
+			g := target.Group{Name: name, Master: broker.BrokerAddrs[0]}
+			for _, id := range slices.Sorted(maps.Keys(broker.BrokerAddrs)) {
+				g.Replicas = append(g.Replicas, target.Replica{Address: broker.BrokerAddrs[id], ID: id, Offset: -1})
+			}
+			groups = append(groups, g)
 		}
-		return all, nil
+		return groups, nil
 	}
-	return nil, failed
+	return nil, errs
 }
 
-func newGroup(name string, byID map[string]string) target.Group {
-	g := target.Group{Name: name}
-	for text, address := range byID {
-		id, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			continue
-		}
-		g.Replicas = append(g.Replicas, target.Replica{Address: address, ID: id, Offset: -1})
-		if id == 0 {
-			g.Master = address
-		}
-	}
-	slices.SortFunc(g.Replicas, func(a, b target.Replica) int { return cmp.Compare(a.ID, b.ID) })
-	return g
-}
-
-// leader asks all controllers at the same time for their leader. The answer of the
-// leader itself counts most, because others may still know an older one. Then nobody waits
-// for the others, which may be frozen.
-func (v *inspector) leader(ctx context.Context) string {
+// findLeader queries all controllers concurrently. The leader's own response takes precedence, because
+// the others may still report an earlier leader. It also cancels the requests to them: they may be frozen.
+func (v *inspector) findLeader(ctx context.Context) (leader string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type vote struct {
-		address string
-		own     bool
-	}
-	votes := make([]vote, len(v.Controllers))
+	responses := make([]protocol.GetMetaDataResponseHeader, len(v.Controllers))
 	var all sync.WaitGroup
 	for i, address := range v.Controllers {
 		all.Go(func() {
-			if answer, _, err := v.one(ctx, address, askMetadata, nil); err == nil {
-				votes[i] = vote{answer["controllerLeaderAddress"], answer["isLeader"] == "true"}
-			}
-			if votes[i].own {
+			if responses[i], _ = v.at(address).ControllerMetadata(ctx); responses[i].IsLeader {
 				cancel()
 			}
 		})
 	}
 	all.Wait()
-	known := ""
-	for i, vote := range votes {
-		if vote.own {
+	for i, r := range responses {
+		if r.IsLeader {
 			return v.Controllers[i]
 		}
-		known = cmp.Or(known, vote.address)
+		leader = cmp.Or(leader, r.LeaderAddress)
 	}
-	return known
+	return leader
 }
 
-// elected fills in what the controllers know about a group. If they do not know it, it
-// has no elections.
-func (v *inspector) elected(ctx context.Context, leader string, g *target.Group) error {
-	answer, body, err := v.one(ctx, leader, askReplicaInfo, map[string]string{"brokerName": g.Name})
+// fetchElection sets the master, epoch and SyncStateSet of a group from the controller leader.
+func (v *inspector) fetchElection(ctx context.Context, leader string, g *target.Group) error {
+	master, set, err := v.at(leader).ReplicaInfo(ctx, g.Name)
 	if err != nil {
-		return fmt.Errorf("asking controller %s for the master of %s: %w", leader, g.Name, err)
+		return fmt.Errorf("querying controller %s for the master of %s: %w", leader, g.Name, err)
 	}
-	var set struct {
-		SyncStateSet []int64 `json:"syncStateSet"`
-	}
-	if len(body) > 0 {
-		if err := json.Unmarshal(body, &set); err != nil {
-			return fmt.Errorf("reading the SyncStateSet of %s: %w", g.Name, err)
+	g.Master, g.Epoch = master.MasterAddress, int(master.MasterEpoch)
+	for i, r := range g.Replicas {
+		if r.Address == g.Master { // its ID is 0 in routes, but not among the controllers
+			r.ID = master.MasterBrokerID
 		}
-	}
-	g.Master = answer["masterAddress"]
-	g.Epoch, _ = strconv.Atoi(answer["masterEpoch"])
-	master, _ := strconv.ParseInt(answer["masterBrokerId"], 10, 64)
-	for i := range g.Replicas {
-		r := &g.Replicas[i]
-		id := r.ID
-		if r.Address == g.Master { // controllers have another id for it, but in routes it is 0
-			id = master
-		}
-		r.InSync = slices.Contains(set.SyncStateSet, id)
+		g.Replicas[i].InSync = slices.Contains(set.SyncStateSet, r.ID)
 	}
 	return nil
 }
 
-// offsets asks every replica where its log ends.
 func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 	var all sync.WaitGroup
-	for i := range r.Groups {
-		for k := range r.Groups[i].Replicas {
-			replica := &r.Groups[i].Replicas[k]
-			all.Go(func() { replica.Offset = v.offset(ctx, replica.Address) })
+	for _, g := range r.Groups {
+		for i := range g.Replicas {
+			all.Go(func() {
+				info, _ := v.at(g.Replicas[i].Address).RuntimeInfo(ctx)
+				offset, err := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+				if err != nil {
+					offset = -1
+				}
+				g.Replicas[i].Offset = offset
+			})
 		}
 	}
 	all.Wait()
 }
 
-func (v *inspector) offset(ctx context.Context, address string) int64 {
-	end, err := strconv.ParseInt(v.runtimeInfo(ctx, address)["commitLogMaxOffset"], 10, 64)
-	if err != nil {
-		return -1
-	}
-	return end
-}
-
-// runtimeInfo returns what a broker says about itself, or nil if it does not answer.
-func (v *inspector) runtimeInfo(ctx context.Context, address string) map[string]string {
-	var info struct {
-		Table map[string]string `json:"table"`
-	}
-	_, body, err := v.one(ctx, address, askRuntimeInfo, nil)
-	if err != nil || json.Unmarshal(body, &info) != nil {
-		return nil
-	}
-	return info.Table
-}
-
-// followers returns how many slaves a master without controllers says are in sync.
-func (v *inspector) followers(ctx context.Context, master string) int {
-	var status struct {
-		InSync int `json:"inSyncSlaveNums"`
-	}
-	_, body, err := v.one(ctx, master, askHAStatus, nil)
-	if err != nil || json.Unmarshal(body, &status) != nil {
-		return 0
-	}
-	return status.InSync
-}
-
 func (v *inspector) DiskUsage(ctx context.Context, address string) (percent float64) {
-	info := v.runtimeInfo(ctx, address)
+	info, _ := v.at(address).RuntimeInfo(ctx)
 	for _, key := range []string{"commitLogDiskRatio", "consumeQueueDiskRatio"} {
 		if ratio, err := strconv.ParseFloat(info[key], 64); err == nil {
 			percent = max(percent, 100*ratio)
@@ -234,7 +157,7 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) string {
 		}
 	}
 	if len(brokers) == 0 {
-		if slices.ContainsFunc(started, func(n target.Node) bool { return n.Role == target.RoleController }) && v.leader(ctx) == "" {
+		if slices.ContainsFunc(started, func(n target.Node) bool { return n.Role == target.RoleController }) && v.findLeader(ctx) == "" {
 			return "the controllers have no leader yet"
 		}
 		return ""
@@ -272,7 +195,8 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 	case len(started) == 1:
 		return ""
 	case len(v.Controllers) == 0:
-		inSync = 1 + v.followers(ctx, g.Master)
+		status, _ := v.at(g.Master).HAStatus(ctx)
+		inSync = 1 + int(status.InSyncSlaveNums)
 	}
 	if inSync < len(started) {
 		return fmt.Sprintf("%d of %d replicas of %s are in sync", inSync, len(started), g.Name)

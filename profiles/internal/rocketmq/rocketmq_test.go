@@ -11,28 +11,31 @@ import (
 
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
+	"rmqbench/refbroker/protocol"
 )
 
-// Once the leader has answered, a frozen controller delays nothing.
-func TestFrozenController(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, testFrozenController)
+// frozenController is a transport on which only the node "leader" responds.
+type frozenController struct{ err error } // why the request to the other node ended
+
+func (f *frozenController) Invoke(ctx context.Context, address string, _ *protocol.Command) (*protocol.Command, error) {
+	if address == "leader" {
+		return &protocol.Command{Fields: protocol.Fields{{Key: "isLeader", Value: "true"}}}, nil
+	}
+	<-ctx.Done()
+	f.err = ctx.Err()
+	return nil, f.err
 }
 
-func testFrozenController(t *testing.T) {
-	var why error // the question to the frozen one ended
-	v := &inspector{Endpoints: target.Endpoints{Controllers: []string{"frozen", "leader"}}}
-	v.ask = func(ctx context.Context, address string, _ int32, _ map[string]string) (map[string]string, []byte, error) {
-		if address == "leader" {
-			return map[string]string{"isLeader": "true"}, nil, nil
+// Once the leader has responded, a frozen controller delays nothing.
+func TestFrozenController(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		transport := new(frozenController)
+		v := &inspector{Endpoints: target.Endpoints{Controllers: []string{"frozen", "leader"}}, transport: transport}
+		if got := v.findLeader(t.Context()); got != "leader" || !errors.Is(transport.err, context.Canceled) {
+			t.Errorf("the leader is %q; the request to the other one ended with %v", got, transport.err)
 		}
-		<-ctx.Done()
-		why = ctx.Err()
-		return nil, nil, why
-	}
-	if got := v.leader(t.Context()); got != "leader" || !errors.Is(why, context.Canceled) {
-		t.Errorf("%q leads; the question to the other one ended with %v", got, why)
-	}
+	})
 }
 
 // TestAddSuperUser: brokers with authentication get the run's user, unless they have other
