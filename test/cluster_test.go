@@ -23,7 +23,7 @@ func startReplicated(t *testing.T, profile string, prepared ...faults.Action) pr
 		}
 	}
 	c, err := p.Start(t.Context(), profiles.Options{
-		Dir: t.TempDir(), Data: t.TempDir(), Command: []string{program, "node"}, Ask: wire.Ask, Faults: prepared,
+		Dir: t.TempDir(), Data: t.TempDir(), Command: []string{program, "node"}, Admin: wire.Access{}, Faults: prepared,
 		Notice: func(text string) { t.Log(text) },
 	})
 	if err != nil {

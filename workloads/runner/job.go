@@ -202,7 +202,7 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
-	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Ask: access.Ask, Notice: o.Notice}, nil
+	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Admin: access, Notice: o.Notice}, nil
 }
 
 // WithOut returns a copy of the job that writes to dir.

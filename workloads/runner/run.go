@@ -159,7 +159,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 	external := r.Profile.Kind == profiles.External
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
-		Command: r.Options.NodeCommand, Ask: r.access.Ask, Faults: prepared(r.Plan), Temporary: r.claim,
+		Command: r.Options.NodeCommand, Admin: r.access, Faults: prepared(r.Plan), Temporary: r.claim,
 	}
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.sets)

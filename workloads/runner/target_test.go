@@ -13,6 +13,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
+	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
 )
 
@@ -29,12 +30,12 @@ func TestInterruptedFault(t *testing.T) {
 	p := &profiles.Profile{Name: "staging", Kind: profiles.External, NameServers: []string{here}, Nodes: []profiles.NodeSpec{{
 		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
 	}}}
-	cluster, err := p.Start(t.Context(), profiles.Options{Ask: func(context.Context, string, int32, map[string]string) (map[string]string, []byte, error) {
+	cluster, err := p.Start(t.Context(), profiles.Options{Admin: fakeNameServer(func() []byte {
 		if away.Add(-1) >= 0 {
-			return nil, []byte(`{}`), nil
+			return []byte(`{}`)
 		}
-		return nil, fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":%q}}}}`, here), nil
-	}})
+		return fmt.Appendf(nil, `{"brokerAddrTable":{"broker-a":{"brokerAddrs":{"0":%q}}}}`, here)
+	})})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,4 +102,11 @@ func closedExits() chan profiles.Exit {
 	c := make(chan profiles.Exit)
 	close(c)
 	return c
+}
+
+// fakeNameServer responds to every request with the body that it returns.
+type fakeNameServer func() []byte
+
+func (f fakeNameServer) Invoke(context.Context, string, *protocol.Command) (*protocol.Command, error) {
+	return &protocol.Command{Body: f()}, nil
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"context"
 	"crypto/tls"
 	"regexp"
 	"strings"
@@ -50,4 +51,12 @@ func (e refused) Is(target error) bool {
 	}
 	return target == driver.ErrUnauthenticated && toStrangers.MatchString(e.Remark) ||
 		target == driver.ErrForbidden && toUsers.MatchString(e.Remark)
+}
+
+// Invoke sends one request on a connection of its own, so it is meant for occasional requests. It
+// implements admin.Invoker. A response code other than success is an error.
+func (a Access) Invoke(ctx context.Context, addr string, request *protocol.Command) (*protocol.Command, error) {
+	client := a.Client()
+	defer client.Close()
+	return invoke(ctx, client, addr, request)
 }

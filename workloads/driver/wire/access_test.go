@@ -49,7 +49,7 @@ func TestAccess(t *testing.T) {
 	if _, err := admin().CreateGroup(t.Context(), driver.GroupConfig{Name: "cg"}); err != nil {
 		t.Error(err)
 	}
-	if _, _, err := opts.Access.Ask(t.Context(), f.addr, int32(protocol.CodeGetBrokerRuntimeInfo), nil); err != nil {
+	if _, err := opts.Access.Invoke(t.Context(), f.addr, protocol.NewRequest(protocol.CodeGetBrokerRuntimeInfo, nil)); err != nil {
 		t.Error(err)
 	}
 	d, err := New(opts)
