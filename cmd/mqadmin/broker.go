@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -60,9 +61,9 @@ var brokerCommands = []command{
 	}), run: setReadAhead},
 	{name: "queryCq", about: "show entries of a consume queue", flags: flags{
 		{"t", "topic", "topic", required},
-		{"q", "queue", "number of the queue", required | number},
+		{"q", "queue", "number of the queue", required | count},
 		{"i", "index", "offset of the first entry", required | number},
-		{"c", "count", "how many; default: 10", number},
+		{"c", "count", "how many; default: 10", count},
 		{"b", "broker", "`HOST:PORT` of the broker; default: the first master with the topic", 0},
 		{"g", "consumer", "show whether they pass the filter of this group", 0},
 	}, run: queryQueue},
@@ -84,18 +85,14 @@ func each[T any](all []T, f func(T) error) error {
 
 // tell sends a request to the chosen brokers. It prints done, with %s for the address,
 // for each broker that succeeds.
-func (c *call) tell(slaves bool, done string, code protocol.RequestCode, fields protocol.Fields, body []byte) error {
-	addrs, err := c.chosen(slaves)
-	if err != nil {
-		return err
-	}
-	return each(addrs, func(addr string) error {
-		_, err := c.ask(addr, code, fields, body)
-		if err == nil {
-			c.printf(done, addr)
-		}
-		return err
-	})
+func (c *call) tell(slaves bool, done string, request *protocol.Command) error {
+	return c.forChosen(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
+}
+
+// exec sends a request for which package admin has no method.
+func (c *call) exec(node admin.Client, request *protocol.Command) error {
+	_, err := node.Do(c.ctx, request)
+	return err
 }
 
 func updateBrokerConfig(c *call) error {
@@ -103,16 +100,8 @@ func updateBrokerConfig(c *call) error {
 	if perm, err := strconv.Atoi(value); key == "brokerPermission" && (err != nil || perm < 0 || perm > 7) {
 		return usagef("brokerPermission is the sum of 4 (read), 2 (write) and 1 (inherit), not %s", value)
 	}
-	addrs, err := c.chosen(c.has("a"))
-	if err != nil {
-		return err
-	}
-	return each(addrs, func(addr string) error {
-		err := c.set(addr, protocol.CodeUpdateBrokerConfig, protocol.CodeGetBrokerConfig)
-		if err == nil {
-			c.printf("update broker config success, %s\n", addr)
-		}
-		return err
+	return c.forChosen(c.has("a"), func(addr string) error {
+		return c.confirm(c.set(addr, admin.Broker), "update broker config success, %s\n", addr)
 	})
 }
 
@@ -144,7 +133,7 @@ func (c *call) headed(indent string, show func(addr string) error) error {
 
 func getBrokerConfig(c *call) error {
 	return c.headed("", func(addr string) error {
-		all, err := c.config(addr, protocol.CodeGetBrokerConfig)
+		all, err := c.node(addr).Config(c.ctx, admin.Broker)
 		if err == nil {
 			c.printSettings(all)
 			c.printf("\n")
@@ -160,14 +149,8 @@ func clean(code protocol.RequestCode) func(*call) error {
 		if err != nil {
 			return err
 		}
-		err = each(addrs, func(addr string) error {
-			_, err := c.ask(addr, code, nil, nil)
-			return err
-		})
-		if err == nil {
-			c.printf("success\n")
-		}
-		return err
+		err = each(addrs, func(addr string) error { return c.exec(c.node(addr), protocol.NewRequest(code, nil)) })
+		return c.confirm(err, "success\n")
 	}
 }
 
@@ -176,7 +159,7 @@ func (c *call) everywhere() ([]string, error) {
 	if c.has("b") || c.has("c") {
 		return c.chosen(true)
 	}
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	var addrs []string
 	for _, r := range replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...) {
 		addrs = append(addrs, r.addr)
@@ -188,17 +171,13 @@ func (c *call) everywhere() ([]string, error) {
 }
 
 func resetMasterFlushOffset(c *call) error {
-	offset := c.given["o"]
-	_, err := c.ask(c.given["b"], protocol.CodeResetMasterFlushOffset, fields("masterFlushOffset", offset), nil)
-	if err == nil {
-		c.printf("reset master flush offset to %s success\n", offset)
-	}
-	return err
+	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset, &protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.number("o", 0)})
+	return c.confirm(c.exec(c.node(c.given["b"]), request), "reset master flush offset to %s success\n", c.given["o"])
 }
 
 // named returns the brokers of a name.
 func (c *call) named(name string) ([]replica, error) {
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	all := replicasOf(&info, name)
 	if err == nil && len(all) == 0 {
 		err = fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", name)
@@ -221,7 +200,7 @@ func getBrokerEpoch(c *call) error {
 }
 
 func (c *call) printEpochs(r replica) error {
-	log, err := read[protocol.EpochEntryCache](c.ask(r.addr, protocol.CodeGetBrokerEpochCache, nil, nil))
+	log, err := c.node(r.addr).Epochs(c.ctx)
 	if err != nil {
 		return err
 	}

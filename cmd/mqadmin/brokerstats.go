@@ -37,19 +37,9 @@ func (i brokerInfo) today(key string) int64 {
 	return int64(i.number(key+"TodayNow") - i.number(key+"TodayMorning"))
 }
 
-// runtimeInfo asks a broker for its state.
-func (c *call) runtimeInfo(addr string) (brokerInfo, error) {
-	table, err := read[protocol.KVTable](c.ask(addr, protocol.CodeGetBrokerRuntimeInfo, nil, nil))
-	return table.Table, err
-}
-
 func brokerStatus(c *call) error {
-	addrs, err := c.chosen(true)
-	if err != nil {
-		return err
-	}
-	return each(addrs, func(addr string) error {
-		info, err := c.runtimeInfo(addr)
+	return c.forChosen(true, func(addr string) error {
+		info, err := c.node(addr).RuntimeInfo(c.ctx)
 		for _, key := range slices.Sorted(maps.Keys(info)) {
 			if c.has("c") {
 				c.printf("%-24s ", addr)
@@ -62,8 +52,7 @@ func brokerStatus(c *call) error {
 
 func brokerConsumeStats(c *call) error {
 	limit := time.Duration(c.number("t", 50_000)) * time.Millisecond // the answer has every group on every topic
-	ordered := fields("isOrder", strconv.FormatBool(c.yes("o", false)))
-	all, err := read[protocol.ConsumeStatsList](c.askFor(limit, c.given["b"], protocol.CodeGetBrokerConsumeStats, ordered))
+	all, err := c.slowNode(c.given["b"], limit).BrokerConsumeStats(c.ctx, c.yes("o", false))
 	if err != nil {
 		return err
 	}

@@ -11,14 +11,9 @@ import (
 
 func getColdReads(c *call) error {
 	return c.headed(" ", func(addr string) error {
-		resp, err := c.ask(addr, protocol.CodeGetColdDataFlowCtrInfo, nil, nil)
-		if err == nil && len(resp.Body) == 0 {
-			c.printf("Broker[%s] has no cold ctr table !\n", addr)
-			return nil
-		}
-		info, err := read[protocol.ColdReadInfo](resp, err)
-		if err != nil {
-			return err
+		info, err := c.node(addr).ColdReads(c.ctx)
+		if info == nil {
+			return c.confirm(err, "Broker[%s] has no cold ctr table !\n", addr)
 		}
 		groups := map[string]any{}
 		for group, r := range info.RuntimeTable {
@@ -38,11 +33,13 @@ func getColdReads(c *call) error {
 
 func limitColdReads(c *call) error {
 	limit := c.given["g"] + "=" + c.given["v"] + "\n"
-	return c.tell(false, "updateColdDataFlowCtrGroupConfig success, %s\n", protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte(limit))
+	return c.tell(false, "updateColdDataFlowCtrGroupConfig success, %s\n",
+		&protocol.Command{Code: protocol.CodeUpdateColdDataFlowCtrConfig, Body: []byte(limit)})
 }
 
 func unlimitColdReads(c *call) error {
-	return c.tell(false, "remove broker cold read threshold success, %s\n", protocol.CodeRemoveColdDataFlowCtrConfig, nil, []byte(c.given["g"]))
+	return c.tell(false, "remove broker cold read threshold success, %s\n",
+		&protocol.Command{Code: protocol.CodeRemoveColdDataFlowCtrConfig, Body: []byte(c.given["g"])})
 }
 
 func setReadAhead(c *call) error {
@@ -51,7 +48,7 @@ func setReadAhead(c *call) error {
 		return usagef("-m %s: want 0 or 1", mode)
 	}
 	return c.headed(" ", func(addr string) error {
-		resp, err := c.ask(addr, protocol.CodeSetCommitLogReadMode, fields("READ_AHEAD_MODE", mode), nil)
+		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode, &protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
 		if err == nil {
 			c.printf("commitLog set readAhead mode rstStr%s\n", cmp.Or(resp.Remark, "null"))
 		}
@@ -67,11 +64,9 @@ func queryQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	asked := fields("topic", topic, "queueId", c.given["q"], "index", c.given["i"], "count", c.or("c", "10"))
-	if c.has("g") {
-		asked.Set("consumerGroup", c.given["g"])
-	}
-	queue, err := read[protocol.ConsumeQueueBody](c.ask(addr, protocol.CodeQueryConsumeQueue, asked, nil))
+	queue, err := c.node(addr).ConsumeQueue(c.ctx, &protocol.QueryConsumeQueueRequestHeader{
+		Topic: topic, QueueID: c.int32("q", 0), Index: index, Count: c.int32("c", 10), ConsumerGroup: c.given["g"],
+	})
 	if err != nil {
 		return err
 	}
@@ -94,7 +89,7 @@ func (c *call) brokerOf(topic string) (string, error) {
 	if c.has("b") {
 		return c.given["b"], nil
 	}
-	route, err := c.route(topic)
+	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil {
 		return "", err
 	}
@@ -107,17 +102,13 @@ func (c *call) brokerOf(topic string) (string, error) {
 }
 
 func checkRocksDB(c *call) error {
-	all, err := c.replicas(c.given["c"])
+	all, err := c.masters()
 	if err != nil {
 		return err
 	}
 	since := c.number("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
-	asked := fields("topic", c.given["t"], "checkStoreTime", fmt.Sprint(since))
 	return each(all, func(r replica) error {
-		if r.id != 0 {
-			return nil
-		}
-		result, err := read[protocol.CheckRocksDBResult](c.ask(r.addr, protocol.CodeCheckRocksDBCQWriteProgress, asked, nil))
+		result, err := c.node(r.addr).CheckRocksDB(c.ctx, &protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.given["t"], CheckStoreTime: since})
 		const failed = 3
 		switch {
 		case err != nil:

@@ -18,6 +18,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -35,8 +36,8 @@ type call struct {
 	who    *protocol.Credentials // nil: requests are not signed
 }
 
-// askTimeout is how long a node may take to answer.
-const askTimeout = 5 * time.Second
+// askTimeout is how long a node may take to answer. Tests raise it.
+var askTimeout = 5 * time.Second
 
 func newCall(ctx context.Context, g given, out *bufio.Writer, errOut io.Writer) (*call, error) {
 	if _, err := remoting.FrameLimit(); err != nil {
@@ -51,7 +52,7 @@ func newCall(ctx context.Context, g given, out *bufio.Writer, errOut io.Writer) 
 	if err != nil {
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
-	names := strings.FieldsFunc(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), func(r rune) bool { return r == ';' || r == ',' || r == ' ' })
+	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
 	return &call{given: g, ctx: ctx, out: out, errOut: errOut, java: java, names: names, who: who, client: remoting.NewClient(remoting.ClientOptions{
 		Log: slog.New(slog.DiscardHandler), Timeout: askTimeout, TLS: encrypted, Credentials: who,
 	})}, nil
@@ -103,6 +104,9 @@ func (g given) number(short string, def int64) int64 {
 	return def
 }
 
+// int32 returns the value of a flag that takes a 32-bit number.
+func (g given) int32(short string, def int32) int32 { return int32(g.number(short, int64(def))) }
+
 // moment returns the value of a flag that takes a time, in ms since 1970.
 func (g given) moment(short string) int64 {
 	ms, _ := parseTime(g[short])
@@ -117,34 +121,40 @@ func (g given) yes(short string, def bool) bool {
 	return def
 }
 
-// ask asks one node. Any answer but success is a *protocol.ResponseError.
-func (c *call) ask(addr string, code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
-	return c.invoke(addr, &protocol.Command{Code: code, Fields: fields, Body: body}, succeeded)
+// confirm prints a message if err is nil, and returns err.
+func (c *call) confirm(err error, format string, args ...any) error {
+	if err == nil {
+		c.printf(format, args...)
+	}
+	return err
 }
 
-// askFor is ask with a longer timeout.
-func (c *call) askFor(limit time.Duration, addr string, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
-	patient := *c
-	var done context.CancelFunc
-	patient.ctx, done = context.WithTimeout(c.ctx, limit)
-	defer done()
-	return patient.ask(addr, code, fields, nil)
+// node returns a client for one node.
+func (c *call) node(addr string) admin.Client { return c.slowNode(addr, askTimeout) }
+
+// slowNode is like node, with another timeout for each request.
+func (c *call) slowNode(addr string, timeout time.Duration) admin.Client {
+	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return c.invoke(ctx, addr, request, succeeded)
+	})
 }
 
-// succeeded is the only code that ask expects.
+// succeeded is the only response code that administrative requests accept.
 var succeeded = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
 // invoke sends a command to one node. An answer with an unexpected code is a *protocol.ResponseError.
-func (c *call) invoke(addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
+func (c *call) invoke(ctx context.Context, addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
 	_ = c.out.Flush() // whoever waits sees what is known so far; an error is still there at the end
-	resp, err := c.client.Invoke(c.ctx, addr, cmd)
+	resp, err := c.client.Invoke(ctx, addr, cmd)
 	if err != nil {
 		return nil, fmt.Errorf("asking %w", err) // it begins with the address
 	}
 	if _, ok := expected[resp.Status]; !ok {
 		return nil, fmt.Errorf("%s refuses with %w", addr, resp.Err())
 	}
-	return resp, nil
+	return resp, c.who.Unseal(resp)
 }
 
 // namesKnown asks an address server for the name servers if nobody has named them, and
@@ -165,15 +175,17 @@ func (c *call) namesKnown() error {
 	return nil
 }
 
-// askNames asks the name servers, one after the other until one answers, which is asked first
-// next time: a machine that is off costs seconds for each question.
-func (c *call) askNames(code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
+// namesrv returns a client that tries the name servers in turn until one responds. That one is tried first
+// next time, because an unreachable host would cost seconds for each request.
+func (c *call) namesrv() admin.Client { return admin.New(c.askNames) }
+
+func (c *call) askNames(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 	if err := c.namesKnown(); err != nil {
 		return nil, err
 	}
 	var failed error
 	for range c.names {
-		resp, err := c.ask(c.names[c.first], code, fields, body)
+		resp, err := c.invoke(ctx, c.names[c.first], request, succeeded)
 		if err == nil || protocol.IsResponseError(err) {
 			return resp, err
 		}
@@ -181,25 +193,6 @@ func (c *call) askNames(code protocol.RequestCode, fields protocol.Fields, body 
 		c.first = (c.first + 1) % len(c.names)
 	}
 	return nil, failed
-}
-
-// read decodes the body of an answer: read[protocol.ClusterInfo](c.askNames(…)).
-func read[T any](resp *protocol.Command, err error) (body T, _ error) {
-	if err != nil {
-		return body, err
-	}
-	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
-		return body, fmt.Errorf("the answer cannot be read: %w", err)
-	}
-	return body, nil
-}
-
-func (c *call) route(topic string) (protocol.TopicRouteData, error) {
-	return read[protocol.TopicRouteData](c.askNames(protocol.CodeGetRouteInfoByTopic, protocol.Fields{{Key: "topic", Value: topic}}, nil))
-}
-
-func (c *call) clusterInfo() (protocol.ClusterInfo, error) {
-	return read[protocol.ClusterInfo](c.askNames(protocol.CodeGetBrokerClusterInfo, nil, nil))
 }
 
 // replica is one broker of a cluster.
@@ -224,7 +217,7 @@ func replicasOf(info *protocol.ClusterInfo, names ...string) []replica {
 
 // replicas returns the brokers of a cluster as replicasOf does.
 func (c *call) replicas(cluster string) ([]replica, error) {
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -233,6 +226,18 @@ func (c *call) replicas(cluster string) ([]replica, error) {
 		return nil, fmt.Errorf("the name servers know no cluster %s; `mqadmin clusterList` shows them", cluster)
 	}
 	return replicasOf(&info, names...), nil
+}
+
+// forChosen calls f for each broker that chosen returns, even if some calls fail.
+func (c *call) forChosen(slaves bool, f func(addr string) error) error {
+	addrs, err := c.chosen(slaves)
+	return errors.Join(err, each(addrs, f))
+}
+
+// masters returns the masters of the cluster of -c.
+func (c *call) masters() ([]replica, error) {
+	all, err := c.replicas(c.given["c"])
+	return slices.DeleteFunc(all, func(r replica) bool { return r.id != 0 }), err
 }
 
 // chosen returns the addresses for -b and -c: that broker, or all brokers of that

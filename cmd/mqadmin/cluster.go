@@ -45,7 +45,7 @@ func (c *call) clusters() ([]string, error) {
 	if c.has("c") {
 		return []string{c.given["c"]}, nil
 	}
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	return slices.Sorted(maps.Keys(info.ClusterAddrTable)), err
 }
 
@@ -68,7 +68,7 @@ func clusterList(c *call) error {
 		return each(names, func(cluster string) error {
 			all, err := c.replicas(cluster)
 			return errors.Join(err, each(all, func(r replica) error {
-				info, err := c.runtimeInfo(r.addr)
+				info, err := c.node(r.addr).RuntimeInfo(c.ctx)
 				row(c, cluster, r, info) // also of a broker that does not answer
 				return err
 			}))
@@ -148,17 +148,11 @@ func (c *call) sendTime(broker string) (millis float64, failures int64, err erro
 }
 
 func haStatus(c *call) error {
-	return c.repeat(func() error {
-		addrs, err := c.chosen(false)
-		if err != nil {
-			return err
-		}
-		return each(addrs, c.printReplication)
-	})
+	return c.repeat(func() error { return c.forChosen(false, c.printReplication) })
 }
 
 func (c *call) printReplication(addr string) error {
-	info, err := read[protocol.HARuntimeInfo](c.ask(addr, protocol.CodeGetBrokerHAStatus, nil, nil))
+	info, err := c.node(addr).HAStatus(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -196,7 +190,7 @@ func getSyncStateSet(c *call) error {
 	return c.repeat(func() error {
 		names := []string{c.given["b"]}
 		if !c.has("b") {
-			info, err := c.clusterInfo()
+			info, err := c.namesrv().ClusterInfo(c.ctx)
 			if err != nil {
 				return err
 			}
@@ -205,13 +199,13 @@ func getSyncStateSet(c *call) error {
 		if len(names) == 0 {
 			return fmt.Errorf("the name servers know no broker of cluster %s", c.given["c"])
 		}
-		info, err := read[protocol.BrokerReplicasInfo](c.askLeader(protocol.CodeControllerGetSyncStateData, nil, protocol.Marshal(names)))
+		sets, err := c.leader().SyncStateSets(c.ctx, names...)
 		if err != nil {
 			return err
 		}
 		slices.Sort(names)
 		return each(names, func(name string) error {
-			r, ok := info.ReplicasInfoTable[name]
+			r, ok := sets[name]
 			if !ok {
 				return fmt.Errorf("the controllers know no broker %s", name)
 			}

@@ -13,7 +13,7 @@ import (
 // homes returns the brokers to ask about a topic: one address for each broker name that
 // has it.
 func (c *call) homes(topic string) ([]string, error) {
-	route, err := c.route(topic)
+	route, err := c.namesrv().Route(c.ctx, topic)
 	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
 			"`consumerConnection -b` asks a proxy or broker directly): %w", group, err)
@@ -66,7 +66,7 @@ func (c *call) membersOfFlags() (protocol.ConsumerConnection, error) {
 }
 
 func (c *call) membersAt(addr, group string) (protocol.ConsumerConnection, error) {
-	all, err := read[protocol.ConsumerConnection](c.ask(addr, protocol.CodeGetConsumerConnectionList, fields("consumerGroup", group), nil))
+	all, err := c.node(addr).ConsumerConnections(c.ctx, group)
 	if err == nil && len(all.ConnectionSet) == 0 {
 		err = fmt.Errorf("%s refuses with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
 	}
@@ -104,7 +104,7 @@ func consumerConnection(c *call) error {
 
 func producerConnection(c *call) error {
 	all, err := firstAnswer(c, c.given["t"], func(addr string) (protocol.ProducerConnection, error) {
-		return read[protocol.ProducerConnection](c.ask(addr, protocol.CodeGetProducerConnectionList, fields("producerGroup", c.given["g"]), nil))
+		return c.node(addr).ProducerConnections(c.ctx, c.given["g"])
 	})
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func producerConnection(c *call) error {
 }
 
 func producers(c *call) error {
-	table, err := read[protocol.ProducerTable](c.ask(c.given["b"], protocol.CodeGetAllProducerInfo, nil, nil))
+	table, err := c.node(c.given["b"]).Producers(c.ctx)
 	if err != nil {
 		return err
 	}

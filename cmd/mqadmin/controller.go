@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -36,33 +38,34 @@ var controllerCommands = []command{
 
 // controllers returns the addresses of -a.
 func (c *call) controllers() []string {
-	return strings.FieldsFunc(c.given["a"], func(r rune) bool { return r == ';' || r == ' ' })
+	return split(c.given["a"], "; ")
 }
 
 // controllerMetadata asks the controllers in turn, until one answers.
 func (c *call) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error) {
 	var failed error
 	for _, addr := range c.controllers() {
-		resp, err := c.ask(addr, protocol.CodeControllerGetMetadataInfo, nil, nil)
+		m, err := c.node(addr).ControllerMetadata(c.ctx)
 		if err == nil {
-			var m protocol.GetMetaDataResponseHeader
-			return &m, protocol.DecodeHeader(resp.Fields, &m)
+			return &m, nil
 		}
 		failed = errors.Join(failed, err)
 	}
 	return nil, cmp.Or(failed, usagef("-a names no controller"))
 }
 
-// askLeader sends a request to the leader of the controllers.
-func (c *call) askLeader(code protocol.RequestCode, fields protocol.Fields, body []byte) (*protocol.Command, error) {
-	m, err := c.controllerMetadata()
-	if err != nil {
-		return nil, err
-	}
-	if m.LeaderAddress == "" {
-		return nil, errors.New("the controllers have no leader now")
-	}
-	return c.ask(m.LeaderAddress, code, fields, body)
+// leader returns a client for the leading controller.
+func (c *call) leader() admin.Client {
+	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
+		m, err := c.controllerMetadata()
+		if err != nil {
+			return nil, err
+		}
+		if m.LeaderAddress == "" {
+			return nil, errors.New("the controllers have no leader now")
+		}
+		return c.invoke(ctx, m.LeaderAddress, request, succeeded)
+	})
 }
 
 func getControllerMetadata(c *call) error {
@@ -73,7 +76,7 @@ func getControllerMetadata(c *call) error {
 	c.printf("\n#ControllerGroup\t%s", cmp.Or(m.Group, "null"))
 	c.printf("\n#ControllerLeaderId\t%s", cmp.Or(m.LeaderID, "null"))
 	c.printf("\n#ControllerLeaderAddress\t%s", cmp.Or(m.LeaderAddress, "null"))
-	for _, peer := range strings.FieldsFunc(m.Peers, func(r rune) bool { return r == ';' }) {
+	for _, peer := range split(m.Peers, ";") {
 		c.printf("\n#Peer:\t%s", peer)
 	}
 	c.printf("\n")
@@ -81,30 +84,20 @@ func getControllerMetadata(c *call) error {
 }
 
 func getControllerConfig(c *call) error {
-	return c.printConfigs(c.controllers(), protocol.CodeGetControllerConfig)
+	return c.printConfigs(c.controllers(), admin.Controller)
 }
 
 func updateControllerConfig(c *call) error {
-	err := each(c.controllers(), func(addr string) error {
-		return c.set(addr, protocol.CodeUpdateControllerConfig, protocol.CodeGetControllerConfig)
-	})
-	if err == nil {
-		c.printf("update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "), c.given["k"], c.given["v"])
-	}
-	return err
+	err := each(c.controllers(), func(addr string) error { return c.set(addr, admin.Controller) })
+	return c.confirm(err, "update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "), c.given["k"], c.given["v"])
 }
 
 func electMaster(c *call) error {
 	cluster, name := c.given["c"], c.given["bn"]
-	resp, err := c.askLeader(protocol.CodeControllerElectMaster, protocol.HeaderFields(&protocol.ElectMasterRequestHeader{
+	master, body, err := c.leader().ElectMaster(c.ctx, &protocol.ElectMasterRequestHeader{
 		ClusterName: cluster, BrokerName: name, BrokerID: c.number("b", protocol.AnyBroker), Designate: true, InvokeTime: time.Now().UnixMilli(),
-	}), nil)
-	body, err := read[protocol.ElectMasterBody](resp, err)
+	})
 	if err != nil {
-		return err
-	}
-	var master protocol.MasterInfo
-	if err := protocol.DecodeHeader(resp.Fields, &master); err != nil {
 		return err
 	}
 	c.printf("\n#ClusterName\t%s\n#BrokerName\t%s\n#BrokerMasterAddr\t%s\n#MasterEpoch\t%d\n#SyncStateSetEpoch\t%d\n",
@@ -119,11 +112,8 @@ func electMaster(c *call) error {
 
 func cleanBrokerMetadata(c *call) error {
 	name := c.given["bn"]
-	_, err := c.askLeader(protocol.CodeCleanBrokerData, protocol.HeaderFields(&protocol.CleanControllerBrokerDataRequestHeader{
+	err := c.leader().CleanBrokerData(c.ctx, &protocol.CleanControllerBrokerDataRequestHeader{
 		ClusterName: c.given["c"], BrokerName: name, BrokerIDs: c.given["b"], CleanLiving: c.has("l"), InvokeTime: time.Now().UnixMilli(),
-	}), nil)
-	if err == nil {
-		c.printf("clear broker %s metadata from controller success! \n", name)
-	}
-	return err
+	})
+	return c.confirm(err, "clear broker %s metadata from controller success! \n", name)
 }

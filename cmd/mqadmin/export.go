@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -108,14 +109,14 @@ func (c *call) exportBroker(addr string) error {
 // userTopics returns the topics of a broker, without its system topics. Topics for
 // retries and dead letters are included only with -s.
 func (c *call) userTopics(addr string) (*protocol.TopicConfigTable, error) {
-	all, err := read[protocol.TopicConfigTable](c.ask(addr, protocol.CodeGetAllTopicConfig, nil, nil))
+	all, err := c.node(addr).TopicConfigs(c.ctx)
 	if err != nil {
 		return nil, err
 	}
-	system, err := read[protocol.TopicList](c.ask(addr, protocol.CodeGetSystemTopicListFromBroker, nil, nil))
+	system, err := c.node(addr).SystemTopics(c.ctx)
 	maps.DeleteFunc(all.TopicConfigTable, func(name string, t protocol.TopicConfig) bool {
 		ofGroup := strings.HasPrefix(name, protocol.PrefixRetry) || strings.HasPrefix(name, protocol.PrefixDLQ)
-		return slices.Contains(system.TopicList, name) || protocol.IsSystemTopic(name) || ofGroup && !c.has("s") ||
+		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || ofGroup && !c.has("s") ||
 			t.Perm < 0 || t.Perm >= protocol.PermPriority
 	})
 	return &all, err
@@ -128,7 +129,7 @@ var ownGroups = []string{
 }
 
 func (c *call) userGroups(addr string) (*protocol.SubscriptionGroupTable, error) {
-	all, err := read[protocol.SubscriptionGroupTable](c.ask(addr, protocol.CodeGetAllSubscriptionGroupConfig, nil, nil))
+	all, err := c.node(addr).GroupConfigs(c.ctx)
 	maps.DeleteFunc(all.SubscriptionGroupTable, func(name string, _ protocol.SubscriptionGroupConfig) bool {
 		return strings.HasPrefix(name, protocol.PrefixSystemGroup) || slices.Contains(ownGroups, name)
 	})
@@ -156,7 +157,7 @@ func exportConfigs(c *call) error {
 		if r.id != 0 {
 			continue
 		}
-		config, err := c.config(r.addr, protocol.CodeGetBrokerConfig)
+		config, err := c.node(r.addr).Config(c.ctx, admin.Broker)
 		if err != nil {
 			return err
 		}
@@ -174,7 +175,7 @@ func exportPopRecord(c *call) error {
 		all, err := c.replicas(c.given["c"])
 		return errors.Join(err, each(all, c.exportPops))
 	}
-	config, err := c.config(c.given["b"], protocol.CodeGetBrokerConfig)
+	config, err := c.node(c.given["b"]).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func exportPopRecord(c *call) error {
 func (c *call) exportPops(r replica) (err error) {
 	dry, outcome := c.yes("d", false), ""
 	if !dry {
-		_, err = c.askFor(30*time.Second, r.addr, protocol.CodePopRollback, nil)
+		err = c.exec(c.slowNode(r.addr, 30*time.Second), protocol.NewRequest(protocol.CodePopRollback, nil))
 	}
 	if err != nil {
 		outcome = " error"

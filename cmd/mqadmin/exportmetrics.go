@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -15,15 +16,12 @@ type through struct {
 }
 
 func exportMetrics(c *call) error {
-	all, err := c.replicas(c.given["c"])
+	all, err := c.masters()
 	if err != nil {
 		return err
 	}
 	report, totalTPS, totalOneDay := map[string]any{}, map[string]float64{}, map[string]int64{}
 	for _, r := range all {
-		if r.id != 0 {
-			continue
-		}
 		one, traffic, err := c.measure(r.addr)
 		if err != nil {
 			return err
@@ -43,11 +41,11 @@ func exportMetrics(c *call) error {
 
 // measure returns the part of the file that is about one broker.
 func (c *call) measure(addr string) (map[string]any, *through, error) {
-	info, err := c.runtimeInfo(addr)
+	info, err := c.node(addr).RuntimeInfo(c.ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	config, err := c.config(addr, protocol.CodeGetBrokerConfig)
+	config, err := c.node(addr).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return nil, nil, err
 	}

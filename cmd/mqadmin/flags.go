@@ -233,3 +233,8 @@ func (c *command) printHelp(out io.Writer) {
 		fmt.Fprintf(out, "  -%-4s --%-28s %s\n", fl.short+",", fl.long, about)
 	}
 }
+
+// split returns the non-empty parts of text between any of the separators.
+func split(text, separators string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(separators, r) })
+}

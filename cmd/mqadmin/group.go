@@ -74,21 +74,12 @@ var groupCommands = []command{
 	}, run: statsAll},
 }
 
-// fields are those of a request: name, value, name, value, …
-func fields(all ...string) protocol.Fields {
-	var f protocol.Fields
-	for pair := range slices.Chunk(all, 2) {
-		f = append(f, protocol.Field{Key: pair[0], Value: pair[1]})
-	}
-	return f
-}
-
 func updateSubGroup(c *call) error {
 	g := protocol.NewSubscriptionGroupConfig(c.given["g"])
 	g.ConsumeEnable, g.ConsumeFromMinEnable = c.yes("s", true), c.yes("m", false)
 	g.ConsumeBroadcastEnable, g.ConsumeMessageOrderly = c.yes("d", false), c.yes("o", false)
-	g.RetryQueueNums = int32(c.number("q", int64(g.RetryQueueNums)))
-	g.RetryMaxTimes = int32(c.number("r", int64(g.RetryMaxTimes)))
+	g.RetryQueueNums = c.int32("q", g.RetryQueueNums)
+	g.RetryMaxTimes = c.int32("r", g.RetryMaxTimes)
 	g.BrokerID = c.number("i", g.BrokerID)
 	g.WhichBrokerWhenConsumeSlowly = c.number("w", g.WhichBrokerWhenConsumeSlowly)
 	g.NotifyConsumerIDsChangedEnable = c.yes("a", true)
@@ -103,15 +94,14 @@ func updateSubGroup(c *call) error {
 			return err
 		}
 	}
-	if err := c.tell(false, "create subscription group to %s success.\n", protocol.CodeUpdateAndCreateSubscriptionGroup, nil, protocol.Marshal(&g)); err != nil {
-		return err
-	}
+	err := c.forChosen(false, func(addr string) error {
+		return c.confirm(c.node(addr).CreateGroup(c.ctx, &g), "create subscription group to %s success.\n", addr)
+	})
 	var members []string
 	for _, m := range groupMembers(&g) {
 		members = append(members, m.name+"="+cmp.Or(m.value, "null"))
 	}
-	c.printf("SubscriptionGroupConfig{%s}\n", strings.Join(members, ", "))
-	return nil
+	return c.confirm(err, "SubscriptionGroupConfig{%s}\n", strings.Join(members, ", "))
 }
 
 // groupMember returns a setting of a group in Java's text form, "" for null.
@@ -177,21 +167,18 @@ func updateSubGroupList(c *call) error {
 		what = "subscription group"
 	}
 	return c.tell(false, "submit batch of "+what+" config to %s success, please check the result later.\n",
-		protocol.CodeUpdateAndCreateSubscriptionGroupList, nil, protocol.Marshal(&protocol.SubscriptionGroupList{GroupConfigList: list}))
+		protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil).WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
 }
 
 func setConsumeMode(c *call) error {
 	mode := protocol.MessageRequestMode{
-		Topic: c.given["t"], ConsumerGroup: c.given["g"], Mode: c.given["m"], PopShareQueueNum: int32(c.number("q", 0)),
+		Topic: c.given["t"], ConsumerGroup: c.given["g"], Mode: c.given["m"], PopShareQueueNum: c.int32("q", 0),
 	}
 	if mode.Mode != "PULL" && mode.Mode != "POP" {
 		return usagef("-m %s: want PULL or POP", mode.Mode)
 	}
-	if err := c.tell(false, "set consume mode to %s success.\n", protocol.CodeSetMessageRequestMode, nil, protocol.Marshal(&mode)); err != nil {
-		return err
-	}
-	c.printf("topic[%s] group[%s] consume mode[%s] popShareQueueNum[%d]\n", mode.Topic, mode.ConsumerGroup, mode.Mode, mode.PopShareQueueNum)
-	return nil
+	err := c.tell(false, "set consume mode to %s success.\n", protocol.NewRequest(protocol.CodeSetMessageRequestMode, nil).WithJSON(&mode))
+	return c.confirm(err, "topic[%s] group[%s] consume mode[%s] popShareQueueNum[%d]\n", mode.Topic, mode.ConsumerGroup, mode.Mode, mode.PopShareQueueNum)
 }
 
 func deleteSubGroup(c *call) error {
@@ -207,12 +194,8 @@ func deleteSubGroup(c *call) error {
 		return fmt.Errorf("no broker there has consumer group %s", group)
 	}
 	err = each(addrs, func(addr string) error {
-		_, err := c.ask(addr, protocol.CodeDeleteSubscriptionGroup,
-			fields("groupName", group, "cleanOffset", strconv.FormatBool(c.yes("r", false))), nil)
-		if err == nil {
-			c.printf("delete subscription group [%s] from broker [%s]%s success.\n", group, addr, where)
-		}
-		return err
+		err := c.node(addr).DeleteGroup(c.ctx, group, c.yes("r", false))
+		return c.confirm(err, "delete subscription group [%s] from broker [%s]%s success.\n", group, addr, where)
 	})
 	if err != nil || c.has("b") {
 		return err
@@ -224,18 +207,18 @@ func deleteSubGroup(c *call) error {
 // group, and none of the offsets and topics that a deleted one may have left. Brokers report success anyway.
 func (c *call) lacksGroup(addrs []string, group string) bool {
 	mayHave := func(addr string) bool { // asking for one group would create it
-		all, err := read[protocol.SubscriptionGroupTable](c.ask(addr, protocol.CodeGetAllSubscriptionGroupConfig, nil, nil))
+		all, err := c.node(addr).GroupConfigs(c.ctx)
 		if _, has := all.SubscriptionGroupTable[group]; has || err != nil || !c.yes("r", false) {
 			return has || err != nil
 		}
-		topics, err := read[protocol.TopicList](c.ask(addr, protocol.CodeQueryTopicsByConsumer, fields("group", group), nil))
-		return err != nil || len(topics.TopicList) > 0
+		topics, err := c.node(addr).TopicsOfGroup(c.ctx, group)
+		return err != nil || len(topics) > 0
 	}
 	return !slices.ContainsFunc(addrs, mayHave) && (c.has("b") || c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group))
 }
 
 func getConsumerConfig(c *call) error {
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -247,7 +230,7 @@ func getConsumerConfig(c *call) error {
 	}
 	found := false
 	err = each(slices.Sorted(maps.Keys(info.BrokerAddrTable)), func(name string) error {
-		g, err := read[protocol.SubscriptionGroupConfig](c.ask(addrOf(info.BrokerAddrTable[name]), protocol.CodeGetSubscriptionGroupConfig, fields("group", c.given["g"]), nil))
+		g, err := c.node(addrOf(info.BrokerAddrTable[name])).GroupConfig(c.ctx, c.given["g"])
 		if protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist) { // it need not be on all brokers
 			return nil
 		}

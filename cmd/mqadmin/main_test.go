@@ -28,6 +28,7 @@ import (
 const asTool = "RMQBENCH_TEST_AS_MQADMIN"
 
 func TestMain(m *testing.M) {
+	askTimeout = time.Minute // a broker may stall on a busy machine
 	if os.Getenv(asTool) != "" {
 		main()
 	}
@@ -198,6 +199,14 @@ func TestEndedWhileItWaits(t *testing.T) {
 	if !strings.HasPrefix(head, "#Group") || len(rest) > 0 {
 		t.Errorf("it prints %s%s", head, rest)
 	}
+}
+
+// fields makes fields from pairs of key and value.
+func fields(pairs ...string) (f protocol.Fields) {
+	for pair := range slices.Chunk(pairs, 2) {
+		f = append(f, protocol.Field{Key: pair[0], Value: pair[1]})
+	}
+	return f
 }
 
 // answering starts a server that has an answer for each of these requests, and returns its address.

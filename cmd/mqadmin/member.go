@@ -16,9 +16,9 @@ import (
 // memberInfo asks one member of a group for its state, with the stacks of its threads
 // if stacks is true.
 func (c *call) memberInfo(group, client string, stacks bool) (*protocol.ConsumerRunningInfo, error) {
-	about := fields("consumerGroup", group, "clientId", client, "jstackEnable", strconv.FormatBool(stacks))
+	request := &protocol.GetConsumerRunningInfoRequestHeader{ConsumerGroup: group, ClientID: client, JstackEnable: stacks}
 	info, err := firstAnswer(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerRunningInfo, error) {
-		return read[protocol.ConsumerRunningInfo](c.askFor(3*askTimeout, addr, protocol.CodeGetConsumerRunningInfo, about))
+		return c.slowNode(addr, 3*askTimeout).ConsumerRunningInfo(c.ctx, request)
 	})
 	return &info, err
 }
@@ -29,10 +29,7 @@ func consumerStatus(c *call) error {
 	group, stacks := c.given["g"], c.has("s")
 	if c.has("i") {
 		info, err := c.memberInfo(group, c.given["i"], stacks)
-		if err == nil {
-			c.printf("%s", describeMember(info))
-		}
-		return err
+		return c.confirm(err, "%s", describeMember(info))
 	}
 	members, err := c.membersOfFlags()
 	if err != nil {

@@ -35,7 +35,7 @@ var messageCommands = []command{
 	}, run: queryMsgByID},
 	{name: "queryMsgByKey", about: "list the messages with a key", flags: flags{
 		ofTopic, {"k", "msgKey", "key", required}, sinceMs, untilMs,
-		{"m", "maxNum", "how many messages to get from a broker at most; default: 64", number},
+		{"m", "maxNum", "how many messages to get from a broker at most; default: 64", count},
 		whichWay,
 	}, run: queryMsgByKey},
 	{name: "queryMsgByUniqueKey", about: "show a message by its producer's id, or hand it to a consumer", flags: flags{
@@ -54,7 +54,7 @@ var messageCommands = []command{
 		{"i", "msgId", "the producer's id of the message", required},
 		{"t", "traceTopic", "topic of the traces; default: " + protocol.TopicTrace, 0},
 		sinceMs, untilMs,
-		{"c", "maxNum", "how many traces to get from a broker at most; default: 64", number},
+		{"c", "maxNum", "how many traces to get from a broker at most; default: 64", count},
 	}, run: queryMsgTrace},
 	{name: "printMsg", about: "print the messages of a topic", flags: flags{
 		ofTopic, charsetOf, withTags, sinceTime, untilTime,
@@ -104,7 +104,7 @@ func queryMsgByID(c *call) error {
 	if err != nil {
 		return err
 	}
-	return each(strings.FieldsFunc(c.given["i"], func(r rune) bool { return r == ',' || r == ' ' }), func(id string) error {
+	return each(split(c.given["i"], ", "), func(id string) error {
 		m, err := c.messageByID(id)
 		switch {
 		case err != nil:
@@ -118,10 +118,7 @@ func queryMsgByID(c *call) error {
 				return err
 			}
 			s, err := c.sendToAny(queues, "ReSendMsgById", m)
-			if err == nil {
-				c.printf("%s", s)
-			}
-			return err
+			return c.confirm(err, "%s", s)
 		}
 		return c.show(m, text)
 	})
@@ -149,7 +146,8 @@ func (c *call) viewMessage(id string) ([]message, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.ask(host.String(), protocol.CodeViewMessageByID, fields("topic", c.given["t"], "offset", fmt.Sprint(offset)), nil)
+	resp, err := c.node(host.String()).Do(c.ctx, protocol.NewRequest(protocol.CodeViewMessageByID,
+		&protocol.ViewMessageRequestHeader{Topic: c.given["t"], Offset: offset}))
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +162,7 @@ func (c *call) viewMessage(id string) ([]message, error) {
 type search struct {
 	topic, key string
 	cluster    string // "": all brokers of the topic
-	limit      int64  // for each broker
+	limit      int32  // for each broker
 	begin, end int64  // ms since 1970
 	unique     bool   // the key is the producer's id
 }
@@ -172,7 +170,7 @@ type search struct {
 // search returns the messages that the brokers of the topic find, and as an error
 // which brokers did not answer, or that there is none.
 func (c *call) search(s *search) ([]message, error) {
-	route, err := c.route(c.wayTo(s.topic))
+	route, err := c.namesrv().Route(c.ctx, c.wayTo(s.topic))
 	if err != nil {
 		return nil, err
 	}
@@ -180,15 +178,16 @@ func (c *call) search(s *search) ([]message, error) {
 	if light {
 		asked = c.wayTo(s.topic)
 	}
-	request := fields("topic", asked, "key", s.key, "maxNum", fmt.Sprint(s.limit), "beginTimestamp", fmt.Sprint(s.begin),
-		"endTimestamp", fmt.Sprint(s.end), protocol.FieldUniqueKeyQuery, strconv.FormatBool(s.unique))
+	request := protocol.NewRequest(protocol.CodeQueryMessage, &protocol.QueryMessageRequestHeader{
+		Topic: asked, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end, UniqueKeyQuery: strconv.FormatBool(s.unique),
+	})
 	var all []message
 	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
 	err = each(route.BrokerDatas, func(b protocol.BrokerData) error {
 		if !light && s.cluster != "" && s.cluster != b.Cluster {
 			return nil
 		}
-		resp, err := c.askFor(3*askTimeout, addrOf(b), protocol.CodeQueryMessage, request)
+		resp, err := c.slowNode(addrOf(b), 3*askTimeout).Do(c.ctx, request)
 		if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 			return nil
 		}
@@ -216,7 +215,7 @@ func (s *search) matches(m *message, light bool) bool {
 
 func queryMsgByKey(c *call) error {
 	all, err := c.search(&search{
-		topic: c.given["t"], cluster: c.given["c"], key: c.given["k"], limit: c.number("m", 64), begin: c.number("b", 0), end: c.number("e", math.MaxInt64),
+		topic: c.given["t"], cluster: c.given["c"], key: c.given["k"], limit: c.int32("m", 64), begin: c.number("b", 0), end: c.number("e", math.MaxInt64),
 	})
 	if len(all) == 0 {
 		return err

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -20,8 +23,8 @@ var namesrvCommands = []command{
 		kvNamespace, kvKey, {"v", "value", "its new value", required | blank},
 	}, run: updateKV},
 	{name: "deleteKvConfig", about: "delete an entry of the name servers' tables", flags: flags{kvNamespace, kvKey}, run: deleteKV},
-	{name: "wipeWritePerm", about: "have the name servers tell clients not to write to a broker", flags: flags{ofBroker}, run: writePerm("wipe", protocol.CodeWipeWritePermOfBroker)},
-	{name: "addWritePerm", about: "have the name servers tell clients to write to a broker again", flags: flags{ofBroker}, run: writePerm("add", protocol.CodeAddWritePermOfBroker)},
+	{name: "wipeWritePerm", about: "have the name servers tell clients not to write to a broker", flags: flags{ofBroker}, run: writePerm("wipe", admin.Client.WipeWritePerm)},
+	{name: "addWritePerm", about: "have the name servers tell clients to write to a broker again", flags: flags{ofBroker}, run: writePerm("add", admin.Client.AddWritePerm)},
 	{name: "getNamesrvConfig", about: "show the settings of the name servers", run: getNamesrvConfig},
 	{name: "updateNamesrvConfig", about: "change a setting of the name servers", flags: setting, run: updateNamesrvConfig},
 	{name: "addBroker", about: "start a broker in a container of brokers", flags: flags{
@@ -40,32 +43,18 @@ func (c *call) eachName(f func(addr string) error) error {
 	return each(c.names, f)
 }
 
-// tellNames sends a request to every name server, because name servers do not share
-// changes.
-func (c *call) tellNames(code protocol.RequestCode, fields protocol.Fields) error {
-	return c.eachName(func(addr string) error {
-		_, err := c.ask(addr, code, fields, nil)
-		return err
-	})
-}
-
 func (c *call) putKV(namespace, key, value string) error {
-	return c.tellNames(protocol.CodePutKVConfig, fields("namespace", namespace, "key", key, "value", value))
+	return c.eachName(func(addr string) error { return c.node(addr).PutKV(c.ctx, namespace, key, value) })
 }
 
 func updateKV(c *call) error {
-	err := c.putKV(c.given["s"], c.given["k"], c.given["v"])
-	if err == nil {
-		c.printf("create or update kv config to namespace success.\n")
-	}
-	return err
+	return c.confirm(c.putKV(c.given["s"], c.given["k"], c.given["v"]), "create or update kv config to namespace success.\n")
 }
 
 // removeKV deletes an entry, and fails if no name server has it: they report success anyway.
 func (c *call) removeKV(namespace, key string) error {
-	entry := fields("namespace", namespace, "key", key)
 	mayHave := func(addr string) bool {
-		_, err := c.ask(addr, protocol.CodeGetKVConfig, entry, nil)
+		_, err := c.node(addr).KV(c.ctx, namespace, key)
 		return !protocol.IsResponseError(err, protocol.RespQueryNotFound)
 	}
 	if err := c.namesKnown(); err != nil {
@@ -74,35 +63,27 @@ func (c *call) removeKV(namespace, key string) error {
 	if !slices.ContainsFunc(c.names, mayHave) {
 		return fmt.Errorf("no name server has an entry %s in %s", key, namespace)
 	}
-	return c.tellNames(protocol.CodeDeleteKVConfig, entry)
+	return c.eachName(func(addr string) error { return c.node(addr).DeleteKV(c.ctx, namespace, key) })
 }
 
 func deleteKV(c *call) error {
-	err := c.removeKV(c.given["s"], c.given["k"])
-	if err == nil {
-		c.printf("delete kv config from namespace success.\n")
-	}
-	return err
+	return c.confirm(c.removeKV(c.given["s"], c.given["k"]), "delete kv config from namespace success.\n")
 }
 
 // writePerm returns a command that has the name servers add or wipe the permission to write to a broker.
-func writePerm(verb string, code protocol.RequestCode) func(*call) error {
+func writePerm(verb string, change func(admin.Client, context.Context, string) (int32, error)) func(*call) error {
 	return func(c *call) error {
 		name := c.given["b"]
 		return c.eachName(func(addr string) error {
-			resp, err := c.ask(addr, code, fields("brokerName", name), nil)
-			topics := ""
-			if err == nil {
-				topics, _ = resp.Fields.Get(verb + "TopicCount")
-			}
-			if topics == "0" {
+			topics, err := change(c.node(addr), c.ctx, name)
+			if err == nil && topics == 0 {
 				err = fmt.Errorf("%s has no topics of a broker %s; `mqadmin clusterList` shows the brokers", addr, name)
 			}
 			if err != nil {
 				c.printf("%s write perm of broker[%s] in name server[%s] Failed\n", verb, name, addr)
 				return err
 			}
-			c.printf("%s write perm of broker[%s] in name server[%s] OK, %s\n", verb, name, addr, topics)
+			c.printf("%s write perm of broker[%s] in name server[%s] OK, %d\n", verb, name, addr, topics)
 			return nil
 		})
 	}
@@ -112,42 +93,34 @@ func getNamesrvConfig(c *call) error {
 	if err := c.namesKnown(); err != nil {
 		return err
 	}
-	return c.printConfigs(c.names, protocol.CodeGetNamesrvConfig)
+	return c.printConfigs(c.names, admin.NameServer)
 }
 
 func updateNamesrvConfig(c *call) error {
-	err := c.eachName(func(addr string) error {
-		return c.set(addr, protocol.CodeUpdateNamesrvConfig, protocol.CodeGetNamesrvConfig)
-	})
-	if err != nil {
-		return err
-	}
+	err := c.eachName(func(addr string) error { return c.set(addr, admin.NameServer) })
 	named := ""
 	if c.has("n") {
 		named = "[" + strings.Join(c.names, ", ") + "]"
 	}
-	c.printf("update name server config success!%s\n%s : %s\n", named, c.given["k"], c.given["v"])
-	return nil
+	return c.confirm(err, "update name server config success!%s\n%s : %s\n", named, c.given["k"], c.given["v"])
 }
 
 func addBroker(c *call) error {
-	return c.tellContainer("add broker to", protocol.CodeAddBroker, fields("configPath", c.given["b"]))
+	return c.tellContainer("add broker to", protocol.CodeAddBroker, &protocol.AddBrokerRequestHeader{ConfigPath: c.given["b"]})
 }
 
 func removeBroker(c *call) error {
 	parts := strings.Split(c.given["b"], ":")
-	if len(parts) != 3 {
+	id, err := strconv.ParseInt(parts[len(parts)-1], 10, 64)
+	if len(parts) != 3 || err != nil {
 		return usagef("-b %s: want CLUSTER:BROKER:ID", c.given["b"])
 	}
 	return c.tellContainer("remove broker from", protocol.CodeRemoveBroker,
-		fields("brokerClusterName", parts[0], "brokerName", parts[1], "brokerId", parts[2]))
+		&protocol.RemoveBrokerRequestHeader{BrokerClusterName: parts[0], BrokerName: parts[1], BrokerID: id})
 }
 
 // tellContainer waits longer than for other answers: brokers start and stop meanwhile.
-func (c *call) tellContainer(what string, code protocol.RequestCode, fields protocol.Fields) error {
-	_, err := c.askFor(4*askTimeout, c.given["c"], code, fields)
-	if err == nil {
-		c.printf("%s %s success\n", what, c.given["c"])
-	}
-	return err
+func (c *call) tellContainer(what string, code protocol.RequestCode, header protocol.Header) error {
+	err := c.exec(c.slowNode(c.given["c"], 4*askTimeout), protocol.NewRequest(code, header))
+	return c.confirm(err, "%s %s success\n", what, c.given["c"])
 }

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"strconv"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -27,7 +29,7 @@ var offsetCommands = []command{
 		{"s", "timestamp", "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", required | moment},
 		resetForce,
 		{"b", "broker", "`HOST:PORT` of a broker: only the queue of -q there", 0},
-		{"q", "queue", "number of that queue", number},
+		{"q", "queue", "number of that queue", count},
 		{"o", "offset", "its offset, instead of a time", number},
 		askedWay,
 		{"cplus", "cplus", "the clients of the group are in C++; for brokers that let clients set offsets", toggle},
@@ -66,9 +68,9 @@ func resetOffsetByTime(c *call) error {
 
 // resetQueue resets a single queue.
 func (c *call) resetQueue(at int64) error {
-	group, topic, addr, queue := c.given["g"], c.given["t"], c.given["b"], c.given["q"]
+	group, topic, addr, queue := c.given["g"], c.given["t"], c.given["b"], c.int32("q", 0)
 	c.printf("start reset consumer offset by specified, group[%s], topic[%s], queueId[%s], broker[%s], timestamp(string)[%s], timestamp(long)[%d]\n",
-		group, topic, queue, addr, c.given["s"], at)
+		group, topic, c.given["q"], addr, c.given["s"], at)
 	offset := c.number("o", -1)
 	if c.has("o") && offset < 0 {
 		return usagef("-o %d: offsets begin with 0", offset)
@@ -79,60 +81,48 @@ func (c *call) resetQueue(at int64) error {
 			return err
 		}
 	}
-	if err := c.setOffset(addr, group, topic, queue, offset); err != nil {
-		return err
-	}
-	c.printf("reset consumer offset to %d\n", offset)
-	return nil
+	return c.confirm(c.setOffset(addr, group, topic, queue, offset), "reset consumer offset to %d\n", offset)
 }
 
 // setOffset sets the offset of a group in one queue. Brokers that leave resets to the
 // clients can only reset a whole topic: there the group has to be offline.
-func (c *call) setOffset(addr, group, topic, queue string, offset int64) error {
-	config, err := c.config(addr, protocol.CodeGetBrokerConfig)
+func (c *call) setOffset(addr, group, topic string, queue int32, offset int64) error {
+	config, err := c.node(addr).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return err
 	}
 	if config["useServerSideResetOffset"] == "true" {
-		_, err = c.ask(addr, protocol.CodeInvokeBrokerToResetOffset, fields("topic", topic, "group", group, "timestamp", "0", "isForce", "true",
-			"queueId", queue, "offset", strconv.FormatInt(offset, 10)), nil)
+		_, err = c.node(addr).ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
+			Topic: topic, Group: group, IsForce: true, QueueID: protocol.Some(queue), Offset: protocol.Some(offset),
+		})
 		return err
 	}
 	if _, err := c.membersAt(addr, group); !protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		return errors.Join(err, fmt.Errorf("members of group %s may be online, and %s lets them reset offsets, which they can only do "+
 			"for whole topics: stop them first, or leave -b and -q out", group, addr))
 	}
-	return c.commit(addr, group, topic, queue, offset)
+	return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: group, Topic: topic, QueueID: queue, CommitOffset: offset})
 }
 
-// commit sets the offset of a group that is offline. more are further fields of the request.
-func (c *call) commit(addr, group, topic, queue string, offset int64, more ...string) error {
-	about := fields("consumerGroup", group, "topic", topic, "queueId", queue, "commitOffset", strconv.FormatInt(offset, 10))
-	resp, err := c.ask(addr, protocol.CodeUpdateConsumerOffset, append(about, fields(more...)...), nil)
-	if err == nil && resp.Remark != "" { // an offset that was reset before wins until the group is online
-		err = fmt.Errorf("%s keeps the offset in queue %s: %s", addr, queue, resp.Remark)
+// commit sets the offset of a group that is offline.
+func (c *call) commit(addr string, h *protocol.UpdateConsumerOffsetRequestHeader) error {
+	ignored, err := c.node(addr).CommitOffset(c.ctx, h)
+	if ignored != "" { // a pending reset takes precedence until the group is online
+		err = fmt.Errorf("%s keeps the offset in queue %d: %s", addr, h.QueueID, ignored)
 	}
 	return err
 }
 
 // offsetAt returns the first offset of a queue that is not older than a time.
-func (c *call) offsetAt(addr, topic, queue string, at int64) (int64, error) {
+func (c *call) offsetAt(addr, topic string, queue int32, at int64) (int64, error) {
 	if at == toTheEnd {
-		return c.offset(addr, protocol.CodeGetMaxOffset, "topic", topic, "queueId", queue)
+		return clampOffset(c.node(addr).MaxOffset(c.ctx, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: queue}))
 	}
-	return c.offset(addr, protocol.CodeSearchOffsetByTimestamp, "topic", topic, "queueId", queue, "timestamp", strconv.FormatInt(at, 10))
+	return clampOffset(c.node(addr).SearchOffset(c.ctx, &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: queue, Timestamp: at}))
 }
 
-// offset asks for an offset of a queue; about are the fields of the request.
-func (c *call) offset(addr string, code protocol.RequestCode, about ...string) (int64, error) {
-	resp, err := c.ask(addr, code, fields(about...), nil)
-	if err != nil {
-		return 0, err
-	}
-	f := protocol.FieldReader{Fields: resp.Fields}
-	offset := f.Int64("offset")
-	return max(0, offset), f.Err()
-}
+// clampOffset turns the -1 that brokers report for an empty queue into 0.
+func clampOffset(offset int64, err error) (int64, error) { return max(0, offset), err }
 
 // resetOffsets resets all queues of a topic. Brokers do it themselves, or let the
 // members do it. If there are no members, these brokers refuse, and mqadmin sets the
@@ -146,7 +136,7 @@ func (c *call) resetOffsets(at int64) error {
 	done := map[protocol.MessageQueue]int64{}
 	err = each(addrs, func(addr string) error {
 		part, err := c.resetAt(addr, at)
-		maps.Copy(done, part.OffsetTable)
+		maps.Copy(done, part)
 		return err
 	})
 	switch {
@@ -167,13 +157,17 @@ func (c *call) resetOffsets(at int64) error {
 }
 
 // resetAt has one broker reset the queues that it has of a topic.
-func (c *call) resetAt(addr string, at int64) (protocol.ResetOffsetBody, error) {
-	cmd := protocol.Command{Code: protocol.CodeInvokeBrokerToResetOffset, Fields: fields("topic", c.given["t"], "group", c.given["g"],
-		"timestamp", strconv.FormatInt(at, 10), "isForce", strconv.FormatBool(c.yes("f", true)), "queueId", "-1", "offset", "-1")}
-	if c.has("cplus") {
-		cmd.Language, cmd.Version = protocol.LanguageCPP, protocol.Version // the broker takes it for the language of the members
-	}
-	return read[protocol.ResetOffsetBody](c.invoke(addr, &cmd, succeeded))
+func (c *call) resetAt(addr string, at int64) (map[protocol.MessageQueue]int64, error) {
+	node := admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
+		if c.has("cplus") { // the broker assumes that the members use the language of this request
+			request.Language, request.Version = protocol.LanguageCPP, protocol.Version
+		}
+		return c.invoke(ctx, addr, request, succeeded)
+	})
+	return node.ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
+		Topic: c.given["t"], Group: c.given["g"], Timestamp: at, IsForce: c.yes("f", true),
+		QueueID: protocol.Some[int32](-1), Offset: protocol.Some[int64](-1),
+	})
 }
 
 // resetOffline sets the offsets of a group without members, one by one.
@@ -191,20 +185,17 @@ func (c *call) resetOffline(addrs []string, at int64) error {
 			return err
 		}
 		return each(inOrder(queues), func(q protocol.MessageQueue) error {
-			o, id := queues[q], strconv.Itoa(int(q.QueueID))
-			there, err := c.offsetAt(addr, topic, id, at)
+			o := queues[q]
+			there, err := c.offsetAt(addr, topic, q.QueueID, at)
 			if err != nil {
 				return err
 			}
 			to := o.ConsumerOffset
 			if force || there <= to {
 				to = there
-				err = c.commit(addr, group, topic, id, to)
+				err = c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: group, Topic: topic, QueueID: q.QueueID, CommitOffset: to})
 			}
-			if err == nil {
-				c.printf("%-20.32s  %-20d  %-20d  %-20d  %-20d  %-20d\n", q.BrokerName, q.QueueID, o.BrokerOffset, o.ConsumerOffset, there, to)
-			}
-			return err
+			return c.confirm(err, "%-20.32s  %-20d  %-20d  %-20d  %-20d  %-20d\n", q.BrokerName, q.QueueID, o.BrokerOffset, o.ConsumerOffset, there, to)
 		})
 	})
 }
@@ -246,7 +237,9 @@ func cloneGroupOffset(c *call) error {
 			if all[q].ConsumerOffset < 0 { // a part of a static topic's queue that the group has not come to
 				return nil
 			}
-			return c.commit(addr, to, topic, strconv.Itoa(int(q.QueueID)), all[q].ConsumerOffset, "lo", "false") // a queue of the broker, not a logical one
+			return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
+				ConsumerGroup: to, Topic: topic, QueueID: q.QueueID, CommitOffset: all[q].ConsumerOffset, Logical: protocol.Some(false),
+			})
 		}))
 	})
 	switch {

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"rmqbench/refbroker/protocol"
 	"time"
+
+	"rmqbench/refbroker/admin"
 )
 
 // withMillis is the form in which Java's tool writes most times; the others are time.DateTime.
@@ -42,29 +42,14 @@ func (c *call) every(seconds int64, f func() error) error {
 	return nil
 }
 
-// config asks a node for its settings, which come as lines key=value.
-func (c *call) config(addr string, code protocol.RequestCode) (map[string]string, error) {
-	resp, err := c.ask(addr, code, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	all := map[string]string{}
-	for line := range strings.Lines(string(resp.Body)) {
-		if key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "="); ok {
-			all[key] = value
-		}
-	}
-	return all, nil
-}
-
 // set has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
 // setting that it does not have, and Java's of a value that it cannot read.
-func (c *call) set(addr string, change, show protocol.RequestCode) error {
+func (c *call) set(addr string, kind admin.NodeKind) error {
 	key, value := c.given["k"], c.given["v"]
-	if _, err := c.ask(addr, change, nil, []byte(key+"="+value+"\n")); err != nil {
+	if err := c.node(addr).UpdateConfig(c.ctx, kind, key, value); err != nil {
 		return err
 	}
-	all, err := c.config(addr, show)
+	all, err := c.node(addr).Config(c.ctx, kind)
 	now, has := all[key]
 	switch {
 	case err != nil || strings.EqualFold(now, value) || strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader": // which no node shows
@@ -76,9 +61,9 @@ func (c *call) set(addr string, change, show protocol.RequestCode) error {
 }
 
 // printConfigs prints the settings of several nodes, each below its address.
-func (c *call) printConfigs(addrs []string, code protocol.RequestCode) error {
+func (c *call) printConfigs(addrs []string, kind admin.NodeKind) error {
 	return each(addrs, func(addr string) error {
-		all, err := c.config(addr, code)
+		all, err := c.node(addr).Config(c.ctx, kind)
 		if err == nil {
 			c.printf("============%s============\n", addr)
 			c.printSettings(all)

@@ -63,7 +63,7 @@ func (c *call) offsetBrokers(group, topic string) ([]string, error) {
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return addrs, err
 	}
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
 		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
 			addrs = append(addrs, addr)
@@ -74,11 +74,7 @@ func (c *call) offsetBrokers(group, topic string) ([]string, error) {
 
 // progressAt asks one broker, which may take its time: it looks at a message of each queue.
 func (c *call) progressAt(addr, group, topic string) (protocol.ConsumeStats, error) {
-	about := fields("consumerGroup", group)
-	if topic != "" {
-		about.Set("topic", topic)
-	}
-	return read[protocol.ConsumeStats](c.askFor(3*askTimeout, addr, protocol.CodeGetConsumeStats, about))
+	return c.slowNode(addr, 3*askTimeout).ConsumeStats(c.ctx, group, topic)
 }
 
 // inOrder returns the queues of a table as Java sorts them.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"rmqbench/refbroker/protocol"
@@ -18,20 +17,19 @@ const toolsGroup = "TOOLS_CONSUMER"
 // span returns the offsets between which the messages of a queue are: all of them,
 // or those between the times of two flags.
 func (c *call) span(q queue, since, until string) (from, to int64, err error) {
-	from, err = c.bound(q, since, protocol.CodeGetMinOffset)
+	if c.has(since) {
+		from, err = c.offsetAt(q.addr, q.Topic, q.QueueID, c.moment(since))
+	} else {
+		from, err = clampOffset(c.node(q.addr).MinOffset(c.ctx, &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID}))
+	}
+	end := int64(toTheEnd)
+	if c.has(until) {
+		end = c.moment(until)
+	}
 	if err == nil {
-		to, err = c.bound(q, until, protocol.CodeGetMaxOffset)
+		to, err = c.offsetAt(q.addr, q.Topic, q.QueueID, end)
 	}
 	return from, to, err
-}
-
-// bound returns the offset at the time of a flag, or without it the one that code asks for.
-func (c *call) bound(q queue, short string, code protocol.RequestCode) (int64, error) {
-	number := strconv.Itoa(int(q.QueueID))
-	if c.has(short) {
-		return c.offsetAt(q.addr, q.Topic, number, c.moment(short))
-	}
-	return c.offset(q.addr, code, "topic", q.Topic, "queueId", number)
 }
 
 // pulled is the answer to a pull.
@@ -55,7 +53,7 @@ func (p *pulled) ends() bool { return p.status == "NO_NEW_MSG" || p.status == "O
 // leaves out messages whose tag only has the same hash as a wanted one.
 func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, error) {
 	const batch = 32
-	resp, err := c.invoke(q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+	resp, err := c.invoke(c.ctx, q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: offset, MaxMsgNums: int32(min(batch, most)),
 		SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}}, pullStatuses)

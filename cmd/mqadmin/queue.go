@@ -29,7 +29,7 @@ type wanted struct {
 
 // queues returns the queues that are wanted, at least one, by broker and number.
 func (c *call) queues(w wanted) ([]queue, error) {
-	route, err := c.route(cmp.Or(w.way, w.topic))
+	route, err := c.namesrv().Route(c.ctx, cmp.Or(w.way, w.topic))
 	if err != nil {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func (c *call) sendToAny(queues []queue, group string, m *message) (*sent, error
 
 // sendAsIs sends a message with all that it has, its id included.
 func (c *call) sendAsIs(to queue, group string, m *message) (*sent, error) {
-	resp, err := c.invoke(to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
+	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: newQueues, QueueID: to.QueueID,
 		SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
 		Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,

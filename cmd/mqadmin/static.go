@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -27,7 +25,7 @@ var staticFlags = flags{
 
 func updateStaticTopic(c *call) error {
 	return c.changeStatic(func(b statictopic.Brokers, targets []string) (*statictopic.Plan, error) {
-		return b.Grow(c.given["t"], int32(c.number("qn", 0)), targets, time.Now().UnixMilli())
+		return b.Grow(c.given["t"], c.int32("qn", 0), targets, time.Now().UnixMilli())
 	})
 }
 
@@ -42,7 +40,7 @@ type planner func(b statictopic.Brokers, targets []string) (*statictopic.Plan, e
 
 // changeStatic plans a change of a static topic, or takes the plan from a file, and carries it out.
 func (c *call) changeStatic(plan planner) error {
-	info, err := c.clusterInfo()
+	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -132,11 +130,8 @@ func readPlan(path, topic string) (*statictopic.Plan, error) {
 
 // targets returns the names of the brokers that -b or -c names. All have a master.
 func (c *call) targets(info *protocol.ClusterInfo) ([]string, error) {
-	words := func(list string) []string {
-		return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
-	}
-	names := words(c.given["b"])
-	for _, cluster := range words(c.given["c"]) {
+	names := split(c.given["b"], ", ")
+	for _, cluster := range split(c.given["c"], ", ") {
 		names = append(names, info.ClusterAddrTable[cluster]...)
 	}
 	if len(names) == 0 {
@@ -161,7 +156,7 @@ func masterOf(info *protocol.ClusterInfo, name string) (string, error) {
 func (c *call) mappings(topic string, brokers []protocol.BrokerData) (statictopic.Brokers, error) {
 	known := statictopic.Brokers{}
 	return known, each(brokers, func(b protocol.BrokerData) error {
-		t, err := read[protocol.TopicConfigAndMapping](c.ask(addrOf(b), protocol.CodeGetTopicConfig, fields("topic", topic, "lo", "true"), nil))
+		t, err := c.node(addrOf(b)).TopicMapping(c.ctx, topic)
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil
 		}
@@ -198,7 +193,8 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 		return err
 	}
 	err := p.Place(func(part *statictopic.Part) (int64, error) {
-		return c.offset(masters[part.BrokerName], protocol.CodeGetMaxOffset, "topic", p.Topic, "queueId", strconv.Itoa(int(part.QueueID)), "lo", "false")
+		return clampOffset(c.node(masters[part.BrokerName]).MaxOffset(c.ctx,
+			&protocol.TopicQueueRequestHeader{Topic: p.Topic, QueueID: part.QueueID, Logical: protocol.Some(false)}))
 	})
 	if err != nil {
 		return err
@@ -208,18 +204,14 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 
 // putStaticTopic tells one broker what it has to know of a static topic.
 func (c *call) putStaticTopic(addr string, t *protocol.TopicConfigAndMapping) error {
-	about := protocol.HeaderFields(&protocol.CreateTopicRequestHeader{
-		Topic: t.TopicName, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: t.ReadQueueNums, WriteQueueNums: t.WriteQueueNums,
-		Perm: t.Perm, TopicFilterType: t.TopicFilterType, TopicSysFlag: t.TopicSysFlag, Order: t.Order,
-		Attributes: protocol.Some(""), Force: protocol.Some(c.yes("fr", false)),
-	})
-	_, err := c.ask(addr, protocol.CodeUpdateAndCreateStaticTopic, about, protocol.Marshal(t.MappingDetail))
-	return err
+	h := topicHeader(&t.TopicConfig, "")
+	h.TopicFilterType, h.Force = t.TopicFilterType, protocol.Some(c.yes("fr", false))
+	return c.exec(c.node(addr), protocol.NewRequest(protocol.CodeUpdateAndCreateStaticTopic, h).WithJSON(t.MappingDetail))
 }
 
 // histories returns the histories of a static topic's queues, or nil if the topic is not static.
 func (c *call) histories(topic string) ([]statictopic.History, error) {
-	route, err := c.route(topic)
+	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil || len(route.TopicQueueMappingByBroker) == 0 {
 		return nil, unlessNothing(err)
 	}

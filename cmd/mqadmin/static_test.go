@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker"
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"
@@ -28,10 +29,7 @@ type shop struct {
 func (s *shop) ask(queue int32, cmd *protocol.Command) *protocol.Command {
 	s.t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		resp, err := s.client.Invoke(s.t.Context(), s.names, &protocol.Command{
-			Code: protocol.CodeGetRouteInfoByTopic, Version: protocol.Version, Fields: fields("topic", "Static"),
-		})
-		route, err := read[protocol.TopicRouteData](resp, err)
+		route, err := admin.At(s.client, s.names).Route(s.t.Context(), "Static")
 		if err != nil {
 			s.t.Fatal(err)
 		}

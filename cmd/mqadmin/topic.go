@@ -61,7 +61,7 @@ var topicCommands = []command{
 const routeRow = "%-45v %-32v %-50v %-10v %-11v %-5v\n"
 
 func topicRoute(c *call) error {
-	route, err := c.route(c.given["t"])
+	route, err := c.namesrv().Route(c.ctx, c.given["t"])
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func topicStatus(c *call) error {
 func (c *call) extents(addrs []string, topic string) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
 	queues = map[protocol.MessageQueue]protocol.TopicOffset{}
 	err = each(addrs, func(addr string) error {
-		part, err := read[protocol.TopicStatsTable](c.ask(addr, protocol.CodeGetTopicStatsInfo, fields("topic", topic), nil))
+		part, err := c.node(addr).TopicStats(c.ctx, topic)
 		maps.Copy(queues, part.OffsetTable)
 		if part.TopicPutTPS != nil {
 			perSecond += *part.TopicPutTPS
@@ -159,7 +159,7 @@ func clustersWith(route *protocol.TopicRouteData) []string {
 }
 
 func topicClusterList(c *call) error {
-	route, err := c.route(c.given["t"])
+	route, err := c.namesrv().Route(c.ctx, c.given["t"])
 	for _, cluster := range clustersWith(&route) {
 		c.printf("%s\n", cluster)
 	}
@@ -168,18 +168,16 @@ func topicClusterList(c *call) error {
 
 // topics returns the topics that the name servers know, sorted.
 func (c *call) topics() ([]string, error) {
-	list, err := read[protocol.TopicList](c.askNames(protocol.CodeGetAllTopicListFromNameServer, nil, nil))
-	slices.Sort(list.TopicList)
-	return list.TopicList, err
+	topics, err := c.namesrv().Topics(c.ctx)
+	slices.Sort(topics)
+	return topics, err
 }
 
 // consumersOf returns the groups that consume a topic, as one of its brokers knows them, sorted.
 func (c *call) consumersOf(topic string) ([]string, error) {
-	list, err := firstAnswer(c, topic, func(addr string) (protocol.GroupList, error) {
-		return read[protocol.GroupList](c.ask(addr, protocol.CodeQueryTopicConsumeByWho, fields("topic", topic), nil))
-	})
-	slices.Sort(list.GroupList)
-	return list.GroupList, err
+	groups, err := firstAnswer(c, topic, func(addr string) ([]string, error) { return c.node(addr).GroupsOfTopic(c.ctx, topic) })
+	slices.Sort(groups)
+	return groups, err
 }
 
 func topicList(c *call) error {
@@ -209,7 +207,7 @@ func topicList(c *call) error {
 // usersOf returns the cluster of a topic, the first of several, and the groups that consume
 // it, one without a name if there are none.
 func (c *call) usersOf(topic string) (cluster string, groups []string, err error) {
-	route, err := c.route(topic)
+	route, err := c.namesrv().Route(c.ctx, topic)
 	if clusters := clustersWith(&route); len(clusters) > 0 {
 		cluster = clusters[0]
 		groups, err = c.consumersOf(topic)

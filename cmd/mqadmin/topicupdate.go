@@ -9,8 +9,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// topicRequest are the fields of UPDATE_AND_CREATE_TOPIC that differ from call to call.
-type topicRequest protocol.CreateTopicRequestHeader
+// topicHeader returns the header that creates a topic like t. changes are those of attributes: +key=value,-key.
+func topicHeader(t *protocol.TopicConfig, changes string) *protocol.CreateTopicRequestHeader {
+	return &protocol.CreateTopicRequestHeader{
+		Topic: t.TopicName, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: t.ReadQueueNums, WriteQueueNums: t.WriteQueueNums,
+		Perm: t.Perm, TopicFilterType: protocol.SingleTag, TopicSysFlag: t.TopicSysFlag, Order: t.Order, Attributes: protocol.Some(changes),
+	}
+}
 
 // Bits of a topic's SysFlag.
 const (
@@ -18,8 +23,8 @@ const (
 	unitsListen = 2
 )
 
-// String is Java's text of a topic.
-func (t *topicRequest) String() string {
+// formatTopic is Java's TopicConfig.toString.
+func formatTopic(t *protocol.CreateTopicRequestHeader) string {
 	perm := []byte("---")
 	for i, bit := range []int32{protocol.PermRead, protocol.PermWrite, protocol.PermInherit} {
 		if t.Perm&bit != 0 {
@@ -34,7 +39,7 @@ func (t *topicRequest) String() string {
 // attributes reads changes of attributes: +key=value,-key.
 func attributes(changes string) (map[string]string, error) {
 	all := map[string]string{}
-	for _, change := range strings.FieldsFunc(changes, func(r rune) bool { return r == ',' }) {
+	for _, change := range split(changes, ",") {
 		key, value, set := strings.Cut(change, "=")
 		if set != strings.HasPrefix(key, "+") || set == strings.HasPrefix(key, "-") {
 			return nil, usagef("%s changes no attribute: write +key=value or -key", change)
@@ -45,20 +50,12 @@ func attributes(changes string) (map[string]string, error) {
 }
 
 // perm returns what clients may do according to -p.
-func (c *call) perm() (int64, error) {
+func (c *call) perm() (int32, error) {
 	perm := c.number("p", 6)
 	if perm < 0 || perm >= int64(protocol.PermPriority) { // brokers would take it
 		return 0, usagef("permission %d is none: want 2 (write), 4 (read) or 6 (both)", perm)
 	}
-	return perm, nil
-}
-
-// putTopic creates or changes a topic on one broker.
-func (c *call) putTopic(addr string, t *topicRequest) error {
-	h := protocol.CreateTopicRequestHeader(*t)
-	h.DefaultTopic, h.TopicFilterType, h.Attributes.Set = protocol.TopicAutoCreate, protocol.SingleTag, true
-	_, err := c.ask(addr, protocol.CodeUpdateAndCreateTopic, protocol.HeaderFields(&h), nil)
-	return err
+	return int32(perm), nil
 }
 
 func updateTopic(c *call) error {
@@ -66,10 +63,9 @@ func updateTopic(c *call) error {
 	if err != nil {
 		return err
 	}
-	t := topicRequest{
-		Topic: c.given["t"], ReadQueueNums: int32(c.number("r", 8)), WriteQueueNums: int32(c.number("w", 8)), Perm: int32(perm),
-		Order: c.yes("o", false), Attributes: protocol.Some(c.given["a"]),
-	}
+	t := topicHeader(&protocol.TopicConfig{
+		TopicName: c.given["t"], ReadQueueNums: c.int32("r", 8), WriteQueueNums: c.int32("w", 8), Perm: perm, Order: c.yes("o", false),
+	}, c.given["a"])
 	if c.yes("u", false) {
 		t.TopicSysFlag |= inUnit
 	}
@@ -79,27 +75,17 @@ func updateTopic(c *call) error {
 	if _, err := attributes(t.Attributes.Value); err != nil {
 		return err
 	}
-	masters, err := c.chosen(false)
-	if err != nil {
-		return err
-	}
-	err = each(masters, func(addr string) error {
-		err := c.putTopic(addr, &t)
+	err = c.forChosen(false, func(addr string) error {
+		err := c.node(addr).CreateTopic(c.ctx, t)
 		if err == nil && t.Order && c.has("b") {
-			err = c.orderOnBroker(addr, &t)
+			err = c.orderOnBroker(addr, t)
 		}
-		if err == nil {
-			c.printf("create topic to %s success.\n", addr)
-		}
-		return err
+		return c.confirm(err, "create topic to %s success.\n", addr)
 	})
 	if err == nil && t.Order && c.has("c") {
-		err = c.orderOnCluster(&t)
+		err = c.orderOnCluster(t)
 	}
-	if err == nil {
-		c.printf("%s\n", &t)
-	}
-	return err
+	return c.confirm(err, "%s\n", formatTopic(t))
 }
 
 // fromFile reads a JSON list that is not empty.
@@ -123,7 +109,7 @@ func updateTopicList(c *call) error {
 		return err
 	}
 	return c.tell(false, "submit batch of topic config to %s success, please check the result later.\n",
-		protocol.CodeUpdateAndCreateTopicList, nil, protocol.Marshal(&protocol.TopicConfigList{TopicConfigList: list}))
+		protocol.NewRequest(protocol.CodeUpdateAndCreateTopicList, nil).WithJSON(&protocol.TopicConfigList{TopicConfigList: list}))
 }
 
 func deleteTopic(c *call) error {
@@ -132,10 +118,7 @@ func deleteTopic(c *call) error {
 		return fmt.Errorf("cluster %s has no topic %s; `mqadmin topicList` shows the topics", c.given["c"], topic)
 	}
 	err := c.removeTopic(topic)
-	if err == nil {
-		c.printf("delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.given["c"], topic)
-	}
-	return err
+	return c.confirm(err, "delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.given["c"], topic)
 }
 
 // lacksTopic reports whether it is certain that neither the name servers nor the masters have a topic in the
@@ -143,11 +126,11 @@ func deleteTopic(c *call) error {
 func (c *call) lacksTopic(topic string) bool {
 	masters, err := c.chosen(false)
 	mayHave := func(addr string) bool {
-		_, err := c.ask(addr, protocol.CodeGetTopicConfig, fields("topic", topic), nil)
+		_, err := c.node(addr).TopicConfig(c.ctx, topic)
 		return !protocol.IsResponseError(err, protocol.RespTopicNotExist)
 	}
 	mayRoute := func(addr string) bool {
-		route, err := read[protocol.TopicRouteData](c.ask(addr, protocol.CodeGetRouteInfoByTopic, fields("topic", topic), nil))
+		route, err := c.node(addr).Route(c.ctx, topic)
 		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.given["c"])
 	}
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.names, mayRoute)
@@ -155,18 +138,10 @@ func (c *call) lacksTopic(topic string) bool {
 
 // removeTopic deletes a topic on the masters of the cluster -c, then at the name servers.
 func (c *call) removeTopic(topic string) error {
-	masters, err := c.chosen(false)
-	if err != nil {
+	if err := c.forChosen(false, func(addr string) error { return c.node(addr).DeleteTopic(c.ctx, topic) }); err != nil {
 		return err
 	}
-	err = each(masters, func(addr string) error {
-		_, err := c.ask(addr, protocol.CodeDeleteTopicInBroker, fields("topic", topic), nil)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return c.tellNames(protocol.CodeDeleteTopicInNamesrv, fields("topic", topic, "clusterName", c.given["c"]))
+	return c.eachName(func(addr string) error { return c.node(addr).DeleteRoute(c.ctx, topic, c.given["c"]) })
 }
 
 // updateTopicPerm changes the masters that have the topic, and nothing else about it.
@@ -181,7 +156,7 @@ func updateTopicPerm(c *call) error {
 	if err != nil {
 		return err
 	}
-	route, err := c.route(topic)
+	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -192,24 +167,22 @@ func updateTopicPerm(c *call) error {
 		return fmt.Errorf("no master there has topic %s; `mqadmin topicRoute` shows which have", topic)
 	}
 	return each(masters, func(addr string) error {
-		old, err := read[protocol.TopicConfig](c.ask(addr, protocol.CodeGetTopicConfig, fields("topic", topic), nil))
+		old, err := c.node(addr).TopicConfig(c.ctx, topic)
 		if err != nil {
 			return err
 		}
-		if c.has("b") && perm == int64(old.Perm) {
+		if c.has("b") && perm == old.Perm {
 			c.printf("new perm equals to the old one!\n")
 			return nil
 		}
-		t := topicRequest{
-			Topic: topic, ReadQueueNums: old.ReadQueueNums, WriteQueueNums: old.WriteQueueNums, Perm: int32(perm),
-			TopicSysFlag: old.TopicSysFlag, Order: old.Order,
-		}
-		if err := c.putTopic(addr, &t); err != nil {
+		t := topicHeader(&old, "")
+		t.Topic, t.Perm = topic, perm
+		if err := c.node(addr).CreateTopic(c.ctx, t); err != nil {
 			return err
 		}
 		c.printf("update topic perm from %d to %d in %s success.\n", old.Perm, perm, addr)
 		if c.has("b") {
-			c.printf("%s.\n", &t)
+			c.printf("%s.\n", formatTopic(t))
 		}
 		return nil
 	})

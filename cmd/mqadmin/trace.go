@@ -65,7 +65,7 @@ func events(m *message, id string) []event {
 func queryMsgTrace(c *call) error {
 	id := c.given["i"]
 	found, err := c.search(&search{
-		topic: c.or("t", protocol.TopicTrace), key: id, limit: c.number("c", 64), begin: c.number("b", 0), end: c.number("e", math.MaxInt64),
+		topic: c.or("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.number("b", 0), end: c.number("e", math.MaxInt64),
 	})
 	groups := map[string][]event{}
 	for i := range found {

@@ -34,7 +34,7 @@ func (c *call) printTracks(m *message, end string) error {
 // homeOf returns the address to ask about the queue that a message is in: of the
 // broker name one of whose replicas stored it, "" if none did.
 func (c *call) homeOf(m *message) string {
-	route, _ := c.route(m.Topic) // without it no broker did
+	route, _ := c.namesrv().Route(c.ctx, m.Topic) // without it no broker did
 	for _, b := range route.BrokerDatas {
 		for _, addr := range b.BrokerAddrs {
 			if c.isAt(addr, m.StoreHost) {
@@ -115,12 +115,8 @@ func (c *call) hand(m *message, otherwise string) error {
 		c.printf(otherwise, client)
 		return nil
 	}
-	asked := fields("consumerGroup", group, "clientId", client, "msgId", m.brokerID(), "topic", m.Topic)
-	result, err := read[protocol.ConsumeDirectlyResult](c.askFor(3*askTimeout, m.StoreHost.String(), protocol.CodeConsumeMessageDirectly, asked))
-	if err != nil {
-		return err
-	}
-	c.printf("ConsumeMessageDirectlyResult [order=%t, autoCommit=%t, consumeResult=%s, remark=%s, spentTimeMills=%d]",
+	result, err := c.slowNode(m.StoreHost.String(), 3*askTimeout).ConsumeDirectly(c.ctx,
+		&protocol.ConsumeMessageDirectlyResultRequestHeader{ConsumerGroup: group, ClientID: client, MsgID: m.brokerID(), Topic: m.Topic})
+	return c.confirm(err, "ConsumeMessageDirectlyResult [order=%t, autoCommit=%t, consumeResult=%s, remark=%s, spentTimeMills=%d]",
 		result.Order, result.AutoCommit, cmp.Or(result.ConsumeResult, "null"), cmp.Or(result.Remark, "null"), result.SpentTimeMills)
-	return nil
 }

@@ -63,7 +63,7 @@ type traffic struct {
 // traffic adds up a statistic of brokers. Where no message has passed there is none.
 func (c *call) traffic(addrs []string, name, key string) (sum traffic, err error) {
 	err = each(addrs, func(addr string) error {
-		data, err := read[protocol.BrokerStatsData](c.ask(addr, protocol.CodeViewBrokerStatsData, fields("statsName", name, "statsKey", key), nil))
+		data, err := c.node(addr).Stats(c.ctx, name, key)
 		if protocol.IsResponseError(err, protocol.RespSystemError) {
 			return nil
 		}

@@ -2,13 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -47,8 +48,8 @@ var userCommands = []command{
 	{name: "copyUser", about: "copy users from one broker to another", flags: slices.Concat(copied, flags{
 		{"u", "usernames", "only these, with commas", 0},
 	}), run: copyUser},
-	{name: "createAcl", about: "add rules on what a user may do", flags: access, run: grant("create", protocol.CodeAuthCreateACL)},
-	{name: "updateAcl", about: "replace the rules of a user on these resources", flags: access, run: grant("update", protocol.CodeAuthUpdateACL)},
+	{name: "createAcl", about: "add rules on what a user may do", flags: access, run: grant("create", admin.Client.CreateACL)},
+	{name: "updateAcl", about: "replace the rules of a user on these resources", flags: access, run: grant("update", admin.Client.UpdateACL)},
 	{name: "deleteAcl", about: "delete the rules of a user, or those on some resources", flags: slices.Concat(oneOrAll, flags{
 		subject, {"r", "resources", "only the rules on these resources, with commas", 0},
 	}), run: deleteACL},
@@ -95,7 +96,9 @@ func createUser(c *call) error {
 		return err
 	}
 	user := protocol.UserInfo{Username: c.given["u"], Password: c.given["p"], UserType: c.given["t"]}
-	return c.tell(true, "create user to %s success.\n", protocol.CodeAuthCreateUser, fields("username", user.Username), protocol.Marshal(&user))
+	return c.forChosen(true, func(addr string) error {
+		return c.confirm(c.node(addr).CreateUser(c.ctx, &user), "create user to %s success.\n", addr)
+	})
 }
 
 func updateUser(c *call) error {
@@ -103,32 +106,21 @@ func updateUser(c *call) error {
 		return err
 	}
 	user := protocol.UserInfo{Username: c.given["u"], Password: c.given["p"], UserType: c.given["t"], UserStatus: c.given["s"]}
-	return c.tell(true, "update user to %s success.\n", protocol.CodeAuthUpdateUser, fields("username", user.Username), protocol.Marshal(&user))
+	return c.forChosen(true, func(addr string) error {
+		return c.confirm(c.node(addr).UpdateUser(c.ctx, &user), "update user to %s success.\n", addr)
+	})
 }
 
 func deleteUser(c *call) error {
 	name := c.given["u"]
-	addrs, err := c.chosen(true)
-	return errors.Join(err, each(addrs, func(addr string) error {
+	return c.forChosen(true, func(addr string) error {
 		// Java's brokers report success for an unknown user. If the question is refused, the request decides.
-		if user, err := found[protocol.UserInfo](c, addr, protocol.CodeAuthGetUser, "username", name); err == nil && user.Username == "" {
+		if user, err := c.node(addr).User(c.ctx, name); err == nil && user.Username == "" {
 			return fmt.Errorf("%s has no user %s", addr, name)
 		}
-		_, err := c.ask(addr, protocol.CodeAuthDeleteUser, fields("username", name), nil)
-		if err == nil {
-			c.printf("delete user to %s success.\n", addr)
-		}
-		return err
-	}))
-}
-
-// found asks a broker for what may not exist: then the answer is empty, and so is what is returned.
-func found[T any](c *call, addr string, code protocol.RequestCode, f ...string) (v T, err error) {
-	resp, err := c.ask(addr, code, fields(f...), nil)
-	if err != nil || len(resp.Body) == 0 {
-		return v, err
-	}
-	return read[T](resp, c.who.Unseal(resp))
+		err := c.node(addr).DeleteUser(c.ctx, name)
+		return c.confirm(err, "delete user to %s success.\n", addr)
+	})
 }
 
 const userFormat = "%-16s  %-22s  %-22s  %-22s\n"
@@ -155,7 +147,7 @@ func (c *call) firstWith(show func(addr string) (shown bool, err error)) error {
 
 func getUser(c *call) error {
 	return c.firstWith(func(addr string) (bool, error) {
-		user, err := found[protocol.UserInfo](c, addr, protocol.CodeAuthGetUser, "username", c.given["u"])
+		user, err := c.node(addr).User(c.ctx, c.given["u"])
 		if user.Username == "" {
 			return false, err
 		}
@@ -166,7 +158,7 @@ func getUser(c *call) error {
 
 func listUser(c *call) error {
 	return c.firstWith(func(addr string) (bool, error) {
-		users, err := found[[]protocol.UserInfo](c, addr, protocol.CodeAuthListUser, "filter", c.given["f"])
+		users, err := c.node(addr).Users(c.ctx, &protocol.ListUsersRequestHeader{Filter: protocol.Some(c.given["f"])})
 		if len(users) == 0 {
 			return false, err
 		}
@@ -192,7 +184,7 @@ func (c *call) list(short string) []string {
 func copyUser(c *call) error {
 	from, to, names := c.given["f"], c.given["t"], c.list("u")
 	if !c.has("u") {
-		users, err := found[[]protocol.UserInfo](c, from, protocol.CodeAuthListUser)
+		users, err := c.node(from).Users(c.ctx, &protocol.ListUsersRequestHeader{})
 		if err != nil {
 			return err
 		}
@@ -201,7 +193,7 @@ func copyUser(c *call) error {
 		}
 	}
 	return each(names, func(name string) error {
-		user, err := found[protocol.UserInfo](c, from, protocol.CodeAuthGetUser, "username", name)
+		user, err := c.node(from).User(c.ctx, name)
 		switch {
 		case err != nil:
 			return err
@@ -210,23 +202,20 @@ func copyUser(c *call) error {
 		case user.Password == "": // a user that exists there would keep another one
 			return fmt.Errorf("%s tells the password of %s to superusers only", from, name)
 		}
-		old, err := found[protocol.UserInfo](c, to, protocol.CodeAuthGetUser, "username", name)
+		old, err := c.node(to).User(c.ctx, name)
 		if err != nil {
 			return err
 		}
-		code := protocol.CodeAuthUpdateUser
+		put := c.node(to).UpdateUser
 		if old.Username == "" {
-			code = protocol.CodeAuthCreateUser
+			put = c.node(to).CreateUser
 		}
-		if _, err = c.ask(to, code, fields("username", name), protocol.Marshal(&user)); err == nil {
-			c.printf("copy user of %s from %s to %s success.\n", name, from, to)
-		}
-		return err
+		return c.confirm(put(c.ctx, &user), "copy user of %s from %s to %s success.\n", name, from, to)
 	})
 }
 
 // grant returns a command that creates or updates an access control list.
-func grant(verb string, code protocol.RequestCode) func(*call) error {
+func grant(verb string, put func(admin.Client, context.Context, *protocol.ACLInfo) error) func(*call) error {
 	return func(c *call) error {
 		if err := c.words("a", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List", "All"); err != nil {
 			return err
@@ -238,7 +227,9 @@ func grant(verb string, code protocol.RequestCode) func(*call) error {
 			})
 		}
 		list := protocol.ACLInfo{Subject: c.given["s"], Policies: []protocol.PolicyInfo{policy}}
-		return c.tell(true, verb+" acl to %s success.\n", code, fields("subject", list.Subject), protocol.Marshal(&list))
+		return c.forChosen(true, func(addr string) error {
+			return c.confirm(put(c.node(addr), c.ctx, &list), "%s acl to %s success.\n", verb, addr)
+		})
 	}
 }
 
@@ -248,7 +239,7 @@ var resourceForm = regexp.MustCompile(`^(?i:\*|(cluster|namespace|topic|group):.
 func deleteACL(c *call) error {
 	const done = "delete acl to %s success.\n"
 	if !c.has("r") {
-		return c.tell(true, done, protocol.CodeAuthDeleteACL, fields("subject", c.given["s"]), nil)
+		return c.tell(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL, &protocol.DeleteACLRequestHeader{Subject: c.given["s"]}))
 	}
 	resources := strings.Split(c.given["r"], ",")
 	for i, r := range resources {
@@ -256,24 +247,20 @@ func deleteACL(c *call) error {
 			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.given["r"])
 		}
 	}
-	addrs, err := c.chosen(true)
-	return errors.Join(err, each(addrs, func(addr string) error {
+	return c.forChosen(true, func(addr string) error {
 		return each(resources, func(resource string) error { // brokers take only one at a time
 			err := c.deleteEntry(addr, c.given["s"], resource)
-			if err == nil {
-				c.printf(done, addr)
-			}
-			return err
+			return c.confirm(err, done, addr)
 		})
-	}))
+	})
 }
 
 // deleteEntry deletes the entry for a resource that is in force: the custom one, else the default one.
 // It looks for the entry first, because Java's brokers search only the policy that is named, and
 // report success if they find nothing. If that question is refused, the request decides.
 func (c *call) deleteEntry(addr, subject, resource string) error {
-	request := fields("subject", subject, "resource", resource)
-	if list, err := found[protocol.ACLInfo](c, addr, protocol.CodeAuthGetACL, "subject", subject); err == nil {
+	request := &protocol.DeleteACLRequestHeader{Subject: subject, Resource: resource}
+	if list, err := c.node(addr).ACL(c.ctx, subject); err == nil {
 		kind, name, _ := strings.Cut(resource, ":")
 		policies := slices.DeleteFunc(list.Policies, func(p protocol.PolicyInfo) bool {
 			return !slices.ContainsFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool {
@@ -284,12 +271,11 @@ func (c *call) deleteEntry(addr, subject, resource string) error {
 		if len(policies) == 0 {
 			return fmt.Errorf("%s has no entry for %s in the access control list of %s", addr, resource, subject)
 		}
-		if len(policies) == 1 && policies[0].PolicyType != "" {
-			request.Set("policyType", policies[0].PolicyType)
+		if len(policies) == 1 {
+			request.PolicyType = policies[0].PolicyType
 		}
 	}
-	_, err := c.ask(addr, protocol.CodeAuthDeleteACL, request, nil)
-	return err
+	return c.node(addr).DeleteACL(c.ctx, request)
 }
 
 const aclFormat = "%-16s  %-10s  %-22s  %-20s  %-24s  %-10s\n"
@@ -317,12 +303,8 @@ func inBrackets(list []string) string {
 }
 
 func getACL(c *call) error {
-	addrs, err := c.chosen(false)
-	if err != nil {
-		return err
-	}
-	return each(addrs, func(addr string) error {
-		list, err := found[protocol.ACLInfo](c, addr, protocol.CodeAuthGetACL, "subject", c.given["s"])
+	return c.forChosen(false, func(addr string) error {
+		list, err := c.node(addr).ACL(c.ctx, c.given["s"])
 		if list.Subject != "" {
 			c.printACLs([]protocol.ACLInfo{list})
 		}
@@ -331,12 +313,10 @@ func getACL(c *call) error {
 }
 
 func listACL(c *call) error {
-	addrs, err := c.chosen(false)
-	if err != nil {
-		return err
-	}
-	return each(addrs, func(addr string) error {
-		lists, err := found[[]protocol.ACLInfo](c, addr, protocol.CodeAuthListACL, "subjectFilter", c.given["s"], "resourceFilter", c.given["r"])
+	return c.forChosen(false, func(addr string) error {
+		lists, err := c.node(addr).ACLs(c.ctx, &protocol.ListACLsRequestHeader{
+			SubjectFilter: protocol.Some(c.given["s"]), ResourceFilter: protocol.Some(c.given["r"]),
+		})
 		if len(lists) > 0 {
 			c.printACLs(lists)
 		}
@@ -347,7 +327,7 @@ func listACL(c *call) error {
 func copyACL(c *call) error {
 	from, to, subjects := c.given["f"], c.given["t"], c.list("s")
 	if !c.has("s") {
-		lists, err := found[[]protocol.ACLInfo](c, from, protocol.CodeAuthListACL)
+		lists, err := c.node(from).ACLs(c.ctx, &protocol.ListACLsRequestHeader{})
 		if err != nil {
 			return err
 		}
@@ -356,7 +336,7 @@ func copyACL(c *call) error {
 		}
 	}
 	return each(subjects, func(subject string) error {
-		list, err := found[protocol.ACLInfo](c, from, protocol.CodeAuthGetACL, "subject", subject)
+		list, err := c.node(from).ACL(c.ctx, subject)
 		if err == nil && list.Subject == "" {
 			err = fmt.Errorf("%s has no access control list of %s", from, subject)
 		}
@@ -364,39 +344,29 @@ func copyACL(c *call) error {
 			return err
 		}
 		// Brokers do the same for a list that they have and for one that they do not.
-		if _, err = c.ask(to, protocol.CodeAuthUpdateACL, fields("subject", subject), protocol.Marshal(&list)); err == nil {
-			c.printf("copy acl of %s from %s to %s success.\n", subject, from, to)
-		}
-		return err
+		return c.confirm(c.node(to).UpdateACL(c.ctx, &list), "copy acl of %s from %s to %s success.\n", subject, from, to)
 	})
 }
 
 // updateOldAccount, deleteOldAccount and updateOldAddresses are about access control as it
 // was before RocketMQ 5.3, which brokers have with aclEnable=true up to 5.3.2.
 func updateOldAccount(c *call) error {
-	f := fields("accessKey", c.given["a"], "secretKey", c.given["s"], "admin", strconv.FormatBool(c.yes("m", false)))
-	for short, key := range map[string]string{"w": "whiteRemoteAddress", "i": "defaultTopicPerm", "u": "defaultGroupPerm", "t": "topicPerms", "g": "groupPerms"} {
-		if c.has(short) {
-			f.Set(key, c.given[short])
-		}
-	}
-	err := c.tell(true, "create or update plain access config to %s success.\n", protocol.CodeUpdateAndCreateACLConfig, f, nil)
-	if err == nil {
-		c.printf("PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
-			c.given["a"], c.or("w", "null"), c.yes("m", false), c.or("i", "null"), c.or("u", "null"), inBrackets(c.list("t")), inBrackets(c.list("g")))
-	}
-	return err
+	request := protocol.NewRequest(protocol.CodeUpdateAndCreateACLConfig, &protocol.CreateAccessConfigRequestHeader{
+		AccessKey: c.given["a"], SecretKey: c.given["s"], Admin: c.yes("m", false), WhiteRemoteAddress: c.given["w"],
+		DefaultTopicPerm: c.given["i"], DefaultGroupPerm: c.given["u"], TopicPerms: c.given["t"], GroupPerms: c.given["g"],
+	})
+	err := c.tell(true, "create or update plain access config to %s success.\n", request)
+	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
+		c.given["a"], c.or("w", "null"), c.yes("m", false), c.or("i", "null"), c.or("u", "null"), inBrackets(c.list("t")), inBrackets(c.list("g")))
 }
 
 func deleteOldAccount(c *call) error {
-	err := c.tell(true, "delete plain access config account from %s success.\n", protocol.CodeDeleteACLConfig, fields("accessKey", c.given["a"]), nil)
-	if err == nil {
-		c.printf("account's accessKey is:%s", c.given["a"])
-	}
-	return err
+	err := c.tell(true, "delete plain access config account from %s success.\n",
+		protocol.NewRequest(protocol.CodeDeleteACLConfig, &protocol.DeleteAccessConfigRequestHeader{AccessKey: c.given["a"]}))
+	return c.confirm(err, "account's accessKey is:%s", c.given["a"])
 }
 
 func updateOldAddresses(c *call) error {
-	return c.tell(true, "update global white remote addresses to %s success.\n", protocol.CodeUpdateGlobalWhiteAddrsConfig,
-		fields("globalWhiteAddrs", c.given["g"], "aclFileFullPath", c.given["p"]), nil)
+	return c.tell(true, "update global white remote addresses to %s success.\n", protocol.NewRequest(protocol.CodeUpdateGlobalWhiteAddrsConfig,
+		&protocol.UpdateGlobalWhiteAddrsConfigRequestHeader{GlobalWhiteAddrs: c.given["g"], ACLFileFullPath: c.given["p"]}))
 }
