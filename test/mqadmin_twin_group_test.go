@@ -25,6 +25,7 @@ func groupTwins(w *twins) {
 		"sendMessage -t TwinStock -p three -b broker-b -i 1",
 		"updateSubGroup -c DefaultCluster -g TwinLate",
 		"updateSubGroup -c DefaultCluster -g TwinCopy",
+		"updateTopic -c DefaultCluster -t %RETRY%TwinCopy",  // without it, only our consumerProgress would list the group
 		"updateTopic -b MASTER -t %RETRY%TwinPop_TwinStock", // of a group that pops
 	} {
 		w.run(line)

@@ -63,6 +63,11 @@ func (c *call) offsetBrokers(group, topic string) ([]string, error) {
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return addrs, err
 	}
+	return c.allBrokerNames()
+}
+
+// allBrokerNames returns one address for each broker name that the name servers know.
+func (c *call) allBrokerNames() (addrs []string, _ error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
 		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
@@ -164,28 +169,59 @@ func (c *call) groups() ([]string, error) {
 	return all, err
 }
 
+// groupsWithOffsets returns the users' consumer groups that have committed offsets at any broker. Unlike
+// the retry topics, this also finds groups that consume through gRPC.
+func (c *call) groupsWithOffsets() ([]string, error) {
+	addrs, err := c.allBrokerNames()
+	found := map[string]bool{}
+	err = errors.Join(err, each(addrs, func(addr string) error {
+		offsets, err := c.slowNode(addr, 3*askTimeout).ConsumerOffsets(c.ctx)
+		if err != nil {
+			return err
+		}
+		groups, err := c.userGroups(addr)
+		for key := range offsets.OffsetTable {
+			_, group, _ := protocol.CutOffsetKey(key)
+			if _, exists := groups.SubscriptionGroupTable[group]; exists { // offsets outlive a deleted group
+				found[group] = true
+			}
+		}
+		return err
+	}))
+	return slices.Sorted(maps.Keys(found)), err
+}
+
+// progressOfAll prints a line for each group: first those with a retry topic, which are all that Java's tool shows.
 func progressOfAll(c *call) error {
 	groups, err := c.groups()
 	if err != nil {
 		return err
 	}
 	c.printf("%-64s  %-6s  %-24s %-5s  %-14s  %-7s  %s\n", "#Group", "#Count", "#Version", "#Type", "#Model", "#TPS", "#Diff Total")
-	return each(groups, func(group string) error {
-		all, noProgress := c.progress(group, "")
-		diff, _ := behind(all)
-		members, noMembers := c.members(group)
-		version, kind, model := "OFFLINE", "", ""
-		if count := members.ConnectionSet; len(count) > 0 {
-			oldest := slices.MinFunc(count, func(a, b protocol.Connection) int { return cmp.Compare(a.Version, b.Version) })
-			version, kind = protocol.VersionName(oldest.Version), "PUSH"
-			switch members.ConsumeType {
-			case "CONSUME_ACTIVELY":
-				kind = "PULL"
-			case "CONSUME_PASSIVELY":
-				model = members.MessageModel
-			}
+	err = each(groups, func(group string) error { return c.printGroupSummary(group, "OFFLINE") })
+	others, unlisted := c.groupsWithOffsets()
+	others = slices.DeleteFunc(others, func(group string) bool { return slices.Contains(groups, group) })
+	// Without a retry topic the members cannot be located, so the group may well be online.
+	return errors.Join(err, unlisted, each(others, func(group string) error { return c.printGroupSummary(group, "UNKNOWN") }))
+}
+
+// printGroupSummary prints the members and the total lag of a group. version is shown if no member is found.
+func (c *call) printGroupSummary(group, version string) error {
+	all, noProgress := c.progress(group, "")
+	diff, _ := behind(all)
+	members, noMembers := c.members(group)
+	kind, model := "", ""
+	if len(members.ConnectionSet) > 0 {
+		oldest := slices.MinFunc(members.ConnectionSet, func(a, b protocol.Connection) int { return cmp.Compare(a.Version, b.Version) })
+		version, kind = protocol.VersionName(oldest.Version), "PUSH"
+		switch members.ConsumeType {
+		case "CONSUME_ACTIVELY":
+			kind = "PULL"
+		case "CONSUME_PASSIVELY":
+			model = members.MessageModel
 		}
-		c.printf("%-64.64s  %-6d  %-24s %-5s  %-14s  %-7d  %d\n", group, len(members.ConnectionSet), version, kind, model, int64(all.ConsumeTPS), diff)
-		return errors.Join(unlessNothing(noProgress), unlessNothing(noMembers))
-	})
+	}
+	c.printf("%-64.64s  %-6d  %-24s %-5s  %-14s  %-7d  %d\n",
+		group, len(members.ConnectionSet), version, kind, model, int64(all.ConsumeTPS), diff)
+	return errors.Join(unlessNothing(noProgress), unlessNothing(noMembers))
 }
