@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -70,22 +71,16 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exis
 	if err != nil {
 		return false, fmt.Errorf("creating topic %s: %w", topic, err)
 	}
-	cmd := createTopicCommand(topic, queues)
+	header := &protocol.CreateTopicRequestHeader{
+		Topic: topic, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: int32(queues), WriteQueueNums: int32(queues),
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+	}
 	for name, addr := range masters {
-		if _, err := a.invoke(ctx, addr, cmd); err != nil {
+		if err := a.node(addr).CreateTopic(ctx, header); err != nil {
 			return false, fmt.Errorf("creating topic %s on broker %s: %w", topic, name, err)
 		}
 	}
 	return false, a.awaitRoute(ctx, topic, masters)
-}
-
-func createTopicCommand(topic string, queues int) *protocol.Command {
-	return &protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: protocol.Fields{
-		field("topic", topic), field("defaultTopic", protocol.TopicAutoCreate),
-		intField("readQueueNums", int64(queues)), intField("writeQueueNums", int64(queues)),
-		intField("perm", permRead|permWrite), field("topicFilterType", "SINGLE_TAG"),
-		intField("topicSysFlag", 0), field("order", "false"),
-	}}
 }
 
 // awaitRoute returns when the route of topic has queues on all masters.
@@ -124,13 +119,9 @@ func coversAll(r *route, masters map[string]string) bool {
 
 // DeleteTopic removes a topic from every master and name server.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
-	cmd := &protocol.Command{Code: protocol.CodeDeleteTopicInBroker, Fields: protocol.Fields{field("topic", topic)}}
-	failed := a.onMasters(ctx, cmd)
-	cmd = &protocol.Command{Code: protocol.CodeDeleteTopicInNamesrv, Fields: protocol.Fields{field("topic", topic)}}
+	failed := a.onMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
 	for _, addr := range a.names.addrs {
-		if _, err := a.invoke(ctx, addr, cmd); err != nil {
-			failed = errors.Join(failed, err)
-		}
+		failed = errors.Join(failed, a.node(addr).DeleteRoute(ctx, topic, ""))
 	}
 	if failed != nil {
 		return fmt.Errorf("deleting topic %s: %w", topic, failed)
@@ -139,24 +130,27 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 }
 
 // onMasters sends cmd to every master, even if some refuse.
-func (a *Admin) onMasters(ctx context.Context, cmd *protocol.Command) error {
+func (a *Admin) onMasters(ctx context.Context, f func(admin.Client) error) error {
 	masters, err := a.names.masters(ctx)
 	if err != nil {
 		return err
 	}
 	var failed error
 	for name, addr := range masters {
-		if _, err := a.invoke(ctx, addr, cmd); err != nil {
+		if err := f(a.node(addr)); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("broker %s: %w", name, err))
 		}
 	}
 	return failed
 }
 
-func (a *Admin) invoke(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepAdmin)
-	defer cancel()
-	return invoke(ctx, a.client, addr, cmd)
+// node returns a client for one node that limits the time of each request.
+func (a *Admin) node(addr string) admin.Client {
+	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
+		ctx, cancel := context.WithTimeout(ctx, stepAdmin)
+		defer cancel()
+		return invoke(ctx, a.client, addr, cmd)
+	})
 }
 
 // Ping asks every master for its runtime information. Any answer shows that it is
@@ -169,7 +163,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 	}
 	var failed error
 	for name, addr := range masters {
-		_, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo})
+		_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerRuntimeInfo, nil))
 		switch {
 		case errors.Is(err, driver.ErrUnauthenticated): // the other masters would say the same
 			return fmt.Errorf("broker %s: %w", name, err)

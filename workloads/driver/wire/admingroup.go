@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 )
@@ -20,11 +21,11 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		return false, fmt.Errorf("creating group %s: %w", group, err)
 	}
 	config := groupConfig(&g)
-	cmd := &protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&config)}
 	for name, addr := range masters {
-		has, err := a.hasGroup(ctx, addr, group)
+		all, err := a.node(addr).GroupConfigs(ctx) // a request for this group alone would create it
+		_, has := all.SubscriptionGroupTable[group]
 		if err == nil && !has {
-			_, err = a.invoke(ctx, addr, cmd)
+			err = a.node(addr).CreateGroup(ctx, &config)
 		}
 		if err != nil {
 			return exists, fmt.Errorf("creating group %s on broker %s: %w", group, name, err)
@@ -46,28 +47,10 @@ func groupConfig(g *driver.GroupConfig) protocol.SubscriptionGroupConfig {
 	return c
 }
 
-// hasGroup searches the list of all groups, because a request for a single group
-// creates it.
-func (a *Admin) hasGroup(ctx context.Context, addr, group string) (bool, error) {
-	resp, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetAllSubscriptionGroupConfig})
-	if err != nil {
-		return false, err
-	}
-	var table protocol.SubscriptionGroupTable
-	if err := protocol.Unmarshal(resp.Body, &table); err != nil {
-		return false, fmt.Errorf("groups of %s: %w", addr, err)
-	}
-	_, ok := table.SubscriptionGroupTable[group]
-	return ok, nil
-}
-
 // DeleteGroup removes a consumer group with its offsets, its retry topic and
 // its dead letters.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
-	cmd := &protocol.Command{Code: protocol.CodeDeleteSubscriptionGroup, Fields: protocol.Fields{
-		field("groupName", group), field("cleanOffset", "true"),
-	}}
-	if err := a.onMasters(ctx, cmd); err != nil {
+	if err := a.onMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
 		return fmt.Errorf("deleting group %s: %w", group, err)
 	}
 	return errors.Join(a.DeleteTopic(ctx, protocol.PrefixRetry+group), a.DeleteTopic(ctx, protocol.PrefixDLQ+group))
@@ -85,30 +68,14 @@ func (a *Admin) Lag(ctx context.Context, group, topic string) (int64, error) {
 	}
 	var lag int64
 	for addr := range addrs {
-		n, err := a.lagAt(ctx, addr, group, topic)
+		stats, err := a.node(addr).ConsumeStats(ctx, group, topic)
 		if err != nil {
 			return 0, fmt.Errorf("lag of group %s in topic %s: %w", group, topic, err)
 		}
-		lag += n
-	}
-	return lag, nil
-}
-
-func (a *Admin) lagAt(ctx context.Context, addr, group, topic string) (int64, error) {
-	resp, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetConsumeStats, Fields: protocol.Fields{
-		field("consumerGroup", group), field("topic", topic),
-	}})
-	if err != nil {
-		return 0, err
-	}
-	var stats protocol.ConsumeStats
-	if err := protocol.Unmarshal(resp.Body, &stats); err != nil {
-		return 0, err
-	}
-	var lag int64
-	for q, o := range stats.OffsetTable {
-		if q.Topic == topic {
-			lag += max(0, o.BrokerOffset-max(0, o.ConsumerOffset))
+		for q, o := range stats.OffsetTable {
+			if q.Topic == topic {
+				lag += max(0, o.BrokerOffset-max(0, o.ConsumerOffset))
+			}
 		}
 	}
 	return lag, nil

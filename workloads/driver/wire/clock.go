@@ -59,16 +59,12 @@ func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err 
 func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertain time.Duration, err error) {
 	body := producerBeat(id, clockGroup)
 	asked := time.Now()
-	if _, err = a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
+	if _, err = a.node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
 		return 0, 0, err
 	}
 	trip := time.Since(asked)
-	resp, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetAllProducerInfo})
+	table, err := a.node(addr).Producers(ctx)
 	if err != nil {
-		return 0, 0, err
-	}
-	var table protocol.ProducerTable
-	if err := protocol.Unmarshal(resp.Body, &table); err != nil {
 		return 0, 0, err
 	}
 	for _, p := range table.Data[clockGroup] {
@@ -82,10 +78,8 @@ func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertai
 
 // forget unregisters the producer that clock used.
 func (a *Admin) forget(ctx context.Context, addr, id string) {
-	_, err := a.invoke(ctx, addr, &protocol.Command{
-		Code:   protocol.CodeUnregisterClient,
-		Fields: protocol.Fields{field("clientID", id), field("producerGroup", clockGroup)},
-	})
+	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
+		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
 	if err != nil {
 		a.names.log.Debug("leaving a broker whose clock was read", "broker", addr, "error", err)
 	}

@@ -147,7 +147,8 @@ func (c *consumer) checkReady() {
 
 // notified handles a broker's message that the group has changed.
 func (c *consumer) notified(r *remoting.Request) {
-	if group, _ := r.Fields.Get("consumerGroup"); group == c.cfg.Group {
+	var h protocol.NotifyConsumerIDsChangedRequestHeader
+	if h.Decode(r.Fields) == nil && h.ConsumerGroup == c.cfg.Group {
 		signal(c.kick)
 	}
 	r.Reply(r.Response())
@@ -161,7 +162,9 @@ func (c *consumer) told(r *remoting.Request) {
 		c.names.log.Warn("a broker resets offsets", "remote", r.Conn.Remote(), "error", err)
 		return
 	}
-	if group, _ := r.Fields.Get("group"); group != c.cfg.Group {
+	var h protocol.ResetOffsetRequestHeader
+	_ = h.Decode(r.Fields) // only the group is needed
+	if h.Group != c.cfg.Group {
 		return
 	}
 	for q, offset := range body.OffsetTable {
@@ -287,10 +290,8 @@ func (c *consumer) leave(ctx context.Context) error {
 		}
 	}
 	c.unlock(ctx, owned)
-	for _, err := range c.tell(ctx, &protocol.Command{
-		Code:   protocol.CodeUnregisterClient,
-		Fields: protocol.Fields{field("clientID", c.id), field("consumerGroup", c.cfg.Group)},
-	}) {
+	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}
+	for _, err := range c.tell(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {
 		c.names.log.Debug("leaving a group", "group", c.cfg.Group, "error", err)
 	}
 	return failed

@@ -22,11 +22,11 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 		return fmt.Errorf("dead letters of group %s: %w", group, err)
 	}
 	for name, addr := range masters {
-		queues, err := a.extents(ctx, addr, protocol.PrefixDLQ+group)
+		stats, err := a.node(addr).TopicStats(ctx, protocol.PrefixDLQ+group)
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			continue
 		}
-		for q, extent := range queues {
+		for q, extent := range stats.OffsetTable {
 			if err == nil {
 				err = a.readQueue(ctx, target{q, addr}, extent, func(r *driver.Received) {
 					r.Topic = poppedFrom(r.Topic, group)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -410,4 +411,10 @@ func (f *fakeCluster) stats(r *remoting.Request) {
 		}
 	}
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&stats)})
+}
+
+func field(key, value string) protocol.Field { return protocol.Field{Key: key, Value: value} }
+
+func intField(key string, value int64) protocol.Field {
+	return field(key, strconv.FormatInt(value, 10))
 }

@@ -226,7 +226,7 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	var mu sync.Mutex
 	var ids []string
 	failed := atOnce(ctx, othersWait, slices.Values(brokers), func(ctx context.Context, addr string) error {
-		at, err := c.membersAt(ctx, addr)
+		at, err := nodeAt(c.client, addr).ConsumerIDs(ctx, c.cfg.Group)
 		mu.Lock()
 		defer mu.Unlock()
 		ids = append(ids, at...)
@@ -237,18 +237,6 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	}
 	slices.SortFunc(ids, protocol.CompareUTF16) // the order of Java's members
 	return slices.Compact(ids), nil
-}
-
-func (c *consumer) membersAt(ctx context.Context, addr string) ([]string, error) {
-	resp, err := invoke(ctx, c.client, addr, &protocol.Command{
-		Code: protocol.CodeGetConsumerListByGroup, Fields: protocol.Fields{field("consumerGroup", c.cfg.Group)},
-	})
-	if err != nil {
-		return nil, err
-	}
-	var list protocol.ConsumerList
-	err = protocol.Unmarshal(resp.Body, &list)
-	return list.ConsumerIDList, err
 }
 
 // allocate is RocketMQ's AllocateMessageQueueAveragely. Queues and members are sorted.

@@ -1,27 +1,14 @@
 package wire
 
-import (
-	"context"
+import "rmqbench/refbroker/protocol"
 
-	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
-)
-
-// askOffset asks the broker of q for an offset in it.
-func askOffset(ctx context.Context, cl *remoting.Client, q target, code protocol.RequestCode, more ...protocol.Field) (int64, error) {
-	fields := protocol.Fields{field("topic", q.Topic), intField("queueId", int64(q.QueueID)), field("bname", q.BrokerName)}
-	resp, err := invoke(ctx, cl, q.Addr, &protocol.Command{Code: code, Fields: append(fields, more...)})
-	if err != nil {
-		return 0, err
-	}
-	r := protocol.FieldReader{Fields: resp.Fields}
-	offset := r.Int64("offset")
-	return offset, r.Err()
+// header returns the request header that names q.
+func (q target) header() *protocol.TopicQueueRequestHeader {
+	return &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName}
 }
 
 func commitCommand(group string, q protocol.MessageQueue, at int64) *protocol.Command {
-	return &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: protocol.Fields{
-		field("consumerGroup", group), field("topic", q.Topic), intField("queueId", int64(q.QueueID)),
-		intField("commitOffset", at), field("bname", q.BrokerName),
-	}}
+	return protocol.NewRequest(protocol.CodeUpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequestHeader{
+		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, CommitOffset: at, BrokerName: q.BrokerName,
+	})
 }

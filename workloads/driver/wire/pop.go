@@ -210,31 +210,22 @@ func (b *popped) fill(i int, r *driver.Received) (m *protocol.Message, addr stri
 // dead letter queue here.
 func (b *popped) end(i int, failed error) {
 	p, m, info := b.p, &b.msgs[i], &b.info[i]
-	if failed == nil {
-		p.tell(protocol.CodeAckMessage, info)
-		return
-	}
-	if m.ReconsumeTimes < int32(p.c.cfg.MaxReconsume) {
+	cfg := &p.c.cfg
+	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {
 		wait := popAgain[min(int(m.ReconsumeTimes), len(popAgain)-1)]
-		p.tell(protocol.CodeChangeMessageInvisibleTime, info, intField("invisibleTime", wait.Milliseconds()))
+		p.tell(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(cfg.Topic, cfg.Group, wait))
 		return
 	}
-	if err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.c.cfg.Topic, p.c.cfg.Group), -1); err != nil {
-		p.c.names.failed(driver.OpSendBack, err)
-		return // it comes again when its invisible time is over
+	if failed != nil {
+		if err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(cfg.Topic, cfg.Group), -1); err != nil {
+			p.c.names.failed(driver.OpSendBack, err)
+			return // it is redelivered when its invisible time is over
+		}
 	}
-	p.tell(protocol.CodeAckMessage, info)
+	p.tell(protocol.CodeAckMessage, info.AckHeader(cfg.Topic, cfg.Group))
 }
 
-// tell sends the result of a message to the broker, without waiting for an answer. If
-// it gets lost, the message comes again.
-func (p *popper) tell(code protocol.RequestCode, info *protocol.PopInfo, more ...protocol.Field) {
-	cmd := &protocol.Command{Code: code, Fields: append(info.Fields(p.c.cfg.Topic, p.c.cfg.Group), more...)}
-	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, stepTimeout, func(resp *protocol.Command, err error) {
-		if err == nil {
-			err = refusal(resp)
-		}
-		p.c.names.failed(driver.OpAck, err)
-	})
-	p.c.names.failed(driver.OpAck, err)
+// tell reports the result of a message without waiting. If the request is lost, the message is redelivered.
+func (p *popper) tell(code protocol.RequestCode, header protocol.Header) {
+	p.c.invokeAsync(driver.OpAck, *p.addr.Load(), protocol.NewRequest(code, header))
 }

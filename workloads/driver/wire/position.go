@@ -1,13 +1,11 @@
 package wire
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 )
@@ -27,57 +25,41 @@ func (a *Admin) positions(ctx context.Context, group, topic string) (map[driver.
 		return nil, err
 	}
 	out := map[driver.Queue]driver.Position{}
-	extents := map[string]map[protocol.MessageQueue]protocol.TopicOffset{}
-	for _, q := range r.readable {
-		if extents[q.Addr] == nil {
-			if extents[q.Addr], err = a.extents(ctx, q.Addr, topic); err != nil {
-				return nil, err
-			}
-		}
+	err = a.eachQueue(ctx, r, func(q target, e protocol.TopicOffset) error {
 		at, err := a.committed(ctx, q, group)
-		if err != nil {
-			return nil, err
-		}
-		e := extents[q.Addr][q.MessageQueue]
 		out[queueOf(q.MessageQueue)] = driver.Position{Min: e.MinOffset, Max: e.MaxOffset, Committed: at}
-	}
-	return out, nil
+		return err
+	})
+	return out, err
 }
 
 func queueOf(q protocol.MessageQueue) driver.Queue {
 	return driver.Queue{Broker: q.BrokerName, ID: q.QueueID}
 }
 
-// extents returns the first and the last offset that the broker has of each queue of topic.
-func (a *Admin) extents(ctx context.Context, addr, topic string) (map[protocol.MessageQueue]protocol.TopicOffset, error) {
-	resp, err := a.invoke(ctx, addr, &protocol.Command{
-		Code: protocol.CodeGetTopicStatsInfo, Fields: protocol.Fields{field("topic", topic)},
-	})
-	if err != nil {
-		return nil, err
+// eachQueue calls f with the offset range of each readable queue of a route, and stops at the first error.
+func (a *Admin) eachQueue(ctx context.Context, r *route, f func(target, protocol.TopicOffset) error) (err error) {
+	stats := map[string]protocol.TopicStatsTable{} // by address
+	for _, q := range r.readable {
+		if _, known := stats[q.Addr]; !known {
+			if stats[q.Addr], err = a.node(q.Addr).TopicStats(ctx, q.Topic); err != nil {
+				return err
+			}
+		}
+		if err := f(q, stats[q.Addr].OffsetTable[q.MessageQueue]); err != nil {
+			return fmt.Errorf("broker %s: %w", q.BrokerName, err)
+		}
 	}
-	var table protocol.TopicStatsTable
-	if err := protocol.Unmarshal(resp.Body, &table); err != nil {
-		return nil, fmt.Errorf("queues of topic %s at %s: %w", topic, addr, err)
-	}
-	return table.OffsetTable, nil
+	return nil
 }
 
 // committed returns the group's offset in q, -1 if it has none.
 func (a *Admin) committed(ctx context.Context, q target, group string) (int64, error) {
-	at, err := a.askOffset(ctx, q, protocol.CodeQueryConsumerOffset,
-		field("consumerGroup", group), field("setZeroIfNotFound", "false"))
+	at, err := a.node(q.Addr).CommittedOffset(ctx, group, q.MessageQueue)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
 	}
 	return at, err
-}
-
-// askOffset asks for an offset in q.
-func (a *Admin) askOffset(ctx context.Context, q target, code protocol.RequestCode, more ...protocol.Field) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepAdmin)
-	defer cancel()
-	return askOffset(ctx, a.client, q, code, more...)
 }
 
 // Rewind sets the group to a place in each queue of topic. If a queue does not have
@@ -130,7 +112,9 @@ func (a *Admin) resetByTime(ctx context.Context, queues []target, group string, 
 			continue
 		}
 		asked[q.Addr] = true
-		table, err := a.reset(ctx, q, group, intField("timestamp", storeTime(at)))
+		table, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
+			Topic: q.Topic, Group: group, Timestamp: storeTime(at), IsForce: true,
+		})
 		if err != nil {
 			return err
 		}
@@ -145,22 +129,6 @@ func (a *Admin) resetByTime(ctx context.Context, queues []target, group string, 
 // negative, because that would mean the end of the queue.
 func storeTime(at time.Time) int64 { return max(0, at.UnixMilli()) }
 
-// reset sends INVOKE_BROKER_TO_RESET_OFFSET to the broker of q.
-func (a *Admin) reset(ctx context.Context, q target, group string, more ...protocol.Field) (map[protocol.MessageQueue]int64, error) {
-	fields := protocol.Fields{field("topic", q.Topic), field("group", group), field("isForce", "true")}
-	resp, err := a.invoke(ctx, q.Addr, &protocol.Command{
-		Code: protocol.CodeInvokeBrokerToResetOffset, Fields: append(fields, more...),
-	})
-	if err != nil {
-		return nil, err
-	}
-	var body protocol.ResetOffsetBody
-	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
-		return nil, fmt.Errorf("offsets set by %s: %w", q.Addr, err)
-	}
-	return body.OffsetTable, nil
-}
-
 // needServerReset checks that the brokers can set a queue to an offset while members
 // run. Brokers that leave the reset to the clients only accept a time, and would read
 // the request as the beginning of 1970.
@@ -169,11 +137,11 @@ func (a *Admin) needServerReset(ctx context.Context, queues []target) error {
 		if i > 0 && q.Addr == queues[i-1].Addr {
 			continue // this broker was checked with the previous queue
 		}
-		resp, err := a.invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
+		config, err := a.node(q.Addr).Config(ctx, admin.Broker)
 		if err != nil {
 			return err
 		}
-		if !configured(resp.Body, "useServerSideResetOffset", "true") {
+		if config["useServerSideResetOffset"] != "true" {
 			return fmt.Errorf("broker %s leaves the reset to the clients, which take a time only: "+
 				"set useServerSideResetOffset=true on it, or rewind by time or while no member runs", q.BrokerName)
 		}
@@ -181,31 +149,25 @@ func (a *Admin) needServerReset(ctx context.Context, queues []target) error {
 	return nil
 }
 
-// configured reports whether the lines of a configuration set key to value.
-func configured(lines []byte, key, value string) bool {
-	for s := bufio.NewScanner(bytes.NewReader(lines)); s.Scan(); {
-		if k, v, _ := strings.Cut(s.Text(), "="); k == key {
-			return v == value
-		}
-	}
-	return false
-}
-
 // resolve returns the offset in q that a place stands for.
 func (a *Admin) resolve(ctx context.Context, q target, to driver.Place) (int64, error) {
 	if !to.At.IsZero() {
-		return a.askOffset(ctx, q, protocol.CodeSearchOffsetByTimestamp, intField("timestamp", storeTime(to.At)))
+		return a.node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
+			Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, Timestamp: storeTime(to.At),
+		})
 	}
-	end, err := a.askOffset(ctx, q, protocol.CodeGetMaxOffset)
+	end, err := a.node(q.Addr).MaxOffset(ctx, q.header())
 	if err != nil || to.Offset < 0 {
 		return end, err
 	}
-	begin, err := a.askOffset(ctx, q, protocol.CodeGetMinOffset)
+	begin, err := a.node(q.Addr).MinOffset(ctx, q.header())
 	return max(begin, min(to.Offset, end)), err
 }
 
 func (a *Admin) resetQueue(ctx context.Context, q target, group string, offset int64) error {
-	_, err := a.reset(ctx, q, group, intField("timestamp", 0), intField("queueId", int64(q.QueueID)), intField("offset", offset))
+	_, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
+		Topic: q.Topic, Group: group, IsForce: true, QueueID: protocol.Some(q.QueueID), Offset: protocol.Some(offset),
+	})
 	return err
 }
 
@@ -213,7 +175,7 @@ func (a *Admin) resetQueue(ctx context.Context, q target, group string, offset i
 // group's next pull, a broker accepts commits but ignores them; it is then asked for
 // another reset.
 func (a *Admin) setCommitted(ctx context.Context, q target, group string, offset int64) error {
-	_, err := a.invoke(ctx, q.Addr, commitCommand(group, q.MessageQueue, offset))
+	_, err := a.node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, offset))
 	if err != nil {
 		return err
 	}

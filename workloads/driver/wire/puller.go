@@ -204,14 +204,13 @@ func (p *puller) askCommitted() (int64, error) {
 			return at, nil
 		}
 	} else {
-		at, err := askOffset(ctx, p.c.client, q, protocol.CodeQueryConsumerOffset,
-			field("consumerGroup", p.c.cfg.Group), field("setZeroIfNotFound", "false"))
+		at, err := nodeAt(p.c.client, q.Addr).CommittedOffset(ctx, p.c.cfg.Group, p.q)
 		if !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 			return at, err
 		}
 	}
 	if p.c.cfg.FromLast && p.q.Topic == p.c.topics[0] {
-		return askOffset(ctx, p.c.client, q, protocol.CodeGetMaxOffset)
+		return nodeAt(p.c.client, q.Addr).MaxOffset(ctx, q.header())
 	}
 	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull.
 	// Asking for the first offset needs the permission Get, which a consumer need not have.

@@ -18,13 +18,18 @@ func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
 		return
 	}
 	cmd.Body = c.cfg.Reply(r)
+	c.invokeAsync(driver.OpReply, addr, cmd)
+}
+
+// invokeAsync sends a request without waiting for the response, and reports a failure as one of op.
+func (c *consumer) invokeAsync(op driver.Op, addr string, cmd *protocol.Command) {
 	err := c.client.GoTimeout(addr, cmd, stepTimeout, func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = refusal(resp)
 		}
-		c.names.failed(driver.OpReply, err)
+		c.names.failed(op, err)
 	})
-	c.names.failed(driver.OpReply, err)
+	c.names.failed(op, err)
 }
 
 // replyTo returns the reply to a message, still without a body, as RocketMQ's client

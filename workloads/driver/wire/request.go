@@ -76,8 +76,9 @@ func (q *requests) answered(c *call, res driver.Result) {
 
 // replied handles a reply that a broker passes on.
 func (p *producer) replied(r *remoting.Request) {
-	properties, _ := r.Fields.Get("properties")
-	id, _ := protocol.Property(properties, protocol.PropCorrelationID)
+	var h protocol.ReplyMessageRequestHeader
+	_ = h.Decode(r.Fields) // only the properties are needed
+	id, _ := protocol.Property(h.Properties, protocol.PropCorrelationID)
 	id = strings.Clone(id) // it shares the memory of the request
 	r.Reply(r.Response())
 	p.requests.reply(id)

@@ -6,12 +6,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-const (
-	masterID = 0
-
-	permWrite = 2
-	permRead  = 4
-)
+const masterID = 0
 
 // target is one queue with the master that holds it.
 type target struct {
@@ -42,10 +37,10 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 		if addr == "" {
 			continue
 		}
-		if q.Perm&permWrite != 0 {
+		if q.Perm&protocol.PermWrite != 0 {
 			r.writable = append(r.writable, targets(topic, q.BrokerName, addr, q.WriteQueueNums)...)
 		}
-		if q.Perm&permRead != 0 {
+		if q.Perm&protocol.PermRead != 0 {
 			r.readable = append(r.readable, targets(topic, q.BrokerName, addr, q.ReadQueueNums)...)
 		}
 	}

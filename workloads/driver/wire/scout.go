@@ -32,12 +32,8 @@ func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error
 
 // Leader asks one controller for the address of the leading one.
 func (a *Admin) Leader(ctx context.Context, controller string) (string, error) {
-	resp, err := invoke(ctx, a.client, controller, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
+	m, err := nodeAt(a.client, controller).ControllerMetadata(ctx)
 	if err != nil {
-		return "", fmt.Errorf("leader of the controllers: %w", err)
-	}
-	var m protocol.GetMetaDataResponseHeader
-	if err := protocol.DecodeHeader(resp.Fields, &m); err != nil {
 		return "", fmt.Errorf("leader of the controllers: %w", err)
 	}
 	return m.LeaderAddress, nil
@@ -45,20 +41,14 @@ func (a *Admin) Leader(ctx context.Context, controller string) (string, error) {
 
 // Replicas asks the leading controller about one broker.
 func (a *Admin) Replicas(ctx context.Context, controller, broker string) (driver.Replicas, error) {
-	resp, err := invoke(ctx, a.client, controller, &protocol.Command{
-		Code: protocol.CodeControllerGetSyncStateData, Body: protocol.Marshal([]string{broker}),
-	})
+	sets, err := nodeAt(a.client, controller).SyncStateSets(ctx, broker)
 	if protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		return driver.Replicas{}, driver.ErrNotLeader
 	}
 	if err != nil {
 		return driver.Replicas{}, fmt.Errorf("replicas of %s: %w", broker, err)
 	}
-	var info protocol.BrokerReplicasInfo
-	if err := protocol.Unmarshal(resp.Body, &info); err != nil {
-		return driver.Replicas{}, fmt.Errorf("replicas of %s: %w", broker, err)
-	}
-	r := info.ReplicasInfoTable[broker]
+	r := sets[broker]
 	out := driver.Replicas{Master: r.MasterAddress, Epoch: r.MasterEpoch}
 	for _, one := range r.InSyncReplicas {
 		out.All = append(out.All, driver.Replica{Address: one.BrokerAddress, Alive: one.Alive, InSync: true})
@@ -92,17 +82,13 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 
 // Newest asks for the end of a topic's first queue, up to which consumers can read.
 func (a *Admin) Newest(ctx context.Context, addr, topic, broker string) (int64, error) {
-	return askOffset(ctx, a.client, target{protocol.MessageQueue{Topic: topic, BrokerName: broker}, addr}, protocol.CodeGetMaxOffset)
+	return nodeAt(a.client, addr).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, BrokerName: broker})
 }
 
 // HasTopic asks one broker for the configuration of a topic.
 func (a *Admin) HasTopic(ctx context.Context, addr, topic string) (bool, error) {
-	resp, err := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetAllTopicConfig})
+	table, err := a.node(addr).TopicConfigs(ctx)
 	if err != nil {
-		return false, fmt.Errorf("topics of %s: %w", addr, err)
-	}
-	var table protocol.TopicConfigTable
-	if err := protocol.Unmarshal(resp.Body, &table); err != nil {
 		return false, fmt.Errorf("topics of %s: %w", addr, err)
 	}
 	_, has := table.TopicConfigTable[topic]
@@ -113,19 +99,11 @@ func (a *Admin) HasTopic(ctx context.Context, addr, topic string) (bool, error) 
 // when it began.
 func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
 	r, err := a.wholeRoute(ctx, topic)
+	if err == nil {
+		err = a.eachQueue(ctx, r, func(q target, extent protocol.TopicOffset) error { return a.readQueue(ctx, q, extent, f) })
+	}
 	if err != nil {
 		return fmt.Errorf("messages of topic %s: %w", topic, err)
-	}
-	extents := map[string]map[protocol.MessageQueue]protocol.TopicOffset{}
-	for _, q := range r.readable {
-		if extents[q.Addr] == nil {
-			if extents[q.Addr], err = a.extents(ctx, q.Addr, topic); err != nil {
-				return fmt.Errorf("messages of topic %s: %w", topic, err)
-			}
-		}
-		if err := a.readQueue(ctx, q, extents[q.Addr][q.MessageQueue], f); err != nil {
-			return fmt.Errorf("messages of topic %s on %s: %w", topic, q.BrokerName, err)
-		}
 	}
 	return nil
 }

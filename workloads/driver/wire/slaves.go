@@ -2,10 +2,8 @@ package wire
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
-	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 )
 
@@ -18,11 +16,7 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 	}
 	out := map[string]driver.Slave{}
 	for name, addr := range masters {
-		answer, failed := a.invoke(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerHAStatus})
-		var status protocol.HARuntimeInfo
-		if failed == nil {
-			failed = json.Unmarshal(answer.Body, &status)
-		}
+		status, failed := a.node(addr).HAStatus(ctx)
 		if failed != nil {
 			err = fmt.Errorf("replication of broker %s: %w", name, failed)
 			continue

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"fmt"
-	"strconv"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -42,14 +41,6 @@ func appendTransaction(b []byte, group string, check driver.TxAction) []byte {
 	return b
 }
 
-// halfMessage is the place of a half message at its broker.
-type halfMessage struct {
-	topic, broker    string
-	queueOffset      int64 // in the broker's queue of half messages
-	logOffset        int64
-	uniqKey, transID string
-}
-
 // settle commits or rolls back once the broker has the half message. Like RocketMQ's
 // client, it rolls back if the half message was not stored as safely as asked.
 func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponseHeader) {
@@ -72,10 +63,10 @@ func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponseHea
 		c.end(untold(res, fmt.Errorf("the broker's answer to a half message: %w", err)))
 		return
 	}
-	cmd := c.p.endTransaction(&halfMessage{
-		topic: c.p.cfg.Topic, broker: c.to.name, queueOffset: half, logOffset: logOffset,
-		uniqKey: answer.TransactionID, transID: answer.TransactionID,
-	}, action, false)
+	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
+		Topic: c.p.cfg.Topic, ProducerGroup: c.p.cfg.Group, TranStateTableOffset: half, CommitLogOffset: logOffset,
+		CommitOrRollback: actions[action].flag, MsgID: answer.TransactionID, TransactionID: answer.TransactionID, BrokerName: c.to.name,
+	})
 	err = c.p.client.GoTimeout(c.to.addr, cmd, c.p.cfg.Timeout, func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = refusal(resp)
@@ -102,15 +93,6 @@ func untold(res driver.Result, err error) driver.Result {
 	return res
 }
 
-func (p *producer) endTransaction(h *halfMessage, action driver.TxAction, asked bool) *protocol.Command {
-	return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{
-		field("topic", h.topic), field("producerGroup", p.cfg.Group),
-		intField("tranStateTableOffset", h.queueOffset), intField("commitLogOffset", h.logOffset),
-		intField("commitOrRollback", int64(actions[action].flag)), field("fromTransactionCheck", strconv.FormatBool(asked)),
-		field("msgId", h.uniqKey), field("transactionId", h.transID), field("bname", h.broker),
-	}}
-}
-
 // check answers the broker's question about a half message. The answer is in the
 // message itself. If it is TxUnknown, check does not answer.
 func (p *producer) check(r *remoting.Request) {
@@ -126,17 +108,14 @@ func (p *producer) check(r *remoting.Request) {
 	if group != p.cfg.Group || actions[action].flag == 0 {
 		return
 	}
-	f := protocol.FieldReader{Fields: r.Fields}
-	h := halfMessage{
-		topic: m.Topic, broker: f.StringOr("bname", ""), transID: f.StringOr("transactionId", ""),
-		queueOffset: f.Int64("tranStateTableOffset"), logOffset: f.Int64("commitLogOffset"),
-	}
-	h.uniqKey, _ = protocol.Property(m.Properties, protocol.PropUniqKey)
-	err := f.Err()
+	var h protocol.CheckTransactionStateRequestHeader
+	err := h.Decode(r.Fields)
 	if err == nil {
-		err = r.Conn.Oneway(p.endTransaction(&h, action, true))
+		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
+		err = r.Conn.Oneway(protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
+			Topic: m.Topic, ProducerGroup: group, TranStateTableOffset: h.TranStateTableOffset, CommitLogOffset: h.CommitLogOffset,
+			CommitOrRollback: actions[action].flag, FromTransactionCheck: true, MsgID: id, TransactionID: h.TransactionID, BrokerName: h.BrokerName,
+		}))
 	}
-	if err != nil {
-		p.names.failed(driver.OpEndTransaction, err)
-	}
+	p.names.failed(driver.OpEndTransaction, err)
 }

@@ -188,14 +188,13 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 // sendBack returns m to its broker, which delivers it again after the delay of a level.
 // Level 0 means that the delay depends on the number of attempts, -1 that the message
 // becomes a dead letter.
-func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic string, level int64) error {
+func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic string, level int32) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
-	_, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: protocol.Fields{
-		intField("offset", m.PhysicalOffset), field("group", c.cfg.Group), intField("delayLevel", level),
-		field("originMsgId", protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)), field("originTopic", topic),
-		field("unitMode", "false"), intField("maxReconsumeTimes", int64(c.cfg.MaxReconsume)), field("bname", broker),
-	}})
+	_, err := invoke(ctx, c.client, addr, protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
+		Offset: m.PhysicalOffset, Group: c.cfg.Group, DelayLevel: level, OriginMsgID: protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
+		OriginTopic: topic, MaxReconsumeTimes: protocol.Some(int32(c.cfg.MaxReconsume)), BrokerName: broker,
+	}))
 	return err
 }
 

@@ -391,8 +391,8 @@ func TestTopicOnAReadOnlyBroker(t *testing.T) {
 			f.ok(r)
 		case r.Code == protocol.CodeGetRouteInfoByTopic && made.Load() == 2:
 			d := protocol.TopicRouteData{BrokerDatas: []protocol.BrokerData{f.brokerData(), other}, QueueDatas: []protocol.QueueData{
-				{BrokerName: "broker-a", ReadQueueNums: 1, WriteQueueNums: 1, Perm: permRead | permWrite},
-				{BrokerName: "broker-b", ReadQueueNums: 1, WriteQueueNums: 1, Perm: permRead},
+				{BrokerName: "broker-a", ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead | protocol.PermWrite},
+				{BrokerName: "broker-b", ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead},
 			}}
 			r.Reply(&protocol.Command{Body: d.Marshal(false)})
 		default:

@@ -19,11 +19,11 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -141,6 +141,13 @@ func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol
 	return resp, nil
 }
 
+// nodeAt returns a client for the node at addr whose errors are those of invoke.
+func nodeAt(cl *remoting.Client, addr string) admin.Client {
+	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
+		return invoke(ctx, cl, addr, cmd)
+	})
+}
+
 // ask sends a request to one name server after the other, until one answers. A refusal
 // is an answer as well. A name server that does not answer is asked last from then on.
 func (n *nameServers) ask(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
@@ -174,14 +181,8 @@ func (n *nameServers) askOne(ctx context.Context, addr string, left int, cmd *pr
 
 // route asks for the route of a topic.
 func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
-	resp, err := n.ask(ctx, &protocol.Command{
-		Code: protocol.CodeGetRouteInfoByTopic, Fields: protocol.Fields{{Key: "topic", Value: topic}},
-	})
+	data, err := admin.New(n.ask).Route(ctx, topic)
 	if err != nil {
-		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
-	}
-	var data protocol.TopicRouteData
-	if err := protocol.Unmarshal(resp.Body, &data); err != nil {
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
 	}
 	r := newRoute(topic, &data)
@@ -216,12 +217,8 @@ func BrokersOf(info *protocol.ClusterInfo, cluster string) (map[string]protocol.
 
 // masters returns the addresses of all masters of the cluster by broker name.
 func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
-	resp, err := n.ask(ctx, &protocol.Command{Code: protocol.CodeGetBrokerClusterInfo})
+	info, err := admin.New(n.ask).ClusterInfo(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("brokers of the cluster: %w", err)
-	}
-	var info protocol.ClusterInfo
-	if err := protocol.Unmarshal(resp.Body, &info); err != nil {
 		return nil, fmt.Errorf("brokers of the cluster: %w", err)
 	}
 	brokers, err := BrokersOf(&info, n.within)
@@ -253,10 +250,4 @@ func clientID(instance string) string {
 		}
 	}
 	return ip + "@" + instance
-}
-
-func field(key string, value string) protocol.Field { return protocol.Field{Key: key, Value: value} }
-
-func intField(key string, value int64) protocol.Field {
-	return protocol.Field{Key: key, Value: strconv.FormatInt(value, 10)}
 }
