@@ -131,7 +131,7 @@ var onlineSteps = []step{
 		`broker-a +broker-a +0 +3 +1 {21}10\.0\.0\.7 {13}2 `},
 	{"consumerProgress", 0, `^#Group {60}#Count  #Version                 #Type  #Model          #TPS     #Diff Total\n` +
 		`shop {62}1       V5_3_2                   PUSH   CLUSTERING      0        2\n` +
-		`copy {62}0       UNKNOWN {41}0        0\n$`}, // it has offsets but no retry topic, like a group behind a gRPC proxy
+		`copy {62}0       UNKNOWN {41}0        0\ntail .* 3\n$`}, // they have offsets but no retry topic, like a group behind a gRPC proxy
 	{"consumerConnection -g shop", 0, `^#ClientId {28}#ClientAddr {12}#Language  #Version\n10\.0\.0\.7@shop {24}127\.0\.0\.1:\d+ +GO         V5_3_2\n\n` +
 		`Below is subscription:\n#Topic               #SubExpression\nbroker-a             red \|\| blue\n\n` +
 		`ConsumeType: CONSUME_PASSIVELY\nMessageModel: CLUSTERING\nConsumeFromWhere: CONSUME_FROM_FIRST_OFFSET\n$`},
@@ -152,7 +152,7 @@ var onlineSteps = []step{
 }
 
 var leftSteps = []step{
-	{"consumerProgress", 0, `\nshop {62}0       OFFLINE                                         0        2\ncopy +0 +UNKNOWN .*\n$`},
+	{"consumerProgress", 0, `\nshop {62}0       OFFLINE                                         0        2\ncopy .*\ntail .*\n$`},
 	{"consumerProgress -g shop -s true", 0, `\nbroker-a +broker-a +0 +3 +1 +N/A +2 `},
 	{"consumerStatus -g shop", 1, `CONSUMER_NOT_ONLINE`},
 	{"resetOffsetByTime -g copy -t broker-a -s 0 -f false", 0, `^reset consumer offset by specified consumerGroup\[copy\], topic\[broker-a\], force\[false\], timestamp\(string\)\[0\], timestamp\(long\)\[0\]\n` +
@@ -162,7 +162,7 @@ var leftSteps = []step{
 	{"resetOffsetByTime -g list -t broker-a -s now", 0, `\nbroker-a +0 +3 +2 +3 +3 +\n$`},
 	{"deleteSubGroup -b BROKER -g list -r true", 0, exactly("delete subscription group [list] from broker [BROKER] success.\n")},
 	{"deleteSubGroup -c DefaultCluster -g shop -r true", 0, exactly("delete subscription group [shop] from broker [BROKER] in cluster [DefaultCluster] success.\n")},
-	{"consumerProgress", 0, `^#Group .*\ncopy .*\n$`},
+	{"consumerProgress", 0, `^#Group .*\ncopy .*\ntail .*\n$`},
 }
 
 // consumerStatus without -i writes files, into the folder that it is called in.

@@ -38,7 +38,8 @@ func (s *shop) ask(queue int32, cmd *protocol.Command) *protocol.Command {
 			s.t.Fatalf("queue %d has no leader: %+v", queue, route)
 		}
 		cmd.Version = protocol.Version
-		if resp, err := s.client.Invoke(s.t.Context(), route.BrokerDatas[at].BrokerAddrs[0], cmd); err != nil {
+		resp, err := s.client.Invoke(s.t.Context(), route.BrokerDatas[at].BrokerAddrs[0], cmd)
+		if err != nil {
 			s.t.Fatal(err)
 		}
 		if resp.Status != protocol.RespNotLeaderForQueue {

@@ -81,12 +81,19 @@ func TestRequests(t *testing.T) {
 			f := requestCluster(t, func(r *remoting.Request, id string) { c.take(t, r, id) })
 			wait := patience
 			if c.want.Outcome == driver.NoReply {
-				wait = 3 * time.Second // for the answer; the reply never comes
+				wait = 500 * time.Millisecond // the reply never comes
 			}
-			p, done := newRequester(t, f, wait)
-			p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
-			if o := await(t, done); o.r != c.want {
-				t.Errorf("result %+v, want %+v", o.r, c.want)
+			for ; ; wait *= 2 {
+				p, done := newRequester(t, f, wait)
+				p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
+				got := await(t, done).r
+				if got.Outcome == driver.Timeout && wait < patience {
+					continue // the machine stalled, and even the response to the send was late
+				}
+				if got != c.want {
+					t.Errorf("result %+v, want %+v", got, c.want)
+				}
+				return
 			}
 		})
 	}

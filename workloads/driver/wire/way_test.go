@@ -122,10 +122,9 @@ func TestLostLock(t *testing.T) {
 	await(t, c.Ready())
 	fill(f, 5, "")
 	until(t, "the first five", func() bool { return len(s.all()) == 5 })
+	until(t, "their commit, which would overwrite the other member's", func() bool { return f.offset("cg", "orders", 0) == 5 })
 	f.setLock("orders|0", "other")
-	if err := c.lockAll(t.Context()); err == nil {
-		t.Error("a lost lock is no error")
-	}
+	until(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
 	f.mu.Lock()
 	f.offsets["cg|orders|0"] = 8 // the other did some
 	f.mu.Unlock()

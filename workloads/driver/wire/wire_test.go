@@ -146,7 +146,7 @@ func TestOutcomes(t *testing.T) {
 			f.addTopic("orders", 1)
 			wait := patience
 			if c.want.Outcome == driver.Timeout {
-				wait = 3 * time.Second // for the broker to get it; the answer never comes
+				wait = time.Second // the response never comes
 			}
 			p, done := newProducer(t, open(t, f), wait)
 			f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 && c.answer(r) })
@@ -162,6 +162,7 @@ func TestOutcomes(t *testing.T) {
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("result (-want +got):\n%s", d)
 			}
+			until(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
 			if n := f.count(protocol.CodeSendMessageV2); n != 1 {
 				t.Errorf("%d requests for one send", n)
 			}
