@@ -258,7 +258,7 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	switch capacity.End(c.Answer.End) {
 	case capacity.None:
 		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", report.Rate(c.Answer.Missed), lastReason(c, capacity.Missed))}
-	case capacity.Blind:
+	case capacity.NoneMeasurable:
 		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", report.Rate(c.Answer.Unmeasurable), lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
 		return wrong(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))

@@ -30,7 +30,7 @@ type Client struct{ Dir string }
 
 // PID returns the process ID of the daemon that last published a cluster in Dir, or 0.
 func (c Client) PID() int {
-	if u, err := readUp(c.Dir); err == nil {
+	if u, err := readEndpoint(c.Dir); err == nil {
 		return u.PID
 	}
 	return 0
@@ -70,11 +70,11 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 	}
 	defer lock.Close()
 	var leftovers []string
-	if data := filepath.Join(c.Dir, clusterData); dirlock.IsAbandoned(data) {
+	if data := filepath.Join(c.Dir, dataDir); dirlock.IsAbandoned(data) {
 		leftovers = append(leftovers, data)
 	}
 	if errors.Is(err, errUnreachable) {
-		leftovers = append(leftovers, filepath.Join(c.Dir, upFile))
+		leftovers = append(leftovers, filepath.Join(c.Dir, stateFile))
 	}
 	if len(leftovers) == 0 {
 		return false, err
@@ -89,14 +89,14 @@ func (c Client) Down(ctx context.Context) (wasKilled bool, err error) {
 
 // call sends a request to the daemon, and decodes the response into out unless that is nil.
 func (c Client) call(ctx context.Context, path string, in, out any) error {
-	u, err := readUp(c.Dir)
+	u, err := readEndpoint(c.Dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return usageError{errNotUp}
 	case err != nil:
 		return usagef("reading the cluster's state: %w", err)
-	case !u.answers(ctx):
-		return usagef("the cluster in %s %w: %s", c.Dir, errUnreachable, u.whySilent())
+	case !u.reachable(ctx):
+		return usagef("the cluster in %s %w: %s", c.Dir, errUnreachable, u.whyUnreachable())
 	}
 	response, err := u.post(ctx, path, in)
 	if err != nil {
@@ -117,12 +117,12 @@ func (c Client) call(ctx context.Context, path string, in, out any) error {
 	return json.NewDecoder(response.Body).Decode(out)
 }
 
-func (u *up) post(ctx context.Context, what string, in any) (*http.Response, error) {
+func (u *endpoint) post(ctx context.Context, path string, in any) (*http.Response, error) {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return nil, err
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+u.Control+"/"+what, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+u.Control+"/"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -131,17 +131,17 @@ func (u *up) post(ctx context.Context, what string, in any) (*http.Response, err
 	return http.DefaultClient.Do(r)
 }
 
-// whySilent is for a cluster that does not answer. Its file stays: a folder may be
+// whyUnreachable is for a cluster that does not answer. Its file stays: a folder may be
 // shared by machines, and only on its own can a cluster be reached.
-func (u *up) whySilent() string {
+func (u *endpoint) whyUnreachable() string {
 	if here, _ := os.Hostname(); u.Host != "" && u.Host != here {
 		return fmt.Sprintf("it was started on %s, and this is %s; type that there, or name another folder with --dir", u.Host, here)
 	}
 	return fmt.Sprintf("it has ended with the rmqbench that held it (process %d); `rmqbench cluster down` removes what it left", u.PID)
 }
 
-// answers reports whether the process that holds the cluster is there.
-func (u *up) answers(ctx context.Context) bool {
+// reachable reports whether the process that holds the cluster is there.
+func (u *endpoint) reachable(ctx context.Context) bool {
 	d := net.Dialer{Timeout: 10 * time.Second}
 	conn, err := d.DialContext(ctx, "tcp", u.Control)
 	if err == nil {

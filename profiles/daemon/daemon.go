@@ -30,14 +30,14 @@ import (
 
 // In the folder of a cluster, as long as it is up.
 const (
-	upFile      = "cluster.json"
-	lockFile    = "cluster.lock"
-	clusterData = "data" // of its nodes, unless the user has named another folder
+	stateFile = "cluster.json"
+	lockFile  = "cluster.lock"
+	dataDir   = "data" // of its nodes, unless the user has named another folder
 )
 
-// up says where the process is that holds a cluster. It takes HTTP requests from
+// endpoint says where the process is that holds a cluster. It takes HTTP requests from
 // everybody who can read this file.
-type up struct {
+type endpoint struct {
 	Profile     string   `json:"profile"`
 	Host        string   `json:"host"` // whose process PID is
 	PID         int      `json:"pid"`
@@ -46,12 +46,12 @@ type up struct {
 	Token       string   `json:"token"`
 }
 
-func readUp(dir string) (*up, error) {
-	text, err := os.ReadFile(filepath.Join(dir, upFile))
+func readEndpoint(dir string) (*endpoint, error) {
+	text, err := os.ReadFile(filepath.Join(dir, stateFile))
 	if err != nil {
 		return nil, err
 	}
-	u := new(up)
+	u := new(endpoint)
 	return u, json.Unmarshal(text, u)
 }
 
@@ -76,15 +76,15 @@ type NodeStatus struct {
 	Lag     *int64        `json:"lag,omitempty"` // bytes behind the master; nil: not known
 }
 
-// holder keeps a cluster up, and carries out the requests of other commands.
-type holder struct {
-	notice  func(string)
-	profile *profiles.Profile
-	cluster profiles.Cluster
-	token   string
-	down    func()        // ends the holding
-	gone    chan struct{} // closed when the cluster has been stopped; err is set then
-	err     error
+// server keeps a cluster up, and carries out the requests of other commands.
+type server struct {
+	notice      func(string)
+	profile     *profiles.Profile
+	cluster     profiles.Cluster
+	token       string
+	requestStop func()        // ends the holding
+	stopped     chan struct{} // closed when the cluster has been stopped; err is set then
+	err         error
 
 	mu     sync.Mutex
 	faults []*profiles.Effect
@@ -105,7 +105,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 func Lock(ctx context.Context, dir string) (io.Closer, error) {
 	lock, err := lockDir(ctx, dir)
 	if err == nil {
-		_ = os.Remove(filepath.Join(dir, upFile)) // usually there is none
+		_ = os.Remove(filepath.Join(dir, stateFile)) // usually there is none
 	}
 	return lock, err
 }
@@ -121,7 +121,7 @@ func lockDir(ctx context.Context, dir string) (io.Closer, error) {
 	case !errors.Is(err, dirlock.ErrLocked):
 		return nil, usagef("locking the cluster's directory %s: %w; name another one with --dir", dir, err)
 	}
-	if u, err := readUp(dir); err == nil && u.answers(ctx) {
+	if u, err := readEndpoint(dir); err == nil && u.reachable(ctx) {
 		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir", dir, u.Profile)
 	}
 	return nil, usagef("a cluster is starting or stopping in %s: wait until it is done, or use another --dir", dir)
@@ -143,8 +143,8 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 	opt.Dir = filepath.Join(dir, "nodes")
 	clean := lock.Close
 	if opt.Data == "" {
-		opt.Data = filepath.Join(dir, clusterData)
-		owner, err := renewData(opt.Data)
+		opt.Data = filepath.Join(dir, dataDir)
+		owner, err := resetDataDir(opt.Data)
 		if err != nil {
 			return usageError{errors.Join(err, lock.Close())}
 		}
@@ -157,14 +157,14 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h := &holder{notice: opt.Notice, profile: p, cluster: cluster, token: rand.Text(), down: cancel, gone: make(chan struct{})}
-	go h.watch()
-	return h.hold(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
+	s := &server{notice: opt.Notice, profile: p, cluster: cluster, token: rand.Text(), requestStop: cancel, stopped: make(chan struct{})}
+	go s.reportExits()
+	return s.serve(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
 }
 
-// renewData makes a folder for the data of a cluster that lasts as long as it is up.
+// resetDataDir makes a folder for the data of a cluster that lasts as long as it is up.
 // What a killed one has left there goes; anything else stays, and is an error.
-func renewData(dir string) (*dirlock.Lock, error) {
+func resetDataDir(dir string) (*dirlock.Lock, error) {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 && !dirlock.IsAbandoned(dir) {
 		return nil, fmt.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another folder with --dir", dir)
 	}
@@ -174,43 +174,43 @@ func renewData(dir string) (*dirlock.Lock, error) {
 	return dirlock.Claim(dir)
 }
 
-// watch reports nodes that die by themselves.
-func (h *holder) watch() {
-	for exit := range h.cluster.Exits() {
-		h.notice(fmt.Sprintf("%s died: %v; its log is %s", exit.Node.Name, exit.Err, exit.Node.Log))
+// reportExits reports nodes that die by themselves.
+func (s *server) reportExits() {
+	for exit := range s.cluster.Exits() {
+		s.notice(fmt.Sprintf("%s died: %v; its log is %s", exit.Node.Name, exit.Err, exit.Node.Log))
 	}
 }
 
-// hold answers requests until one asks to stop the cluster, and stops it. That request
+// serve answers requests until one asks to stop the cluster, and stops it. That request
 // is answered last.
-func (h *holder) hold(held context.Context, dir string, stop func() error) error {
+func (s *server) serve(ctx context.Context, dir string, stop func() error) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return errors.Join(fmt.Errorf("listening for commands: %w", err), stop())
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /status", h.status)
-	mux.HandleFunc("POST /fault", h.fault)
-	mux.HandleFunc("POST /down", h.end)
-	server := &http.Server{Handler: h.known(mux), ReadHeaderTimeout: 5 * time.Second}
-	go func() { _ = server.Serve(l) }()
-	file := filepath.Join(dir, upFile)
-	if err = h.writeUp(file, l.Addr().String()); err == nil {
-		h.notice(fmt.Sprintf("%s is up; name server %s", h.profile.Name, h.cluster.NameServers()[0]))
-		<-held.Done()
+	mux.HandleFunc("POST /status", s.handleStatus)
+	mux.HandleFunc("POST /fault", s.handleFault)
+	mux.HandleFunc("POST /down", s.handleDown)
+	httpServer := &http.Server{Handler: s.requireToken(mux), ReadHeaderTimeout: 5 * time.Second}
+	go func() { _ = httpServer.Serve(l) }()
+	file := filepath.Join(dir, stateFile)
+	if err = s.writeEndpoint(file, l.Addr().String()); err == nil {
+		s.notice(fmt.Sprintf("%s is up; name server %s", s.profile.Name, s.cluster.NameServers()[0]))
+		<-ctx.Done()
 		err = os.Remove(file)
 	}
-	h.err = errors.Join(err, stop())
-	close(h.gone)
+	s.err = errors.Join(err, stop())
+	close(s.stopped)
 	over, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_ = server.Shutdown(over) // clients that do not take their answer do without
-	return h.err
+	_ = httpServer.Shutdown(over) // clients that do not take their answer do without
+	return s.err
 }
 
-func (h *holder) writeUp(file, control string) error {
+func (s *server) writeEndpoint(file, control string) error {
 	host, _ := os.Hostname() // "" is taken for this one
-	text, err := json.Marshal(&up{h.profile.Name, host, os.Getpid(), h.cluster.NameServers(), control, h.token})
+	text, err := json.Marshal(&endpoint{s.profile.Name, host, os.Getpid(), s.cluster.NameServers(), control, s.token})
 	if err == nil {
 		err = os.WriteFile(file+".new", text, 0o600)
 	}
@@ -223,18 +223,18 @@ func (h *holder) writeUp(file, control string) error {
 	return nil
 }
 
-func (h *holder) end(w http.ResponseWriter, _ *http.Request) {
-	h.down()
-	<-h.gone
-	if h.err != nil {
-		http.Error(w, h.err.Error(), http.StatusConflict)
+func (s *server) handleDown(w http.ResponseWriter, _ *http.Request) {
+	s.requestStop()
+	<-s.stopped
+	if s.err != nil {
+		http.Error(w, s.err.Error(), http.StatusConflict)
 	}
 }
 
-// known accepts only requests with the token from the state file.
-func (h *holder) known(next http.Handler) http.Handler {
+// requireToken accepts only requests with the token from the state file.
+func (s *server) requireToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer "+h.token {
+		if r.Header.Get("Authorization") != "Bearer "+s.token {
 			http.Error(w, "not with this token", http.StatusUnauthorized)
 			return
 		}
@@ -242,19 +242,19 @@ func (h *holder) known(next http.Handler) http.Handler {
 	})
 }
 
-func (h *holder) fault(w http.ResponseWriter, r *http.Request) {
+func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 	var f faults.Fault
 	err := json.NewDecoder(io.LimitReader(r.Body, 1<<16)).Decode(&f)
 	if err == nil {
-		err = h.profile.CheckFault(f)
+		err = s.profile.CheckFault(f)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	e, err := h.cluster.Fault(r.Context(), f)
+	e, err := s.cluster.Fault(r.Context(), f)
 	if err == nil {
-		h.remember(e)
+		s.trackFault(e)
 		if r.URL.RawQuery == "wait" || f.Action.Kind() == faults.Repair {
 			err = e.Wait(r.Context())
 		}
@@ -266,37 +266,37 @@ func (h *holder) fault(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(e)
 }
 
-// remember shows a fault in the status until it is over, and says what went
+// trackFault shows a fault in the status until it is over, and says what went
 // wrong in the end.
-func (h *holder) remember(e *profiles.Effect) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.faults = append(h.faults, e)
+func (s *server) trackFault(e *profiles.Effect) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faults = append(s.faults, e)
 	go func() {
 		if err := e.Wait(context.Background()); err != nil {
-			h.notice(err.Error())
+			s.notice(err.Error())
 		}
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.faults = slices.DeleteFunc(h.faults, func(other *profiles.Effect) bool { return other == e })
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.faults = slices.DeleteFunc(s.faults, func(other *profiles.Effect) bool { return other == e })
 	}()
 }
 
-func (h *holder) status(w http.ResponseWriter, r *http.Request) {
-	status := Status{Profile: h.profile.Name, NameServers: h.cluster.NameServers()}
-	roles, err := h.cluster.Roles(r.Context())
+func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
+	status := Status{Profile: s.profile.Name, NameServers: s.cluster.NameServers()}
+	roles, err := s.cluster.Roles(r.Context())
 	if err != nil {
 		roles, status.Problem = &profiles.Roles{}, "The roles of the nodes are not known: "+err.Error()
 	}
-	h.cluster.Offsets(r.Context(), roles)
-	for _, n := range h.cluster.Nodes() {
+	s.cluster.Offsets(r.Context(), roles)
+	for _, n := range s.cluster.Nodes() {
 		status.Nodes = append(status.Nodes, statusOf(n, roles, err == nil))
 	}
-	h.mu.Lock()
-	for _, e := range h.faults {
+	s.mu.Lock()
+	for _, e := range s.faults {
 		status.Faults = append(status.Faults, fmt.Sprintf("%s, since %s", e.Fault, e.At.Format("15:04:05.000")))
 	}
-	h.mu.Unlock()
+	s.mu.Unlock()
 	_ = json.NewEncoder(w).Encode(status)
 }
 
@@ -307,15 +307,15 @@ func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
 		out.Role = "down"
 	case role.Name != "":
 		out.Role = role.String()
-		out.placeIn(roles)
+		out.setReplication(roles)
 	case known && n.Role == profiles.RoleBroker:
 		out.Role = "broker, not registered"
 	}
 	return out
 }
 
-// placeIn fills in how a broker stands in its group.
-func (n *NodeStatus) placeIn(roles *profiles.Roles) {
+// setReplication fills in how a broker stands in its group.
+func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 	for _, g := range roles.Groups {
 		if g.Name != n.Group {
 			continue

@@ -51,7 +51,7 @@ func TestClusterLeavesForeignData(t *testing.T) {
 	if err := os.MkdirAll(mine, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	_, err := renewData(filepath.Join(dir, "data")) // before anything is started
+	_, err := resetDataDir(filepath.Join(dir, "data")) // before anything is started
 	if err == nil || !strings.Contains(err.Error(), "is not the data of a stopped cluster") || !exists(mine) {
 		t.Errorf("got %v", err)
 	}

@@ -29,8 +29,8 @@ func CSV(w io.Writer, recs []*results.Record) error {
 		head := []string{
 			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver, string(r.Run.Verdict.Status),
 		}
-		for _, m := range slices.Concat(counts(r), answered(r)) {
-			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Figure, number(m.Value), unit(m), m.Name)...))
+		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r)) {
+			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Figure, formatNumber(m.Value), unitOf(m), m.Name)...))
 		}
 	}
 	if err := out.WriteAll(rows); err != nil {
@@ -39,9 +39,9 @@ func CSV(w io.Writer, recs []*results.Record) error {
 	return nil
 }
 
-func number(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-func unit(m results.Metric) string {
+func unitOf(m results.Metric) string {
 	if m.Unit == "" {
 		return "count"
 	}
@@ -61,15 +61,15 @@ func runNames(recs []*results.Record) []string {
 	return names
 }
 
-// answered returns the figures of a run without latencies that fall among failed messages:
+// finiteMetrics returns the figures of a run without latencies that fall among failed messages:
 // these have no number.
-func answered(r *results.Record) []results.Metric {
+func finiteMetrics(r *results.Record) []results.Metric {
 	return slices.DeleteFunc(r.Metrics(), func(m results.Metric) bool { return math.IsInf(m.Value, 1) })
 }
 
-// counts are what the figures of operations were made of: each has its place in
+// operationCounts are what the figures of operations were made of: each has its place in
 // run.json, and none is held against another run.
-func counts(r *results.Record) (all []results.Metric) {
+func operationCounts(r *results.Record) (all []results.Metric) {
 	for _, p := range r.Run.Phases {
 		if p.Warmup {
 			continue
@@ -79,9 +79,9 @@ func counts(r *results.Record) (all []results.Metric) {
 			if o.Group != "" {
 				name = p.Name + "." + o.Group + "." + o.Name + "."
 			}
-			add := func(figure string, n int64, unit string) {
+			add := func(suffix string, n int64, unit string) {
 				all = append(all, results.Metric{
-					Name: name + figure, Phase: p.Name, Group: o.Group, Operation: o.Name, Figure: figure, Value: float64(n), Unit: unit,
+					Name: name + suffix, Phase: p.Name, Group: o.Group, Operation: o.Name, Figure: suffix, Value: float64(n), Unit: unit,
 				})
 			}
 			add("planned", o.Planned, "")
@@ -90,7 +90,7 @@ func counts(r *results.Record) (all []results.Metric) {
 				add("completed", o.Completed, "")
 			}
 			add("bytes", o.Bytes, "bytes")
-			for _, kind := range sorted(o.Errors) {
+			for _, kind := range sortedKeys(o.Errors) {
 				add("errors."+kind, o.Errors[kind], "")
 			}
 		}

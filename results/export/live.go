@@ -85,26 +85,26 @@ func (m *Endpoint) Update(s results.Snapshot) {
 // What is exported. Names and labels are part of what other programs rely on;
 // docs/metrics.md lists them.
 var (
-	descInfo     = desc("run_info", "What runs: always 1.", "run", "workload", "profile", "driver", "shard")
-	descPhase    = desc("phase", "The phase that the run is in: 1 for that one.", "phase")
-	descPhases   = desc("phase_index", "Number of the phase, from 1.")
-	descElapsed  = desc("elapsed_seconds", "Time since the load began.")
-	descDuration = desc("duration_seconds", "Planned time of the load, the drain phase included.")
-	descPlanned  = desc("messages_planned_total", "Arrivals of the schedule that came due.")
-	descSent     = desc("messages_sent_total", "Messages given to the driver.")
-	descAcked    = desc("messages_acked_total", "Messages acknowledged as stored.")
-	descFailed   = desc("messages_failed_total", "Messages that were answered with an error or could not be sent, by outcome.", "outcome")
-	descUnknown  = desc("messages_unknown_total", "Messages without a response, which may have been stored, by outcome.", "outcome")
-	descDropped  = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
-	descRefused  = desc("messages_refused_total", "Sends that brokers turned away, by response code and kind of remark.", "code", "kind")
-	descReceived = desc("messages_received_total", "First deliveries, over all consumer groups.")
-	descWrong    = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
-	descAwaited  = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
-	descLag      = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
-	descBacklog  = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the last interval.")
-	descRate     = desc("rate_per_second", "Completed in the last interval.", "operation")
-	descTarget   = desc("planned_rate_per_second", "Planned in the last interval.", "operation")
-	descLatency  = desc("latency_seconds", "Percentile of the last interval, from the intended time; absent when its sample is too small.",
+	descInfo        = desc("run_info", "What runs: always 1.", "run", "workload", "profile", "driver", "shard")
+	descPhase       = desc("phase", "The phase that the run is in: 1 for that one.", "phase")
+	descPhases      = desc("phase_index", "Number of the phase, from 1.")
+	descElapsed     = desc("elapsed_seconds", "Time since the load began.")
+	descDuration    = desc("duration_seconds", "Planned time of the load, the drain phase included.")
+	descPlanned     = desc("messages_planned_total", "Arrivals of the schedule that came due.")
+	descSent        = desc("messages_sent_total", "Messages given to the driver.")
+	descAcked       = desc("messages_acked_total", "Messages acknowledged as stored.")
+	descFailed      = desc("messages_failed_total", "Messages that were answered with an error or could not be sent, by outcome.", "outcome")
+	descUnknown     = desc("messages_unknown_total", "Messages without a response, which may have been stored, by outcome.", "outcome")
+	descDropped     = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
+	descRejected    = desc("messages_refused_total", "Sends that brokers turned away, by response code and kind of remark.", "code", "kind")
+	descReceived    = desc("messages_received_total", "First deliveries, over all consumer groups.")
+	descAnomalies   = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
+	descOutstanding = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
+	descLag         = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
+	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the last interval.")
+	descRate        = desc("rate_per_second", "Completed in the last interval.", "operation")
+	descTarget      = desc("planned_rate_per_second", "Planned in the last interval.", "operation")
+	descLatency     = desc("latency_seconds", "Percentile of the last interval, from the intended time; absent when its sample is too small.",
 		"operation", "quantile")
 	descLate = desc("lateness_seconds", "Greatest lateness of the generator in the last interval.")
 	descCPU  = desc("process_cpu_cores", "Cores that a process used in the last interval.", "process")
@@ -137,7 +137,7 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	}
 	for key, n := range m.refusals {
 		code, kind, _ := strings.Cut(key, " ")
-		out.counter(descRefused, n, code, kind)
+		out.counter(descRejected, n, code, kind)
 	}
 }
 
@@ -145,15 +145,15 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 type sink chan<- prometheus.Metric
 
 func (c sink) gauge(d *prometheus.Desc, v float64, labels ...string) {
-	c <- metric(d, prometheus.GaugeValue, v, labels)
+	c <- newMetric(d, prometheus.GaugeValue, v, labels)
 }
 
 func (c sink) counter(d *prometheus.Desc, n int64, labels ...string) {
-	c <- metric(d, prometheus.CounterValue, float64(n), labels)
+	c <- newMetric(d, prometheus.CounterValue, float64(n), labels)
 }
 
-// metric makes labels valid first: a name of a broker's answer may be any bytes.
-func metric(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
+// newMetric makes labels valid first: a name of a broker's answer may be any bytes.
+func newMetric(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "�")
 	}
@@ -181,10 +181,10 @@ func (c sink) messages(s *results.Snapshot) {
 	}
 	if s.HasConsumers() {
 		c.counter(descReceived, s.Ledger.Received)
-		c.gauge(descAwaited, float64(s.Ledger.Lost))
+		c.gauge(descOutstanding, float64(s.Ledger.Lost))
 	}
 	for kind, n := range s.Anomalies() {
-		c.counter(descWrong, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
+		c.counter(descAnomalies, n, strings.Replace(kind, "outOfOrder", "out of order", 1))
 	}
 }
 

@@ -120,9 +120,9 @@ func (f *family) write(w io.Writer) error {
 	return nil
 }
 
-// figures has a family for each unit of results.Metric, and how many of it are one
+// resultFamilies has a family for each unit of results.Metric, and how many of it are one
 // of the family's: OpenMetrics wants seconds.
-var figures = map[string]struct {
+var resultFamilies = map[string]struct {
 	name, unit string
 	each       float64
 }{
@@ -146,7 +146,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "ratio", "bytes", ""} {
 		byUnit[unit] = &family{
-			name: figures[unit].name, unit: figures[unit].unit, kind: dto.MetricType_GAUGE,
+			name: resultFamilies[unit].name, unit: resultFamilies[unit].unit, kind: dto.MetricType_GAUGE,
 			help: "Figures of a run by the names that thresholds and comparisons use.",
 		}
 		all = append(all, byUnit[unit])
@@ -158,29 +158,29 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 			"status", string(run.Verdict.Status), "version", run.Tool.Version, "commit", run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
 		for _, s := range r.PhaseSamples() {
-			if warm(run, s.Phase) {
+			if isWarmUp(run, s.Phase) {
 				continue
 			}
 			latency.add(at, point{histogram: buckets(s.Histogram)},
 				"run", names[i], "phase", s.Phase, "group", s.Group, "operation", s.Operation, "from", s.From)
 		}
-		for _, m := range answered(r) {
+		for _, m := range finiteMetrics(r) {
 			f, ok := byUnit[m.Unit]
 			if !ok {
 				return fmt.Errorf("the unit %q of %s has no place in OpenMetrics", m.Unit, m.Name)
 			}
-			f.gauge(at, m.Value*figures[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group, "operation", m.Operation)
+			f.gauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group, "operation", m.Operation)
 		}
 	}
 	return write(w, all...)
 }
 
-func warm(run *results.Run, phase string) bool {
+func isWarmUp(run *results.Run, phase string) bool {
 	return slices.ContainsFunc(run.Phases, func(p results.Phase) bool { return p.Name == phase && p.Warmup })
 }
 
-// bounds are those of the buckets, in microseconds: 10 µs to 500 s in steps of 1, 2 and 5.
-var bounds = func() (all []int64) {
+// bucketBounds are those of the buckets, in microseconds: 10 µs to 500 s in steps of 1, 2 and 5.
+var bucketBounds = func() (all []int64) {
 	for decade := int64(10); decade <= 100_000_000; decade *= 10 {
 		all = append(all, decade, 2*decade, 5*decade)
 	}
@@ -193,7 +193,7 @@ func buckets(h *hdrhistogram.Histogram) *dto.Histogram {
 	n, sum := uint64(h.TotalCount()), h.Mean()*float64(h.TotalCount())/1e6
 	out := &dto.Histogram{SampleCount: &n, SampleSum: &sum}
 	bars, below := h.Distribution(), int64(0)
-	for _, b := range bounds {
+	for _, b := range bucketBounds {
 		for len(bars) > 0 && bars[0].From <= b {
 			below += bars[0].Count
 			bars = bars[1:]
@@ -242,7 +242,7 @@ type timeline struct{ rate, planned, latency, lag, cpu, memory, backlog, late *f
 
 func (t *timeline) point(run string, at time.Time, p *results.Point) {
 	span := float64(max(1, p.SpanMillis)) / 1000
-	for _, name := range sorted(p.Ops) {
+	for _, name := range sortedKeys(p.Ops) {
 		op := p.Ops[name].Carried()
 		t.rate.gauge(at, float64(op.Count)/span, "run", run, "operation", name)
 		t.planned.gauge(at, float64(op.Planned)/span, "run", run, "operation", name)
@@ -255,12 +255,12 @@ func (t *timeline) point(run string, at time.Time, p *results.Point) {
 			}
 		}
 	}
-	for _, group := range sorted(p.Lag) {
+	for _, group := range sortedKeys(p.Lag) {
 		if n := p.Lag[group]; n >= 0 {
 			t.lag.gauge(at, float64(n), "run", run, "group", group)
 		}
 	}
-	for _, name := range sorted(p.Nodes) {
+	for _, name := range sortedKeys(p.Nodes) {
 		t.cpu.gauge(at, p.Nodes[name].CPU, "run", run, "process", name)
 		t.memory.gauge(at, float64(p.Nodes[name].AnonBytes), "run", run, "process", name)
 	}

@@ -12,7 +12,7 @@ import (
 	"rmqbench/results"
 )
 
-func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // Columns of a timeline: one row for each interval and thing that was seen in it.
 // Time is the end of the interval; about is a group, a node or a kind of refusal.
@@ -36,9 +36,9 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 		}
 		err = r.EachPoint(func(p results.Point) error {
 			at := time.Duration(p.EndMillis) * time.Millisecond
-			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), number(at.Seconds()), number(float64(p.SpanMillis) / 1000), p.Phase}
+			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), formatNumber(at.Seconds()), formatNumber(float64(p.SpanMillis) / 1000), p.Phase}
 			for _, s := range readings(&p, r.Run.KnowsBacklog()) {
-				if err := out.Write(results.Cells(append(head[:5:5], s.operation, s.about, s.metric, number(s.value), s.unit)...)); err != nil {
+				if err := out.Write(results.Cells(append(head[:5:5], s.operation, s.about, s.metric, formatNumber(s.value), s.unit)...)); err != nil {
 					return err
 				}
 			}
@@ -55,7 +55,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 // readings returns what is known of an interval: a percentile of too few samples,
 // or a lag that nobody could tell, is not there.
 func readings(p *results.Point, backlog bool) (all []reading) {
-	for _, name := range sorted(p.Ops) {
+	for _, name := range sortedKeys(p.Ops) {
 		op := p.Ops[name].Carried()
 		for _, c := range []struct {
 			metric string
@@ -72,18 +72,18 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 			}
 		}
 	}
-	for _, group := range sorted(p.Lag) {
+	for _, group := range sortedKeys(p.Lag) {
 		if n := p.Lag[group]; n >= 0 {
 			all = append(all, reading{"", group, "lag", float64(n), "count"})
 		}
 	}
-	for _, name := range sorted(p.Nodes) {
+	for _, name := range sortedKeys(p.Nodes) {
 		n := p.Nodes[name]
 		all = append(all, reading{"", name, "cpu", n.CPU, "cores"}, reading{"", name, "rss", float64(n.RSSBytes), "bytes"},
 			reading{"", name, "anon", float64(n.AnonBytes), "bytes"}, reading{"", name, "read", float64(n.ReadBytes), "bytes"},
 			reading{"", name, "write", float64(n.WriteBytes), "bytes"})
 	}
-	for _, key := range sorted(p.Refusals) {
+	for _, key := range sortedKeys(p.Refusals) {
 		all = append(all, reading{"", key, "refused", float64(p.Refusals[key]), "count"})
 	}
 	if backlog {

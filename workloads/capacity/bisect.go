@@ -44,22 +44,22 @@ type Options struct {
 	Length func(rate float64) float64
 }
 
-// longest is the greatest length of a step, relative to the workload as written.
-const longest = 1000
+// maxStepLength is the greatest length of a step, relative to the workload as written.
+const maxStepLength = 1000
 
 // End says why a search is over.
 type End string
 
 // The ends of a search.
 const (
-	Open         End = ""             // it is not over
-	Found        End = "found"        // a hold run confirmed the rate, and the next rate misses the objectives
-	AtMost       End = "max"          // a hold run confirmed the highest rate allowed
-	Unmeasurable End = "unmeasurable" // a hold run confirmed the rate, and above it nothing can be measured
-	None         End = "none"         // the lowest rate misses the objectives
-	Blind        End = "blind"        // nothing could be measured at any rate
-	TooShort     End = "short"        // no step is long enough for an objective
-	OutOfSteps   End = "steps"        // the maximum number of steps was reached
+	Running        End = ""             // it is not over
+	Found          End = "found"        // a hold run confirmed the rate, and the next rate misses the objectives
+	MaxReached     End = "max"          // a hold run confirmed the highest rate allowed
+	Unmeasurable   End = "unmeasurable" // a hold run confirmed the rate, and above it nothing can be measured
+	None           End = "none"         // the lowest rate misses the objectives
+	NoneMeasurable End = "blind"        // nothing could be measured at any rate
+	TooShort       End = "short"        // no step is long enough for an objective
+	OutOfSteps     End = "steps"        // the maximum number of steps was reached
 
 	// Only Search.Run ends in these ways, after which a search can be resumed.
 	OutOfTime   End = "time"        // the next step would have ended after Config.MaxTime
@@ -67,8 +67,8 @@ const (
 	Failed      End = "failed"      // a run could not be made, for example because the target did not start
 )
 
-// Standing is what a search knows after some steps.
-type Standing struct {
+// State is what a search knows after some steps.
+type State struct {
 	Rate         float64 // highest rate that met the objectives; 0: none did
 	Held         bool    // a hold run has confirmed Rate
 	Missed       float64 // lowest rate above Rate that missed them; 0: none did
@@ -77,7 +77,7 @@ type Standing struct {
 }
 
 // ceiling is the lowest rate from which on no other needs to be tried; 0: there is none.
-func (s Standing) ceiling() float64 {
+func (s State) ceiling() float64 {
 	switch {
 	case s.Missed == 0:
 		return s.Unmeasurable
@@ -102,7 +102,7 @@ func (s Standing) ceiling() float64 {
 // a search. A step that is not valid as a measurement does not count as a failure of
 // the target. It is repeated, and if that does not help, the rate counts as one that
 // cannot be measured.
-func Next(o Options, done []Result) (Step, Standing) {
+func Next(o Options, done []Result) (Step, State) {
 	s := bisection{Options: o, done: done}
 	return s.next()
 }
@@ -112,73 +112,73 @@ type bisection struct {
 	done []Result
 }
 
-func (s *bisection) next() (Step, Standing) {
-	at := s.standing()
+func (s *bisection) next() (Step, State) {
+	at := s.state()
 	step, end := s.choose(at)
 	switch {
-	case end != Open:
+	case end != Running:
 	case len(s.done) >= s.MaxSteps:
 		end = OutOfSteps
-	case step.Length > longest:
+	case step.Length > maxStepLength:
 		end = TooShort
 	}
 	at.End = end
-	if end != Open {
+	if end != Running {
 		return Step{}, at
 	}
 	return step, at
 }
 
 // choose returns the next step, or the end.
-func (s *bisection) choose(at Standing) (Step, End) {
+func (s *bisection) choose(at State) (Step, End) {
 	if n := len(s.done); n > 0 {
-		if last := s.done[n-1].Step; s.judge(last.Rate, last.Hold) == undecided {
-			return s.step(last.Rate, last.Hold), Open
+		if last := s.done[n-1].Step; s.verdictOf(last.Rate, last.Hold) == undecided {
+			return s.step(last.Rate, last.Hold), Running
 		}
 	}
 	top := at.ceiling()
 	switch {
 	case len(s.done) == 0:
-		return s.step(min(max(s.Start, s.Min), s.Max), false), Open
+		return s.step(min(max(s.Start, s.Min), s.Max), false), Running
 	case at.Rate == 0:
-		return s.down(top, at)
+		return s.stepDown(top, at)
 	case top == 0 && at.Rate < s.Max:
-		return s.step(min(s.round(at.Rate*s.Grow), s.Max), false), Open
+		return s.step(min(s.round(at.Rate*s.Grow), s.Max), false), Running
 	case top > at.Rate*(1+s.Tolerance):
-		if middle := s.between(at.Rate, top); middle > 0 {
-			return s.step(middle, false), Open
+		if middle := s.midpoint(at.Rate, top); middle > 0 {
+			return s.step(middle, false), Running
 		}
 	}
 	switch {
-	case !at.Held && top > 0 && s.doubted(top):
-		return s.step(top, false), Open
+	case !at.Held && top > 0 && s.needsRecheck(top):
+		return s.step(top, false), Running
 	case !at.Held:
-		return s.step(at.Rate, true), Open
+		return s.step(at.Rate, true), Running
 	case top == 0:
-		return Step{}, AtMost
+		return Step{}, MaxReached
 	case top == at.Missed:
 		return Step{}, Found
 	}
 	return Step{}, Unmeasurable
 }
 
-// down looks for a rate that meets the objectives at all, in growing steps.
-func (s *bisection) down(top float64, at Standing) (Step, End) {
+// stepDown looks for a rate that meets the objectives at all, in growing steps.
+func (s *bisection) stepDown(top float64, at State) (Step, End) {
 	if top <= s.Min {
 		if at.Missed > 0 {
 			return Step{}, None
 		}
-		return Step{}, Blind
+		return Step{}, NoneMeasurable
 	}
 	tried := map[float64]bool{}
 	for _, r := range s.done {
 		tried[r.Rate] = true
 	}
-	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Open
+	return s.step(max(s.Min, s.round(top/math.Pow(2, float64(len(tried))))), false), Running
 }
 
-// between returns the geometric mean of two rates, 0 if they are too close.
-func (s *bisection) between(low, high float64) float64 {
+// midpoint returns the geometric mean of two rates, 0 if they are too close.
+func (s *bisection) midpoint(low, high float64) float64 {
 	middle := math.Sqrt(low * high)
 	if r := s.round(middle); r > low && r < high {
 		return r
@@ -224,25 +224,25 @@ const (
 	undecided verdict = iota
 	good
 	bad
-	blind
+	unmeasurable
 )
 
 const (
-	badBy       = 2 // this many more misses than passes make a rate bad
-	invalidMost = 2 // invalid tries after which a rate cannot be measured
-	triesMost   = 7 // tries at one rate; if it is still open then, it is at the limit
+	missMargin      = 2 // this many more misses than passes make a rate bad
+	maxInvalidTries = 2 // invalid tries after which a rate cannot be measured
+	maxTries        = 7 // tries at one rate; if it is still open then, it is at the limit
 )
 
-// judge returns the verdict on a rate, either from its hold runs or from its other steps.
-func (s *bisection) judge(rate float64, hold bool) verdict {
+// verdictOf returns the verdict on a rate, either from its hold runs or from its other steps.
+func (s *bisection) verdictOf(rate float64, hold bool) verdict {
 	met, missed, invalid := s.count(rate, hold)
 	switch {
 	case met > missed:
 		return good
-	case missed-met >= badBy, met+missed >= triesMost:
+	case missed-met >= missMargin, met+missed >= maxTries:
 		return bad
-	case invalid >= invalidMost:
-		return blind
+	case invalid >= maxInvalidTries:
+		return unmeasurable
 	}
 	return undecided
 }
@@ -264,31 +264,31 @@ func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
 	return met, missed, invalid
 }
 
-// doubted reports whether a rate was found bad, or impossible to measure, with only the
+// needsRecheck reports whether a rate was found bad, or impossible to measure, with only the
 // least number of tries. A bad hold run leaves no doubt.
-func (s *bisection) doubted(rate float64) bool {
-	if s.judge(rate, true) != undecided {
+func (s *bisection) needsRecheck(rate float64) bool {
+	if s.verdictOf(rate, true) != undecided {
 		return false
 	}
 	met, missed, invalid := s.count(rate, false)
-	return missed-met <= badBy && met+missed < triesMost && invalid <= invalidMost
+	return missed-met <= missMargin && met+missed < maxTries && invalid <= maxInvalidTries
 }
 
-// standing sums up what is known of all rates. Hold runs count more than other steps.
-func (s *bisection) standing() Standing {
-	var at Standing
+// state sums up what is known of all rates. Hold runs count more than other steps.
+func (s *bisection) state() State {
+	var at State
 	met := map[float64]bool{} // good rates; true if a hold run confirmed it
 	for _, r := range s.done {
-		v, held := s.judge(r.Rate, true), true
+		v, held := s.verdictOf(r.Rate, true), true
 		if v == undecided {
-			v, held = s.judge(r.Rate, false), false
+			v, held = s.verdictOf(r.Rate, false), false
 		}
 		switch {
 		case v == good:
 			met[r.Rate] = held
 		case v == bad && (at.Missed == 0 || r.Rate < at.Missed):
 			at.Missed = r.Rate
-		case v == blind && (at.Unmeasurable == 0 || r.Rate < at.Unmeasurable):
+		case v == unmeasurable && (at.Unmeasurable == 0 || r.Rate < at.Unmeasurable):
 			at.Unmeasurable = r.Rate
 		}
 	}

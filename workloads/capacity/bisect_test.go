@@ -13,12 +13,12 @@ var usual = Options{Start: 1000, Max: 1e6, Min: 1, Grow: 4, Tolerance: 0.05, Hol
 type target func(s Step, try int) Outcome
 
 // drive searches until the end, or until more steps were made than are allowed.
-func drive(t testing.TB, o Options, of target) ([]Result, Standing) {
+func drive(t testing.TB, o Options, of target) ([]Result, State) {
 	t.Helper()
 	var done []Result
 	for {
 		step, at := Next(o, done)
-		if at.End != Open {
+		if at.End != Running {
 			return done, at
 		}
 		if len(done) >= o.MaxSteps {
@@ -67,9 +67,9 @@ func TestSearchEnds(t *testing.T) {
 		{"below the start", usual, below(30), Found, 30, 22, true, true},
 		{"at the start", usual, below(1000), Found, 1000, 16, true, true},
 		{"no rate", usual, func(Step, int) Outcome { return Missed }, None, 0, 14, true, false},
-		{"every rate", usual, func(Step, int) Outcome { return Met }, AtMost, 1e6, 7, false, true},
+		{"every rate", usual, func(Step, int) Outcome { return Met }, MaxReached, 1e6, 7, false, true},
 		{"the generator ends first", usual, late, Unmeasurable, 20_000, 16, false, true},
-		{"nothing can be measured", usual, func(Step, int) Outcome { return Invalid }, Blind, 0, 14, false, false},
+		{"nothing can be measured", usual, func(Step, int) Outcome { return Invalid }, NoneMeasurable, 0, 14, false, false},
 		{"one bad step at every rate", usual, func(s Step, try int) Outcome {
 			if try == 0 {
 				return Missed
@@ -88,7 +88,7 @@ func TestSearchEnds(t *testing.T) {
 			}
 			return below(50_000)(s, try)
 		}, Found, 40_000, 30, true, true},
-		{"a start above what is allowed", Options{Start: 1000, Max: 500, Min: 1, Grow: 2, Tolerance: 0.05, MaxSteps: 9}, below(1e9), AtMost, 500, 2, false, true},
+		{"a start above what is allowed", Options{Start: 1000, Max: 500, Min: 1, Grow: 2, Tolerance: 0.05, MaxSteps: 9}, below(1e9), MaxReached, 500, 2, false, true},
 		{"few steps", Options{Start: 1000, Max: 1e6, Min: 1, Grow: 2, Tolerance: 0.01, MaxSteps: 5}, below(50_000), OutOfSteps, 16_000, 5, false, false},
 	}
 	for _, tt := range tests {

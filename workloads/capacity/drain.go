@@ -12,31 +12,31 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// drain measures how fast a backlog goes down, if the plan needs to know. It runs the
+// measureDrain measures how fast a backlog goes down, if the plan needs to know. It runs the
 // workload at the rate that was found; the consumers are away for the phase, and come
 // back after the last arrivals.
-func (h *Search) drain(ctx context.Context) error {
-	c := h.record
-	found := slices.Contains([]string{string(Found), string(AtMost), string(Unmeasurable)}, c.Answer.End)
-	away, back := groupsThatLeave(h.job.Plan)
-	if !found || c.Drain != nil || !h.drains() {
+func (s *Search) measureDrain(ctx context.Context) error {
+	c := s.record
+	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Answer.End)
+	away, back := memberOverrides(s.job.Plan)
+	if !found || c.Drain != nil || !s.needsDrain() {
 		return nil
 	}
 	step := Step{Rate: c.Answer.Rate, Length: 1}
-	if time.Since(h.began)+h.estimate(step) > h.config.MaxTime {
-		h.notef("No time is left to measure how fast a backlog is drained: raise --max-time, and go on with --resume.")
+	if time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime {
+		s.notef("No time is left to measure how fast a backlog is drained: raise --max-time, and go on with --resume.")
 		return nil
 	}
-	if err := runner.CheckSameMachine(h.dir, c.Environment); err != nil {
-		h.notef("How fast a backlog is drained is not measured: %v", err)
+	if err := runner.CheckSameMachine(s.dir, c.Environment); err != nil {
+		s.notef("How fast a backlog is drained is not measured: %v", err)
 		return nil
 	}
-	h.observer.DrainStarting(c.Phase, step.Rate)
-	last := h.lastArrivals()
-	rec, _, err := h.run(ctx, h.settings(step), []string{
+	s.observer.DrainStarting(c.Phase, step.Rate)
+	last := s.lastSendingPhase()
+	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), []string{
 		"thresholds=[]", "limits.interval=100ms",
 		fmt.Sprintf("phases.%s.members={%s}", c.Phase, strings.Join(away, ", ")),
-		fmt.Sprintf("phases.%s.events=[{at: %s, members: {%s}}]", last.Name, h.unscaled(last.Duration), strings.Join(back, ", ")),
+		fmt.Sprintf("phases.%s.events=[{at: %s, members: {%s}}]", last.Name, s.unscaled(last.Duration), strings.Join(back, ", ")),
 	})
 	if err != nil || rec == nil {
 		if rec == nil && err == nil {
@@ -44,26 +44,26 @@ func (h *Search) drain(ctx context.Context) error {
 		}
 		return err
 	}
-	switch c.Drain = drained(rec, h.job.Plan); {
+	switch c.Drain = drainOf(rec, s.job.Plan); {
 	case c.Drain != nil:
-		h.notef("  %.0f deliveries per second", c.Drain.Rate)
+		s.notef("  %.0f deliveries per second", c.Drain.Rate)
 	case rec.Run.Verdict.Status == results.Incomplete:
-		h.notef("  not measured, because the run broke off: %s", rec.Run.Verdict.Cause())
+		s.notef("  not measured, because the run broke off: %s", rec.Run.Verdict.Cause())
 	default:
-		h.notef("  no backlog was left to be drained")
+		s.notef("  no backlog was left to be drained")
 	}
 	return nil
 }
 
-// drains reports whether the plan needs to know how fast a backlog goes down.
-func (h *Search) drains() bool {
-	away, _ := groupsThatLeave(h.job.Plan)
-	return len(away) > 0 && (h.record.Ask.Outage > 0 || h.record.Ask.Backlog > 0)
+// needsDrain reports whether the plan needs to know how fast a backlog goes down.
+func (s *Search) needsDrain() bool {
+	away, _ := memberOverrides(s.job.Plan)
+	return len(away) > 0 && (s.record.Ask.Outage > 0 || s.record.Ask.Backlog > 0)
 }
 
-// groupsThatLeave are the consumer groups whose members can come and go, with their
+// memberOverrides are the consumer groups whose members can come and go, with their
 // members.
-func groupsThatLeave(plan *workloads.Plan) (away, back []string) {
+func memberOverrides(plan *workloads.Plan) (away, back []string) {
 	for _, c := range plan.Consumers {
 		if !c.Broadcast {
 			away = append(away, c.Name+": 0")
@@ -73,10 +73,10 @@ func groupsThatLeave(plan *workloads.Plan) (away, back []string) {
 	return away, back
 }
 
-func (h *Search) lastArrivals() *workloads.Phase {
+func (s *Search) lastSendingPhase() *workloads.Phase {
 	var last *workloads.Phase
-	for i := range h.job.Plan.Phases {
-		if p := &h.job.Plan.Phases[i]; len(p.Arrivals) > 0 {
+	for i := range s.job.Plan.Phases {
+		if p := &s.job.Plan.Phases[i]; len(p.Arrivals) > 0 {
 			last = p
 		}
 	}
@@ -84,23 +84,23 @@ func (h *Search) lastArrivals() *workloads.Phase {
 }
 
 // unscaled is a time of a phase as the workload has it.
-func (h *Search) unscaled(d time.Duration) time.Duration {
-	return time.Duration(float64(d) / h.job.Plan.Scale).Truncate(time.Microsecond)
+func (s *Search) unscaled(d time.Duration) time.Duration {
+	return time.Duration(float64(d) / s.job.Plan.Scale).Truncate(time.Microsecond)
 }
 
-// fewDeliveries are not a backlog: they were on their way anyway.
-const fewDeliveries = 100
+// minBacklog are not a backlog: they were on their way anyway.
+const minBacklog = 100
 
-// drained returns how fast the backlog went down in the last phase, in which nothing is
+// drainOf returns how fast the backlog went down in the last phase, in which nothing is
 // sent. It is nil without a backlog, and for a run that broke off, because the consumers may
 // not have been back by then. PerMessage leaves out broadcasting groups, because they were
 // never away.
-func drained(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
+func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	run := &rec.Run
 	if run.Verdict.Status == results.Incomplete || len(run.Phases) == 0 || run.Ledger.Acked == 0 {
 		return nil
 	}
-	d := &results.CapacityDrain{Folder: folderOf(rec), Done: run.Ledger.Left == 0}
+	d := &results.CapacityDrain{Folder: runDirName(rec), Done: run.Ledger.Left == 0}
 	var worked []results.Point
 	for _, p := range rec.Points {
 		if n := p.Ops[results.OpReceive].Count; p.Phase == run.Phases[len(run.Phases)-1].Name && n > 0 && p.SpanMillis > 0 {
@@ -108,10 +108,10 @@ func drained(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 			d.Backlog, d.Seconds = d.Backlog+n, d.Seconds+float64(p.SpanMillis)/1e3
 		}
 	}
-	if d.Backlog < fewDeliveries {
+	if d.Backlog < minBacklog {
 		return nil
 	}
-	d.Rate = pace(worked, d.Backlog)
+	d.Rate = drainRate(worked, d.Backlog)
 	for _, g := range run.Ledger.Groups {
 		wanted := g.Expected
 		if wanted < 0 { // only the broker knows: what it delivered
@@ -124,7 +124,7 @@ func drained(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	return d
 }
 
-// pace returns the deliveries a second until 99 % of a backlog was gone; the rest may be
+// drainRate returns the deliveries a second until 99 % of a backlog was gone; the rest may be
 // messages that failed, and come much later. It is the mean over that time. A median would be
 // wrong for several groups: when the fastest is done, there are fewer deliveries, and the
 // backlog lasts until the slowest is done, too.
@@ -132,7 +132,7 @@ func drained(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 // Consumers did not work for all of the first interval and of the last, so these only count if
 // there are no others. But a first one that has more than the others counts: a fast group may have
 // done all its work in it.
-func pace(worked []results.Point, backlog int64) float64 {
+func drainRate(worked []results.Point, backlog int64) float64 {
 	var done, count, millis, all int64
 	for i, p := range worked {
 		n := p.Ops[results.OpReceive].Count

@@ -18,7 +18,7 @@ func TestDrainedWithoutBroadcast(t *testing.T) {
 			Acked: 1000, Groups: []results.GroupLedger{{Name: "billing", Expected: 1000}, {Name: "audit", Expected: -1, Received: 500}, {Name: "caches", Expected: 3000}}}},
 		Points: []results.Point{{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: 1000}}}},
 	}
-	if d := drained(rec, plan); d == nil || d.PerMessage != 1.5 || d.Rate != 10_000 {
+	if d := drainOf(rec, plan); d == nil || d.PerMessage != 1.5 || d.Rate != 10_000 {
 		t.Errorf("a group was away and another broadcasts: %+v", d)
 	}
 }
@@ -36,12 +36,12 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 			left = [2]int64{left[0] - a, left[1] - b}
 			rec.Points = append(rec.Points, results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
 		}
-		d := drained(rec, plan)
+		d := drainOf(rec, plan)
 		if d == nil || math.Abs(d.Rate/d.PerMessage/float64(slower)-1) > 0.05 {
 			t.Errorf("one group takes %d a second and the other %d: %+v", slower, faster, d)
 		}
 		rec.Run.Verdict.Status = results.Incomplete
-		if d := drained(rec, plan); d != nil {
+		if d := drainOf(rec, plan); d != nil {
 			t.Errorf("it broke off, maybe before the consumers were back: %+v", d)
 		}
 	}

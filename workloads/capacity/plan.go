@@ -19,9 +19,9 @@ const (
 	DiskUsable = 0.75
 )
 
-// PlanFor computes what a cluster needs, nil if no rate was found. It plans with the measured
+// planFor computes what a cluster needs, nil if no rate was found. It plans with the measured
 // throughput, and assumes that twice as many brokers take twice the rate; reports have to say so.
-func PlanFor(c *results.Capacity) *results.CapacityPlan {
+func planFor(c *results.Capacity) *results.CapacityPlan {
 	rate := min(c.Answer.Rate, c.Answer.Throughput) // more than was offered is chance, or the backlog of an earlier phase
 	if rate <= 0 {
 		return nil
@@ -49,13 +49,13 @@ func PlanFor(c *results.Capacity) *results.CapacityPlan {
 	p.DiskBytes = each * p.StoredBytes * ask.Retention / DiskUsable
 	p.DiskTotal = p.DiskBytes * float64(p.Nodes)
 	p.CacheBytes = each * p.StoredBytes * CacheSeconds
-	drain(p, c)
+	planDrain(p, c)
 	return p
 }
 
-// drain computes how long it takes to work off a backlog. It assumes that there are
+// planDrain computes how long it takes to work off a backlog. It assumes that there are
 // more consumers when there are more brokers.
-func drain(p *results.CapacityPlan, c *results.Capacity) {
+func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 	p.OutageBacklog = p.Target * c.Ask.Outage
 	d := c.Drain
 	if d == nil || d.Rate <= 0 || d.PerMessage <= 0 {

@@ -32,25 +32,25 @@ type Config struct {
 
 // Search is a validated capacity search. It can be run once, and is not safe for concurrent use.
 type Search struct {
-	config   Config
-	job      *runner.Job // the workload as written
-	slos     []slo
-	base     float64 // mean rate of the reference phase in that workload
-	options  Options
-	began    time.Time
-	dir      string
-	record   *results.Capacity
-	observer Observer
+	config     Config
+	job        *runner.Job // the workload as written
+	objectives []objective
+	baseRate   float64 // mean rate of the reference phase in that workload
+	options    Options
+	began      time.Time
+	dir        string
+	record     *results.Capacity
+	observer   Observer
 }
 
-// slo is one objective: a threshold, or that the backlog of a phase is bounded.
-type slo struct {
+// objective is one objective: a threshold, or that the backlog of a phase is bounded.
+type objective struct {
 	workloads.Threshold
 	lag bool
 }
 
 // dependsOnConsumers reports whether slow consumers alone can make a run miss the objective.
-func (o slo) dependsOnConsumers() bool {
+func (o objective) dependsOnConsumers() bool {
 	return o.lag || o.Op != "" && o.Op != results.OpSend || o.Metric == "catchUp" || o.Metric == "drainRate"
 }
 
@@ -59,11 +59,11 @@ var lagBounded = regexp.MustCompile(`^\s*(?:(\S+)\.)?lag\s+(?:is\s+)?bounded\s*$
 const (
 	// samplesBeyond is how many samples have to lie beyond a percentile for a search.
 	// That is ten times the minimum, so that the percentile is steady enough.
-	samplesBeyond = 10
-	mostSteps     = 60
-	holdLength    = 3
-	mostRate      = 10e6 // that a workload may have
-	lowestShare   = 100  // the search goes no lower than a hundredth of the workload's rate
+	samplesBeyond    = 10
+	maxSteps         = 60
+	holdLength       = 3
+	maxWorkloadRate  = 10e6 // that a workload may have
+	maxRateReduction = 100  // the search goes no lower than a hundredth of the workload's rate
 )
 
 // Prepare checks the workload, the objectives and the target. It starts nothing and creates no file.
@@ -73,90 +73,90 @@ func Prepare(c Config) (*Search, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Search{config: c, job: job, dir: c.Run.Out, began: time.Now()}
-	if err := h.prepare(); err != nil {
+	s := &Search{config: c, job: job, dir: c.Run.Out, began: time.Now()}
+	if err := s.prepare(); err != nil {
 		return nil, runner.UsageError(err)
 	}
-	return h, nil
+	return s, nil
 }
 
 // Job returns the run of the workload as written.
-func (h *Search) Job() *runner.Job { return h.job }
+func (s *Search) Job() *runner.Job { return s.job }
 
 // Dir returns the directory of the search. The default one is chosen by Run.
-func (h *Search) Dir() string { return h.dir }
+func (s *Search) Dir() string { return s.dir }
 
-func (h *Search) prepare() error {
-	c := &h.config
+func (s *Search) prepare() error {
+	c := &s.config
 	switch {
-	case c.Resume && h.dir == "":
+	case c.Resume && s.dir == "":
 		return errors.New("--resume continues a search: add its --out")
-	case h.job.Profile.Kind == profiles.External && c.MaxRate == 0:
+	case s.job.Profile.Kind == profiles.External && c.MaxRate == 0:
 		return errors.New("an external target needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	}
-	if err := h.objectives(); err != nil {
+	if err := s.parseObjectives(); err != nil {
 		return err
 	}
-	peak, err := h.reference()
+	peak, err := s.chooseReferencePhase()
 	if err != nil {
 		return err
 	}
-	h.bound(c.MaxRate, c.Tolerance, peak)
-	if h.options.Max < h.windowed() {
-		return fmt.Errorf("at %.0f/s, the highest rate allowed, an objective `per` window has too few messages for its percentile: use a longer window", h.options.Max)
+	s.setBounds(c.MaxRate, c.Tolerance, peak)
+	if s.options.Max < s.minWindowRate() {
+		return fmt.Errorf("at %.0f/s, the highest rate allowed, an objective `per` window has too few messages for its percentile: use a longer window", s.options.Max)
 	}
-	base := h.job.Describe()
-	h.record.Schema, h.record.Tool, h.record.Workload = results.CapacitySchema, base.Tool, base.Workload
-	h.record.Profile, h.record.Driver, h.record.Ask = base.Profile, base.Driver, c.Ask
-	if need := h.estimate(Step{Rate: h.options.Start, Length: h.options.Length(h.options.Start)}); need > c.MaxTime {
+	base := s.job.Describe()
+	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
+	s.record.Profile, s.record.Driver, s.record.Ask = base.Profile, base.Driver, c.Ask
+	if need := s.maxStepTime(Step{Rate: s.options.Start, Length: s.options.Length(s.options.Start)}); need > c.MaxTime {
 		return fmt.Errorf("one step takes up to %s, longer than --max-time %s: raise it, or shorten the workload, for example with --set scale=0.2",
 			need.Round(time.Second), c.MaxTime)
 	}
 	return nil
 }
 
-// amounts follow from the rate, so a workload's thresholds on them cannot be objectives at
+// rateDependentMetrics follow from the rate, so a workload's thresholds on them cannot be objectives at
 // other rates.
-var amounts = []string{"rate", "count", "sent", "acked", "received"}
+var rateDependentMetrics = []string{"rate", "count", "sent", "acked", "received"}
 
-// objectives reads the objectives of --slo or, without any, the thresholds of the workload.
-func (h *Search) objectives() error {
-	plan := h.job.Plan
-	h.record = &results.Capacity{}
-	for _, text := range h.config.Objectives {
-		one, err := readSLO(plan, text)
+// parseObjectives reads the objectives of --slo or, without any, the thresholds of the workload.
+func (s *Search) parseObjectives() error {
+	plan := s.job.Plan
+	s.record = &results.Capacity{}
+	for _, text := range s.config.Objectives {
+		one, err := parseObjective(plan, text)
 		if err != nil {
 			return fmt.Errorf("--slo %q: %w", text, err)
 		}
-		h.slos = append(h.slos, one)
+		s.objectives = append(s.objectives, one)
 	}
-	if len(h.config.Objectives) == 0 {
+	if len(s.config.Objectives) == 0 {
 		for _, t := range plan.Thresholds {
-			if !slices.Contains(amounts, t.Metric) {
-				h.slos = append(h.slos, slo{Threshold: t})
+			if !slices.Contains(rateDependentMetrics, t.Metric) {
+				s.objectives = append(s.objectives, objective{Threshold: t})
 			}
 		}
 	}
-	if len(h.slos) == 0 {
+	if len(s.objectives) == 0 {
 		return errors.New("the workload sets no thresholds: say what is to be met with --slo, for example --slo 'send.p99<=20ms'")
 	}
-	for _, one := range h.slos {
-		h.record.Objectives = append(h.record.Objectives, one.Text)
+	for _, one := range s.objectives {
+		s.record.Objectives = append(s.record.Objectives, one.Text)
 	}
 	return nil
 }
 
-func readSLO(plan *workloads.Plan, text string) (slo, error) {
+func parseObjective(plan *workloads.Plan, text string) (objective, error) {
 	m := lagBounded.FindStringSubmatch(text)
 	if m == nil {
 		t, err := plan.Demand(text)
 		if err != nil && strings.Contains(strings.ToLower(text), "lag") {
 			err = fmt.Errorf("%w; the objective for a lag is `lag bounded`", err)
 		}
-		return slo{Threshold: t}, err
+		return objective{Threshold: t}, err
 	}
-	one := slo{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
-	switch p := phaseOf(plan, m[1]); {
+	one := objective{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
+	switch p := findPhase(plan, m[1]); {
 	case m[1] != "" && (p == nil || p.Warmup): // the same sentence as for thresholds
 		_, err := plan.Demand(m[1] + ".send.p99 <= 1s")
 		return one, err
@@ -170,7 +170,7 @@ func readSLO(plan *workloads.Plan, text string) (slo, error) {
 	return one, nil
 }
 
-func phaseOf(plan *workloads.Plan, name string) *workloads.Phase {
+func findPhase(plan *workloads.Plan, name string) *workloads.Phase {
 	i := slices.IndexFunc(plan.Phases, func(p workloads.Phase) bool { return p.Name == name })
 	if i < 0 {
 		return nil
@@ -178,111 +178,111 @@ func phaseOf(plan *workloads.Plan, name string) *workloads.Phase {
 	return &plan.Phases[i]
 }
 
-// reference chooses the phase whose rate is meant: the busiest that an objective
+// chooseReferencePhase chooses the phase whose rate is meant: the busiest that an objective
 // names, or the busiest of all. It returns the highest rate of the workload.
-func (h *Search) reference() (peak float64, err error) {
+func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	var named []string
-	for _, o := range h.slos {
+	for _, o := range s.objectives {
 		named = append(named, o.Phase)
 	}
 	best := false // among those named
-	for _, p := range h.job.Plan.Phases {
+	for _, p := range s.job.Plan.Phases {
 		mean, top := p.Scalable()
 		if peak = max(peak, top); p.Warmup || mean <= 0 {
 			continue
 		}
 		is := slices.Contains(named, p.Name)
-		if h.base == 0 || is && !best || is == best && mean > h.base {
-			h.base, h.record.Phase, best = mean, p.Name, is
+		if s.baseRate == 0 || is && !best || is == best && mean > s.baseRate {
+			s.baseRate, s.record.Phase, best = mean, p.Name, is
 		}
 	}
-	if h.base == 0 {
+	if s.baseRate == 0 {
 		return 0, errors.New("the workload has no arrivals whose rate could be raised: traces and closed loops have no rate to set; give a phase a rate, for example `arrivals: 500/s`")
 	}
 	return peak, nil
 }
 
-// bound sets how far the search goes.
-func (h *Search) bound(maxRate, tolerance, peak float64) {
-	c := h.record
-	c.Peak, c.MaxRate, c.Tolerance = peak/h.base, maxRate, tolerance
-	for _, o := range h.slos {
-		if t, ok := h.latencyOf(o); ok {
+// setBounds sets how far the search goes.
+func (s *Search) setBounds(maxRate, tolerance, peak float64) {
+	c := s.record
+	c.Peak, c.MaxRate, c.Tolerance = peak/s.baseRate, maxRate, tolerance
+	for _, o := range s.objectives {
+		if t, ok := s.latencyOf(o); ok {
 			c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})
 		}
 	}
-	highest := mostRate / c.Peak
+	highest := maxWorkloadRate / c.Peak
 	if maxRate > 0 {
 		highest = min(highest, maxRate/c.Peak)
 	}
-	lowest := max(min(max(1, h.base/lowestShare), h.base), h.windowed())
-	h.options = Options{
-		Start: h.base, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength, MaxSteps: mostSteps, Length: h.length,
+	lowest := max(min(max(1, s.baseRate/maxRateReduction), s.baseRate), s.minWindowRate())
+	s.options = Options{
+		Start: s.baseRate, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength, MaxSteps: maxSteps, Length: s.stepLength,
 	}
-	if h.job.Profile.Kind == profiles.External {
-		h.options.Grow = 2 // others live there
+	if s.job.Profile.Kind == profiles.External {
+		s.options.Grow = 2 // others live there
 	}
 }
 
 // latencyOf returns the latency that shows how close a step came to an objective; ok is false
 // if there is none. A growing backlog shows in the receive latency, which then has no limit.
-func (h *Search) latencyOf(o slo) (t workloads.Threshold, ok bool) {
+func (s *Search) latencyOf(o objective) (t workloads.Threshold, ok bool) {
 	if o.lag {
-		return workloads.Threshold{Phase: h.phaseOf(o), Op: results.OpReceive, Metric: "p99"}, true
+		return workloads.Threshold{Phase: s.objectivePhase(o), Op: results.OpReceive, Metric: "p99"}, true
 	}
 	return o.Threshold, o.Op != "" && o.Unit == "us"
 }
 
-// windowed returns the lowest rate at which each window of an objective has enough messages for
+// minWindowRate returns the lowest rate at which each window of an objective has enough messages for
 // its percentile, 0 without windows: longer steps only have more of them.
-func (h *Search) windowed() (least float64) {
-	for _, o := range h.slos {
+func (s *Search) minWindowRate() (lowest float64) {
+	for _, o := range s.objectives {
 		q, ok := results.Percentile(o.Metric)
 		if !ok || o.Window == 0 {
 			continue
 		}
 		span := 0.
-		for _, p := range h.job.Plan.Phases {
+		for _, p := range s.job.Plan.Phases {
 			if o.Phase == p.Name || o.Phase == "" && !p.Warmup && len(p.Arrivals) > 0 {
 				span += p.Duration.Seconds()
 			}
 		}
 		const rounding = 1.01
-		least = max(least, rounding*h.base*float64(results.MinSamples(q))*span/h.planned(o.Threshold)/o.Window.Seconds())
+		lowest = max(lowest, rounding*s.baseRate*float64(results.MinSamples(q))*span/s.plannedMessages(o.Threshold)/o.Window.Seconds())
 	}
-	return least
+	return lowest
 }
 
-// length returns how long a step has to be for all percentiles and trends in the
+// stepLength returns how long a step has to be for all percentiles and trends in the
 // objectives, and for the trend of unanswered sends, as a multiple of the workload's length.
-func (h *Search) length(rate float64) float64 {
-	shortest := (TrendSamples + 1) * stepInterval(h.job.Plan.Limits.Interval, 0)
-	need := max(1, shortest.Seconds()/phaseOf(h.job.Plan, h.record.Phase).Duration.Seconds())
-	for _, o := range h.slos {
+func (s *Search) stepLength(rate float64) float64 {
+	shortest := (TrendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
+	need := max(1, shortest.Seconds()/findPhase(s.job.Plan, s.record.Phase).Duration.Seconds())
+	for _, o := range s.objectives {
 		if o.lag {
-			p := phaseOf(h.job.Plan, h.phaseOf(o))
-			need = max(need, (TrendSamples+1)*h.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
+			p := findPhase(s.job.Plan, s.objectivePhase(o))
+			need = max(need, (TrendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
 			continue
 		}
 		if q, ok := results.Percentile(o.Metric); ok {
-			samples := h.planned(o.Threshold) * rate / h.base
+			samples := s.plannedMessages(o.Threshold) * rate / s.baseRate
 			need = max(need, samplesBeyond*float64(results.MinSamples(q))/max(samples, 1e-9))
 		}
 	}
 	return math.Ceil(need*100) / 100
 }
 
-// phaseOf is the phase that an objective is about, that of the rates by default.
-func (h *Search) phaseOf(o slo) string {
+// objectivePhase is the phase that an objective is about, that of the rates by default.
+func (s *Search) objectivePhase(o objective) string {
 	if o.Phase == "" {
-		return h.record.Phase
+		return s.record.Phase
 	}
 	return o.Phase
 }
 
-// planned counts the messages that a threshold is about as the workload is written.
-func (h *Search) planned(t workloads.Threshold) (n float64) {
-	for _, p := range h.job.Plan.Phases {
+// plannedMessages counts the messages that a threshold is about as the workload is written.
+func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
+	for _, p := range s.job.Plan.Phases {
 		if t.Phase != "" && p.Name != t.Phase || t.Phase == "" && p.Warmup {
 			continue
 		}
@@ -295,10 +295,10 @@ func (h *Search) planned(t workloads.Threshold) (n float64) {
 	return n
 }
 
-// estimate is how long a step takes at most.
-func (h *Search) estimate(step Step) time.Duration {
+// maxStepTime is how long a step takes at most.
+func (s *Search) maxStepTime(step Step) time.Duration {
 	total := 0.
-	for _, p := range h.job.Plan.Phases {
+	for _, p := range s.job.Plan.Phases {
 		switch {
 		case p.Warmup:
 			total += p.Duration.Seconds()
@@ -308,7 +308,7 @@ func (h *Search) estimate(step Step) time.Duration {
 			total += p.Duration.Seconds() * step.Length
 		}
 	}
-	return time.Duration(total*float64(time.Second)) + h.job.Overhead()
+	return time.Duration(total*float64(time.Second)) + s.job.Overhead()
 }
 
 // Estimate describes a search before it runs.
@@ -322,31 +322,31 @@ type Estimate struct {
 
 // Estimate simulates the search against steady targets whose capacity lies between the workload's rate
 // and a hundred times that rate.
-func (h *Search) Estimate() Estimate {
-	var all []rehearsal
-	for limit := h.options.Start; len(all) == 0 || limit < min(h.options.Max, 100*h.options.Start); limit *= 3 {
-		all = append(all, h.rehearse(limit))
+func (s *Search) Estimate() Estimate {
+	var all []dryRun
+	for limit := s.options.Start; len(all) == 0 || limit < min(s.options.Max, 100*s.options.Start); limit *= 3 {
+		all = append(all, s.simulate(limit))
 	}
-	slices.SortStableFunc(all, func(a, b rehearsal) int { return cmp.Compare(b.took, a.took) })
-	first, _ := Next(h.options, nil)
-	return Estimate{h.record.Objectives, h.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
+	slices.SortStableFunc(all, func(a, b dryRun) int { return cmp.Compare(b.took, a.took) })
+	first, _ := Next(s.options, nil)
+	return Estimate{s.record.Objectives, s.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
 }
 
-// rehearsal is a search that is only thought through.
-type rehearsal struct {
+// dryRun is a search that is only thought through.
+type dryRun struct {
 	runs int
 	took time.Duration // at most
 }
 
-// rehearse goes through the search for a target that meets the objectives up to a rate.
-func (h *Search) rehearse(limit float64) rehearsal {
+// simulate goes through the search for a target that meets the objectives up to a rate.
+func (s *Search) simulate(limit float64) dryRun {
 	var (
 		done []Result
 		took time.Duration
 	)
 	for {
-		step, at := Next(h.options, done)
-		if at.End != Open {
+		step, at := Next(s.options, done)
+		if at.End != Running {
 			break
 		}
 		outcome := Met
@@ -354,10 +354,10 @@ func (h *Search) rehearse(limit float64) rehearsal {
 			outcome = Missed
 		}
 		done = append(done, Result{Step: step, Outcome: outcome})
-		took += h.estimate(step)
+		took += s.maxStepTime(step)
 	}
-	if !h.drains() {
-		return rehearsal{len(done), took}
+	if !s.needsDrain() {
+		return dryRun{len(done), took}
 	}
-	return rehearsal{len(done) + 1, took + h.estimate(Step{Rate: limit, Length: 1})}
+	return dryRun{len(done) + 1, took + s.maxStepTime(Step{Rate: limit, Length: 1})}
 }

@@ -10,7 +10,7 @@ import (
 
 // Names of resources.
 const (
-	Refusals    = "refusals"    // the broker refuses messages
+	Rejections  = "refusals"    // the broker refuses messages
 	Disk        = "disk"        // bytes written, or the time that sends wait for the disk
 	PageCache   = "page cache"  // messages that consumers get from the disk instead of memory
 	BrokerCPU   = "broker CPU"  // of the busiest broker, as a share of what it may use
@@ -20,9 +20,9 @@ const (
 	ConsumerCPU = "consumers" // busy threads of a consumer group
 )
 
-// RefusedShare is the share of sends that may fail. A target that refuses more cannot
+// maxErrorShare is the share of sends that may fail. A target that refuses more cannot
 // take the rate.
-const RefusedShare = 0.001
+const maxErrorShare = 0.001
 
 // From when on a resource counts as used up.
 const (
@@ -31,10 +31,10 @@ const (
 	coldShare  = 0.10 // of the consumed bytes, which had to be read from the disk
 )
 
-// Edge returns the step that shows which resource was used up. That is the last step at
+// limitingStep returns the step that shows which resource was used up. That is the last step at
 // the lowest bad rate or, if no rate was bad, at the highest good rate; nil without
 // steps.
-func Edge(c *results.Capacity) *results.CapacityStep {
+func limitingStep(c *results.Capacity) *results.CapacityStep {
 	bound := c.Answer.Missed
 	if u := c.Answer.Unmeasurable; u > 0 && (bound == 0 || u < bound) {
 		bound = u
@@ -52,15 +52,15 @@ func Edge(c *results.Capacity) *results.CapacityStep {
 	return edge
 }
 
-// Resources returns how much of each resource the step of Edge used. Those that were
+// resourcesOf returns how much of each resource the step of Edge used. Those that were
 // used up come first, beginning with the one that explains the others. There may be
 // none.
-func Resources(c *results.Capacity) []results.ResourceUse {
-	s := Edge(c)
+func resourcesOf(c *results.Capacity) []results.ResourceUse {
+	s := limitingStep(c)
 	if s == nil {
 		return nil
 	}
-	all := append(brokerSide(c, &s.Use), generatorSide(c, s)...)
+	all := append(brokerResources(c, &s.Use), generatorResources(c, s)...)
 	if s.Outcome == string(Met) { // nothing was used up
 		for i := range all {
 			all[i].Out = false
@@ -78,7 +78,7 @@ func Resources(c *results.Capacity) []results.ResourceUse {
 	return all
 }
 
-func brokerSide(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
+func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
 	refused, kind := 0, ""
 	for _, k := range slices.Sorted(maps.Keys(u.Refused)) {
 		if refused += u.Refused[k]; kind == "" || u.Refused[k] > u.Refused[kind] {
@@ -87,13 +87,13 @@ func brokerSide(c *results.Capacity, u *results.StepUse) (all []results.Resource
 	}
 	if u.Planned > 0 {
 		share := float64(refused) / float64(u.Planned)
-		all = append(all, results.ResourceUse{Name: Refusals, Used: share, Unit: "share", Out: share > RefusedShare, About: kind})
+		all = append(all, results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Out: share > maxErrorShare, About: kind})
 	}
 	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}
 	if c.Calibration != nil {
 		disk.Limit = c.Calibration.AppendBytesSec
 	}
-	disk.Out = reached(disk)
+	disk.Out = nearLimit(disk)
 	if u.SyncFlush && u.IOStall != nil {
 		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Out: *u.IOStall >= stallShare || disk.Out}
 	}
@@ -103,24 +103,24 @@ func brokerSide(c *results.Capacity, u *results.StepUse) (all []results.Resource
 		return all
 	}
 	broker := results.ResourceUse{Name: BrokerCPU, Used: u.BrokerCPU, Limit: min(float64(c.NodeCores), coresOf(&c.Environment)), Unit: "cores"}
-	broker.Out = reached(broker)
+	broker.Out = nearLimit(broker)
 	return append(all, disk, cache, broker)
 }
 
-func generatorSide(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
+func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
 	u, cores := &s.Use, coresOf(&c.Environment)
 	if u.ConsumerBusy > 0 { // first: the workload says how long their work takes, so no other machine would help
 		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share", Ours: true, About: u.Consumer}
-		threads.Out = reached(threads)
+		threads.Out = nearLimit(threads)
 		all = append(all, threads)
 	}
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
 	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores", Ours: true, Mine: min(u.NodesCPU+u.GeneratorCPU, cores)}
-	machine.Out = reached(machine)
+	machine.Out = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {
 		loop := results.ResourceUse{Name: Loopback, Used: u.SendsSec, Limit: c.Calibration.LoopbackPerSec, Unit: "/s", Ours: true}
-		loop.Out = reached(loop)
+		loop.Out = nearLimit(loop)
 		all = append(all, loop)
 	}
 	late := results.ResourceUse{Name: Generator, Unit: "us", Ours: true, Out: u.Late && s.Outcome == string(Invalid)}
@@ -141,23 +141,23 @@ func coresOf(e *results.Environment) float64 {
 	return float64(e.Cores)
 }
 
-func reached(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= fullShare*r.Limit }
+func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= fullShare*r.Limit }
 
-// AnswerOf writes the result of a search to c. Its steps have to be in c already: what
+// setResult writes the result of a search to c. Its steps have to be in c already: what
 // was used up in them decides whether the target may be able to take more.
-func AnswerOf(c *results.Capacity, at Standing) {
+func setResult(c *results.Capacity, at State) {
 	c.Answer = results.CapacityAnswer{
 		End: cmp.Or(string(at.End), c.Answer.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
 	}
 	if s := c.PlanStep(); s != nil {
 		c.Answer.Throughput = s.Achieved
 	}
-	c.Resources = Resources(c)
+	c.Resources = resourcesOf(c)
 	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
 	ours := false
 	if len(c.Resources) > 0 && c.Resources[0].Out {
 		ours = c.Resources[0].Ours
-	} else if s := Edge(c); s != nil { // one slow member, or too few queues, do not show as busy threads
+	} else if s := limitingStep(c); s != nil { // one slow member, or too few queues, do not show as busy threads
 		ours = s.OnlyConsumers
 	}
 	c.Answer.LowerBound = at.Rate > 0 && (!bounded || ours)

@@ -17,15 +17,15 @@ func edge(outcome Outcome, use results.StepUse) *results.Capacity {
 		{Folder: "02", Rate: 1100, Outcome: string(outcome), Use: use},
 		{Folder: "03", Rate: 1000, Achieved: 1000, Outcome: string(Met), Hold: true, Use: calm},
 	}
-	at := Standing{Rate: 1000, Held: true, Missed: 1100, End: Found}
+	at := State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 	if outcome == Invalid {
-		at = Standing{Rate: 1000, Held: true, Unmeasurable: 1100, End: Unmeasurable}
+		at = State{Rate: 1000, Held: true, Unmeasurable: 1100, End: Unmeasurable}
 	}
-	AnswerOf(c, at)
+	setResult(c, at)
 	return c
 }
 
-func TestWhatRanOut(t *testing.T) {
+func TestExhaustedResource(t *testing.T) {
 	t.Parallel()
 	stalled, late := 0.8, int64(50_000)
 	tests := []struct {
@@ -36,7 +36,7 @@ func TestWhatRanOut(t *testing.T) {
 		bound   bool   // the answer is a lower bound
 	}{
 		{"nothing", Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 1, IOStall: &stalled}, "", false},
-		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Refused: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Refusals, false},
+		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Refused: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
 		{"a refusal in a million is none", Missed, results.StepUse{Planned: 1e6, Refused: map[string]int{"SYSTEM_BUSY": 1}}, "", false},
 		{"bytes to the disk", Missed, results.StepUse{WriteBytesSec: 480e6}, Disk, false},
 		{"waits for the disk", Missed, results.StepUse{WriteBytesSec: 1e6, SyncFlush: true, IOStall: &stalled}, Disk, false},
@@ -65,28 +65,28 @@ func TestWhatRanOut(t *testing.T) {
 }
 
 // A container may use fewer cores than its machine has.
-func TestContainerRanOut(t *testing.T) {
+func TestContainerCPUExhausted(t *testing.T) {
 	t.Parallel()
 	c := edge(Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 0.9, MachineCPU: 0.25})
-	if r := Resources(c)[0]; r.Out {
+	if r := resourcesOf(c)[0]; r.Out {
 		t.Errorf("a quarter of eight cores is busy: %+v", r)
 	}
 	c.Environment.CPULimit = 2
-	if r := Resources(c)[0]; r.Name != MachineCPU || !r.Out || r.Limit != 2 {
+	if r := resourcesOf(c)[0]; r.Name != MachineCPU || !r.Out || r.Limit != 2 {
 		t.Errorf("1.9 cores are busy of 2 that the container has: %+v", r)
 	}
 }
 
 // If the highest rate allowed meets the objectives, no resource is used up.
-func TestNothingRanOut(t *testing.T) {
+func TestNothingExhausted(t *testing.T) {
 	t.Parallel()
 	c := &results.Capacity{NodeCores: 2, Environment: results.Environment{Cores: 2},
 		Steps: []results.CapacityStep{{Rate: 500, Outcome: string(Met), Use: results.StepUse{NodesCPU: 2}}}}
-	AnswerOf(c, Standing{Rate: 500, Held: true, End: AtMost})
+	setResult(c, State{Rate: 500, Held: true, End: MaxReached})
 	if c.Resources[0].Out || !c.Answer.LowerBound {
 		t.Errorf("resources %+v, answer %+v", c.Resources, c.Answer)
 	}
-	if Resources(&results.Capacity{}) != nil {
+	if resourcesOf(&results.Capacity{}) != nil {
 		t.Error("a search without steps has resources")
 	}
 }
@@ -97,7 +97,7 @@ func TestPlanFor(t *testing.T) {
 	c.Replicas = 3
 	c.Drain = &results.CapacityDrain{Rate: 6000, PerMessage: 2, Backlog: 10_000, Done: true}
 	c.Ask = results.CapacityAsk{Target: 5000, Headroom: 0.5, Retention: 100, Backlog: 60_000, Outage: 60}
-	got := PlanFor(c)
+	got := planFor(c)
 	want := results.CapacityPlan{
 		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
 		StoredBytes: 1040, DiskUsable: DiskUsable, DiskBytes: 500 * 1040 * 100 / DiskUsable, DiskTotal: 500 * 1040 * 100 / DiskUsable * 33, OwnBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
@@ -107,19 +107,19 @@ func TestPlanFor(t *testing.T) {
 		t.Errorf("got  %+v\nwant %+v", *got, want)
 	}
 	c.Drain.Rate = 100 // 500 messages a second on ten brokers
-	if p := PlanFor(c); p.OutageBusy != -1 || p.BacklogIdle != 120 {
+	if p := planFor(c); p.OutageBusy != -1 || p.BacklogIdle != 120 {
 		t.Errorf("a drain that is slower than arrivals: %+v", p)
 	}
 	c.Ask = results.CapacityAsk{}
-	if p := PlanFor(c); p.Target != 1000 || p.Needed != 1 || p.Brokers != 2 {
+	if p := planFor(c); p.Target != 1000 || p.Needed != 1 || p.Brokers != 2 {
 		t.Errorf("without a target: %+v", p)
 	}
 	c.Ask.Target = 1e-7 // which is no broker at all, rounded
-	if p := PlanFor(c); p.Needed != 1 || math.IsInf(p.DiskBytes, 0) {
+	if p := planFor(c); p.Needed != 1 || math.IsInf(p.DiskBytes, 0) {
 		t.Errorf("one message in four months: %+v", p)
 	}
 	c.Answer.Rate = 0
-	if PlanFor(c) != nil {
+	if planFor(c) != nil {
 		t.Error("there is a plan without a rate")
 	}
 }
@@ -128,22 +128,22 @@ func TestPlanFor(t *testing.T) {
 func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		change     func(c *results.Capacity, at *Standing)
+		change     func(c *results.Capacity, at *State)
 		needed     int
 		upperBound bool
 	}{
-		"the target's limit":                     {func(*results.Capacity, *Standing) {}, 10, false},
-		"half of the sends were allowed to fail": {func(c *results.Capacity, _ *Standing) { c.Steps[2].Achieved = 500 }, 20, false},
-		"busy consumers":                         {func(c *results.Capacity, _ *Standing) { c.Steps[1].Use.ConsumerBusy = 1 }, 10, true},
-		"one slow member":                        {func(c *results.Capacity, _ *Standing) { c.Steps[1].OnlyConsumers = true }, 10, true},
-		"consumers wait for the broker":          {func(c *results.Capacity, _ *Standing) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
-		"interrupted":                            {func(c *results.Capacity, at *Standing) { c.Answer.End, at.End = "interrupted", Open }, 10, true},
+		"the target's limit":                     {func(*results.Capacity, *State) {}, 10, false},
+		"half of the sends were allowed to fail": {func(c *results.Capacity, _ *State) { c.Steps[2].Achieved = 500 }, 20, false},
+		"busy consumers":                         {func(c *results.Capacity, _ *State) { c.Steps[1].Use.ConsumerBusy = 1 }, 10, true},
+		"one slow member":                        {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
+		"consumers wait for the broker":          {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
+		"interrupted":                            {func(c *results.Capacity, at *State) { c.Answer.End, at.End = "interrupted", Running }, 10, true},
 	} {
-		c, at := edge(Missed, results.StepUse{}), Standing{Rate: 1000, Held: true, Missed: 1100, End: Found}
+		c, at := edge(Missed, results.StepUse{}), State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 		c.Ask.Target = 10_000
 		tt.change(c, &at)
-		AnswerOf(c, at)
-		if p := PlanFor(c); p.Needed != tt.needed || p.UpperBound != tt.upperBound {
+		setResult(c, at)
+		if p := planFor(c); p.Needed != tt.needed || p.UpperBound != tt.upperBound {
 			t.Errorf("%s: %d brokers, upper bound %v; want %d, %v", name, p.Needed, p.UpperBound, tt.needed, tt.upperBound)
 		}
 	}

@@ -42,224 +42,224 @@ type Observer interface {
 // search can be resumed. Answer.End says why it ended; cancellation of ctx and MaxTime are not errors.
 //
 // The record is nil if the directory of the search cannot be used. Otherwise it is returned even with an error.
-func (h *Search) Run(ctx context.Context, observer Observer) (*results.Capacity, error) {
-	h.observer = observer
-	if err := h.open(); err != nil {
+func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity, error) {
+	s.observer = observer
+	if err := s.openDir(); err != nil {
 		return nil, runner.UsageError(err)
 	}
-	err := h.search(ctx)
+	err := s.runSteps(ctx)
 	if err == nil {
-		err = h.drain(ctx)
+		err = s.measureDrain(ctx)
 	}
-	return h.record, errors.Join(err, h.finish())
+	return s.record, errors.Join(err, s.finish())
 }
 
 // finish computes the plan and saves the record.
-func (h *Search) finish() error {
-	c := h.record
-	c.Plan = PlanFor(c)
+func (s *Search) finish() error {
+	c := s.record
+	c.Plan = planFor(c)
 	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Answer.End))
 	if !resumable && c.Finished.IsZero() { // a new plan does not change when the search ended
 		c.Finished = time.Now().UTC()
 	}
-	return c.Save(h.dir)
+	return c.Save(s.dir)
 }
 
-func (h *Search) notef(format string, args ...any) { h.observer.Note(fmt.Sprintf(format, args...)) }
+func (s *Search) notef(format string, args ...any) { s.observer.Note(fmt.Sprintf(format, args...)) }
 
-// open begins the folder of the search, or reads what it has.
-func (h *Search) open() (err error) {
-	if h.dir == "" {
-		if h.dir, err = results.NewDir(results.ID(time.Now(), h.job.Plan.Name, h.job.Profile.Name) + "-capacity"); err != nil {
+// openDir begins the folder of the search, or reads what it has.
+func (s *Search) openDir() (err error) {
+	if s.dir == "" {
+		if s.dir, err = results.NewDir(results.ID(time.Now(), s.job.Plan.Name, s.job.Profile.Name) + "-capacity"); err != nil {
 			return err
 		}
 	}
-	kept, err := results.OpenCapacity(h.dir)
+	saved, err := results.OpenCapacity(s.dir)
 	switch {
-	case err == nil && !h.config.Resume:
-		return fmt.Errorf("%s holds a search already: go on with it with --resume, or choose another folder with --out", h.dir)
+	case err == nil && !s.config.Resume:
+		return fmt.Errorf("%s holds a search already: go on with it with --resume, or choose another folder with --out", s.dir)
 	case err == nil:
-		return h.adopt(kept)
+		return s.resume(saved)
 	case !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w; nothing was changed; choose another folder with --out", err)
 	}
-	entries, err := os.ReadDir(h.dir)
+	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("--out %s: %w", h.dir, err)
+		return fmt.Errorf("--out %s: %w", s.dir, err)
 	}
 	if len(entries) > 0 {
-		return fmt.Errorf("%s holds other files and no search: choose another folder with --out", h.dir)
+		return fmt.Errorf("%s holds other files and no search: choose another folder with --out", s.dir)
 	}
-	if err := os.MkdirAll(h.dir, 0o755); err != nil {
+	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return fmt.Errorf("making the folder of the search: %w", err)
 	}
-	h.record.Started = time.Now().UTC()
-	return h.record.Save(h.dir)
+	s.record.Started = time.Now().UTC()
+	return s.record.Save(s.dir)
 }
 
-// adopt goes on with a search that was begun, if it is the same one.
-func (h *Search) adopt(kept *results.Capacity) error {
-	own := h.record
+// resume goes on with a search that was begun, if it is the same one.
+func (s *Search) resume(saved *results.Capacity) error {
+	own := s.record
 	why := runner.SeriesDiff(&results.Run{Workload: own.Workload, Profile: own.Profile, Driver: own.Driver},
-		&results.Run{Workload: kept.Workload, Profile: kept.Profile, Driver: kept.Driver})
-	if why == "" && !slices.Equal(own.Objectives, kept.Objectives) {
-		why = fmt.Sprintf("its objectives (%s, asked for %s)", strings.Join(kept.Objectives, ", "), strings.Join(own.Objectives, ", "))
+		&results.Run{Workload: saved.Workload, Profile: saved.Profile, Driver: saved.Driver})
+	if why == "" && !slices.Equal(own.Objectives, saved.Objectives) {
+		why = fmt.Sprintf("its objectives (%s, asked for %s)", strings.Join(saved.Objectives, ", "), strings.Join(own.Objectives, ", "))
 	}
 	if why != "" {
-		return fmt.Errorf("%s holds another search: it differs in %s; choose another folder with --out", h.dir, why)
+		return fmt.Errorf("%s holds another search: it differs in %s; choose another folder with --out", s.dir, why)
 	}
-	for _, s := range kept.Steps {
-		if s.Rate <= 0 || s.Length <= 0 || s.Outcome == "" {
-			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, h.dir, s.Folder)
+	for _, step := range saved.Steps {
+		if step.Rate <= 0 || step.Length <= 0 || step.Outcome == "" {
+			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, s.dir, step.Folder)
 		}
 	}
-	kept.Ask, kept.MaxRate, kept.Tolerance, kept.Tool = own.Ask, own.MaxRate, own.Tolerance, own.Tool
-	kept.Latencies, kept.Peak = own.Latencies, own.Peak
-	h.record = kept
-	if _, at := Next(h.options, h.done()); at.End != "" { // its answer can be planned with on any machine
+	saved.Ask, saved.MaxRate, saved.Tolerance, saved.Tool = own.Ask, own.MaxRate, own.Tolerance, own.Tool
+	saved.Latencies, saved.Peak = own.Latencies, own.Peak
+	s.record = saved
+	if _, at := Next(s.options, s.stepResults()); at.End != "" { // its answer can be planned with on any machine
 		return nil
 	}
-	return runner.CheckSameMachine(h.dir, kept.Environment)
+	return runner.CheckSameMachine(s.dir, saved.Environment)
 }
 
-func (h *Search) done() []Result {
+func (step *Search) stepResults() []Result {
 	var all []Result
-	for _, s := range h.record.Steps {
+	for _, step := range step.record.Steps {
 		all = append(all, Result{
-			Step: Step{Rate: s.Rate, Length: s.Length, Hold: s.Hold}, Outcome: Outcome(s.Outcome), Need: s.Need,
+			Step: Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold}, Outcome: Outcome(step.Outcome), Need: step.Need,
 		})
 	}
 	return all
 }
 
-// search makes steps until it has the answer, the time is over, or the user interrupts
+// runSteps makes steps until it has the answer, the time is over, or the user interrupts
 // it. Each step is saved at once. An error ends the search.
 //
 // A run that cannot be started is tried once more: a machine that is busy enough
 // keeps a target from answering in time.
-func (h *Search) search(ctx context.Context) error {
+func (s *Search) runSteps(ctx context.Context) error {
 	failures := 0
 	for {
-		step, at := Next(h.options, h.done())
+		step, at := Next(s.options, s.stepResults())
 		end := at.End
 		switch {
-		case end != Open:
+		case end != Running:
 		case ctx.Err() != nil:
 			end = Interrupted
-		case time.Since(h.began)+h.estimate(step) > h.config.MaxTime:
+		case time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime:
 			end = OutOfTime
 		}
-		h.record.Answer.End = string(end)
-		AnswerOf(h.record, at)
-		if end != Open {
+		s.record.Answer.End = string(end)
+		setResult(s.record, at)
+		if end != Running {
 			return nil
 		}
-		h.record.Finished = time.Time{}
-		made, err := h.step(ctx, step)
+		s.record.Finished = time.Time{}
+		result, err := s.runStep(ctx, step)
 		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil {
 			failures++
-			h.notef("  not started, trying again · %v", err)
+			s.notef("  not started, trying again · %v", err)
 			continue
 		}
 		if err != nil {
-			h.record.Answer.End = string(Failed)
+			s.record.Answer.End = string(Failed)
 			return err
 		}
 		failures = 0
-		if made != nil {
-			h.record.Steps = append(h.record.Steps, *made)
-			h.observer.StepEnded(made)
+		if result != nil {
+			s.record.Steps = append(s.record.Steps, *result)
+			s.observer.StepEnded(result)
 		}
-		if err := h.record.Save(h.dir); err != nil {
+		if err := s.record.Save(s.dir); err != nil {
 			return err
 		}
 	}
 }
 
-// step runs the workload at a rate and judges the result. It returns nil if it was
+// runStep runs the workload at a rate and judges the result. It returns nil if it was
 // interrupted.
-func (h *Search) step(ctx context.Context, step Step) (*results.CapacityStep, error) {
-	h.observer.StepStarting(len(h.record.Steps)+1, h.record.Phase, step)
-	rec, seen, err := h.run(ctx, h.settings(step), h.thresholds(), h.interval(step))
+func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep, error) {
+	s.observer.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
+	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverride(), s.intervalOverride(step))
 	if err != nil || rec == nil {
 		return nil, err
 	}
-	made := h.measure(step, rec, seen)
-	h.learn(rec, seen)
-	return made, nil
+	result := s.evaluateStep(step, rec, monitor)
+	s.recordTarget(rec, monitor)
+	return result, nil
 }
 
-// run makes one run with further overrides, in a directory of its own. The record is nil without an
+// runWorkload makes one run with further overrides, in a directory of its own. The record is nil without an
 // error if the run was interrupted.
-func (h *Search) run(ctx context.Context, sets ...[]string) (*results.Record, *witness, error) {
-	seen := &witness{phase: h.record.Phase}
-	o := h.config.Run
-	o.Set, o.Out, o.Inspect = slices.Concat(o.Set, slices.Concat(sets...)), h.freeFolder(), seen.look
+func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Record, *stepMonitor, error) {
+	monitor := &stepMonitor{phase: s.record.Phase}
+	o := s.config.Run
+	o.Set, o.Out, o.Inspect = slices.Concat(o.Set, slices.Concat(sets...)), s.nextRunDir(), monitor.recordBrokers
 	job, err := runner.Prepare(o)
 	if err != nil {
 		return nil, nil, err
 	}
-	seen.next = h.observer.RunStarting(job)
-	rec, problem := job.Run(ctx, seen)
-	h.observer.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
+	monitor.next = s.observer.RunStarting(job)
+	rec, problem := job.Run(ctx, monitor)
+	s.observer.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
 	if rec, err = runner.Open(o.Out); err != nil { // a run that measured nothing has a verdict too
 		return nil, nil, errors.Join(problem, err)
 	}
 	if ctx.Err() != nil && rec.Run.Verdict.Status == results.Incomplete {
-		h.record.Runs = append(h.record.Runs, results.CapacityBroken{Folder: folderOf(rec), Reason: rec.Run.Verdict.Cause()})
+		s.record.Runs = append(s.record.Runs, results.CapacityBroken{Folder: runDirName(rec), Reason: rec.Run.Verdict.Cause()})
 		return nil, nil, nil
 	}
 	if len(rec.Run.Phases) == 0 {
 		return nil, nil, cmp.Or(problem, errors.New(rec.Run.Verdict.Cause()))
 	}
-	return rec, seen, nil
+	return rec, monitor, nil
 }
 
-// freeFolder names the folder of the next run. That of a run which was killed
+// nextRunDir names the folder of the next run. That of a run which was killed
 // stays as it is.
-func (h *Search) freeFolder() string {
+func (s *Search) nextRunDir() string {
 	for n := 1; ; n++ {
-		dir := filepath.Join(h.dir, fmt.Sprintf("%02d", n))
+		dir := filepath.Join(s.dir, fmt.Sprintf("%02d", n))
 		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 			return dir
 		}
 	}
 }
 
-// settings make the workload that of a step: an ordinary run could be given them.
-func (h *Search) settings(step Step) []string {
-	plan, factor := h.job.Plan, step.Rate/h.base
+// stepOverrides make the workload that of a step: an ordinary run could be given them.
+func (s *Search) stepOverrides(step Step) []string {
+	plan, factor := s.job.Plan, step.Rate/s.baseRate
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 	sets := []string{"intensity=" + number(plan.Intensity*factor)}
 	if step.Length != 1 {
 		sets = append(sets, "scale="+strconv.FormatFloat(plan.Scale*step.Length, 'g', 12, 64)) // 0.669, not 0.6689999999999999
 	}
-	return append(sets, h.room(factor)...)
+	return append(sets, s.inFlightOverrides(factor)...)
 }
 
-// interval gives a step with a short phase enough intervals for judgeSendQueue.
-func (h *Search) interval(step Step) []string {
-	own := h.job.Plan.Limits.Interval
-	phase := time.Duration(float64(phaseOf(h.job.Plan, h.record.Phase).Duration) * step.Length)
+// intervalOverride gives a step with a short phase enough intervals for evaluateSendQueue.
+func (s *Search) intervalOverride(step Step) []string {
+	own := s.job.Plan.Limits.Interval
+	phase := time.Duration(float64(findPhase(s.job.Plan, s.record.Phase).Duration) * step.Length)
 	if interval := stepInterval(own, phase); interval != own {
 		return []string{fmt.Sprintf("limits.interval=%dus", interval.Microseconds())}
 	}
 	return nil
 }
 
-// room lets producers have enough messages in flight that none is dropped before an
+// inFlightOverrides lets producers have enough messages in flight that none is dropped before an
 // objective on latency is certainly missed.
-func (h *Search) room(factor float64) (sets []string) {
+func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	const most = 65536
 	wait := 0.1 // seconds
-	for _, o := range h.slos {
+	for _, o := range s.objectives {
 		if o.Op == results.OpSend && o.Unit == "us" {
 			wait = max(wait, 2*o.Value/1e6)
 		}
 	}
-	for _, p := range h.job.Plan.Producers {
+	for _, p := range s.job.Plan.Producers {
 		top := 0.
-		for _, ph := range h.job.Plan.Phases {
+		for _, ph := range s.job.Plan.Phases {
 			for _, a := range ph.Arrivals {
 				if a.Producer == p.Name && len(a.Rate) > 0 {
 					top = max(top, a.Peak()*factor)
@@ -275,13 +275,13 @@ func (h *Search) room(factor float64) (sets []string) {
 	return sets
 }
 
-// thresholds have the run judge the objectives itself.
-func (h *Search) thresholds() []string {
-	if len(h.config.Objectives) == 0 {
+// thresholdOverride have the run judge the objectives itself.
+func (s *Search) thresholdOverride() []string {
+	if len(s.config.Objectives) == 0 {
 		return nil
 	}
 	all := []string{}
-	for _, o := range h.slos {
+	for _, o := range s.objectives {
 		if !o.lag {
 			all = append(all, o.Text)
 		}
@@ -291,17 +291,17 @@ func (h *Search) thresholds() []string {
 	return []string{"thresholds=" + text}
 }
 
-// learn takes from the first step what is the same in all steps.
-func (h *Search) learn(rec *results.Record, seen *witness) {
-	c := h.record
+// recordTarget takes from the first step what is the same in all steps.
+func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
+	c := s.record
 	if c.Environment.Cores > 0 {
 		return
 	}
 	c.Environment, c.Calibration, c.Profile = rec.Run.Environment, rec.Run.Calibration, rec.Run.Profile
-	c.Brokers, c.Replicas = max(1, seen.masters), max(1, seen.replicas)
-	if h.job.Profile.Kind != profiles.External {
+	c.Brokers, c.Replicas = max(1, monitor.masters), max(1, monitor.replicas)
+	if s.job.Profile.Kind != profiles.External {
 		c.NodeCores = c.Environment.Cores
-		if n := h.job.Profile.MaxProcs; n > 0 {
+		if n := s.job.Profile.MaxProcs; n > 0 {
 			c.NodeCores = min(n, c.NodeCores)
 		}
 	}

@@ -21,7 +21,7 @@ func TestLagBounded(t *testing.T) {
 	for phase, want := range map[string]results.Threshold{
 		"rush": {Actual: "+200 messages a second (+10.00% of what arrived)"}, "calm": {Actual: "+0 messages a second (+0.00% of what arrived)", Passed: true},
 	} {
-		got, short := new(Search).lag(rec, slo{lag: true, Threshold: workloads.Threshold{Phase: phase}})
+		got, short := new(Search).evaluateLag(rec, objective{lag: true, Threshold: workloads.Threshold{Phase: phase}})
 		if got != want || short != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
@@ -30,28 +30,28 @@ func TestLagBounded(t *testing.T) {
 
 // A rate that the target turns away is none that it takes, though no acknowledged
 // message is late or lost; an objective may allow for it.
-func TestTurnedAway(t *testing.T) {
+func TestRejectedSendsAreAMiss(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{
 		Producers: []workloads.Producer{{Name: "shop"}, {Name: "desk", Request: true}},
 		Phases:    []workloads.Phase{{Name: "rush", Arrivals: []workloads.Arrivals{{Producer: "shop"}, {Producer: "desk"}}}},
 	}
-	lost := slo{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
-	errors := func(group, op string) slo {
-		return slo{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
+	lost := objective{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
+	errors := func(group, op string) objective {
+		return objective{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
 	}
 	for _, tt := range []struct {
 		shop, desk int64 // refused
-		slos       []slo
+		slos       []objective
 		want       Outcome
 		reason     string
 	}{
-		{760, 0, []slo{lost}, Missed, "rush.send.errorRate <= 0.1% (it was 38%)"},
-		{1, 0, []slo{lost}, Met, ""},
-		{760, 760, []slo{lost, errors("", results.OpSend)}, Met, ""},
-		{0, 760, []slo{lost, errors("", results.OpReply)}, Met, ""},
-		{760, 0, []slo{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76%)"},
-		{760, 0, []slo{lost, errors("shop", results.OpSend)}, Met, ""},
+		{760, 0, []objective{lost}, Missed, "rush.send.errorRate <= 0.1% (it was 38%)"},
+		{1, 0, []objective{lost}, Met, ""},
+		{760, 760, []objective{lost, errors("", results.OpSend)}, Met, ""},
+		{0, 760, []objective{lost, errors("", results.OpReply)}, Met, ""},
+		{760, 0, []objective{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76%)"},
+		{760, 0, []objective{lost, errors("shop", results.OpSend)}, Met, ""},
 	} {
 		sends := func(group string, planned, refused int64) results.Operation {
 			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - refused, Errors: map[string]int64{"SYSTEM_BUSY": refused}}
@@ -61,8 +61,8 @@ func TestTurnedAway(t *testing.T) {
 			Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{
 				sends("", 2000, tt.shop+tt.desk), sends("shop", 1000, tt.shop), sends("desk", 1000, tt.desk)}}},
 		}}
-		h := &Search{job: &runner.Job{Plan: plan}, slos: tt.slos, record: &results.Capacity{Phase: "rush"}}
-		if got, reason := h.judge(rec, new(results.CapacityStep)); got != tt.want || reason != tt.reason {
+		s := &Search{job: &runner.Job{Plan: plan}, objectives: tt.slos, record: &results.Capacity{Phase: "rush"}}
+		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want || reason != tt.reason {
 			t.Errorf("%d and %d refused, %+v: %s, %q; want %s, %q", tt.shop, tt.desk, tt.slos, got, reason, tt.want, tt.reason)
 		}
 	}
@@ -70,13 +70,13 @@ func TestTurnedAway(t *testing.T) {
 
 // A run that broke off because a node died says that the rate is too high. One that has filled a disk
 // does not.
-func TestBrokenOff(t *testing.T) {
+func TestIncompleteStep(t *testing.T) {
 	t.Parallel()
-	h := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
+	s := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
 	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Verdict: results.Verdict{Status: results.Incomplete, Reasons: []string{"of this"}}}}
 	for action, want := range map[string]Outcome{results.Died: Missed, "kill": Invalid} {
 		rec.Run.Faults = []results.Fault{{Action: action}}
-		if got, reason := h.judge(rec, new(results.CapacityStep)); got != want || reason != "the run broke off: of this" {
+		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != want || reason != "the run broke off: of this" {
 			t.Errorf("%s: %s, %q; want %s", action, got, reason, want)
 		}
 	}
@@ -85,13 +85,13 @@ func TestBrokenOff(t *testing.T) {
 // Messages that failed are no lack of samples: a longer run would have no p99 either.
 func TestFailedAreSamples(t *testing.T) {
 	t.Parallel()
-	p99 := slo{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
+	p99 := objective{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
 	for failed, want := range map[int64]string{60: "", 10: "send.p99 <= 1ms needs 100 samples and had 20"} {
 		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Ledger: results.Ledger{Acked: 1}, Phases: []results.Phase{
 			{Name: "calm", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
 			{Name: "rush", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
 		}}}
-		_, short := (&Search{job: &runner.Job{Plan: &workloads.Plan{}}}).objective(rec, p99)
+		_, short := (&Search{job: &runner.Job{Plan: &workloads.Plan{}}}).evaluateObjective(rec, p99)
 		if short != want {
 			t.Errorf("twice %d failed: %q, want %q", failed, short, want)
 		}

@@ -20,11 +20,11 @@ type Sample struct {
 
 // Trend says whether a backlog grows in a phase.
 type Trend struct {
-	Slope  float64 `json:"slope"`  // growth in messages a second: the median over all pairs of samples
-	Least  float64 `json:"least"`  // the slope is at least this, with 95 % confidence
-	Share  float64 `json:"share"`  // growth as a share of the messages that arrive
-	Grows  bool    `json:"grows"`  // it certainly grows, and by more than GrowthShare
-	Enough bool    `json:"enough"` // there were enough samples to tell
+	Slope    float64 `json:"slope"`  // growth in messages a second: the median over all pairs of samples
+	MinSlope float64 `json:"least"`  // the slope is at least this, with 95 % confidence
+	Share    float64 `json:"share"`  // growth as a share of the messages that arrive
+	Grows    bool    `json:"grows"`  // it certainly grows, and by more than GrowthShare
+	Enough   bool    `json:"enough"` // there were enough samples to tell
 }
 
 const (
@@ -59,12 +59,12 @@ func TrendOf(samples []Sample, rate float64) Trend {
 	median, _ := stats.Median(slopes) // fails only for empty input
 	t := Trend{
 		Slope: median, Enough: true,
-		Least: slopes[max(0, int((float64(pairs)-spread)/2))],
+		MinSlope: slopes[max(0, int((float64(pairs)-spread)/2))],
 	}
 	if rate > 0 {
 		t.Share = t.Slope / rate
 	}
-	t.Grows = t.Least > 0 && t.Share > GrowthShare
+	t.Grows = t.MinSlope > 0 && t.Share > GrowthShare
 	return t
 }
 
@@ -84,7 +84,7 @@ func QueueGrowth(samples []Sample, offered int64) float64 {
 	for ; len(samples) >= TrendSamples; samples = samples[len(samples)/2:] {
 		t := TrendOf(samples, 0)
 		growth := t.Slope * (samples[len(samples)-1].Seconds - samples[0].Seconds)
-		if t.Least > 0 && growth > max(queueNoise, queueShare*float64(offered)) {
+		if t.MinSlope > 0 && growth > max(queueNoise, queueShare*float64(offered)) {
 			return t.Slope
 		}
 	}
@@ -108,11 +108,11 @@ func stepInterval(own, phase time.Duration) time.Duration {
 	return interval
 }
 
-// judgeSendQueue checks an objective that always holds: the target answers sends as fast as they
+// evaluateSendQueue checks an objective that always holds: the target answers sends as fast as they
 // are offered. If it does not, their queue grows, and the step only ended before they timed out.
 // Comparing throughput with the offered rate would not do: in a short phase it differs by the
 // sends that happen to be in flight at the end.
-func judgeSendQueue(rec *results.Record, phase string) results.Threshold {
+func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	t := results.Threshold{Expression: phase + ".send queue bounded", Actual: "bounded", Passed: true}
 	fastest := minSendLatency(&rec.Run, phase)
 	var samples []Sample

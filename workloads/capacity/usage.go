@@ -15,14 +15,14 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-func folderOf(rec *results.Record) string { return filepath.Base(rec.Dir) }
+func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
 
-// use sums up what a run took of the machine and its target.
-func (h *Search) use(rec *results.Record, seen *witness) results.StepUse {
+// resourceUsage sums up what a run took of the machine and its target.
+func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) results.StepUse {
 	run := &rec.Run
 	u := results.StepUse{
 		MachineCPU: run.Generator.MachineCPU, StealShare: run.Generator.StealShare, Lateness: run.Generator.Lateness.P99,
-		Dropped: run.Generator.Dropped, Late: h.late(&run.Generator), Refused: map[string]int{}, SyncFlush: syncs(run.Profile.Settings),
+		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Refused: map[string]int{}, SyncFlush: usesSyncFlush(run.Profile.Settings),
 	}
 	for _, r := range run.Refusals {
 		u.Refused[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
@@ -32,18 +32,18 @@ func (h *Search) use(rec *results.Record, seen *witness) results.StepUse {
 			u.PeakAnonBytes = max(u.PeakAnonBytes, n.PeakAnonBytes)
 		}
 	}
-	if seen.span > 0 {
-		share := float64(seen.waited) / float64(seen.span)
+	if monitor.span > 0 {
+		share := float64(monitor.waited) / float64(monitor.span)
 		u.IOStall = &share
 	}
-	h.messages(run, seen, &u)
-	addPoints(rec, h.record.Phase, &u)
-	h.consumers(run, &u)
+	s.addMessageUsage(run, monitor, &u)
+	addNodeUsage(rec, s.record.Phase, &u)
+	s.addConsumerUsage(run, &u)
 	return u
 }
 
-// syncs reports whether a broker acknowledges only what is on its disk.
-func syncs(settings map[string]string) bool {
+// usesSyncFlush reports whether a broker acknowledges only what is on its disk.
+func usesSyncFlush(settings map[string]string) bool {
 	for key, value := range settings {
 		if strings.HasSuffix(key, "flushDiskType") && strings.HasPrefix(value, "SYNC_FLUSH") {
 			return true
@@ -52,14 +52,14 @@ func syncs(settings map[string]string) bool {
 	return false
 }
 
-// messages tells how many there were, and how large.
-func (h *Search) messages(run *results.Run, seen *witness, u *results.StepUse) {
+// addMessageUsage tells how many there were, and how large.
+func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *results.StepUse) {
 	for _, p := range run.Phases {
 		for _, o := range p.Operations {
 			if o.Name == results.OpSend && o.Group == "" {
 				u.Planned += o.Planned
 			}
-			if p.Name != h.record.Phase || o.Group != "" {
+			if p.Name != s.record.Phase || o.Group != "" {
 				continue
 			}
 			switch {
@@ -71,10 +71,10 @@ func (h *Search) messages(run *results.Run, seen *witness, u *results.StepUse) {
 			}
 		}
 	}
-	if n := len(seen.stored); n > 1 && seen.stored[0] >= 0 && seen.stored[n-1] > seen.stored[0] && run.Ledger.Acked > 0 {
-		u.StoredBytes = float64(seen.stored[n-1]-seen.stored[0]) / float64(run.Ledger.Acked)
+	if n := len(monitor.logBytes); n > 1 && monitor.logBytes[0] >= 0 && monitor.logBytes[n-1] > monitor.logBytes[0] && run.Ledger.Acked > 0 {
+		u.StoredBytes = float64(monitor.logBytes[n-1]-monitor.logBytes[0]) / float64(run.Ledger.Acked)
 	}
-	for _, p := range h.job.Plan.Producers {
+	for _, p := range s.job.Plan.Producers {
 		keys := 0.
 		if p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "" {
 			keys++
@@ -86,8 +86,8 @@ func (h *Search) messages(run *results.Run, seen *witness, u *results.StepUse) {
 	}
 }
 
-// addPoints adds what the timeline has of a phase, averages over its length.
-func addPoints(rec *results.Record, phase string, u *results.StepUse) {
+// addNodeUsage adds what the timeline has of a phase, averages over its length.
+func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 	brokers := map[string]float64{} // core seconds
 	var span float64
 	for _, p := range rec.Points {
@@ -129,17 +129,17 @@ func roleOf(run *results.Run, name string) string {
 	return ""
 }
 
-// consumers finds the group whose threads had most to do: what it received, times
+// addConsumerUsage finds the group whose threads had most to do: what it received, times
 // the work on a message, of the time that its threads had.
-func (h *Search) consumers(run *results.Run, u *results.StepUse) {
+func (s *Search) addConsumerUsage(run *results.Run, u *results.StepUse) {
 	for _, p := range run.Phases {
-		if p.Name != h.record.Phase {
+		if p.Name != s.record.Phase {
 			continue
 		}
-		for _, c := range h.job.Plan.Consumers {
+		for _, c := range s.job.Plan.Consumers {
 			for _, o := range p.Operations {
 				threads := float64(c.Members * max(1, c.Threads))
-				if o.Name != results.OpReceive || o.Group != judge.GroupName(h.job.Plan, o.Name, c.Name) || threads == 0 {
+				if o.Name != results.OpReceive || o.Group != judge.GroupName(s.job.Plan, o.Name, c.Name) || threads == 0 {
 					continue
 				}
 				if busy := o.Rate * c.Processing.Mean() / (threads * 1e6); busy > u.ConsumerBusy {
@@ -150,14 +150,14 @@ func (h *Search) consumers(run *results.Run, u *results.StepUse) {
 	}
 }
 
-// witness sees what is not in the record of a run: how much the brokers stored, how
+// stepMonitor sees what is not in the record of a run: how much the brokers stored, how
 // many brokers there are, and how long processes waited for a disk.
-type witness struct {
+type stepMonitor struct {
 	phase string
 	next  runner.Observer // may be nil
 
 	masters, replicas int
-	stored            []int64 // end of all commit logs together, at each look; -1: not known
+	logBytes          []int64 // end of all commit logs together, at each look; -1: not known
 
 	last    results.Snapshot
 	stalled time.Duration // until the last snapshot
@@ -166,20 +166,20 @@ type witness struct {
 	span    time.Duration // of the phase, as far as it was seen
 }
 
-func (w *witness) look(state runner.BrokerState) {
+func (w *stepMonitor) recordBrokers(state runner.BrokerState) {
 	w.masters, w.replicas = max(w.masters, state.Masters), max(w.replicas, state.Replicas)
-	w.stored = append(w.stored, state.LogBytes)
+	w.logBytes = append(w.logBytes, state.LogBytes)
 }
 
 // Note implements runner.Observer.
-func (w *witness) Note(text string) {
+func (w *stepMonitor) Note(text string) {
 	if w.next != nil {
 		w.next.Note(text)
 	}
 }
 
 // Progress adds up the waits for a disk in the phase.
-func (w *witness) Progress(s results.Snapshot) {
+func (w *stepMonitor) Progress(s results.Snapshot) {
 	if w.next != nil {
 		w.next.Progress(s)
 	}

@@ -53,17 +53,17 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 // RedactSets returns --set flags as a record has them: secrets are hidden, and the secret
 // key is not there, which may as well come from elsewhere.
 func RedactSets(sets []string) []string {
-	told := []string{}
+	redacted := []string{}
 	for _, set := range sets {
 		if !strings.HasPrefix(set, "secretKey=") {
-			told = append(told, results.ConcealSet(set))
+			redacted = append(redacted, results.ConcealSet(set))
 		}
 	}
-	return told
+	return redacted
 }
 
-// secured puts how clients came into the target beside its settings.
-func secured(all map[string]string, a *profiles.Access) {
+// recordAccess puts how clients came into the target beside its settings.
+func recordAccess(all map[string]string, a *profiles.Access) {
 	if a.AccessKey != "" {
 		all["accessKey"] = results.Concealed
 	}
@@ -72,8 +72,8 @@ func secured(all map[string]string, a *profiles.Access) {
 	}
 }
 
-// keptOut puts advice in front of an error by which a target refused its clients.
-func keptOut(err error, a *profiles.Access) error {
+// explainAuthError puts advice in front of an error by which a target refused its clients.
+func explainAuthError(err error, a *profiles.Access) error {
 	var help string
 	switch {
 	case errors.Is(err, driver.ErrUnauthenticated) && a.AccessKey == "":

@@ -17,8 +17,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// secretJob prepares a run of smoke.yaml with a secret key.
-func secretJob(secret, profile, driver string, set ...string) (*Job, error) {
+// prepareSmoke prepares a run of smoke.yaml with a secret key.
+func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 	return Prepare(Options{
 		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: set, Credentials: Credentials{SecretKey: secret}, NodeSchema: cli.Schema{},
 	})
@@ -48,7 +48,7 @@ func TestAccess(t *testing.T) {
 		{"", "external", "client-go", []string{at, noCA, "tls=true"}, "the driver client-go does not verify certificates", false, false},
 	}
 	for _, tt := range tests {
-		j, err := secretJob(tt.secret, tt.profile, tt.driver, tt.set...)
+		j, err := prepareSmoke(tt.secret, tt.profile, tt.driver, tt.set...)
 		switch {
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "hush")):
 			t.Errorf("%v: %v", tt.set, err)
@@ -65,7 +65,7 @@ func TestAccess(t *testing.T) {
 // TestWrongFrameLimit: a run that would use another limit than its user meant does not begin.
 func TestWrongFrameLimit(t *testing.T) {
 	t.Setenv("JAVA_OPT", "-Dcom.rocketmq.remoting.frameMaxLength=1")
-	_, err := secretJob("", "external", "wire", "namesrv=h:1")
+	_, err := prepareSmoke("", "external", "wire", "namesrv=h:1")
 	if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "frameMaxLength=1 in JAVA_OPT") {
 		t.Errorf("%v", err)
 	}
@@ -75,7 +75,7 @@ func TestWrongFrameLimit(t *testing.T) {
 func TestRecordWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	sets := []string{"namesrv=h:1", "accessKey=bench", "secretKey=hush", "tls=true"}
-	j, err := secretJob("", "external", "wire", sets...)
+	j, err := prepareSmoke("", "external", "wire", sets...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,20 +87,20 @@ func TestRecordWithoutSecrets(t *testing.T) {
 	if err := results.Decode(text, &kept); err != nil {
 		t.Fatal(err)
 	}
-	again, err := secretJob("hush", "external", "wire", sets[0], sets[1], sets[3], "maxDisk=90%")
+	again, err := prepareSmoke("hush", "external", "wire", sets[0], sets[1], sets[3], "maxDisk=90%")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if why := SeriesDiff(again.Describe(), &kept); why != "" {
 		t.Errorf("with the secret key from the environment it is another series: it differs in %s", why)
 	}
-	all := (&run{Job: j}).settings(map[string]string{"initAuthenticationUser": "hush"}, nil)
+	all := (&run{Job: j}).recordedSettings(map[string]string{"initAuthenticationUser": "hush"}, nil)
 	if all["tls"] != "true" || all["accessKey"] != results.Concealed || all["initAuthenticationUser"] != results.Concealed {
 		t.Errorf("the report has %v", all)
 	}
 }
 
-func TestKeptOut(t *testing.T) {
+func TestExplainAuthError(t *testing.T) {
 	t.Parallel()
 	plain, encrypted := &profiles.Access{}, &profiles.Access{TLS: true}
 	for _, tt := range []struct {
@@ -115,7 +115,7 @@ func TestKeptOut(t *testing.T) {
 		{remoting.ErrClosed, encrypted, "connection closed"},
 		{errors.New("x"), plain, "x"},
 	} {
-		if got := keptOut(tt.err, tt.access); !errors.Is(got, tt.err) || !strings.Contains(got.Error(), tt.want) {
+		if got := explainAuthError(tt.err, tt.access); !errors.Is(got, tt.err) || !strings.Contains(got.Error(), tt.want) {
 			t.Errorf("%v: %v", tt.err, got)
 		}
 	}

@@ -20,19 +20,19 @@ import (
 // checkCompatible checks whether a target and a driver ("" for any) can run a plan. It removes
 // from the plan what this machine does not allow, and returns a sentence on each thing
 // that a run will not show. It returns an error if the plan cannot be run at all.
-func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (left []string, err error) {
-	left = leaveOut(plan, p, p.Unsupported)
+func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []string, err error) {
+	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[driverName], targetCapabilities(p)); err != nil {
 		return nil, UsageError(err)
 	}
-	if err := impossible(plan, p); err != nil {
+	if err := checkFaults(plan, p); err != nil {
 		return nil, err
 	}
-	return append(left, unelected(plan, p)...), nil
+	return append(warnings, warnNoFailover(plan, p)...), nil
 }
 
-// unelected warns if a plan has faults of a master that no replica can replace.
-func unelected(plan *workloads.Plan, p *profiles.Profile) []string {
+// warnNoFailover warns if a plan has faults of a master that no replica can replace.
+func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []string {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
 		return role.Name == faults.Master
@@ -43,9 +43,9 @@ func unelected(plan *workloads.Plan, p *profiles.Profile) []string {
 	return []string{fmt.Sprintf("no replica takes over from a master on %s, so its faults only show how long it was away: choose a target with controllers, such as go-controller, to see a failover", p.Name)}
 }
 
-// impossible says of each fault of a plan why it cannot happen to the target: it
+// checkFaults says of each fault of a plan why it cannot happen to the target: it
 // has no such node, or the machine does not allow it.
-func impossible(plan *workloads.Plan, p *profiles.Profile) error {
+func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 	var all []string
 	for _, f := range plan.Faults() {
 		if err := p.CheckFault(*f); err != nil && !slices.Contains(all, err.Error()) {
@@ -58,28 +58,28 @@ func impossible(plan *workloads.Plan, p *profiles.Profile) error {
 	return UsageError(errors.New(strings.Join(all, "\n")))
 }
 
-// leaveOut takes out of a plan the kinds of fault that this machine does not allow, so
+// omitUnsupportedFaults takes out of a plan the kinds of fault that this machine does not allow, so
 // that the rest can run, and returns a sentence for each. Nothing is left out when no
 // fault would remain: the run would not show what it is for.
-func leaveOut(plan *workloads.Plan, p *profiles.Profile, misses func(feature string) string) []string {
+func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) string) []string {
 	of, why := map[faults.Action]int{}, map[faults.Action]string{}
-	all, gone := plan.Faults(), 0
+	all, omitted := plan.Faults(), 0
 	for _, f := range all {
-		if reason := misses(string(f.Action)); reason != "" {
+		if reason := unsupported(string(f.Action)); reason != "" {
 			of[f.Action]++
 			why[f.Action] = reason
-			gone++
+			omitted++
 		}
 	}
-	if gone == len(all) {
+	if omitted == len(all) {
 		return nil
 	}
-	var left []string
+	var warnings []string
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.LeaveOut(action)
-		left = append(left, fmt.Sprintf("%d of %d faults were left out, because %s is not possible here: %s", of[action], len(all), action, why[action]))
+		warnings = append(warnings, fmt.Sprintf("%d of %d faults were left out, because %s is not possible here: %s", of[action], len(all), action, why[action]))
 	}
-	return left
+	return warnings
 }
 
 // driverCapabilities has what each driver supports. The zero value, for "any driver", supports everything.

@@ -13,7 +13,7 @@ import (
 	"rmqbench/workloads/load"
 )
 
-func TestImpossible(t *testing.T) {
+func TestCheckFaults(t *testing.T) {
 	t.Parallel()
 	target, err := profiles.Load("go-controller")
 	if err != nil {
@@ -26,22 +26,22 @@ func TestImpossible(t *testing.T) {
 		}
 		return p
 	}
-	if err := impossible(of("namesrv", "master of broker-a", "any slave", "controller leader"), target); err != nil {
+	if err := checkFaults(of("namesrv", "master of broker-a", "any slave", "controller leader"), target); err != nil {
 		t.Error(err)
 	}
-	err = impossible(of("any slave", "nope", "master of broker-z", "nope"), target)
+	err = checkFaults(of("any slave", "nope", "master of broker-z", "nope"), target)
 	if !errors.Is(err, ErrUsage) || strings.Count(err.Error(), "\n") != 1 ||
 		!strings.Contains(err.Error(), "kill nope") || !strings.Contains(err.Error(), "kill master of broker-z") {
 		t.Errorf("%v", err)
 	}
-	if err := impossible(of("broker-a"), &profiles.Profile{Name: "external", Kind: profiles.External}); err == nil {
+	if err := checkFaults(of("broker-a"), &profiles.Profile{Name: "external", Kind: profiles.External}); err == nil {
 		t.Error("the nodes of somebody else's cluster can be killed")
 	}
 }
 
-// TestLeaveOut: what a machine does not allow is left out, with a sentence, and the
+// TestOmitUnsupportedFaults: what a machine does not allow is left out, with a sentence, and the
 // rest runs.
-func TestLeaveOut(t *testing.T) {
+func TestOmitUnsupportedFaults(t *testing.T) {
 	t.Parallel()
 	target, err := profiles.Load("go-controller")
 	if err != nil {
@@ -57,9 +57,9 @@ func TestLeaveOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	left := leaveOut(plan, target, noLinks)
-	if len(left) != 1 || left[0] != "2 of 7 faults were left out, because partition is not possible here: each node needs a network of its own" {
-		t.Errorf("said %q", left)
+	warnings := omitUnsupportedFaults(plan, target, noLinks)
+	if len(warnings) != 1 || warnings[0] != "2 of 7 faults were left out, because partition is not possible here: each node needs a network of its own" {
+		t.Errorf("said %q", warnings)
 	}
 	for _, f := range plan.Faults() {
 		if f.Action == "partition" {
@@ -72,13 +72,13 @@ func TestLeaveOut(t *testing.T) {
 	if got := load.Workload(plan, nil).LeftOut; !slices.Equal(got, []string{"partition"}) {
 		t.Errorf("the record of the load leaves out %q", got)
 	}
-	a := &run{Job: &Job{Warnings: left}, result: &results.Run{}}
-	a.adopt(&results.Run{Verdict: results.Verdict{Status: results.Valid}})
-	if !slices.Equal(a.result.Verdict.Reasons, left) {
+	a := &run{Job: &Job{Warnings: warnings}, result: &results.Run{}}
+	a.adoptMeasured(&results.Run{Verdict: results.Verdict{Status: results.Valid}})
+	if !slices.Equal(a.result.Verdict.Reasons, warnings) {
 		t.Errorf("the record says %q", a.result.Verdict.Reasons)
 	}
 	nothing := func(string) string { return "not here" }
-	if left := leaveOut(plan, target, nothing); left != nil || len(plan.Faults()) != 5 {
-		t.Errorf("nothing would remain, and it is left out: %q", left)
+	if warnings := omitUnsupportedFaults(plan, target, nothing); warnings != nil || len(plan.Faults()) != 5 {
+		t.Errorf("nothing would remain, and it is left out: %q", warnings)
 	}
 }

@@ -90,8 +90,8 @@ type Job struct {
 	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
 	Unchecked error
 
-	sets   sets
-	access wire.Access
+	overrides overrides
+	access    wire.Access
 }
 
 // Prepare loads the workload and the profile, and checks that they and the driver fit together.
@@ -108,8 +108,8 @@ func Prepare(o Options) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &Job{Options: o, Plan: plan, sets: sets}
-	if j.Profile, err = sets.profile(o.Profile); err != nil {
+	j := &Job{Options: o, Plan: plan, overrides: sets}
+	if j.Profile, err = sets.runnableProfile(o.Profile); err != nil {
 		return nil, UsageError(err)
 	}
 	if j.Profile.Access.CA != "" && o.Driver == clientgo.Name {
@@ -131,8 +131,8 @@ func Prepare(o Options) (*Job, error) {
 	return j, nil
 }
 
-func (o *Options) loadPlan() (*workloads.Plan, sets, error) {
-	sets, err := splitSets(o.Set, isExternal(o.Profile))
+func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
+	sets, err := parseOverrides(o.Set, isExternal(o.Profile))
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
@@ -154,7 +154,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	profile, err := sets.named(cmp.Or(o.Profile, profiles.DefaultName))
+	profile, err := sets.loadProfile(cmp.Or(o.Profile, profiles.DefaultName))
 	switch {
 	case err != nil:
 		err = UsageError(err)
@@ -181,14 +181,14 @@ func Validate(o Options) (plan *workloads.Plan, warnings []string, err error) {
 // the profile and the options to start it with; the caller adds directories and faults.
 func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	var none profiles.Options
-	sets, err := splitSets(o.Set, false)
+	sets, err := parseOverrides(o.Set, false)
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
 	if len(sets.workload) > 0 {
 		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey and tls", sets.workload[0])
 	}
-	p, err := sets.named(o.Profile)
+	p, err := sets.loadProfile(o.Profile)
 	if err != nil {
 		return nil, none, UsageError(err)
 	}

@@ -41,13 +41,13 @@ func Merge(shards []*results.Record, out string) (*results.Record, error) {
 	case created:
 		err = errors.Join(err, os.RemoveAll(out))
 	case wasEmpty:
-		err = errors.Join(err, removeWithin(out))
+		err = errors.Join(err, removeContents(out))
 	}
 	return nil, err
 }
 
-// removeWithin removes everything in a folder.
-func removeWithin(dir string) error {
+// removeContents removes everything in a folder.
+func removeContents(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
@@ -61,22 +61,22 @@ func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if rec.Run.Thresholds, err = wholeThresholds(rec, recs); err != nil {
+	if rec.Run.Thresholds, err = mergedThresholds(rec, recs); err != nil {
 		rec.Run.Verdict.Reasons = append(rec.Run.Verdict.Reasons, err.Error())
 	}
 	return rec, rec.Save()
 }
 
-// wholeThresholds judges the thresholds of a merged run. Times have to keep to a window in each
+// mergedThresholds judges the thresholds of a merged run. Times have to keep to a window in each
 // shard, which judged those of its own share. If the workload cannot be read, so do all
 // thresholds, and an error is returned too.
-func wholeThresholds(rec *results.Record, shards []*results.Record) ([]results.Threshold, error) {
+func mergedThresholds(rec *results.Record, shards []*results.Record) ([]results.Threshold, error) {
 	w := &rec.Run.Workload
 	var out []results.Threshold
 	plan, err := workloads.Parse(w.File, []byte(w.Text), nil)
 	if err != nil {
 		for _, t := range shards[0].Run.Thresholds {
-			out = append(out, byShards(t.Expression, shards))
+			out = append(out, thresholdByShard(t.Expression, shards))
 		}
 		why, _, _ := strings.Cut(err.Error(), "\n")
 		return out, fmt.Errorf("the workload that the runs carry cannot be read, so each shard judged the thresholds for itself: %s", why)
@@ -85,9 +85,9 @@ func wholeThresholds(rec *results.Record, shards []*results.Record) ([]results.T
 	for _, t := range plan.Thresholds {
 		switch {
 		case t.Window > 0 && t.Unit == "us", t.Window > 0 && t.Metric == "errorRate":
-			out = append(out, byShards(t.Text, shards))
+			out = append(out, thresholdByShard(t.Text, shards))
 		case t.Window > 0:
-			out = append(out, inWindows(t, plan, rec))
+			out = append(out, windowedThreshold(t, plan, rec))
 		default:
 			out = append(out, whole.Threshold(t))
 		}
@@ -95,8 +95,8 @@ func wholeThresholds(rec *results.Record, shards []*results.Record) ([]results.T
 	return out, nil
 }
 
-// byShards passes a threshold that every shard has passed.
-func byShards(expression string, shards []*results.Record) results.Threshold {
+// thresholdByShard passes a threshold that every shard has passed.
+func thresholdByShard(expression string, shards []*results.Record) results.Threshold {
 	out := results.Threshold{Expression: expression, Passed: true}
 	var actual []string
 	for _, r := range shards {
@@ -113,14 +113,14 @@ func byShards(expression string, shards []*results.Record) results.Threshold {
 	return out
 }
 
-// inWindows judges a threshold on a rate or a count in each of its windows. A shard has only its
+// windowedThreshold judges a threshold on a rate or a count in each of its windows. A shard has only its
 // share of them, so they are added up from the timeline of the merged run. That has no groups.
-func inWindows(t workloads.Threshold, plan *workloads.Plan, rec *results.Record) results.Threshold {
+func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results.Record) results.Threshold {
 	if judge.GroupName(plan, t.Op, t.Group) != "" {
 		return results.Threshold{Expression: t.Text, Actual: "not known", Open: true}
 	}
 	out := results.Threshold{Expression: t.Text, Actual: "no samples"}
-	from, to := stretchOf(t, plan, &rec.Run)
+	from, to := thresholdSpan(t, plan, &rec.Run)
 	var worst float64
 	var count, span int64
 	_ = rec.EachPoint(func(p results.Point) error { // f has no error
@@ -146,8 +146,8 @@ func inWindows(t workloads.Threshold, plan *workloads.Plan, rec *results.Record)
 	return out
 }
 
-// stretchOf returns when what a threshold is about began and ended, in milliseconds of the run.
-func stretchOf(t workloads.Threshold, plan *workloads.Plan, run *results.Run) (from, to int64) {
+// thresholdSpan returns when what a threshold is about began and ended, in milliseconds of the run.
+func thresholdSpan(t workloads.Threshold, plan *workloads.Plan, run *results.Run) (from, to int64) {
 	from = math.MaxInt64
 	for _, p := range plan.Phases {
 		i := slices.IndexFunc(run.Phases, func(q results.Phase) bool { return q.Name == p.Name })

@@ -6,15 +6,15 @@ import (
 	"rmqbench/results"
 )
 
-// TestByShards: a threshold over a window has to hold for each generator.
-func TestByShards(t *testing.T) {
+// TestThresholdByShard: a threshold over a window has to hold for each generator.
+func TestThresholdByShard(t *testing.T) {
 	t.Parallel()
 	const window = "x"
 	pass := &results.Record{Run: results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: "1ms", Passed: true}}}}
-	if got := byShards(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms, 1ms" {
+	if got := thresholdByShard(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms, 1ms" {
 		t.Errorf("%+v", got)
 	}
-	if got := byShards(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms, not judged" {
+	if got := thresholdByShard(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms, not judged" {
 		t.Errorf("%+v", got)
 	}
 }

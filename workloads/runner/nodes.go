@@ -15,14 +15,14 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// identityBound limits the time in which all nodes have to return their settings.
-const identityBound = 10 * time.Second
+// inspectTimeout limits the time in which all nodes have to return their settings.
+const inspectTimeout = 10 * time.Second
 
-// identify returns every node of the target, with the settings that it reports. In an
+// describeNodes returns every node of the target, with the settings that it reports. In an
 // external cluster, the name servers know the brokers, and the brokers know their
 // controllers.
-func (r *run) identify(ctx context.Context, cluster profiles.Cluster) []results.Node {
-	ctx, cancel := context.WithTimeout(ctx, identityBound)
+func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []results.Node {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	client := wire.NewInspector(r.access)
 	defer client.Close()
@@ -31,26 +31,26 @@ func (r *run) identify(ctx context.Context, cluster profiles.Cluster) []results.
 		nodes = append(nodes, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
 	}
 	if r.Profile.Kind == profiles.External {
-		nodes = append(nodes, unknown(nodes, registered(ctx, client, cluster.NameServers(), r.Profile.Cluster))...)
+		nodes = append(nodes, newNodes(nodes, registeredBrokers(ctx, client, cluster.NameServers(), r.Profile.Cluster))...)
 	}
-	r.askSettings(ctx, client, nodes)
+	r.fetchSettings(ctx, client, nodes)
 	if r.Profile.Kind == profiles.External {
-		found := unknown(nodes, controllersOf(nodes))
-		r.askSettings(ctx, client, found)
+		found := newNodes(nodes, controllersOf(nodes))
+		r.fetchSettings(ctx, client, found)
 		nodes = append(nodes, found...)
 	}
 	return nodes
 }
 
-// unknown returns those of found that known lacks. The profile has names of its own for some.
-func unknown(known, found []results.Node) []results.Node {
+// newNodes returns those of found that known lacks. The profile has names of its own for some.
+func newNodes(known, found []results.Node) []results.Node {
 	return slices.DeleteFunc(found, func(n results.Node) bool {
 		return slices.ContainsFunc(known, func(k results.Node) bool { return k.Address == n.Address })
 	})
 }
 
-// askSettings asks all nodes at once. A node that does not answer is only logged.
-func (r *run) askSettings(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
+// fetchSettings asks all nodes at once. A node that does not answer is only logged.
+func (r *run) fetchSettings(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
 	var all sync.WaitGroup
 	for i := range nodes {
 		n := &nodes[i]
@@ -65,9 +65,9 @@ func (r *run) askSettings(ctx context.Context, client *wire.Inspector, nodes []r
 	all.Wait()
 }
 
-// registered asks the name servers which brokers the cluster has. A master has the
+// registeredBrokers asks the name servers which brokers the cluster has. A master has the
 // name of its broker; for a slave its id follows, "broker-a/1".
-func registered(ctx context.Context, client *wire.Inspector, nameServers []string, cluster string) (all []results.Node) {
+func registeredBrokers(ctx context.Context, client *wire.Inspector, nameServers []string, cluster string) (all []results.Node) {
 	brokers := client.Brokers(ctx, nameServers, cluster)
 	for _, name := range slices.Sorted(maps.Keys(brokers)) {
 		replicas := brokers[name]
@@ -98,10 +98,10 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 	return all
 }
 
-// withSettings adds the settings of the nodes to their use of resources. It includes
+// mergeNodeSettings adds the settings of the nodes to their use of resources. It includes
 // nodes whose resources could not be watched.
-func withSettings(watched, told []results.Node) []results.Node {
-	for _, t := range told {
+func mergeNodeSettings(watched, reported []results.Node) []results.Node {
+	for _, t := range reported {
 		i := slices.IndexFunc(watched, func(n results.Node) bool { return n.Name == t.Name })
 		if i < 0 {
 			watched = append(watched, t)
@@ -124,7 +124,7 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 	if r.Options.Inspect == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, identityBound)
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	client := wire.NewInspector(r.access)
 	defer client.Close()

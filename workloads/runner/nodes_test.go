@@ -10,9 +10,9 @@ import (
 	"rmqbench/results"
 )
 
-// TestIdentify asks all nodes of a cluster that somebody else runs: the brokers
+// TestDescribeNodes asks all nodes of a cluster that somebody else runs: the brokers
 // that its name server knows, and the controllers that those know.
-func TestIdentify(t *testing.T) {
+func TestDescribeNodes(t *testing.T) {
 	t.Parallel()
 	target, err := refbroker.Start(t.Context(), refbroker.Config{
 		Slaves: 1, Controllers: 1, Broker: map[string]string{"flushDiskType": "SYNC_FLUSH", "messageDelayLevel": "1s 2s 3s"},
@@ -27,7 +27,7 @@ func TestIdentify(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &run{Job: &Job{Profile: p}, log: slog.New(slog.NewTextHandler(io.Discard, nil))}
-	nodes := a.identify(t.Context(), cluster)
+	nodes := a.describeNodes(t.Context(), cluster)
 	has := map[string]string{profiles.RoleNameServer: "kvConfigPath", profiles.RoleBroker: "flushDiskType", profiles.RoleController: "controllerType"}
 	seen := map[string]int{}
 	for _, n := range nodes {
@@ -39,13 +39,13 @@ func TestIdentify(t *testing.T) {
 	if len(seen) != 3 || seen[profiles.RoleBroker] != 2 || seen[profiles.RoleController] != 1 {
 		t.Errorf("asked %v", seen)
 	}
-	if got := a.settings(cluster.Settings(), nodes)["flushDiskType"]; got != "SYNC_FLUSH" {
+	if got := a.recordedSettings(cluster.Settings(), nodes)["flushDiskType"]; got != "SYNC_FLUSH" {
 		t.Errorf("the brokers' common setting is %q", got)
 	}
-	if got := brokersSay(nodes)["messageDelayLevel"]; got != "1s 2s 3s" {
+	if got := firstBrokerSettings(nodes)["messageDelayLevel"]; got != "1s 2s 3s" {
 		t.Errorf("the load is told of the delays %q", got)
 	}
-	all := withSettings([]results.Node{{Name: "broker-a", CPUSeconds: 3}}, nodes)
+	all := mergeNodeSettings([]results.Node{{Name: "broker-a", CPUSeconds: 3}}, nodes)
 	if len(all) != len(nodes) || all[0].CPUSeconds != 3 || all[0].Settings["flushDiskType"] != "SYNC_FLUSH" {
 		t.Errorf("what was used and what was said do not meet: %+v", all[0])
 	}

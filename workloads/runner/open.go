@@ -27,25 +27,25 @@ func withLedger(rec *results.Record, err error) (*results.Record, error) {
 	return rec, err
 }
 
-// depth is how far below an argument runs are looked for: the folder of a
+// maxFindDepth is how far below an argument runs are looked for: the folder of a
 // comparison has one for each side, with a folder for each run.
-const depth = 3
+const maxFindDepth = 3
 
 // Find finds the folders of runs in dir, or else archives and links to runs: where there
 // are both, those mostly stand for these. left counts the runs that were moved aside.
-func Find(dir string) (runs []string, left int) {
+func Find(dir string) (runs []string, superseded int) {
 	var f finder
-	f.look(dir, depth)
-	if len(f.folders) == 0 {
-		return f.others, f.left
+	f.walk(dir, maxFindDepth)
+	if len(f.dirs) == 0 {
+		return f.others, f.superseded
 	}
-	return f.folders, f.left
+	return f.dirs, f.superseded
 }
 
 // finder collects what Find finds.
 type finder struct {
-	folders, others []string
-	left            int
+	dirs, others []string
+	superseded   int
 }
 
 // holdsRun reports whether a folder is that of a run, even of one that has lost its summary: to
@@ -54,11 +54,11 @@ func holdsRun(dir string) bool {
 	return isFile(filepath.Join(dir, results.RunFile)) || isFile(filepath.Join(dir, results.TimelineFile))
 }
 
-// look goes through dir. A folder that cannot be read counts as a run, so that opening it
+// walk goes through dir. A folder that cannot be read counts as a run, so that opening it
 // returns the error.
-func (f *finder) look(dir string, levels int) {
+func (f *finder) walk(dir string, levels int) {
 	if holdsRun(dir) {
-		f.folders = append(f.folders, dir)
+		f.dirs = append(f.dirs, dir)
 		return
 	}
 	if levels == 0 {
@@ -66,26 +66,26 @@ func (f *finder) look(dir string, levels int) {
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		f.folders = append(f.folders, dir)
+		f.dirs = append(f.dirs, dir)
 		return
 	}
-	slices.SortStableFunc(entries, func(a, b os.DirEntry) int { return number(a) - number(b) })
+	slices.SortStableFunc(entries, func(a, b os.DirEntry) int { return runNumber(a) - runNumber(b) })
 	for _, e := range entries {
 		switch path := filepath.Join(dir, e.Name()); {
 		case !e.IsDir() && (strings.HasSuffix(path, results.ArchiveSuffix) || holdsRun(path)):
 			f.others = append(f.others, path)
 		case !e.IsDir():
-		case strings.Contains(e.Name(), asideMark):
-			f.left++
+		case strings.Contains(e.Name(), supersededSuffix):
+			f.superseded++
 		default:
-			f.look(path, levels-1)
+			f.walk(path, levels-1)
 		}
 	}
 }
 
-// number is that of a run in its series, which is the name of its folder; 0 for
+// runNumber is that of a run in its series, which is the name of its folder; 0 for
 // other names.
-func number(e os.DirEntry) int {
+func runNumber(e os.DirEntry) int {
 	n, _ := strconv.Atoi(e.Name())
 	return n
 }

@@ -34,15 +34,15 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 	if _, err := Open(out); o.Repeat > 1 && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s holds a run, not a series of them; begin a new series in another folder with --out", out)
 	}
-	var aside []string
-	var elsewhere error
+	var incomplete []string
+	var otherMachine error
 	for i := range o.Repeat {
 		dir := o.Dir(out, i)
 		rec, err := Open(dir)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			if info, err := os.Stat(dir); err == nil && info.IsDir() { // its run.json was never written
-				aside = append(aside, dir)
+				incomplete = append(incomplete, dir)
 			}
 			continue
 		case err != nil:
@@ -52,17 +52,17 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 			return nil, fmt.Errorf("%s holds a run of another series: it differs in %s; begin a new series in another folder with --out", dir, why)
 		}
 		if rec.Recovered || rec.Run.Verdict.Status == results.Incomplete {
-			aside = append(aside, dir)
+			incomplete = append(incomplete, dir)
 			continue
 		}
 		kept[i] = true
-		elsewhere = cmp.Or(elsewhere, CheckSameMachine(dir, rec.Run.Environment))
+		otherMachine = cmp.Or(otherMachine, CheckSameMachine(dir, rec.Run.Environment))
 	}
-	if len(kept) < o.Repeat && elsewhere != nil {
-		return nil, elsewhere
+	if len(kept) < o.Repeat && otherMachine != nil {
+		return nil, otherMachine
 	}
-	for _, dir := range aside {
-		if err := moveAside(dir); err != nil {
+	for _, dir := range incomplete {
+		if err := markSuperseded(dir); err != nil {
 			return nil, err
 		}
 	}
@@ -109,13 +109,13 @@ func settingsText(all []string) string {
 	return strings.Join(all, " ")
 }
 
-// asideMark is in the name of a folder that was moved aside.
-const asideMark = "-incomplete"
+// supersededSuffix is in the name of a folder that was moved aside.
+const supersededSuffix = "-incomplete"
 
-// moveAside gives a folder a name that no run of a series has, and keeps it.
-func moveAside(dir string) error {
+// markSuperseded gives a folder a name that no run of a series has, and keeps it.
+func markSuperseded(dir string) error {
 	for n := 1; ; n++ {
-		to := dir + asideMark
+		to := dir + supersededSuffix
 		if n > 1 {
 			to += "-" + strconv.Itoa(n)
 		}

@@ -64,15 +64,15 @@ type run struct {
 	*Job
 	observer Observer
 	abort    context.Context
-	host     *host // keeps the target up for other workloads; nil if the run owns its target
+	shared   *sharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
-	dir    string
-	suffix string       // random; distinguishes runs that start in the same second
-	result *results.Run // what is known so far
-	writer *results.Writer
-	log    *slog.Logger
-	owner  *dirlock.Lock // held while the nodes have temporary data
-	cold   string        // a warning, if the Java nodes did not finish warming up
+	dir           string
+	suffix        string       // random; distinguishes runs that start in the same second
+	result        *results.Run // what is known so far
+	writer        *results.Writer
+	log           *slog.Logger
+	owner         *dirlock.Lock // held while the nodes have temporary data
+	warmUpWarning string        // a warning, if the Java nodes did not finish warming up
 }
 
 // Run starts the target, drives the load, saves the result and stops the target. observer may be nil.
@@ -84,11 +84,11 @@ func (j *Job) Run(ctx context.Context, observer Observer) (*results.Record, erro
 	return j.newRun(observer, nil).execute(ctx)
 }
 
-func (j *Job) newRun(observer Observer, shared *host) *run {
+func (j *Job) newRun(observer Observer, shared *sharedTarget) *run {
 	if observer == nil {
 		observer = nopObserver{}
 	}
-	return &run{Job: j, observer: observer, abort: j.abortContext(), host: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
+	return &run{Job: j, observer: observer, abort: j.abortContext(), shared: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
 }
 
 func (r *run) execute(ctx context.Context) (*results.Record, error) {
@@ -132,7 +132,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	}
 	if problem != nil && len(r.result.Phases) == 0 {
 		problem = fmt.Errorf("%w\nNothing was measured; logs are in %s", problem, r.dir)
-		if errors.Is(problem, driver.ErrUnauthenticated) || errors.Is(problem, errNotInForce) { // every other run would fail too
+		if errors.Is(problem, driver.ErrUnauthenticated) || errors.Is(problem, errNotEffective) { // every other run would fail too
 			problem = UsageError(problem)
 		}
 		return nil, problem
@@ -159,16 +159,16 @@ func (r *run) measure(ctx context.Context) (err error) {
 	external := r.Profile.Kind == profiles.External
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
-		Command: r.Options.NodeCommand, Admin: r.access, Faults: prepared(r.Plan), Temporary: r.claim,
+		Command: r.Options.NodeCommand, Admin: r.access, Faults: faultActions(r.Plan), Temporary: r.claimData,
 	}
 	if !external {
-		opt.Overrides = brokerOverrides(r.Plan, r.sets)
+		opt.Overrides = brokerOverrides(r.Plan, r.overrides)
 	}
 	var cluster profiles.Cluster
-	if r.host != nil {
-		cluster, err = r.host.cluster(ctx, r, opt)
+	if r.shared != nil {
+		cluster, err = r.shared.acquire(ctx, r, opt)
 	} else {
-		cluster, err = r.launch(ctx, opt)
+		cluster, err = r.startTarget(ctx, opt)
 	}
 	if err != nil {
 		return fmt.Errorf("the target could not be started: %w", err)
@@ -183,11 +183,11 @@ func (r *run) measure(ctx context.Context) (err error) {
 			err = errors.Join(err, fmt.Errorf("stopping the target: %w", serr))
 		}
 	}()
-	data := dataFolder(cluster.Nodes(), r.dir)
+	data := brokerDataDir(cluster.Nodes(), r.dir)
 	r.result.Environment = results.Probe(data)
 	if external { // whose data is elsewhere
 		r.result.Environment.Filesystem, r.result.Environment.Disk = "", results.Disk{}
-	} else if text := inMemory(r.result.Environment, data); text != "" {
+	} else if text := warnInMemory(r.result.Environment, data); text != "" {
 		r.observer.Note(text)
 	}
 	if r.Options.Calibration != "" {
@@ -196,11 +196,11 @@ func (r *run) measure(ctx context.Context) (err error) {
 			r.log.Info("this machine is not calibrated", "reason", why)
 		}
 	}
-	return r.load(ctx, cluster)
+	return r.runLoad(ctx, cluster)
 }
 
-// launch starts the target, or connects to it.
-func (r *run) launch(ctx context.Context, opt profiles.Options) (profiles.Cluster, error) {
+// startTarget starts the target, or connects to it.
+func (r *run) startTarget(ctx context.Context, opt profiles.Options) (profiles.Cluster, error) {
 	if r.Profile.Kind != profiles.External {
 		for _, dir := range dirlock.RemoveAbandoned(cmp.Or(r.Options.Data, os.TempDir())) {
 			r.observer.Note("Removed the data of a run that was killed: " + dir)
@@ -210,8 +210,8 @@ func (r *run) launch(ctx context.Context, opt profiles.Options) (profiles.Cluste
 	return r.Profile.Start(ctx, opt)
 }
 
-// claim marks the nodes' temporary data as this run's, see removeAbandoned.
-func (r *run) claim(dir string) {
+// claimData marks the nodes' temporary data as this run's, see removeAbandoned.
+func (r *run) claimData(dir string) {
 	_ = r.owner.Close() // of a start that lost its ports, where there was one
 	var err error
 	if r.owner, err = dirlock.Claim(dir); err != nil {
@@ -219,8 +219,8 @@ func (r *run) claim(dir string) {
 	}
 }
 
-// dataFolder is where the nodes keep their data, fallback for nodes elsewhere.
-func dataFolder(nodes []profiles.Node, fallback string) string {
+// brokerDataDir is where the nodes keep their data, fallback for nodes elsewhere.
+func brokerDataDir(nodes []profiles.Node, fallback string) string {
 	for _, n := range nodes {
 		if n.Role == profiles.RoleBroker && n.Data != "" {
 			return n.Data
@@ -229,9 +229,9 @@ func dataFolder(nodes []profiles.Node, fallback string) string {
 	return fallback
 }
 
-// load runs the workload against the target.
-func (r *run) load(ctx context.Context, cluster profiles.Cluster) error {
-	client, admin, err := r.clients(cluster)
+// runLoad runs the workload against the target.
+func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
+	client, admin, err := r.newClients(cluster)
 	if err != nil {
 		return err
 	}
@@ -240,16 +240,16 @@ func (r *run) load(ctx context.Context, cluster profiles.Cluster) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go r.watchDisks(ctx, cluster, cancel)
-	deaths := watchNodes(ctx, cluster)
-	r.result.Nodes = r.identify(ctx, cluster)
+	exits := watchNodes(ctx, cluster)
+	r.result.Nodes = r.describeNodes(ctx, cluster)
 	if err := r.verifySettings(cluster.Settings(), r.result.Nodes); err != nil {
 		return err
 	}
-	r.result.Profile.Settings = r.settings(cluster.Settings(), r.result.Nodes)
-	if err := r.writer.Save(r.begun()); err != nil {
+	r.result.Profile.Settings = r.recordedSettings(cluster.Settings(), r.result.Nodes)
+	if err := r.writer.Save(r.plannedRecord()); err != nil {
 		return err
 	}
-	if err := r.warmUp(ctx, cluster, deaths); err != nil {
+	if err := r.warmUp(ctx, cluster, exits); err != nil {
 		return err
 	}
 	if o, ok := r.observer.(LoadObserver); ok {
@@ -257,66 +257,66 @@ func (r *run) load(ctx context.Context, cluster profiles.Cluster) error {
 	}
 	r.inspect(ctx, cluster)
 	measured, err := load.Run(ctx, load.Config{
-		Plan: r.Plan, Driver: client, Admin: admin, RunID: r.runID(), Isolate: r.Profile.Kind == profiles.External || r.host != nil,
-		Out: r.writer, Progress: r.observer.Progress, Nodes: cluster.Nodes, Faults: r.faultInjector(cluster), Exits: deaths.exits, Log: r.log,
-		Broker: brokersSay(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
+		Plan: r.Plan, Driver: client, Admin: admin, RunID: r.targetRunID(), Isolate: r.Profile.Kind == profiles.External || r.shared != nil,
+		Out: r.writer, Progress: r.observer.Progress, Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Log: r.log,
+		Broker: firstBrokerSettings(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
 		Ledger:     filepath.Join(r.dir, results.LedgerFile),
 		CompileSQL: compileSQL,
 	})
 	if err != nil {
-		return notStarted(keptOut(err, &r.Profile.Access), deaths.first(deathGrace))
+		return loadStartError(explainAuthError(err, &r.Profile.Access), exits.firstExit(exitGrace))
 	}
-	if death := deaths.first(0); death != nil && len(death.Last) > 0 {
-		r.observer.Note(death.Node.Name + " printed last:")
-		for _, line := range death.Last {
+	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
+		r.observer.Note(exit.Node.Name + " printed last:")
+		for _, line := range exit.Last {
 			r.observer.Note("    " + line)
 		}
 	}
 	r.inspect(ctx, cluster)
-	r.adopt(measured)
+	r.adoptMeasured(measured)
 	return nil
 }
 
-// begun records what is known when the load begins, in case the generator is killed.
-func (r *run) begun() *results.Run {
+// plannedRecord records what is known when the load begins, in case the generator is killed.
+func (r *run) plannedRecord() *results.Run {
 	run := *r.result
 	run.Phases = load.Planned(r.Plan)
 	return &run
 }
 
-// deathGrace is how long a node that died may take to be missed, after an error
+// exitGrace is how long a node that died may take to be missed, after an error
 // that its death explains.
-const deathGrace = 300 * time.Millisecond
+const exitGrace = 300 * time.Millisecond
 
-func notStarted(err error, death *profiles.Exit) error {
-	if death != nil {
-		return fmt.Errorf("%s died before the load began (%w): its log is %s", death.Node.Name, death.Err, death.Node.Log)
+func loadStartError(err error, exit *profiles.Exit) error {
+	if exit != nil {
+		return fmt.Errorf("%s died before the load began (%w): its log is %s", exit.Node.Name, exit.Err, exit.Node.Log)
 	}
 	return fmt.Errorf("the load could not be started: %w", err)
 }
 
-// runID names what the run makes on the target and marks its messages: unlike
+// targetRunID names what the run makes on the target and marks its messages: unlike
 // the folder's name it differs between two runs of the same second.
-func (r *run) runID() string {
+func (r *run) targetRunID() string {
 	if r.Options.Shard.RunID != "" {
 		return r.Options.Shard.RunID
 	}
 	return r.result.Started.Format("20060102T150405") + "-" + r.suffix
 }
 
-// adopt takes what the engine measured and keeps what only the command knows.
-func (r *run) adopt(measured *results.Run) {
+// adoptMeasured takes what the engine measured and keeps what only the command knows.
+func (r *run) adoptMeasured(measured *results.Run) {
 	known := r.result
 	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
 	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver, known.Environment, known.Calibration
-	measured.Nodes = withSettings(measured.Nodes, known.Nodes)
+	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
 	if known.Shard != nil && measured.Shard != nil {
 		known.Shard.ClockAheadUs, known.Shard.ClockUncertain = measured.Shard.ClockAheadUs, measured.Shard.ClockUncertain
 	}
 	measured.Shard = known.Shard
 	measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.Warnings...)
-	if r.cold != "" {
-		measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.cold)
+	if r.warmUpWarning != "" {
+		measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.warmUpWarning)
 	}
 	r.result = measured
 }

@@ -39,7 +39,7 @@ func TestUnsavedResult(t *testing.T) {
 // Runs that start in the same second differ in their ID and in the names they use on the target.
 func TestRunIDsAreUnique(t *testing.T) {
 	t.Parallel()
-	j, err := secretJob("", "go-single", "wire")
+	j, err := prepareSmoke("", "go-single", "wire")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,21 +48,21 @@ func TestRunIDsAreUnique(t *testing.T) {
 		if err := errors.Join(first.createRecord(), second.createRecord(), first.writer.Close(), second.writer.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if first.result.ID == second.result.ID || first.runID() == second.runID() {
-			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.runID(), second.runID())
+		if first.result.ID == second.result.ID || first.targetRunID() == second.targetRunID() {
+			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.targetRunID(), second.targetRunID())
 		}
 	})
 }
 
-// TestBegun: a run whose generator is killed has what was planned of its phases.
-func TestBegun(t *testing.T) {
+// TestPlannedRecord: a run whose generator is killed has what was planned of its phases.
+func TestPlannedRecord(t *testing.T) {
 	t.Parallel()
 	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := run{Job: &Job{Plan: plan}, result: &results.Run{ID: "x"}}
-	if run := a.begun(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup || len(a.result.Phases) > 0 {
+	if run := a.plannedRecord(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup || len(a.result.Phases) > 0 {
 		t.Errorf("%+v, and of the run itself %+v", run, a.result.Phases)
 	}
 }
@@ -83,7 +83,7 @@ func TestClaimedBeforeStart(t *testing.T) {
 		t.Fatalf("the start ended with %v, its data was locked by %v", err, r.owner)
 	}
 	defer r.owner.Close()
-	if left := names(t, data); left != "" || filepath.Dir(r.owner.Dir()) != data {
-		t.Errorf("the data was in %s, and left is %q", r.owner.Dir(), left)
+	if warnings := listDir(t, data); warnings != "" || filepath.Dir(r.owner.Dir()) != data {
+		t.Errorf("the data was in %s, and left is %q", r.owner.Dir(), warnings)
 	}
 }

@@ -78,7 +78,7 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 		o.Observer = nopObserver{}
 	}
 	return func(yield func(Round, error) bool) {
-		s := &series{SeriesOptions: o, kept: map[*Job]map[int]bool{}, idle: quietness{limit: o.CoolDown, busy: busyTimes}}
+		s := &series{SeriesOptions: o, kept: map[*Job]map[int]bool{}, idle: idleWaiter{limit: o.CoolDown, cpuTimes: readCPUTimes}}
 		if err := s.prepare(ctx, jobs); err != nil {
 			yield(Round{}, err)
 			return
@@ -92,7 +92,7 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 					break
 				}
 			}
-			round.BaseCPU = s.idle.before
+			round.BaseCPU = s.idle.base
 			if !yield(round, err) || err != nil {
 				return
 			}
@@ -104,7 +104,7 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 type series struct {
 	SeriesOptions
 	kept map[*Job]map[int]bool // by round
-	idle quietness
+	idle idleWaiter
 }
 
 // prepare finds the runs to keep, and checks that the targets of the others can be started, so that
@@ -142,9 +142,9 @@ func groupByVariant(jobs []*Job) (variants [][]*Job) {
 
 // runVariant adds one run of each job of a variant to round.
 func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) error {
-	var shared *host
+	var shared *sharedTarget
 	if len(jobs) > 1 {
-		shared = &host{}
+		shared = &sharedTarget{}
 		defer shared.close(jobs[0].abortContext())
 	}
 	for _, j := range jobs {
@@ -178,68 +178,68 @@ func (s *series) awaitIdle(ctx context.Context) bool {
 }
 
 const (
-	lookEvery = time.Second
-	calm      = 2    // looks in a row that find the machine quiet
-	spare     = 0.05 // share of the processors that may be in use beyond that before the first run
+	idleSampleInterval = time.Second
+	idleSamples        = 2    // looks in a row that find the machine quiet
+	idleMargin         = 0.05 // share of the processors that may be in use beyond that before the first run
 )
 
-// quietness waits until the machine is as quiet as it was before the first run.
-type quietness struct {
-	limit  time.Duration
-	busy   func() (busy, total float64, err error) // processor seconds since some moment
-	begun  bool
-	before float64 // share of the processors that was in use
+// idleWaiter waits until the machine is as quiet as it was before the first run.
+type idleWaiter struct {
+	limit    time.Duration
+	cpuTimes func() (busy, total float64, err error) // processor seconds since some moment
+	hasBase  bool
+	base     float64 // share of the processors that was in use
 }
 
 // wait returns how long it took, and whether the machine is quiet. Before the
 // first run it learns what quiet is. A machine without such figures counts as quiet.
-func (q *quietness) wait(ctx context.Context) (took time.Duration, quiet bool) {
+func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 	if q.limit <= 0 {
 		return 0, true
 	}
-	if !q.begun {
-		q.begun = true
-		q.before, _ = q.look(ctx)
+	if !q.hasBase {
+		q.hasBase = true
+		q.base, _ = q.sampleCPU(ctx)
 		return 0, true
 	}
 	began := time.Now()
-	for row := 0; row < calm; {
+	for consecutive := 0; consecutive < idleSamples; {
 		if time.Since(began) >= q.limit || ctx.Err() != nil {
 			return time.Since(began), false
 		}
-		share, ok := q.look(ctx)
+		share, ok := q.sampleCPU(ctx)
 		switch {
 		case !ok:
 			return 0, true
-		case share <= q.before+spare:
-			row++
+		case share <= q.base+idleMargin:
+			consecutive++
 		default:
-			row = 0
+			consecutive = 0
 		}
 	}
 	return time.Since(began), true
 }
 
-// look returns the share of the processors that is in use, disks being waited for included.
-func (q *quietness) look(ctx context.Context) (share float64, ok bool) {
-	busy, total, err := q.busy()
+// sampleCPU returns the share of the processors that is in use, disks being waited for included.
+func (q *idleWaiter) sampleCPU(ctx context.Context) (share float64, ok bool) {
+	busy, total, err := q.cpuTimes()
 	if err != nil {
 		return 0, false
 	}
 	select {
 	case <-ctx.Done():
 		return 0, false
-	case <-time.After(lookEvery):
+	case <-time.After(idleSampleInterval):
 	}
-	after, all, err := q.busy()
+	after, all, err := q.cpuTimes()
 	if err != nil || all <= total {
 		return 0, false
 	}
 	return (after - busy) / (all - total), true
 }
 
-// busyTimes reads /proc/stat.
-func busyTimes() (busy, total float64, err error) {
+// readCPUTimes reads /proc/stat.
+func readCPUTimes() (busy, total float64, err error) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return 0, 0, err

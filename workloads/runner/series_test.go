@@ -40,7 +40,7 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 	return root
 }
 
-func names(t *testing.T, dir string) string {
+func listDir(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -61,7 +61,7 @@ func TestResume(t *testing.T) {
 		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
 	}
 	killed := func(r *results.Run) { r.Finished = time.Time{} }
-	elsewhere := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
+	otherMachine := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
 	tests := []struct {
 		name   string
 		edits  []func(*results.Run)
@@ -73,7 +73,7 @@ func TestResume(t *testing.T) {
 		{"the last was cut", []func(*results.Run){nil, cut}, "0", "1 2-incomplete"},
 		{"the last was killed", []func(*results.Run){nil, nil, killed}, "01", "1 2 3-incomplete"},
 		{"sets in another order", []func(*results.Run){func(r *results.Run) { r.Workload.Set = []string{"b=2", "a=1"} }}, "0", "1"},
-		{"all there, of another machine", []func(*results.Run){elsewhere, nil, nil, nil}, "0123", "1 2 3 4"},
+		{"all there, of another machine", []func(*results.Run){otherMachine, nil, nil, nil}, "0123", "1 2 3 4"},
 		{"more than asked for", []func(*results.Run){nil, nil, nil, nil, nil}, "0123", "1 2 3 4 5"},
 	}
 	for _, tt := range tests {
@@ -85,8 +85,8 @@ func TestResume(t *testing.T) {
 				got += string(rune('0' + i))
 			}
 		}
-		if err != nil || got != tt.kept || names(t, root) != tt.folder {
-			t.Errorf("%s: kept %q, folder has %q, %v", tt.name, got, names(t, root), err)
+		if err != nil || got != tt.kept || listDir(t, root) != tt.folder {
+			t.Errorf("%s: kept %q, folder has %q, %v", tt.name, got, listDir(t, root), err)
 		}
 	}
 }
@@ -99,13 +99,13 @@ func TestResumeTwiceKilled(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(root, "1"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if kept, err := resume(root, 2, &results.Run{}); err != nil || len(kept) != 0 || names(t, root) != want {
-			t.Errorf("%d: %v, %q", i, err, names(t, root))
+		if kept, err := resume(root, 2, &results.Run{}); err != nil || len(kept) != 0 || listDir(t, root) != want {
+			t.Errorf("%d: %v, %q", i, err, listDir(t, root))
 		}
 	}
 }
 
-func TestResumeRefuses(t *testing.T) {
+func TestResumeRejectsOtherSeries(t *testing.T) {
 	t.Parallel()
 	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)}}
 	cut := func(r *results.Run) { r.Finished = time.Time{} }
@@ -122,8 +122,8 @@ func TestResumeRefuses(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "--out") {
 			t.Errorf("%s: %v", want, err)
 		}
-		if names(t, root) != "1 2" {
-			t.Errorf("something was moved before the series was refused: %s", names(t, root))
+		if listDir(t, root) != "1 2" {
+			t.Errorf("something was moved before the series was refused: %s", listDir(t, root))
 		}
 	}
 	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(writeSeries(t, own, nil, nil), &own); err == nil || !strings.Contains(err.Error(), "--resume") {
@@ -141,9 +141,9 @@ func TestResumeRefuses(t *testing.T) {
 	}
 }
 
-// TestQuiet: a run waits until the machine is as quiet as before the first one,
+// TestIdleWaiter: a run waits until the machine is as quiet as before the first one,
 // and no longer than it may.
-func TestQuiet(t *testing.T) {
+func TestIdleWaiter(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
@@ -160,17 +160,17 @@ func TestQuiet(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, busy, at := time.Now(), 0.0, 0
-			q := &quietness{limit: 10 * time.Second, busy: func() (float64, float64, error) {
+			q := &idleWaiter{limit: 10 * time.Second, cpuTimes: func() (float64, float64, error) {
 				for ; at < int(time.Since(began)/time.Second); at++ {
 					busy += tt.share[min(at, len(tt.share)-1)]
 				}
 				return busy, time.Since(began).Seconds(), tt.err
 			}}
-			if took, quiet := q.wait(context.Background()); took != 0 || !quiet {
+			if took, idle := q.wait(context.Background()); took != 0 || !idle {
 				t.Errorf("%s: the first run waited %s", tt.name, took)
 			}
-			if took, quiet := q.wait(context.Background()); took != tt.took || quiet != tt.quiet {
-				t.Errorf("%s: %s, %v", tt.name, took, quiet)
+			if took, idle := q.wait(context.Background()); took != tt.took || idle != tt.quiet {
+				t.Errorf("%s: %s, %v", tt.name, took, idle)
 			}
 		})
 	}

@@ -10,11 +10,11 @@ import (
 	"rmqbench/results"
 )
 
-// sets are the --set flags, by what they change.
-type sets struct {
+// overrides are the --set flags, by what they change.
+type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
-	target   map[string]string // keys of the profile, see changeProfile
+	target   map[string]string // keys of the profile, see applyTargetSetting
 }
 
 // isExternal reports whether a profile is of a cluster that runs already.
@@ -23,10 +23,10 @@ func isExternal(profile string) bool {
 	return err == nil && p.Kind == profiles.External
 }
 
-// splitSets tells the settings of the target, which may be external, from those of the
+// parseOverrides tells the settings of the target, which may be external, from those of the
 // workload.
-func splitSets(all []string, external bool) (sets, error) {
-	out := sets{broker: map[string]string{}, target: map[string]string{}}
+func parseOverrides(all []string, external bool) (overrides, error) {
+	out := overrides{broker: map[string]string{}, target: map[string]string{}}
 	for _, s := range all {
 		path, value, found := strings.Cut(s, "=")
 		key, ofBroker := strings.CutPrefix(path, "broker.")
@@ -48,9 +48,9 @@ func splitSets(all []string, external bool) (sets, error) {
 	return out, nil
 }
 
-// profile loads a profile that is to be run, with the user's changes in it.
-func (s sets) profile(name string) (*profiles.Profile, error) {
-	p, err := s.named(name)
+// runnableProfile loads a profile that is to be run, with the user's changes in it.
+func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
+	p, err := s.loadProfile(name)
 	if err != nil {
 		return nil, err
 	}
@@ -60,14 +60,14 @@ func (s sets) profile(name string) (*profiles.Profile, error) {
 	return p, nil
 }
 
-// named loads a profile and puts the user's changes into it.
-func (s sets) named(name string) (*profiles.Profile, error) {
+// loadProfile loads a profile and puts the user's changes into it.
+func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	p, err := profiles.Load(name)
 	if err != nil {
 		return nil, err
 	}
 	for key, value := range s.target {
-		if err := changeProfile(p, key, value); err != nil {
+		if err := applyTargetSetting(p, key, value); err != nil {
 			return nil, fmt.Errorf("--set %s: %w", results.ConcealSet(key+"="+value), err)
 		}
 	}
@@ -79,15 +79,15 @@ func (s sets) named(name string) (*profiles.Profile, error) {
 
 // targetKind is a kind of target that has settings which others lack.
 type targetKind struct {
-	name string
-	is   func(*profiles.Profile) bool
+	name    string
+	matches func(*profiles.Profile) bool
 }
 
 var (
-	ofAny      = targetKind{"", func(*profiles.Profile) bool { return true }}
-	ofExternal = targetKind{"an external target (--profile external)", func(p *profiles.Profile) bool { return p.Kind == profiles.External }}
-	ofStarted  = targetKind{"a target that is started", func(p *profiles.Profile) bool { return p.Kind != profiles.External }}
-	ofJava     = targetKind{"a target with Java nodes", hasJavaNodes}
+	anyTarget      = targetKind{"", func(*profiles.Profile) bool { return true }}
+	externalTarget = targetKind{"an external target (--profile external)", func(p *profiles.Profile) bool { return p.Kind == profiles.External }}
+	startedTarget  = targetKind{"a target that is started", func(p *profiles.Profile) bool { return p.Kind != profiles.External }}
+	javaTarget     = targetKind{"a target with Java nodes", hasJavaNodes}
 )
 
 // targetSettings are the keys of --set that change the profile.
@@ -96,14 +96,14 @@ var targetSettings = []struct {
 	of  targetKind
 	set func(p *profiles.Profile, value string) error
 }{
-	{"namesrv", ofExternal, setNameServers},
-	{"cluster", ofExternal, func(p *profiles.Profile, value string) error { p.Cluster = value; return nil }},
-	{"maxDisk", ofExternal, (*profiles.Profile).SetMaxDisk},
-	{"accessKey", ofAny, func(p *profiles.Profile, value string) error { p.Access.AccessKey = value; return nil }},
-	{"secretKey", ofAny, func(p *profiles.Profile, value string) error { p.Access.SecretKey = value; return nil }},
-	{"tls", ofAny, func(p *profiles.Profile, value string) (err error) { p.Access.TLS, err = truth(value); return err }},
-	{"tlsCA", ofAny, func(p *profiles.Profile, value string) error { p.Access.CA = value; return nil }},
-	{"maxProcs", ofStarted, func(p *profiles.Profile, value string) error {
+	{"namesrv", externalTarget, setNameServers},
+	{"cluster", externalTarget, func(p *profiles.Profile, value string) error { p.Cluster = value; return nil }},
+	{"maxDisk", externalTarget, (*profiles.Profile).SetMaxDisk},
+	{"accessKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.AccessKey = value; return nil }},
+	{"secretKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.SecretKey = value; return nil }},
+	{"tls", anyTarget, func(p *profiles.Profile, value string) (err error) { p.Access.TLS, err = parseBool(value); return err }},
+	{"tlsCA", anyTarget, func(p *profiles.Profile, value string) error { p.Access.CA = value; return nil }},
+	{"maxProcs", startedTarget, func(p *profiles.Profile, value string) error {
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 {
 			return errors.New("want a whole number, 0 or more")
@@ -111,34 +111,34 @@ var targetSettings = []struct {
 		p.MaxProcs = n
 		return nil
 	}},
-	{"replicas", ofStarted, func(p *profiles.Profile, value string) error {
+	{"replicas", startedTarget, func(p *profiles.Profile, value string) error {
 		n, err := strconv.Atoi(value)
 		if err != nil {
 			return errors.New("want a whole number")
 		}
 		return p.SetReplicas(n)
 	}},
-	{"java.heap", ofJava, func(p *profiles.Profile, value string) error {
+	{"java.heap", javaTarget, func(p *profiles.Profile, value string) error {
 		if !p.UsesHeap() {
 			return fmt.Errorf("every Java node of profile %s has a heap of its own: change it in a copy of the profile", p.Name)
 		}
 		return p.Java.SetHeap(value)
 	}},
-	{"java.version", ofJava, func(p *profiles.Profile, value string) error { return p.Java.SetVersion(value) }},
-	{"java.warmUp", ofJava, func(p *profiles.Profile, value string) error {
-		warm, err := truth(value)
+	{"java.version", javaTarget, func(p *profiles.Profile, value string) error { return p.Java.SetVersion(value) }},
+	{"java.warmUp", javaTarget, func(p *profiles.Profile, value string) error {
+		warm, err := parseBool(value)
 		p.Java.Cold = !warm
 		return err
 	}},
 }
 
-func changeProfile(p *profiles.Profile, key, value string) error {
+func applyTargetSetting(p *profiles.Profile, key, value string) error {
 	var others []string
 	for _, s := range targetSettings {
 		switch {
 		case s.key != key:
 			others = append(others, s.key)
-		case !s.of.is(p):
+		case !s.of.matches(p):
 			return fmt.Errorf("%s belongs to %s, and profile %s is none", key, s.of.name, p.Name)
 		default:
 			return s.set(p, value)
@@ -147,7 +147,7 @@ func changeProfile(p *profiles.Profile, key, value string) error {
 	return fmt.Errorf("there is no %s; the settings of a target are %s and broker.KEY", key, strings.Join(others, ", "))
 }
 
-func truth(value string) (bool, error) {
+func parseBool(value string) (bool, error) {
 	if value != "true" && value != "false" {
 		return false, errors.New("want true or false")
 	}

@@ -8,27 +8,27 @@ import (
 	"rmqbench/profiles"
 )
 
-func TestSplitSets(t *testing.T) {
+func TestParseOverrides(t *testing.T) {
 	t.Parallel()
-	got, err := splitSets([]string{
+	got, err := parseOverrides([]string{
 		"phases.rush.duration=1s", "broker.flushDiskType=SYNC_FLUSH", "namesrv=h:1", "java.heap=1g", "maxProcs=2", "seed", "cluster=c",
 	}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := sets{
+	want := overrides{
 		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the language says what is wrong with the second
 		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
 		target:   map[string]string{"namesrv": "h:1", "java.heap": "1g", "maxProcs": "2"},
 	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(sets{})); diff != "" {
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(overrides{})); diff != "" {
 		t.Error(diff)
 	}
-	if got, err := splitSets([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
+	if got, err := parseOverrides([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
 		t.Errorf("the cluster of an external target: %+v, %v", got, err)
 	}
 	for _, bad := range []string{"broker.flushDiskType", "namesrv=", "broker.namesrvAddr=h:1", "broker.a b=1"} {
-		if _, err := splitSets([]string{bad}, true); err == nil {
+		if _, err := parseOverrides([]string{bad}, true); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}
@@ -67,7 +67,7 @@ func TestProfileSets(t *testing.T) {
 		{"go-single", "cluster", "blue", "belongs to an external target", nil},
 	}
 	for _, tt := range tests {
-		p, err := sets{target: map[string]string{tt.key: tt.value}}.profile(tt.profile)
+		p, err := overrides{target: map[string]string{tt.key: tt.value}}.runnableProfile(tt.profile)
 		switch {
 		case tt.want == "" && (err != nil || !tt.check(p)):
 			t.Errorf("%s %s=%s: %v, %+v", tt.profile, tt.key, tt.value, err, p)

@@ -13,15 +13,15 @@ import (
 	"rmqbench/workloads"
 )
 
-// reported are the settings of a foreign broker that belong in a report.
-var reported = []string{
+// reportedSettings are the settings of a foreign broker that belong in a report.
+var reportedSettings = []string{
 	"brokerClusterName", "brokerName", "brokerRole", "flushDiskType", "mappedFileSizeCommitLog",
 	"autoCreateTopicEnable", "defaultTopicQueueNums", "transientStorePoolEnable", "sendMessageThreadPoolNums",
 	"pullMessageThreadPoolNums", "diskMaxUsedSpaceRatio", "maxMessageSize", "inSyncReplicas", "allAckInSyncStateSet",
 }
 
 // brokerOverrides returns the broker settings of the workload, overridden by those of --set.
-func brokerOverrides(plan *workloads.Plan, sets sets) map[string]string {
+func brokerOverrides(plan *workloads.Plan, sets overrides) map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, plan.Broker)
 	maps.Copy(all, sets.broker)
@@ -31,7 +31,7 @@ func brokerOverrides(plan *workloads.Plan, sets sets) map[string]string {
 // checkSettings checks the settings of a profile, a workload and the command line against the
 // nodes that will run them. Its error has the exit code; it wraps javadist.ErrNoJava if the
 // jars that Java nodes are checked against are not available.
-func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets sets) error {
+func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets overrides) error {
 	if o.NodeSchema == nil && p.Kind != profiles.External {
 		return usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
 	}
@@ -53,8 +53,8 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	return fmt.Errorf("the settings of the Java nodes cannot be checked: %w", err)
 }
 
-// errNotInForce means that a running node reports another value than was asked for.
-var errNotInForce = errors.New("a setting is not in force")
+// errNotEffective means that a running node reports another value than was asked for.
+var errNotEffective = errors.New("a setting is not in force")
 
 // verifySettings compares what was asked for with what the running nodes report. It finds the
 // values that a Java node overrides, and is the only check that an external cluster allows.
@@ -66,12 +66,12 @@ func (r *run) verifySettings(written map[string]string, nodes []results.Node) er
 	var problems []error
 	written = results.ConcealSettings(written)
 	for _, n := range nodes {
-		inForce := results.ConcealSettings(n.Settings)
-		for _, key := range slices.Sorted(maps.Keys(inForce)) {
+		effective := results.ConcealSettings(n.Settings)
+		for _, key := range slices.Sorted(maps.Keys(effective)) {
 			want, set := written[n.Name+"."+key]
 			usersKey := set && profiles.CheckSetting(key) == nil // not an address or a path that rmqbench chose
-			if usersKey && !dependsOnRole(key, inForce) && !profiles.SameValue(want, inForce[key]) {
-				problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotInForce, n.Name, key, inForce[key], want))
+			if usersKey && !dependsOnRole(key, effective) && !profiles.SameValue(want, effective[key]) {
+				problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotEffective, n.Name, key, effective[key], want))
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func requiredOfExternal(plan *workloads.Plan) map[string]string {
 
 func verifyExternal(required map[string]string, nodes []results.Node) error {
 	const advice = "rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')"
-	if len(required) > 0 && brokersSay(nodes) == nil {
+	if len(required) > 0 && firstBrokerSettings(nodes) == nil {
 		return fmt.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
 	var problems []error
@@ -107,14 +107,14 @@ func verifyExternal(required map[string]string, nodes []results.Node) error {
 		if n.Role != profiles.RoleBroker || n.Settings == nil {
 			continue
 		}
-		inForce := results.ConcealSettings(n.Settings)
+		effective := results.ConcealSettings(n.Settings)
 		for _, key := range slices.Sorted(maps.Keys(required)) {
-			got, known := inForce[key]
+			got, known := effective[key]
 			switch {
 			case !known:
-				problems = append(problems, fmt.Errorf("%w: broker %q reports no setting %s", errNotInForce, n.Name, key))
-			case !dependsOnRole(key, inForce) && !profiles.SameValue(required[key], got):
-				problems = append(problems, fmt.Errorf("%w: broker %q uses %s=%q instead of %q", errNotInForce, n.Name, key, got, required[key]))
+				problems = append(problems, fmt.Errorf("%w: broker %q reports no setting %s", errNotEffective, n.Name, key))
+			case !dependsOnRole(key, effective) && !profiles.SameValue(required[key], got):
+				problems = append(problems, fmt.Errorf("%w: broker %q uses %s=%q instead of %q", errNotEffective, n.Name, key, got, required[key]))
 			}
 		}
 	}
@@ -124,16 +124,16 @@ func verifyExternal(required map[string]string, nodes []results.Node) error {
 	return fmt.Errorf("%w\n%s", errors.Join(problems...), advice)
 }
 
-// settings returns the settings for the record of a run: those that the nodes were given, with
+// recordedSettings returns the settings for the record of a run: those that the nodes were given, with
 // the roles that were elected, or the main ones that the brokers of an external cluster report.
-func (r *run) settings(written map[string]string, nodes []results.Node) map[string]string {
+func (r *run) recordedSettings(written map[string]string, nodes []results.Node) map[string]string {
 	all := results.ConcealSettings(written)
 	var brokers []string
 	for _, n := range nodes {
 		name, keys := n.Name, results.Elected
 		if r.Profile.Kind == profiles.External {
 			name, _, _ = strings.Cut(name, "/")
-			keys = reported
+			keys = reportedSettings
 		}
 		if n.Role != profiles.RoleBroker || slices.Contains(brokers, name) {
 			continue
@@ -147,14 +147,14 @@ func (r *run) settings(written map[string]string, nodes []results.Node) map[stri
 		}
 	}
 	slices.Sort(brokers)
-	all = fold(all, brokers)
-	secured(all, &r.Profile.Access)
+	all = foldCommonSettings(all, brokers)
+	recordAccess(all, &r.Profile.Access)
 	return all
 }
 
-// brokersSay returns the settings in force of the first broker that answered, because
+// firstBrokerSettings returns the settings in force of the first broker that answered, because
 // all are set up alike. It returns nil if none answered.
-func brokersSay(nodes []results.Node) map[string]string {
+func firstBrokerSettings(nodes []results.Node) map[string]string {
 	for _, n := range nodes {
 		if n.Role == profiles.RoleBroker && n.Settings != nil {
 			return n.Settings
@@ -163,15 +163,15 @@ func brokersSay(nodes []results.Node) map[string]string {
 	return nil
 }
 
-// placed are the settings that say where a node is, not how it behaves.
-var placed = []string{
+// locationSettings are the settings that say where a node is, not how it behaves.
+var locationSettings = []string{
 	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "storePathRootDir",
 	"brokerName", "brokerId",
 }
 
-// fold gives a setting that all brokers share its own name, so that runs on
+// foldCommonSettings gives a setting that all brokers share its own name, so that runs on
 // targets with other names for their brokers can be compared.
-func fold(all map[string]string, brokers []string) map[string]string {
+func foldCommonSettings(all map[string]string, brokers []string) map[string]string {
 	out := maps.Clone(all)
 	if len(brokers) == 0 {
 		return out
@@ -179,7 +179,7 @@ func fold(all map[string]string, brokers []string) map[string]string {
 	for name, value := range all {
 		key, first := strings.CutPrefix(name, brokers[0]+".")
 		differs := func(broker string) bool { v, ok := all[broker+"."+key]; return !ok || v != value }
-		if !first || slices.Contains(placed, key) || slices.ContainsFunc(brokers, differs) {
+		if !first || slices.Contains(locationSettings, key) || slices.ContainsFunc(brokers, differs) {
 			continue
 		}
 		out[key] = value

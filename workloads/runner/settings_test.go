@@ -11,9 +11,9 @@ import (
 	"rmqbench/workloads"
 )
 
-func TestFold(t *testing.T) {
+func TestFoldCommonSettings(t *testing.T) {
 	t.Parallel()
-	got := fold(map[string]string{
+	got := foldCommonSettings(map[string]string{
 		"a.flushDiskType": "SYNC_FLUSH", "b.flushDiskType": "SYNC_FLUSH", "a.brokerRole": "SYNC_MASTER", "b.brokerRole": "ASYNC_MASTER",
 		"a.listenPort": "1", "b.listenPort": "1", "a.heap": "2g", "n.heap": "1g", "java.machine": "17",
 	}, []string{"a", "b"})
@@ -33,7 +33,7 @@ func TestLibrarySettings(t *testing.T) {
 		for _, entry := range workloads.Library() {
 			plan, err := workloads.Load(entry.Name, workloads.Options{})
 			if err == nil && !hasJavaNodes(p) {
-				err = o.checkSettings(p, plan, sets{})
+				err = o.checkSettings(p, plan, overrides{})
 			}
 			if err != nil {
 				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
@@ -51,10 +51,10 @@ func TestVerifySettings(t *testing.T) {
 		"enableControllerMode": "true", "brokerRole": "SYNC_MASTER", "traceOn": "true", "ratio": "1.0", "configStorePath": "/b", "timerPrecisionMs": "200",
 	}}}
 	const want = `a setting is not in force: b uses timerPrecisionMs="200" instead of "300"`
-	if err := a.verifySettings(written, nodes); !errors.Is(err, errNotInForce) || err.Error() != want {
+	if err := a.verifySettings(written, nodes); !errors.Is(err, errNotEffective) || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if got := a.settings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
+	if got := a.recordedSettings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
 		t.Errorf("the record has the role %q, want the elected one", got)
 	}
 }

@@ -25,7 +25,7 @@ type Shard struct {
 func (p Shard) resolve(plan *workloads.Plan, profile *profiles.Profile) (Shard, error) {
 	p.Of = max(p.Of, 1)
 	switch {
-	case p.RunID != "" && !runName.MatchString(p.RunID):
+	case p.RunID != "" && !runIDPattern.MatchString(p.RunID):
 		return p, fmt.Errorf("--run-id %q: want up to 40 letters, digits, - and _", p.RunID)
 	case p.Index < 0 || p.Index >= p.Of || p.Of > 1 && p.Start.IsZero():
 		return p, fmt.Errorf("shard %d of %d: want an index from 0 to %d, and a common start time", p.Index, p.Of, p.Of-1)
@@ -42,14 +42,14 @@ func (p Shard) resolve(plan *workloads.Plan, profile *profiles.Profile) (Shard, 
 	if len(plan.Faults()) > 0 {
 		return p, fmt.Errorf("the workload has faults, which each of the %d shards would inject: remove them, or use one generator", p.Of)
 	}
-	p.RunID = cmp.Or(p.RunID, commonID(plan.SHA256, p.Start, p.Of))
+	p.RunID = cmp.Or(p.RunID, sharedRunID(plan.SHA256, p.Start, p.Of))
 	return p, nil
 }
 
-var runName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
+var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
 
-// commonID is the same for all shards of a load, so that they need not talk.
-func commonID(workload string, start time.Time, of int) string {
+// sharedRunID is the same for all shards of a load, so that they need not talk.
+func sharedRunID(workload string, start time.Time, of int) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", workload, start.UnixNano(), of))
 	return start.UTC().Format("20060102T150405") + "-" + hex.EncodeToString(sum[:6])
 }

@@ -11,15 +11,15 @@ import (
 )
 
 // All shards give the run one name; another load gets another.
-func TestCommonID(t *testing.T) {
+func TestSharedRunID(t *testing.T) {
 	t.Parallel()
 	berlin := time.FixedZone("CET", 3600)
-	id := commonID("ab", shardNow, 4)
-	if id != commonID("ab", shardNow.In(berlin), 4) || !runName.MatchString(id) {
+	id := sharedRunID("ab", shardNow, 4)
+	if id != sharedRunID("ab", shardNow.In(berlin), 4) || !runIDPattern.MatchString(id) {
 		t.Errorf("%s", id)
 	}
 	seen := map[string]bool{id: true}
-	for _, other := range []string{commonID("cd", shardNow, 4), commonID("ab", shardNow.Add(1), 4), commonID("ab", shardNow, 5)} {
+	for _, other := range []string{sharedRunID("cd", shardNow, 4), sharedRunID("ab", shardNow.Add(1), 4), sharedRunID("ab", shardNow, 5)} {
 		if seen[other] {
 			t.Errorf("%s twice", other)
 		}
@@ -39,7 +39,7 @@ func TestResolveShard(t *testing.T) {
 	two := Shard{Of: 2, Start: shardNow}
 	for given, want := range map[Shard]Shard{
 		{}:  {Of: 1},
-		two: {Of: 2, Start: shardNow, RunID: commonID("ab", shardNow, 2)},
+		two: {Of: 2, Start: shardNow, RunID: sharedRunID("ab", shardNow, 2)},
 		{Of: 2, Start: shardNow, RunID: "sale-1"}: {Of: 2, Start: shardNow, RunID: "sale-1"},
 	} {
 		if got, err := given.resolve(plan, external); err != nil || got != want {

@@ -26,17 +26,17 @@ var drivers = map[string]func(r *run, nameServers []string) (driver.Driver, erro
 		return clientgo.New(clientgo.Options{NameServers: ns, Log: r.log, AccessKey: user.AccessKey, SecretKey: user.SecretKey, TLS: user.TLS})
 	},
 	wire.Name: func(r *run, ns []string) (driver.Driver, error) {
-		return wire.New(r.wired(ns))
+		return wire.New(r.wireOptions(ns))
 	},
 }
 
-// wired are the options of whatever speaks the protocol itself.
-func (r *run) wired(nameServers []string) wire.Options {
+// wireOptions are the options of whatever speaks the protocol itself.
+func (r *run) wireOptions(nameServers []string) wire.Options {
 	return wire.Options{NameServers: nameServers, Log: r.log, Cluster: r.Profile.Cluster, Access: r.access}
 }
 
-func (r *run) clients(cluster profiles.Cluster) (driver.Driver, driver.Admin, error) {
-	admin, err := wire.NewAdmin(r.wired(cluster.NameServers()))
+func (r *run) newClients(cluster profiles.Cluster) (driver.Driver, driver.Admin, error) {
+	admin, err := wire.NewAdmin(r.wireOptions(cluster.NameServers()))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -48,25 +48,25 @@ func (r *run) clients(cluster profiles.Cluster) (driver.Driver, driver.Admin, er
 	return client, admin, nil
 }
 
-// inMemory warns if the data of the brokers is in a file system in memory, folder; "" if not.
-func inMemory(e results.Environment, folder string) string {
+// warnInMemory warns if the data of the brokers is in a file system in memory, folder; "" if not.
+func warnInMemory(e results.Environment, dir string) string {
 	if e.Filesystem != "tmpfs" && e.Filesystem != "ramfs" {
 		return ""
 	}
-	return fmt.Sprintf("The brokers' data is in memory (%s, on %s), where flushing costs nearly nothing: to measure a disk, name a folder on it with --data.", folder, e.Filesystem)
+	return fmt.Sprintf("The brokers' data is in memory (%s, on %s), where flushing costs nearly nothing: to measure a disk, name a folder on it with --data.", dir, e.Filesystem)
 }
 
 // How often the disks of the brokers are looked at. Those of an external cluster are asked.
 const (
-	diskInterval    = 500 * time.Millisecond
-	askDiskInterval = 2 * time.Second
+	diskCheckInterval         = 500 * time.Millisecond
+	externalDiskCheckInterval = 2 * time.Second
 )
 
 // watchDisks ends the run when the disk of a broker is too full.
 func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel context.CancelCauseFunc) {
-	every := diskInterval
+	every := diskCheckInterval
 	if r.Profile.Kind == profiles.External {
-		every = askDiskInterval
+		every = externalDiskCheckInterval
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -85,43 +85,43 @@ func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel c
 
 // controlOf returns the control that injects faults into the nodes, nil for an external
 // target whose profile has no commands for them.
-func (r *run) faultInjector(cluster profiles.Cluster) load.FaultInjector {
+func (r *run) newFaultInjector(cluster profiles.Cluster) load.FaultInjector {
 	external := r.Profile.Kind == profiles.External
 	if external && len(r.Profile.Nodes) == 0 {
 		return nil
 	}
-	return control{cluster, external}
+	return faultInjector{cluster, external}
 }
 
-// control makes the faults of a workload.
-type control struct {
+// faultInjector makes the faults of a workload.
+type faultInjector struct {
 	profiles.Cluster
-	stays bool // the nodes go on after the run
+	external bool // the nodes go on after the run
 }
 
-func (c control) Fault(ctx context.Context, f faults.Fault) (load.Effect, error) {
+func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, error) {
 	effect, err := c.Cluster.Fault(ctx, f)
 	if err != nil {
 		return load.Effect{}, err
 	}
 	return load.Effect{At: effect.At, Over: func(ctx context.Context) error {
-		patient := ctx
-		if c.stays { // the run deletes its topics there before it ends
-			patient = context.WithoutCancel(ctx)
+		undoCtx := ctx
+		if c.external { // the run deletes its topics there before it ends
+			undoCtx = context.WithoutCancel(ctx)
 		}
 		if f.For == 0 { // it is started again at once
-			return effect.Undo(patient)
+			return effect.Undo(undoCtx)
 		}
 		err := effect.Wait(ctx)
-		if stopped := faults.Start.Ends(f.Action); ctx.Err() != nil && (c.stays || !stopped) {
-			_ = effect.Undo(patient) // what is in flight can be drained only from a broker that goes on
+		if stopped := faults.Start.Ends(f.Action); ctx.Err() != nil && (c.external || !stopped) {
+			_ = effect.Undo(undoCtx) // what is in flight can be drained only from a broker that goes on
 		}
 		return err
 	}}, nil
 }
 
-// prepared are the faults of a plan, which the target may have to prepare for.
-func prepared(plan *workloads.Plan) []faults.Action {
+// faultActions are the faults of a plan, which the target may have to prepare for.
+func faultActions(plan *workloads.Plan) []faults.Action {
 	var all []faults.Action
 	for _, f := range plan.Faults() {
 		if !slices.Contains(all, f.Action) {
@@ -144,70 +144,70 @@ func checkDriver(name string) error {
 	return nil
 }
 
-// host keeps a target up for several runs of different workloads, so that not every one
+// sharedTarget keeps a target up for several runs of different workloads, so that not every one
 // of them has to wait until it has started and is warm. A workload that wants other
 // settings gets a new start.
-type host struct {
-	up    profiles.Cluster // nil: none is up
-	with  string           // what it was started with
-	owner *dirlock.Lock    // held while the nodes have temporary data
+type sharedTarget struct {
+	running profiles.Cluster // nil: none is up
+	config  string           // what it was started with
+	owner   *dirlock.Lock    // held while the nodes have temporary data
 }
 
-// cluster returns the target that is up, or starts it.
-func (h *host) cluster(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
+// acquire returns the target that is up, or starts it.
+func (h *sharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
 	with := fmt.Sprint(opt.Overrides, opt.Faults)
-	if h.up != nil && h.with == with && h.whole() {
-		return lent{h.up}, nil
+	if h.running != nil && h.config == with && h.allNodesRunning() {
+		return borrowedCluster{h.running}, nil
 	}
 	h.close(r.abort)
-	up, err := r.launch(ctx, opt)
+	up, err := r.startTarget(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
-	h.up, h.with, h.owner, r.owner = up, with, r.owner, nil
-	return lent{up}, nil
+	h.running, h.config, h.owner, r.owner = up, with, r.owner, nil
+	return borrowedCluster{up}, nil
 }
 
-// whole reports whether all nodes are there.
-func (h *host) whole() bool {
-	return !slices.ContainsFunc(h.up.Nodes(), func(n profiles.Node) bool { return n.PID == 0 })
+// allNodesRunning reports whether all nodes are there.
+func (h *sharedTarget) allNodesRunning() bool {
+	return !slices.ContainsFunc(h.running.Nodes(), func(n profiles.Node) bool { return n.PID == 0 })
 }
 
 // close stops the target.
-func (h *host) close(ctx context.Context) {
-	if h.up != nil {
-		_ = h.up.Stop(ctx) // its runs are over and kept
+func (h *sharedTarget) close(ctx context.Context) {
+	if h.running != nil {
+		_ = h.running.Stop(ctx) // its runs are over and kept
 		_ = h.owner.Close()
 	}
-	h.up, h.owner = nil, nil
+	h.running, h.owner = nil, nil
 }
 
-// lent is a target that stays up after a run, unless the run was ended at once.
-type lent struct{ profiles.Cluster }
+// borrowedCluster is a target that stays up after a run, unless the run was ended at once.
+type borrowedCluster struct{ profiles.Cluster }
 
 // Stop implements profiles.Cluster.
-func (l lent) Stop(ctx context.Context) error {
+func (l borrowedCluster) Stop(ctx context.Context) error {
 	if ctx.Err() == nil {
 		return nil
 	}
 	return l.Cluster.Stop(ctx)
 }
 
-// deaths passes the first death of a node on to the engine and remembers it.
-type deaths struct {
-	exits chan profiles.Exit // to the engine
-	seen  chan profiles.Exit // remembered
+// exitWatcher passes the first death of a node on to the engine and remembers it.
+type exitWatcher struct {
+	forward chan profiles.Exit // to the engine
+	seen    chan profiles.Exit // remembered
 }
 
 // watchNodes watches the nodes until ctx ends or the cluster is stopped.
-func watchNodes(ctx context.Context, cluster profiles.Cluster) *deaths {
-	d := &deaths{exits: make(chan profiles.Exit, 1), seen: make(chan profiles.Exit, 1)}
+func watchNodes(ctx context.Context, cluster profiles.Cluster) *exitWatcher {
+	d := &exitWatcher{forward: make(chan profiles.Exit, 1), seen: make(chan profiles.Exit, 1)}
 	go func() {
 		select {
 		case exit, open := <-cluster.Exits():
 			if open {
 				d.seen <- exit
-				d.exits <- exit
+				d.forward <- exit
 			}
 		case <-ctx.Done():
 		}
@@ -215,9 +215,9 @@ func watchNodes(ctx context.Context, cluster profiles.Cluster) *deaths {
 	return d
 }
 
-// first returns the first death, waiting for one no longer than grace; nil when
+// firstExit returns the first death, waiting for one no longer than grace; nil when
 // there was none.
-func (d *deaths) first(grace time.Duration) *profiles.Exit {
+func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 	select {
 	case exit := <-d.seen:
 		return &exit

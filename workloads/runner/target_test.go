@@ -42,15 +42,15 @@ func TestInterruptedFault(t *testing.T) {
 	defer cluster.Stop(t.Context()) //nolint:errcheck // it has nothing to undo
 	for _, lasts := range []time.Duration{0, time.Hour} {
 		away.Store(3)
-		effect, err := control{cluster, true}.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "one", For: lasts})
+		effect, err := faultInjector{cluster, true}.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "one", For: lasts})
 		if err != nil {
 			t.Fatal(err)
 		}
 		interrupted, cancel := context.WithCancel(t.Context())
 		cancel()
 		_ = effect.Over(interrupted)
-		if left := away.Load(); left >= 0 {
-			t.Errorf("a fault of %s: the run goes on while %d more answers lack the broker", lasts, left)
+		if warnings := away.Load(); warnings >= 0 {
+			t.Errorf("a fault of %s: the run goes on while %d more answers lack the broker", lasts, warnings)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestInterruptedFault(t *testing.T) {
 func TestInMemory(t *testing.T) {
 	t.Parallel()
 	for filesystem, want := range map[string]string{"ext4": "", "": "", "tmpfs": "/tmp/x, on tmpfs"} {
-		if got := inMemory(results.Environment{Filesystem: filesystem}, "/tmp/x"); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := warnInMemory(results.Environment{Filesystem: filesystem}, "/tmp/x"); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("on %q: %q", filesystem, got)
 		}
 	}
@@ -72,25 +72,25 @@ type fakeCluster struct {
 
 func (c fakeCluster) Exits() <-chan profiles.Exit { return c.exits }
 
-func TestDeaths(t *testing.T) {
+func TestExitWatcher(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		c := fakeCluster{exits: make(chan profiles.Exit, 1)}
 		d := watchNodes(ctx, c)
-		if got := d.first(deathGrace); got != nil {
+		if got := d.firstExit(exitGrace); got != nil {
 			t.Errorf("a death before any: %+v", got)
 		}
 		c.exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "b.log"}, Err: errors.New("killed")}
-		death := d.first(deathGrace)
-		if death == nil || (<-d.exits).Node.Name != "broker-a" {
+		exit := d.firstExit(exitGrace)
+		if exit == nil || (<-d.forward).Node.Name != "broker-a" {
 			t.Fatal("the death was not passed on")
 		}
-		err := notStarted(errors.New("connection refused"), death)
+		err := loadStartError(errors.New("connection refused"), exit)
 		if want := "broker-a died before the load began (killed): its log is b.log"; err.Error() != want {
 			t.Errorf("got %q, want %q", err, want)
 		}
-		if err := notStarted(errors.New("x"), nil); err.Error() != "the load could not be started: x" {
+		if err := loadStartError(errors.New("x"), nil); err.Error() != "the load could not be started: x" {
 			t.Error(err)
 		}
 		cancel()

@@ -22,18 +22,18 @@ type Matrix struct {
 // Prepare returns a job for each variant of base. The Options.Out of each is a relative directory that
 // is named after the variant; place it with Job.WithOut.
 func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
-	vary, err := axes(base.Workload, base.Set, m.Vary)
+	vary, err := parseAxes(base.Workload, base.Set, m.Vary)
 	if err != nil {
 		return nil, UsageError(err)
 	}
 	for _, profile := range m.Profiles {
 		for _, driver := range m.Drivers {
-			for _, sets := range combined(vary) {
+			for _, sets := range combinations(vary) {
 				if err := checkDriver(driver); err != nil || profile == "" { // an empty list element does not mean the default
 					return nil, cmp.Or(err, usagef("--profile lists an empty name"))
 				}
 				o := base
-				o.Profile, o.Driver, o.Set, o.Out = profile, driver, slices.Concat(base.Set, sets), sideFolder(profile, driver, sets)
+				o.Profile, o.Driver, o.Set, o.Out = profile, driver, slices.Concat(base.Set, sets), variantDir(profile, driver, sets)
 				j, err := Prepare(o)
 				if err != nil {
 					return nil, explainUnknown(vary, err)
@@ -45,8 +45,8 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 	return jobs, checkDistinct(jobs)
 }
 
-// sideFolder is the name of a series: go-single-wire-flushDiskType=SYNC_FLUSH.
-func sideFolder(profile, driver string, sets []string) string {
+// variantDir is the name of a series: go-single-wire-flushDiskType=SYNC_FLUSH.
+func variantDir(profile, driver string, sets []string) string {
 	parts := []string{strings.TrimSuffix(filepath.Base(profile), ".yaml"), driver}
 	for _, set := range RedactSets(sets) {
 		parts = append(parts, strings.TrimPrefix(set, "broker."))
@@ -87,12 +87,12 @@ type axis struct {
 	notInWorkload error
 }
 
-// maxSides bounds a matrix: a slip of the pen is not to run for a week.
-const maxSides = 200
+// maxVariants bounds a matrix: a slip of the pen is not to run for a week.
+const maxVariants = 200
 
-// combined returns the --set flags of every combination of values; one without
+// combinations returns the --set flags of every combination of values; one without
 // any where nothing varies.
-func combined(all []axis) [][]string {
+func combinations(all []axis) [][]string {
 	out := [][]string{nil}
 	for _, a := range all {
 		var next [][]string
@@ -106,11 +106,11 @@ func combined(all []axis) [][]string {
 	return out
 }
 
-// axes reads the --vary flags. A key is what --set takes, or the plain name of a
+// parseAxes reads the --vary flags. A key is what --set takes, or the plain name of a
 // broker's setting.
-func axes(workload string, set, vary []string) ([]axis, error) {
+func parseAxes(workload string, set, vary []string) ([]axis, error) {
 	var all []axis
-	sides := 1
+	variants := 1
 	for _, text := range vary {
 		key, list, found := strings.Cut(text, "=")
 		values := splitValues(list)
@@ -129,8 +129,8 @@ func axes(workload string, set, vary []string) ([]axis, error) {
 		if slices.ContainsFunc(all, func(a axis) bool { return a.key == next.key }) {
 			return nil, fmt.Errorf("--vary %s is given twice: put all its values into one", next.key)
 		}
-		if sides *= len(values); sides > maxSides {
-			return nil, fmt.Errorf("--vary asks for more than %d combinations: vary less at once", maxSides)
+		if variants *= len(values); variants > maxVariants {
+			return nil, fmt.Errorf("--vary asks for more than %d combinations: vary less at once", maxVariants)
 		}
 		all = append(all, next)
 	}
@@ -163,21 +163,21 @@ func splitValues(list string) []string {
 // newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else
 // a broker setting by its plain name. Each side checks the latter against its own brokers.
 func newAxis(workload string, set []string, key string, values []string) (axis, error) {
-	own, err := splitSets([]string{key + "=" + values[0]}, true) // which of the sides are, is not known yet
+	own, err := parseOverrides([]string{key + "=" + values[0]}, true) // which of the sides are, is not known yet
 	if err != nil {
 		return axis{}, errors.New(strings.Replace(err.Error(), "--set", "--vary", 1))
 	}
 	if len(own.workload) == 0 {
 		return axis{key: key, values: values}, nil
 	}
-	rest, err := splitSets(set, true)
+	fixed, err := parseOverrides(set, true)
 	if err != nil {
 		return axis{}, err
 	}
-	if _, err := workloads.Load(workload, workloads.Options{Set: rest.workload, CheckSQL: checkSQL}); err != nil {
+	if _, err := workloads.Load(workload, workloads.Options{Set: fixed.workload, CheckSQL: checkSQL}); err != nil {
 		return axis{}, err
 	}
-	_, unknown := workloads.Load(workload, workloads.Options{Set: append(rest.workload, own.workload...), CheckSQL: checkSQL})
+	_, unknown := workloads.Load(workload, workloads.Options{Set: append(fixed.workload, own.workload...), CheckSQL: checkSQL})
 	if unknown == nil || strings.Contains(key, ".") || !strings.Contains(unknown.Error(), "unknown key") {
 		return axis{key: key, values: values}, unknown
 	}

@@ -20,21 +20,21 @@ import (
 // a millisecond. How long that is depends on the machine and on the workload. So before a
 // run they get its load until their compilers are at rest.
 const (
-	warmLimit = 5 * time.Minute
-	warmLook  = 5 * time.Second
-	warmRest  = 0.1 // share of a processor that compilers at rest may use
-	warmCalm  = 2   // looks in a row that find them at rest
+	maxWarmUp         = 5 * time.Minute
+	jitSampleInterval = 5 * time.Second
+	jitIdleShare      = 0.1 // share of a processor that compilers at rest may use
+	jitIdleSamples    = 2   // looks in a row that find them at rest
 )
 
 var errWarm = errors.New("the nodes are warm")
 
 // warmUp loads the Java nodes of a cluster until their compilers are at rest. What happens
 // meanwhile is not part of the run.
-func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, deaths *deaths) error {
+func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitWatcher) error {
 	if !r.WarmsUp() {
 		return nil
 	}
-	client, admin, err := r.clients(cluster)
+	client, admin, err := r.newClients(cluster)
 	if err != nil {
 		return err
 	}
@@ -42,39 +42,39 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, deaths *deat
 	defer func() { _ = client.Close() }()
 	r.observer.Note("Warming up the Java nodes until their compilers are at rest …")
 	began := time.Now()
-	rest := true
-	for i, plan := range r.Plan.WarmUp(warmLimit) {
+	idle := true
+	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
 		cfg := load.Config{
-			Plan: plan, Driver: client, Admin: admin, RunID: fmt.Sprintf("%s-warm-up-%d", r.runID(), i+1), Isolate: true, Exits: deaths.exits, Log: r.log,
+			Plan: plan, Driver: client, Admin: admin, RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true, Exits: exits.forward, Log: r.log,
 			CompileSQL: compileSQL,
 		}
-		warm, err := loadUntilRest(ctx, cfg, cluster)
+		warm, err := loadUntilJITIdle(ctx, cfg, cluster)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if death := deaths.first(deathGrace); err != nil || death != nil {
-			return notStarted(err, death)
+		if exit := exits.firstExit(exitGrace); err != nil || exit != nil {
+			return loadStartError(err, exit)
 		}
-		rest = rest && warm
+		idle = idle && warm
 	}
 	took := time.Since(began).Round(time.Second)
 	r.result.Profile.Settings["java.warmUp"] = fmt.Sprintf("%s of load before the run", took)
-	if !rest {
-		r.cold = fmt.Sprintf("after %s of load the compilers of the Java nodes were still at work: the nodes get faster yet", took)
-		r.observer.Note(r.cold)
+	if !idle {
+		r.warmUpWarning = fmt.Sprintf("after %s of load the compilers of the Java nodes were still at work: the nodes get faster yet", took)
+		r.observer.Note(r.warmUpWarning)
 		return nil
 	}
 	r.observer.Note(fmt.Sprintf("The nodes are warm after %s.", took))
 	return nil
 }
 
-// loadUntilRest runs a load until the compilers of the nodes are at rest, or to its end; then
+// loadUntilJITIdle runs a load until the compilers of the nodes are at rest, or to its end; then
 // it returns false.
-func loadUntilRest(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (rest bool, err error) {
+func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watch := func() {
-		if compilersRest(warming, func() time.Duration { return compileTime(cluster.Nodes()) }, warmLook) {
+		if awaitJITIdle(warming, func() time.Duration { return compileTime(cluster.Nodes()) }, jitSampleInterval) {
 			cancel(errWarm)
 		}
 	}
@@ -84,20 +84,20 @@ func loadUntilRest(ctx context.Context, cfg load.Config, cluster profiles.Cluste
 	return errors.Is(context.Cause(warming), errWarm), err
 }
 
-// compilersRest returns true once compilers have hardly worked for a while, or false when
+// awaitJITIdle returns true once compilers have hardly worked for a while, or false when
 // ctx ends. spent is the processor time that they have used so far.
-func compilersRest(ctx context.Context, spent func() time.Duration, every time.Duration) bool {
-	for row, before := 0, spent(); row < warmCalm; {
+func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Duration) bool {
+	for consecutive, before := 0, spent(); consecutive < jitIdleSamples; {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-time.After(every):
 		}
 		now := spent()
-		if now-before <= time.Duration(warmRest*float64(every)) {
-			row++
+		if now-before <= time.Duration(jitIdleShare*float64(every)) {
+			consecutive++
 		} else {
-			row = 0
+			consecutive = 0
 		}
 		before = now
 	}

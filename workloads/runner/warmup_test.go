@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestCompilersRest: nodes are warm once their compilers were at rest twice in a row.
-func TestCompilersRest(t *testing.T) {
+// TestAwaitJITIdle: nodes are warm once their compilers were at rest twice in a row.
+func TestAwaitJITIdle(t *testing.T) {
 	t.Parallel()
 	const every = time.Millisecond
 	busy, calm := every, every/20
@@ -20,12 +20,12 @@ func TestCompilersRest(t *testing.T) {
 		at++
 		return total
 	}
-	if !compilersRest(t.Context(), spent, every) || at != 6 {
+	if !awaitJITIdle(t.Context(), spent, every) || at != 6 {
 		t.Errorf("at rest after %d looks, want 6", at)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if compilersRest(ended, func() time.Duration { return 0 }, time.Hour) {
+	if awaitJITIdle(ended, func() time.Duration { return 0 }, time.Hour) {
 		t.Error("a run that was broken off counts as warm")
 	}
 }

@@ -69,8 +69,8 @@ func TestGrowingSendQueueIsAMiss(t *testing.T) {
 	} {
 		rec := queuedRun(tt.length, tt.rate, tt.limit, tt.roundTrip, tt.stall)
 		rec.Dir = dir
-		h := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
-		if got, reason := h.judge(rec, new(results.CapacityStep)); got != tt.want {
+		s := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
+		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want {
 			t.Errorf("%s: %s (%s), want %s", name, got, reason, tt.want)
 		}
 	}
