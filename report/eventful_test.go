@@ -10,22 +10,27 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/reporttest"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 
 // eventful is a run with everything that a workload can do: groups, requests,
 // delayed messages, a backlog, events, refusals, a closed loop, three shards and
 // a machine whose limits are known.
-func eventful() made {
-	m := healthy()
-	m.workload = "mixed"
-	m.point = func(p *results.Point) {
+func eventful() reporttest.Spec {
+	m := reporttest.Healthy()
+	m.Workload = "mixed"
+	m.Point = func(p *results.Point) {
 		if s := p.EndMillis / 1000; s >= 19 && s <= 21 {
 			p.Refusals = map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 40 * (s - 18), "14": 3}
 		}
 		p.Backlog = max(0, 6_000-(p.EndMillis-20_000)*2/3)
 	}
-	m.extra = func(w *results.Writer) error {
+	m.Extra = func(w *results.Writer) error {
 		rnd := rand.New(rand.NewPCG(7, 7))
 		for s := range 30 {
 			for _, log := range []string{results.LogReply, results.LogDelivery} {
@@ -35,7 +40,7 @@ func eventful() made {
 						return err
 					}
 				}
-				from := madeAt.Add(time.Duration(s) * time.Second)
+				from := reporttest.Epoch.Add(time.Duration(s) * time.Second)
 				if err := w.Interval(log, from, from.Add(time.Second), h); err != nil {
 					return err
 				}
@@ -43,7 +48,7 @@ func eventful() made {
 		}
 		return nil
 	}
-	m.edit = func(r *results.Run) {
+	m.Edit = func(r *results.Run) {
 		withOperations(r)
 		withEvents(r)
 		withRefusals(r)
@@ -103,12 +108,12 @@ func withRefusals(r *results.Run) {
 }
 
 func withMachine(r *results.Run) {
-	r.Calibration = &results.Calibration{Measured: madeAt.Add(-time.Hour), LoopbackPerSec: 41_200, LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
+	r.Calibration = &results.Calibration{Measured: reporttest.Epoch.Add(-time.Hour), LoopbackPerSec: 41_200, LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
 		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4, Folder: "/var/tmp/bench", Cores: 2}
 	r.Generator.GCMaxPauseMillis, r.Generator.GCCycles, r.Generator.MachineCPU = 0.31, 27, 0.734
 	r.Generator.StealShare, r.Generator.PeakBytes = 0.0021, 96<<20
 	for i, host := range []string{"load-0", "load-1", "load-2"} {
-		r.Merged = append(r.Merged, results.Shard{Index: i, Of: 3, Run: "sale", Start: madeAt, Host: host, ClockAheadUs: int64(120*i - 90), ClockUncertain: 40})
+		r.Merged = append(r.Merged, results.Shard{Index: i, Of: 3, Run: "sale", Start: reporttest.Epoch, Host: host, ClockAheadUs: int64(120*i - 90), ClockUncertain: 40})
 	}
 }
 
@@ -125,26 +130,26 @@ func withLedger(r *results.Run) {
 // TestEventfulReport holds every form to what such a run has to say.
 func TestEventfulReport(t *testing.T) {
 	t.Parallel()
-	rec := eventful().open(t, "eventful")
-	html := checkPage(t, "eventful", pageOf(t, rec))
-	plain := strings.NewReplacer(`\`, "").Replace(Markdown(rec, English))
+	rec := eventful().Open(t, "eventful")
+	html := reporttest.CheckPage(t, "eventful", pageOf(t, rec))
+	plain := strings.NewReplacer(`\`, "").Replace(Markdown(rec, locale.English))
 	for _, want := range []string{
 		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up", "✗ not in it",
 		"queues were spread again", "7 of 8", "4,308", "✗ failed: the process could not be stopped",
 		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)", "the longest 310 µs, of 27 cycles",
 		"73.4% busy", "0/3", "−90 µs ± 40 µs", "320 µs at most", "Dead letters", "Not replayed",
 	} {
-		for form, text := range map[string]string{"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, Options{Width: 200})), " ")} {
+		for form, text := range map[string]string{"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, tty.Options{Width: 200})), " ")} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%s lacks %q", form, want)
 			}
 		}
 	}
 	var names []string
-	for _, f := range gather(English, rec).charts() {
-		names = append(names, f.name)
-		if f.name == "latency" {
-			svg, err := f.svg(wide, f.name, true)
+	for _, f := range newRunReport(locale.English, rec).charts() {
+		names = append(names, f.Name)
+		if f.Name == "latency" {
+			svg, err := f.SVG(chart.Wide, f.Name, true)
 			if err != nil || !bytes.Contains(svg, []byte(">refused<")) || !bytes.Contains(svg, []byte(">rewind audit<")) {
 				t.Errorf("the latency plot marks no refusals or no events: %v", err)
 			}
@@ -158,12 +163,12 @@ func TestEventfulReport(t *testing.T) {
 // TestSmallSamplesHaveNoTail holds all forms to it that 200 messages have no p99.9.
 func TestSmallSamplesHaveNoTail(t *testing.T) {
 	t.Parallel()
-	rec := eventful().open(t, "eventful")
-	for _, l := range strings.Split(Text(rec, Options{Width: 200}), "\n") {
-		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") && !strings.HasSuffix(l, none) {
+	rec := eventful().Open(t, "eventful")
+	for _, l := range strings.Split(Text(rec, tty.Options{Width: 200}), "\n") {
+		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") && !strings.HasSuffix(l, locale.None) {
 			t.Errorf("p99.9 of 200 messages: %s", l)
 		}
-		if strings.Contains(l, "expiry") && strings.Fields(l)[len(strings.Fields(l))-3] != none {
+		if strings.Contains(l, "expiry") && strings.Fields(l)[len(strings.Fields(l))-3] != locale.None {
 			t.Errorf("p99.9 of 200 deliveries: %q", l)
 		}
 	}
@@ -171,11 +176,11 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 	if err := few.RecordValues(5_000, 200); err != nil {
 		t.Fatal(err)
 	}
-	if c := newColumn(0, few); c.quantile(99.9) == c.quantile(99.9) || c.quantile(99) < 5_000 { // a gap is not itself
-		t.Errorf("a column of 200 samples: %v", c.micros)
+	if c := timeline.NewLatencyColumn(0, few); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 { // a gap is not itself
+		t.Errorf("a column of 200 samples: %v", c.Micros)
 	}
 	for failed, end := range map[int64]float64{0: 99.5, 200: 50} {
-		if pts := percentileCurve(few, failed); math.Abs(pts[len(pts)-1].X-percentileAt(end)) > 1e-9 {
+		if pts := timeline.PercentileCurve(few, failed); math.Abs(pts[len(pts)-1].X-chart.PercentileX(end)) > 1e-9 {
 			t.Errorf("the curve of 200 samples and %d failed messages ends at %v", failed, pts[len(pts)-1].X)
 		}
 	}
@@ -188,13 +193,13 @@ func TestManyEventsStayReadable(t *testing.T) {
 	for i := range 5_000 {
 		r.Events = append(r.Events, results.Event{AtMillis: int64(i) * 1000, What: "churn", Group: "g", Result: "one left"})
 	}
-	s := eventsSection(English, &r)
+	s := eventsSection(locale.English, &r)
 	if n := len(s.Tables[0].Rows); n != maxEvents || !strings.Contains(s.Tables[0].Caption, "of 5,000") {
 		t.Errorf("%d rows: %s", n, s.Tables[0].Caption)
 	}
-	marks, named := (&gathered{rec: &results.Record{Run: r}}).marks(), 0
+	marks, named := (runReport{&timeline.Timeline{Record: &results.Record{Run: r}}}).markers(), 0
 	for _, m := range marks {
-		if m.label != "" {
+		if m.Label != "" {
 			named++
 		}
 	}
@@ -214,22 +219,22 @@ func TestReportOfOlderRun(t *testing.T) {
 	if err := errors.Join(results.Decode(body, &rec.Run)); err != nil {
 		t.Fatal(err)
 	}
-	if text := checkPage(t, "older", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") || strings.Contains(text, "busy") {
+	if text := reporttest.CheckPage(t, "older", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") || strings.Contains(text, "busy") {
 		t.Error("what an older run does not have is not said, or made up")
 	}
 }
 
-// TestNodesOfOthers: nothing is made up of nodes that the run did not start, and
+// TestExternalNodes: nothing is made up of nodes that the run did not start, and
 // what is of single nodes does not hide the settings of all.
-func TestNodesOfOthers(t *testing.T) {
+func TestExternalNodes(t *testing.T) {
 	t.Parallel()
 	run := results.Run{Nodes: []results.Node{{Name: "broker-a", Role: "broker", Address: "10.0.0.1:10911"}}}
-	s := nodesSection(English, &results.Record{Run: run})
+	s := nodesSection(locale.English, &results.Record{Run: run})
 	if len(s.Tables) != 1 || s.Tables[0].Caption != "Nodes" || !strings.Contains(s.Lead[0], "they run elsewhere") {
 		t.Errorf("%v %v", s.Lead, s.Tables)
 	}
 	run.Profile.Settings = map[string]string{"broker-a.listenPort": "10911", "flushDiskType": "ASYNC_FLUSH"}
-	e := environmentSection(English, &run)
+	e := environmentSection(locale.English, &run)
 	if len(e.Tables[0].Rows) != 1 || len(e.Code) != 1 || e.Code[0].Text != "broker-a.listenPort=10911" {
 		t.Errorf("%v %v", e.Tables, e.Code)
 	}

@@ -4,43 +4,44 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"unicode"
-	"unicode/utf8"
 
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 )
 
 const (
-	maxTold   = 8   // faults that have sentences of their own
-	maxRowsOf = 100 // faults in the tables, and with a figure
+	maxDescribedFaults = 8   // faults that have sentences of their own
+	maxFaultRows       = 100 // faults in the tables, and with a figure
 
 	clusterParts = 5 // of results.GapParts; the others are the clients' own
 )
 
 // faultsSection shows the faults, and how long clients were not served after each.
-func faultsSection(l Language, run *results.Run) *section {
+func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Faults) == 0 {
 		return nil
 	}
-	s := &section{ID: "faults", Title: l.say("Faults"), Brief: true}
-	gaps := table{Caption: l.say("How long nobody was served"), Left: 2, Head: l.heads("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
-	parts := table{Caption: l.say("What the producers waited for"), Left: 1, Head: append(l.heads("Fault"), partHeads(l)...)}
-	for i := range run.Faults[:min(len(run.Faults), maxRowsOf)] {
+	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
+	gaps := doc.Table{Caption: l.Sprintf("How long nobody was served"), TextColumns: 2, Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
+	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
+	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
-		gaps.addIf(f.MissingCount > 0, faultName(l, f), cmp.Or(clean(f.Node), none), atMillis(f.AtMillis),
-			gapOf(f, results.GapServer), gapOf(f, results.GapRead), clientGap(f), gapOf(f, results.GapConsume), missingOf(f))
-		if waited(f) {
-			parts.add(append([]string{faultName(l, f)}, partsOf(f)...)...)
+		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
+			gapCell(f, results.GapServer), gapCell(f, results.GapRead), clientGap(f), gapCell(f, results.GapConsume), missingCell(f))
+		if producersWaited(f) {
+			parts.Add(append([]any{present.FaultName(l, f)}, gapPartCells(f)...)...)
 		}
-		if i < maxTold {
-			s.Mind = append(s.Mind, faultSentences(l, f)...)
+		if i < maxDescribedFaults {
+			s.Caveats = append(s.Caveats, describeFault(l, f)...)
 		}
-		s.Figures = append(s.Figures, faultFigure(i))
+		s.Charts = append(s.Charts, faultChartName(i))
 	}
-	s.Tables = []table{gaps}
+	s.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
 		s.Tables = append(s.Tables, parts)
-		s.Lead = []string{l.say("A new client asks for the route and connects each time, so its gap is the cluster's part alone. The producers and consumers of the load also have to notice the change. Each part lasts from the end of the part before it until its own step was seen.")}
+		s.Lead = []string{l.Sprintf("A new client asks for the route and connects each time, so its gap is the cluster's part alone. The producers and consumers of the load also have to notice the change. Each part lasts from the end of the part before it until its own step was seen.")}
 	}
 	if gone := missingTable(l, run.Faults); len(gone.Rows) > 0 {
 		s.Tables = append(s.Tables, gone)
@@ -49,74 +50,57 @@ func faultsSection(l Language, run *results.Run) *section {
 }
 
 // partHeads are results.GapParts as heads of columns.
-func partHeads(l Language) []string {
-	return l.heads("Detect", "Elect", "Switch", "Publish", "Connect", "Learn", "Acknowledge")
+func partHeads(l locale.Language) []string {
+	return l.Headings("Detect", "Elect", "Switch", "Publish", "Connect", "Learn", "Acknowledge")
 }
 
-// faultName is "kill master of broker-a".
-func faultName(l Language, f *results.Fault) string { return faultNamed(l, clean(f.Action), f.Target) }
-
-func faultNamed(l Language, action, target string) string {
-	return l.say("%s %s", l.stored(action), l.stored(clean(target)))
-}
-
-// capital begins a sentence.
-func capital(s string) string {
-	first, n := utf8.DecodeRuneInString(s)
-	if n == 0 {
-		return s
-	}
-	return string(unicode.ToUpper(first)) + s[n:]
-}
-
-// gapOf writes how long a gap was, or was at least if it had not ended.
-func gapOf(f *results.Fault, part string) string {
+// gapCell writes how long a gap was, or was at least if it had not ended.
+func gapCell(f *results.Fault, part string) doc.Cell {
 	ms, ok := f.Gap[part]
 	switch {
 	case !ok:
-		return none
+		return doc.NoValue
 	case slices.Contains(f.Open, part):
-		return "≥ " + Micros(ms*1000)
+		return doc.Millis(ms).WithText("≥ " + locale.Micros(ms*1000))
 	}
-	return Micros(ms * 1000)
+	return doc.Micros(ms * 1000)
 }
 
 // clientGap returns the gap of the clients of the load; older results have only one gap.
-func clientGap(f *results.Fault) string {
+func clientGap(f *results.Fault) doc.Cell {
 	if _, ok := f.Gap[results.GapClient]; ok {
-		return gapOf(f, results.GapClient)
+		return gapCell(f, results.GapClient)
 	}
-	return gapOf(f, results.GapTotal)
+	return gapCell(f, results.GapTotal)
 }
 
-func partsOf(f *results.Fault) []string {
-	var out []string
+func gapPartCells(f *results.Fault) (out []any) {
 	for _, part := range results.GapParts {
-		out = append(out, gapOf(f, part))
+		out = append(out, gapCell(f, part))
 	}
 	return out
 }
 
-func missingOf(f *results.Fault) string {
+func missingCell(f *results.Fault) doc.Cell {
 	if len(f.Steps) == 0 || f.Unread {
-		return none
+		return doc.NoValue
 	}
-	return Count(f.MissingCount)
+	return doc.Count(f.MissingCount)
 }
 
-// noticeable is the gap in milliseconds from which clients are said to have waited.
-const noticeable = 100
+// noticeableGap is the gap in milliseconds from which clients are said to have waited.
+const noticeableGap = 100
 
-func waited(f *results.Fault) bool { return f.Gap[results.GapClient] >= noticeable }
+func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] >= noticeableGap }
 
-// faultSentences say how long the cluster and the clients took for their parts of a gap.
-func faultSentences(l Language, f *results.Fault) []string {
+// describeFault say how long the cluster and the clients took for their parts of a gap.
+func describeFault(l locale.Language, f *results.Fault) []string {
 	if len(f.Steps) == 0 {
 		return nil
 	}
-	what := faultNamed(l, capital(clean(f.Action)), f.Target)
+	what := present.FaultLabel(l, locale.Capitalize(locale.Clean(f.Action)), f.Target)
 	if f.Node != "" && f.Node != f.Target {
-		what = l.say("%s (%s)", what, clean(f.Node))
+		what = l.Sprintf("%s (%s)", what, locale.Clean(f.Node))
 	}
 	sum := func(parts []string) (ms int64) {
 		for _, p := range parts {
@@ -129,74 +113,74 @@ func faultSentences(l Language, f *results.Fault) []string {
 	_, observed := f.Gap[results.GapClient]
 	switch {
 	case !observed:
-		text = append(text, l.say("%s: no wait of the producers was measured.", what))
+		text = append(text, l.Sprintf("%s: no wait of the producers was measured.", what))
 	case slices.Contains(f.Open, results.GapClient):
-		text = append(text, l.say("%s: the producers were still not served after %s, when they last tried.", what, Micros(f.Gap[results.GapClient]*1000)))
-	case !waited(f):
-		text = append(text, l.say("%s: the producers noticed nothing that took longer than %s.", what, Micros(max(1, f.Gap[results.GapClient])*1000)))
+		text = append(text, l.Sprintf("%s: the producers were still not served after %s, when they last tried.", what, locale.Micros(f.Gap[results.GapClient]*1000)))
+	case !producersWaited(f):
+		text = append(text, l.Sprintf("%s: the producers noticed nothing that took longer than %s.", what, locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
 	case cluster > 0:
-		text = append(text, l.say("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to find the way back.",
-			what, gapOf(f, results.GapClient), Micros(cluster*1000), longestPart(l, f, results.GapParts[:clusterParts]), Micros(own*1000)))
+		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to find the way back.",
+			what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f, results.GapParts[:clusterParts]), locale.Micros(own*1000)))
 	default:
-		text = append(text, l.say("%s: the producers were not served for %s, and the cluster had no part in that.", what, gapOf(f, results.GapClient)))
+		text = append(text, l.Sprintf("%s: the producers were not served for %s, and the cluster had no part in that.", what, gapCell(f, results.GapClient)))
 	}
 	if again := f.Step(results.StepAgain); again != nil {
-		text = append(text, l.say("%s after the fault they were not served for another %s.", Micros(again.AfterMicros), gapOf(f, results.GapAgain)))
+		text = append(text, l.Sprintf("%s after the fault they were not served for another %s.", locale.Micros(again.AfterMicros), gapCell(f, results.GapAgain)))
 	}
 	switch f.MissingCount {
 	case 0:
 	case 1:
-		text = append(text, l.say("1 message was acknowledged before the fault and missing afterwards."))
+		text = append(text, l.Sprintf("1 message was acknowledged before the fault and missing afterwards."))
 	default:
-		text = append(text, l.say("%s messages were acknowledged before the fault and missing afterwards.", Count(f.MissingCount)))
+		text = append(text, l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
 	}
-	return append([]string{l.paragraph(text...)}, sentences(l, f.Notes)...)
+	return append([]string{l.Paragraph(text...)}, present.Sentences(l, f.Notes)...)
 }
 
 // longestPart says what the cluster did in the longest of some parts.
-func longestPart(l Language, f *results.Fault, parts []string) string {
+func longestPart(l locale.Language, f *results.Fault, parts []string) string {
 	return map[string]string{
-		results.GapDetect: l.say("notice the failure"), results.GapElect: l.say("elect another master"), results.GapSwitch: l.say("make it take messages"),
-		results.GapPublish: l.say("tell the name servers"), results.GapConnect: l.say("serve again"),
+		results.GapDetect: l.Sprintf("notice the failure"), results.GapElect: l.Sprintf("elect another master"), results.GapSwitch: l.Sprintf("make it take messages"),
+		results.GapPublish: l.Sprintf("tell the name servers"), results.GapConnect: l.Sprintf("serve again"),
 	}[slices.MaxFunc(parts, func(a, b string) int { return cmp.Compare(f.Gap[a], f.Gap[b]) })]
 }
 
 // missingTable names messages that were acknowledged and are gone.
-func missingTable(l Language, faults []results.Fault) table {
-	t := table{Caption: l.say("Acknowledged before a fault, and missing afterwards"), Left: 2, Head: l.heads("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
+func missingTable(l locale.Language, faults []results.Fault) doc.Table {
+	t := doc.Table{Caption: l.Sprintf("Acknowledged before a fault, and missing afterwards"), TextColumns: 2, Head: l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
 	for i := range faults {
 		for _, m := range faults[i].Missing {
-			if len(t.Rows) == maxRowsOf {
+			if len(t.Rows) == maxFaultRows {
 				return t
 			}
-			queue, offset := none, none
+			queue, offset := locale.None, doc.NoValue
 			if m.Broker != "" {
-				queue, offset = clean(m.Broker)+"/"+strconv.Itoa(m.Queue), strconv.FormatInt(m.Offset, 10)
+				queue, offset = locale.Clean(m.Broker)+"/"+strconv.Itoa(m.Queue), doc.Int(m.Offset)
 			}
-			consumed := l.say("no")
+			consumed := l.Sprintf("no")
 			if m.Consumed {
-				consumed = l.say("yes")
+				consumed = l.Sprintf("yes")
 			}
-			t.add(faultName(l, &faults[i]), queue, offset, strconv.Itoa(m.Producer), strconv.FormatInt(m.Sequence, 10), consumed)
+			t.Add(present.FaultName(l, &faults[i]), queue, offset, doc.Int(m.Producer), doc.Int(m.Sequence), consumed)
 		}
 	}
 	return t
 }
 
 // stepsSection has every step with its error; it is for the page.
-func stepsSection(l Language, run *results.Run) *section {
-	t := table{Caption: l.say("What was seen after each fault"), Left: 3, Head: l.heads("Fault", "Step", "Seen by", "After", "Earlier by at most")}
+func stepsSection(l locale.Language, run *results.Run) *doc.Section {
+	t := doc.Table{Caption: l.Sprintf("What was seen after each fault"), TextColumns: 3, Head: l.Headings("Fault", "Step", "Seen by", "After", "Earlier by at most")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
-			if len(t.Rows) < 10*maxRowsOf {
-				t.add(faultName(l, f), l.stored(clean(step.Name)), l.stored(clean(step.Source)), Micros(step.AfterMicros), Micros(step.UncertainMicros))
+			if len(t.Rows) < 10*maxFaultRows {
+				t.Add(present.FaultName(l, f), l.Translate(locale.Clean(step.Name)), l.Translate(locale.Clean(step.Source)), doc.Micros(step.AfterMicros), doc.Micros(step.UncertainMicros))
 			}
 		}
 	}
 	if len(t.Rows) == 0 {
 		return nil
 	}
-	return &section{ID: "fault-steps", Title: l.say("Steps after each fault"), Tables: []table{t}, Lead: []string{
-		l.say("All times are by the clock of the generator, which keeps asking name servers, controllers and brokers. A step may have happened at any time since the question before: the last column says how much earlier.")}}
+	return &doc.Section{ID: "fault-steps", Title: l.Sprintf("Steps after each fault"), Tables: []doc.Table{t}, Lead: []string{
+		l.Sprintf("All times are by the clock of the generator, which keeps asking name servers, controllers and brokers. A step may have happened at any time since the question before: the last column says how much earlier.")}}
 }

@@ -8,187 +8,103 @@
 // the details.
 //
 // Functions that write words take the Language of their reader, and say each text in it.
-//
-// # Files of the package
-//
-//	gather.go           what a run has; view.go makes a report of it, which has no form yet
-//	text.go             a report for a terminal, with text_table.go; markdown.go and html.go: in other forms
-//	view_operations.go  phases and groups; view_ledger.go: lost messages, view_events.go: events and refusals, faults.go: faults
-//	view_machine.go     nodes and generator; view_limits.go: limits of the machine, view_identity.go: what was run
-//	line.go             a run in one line
-//	live.go             the live view
-//	language.go         texts in the reader's language; format.go: figures
-//	sort.go             by which number the page sorts a cell
-//	chinese_run.go      Chinese texts; chinese_paragraphs.go, chinese_refusals.go, chinese_stored.go: for a run as well,
-//	chinese_compare.go  for a comparison; chinese_gate.go, chinese_capacity.go
-//
-// Plots:
-//
-//	plots.go            those of a run, with plots_events.go and plots_faults.go
-//	chart.go            one drawing; scale.go: its axes, glyph.go: its marks, theme.go: its colours
-//	hover.go            the values under the mouse pointer; widetext.go: the width of Chinese
-//	spark.go            a row of bars, for a terminal
-//
-// Comparisons:
-//
-//	compare.go          runs, by sides; compare_facets.go: in what these differ
-//	compare_metrics.go  the figure that decides; compare_warn.go: why runs may not be comparable
-//	compare_harm.go     lost messages and failed thresholds, which medians hide
-//	compare_view.go     its report, with compare_faults.go, compare_plots.go and compare_csv.go
-//	compare_many.go     more than two sides; matrix.go: several settings, compare_floor.go: a side against itself
-//
-// Gate, history and capacity:
-//
-//	gate.go             pass or fail; gate_view.go: its report, junit.go: for CI, gate_update.go: a new baseline
-//	history.go          since when; history_view.go, history_chart.go
-//	capacity.go         a search for the highest rate; capacity_plan.go, capacity_chart.go
 package report
 
 import (
 	"strings"
-	"unicode"
 
-	"golang.org/x/text/width"
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
 )
 
-// Options describe the terminal for which a text is written.
-type Options struct {
-	Width int      // columns; 0 means 80
-	Color bool     // ANSI colours; they never carry a meaning alone
-	Lang  Language // of the text; a Comparison, a Gate and a History have their own
-
-	// ControlTag is written after each control character of the report itself. It lets a
-	// writer that escapes untrusted text recognise them. It must not contain "m" or "[".
-	ControlTag string
+// Save writes report.html and the plots, each as NAME.svg, into the run's
+// folder and returns the path of the report.
+func Save(rec *results.Record, l locale.Language) (string, error) {
+	g := newRunReport(l, rec)
+	return doc.SavePage(rec.Dir, newDocument(g), rec.Run.Tool, g.charts())
 }
 
-// ColorWanted reports whether the environment allows colours (see
-// https://no-color.org): NO_COLOR is not set and TERM is not "dumb".
-func ColorWanted(getenv func(string) string) bool {
-	return getenv("NO_COLOR") == "" && getenv("TERM") != "dumb"
-}
-
-func (o Options) width() int {
-	if o.Width <= 0 {
-		return 80
-	}
-	return min(max(o.Width, 20), 200)
-}
-
-// ANSI colours, by meaning.
-const (
-	good  = "32"
-	bad   = "31"
-	warn  = "33"
-	faint = "2"
-	bold  = "1"
-)
-
-func (o Options) paint(style, s string) string {
-	if !o.Color || s == "" {
-		return s
-	}
-	return o.csi(style+"m") + s + o.csi("0m")
-}
-
-// csi returns an ANSI control sequence.
-func (o Options) csi(command string) string { return "\x1b" + o.ControlTag + "[" + command }
-
-// clean removes what a name must not do to a terminal: control characters,
-// escape sequences, newlines.
-func clean(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
-			return '?'
+// Line returns a run in one line: the verdict, the thresholds and the three main figures.
+func Line(rec *results.Record, o tty.Options) string {
+	l, run := o.Lang, &rec.Run
+	mark, word, _ := present.Verdict(l, run)
+	parts := []string{o.Paint(doc.StatusStyle(run.Verdict.Status), mark+" "+word)}
+	if _, sentence, failed := thresholdTable(l, run); len(run.Thresholds) > 0 && run.Shard == nil {
+		sentence = strings.TrimRight(sentence, ".。")
+		if failed {
+			sentence = o.Paint(tty.Bad, sentence)
 		}
-		return r
-	}, s)
+		parts = append(parts, sentence)
+	}
+	for _, n := range headlines(l, rec) {
+		parts = append(parts, l.Lower(n.Label)+" "+n.Value)
+	}
+	return l.Sprintf("%s against %s: %s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name), strings.Join(parts, " · "))
 }
 
-// oneLine is clean for a text that may have several lines.
-func oneLine(s string) string { return clean(strings.Join(strings.Fields(s), " ")) }
-
-// columns returns how many columns of a terminal s takes.
-func columns(s string) int {
-	n := 0
-	for _, r := range s {
-		n += runeColumns(r)
-	}
-	return n
+// Markdown returns the report of a run as GitHub-flavoured Markdown, short
+// enough for a pull request or the summary of a CI job.
+func Markdown(rec *results.Record, l locale.Language) string {
+	return doc.Markdown(newDocument(newRunReport(l, rec)))
 }
 
-func runeColumns(r rune) int {
-	switch width.LookupRune(r).Kind() {
-	case width.EastAsianWide, width.EastAsianFullwidth:
-		return 2
-	}
-	if unicode.Is(unicode.Mn, r) {
-		return 0
-	}
-	return 1
+// Text returns the report of a run for a terminal.
+func Text(rec *results.Record, o tty.Options) string { return newRunReport(o.Lang, rec).text(o) }
+
+func (g runReport) text(o tty.Options) string {
+	return newDocument(g).Text(o, func(w *doc.TextWriter) { writeTrends(w, g) })
 }
 
-// cut shortens s to n columns and shows that it did. Colours count nothing.
-func cut(s string, n int) string {
-	if visible(s) <= n {
-		return s
+// runReport builds the document and the charts of one run.
+type runReport struct{ *timeline.Timeline }
+
+func newRunReport(l locale.Language, rec *results.Record) runReport {
+	return runReport{timeline.Read(l, rec)}
+}
+
+func problemsSection(l locale.Language, problems []string) *doc.Section {
+	if len(problems) == 0 {
+		return nil
 	}
-	var b strings.Builder
-	escape := false
-	for _, r := range s {
-		if escape = escape || r == '\x1b'; escape {
-			b.WriteRune(r)
-			escape = r != 'm'
-			continue
+	return &doc.Section{ID: "problems", Title: l.Sprintf("What could not be read"), Lead: problems, Brief: true}
+}
+
+// newDocument makes the report of a run.
+func newDocument(g runReport) *doc.Document {
+	l, rec, run := g.Lang, g.Record, &g.Record.Run
+	v := &doc.Document{
+		Lang: l, Kind: l.Sprintf("rmqbench report"),
+		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
+		Facts: headFacts(l, run), Status: run.Verdict.Status, Reasons: present.Sentences(l, run.Verdict.Reasons),
+		Headlines: headlines(l, rec), Chart: "latency",
+		Footer: l.Sprintf("The figures are in run.json, the histograms in the *.hlog files beside this page."),
+	}
+	v.Mark, v.Verdict, v.Sentence = present.Verdict(l, run)
+	v.Thresholds, v.Summary, v.Failed = thresholdTable(l, run)
+	if rec.Recovered && v.Thresholds == nil {
+		v.Summary = l.Sprintf("The thresholds were not judged: the run did not reach its end.")
+	}
+	if run.Shard != nil { // it only has its share, and may have received messages of others
+		v.Thresholds, v.Failed = nil, false
+		v.Summary = l.Sprintf("The thresholds are for the whole load: `rmqbench merge` judges them.")
+	}
+	v.Failures = doc.BadRows(v.Thresholds)
+	if v.Status == results.Valid && (v.Failed || lostHeadline(l, rec).Bad) { // green would say that all is well
+		v.Status = doc.StatusNeutral
+	}
+	for _, s := range []*doc.Section{
+		thresholdsSection(l, v.Thresholds), phasesSection(l, rec), groupsSection(l, run), replySection(l, run), endToEndSection(l, run),
+		deliverySection(g), catchUpSection(l, run), percentileSection(g), ledgerSection(l, rec), faultsSection(l, run), stepsSection(l, run), eventsSection(l, run),
+		rejectionsSection(l, run), limitsSection(l, run), generatorSection(l, run), shardsSection(l, run), nodesSection(l, rec),
+		environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems),
+	} {
+		if s != nil {
+			v.Sections = append(v.Sections, *s)
 		}
-		if n -= runeColumns(r); n < 1 {
-			break
-		}
-		b.WriteRune(r)
 	}
-	b.WriteString("…")
-	if _, sequence, ok := strings.Cut(s, "\x1b"); ok {
-		tag, _, _ := strings.Cut(sequence, "[")
-		b.WriteString(Options{ControlTag: tag}.csi("0m"))
-	}
-	return b.String()
-}
-
-// cutWithin takes from the middle of a name what n columns have no room for: rush.send.p50 and
-// rush.send.p99 differ at their ends.
-func cutWithin(name string, n int) string {
-	if columns(name) <= n {
-		return name
-	}
-	end := []rune(name)
-	for columns(string(end)) > max(4, n/3) {
-		end = end[1:]
-	}
-	return cut(name, n-columns(string(end))) + string(end)
-}
-
-// visible returns the columns of s without its colours.
-func visible(s string) int {
-	n, escape := 0, false
-	for _, r := range s {
-		if escape = escape || r == '\x1b'; escape {
-			escape = r != 'm'
-			continue
-		}
-		n += runeColumns(r)
-	}
-	return n
-}
-
-// pad fills s with spaces to n columns, on the left for a negative n.
-func pad(s string, n int) string {
-	left := n < 0
-	if left {
-		n = -n
-	}
-	fill := strings.Repeat(" ", max(0, n-visible(s)))
-	if left {
-		return fill + s
-	}
-	return s + fill
+	return v
 }

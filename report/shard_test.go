@@ -6,15 +6,18 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"rmqbench/report/internal/reporttest"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 
-// TestShardKnowsItsShareOnly holds the report of one generator of several to it
+// TestShardDoesNotJudgeThresholds holds the report of one generator of several to it
 // that it judges nothing that only the whole can tell.
-func TestShardKnowsItsShareOnly(t *testing.T) {
+func TestShardDoesNotJudgeThresholds(t *testing.T) {
 	t.Parallel()
-	rec := stalled().open(t, "stalled")
-	rec.Run.Shard = &results.Shard{Index: 1, Of: 4, Host: "load-1", Start: madeAt, ClockAheadUs: 12, ClockUncertain: 3}
+	rec := reporttest.Stalled().Open(t, "stalled")
+	rec.Run.Shard = &results.Shard{Index: 1, Of: 4, Host: "load-1", Start: reporttest.Epoch, ClockAheadUs: 12, ClockUncertain: 3}
 	for _, p := range rec.Run.Phases {
 		for i := range p.Operations {
 			if o := &p.Operations[i]; o.Name == results.OpReceive {
@@ -22,43 +25,43 @@ func TestShardKnowsItsShareOnly(t *testing.T) {
 			}
 		}
 	}
-	flat := strings.Join(strings.Fields(Text(rec, Options{})), " ")
+	flat := strings.Join(strings.Fields(Text(rec, tty.Options{})), " ")
 	for _, want := range []string{"`rmqbench merge` judges them", "Messages lost not known", "Lost not known", "1/4 load-1 12 µs ± 3 µs"} {
 		if !strings.Contains(flat, want) {
 			t.Errorf("no %q in %s", want, flat)
 		}
 	}
-	if again := command(&rec.Run); !strings.HasSuffix(again, " --shard 1/4 --start TIME") {
+	if again := reproduceCommand(&rec.Run); !strings.HasSuffix(again, " --shard 1/4 --start TIME") {
 		t.Errorf("the whole load is to be made again: %s", again)
 	}
 	if strings.Contains(flat, " 777,777 ") {
 		t.Errorf("what other generators received is missing: %s", flat)
 	}
-	if strings.Contains(flat, "thresholds failed") || strings.Contains(Line(rec, Options{}), "failed") {
+	if strings.Contains(flat, "thresholds failed") || strings.Contains(Line(rec, tty.Options{}), "failed") {
 		t.Error("a shard fails thresholds of the whole")
 	}
 }
 
-// TestMergedWithoutAll: what the generators received of which there is no ledger is neither lost, nor left.
-func TestMergedWithoutAll(t *testing.T) {
+// TestMergedWithMissingShards: what the generators received of which there is no ledger is neither lost, nor left.
+func TestMergedWithMissingShards(t *testing.T) {
 	t.Parallel()
-	rec := runs()["healthy"].open(t, "healthy")
+	rec := runs()["healthy"].Open(t, "healthy")
 	rec.Run.Merged, rec.Run.Verdict.Status, rec.Run.Ledger.Left = []results.Shard{{Of: 2}}, results.Incomplete, 500
-	if got := lostNumber(English, rec); got.Value != "not known" || !strings.HasPrefix(got.Note, "what became of 500 is not known, of ") {
+	if got := lostHeadline(locale.English, rec); got.Value != "not known" || !strings.HasPrefix(got.Note, "what became of 500 is not known, of ") {
 		t.Errorf("%+v", got)
 	}
-	flat := strings.Join(strings.Fields(Text(rec, Options{})), " ")
+	flat := strings.Join(strings.Fields(Text(rec, tty.Options{})), " ")
 	if strings.Contains(flat, "its end") || !strings.Contains(flat, "Parts of the load are missing: these") || !strings.Contains(flat, "because parts of the load are missing") {
 		t.Errorf("its shards have reached their end: %s", flat)
 	}
 }
 
-// TestUntoldIsNotZero: what nobody can know is not told as nothing lost.
-func TestUntoldIsNotZero(t *testing.T) {
+// TestUnknownLossIsNotZero: what nobody can know is not told as nothing lost.
+func TestUnknownLossIsNotZero(t *testing.T) {
 	t.Parallel()
-	rec := runs()["healthy"].open(t, "healthy")
+	rec := runs()["healthy"].Open(t, "healthy")
 	rec.Run.Ledger.Groups = []results.GroupLedger{{Name: "c", Expected: -1}}
-	if got := Line(rec, Options{}); !strings.HasSuffix(got, "messages lost not known") {
+	if got := Line(rec, tty.Options{}); !strings.HasSuffix(got, "messages lost not known") {
 		t.Error(got)
 	}
 }
@@ -70,10 +73,10 @@ func TestLine(t *testing.T) {
 		"stalled": "flashsale against go-single: ✗ Not valid · 1 of 2 thresholds failed · p99 send latency 4.51 ms · acknowledged rate 1,600/s · messages lost 2",
 		"nothing": "flashsale against go-single: ✓ Valid · All 2 thresholds passed · p99 send latency – · acknowledged rate – · messages lost not checked",
 	} {
-		if got := Line(runs()[name].open(t, name), Options{}); got != want {
+		if got := Line(runs()[name].Open(t, name), tty.Options{}); got != want {
 			t.Errorf("%s:\n%s\nwant\n%s", name, got, want)
 		}
-		if line := Line(runs()[name].open(t, name), Options{Lang: Chinese}); !utf8.ValidString(line) {
+		if line := Line(runs()[name].Open(t, name), tty.Options{Lang: locale.Chinese}); !utf8.ValidString(line) {
 			t.Errorf("broken characters: %q", line)
 		}
 	}
@@ -82,9 +85,9 @@ func TestLine(t *testing.T) {
 // TestKilledRunWithALedger says as of when the accounts are, and loses nothing.
 func TestKilledRunWithALedger(t *testing.T) {
 	t.Parallel()
-	rec := runs()["killed"].open(t, "killed")
-	rec.Run.Ledger, rec.LedgerAsOf = results.Ledger{Sent: 50, Acked: 50, Received: 40}, madeAt.Add(20*time.Second)
-	flat := strings.Join(strings.Fields(Text(rec, Options{})), " ")
+	rec := runs()["killed"].Open(t, "killed")
+	rec.Run.Ledger, rec.LedgerAsOf = results.Ledger{Sent: 50, Acked: 50, Received: 40}, reporttest.Epoch.Add(20*time.Second)
+	flat := strings.Join(strings.Fields(Text(rec, tty.Options{})), " ")
 	for _, want := range []string{"Its ledger was last saved at 00:00:20 UTC", "Messages lost not known", "Received 40"} {
 		if !strings.Contains(flat, want) {
 			t.Errorf("no %q in %s", want, flat)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/report"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
 )
@@ -124,12 +124,12 @@ func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file
 	fmt.Fprintf(&b, "Limits of this machine (%s), measured in %d s\n\n", calibrate.Machine(c.Folder), int(took.Round(time.Second).Seconds()))
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range [][2]string{
-		{"loopback", fmt.Sprintf("%s sends of 1 KiB to a server that only answers", report.Rate(c.LoopbackPerSec))},
-		{"", fmt.Sprintf("one at a time: %s (p50), %s (p99)", report.Micros(c.LoopbackP50), report.Micros(c.LoopbackP99))},
+		{"loopback", fmt.Sprintf("%s sends of 1 KiB to a server that only answers", locale.Rate(c.LoopbackPerSec))},
+		{"", fmt.Sprintf("one at a time: %s (p50), %s (p99)", locale.Micros(c.LoopbackP50), locale.Micros(c.LoopbackP99))},
 		{"disk, append", fmt.Sprintf("%.0f MB/s written in sequence, synced once a second", c.AppendBytesSec/1e6)},
-		{"disk, sync", fmt.Sprintf("%s appends of 4 KiB with fdatasync, one after the other", report.Rate(c.SyncsPerSec))},
-		{"", fmt.Sprintf("each: %s (p50), %s (p99)", report.Micros(c.SyncP50), report.Micros(c.SyncP99))},
-		{"timer", fmt.Sprintf("a sleep of 1 ms ends %s (p50), %s (p99.9) late", report.Micros(c.TimerP50), report.Micros(c.TimerP999))},
+		{"disk, sync", fmt.Sprintf("%s appends of 4 KiB with fdatasync, one after the other", locale.Rate(c.SyncsPerSec))},
+		{"", fmt.Sprintf("each: %s (p50), %s (p99)", locale.Micros(c.SyncP50), locale.Micros(c.SyncP99))},
+		{"timer", fmt.Sprintf("a sleep of 1 ms ends %s (p50), %s (p99.9) late", locale.Micros(c.TimerP50), locale.Micros(c.TimerP999))},
 		{"recording", fmt.Sprintf("%.0f ns a message", c.RecordNanos)},
 	} {
 		fmt.Fprintf(w, "  %s\t%s\n", row[0], row[1])

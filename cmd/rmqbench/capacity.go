@@ -12,7 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/profiles"
-	"rmqbench/report"
+	capacityreport "rmqbench/report/capacity"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/capacity"
@@ -175,7 +176,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) error {
 	e, limit := search.Estimate(), "any rate"
 	if config.MaxRate > 0 {
-		limit = report.Rate(config.MaxRate) + " at any moment"
+		limit = locale.Rate(config.MaxRate) + " at any moment"
 	}
 	took := e.Longest.Round(time.Minute).String()
 	if shortest := e.Shortest.Round(time.Minute).String(); shortest != took {
@@ -184,7 +185,7 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 	return s.printf("Target: %s\nObjectives: %s\nThe search begins with %s at %s, and may go up to %s.\n"+
 		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
 		"Nothing was started.\n",
-		describeTarget(search.Job()), strings.Join(e.Objectives, " · "), e.Phase, report.Rate(e.FirstRate), limit, e.Runs, took, config.MaxTime)
+		describeTarget(search.Job()), strings.Join(e.Objectives, " · "), e.Phase, locale.Rate(e.FirstRate), limit, e.Runs, took, config.MaxTime)
 }
 
 // stepPrinter is the capacity.Observer that prints the progress of a search.
@@ -199,7 +200,7 @@ func (p *stepPrinter) StepStarting(number int, phase string, step capacity.Step)
 	if step.Hold {
 		kind = "hold"
 	}
-	p.Note(fmt.Sprintf("Step %d, %s: %s at %s", number, kind, phase, report.Rate(step.Rate)))
+	p.Note(fmt.Sprintf("Step %d, %s: %s at %s", number, kind, phase, locale.Rate(step.Rate)))
 }
 
 // StepEnded implements capacity.Observer.
@@ -223,12 +224,12 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 
 // DrainStarting implements capacity.Observer.
 func (p *stepPrinter) DrainStarting(phase string, rate float64) {
-	p.Note(fmt.Sprintf("Backlog: %s at %s with the consumers stopped, then they drain it", phase, report.Rate(rate)))
+	p.Note(fmt.Sprintf("Backlog: %s at %s with the consumers stopped, then they drain it", phase, locale.Rate(rate)))
 }
 
 // printCapacity writes the report files of a search, and prints its result even if that fails.
 func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags) error {
-	page, unsaved := report.SaveCapacity(c, dir, s.language())
+	page, unsaved := capacityreport.Save(c, dir, s.language())
 	switch {
 	case f.run.json:
 		return cmp.Or(unsaved, s.printJSON(struct {
@@ -237,10 +238,10 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 			Capacity *results.Capacity `json:"capacity"`
 		}{"result", dir, c}))
 	case f.markdown:
-		return cmp.Or(unsaved, s.printf("%s", report.CapacityMarkdown(c, s.language())))
+		return cmp.Or(unsaved, s.printf("%s", capacityreport.Markdown(c, s.language())))
 	}
 	screen, _ := s.screen(s.stdout)
-	text := "\n" + report.CapacityText(c, screen) + "\n"
+	text := "\n" + capacityreport.Text(c, screen) + "\n"
 	if unsaved == nil {
 		text += "Report: " + page + "\n"
 	}
@@ -252,14 +253,14 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
 	so := "no rate has met the objectives so far"
 	if c.Answer.Rate > 0 {
-		so = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, report.Rate(c.Answer.Rate))
+		so = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, locale.Rate(c.Answer.Rate))
 	}
 	again := "go on with --resume --out " + dir
 	switch capacity.End(c.Answer.End) {
 	case capacity.None:
-		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", report.Rate(c.Answer.Missed), lastReason(c, capacity.Missed))}
+		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Answer.Missed), lastReason(c, capacity.Missed))}
 	case capacity.NoneMeasurable:
-		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", report.Rate(c.Answer.Unmeasurable), lastReason(c, capacity.Invalid))}
+		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Answer.Unmeasurable), lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
 		return wrong(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))
 	case capacity.OutOfSteps:

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/profiles"
-	"rmqbench/report"
+	"rmqbench/report/compare"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
@@ -127,9 +127,9 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 	return s.compareRuns(args, f, opt)
 }
 
-func (f *compareFlags) options() (report.CompareOptions, error) {
+func (f *compareFlags) options() (compare.Options, error) {
 	effect, err := parseEffect(f.minEffect)
-	return report.CompareOptions{Metric: f.metric, Force: f.force, Itself: f.itself, MinEffect: effect}, err
+	return compare.Options{Metric: f.metric, Force: f.force, NoiseFloor: f.itself, MinEffect: effect}, err
 }
 
 // isWorkload reports whether there is a workload of that name, good or bad.
@@ -140,7 +140,7 @@ func isWorkload(name string) bool {
 
 // compareWorkloads makes the runs and compares them, for each workload by itself. Runs that
 // are not valid or miss a threshold are part of the answer, not the end of it.
-func (s *state) compareWorkloads(names []string, f *compareFlags, opt report.CompareOptions) error {
+func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Options) error {
 	if f.itself { // one series of twice the length, taken apart in the order A B B A
 		f.repeat *= 2
 	}
@@ -193,7 +193,7 @@ func groupBySettings(all []*interleavedSeries) {
 }
 
 // comparison checks what is asked of one workload.
-func (s *state) comparison(workload string, f *compareFlags, opt report.CompareOptions) (*interleavedSeries, error) {
+func (s *state) comparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
 	t, err := s.newInterleavedSeries(workload, &f.runFlags, f.vary)
 	if err != nil {
 		return nil, neitherNor(workload, err)
@@ -211,7 +211,7 @@ func (s *state) comparison(workload string, f *compareFlags, opt report.CompareO
 		return nil, wrong(forced(err))
 	}
 	t.opt, t.coolDown = opt, f.coolDown
-	t.render = func(c *report.Comparison) string { return s.written(c, f) }
+	t.render = func(c *compare.Comparison) string { return s.written(c, f) }
 	return t, nil
 }
 
@@ -227,7 +227,7 @@ func neitherNor(name string, err error) error {
 }
 
 // compareRuns compares runs that are there.
-func (s *state) compareRuns(args []string, f *compareFlags, opt report.CompareOptions) error {
+func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options) error {
 	recs, left, err := openRuns(args)
 	if err != nil {
 		return wrong(err)
@@ -240,10 +240,10 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt report.CompareOp
 	if err := checkPage(out); err != nil {
 		return wrong(err)
 	}
-	opt.Folder = filepath.Dir(out)
-	c, err := report.Compare(recs, opt)
+	opt.Dir = filepath.Dir(out)
+	c, err := compare.New(recs, opt)
 	switch {
-	case errors.Is(err, report.ErrNotComparable) && !f.itself:
+	case errors.Is(err, compare.ErrNotComparable) && !f.itself:
 		return wrong(forced(err))
 	case err != nil:
 		return wrong(err)
@@ -259,7 +259,7 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt report.CompareOp
 	if !f.quiet {
 		s.say("Comparison: %s\n", out)
 	}
-	return noneValid(c.Unsound())
+	return noneValid(c.InvalidVariants())
 }
 
 // noneValid ends a comparison that has sides without a valid run.
@@ -271,14 +271,14 @@ func noneValid(sides []string) error {
 }
 
 // written is the comparison in the form that was asked for.
-func (s *state) written(c *report.Comparison, f *compareFlags) string {
+func (s *state) written(c *compare.Comparison, f *compareFlags) string {
 	switch {
 	case f.markdown:
 		return c.Markdown()
 	case f.csv:
 		return c.CSV()
 	case f.quiet:
-		return c.Answer() + "\n"
+		return c.Conclusion() + "\n"
 	}
 	screen, _ := s.screen(s.stdout)
 	return c.Text(screen) + "\n"

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmqbench/report"
+	"rmqbench/report/compare"
 	"rmqbench/results"
 	"rmqbench/workloads/runner"
 )
@@ -106,14 +107,14 @@ func checkPage(path string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("looking at what is in the place of the page: %w; name another one with --out", err)
-	case len(body) > 0 && !report.Ours(body):
+	case len(body) > 0 && !report.IsGeneratedPage(body):
 		return fmt.Errorf("%s is there and was not made by rmqbench: move it away, or name another place with --out", path)
 	}
 	return nil
 }
 
 // savePage writes the page of a comparison, over an older one but over nothing else.
-func savePage(path string, c *report.Comparison) error {
+func savePage(path string, c *compare.Comparison) error {
 	var page bytes.Buffer
 	if err := c.HTML(&page); err != nil {
 		return fmt.Errorf("comparing: %w", err)

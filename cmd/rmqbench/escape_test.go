@@ -11,6 +11,8 @@ import (
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
+	"rmqbench/report/live"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 
@@ -61,10 +63,10 @@ func TestOwnColoursPassTheEscaping(t *testing.T) {
 		t.Fatal(err)
 	}
 	show := func(w io.Writer, tag string) {
-		live := report.NewLive(w, report.LiveOptions{Mode: report.LiveTerminal, Title: "title", Color: true, ControlTag: tag, Width: func() int { return 30 }})
+		live := live.New(w, live.Options{Mode: live.Terminal, Title: "title", Color: true, ControlTag: tag, Width: func() int { return 30 }})
 		s := results.Snapshot{Outcomes: map[string]int64{"a kind of error that is too long for its line": 1}}
 		s.Total.Errors = 1
-		_, err := io.WriteString(w, report.Text(rec, report.Options{Width: 60, Color: true, ControlTag: tag}))
+		_, err := io.WriteString(w, report.Text(rec, tty.Options{Width: 60, Color: true, ControlTag: tag}))
 		if err := errors.Join(err, live.Show(s), live.Show(s), live.Note("note")); err != nil {
 			t.Fatal(err)
 		}

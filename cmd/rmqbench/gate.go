@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
+	"rmqbench/report/gate"
 	"rmqbench/results"
 )
 
@@ -27,7 +28,7 @@ type gateFlags struct {
 	update, github        bool
 	junit, markdown, html string
 	minEffect             string
-	opt                   report.GateOptions
+	opt                   gate.Options
 }
 
 // toOutput stands for --markdown without a file.
@@ -137,7 +138,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 		}
 	}
 	f.opt.Lang = s.language()
-	g, err := report.NewGate(recs, base, f.opt)
+	g, err := gate.New(recs, base, f.opt)
 	if err != nil {
 		return wrong(err)
 	}
@@ -149,12 +150,12 @@ func (s *state) gate(args []string, f *gateFlags) error {
 		return wrong(unwritten)
 	}
 	switch g.Status {
-	case report.GateFailed:
-		return &exitError{exitThreshold, errors.New(g.Short())}
-	case report.GateRefused:
-		return &exitError{exitInvalid, errors.New(g.Short())}
-	case report.GateInconclusive:
-		return &exitError{exitInconclusive, errors.New("inconclusive: " + g.Short())}
+	case gate.Failed:
+		return &exitError{exitThreshold, errors.New(g.Summary())}
+	case gate.NotJudged:
+		return &exitError{exitInvalid, errors.New(g.Summary())}
+	case gate.Inconclusive:
+		return &exitError{exitInconclusive, errors.New("inconclusive: " + g.Summary())}
 	}
 	return nil
 }
@@ -173,7 +174,7 @@ func parseEffect(text string) (float64, error) {
 }
 
 // printGate writes the decision to standard output.
-func (s *state) printGate(g *report.Gate, f *gateFlags) error {
+func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	screen, _ := s.screen(s.stdout)
 	text := g.Text(screen)
 	if f.markdown == toOutput {
@@ -186,7 +187,7 @@ func (s *state) printGate(g *report.Gate, f *gateFlags) error {
 }
 
 // writeGate writes the decision into the files that are wanted.
-func (s *state) writeGate(g *report.Gate, f *gateFlags) error {
+func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 	if file := s.getenv("GITHUB_STEP_SUMMARY"); file != "" {
 		if err := appendTo(file, g.Markdown()); err != nil {
 			return fmt.Errorf("writing the summary of the job: %w", err)
@@ -284,21 +285,21 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return wrong(fmt.Errorf("writing the baseline: %w", err))
 	}
 	screen, _ := s.screen(s.stdout)
-	return s.printf("%s\nBaseline: %s\n", report.BaselineDiff(old, now, screen), f.baseline)
+	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, screen), f.baseline)
 }
 
 // newBaseline returns the baseline of runs that are fine. If there was an old one, it has that
 // one's metrics, and how much each of them may change.
 func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *gateFlags) (*results.Baseline, error) {
-	g, err := report.NewGate(recs, nil, f.opt) // which refuses what cannot be judged
+	g, err := gate.New(recs, nil, f.opt) // which refuses what cannot be judged
 	if err != nil {
 		return nil, wrong(err)
 	}
 	switch g.Status {
-	case report.GateRefused:
-		return nil, &exitError{exitInvalid, fmt.Errorf("%s; the baseline is left as it is", g.Short())}
-	case report.GateFailed:
-		return nil, &exitError{exitThreshold, fmt.Errorf("%s; the baseline is left as it is", g.Short())}
+	case gate.NotJudged:
+		return nil, &exitError{exitInvalid, fmt.Errorf("%s; the baseline is left as it is", g.Summary())}
+	case gate.Failed:
+		return nil, &exitError{exitThreshold, fmt.Errorf("%s; the baseline is left as it is", g.Summary())}
 	}
 	now := g.Baseline()
 	if old != nil && old.Subject() != now.Subject() && !f.opt.Force {
@@ -306,7 +307,7 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 			f.baseline, old.Subject(), now.Subject()))
 	}
 	if len(now.Runs) < 2 {
-		return nil, wrong(fmt.Errorf("%w: make a series with run … --repeat 10 --out DIR and name DIR", report.ErrSmallBaseline))
+		return nil, wrong(fmt.Errorf("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline))
 	}
 	if old != nil {
 		if left := now.Keep(old); len(left) > 0 {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/report"
+	"rmqbench/report/gate"
 	"rmqbench/results"
 	"rmqbench/workloads/runner"
 )
@@ -18,7 +18,7 @@ import (
 type historyFlags struct {
 	json, markdown bool
 	out, minEffect string
-	report.HistoryOptions
+	gate.HistoryOptions
 }
 
 func newHistory(s *state) *cobra.Command {
@@ -59,8 +59,8 @@ func (s *state) history(args []string, f *historyFlags) error {
 	if err != nil {
 		return wrong(err)
 	}
-	f.Left, f.Lang = left, s.language()
-	h, err := report.NewHistory(recs, f.HistoryOptions)
+	f.Unreadable, f.Lang = left, s.language()
+	h, err := gate.NewHistory(recs, f.HistoryOptions)
 	if err != nil {
 		return wrong(err)
 	}

@@ -9,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/report"
+	"rmqbench/report/compare"
+	"rmqbench/report/locale"
 	"rmqbench/report/stats"
 	"rmqbench/results"
 	"rmqbench/workloads/load"
@@ -31,9 +32,9 @@ type interleavedSeries struct {
 	flags    *runFlags
 	out      string
 	jobs     []*runner.Job // one per variant
-	opt      report.CompareOptions
+	opt      compare.Options
 	coolDown time.Duration
-	render   func(*report.Comparison) string // the final text
+	render   func(*compare.Comparison) string // the final text
 
 	made, noisy int // runs made, and how many of them began on a busy machine
 }
@@ -51,7 +52,7 @@ func (s *state) runInterleaved(workload string, f *runFlags) error {
 		return t.dryRun()
 	}
 	t.opt.Lang, t.coolDown = s.language(), defaultCoolDown
-	t.render = func(c *report.Comparison) string { return s.written(c, &compareFlags{runFlags: *f}) }
+	t.render = func(c *compare.Comparison) string { return s.written(c, &compareFlags{runFlags: *f}) }
 	return s.runRounds([]*interleavedSeries{t})
 }
 
@@ -79,13 +80,13 @@ func (t *interleavedSeries) checkComparable() error {
 		run.ID = j.Options.Out
 		runs = append(runs, run)
 	}
-	return report.Comparable(runs)
+	return compare.CheckComparable(runs)
 }
 
 // checkMetric rejects a metric that no variant can have. It accepts the empty name.
 func (t *interleavedSeries) checkMetric(name string) (err error) {
 	for _, j := range slices.Backward(t.jobs) { // so that the first variant's error is returned
-		if err = report.CheckMetric(name, load.Figures(j.Plan)); err == nil || name == "" {
+		if err = compare.CheckMetric(name, load.Figures(j.Plan)); err == nil || name == "" {
 			return nil
 		}
 	}
@@ -107,10 +108,10 @@ func (t *interleavedSeries) dryRun() error {
 		fmt.Fprintf(&list, "  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))
 	}
 	each := repeat
-	if t.opt.Itself { // one target provides both variants
+	if t.opt.NoiseFloor { // one target provides both variants
 		each /= 2
 	}
-	if enough := stats.Enough(0); each < enough {
+	if enough := stats.MinRuns(0); each < enough {
 		fmt.Fprintf(&list, "These are too few to show a difference: that takes --repeat %d.\n", enough)
 	}
 	return t.s.printf("%d runs, %d of each variant, of up to %s each; about %s including the start and warm-up of the targets:\n%s"+
@@ -205,7 +206,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
 		}
 	}
 	if round.BaseCPU > busyBaseCPU {
-		notes = append(notes, fmt.Sprintf("The machine was not quiet when it began: %s of its processors was in use.", report.Percent(round.BaseCPU)))
+		notes = append(notes, fmt.Sprintf("The machine was not quiet when it began: %s of its processors was in use.", locale.Percent(round.BaseCPU)))
 	}
 	if t.noisy > 0 {
 		notes = append(notes, fmt.Sprintf("Before %d of %d runs the machine was busy with something else for more than %s.", t.noisy, t.made, t.coolDown))
@@ -218,17 +219,17 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
 func (t *interleavedSeries) compareRound(round runner.Round, complete bool) error {
 	opt, last := t.opt, complete && round.Index+1 == t.flags.repeat
 	_, superseded := runner.Find(t.out)
-	opt.Folder, opt.Notes = t.out, append(madeAgain(superseded), t.noiseNotes(round)...)
-	opt.OrAnother = last // finished runs deserve a page even without the chosen metric
+	opt.Dir, opt.Notes = t.out, append(madeAgain(superseded), t.noiseNotes(round)...)
+	opt.MetricFallback = last // finished runs deserve a page even without the chosen metric
 	var recs []*results.Record
 	for _, j := range t.jobs {
 		recs = append(recs, t.openRuns(j, round.Index+1)...)
 	}
-	c, err := report.Compare(recs, opt)
+	c, err := compare.New(recs, opt)
 	switch {
-	case errors.Is(err, report.ErrTooFew) && !last:
+	case errors.Is(err, compare.ErrTooFewRuns) && !last:
 		return nil
-	case errors.Is(err, report.ErrNoMetric) && !last && t.checkValidRuns() == nil && !inSomeRuns(opt.Metric):
+	case errors.Is(err, compare.ErrNoMetric) && !last && t.checkValidRuns() == nil && !inSomeRuns(opt.Metric):
 		// Every variant has a valid run without the metric, so later runs will lack it too.
 		return wrong(fmt.Errorf("%w; name one of them, and continue with --resume --out %s", err, t.out))
 	case err != nil && !last:
@@ -247,7 +248,7 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 			when = "Interrupted in"
 		}
 		screen, _ := t.s.screen(t.s.stderr)
-		t.say("%s round %d of %d: %s\n%s", when, round.Index+1, t.flags.repeat, c.Answer(), c.Faults(screen))
+		t.say("%s round %d of %d: %s\n%s", when, round.Index+1, t.flags.repeat, c.Conclusion(), c.Faults(screen))
 		return nil
 	}
 	if err := t.s.printf("%s", t.render(c)); err != nil {

@@ -16,7 +16,7 @@ import (
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/profiles/daemon"
-	"rmqbench/report"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 	"rmqbench/workloads/runner"
 )
@@ -161,12 +161,12 @@ func (s *state) printf(format string, args ...any) error {
 func (s *state) printJSON(v any) error { return json.NewEncoder(s.stdout).Encode(v) }
 
 // screen describes the terminal that w is, if it is one.
-func (s *state) screen(w io.Writer) (opt report.Options, isTerminal bool) {
+func (s *state) screen(w io.Writer) (opt tty.Options, isTerminal bool) {
 	f, ok := terminal.Unwrap(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
-		return report.Options{Width: 100, Lang: s.language()}, false
+		return tty.Options{Width: 100, Lang: s.language()}, false
 	}
-	return report.Options{Width: terminalWidth(f), Color: !s.noColor && report.ColorWanted(s.getenv), ControlTag: terminal.ControlTag, Lang: s.language()}, true
+	return tty.Options{Width: terminalWidth(f), Color: !s.noColor && tty.ColorWanted(s.getenv), ControlTag: terminal.ControlTag, Lang: s.language()}, true
 }
 
 func terminalWidth(f *os.File) int {

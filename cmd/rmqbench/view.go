@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
+	"rmqbench/report/live"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/workloads/runner"
@@ -84,7 +85,7 @@ func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
 // its errors are left alone.
 type view struct {
 	mu       sync.Mutex
-	live     *report.Live
+	live     *live.View
 	brief    bool             // show only notes
 	endpoint *export.Endpoint // nil without --metrics
 }
@@ -93,20 +94,20 @@ type view struct {
 // person wants go to standard error, so that a pipe gets the report alone.
 func (p *runPrinter) newView(title string) *view {
 	s, f := p.s, p.flags
-	opt := report.LiveOptions{Mode: report.LivePlain, Title: title}
+	opt := live.Options{Mode: live.Plain, Title: title}
 	w := s.stderr
 	screen, isTerminal := s.screen(s.stdout)
 	switch {
 	case f.quiet:
-		opt.Mode = report.LiveQuiet
+		opt.Mode = live.Quiet
 	case p.brief:
 	case f.json:
-		opt.Mode, w = report.LiveJSON, s.stdout
+		opt.Mode, w = live.JSON, s.stdout
 	case isTerminal:
-		opt.Mode, opt.Color, w = report.LiveTerminal, screen.Color, s.stdout
+		opt.Mode, opt.Color, w = live.Terminal, screen.Color, s.stdout
 		opt.Width, opt.ControlTag = widthNow(w), screen.ControlTag
 	}
-	return &view{live: report.NewLive(w, opt), brief: p.brief, endpoint: p.endpoint}
+	return &view{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
 }
 
 // widthNow asks for the width at each redraw: windows are resized.

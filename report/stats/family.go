@@ -17,7 +17,7 @@ type Metric struct {
 	MinEffect   float64 // smallest change that counts, as a share; 0 is that of the Options
 }
 
-// Judge compares many metrics of two sides at once, and limits false alarms among all
+// CompareAll compares many metrics of two sides at once, and limits false alarms among all
 // of them: the Confidence of the Options holds for all metrics together, however many
 // there are.
 //
@@ -25,8 +25,8 @@ type Metric struct {
 // stands out as much as this one does: the max-T procedure of Westfall and Young,
 // Resampling-Based Multiple Testing, 1993. Whole runs are dealt, so metrics that move
 // together cost no more than one. It is 1 for a change that is too small to count.
-func Judge(all []Metric, o Options) []Effect {
-	o = o.filled()
+func CompareAll(all []Metric, o Options) []Effect {
+	o = o.withDefaults()
 	out := make([]Effect, len(all))
 	runs := [2]int{}
 	for i, m := range all {
@@ -35,15 +35,15 @@ func Judge(all []Metric, o Options) []Effect {
 		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
 		runs[0], runs[1] = max(runs[0], len(m.Base)), max(runs[1], len(m.Other))
 	}
-	chances := deal(all, out, runs, o)
+	chances := maxTPValues(all, out, runs, o)
 	for i, m := range all {
 		e := &out[i]
 		e.P = chances[i]
-		least := LeastChance(len(sorted(m.Base)), len(sorted(m.Other)))
-		e.Word = e.word(least, m.options(o))
+		least := MinFamilyP(len(sorted(m.Base)), len(sorted(m.Other)))
+		e.Result = e.classify(least, m.options(o))
 		e.Detectable = math.Inf(1)
 		if least <= o.alpha() {
-			e.Detectable = detectable(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), normalQuantile(1-o.alpha()/float64(len(all))))
+			e.Detectable = minDetectableChange(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
 	return out
@@ -55,18 +55,18 @@ func (m Metric) options(o Options) Options {
 	return o
 }
 
-// LeastChance is the smallest P that Judge can find with so many runs a side.
-func LeastChance(base, other int) float64 {
-	return min(1, max(leastP(base, other)/2, 1.0/(deals+1)))
+// MinFamilyP is the smallest P that Judge can find with so many runs a side.
+func MinFamilyP(base, other int) float64 {
+	return min(1, max(minP(base, other)/2, 1.0/(maxPermutations+1)))
 }
 
-const deals = 2000
+const maxPermutations = 2000
 
-// deal returns P for each metric. Where there are more ways to deal the runs than
+// maxTPValues returns P for each metric. Where there are more ways to deal the runs than
 // deals, that many are drawn, and the true one counts as one of them; fewer when
 // it is clear before that nothing stands out (Besag and Clifford, Sequential Monte
 // Carlo p-values, 1991).
-func deal(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
+func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
 	other := make([]bool, runs[0]+runs[1])
 	for i := runs[0]; i < len(other); i++ {
 		other[i] = true
@@ -89,7 +89,7 @@ func deal(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
 		return out
 	}
 	above, total := make([]int, len(all)), 0
-	eachDeal(other, runs[1], o.Seed, func(other []bool) bool {
+	forEachPermutation(other, runs[1], o.Seed, func(other []bool) bool {
 		total++
 		up, down := 0.0, 0.0
 		for _, r := range ranks {
@@ -101,7 +101,7 @@ func deal(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
 			if d >= 0 && up >= d-1e-9 || d < 0 && down <= d+1e-9 {
 				above[i]++
 			}
-			open = open || float64(above[i]) <= 2*o.alpha()*deals+10
+			open = open || float64(above[i]) <= 2*o.alpha()*maxPermutations+10
 		}
 		return open
 	})
@@ -111,30 +111,30 @@ func deal(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
 	return out
 }
 
-// eachDeal gives f the ways to choose n runs for the other side: all, or the true
+// forEachPermutation gives f the ways to choose n runs for the other side: all, or the true
 // one and deals others until f has seen enough. f must not keep what it is given.
-func eachDeal(truth []bool, n int, seed uint64, f func(other []bool) bool) {
-	if leastP(len(truth)-n, n)/2 >= 1.0/(deals+1) {
-		choose(make([]bool, len(truth)), 0, n, func(other []bool) { f(other) })
+func forEachPermutation(truth []bool, n int, seed uint64, f func(other []bool) bool) {
+	if minP(len(truth)-n, n)/2 >= 1.0/(maxPermutations+1) {
+		forEachSubset(make([]bool, len(truth)), 0, n, func(other []bool) { f(other) })
 		return
 	}
 	random := rand.New(rand.NewPCG(seed, uint64(len(truth))))
 	other := slices.Clone(truth)
-	for more, i := f(truth), 0; more && i < deals; i++ {
+	for more, i := f(truth), 0; more && i < maxPermutations; i++ {
 		random.Shuffle(len(other), func(i, j int) { other[i], other[j] = other[j], other[i] })
 		more = f(other)
 	}
 }
 
-// choose gives f every way to set n of the places from at on.
-func choose(places []bool, at, n int, f func([]bool)) {
+// forEachSubset gives f every way to set n of the places from at on.
+func forEachSubset(places []bool, at, n int, f func([]bool)) {
 	if n == 0 {
 		f(places)
 		return
 	}
 	for i := at; i <= len(places)-n; i++ {
 		places[i] = true
-		choose(places, i+1, n-1, f)
+		forEachSubset(places, i+1, n-1, f)
 		places[i] = false
 	}
 }
@@ -154,7 +154,7 @@ func rank(m Metric, baseRuns int) ranked {
 		run int
 	}
 	var all []value
-	least, sum, most := math.Inf(1), 0.0, beyond(m)
+	least, sum, most := math.Inf(1), 0.0, finiteLimit(m)
 	add := func(values []float64, first int) {
 		for i, v := range values {
 			if !math.IsNaN(v) && !math.IsInf(v, -1) {
@@ -186,9 +186,9 @@ func rank(m Metric, baseRuns int) ranked {
 	return r
 }
 
-// beyond returns what stands for an infinite value of a metric: ten times the greatest other
+// finiteLimit returns what stands for an infinite value of a metric: ten times the greatest other
 // one.
-func beyond(m Metric) float64 {
+func finiteLimit(m Metric) float64 {
 	greatest := 1.0
 	for _, v := range slices.Concat(m.Base, m.Other) {
 		if v < math.Inf(1) { // nor NaN
@@ -198,16 +198,16 @@ func beyond(m Metric) float64 {
 	return min(10*greatest, math.MaxFloat64)
 }
 
-// little is added to mean distances of runs, which keeps those that agree by chance
+// spreadFloor is added to mean distances of runs, which keeps those that agree by chance
 // from standing out.
-const little = 0.005
+const spreadFloor = 0.005
 
 // distance is how far the median of the other side is above that of the base,
 // in mean distances of a run from the median of its side, and a little.
 func (r ranked) distance(other []bool) float64 {
 	n := [2]int{}
 	for _, run := range r.runs {
-		n[side(other[run])]++
+		n[sampleIndex(other[run])]++
 	}
 	if n[0] == 0 || n[1] == 0 {
 		return 0
@@ -215,7 +215,7 @@ func (r ranked) distance(other []bool) float64 {
 	var middles [2]float64
 	seen := [2]int{}
 	for i, run := range r.runs {
-		s := side(other[run])
+		s := sampleIndex(other[run])
 		if seen[s] == (n[s]-1)/2 {
 			middles[s] += r.values[i] / 2
 		}
@@ -226,24 +226,24 @@ func (r ranked) distance(other []bool) float64 {
 	}
 	spread := 0.0
 	for i, run := range r.runs {
-		spread += math.Abs(r.values[i] - middles[side(other[run])])
+		spread += math.Abs(r.values[i] - middles[sampleIndex(other[run])])
 	}
-	return (middles[1] - middles[0]) / (spread/float64(len(r.runs)) + little)
+	return (middles[1] - middles[0]) / (spread/float64(len(r.runs)) + spreadFloor)
 }
 
-func side(other bool) int {
+func sampleIndex(other bool) int {
 	if other {
 		return 1
 	}
 	return 0
 }
 
-// EnoughAgainst returns how many runs Judge needs to find a difference from a base with a
+// MinRunsAgainst returns how many runs Judge needs to find a difference from a base with a
 // number of runs. It returns 0 if the base itself has too few.
-func EnoughAgainst(base int, confidence float64) int {
-	alpha := Options{Confidence: confidence}.filled().alpha()
+func MinRunsAgainst(base int, confidence float64) int {
+	alpha := Options{Confidence: confidence}.withDefaults().alpha()
 	for n := 1; base > 1 && n <= 100; n++ {
-		if LeastChance(base, n) <= alpha {
+		if MinFamilyP(base, n) <= alpha {
 			return n
 		}
 	}

@@ -30,7 +30,7 @@ func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		all  []Metric
-		word Word
+		word Result
 	}{
 		{"no difference", metrics(8, 8, 1), NoDifference},
 		{"worse", metrics(8, 8, 1.5), Worse},
@@ -47,12 +47,12 @@ func TestJudge(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			for i, e := range Judge(c.all, Options{Confidence: 0.99, MinEffect: 0.1}) {
-				if i == 0 && e.Word != c.word {
-					t.Errorf("got %q with P %v and ratio %v, want %q", e.Word, e.P, e.Ratio, c.word)
+			for i, e := range CompareAll(c.all, Options{Confidence: 0.99, MinEffect: 0.1}) {
+				if i == 0 && e.Result != c.word {
+					t.Errorf("got %q with P %v and ratio %v, want %q", e.Result, e.P, e.Ratio, c.word)
 				}
-				if i > 0 && (e.Word == Worse || e.Word == Better) {
-					t.Errorf("metric %d, which is noise, is %q with P %v", i, e.Word, e.P)
+				if i > 0 && (e.Result == Worse || e.Result == Better) {
+					t.Errorf("metric %d, which is noise, is %q with P %v", i, e.Result, e.P)
 				}
 				if math.IsNaN(e.P) || e.P <= 0 || e.P > 1 {
 					t.Errorf("P is %v", e.P)
@@ -60,7 +60,7 @@ func TestJudge(t *testing.T) {
 			}
 		})
 	}
-	if got := Judge(nil, Options{}); len(got) != 0 {
+	if got := CompareAll(nil, Options{}); len(got) != 0 {
 		t.Errorf("no metrics gave %v", got)
 	}
 }
@@ -99,7 +99,7 @@ func logMedian(values []float64) float64 {
 func TestEnoughAgainst(t *testing.T) {
 	t.Parallel()
 	for base, want := range map[int]int{1: 0, 2: 13, 3: 7, 5: 4, 10: 3} {
-		if got := EnoughAgainst(base, 0.99); got != want {
+		if got := MinRunsAgainst(base, 0.99); got != want {
 			t.Errorf("against %d runs, %d are enough, want %d", base, got, want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 //
 // If there are too few runs for the confidence (three a side for 95%), it is 0 to +Inf.
 func interval(base, other []float64, o Options) (low, high float64) {
-	if leastP(len(base), len(other)) > o.alpha() {
+	if minP(len(base), len(other)) > o.alpha() {
 		return 0, math.Inf(1)
 	}
 	low, high = rankInterval(base, other, o.Confidence)
@@ -84,11 +84,11 @@ func trimmedLogMean(sorted []float64) (mean, variance, df float64) {
 	return mean, variance * (n - 1) / (kept * (kept - 1)), kept - 1
 }
 
-// detectable takes the width of the interval for the noise: a change is seen
+// minDetectableChange takes the width of the interval for the noise: a change is seen
 // four times in five when it is as far from none as is needed to be sure (reach,
 // in standard errors) and to count (minEffect), and as much again as a normal value
 // falls below its mean less than one time in five. confidence is that of the interval.
-func detectable(e Effect, minEffect, confidence, reach float64) float64 {
+func minDetectableChange(e Effect, minEffect, confidence, reach float64) float64 {
 	switch {
 	case e.Base == 0 && e.Other == 0 && e.High == 1:
 		return minEffect

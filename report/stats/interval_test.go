@@ -15,7 +15,7 @@ func TestCriticalU(t *testing.T) {
 			for i := range ranks {
 				ranks[i] = float64(i + 1)
 			}
-			if p := 2 * uCDF(ranks, n, float64(criticalU(n, m, 0.95))); p > 0.05 && leastP(n, m) <= 0.05 {
+			if p := 2 * uCDF(ranks, n, float64(criticalU(n, m, 0.95))); p > 0.05 && minP(n, m) <= 0.05 {
 				t.Errorf("%d against %d runs: the interval misses in %.2f%% of the cases", n, m, 100*p)
 			}
 		}

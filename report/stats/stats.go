@@ -15,37 +15,37 @@ import (
 	"rmqbench/results"
 )
 
-// Word is the result of a comparison of two sides.
-type Word int
+// Result is the result of a comparison of two sides.
+type Result int
 
 // The words. Differs replaces Better and Worse for a metric that has no better direction.
 const (
-	TooFew       Word = iota // no difference, however large, could have been shown
-	Inconclusive             // none was shown, but the interval allows for one that counts
-	NoDifference             // none was shown, and the interval rules out one that counts
+	TooFew       Result = iota // no difference, however large, could have been shown
+	Inconclusive               // none was shown, but the interval allows for one that counts
+	NoDifference               // none was shown, and the interval rules out one that counts
 	Better
 	Worse
 	Differs
 )
 
-var words = [...]string{"too few runs", "inconclusive", "no difference shown", "better", "worse", "different"}
+var resultNames = [...]string{"too few runs", "inconclusive", "no difference shown", "better", "worse", "different"}
 
 // Differs reports whether a difference was shown.
-func (w Word) Differs() bool { return w == Better || w == Worse || w == Differs }
+func (w Result) Differs() bool { return w == Better || w == Worse || w == Differs }
 
 // String returns the word as people read it.
-func (w Word) String() string { return words[w] }
+func (w Result) String() string { return resultNames[w] }
 
 // MarshalText writes the word as String does.
-func (w Word) MarshalText() ([]byte, error) { return []byte(w.String()), nil }
+func (w Result) MarshalText() ([]byte, error) { return []byte(w.String()), nil }
 
 // UnmarshalText reads what MarshalText writes.
-func (w *Word) UnmarshalText(text []byte) error {
-	i := slices.Index(words[:], string(text))
+func (w *Result) UnmarshalText(text []byte) error {
+	i := slices.Index(resultNames[:], string(text))
 	if i < 0 {
 		return fmt.Errorf("no word of a comparison: %q", text)
 	}
-	*w = Word(i)
+	*w = Result(i)
 	return nil
 }
 
@@ -57,7 +57,7 @@ type Effect struct {
 	// Ratio is infinite. It is 1 if both are 0, or both infinite.
 	Ratio, Low, High float64
 	P                float64 // of the rank test, two-sided; 1 when nothing could be tested
-	Word             Word
+	Result           Result
 	// Detectable is the smallest change, as a share (0.1 is ten per cent), that this
 	// number of runs with this noise would show four times in five. It is infinite if
 	// there are too few runs.
@@ -92,7 +92,7 @@ type Options struct {
 	Seed       uint64  // of permutation tests: the same seed gives the same result
 }
 
-func (o Options) filled() Options {
+func (o Options) withDefaults() Options {
 	if !(o.MinEffect > 0) {
 		o.MinEffect = 0.05
 	}
@@ -110,7 +110,7 @@ func (o Options) alpha() float64 { return 1 - o.Confidence + 1e-12 }
 // difference only if the rank test, the interval and the smallest effect all say so.
 // NaN is ignored. +Inf, the latency of what had no answer, is above all other values.
 func Compare(base, other []float64, o Options) Effect {
-	return compare(base, other, o.filled(), mannWhitney)
+	return compare(base, other, o.withDefaults(), mannWhitney)
 }
 
 // compare is Compare with another test.
@@ -122,15 +122,15 @@ func compare(base, other []float64, o Options, test func(base, other []float64) 
 	e := Effect{Base: Median(base), Other: Median(other), P: test(base, other)}
 	e.Ratio = Ratio(e.Base, e.Other)
 	e.Low, e.High = interval(base, other, o)
-	least := leastP(len(base), len(other))
-	e.Word, e.Detectable = e.word(least, o), math.Inf(1)
+	least := minP(len(base), len(other))
+	e.Result, e.Detectable = e.classify(least, o), math.Inf(1)
 	if least <= o.alpha() {
-		e.Detectable = detectable(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
+		e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
 	}
 	return e
 }
 
-func (e Effect) word(leastP float64, o Options) Word {
+func (e Effect) classify(leastP float64, o Options) Result {
 	alpha := o.alpha()
 	switch {
 	case leastP > alpha:
@@ -192,18 +192,18 @@ func normalQuantile(p float64) float64 { return stats.NormPpf(p, 0, 1) }
 
 func binomial(n, k int) float64 { return combin.GeneralizedBinomial(float64(n), float64(k)) }
 
-// leastP is what the rank test gives when each value of one side is above all of
+// minP is what the rank test gives when each value of one side is above all of
 // the other: no result can be surer.
-func leastP(n, m int) float64 {
+func minP(n, m int) float64 {
 	return min(1, 2/binomial(n+m, n))
 }
 
-// Enough returns how many runs each of two sides needs before any difference can be
+// MinRuns returns how many runs each of two sides needs before any difference can be
 // shown with a confidence.
-func Enough(confidence float64) int {
-	alpha := Options{Confidence: confidence}.filled().alpha()
+func MinRuns(confidence float64) int {
+	alpha := Options{Confidence: confidence}.withDefaults().alpha()
 	n := 2
-	for leastP(n, n) > alpha {
+	for minP(n, n) > alpha {
 		n++
 	}
 	return n

@@ -23,7 +23,7 @@ func TestCompare(t *testing.T) {
 		name        string
 		base, other []float64
 		better      results.Direction
-		word        Word
+		word        Result
 		ratio       float64
 	}{
 		{"slower", base, times(1.2), results.Lower, Worse, 1.2},
@@ -56,16 +56,16 @@ func TestCompare(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			e := Compare(c.base, c.other, Options{Better: c.better})
-			if e.Word != c.word || math.Abs(e.Ratio-c.ratio) > 1e-9 {
-				t.Errorf("got %q, ratio %v, P %v, interval %v to %v; want %q, ratio %v", e.Word, e.Ratio, e.P, e.Low, e.High, c.word, c.ratio)
+			if e.Result != c.word || math.Abs(e.Ratio-c.ratio) > 1e-9 {
+				t.Errorf("got %q, ratio %v, P %v, interval %v to %v; want %q, ratio %v", e.Result, e.Ratio, e.P, e.Low, e.High, c.word, c.ratio)
 			}
 			for _, v := range []float64{e.Base, e.Other, e.Ratio, e.Low, e.High, e.P, e.Detectable} {
 				if math.IsNaN(v) || v < 0 {
 					t.Errorf("a figure that is none: %+v", e)
 				}
 			}
-			if e.Low > e.High || e.Word == TooFew && !math.IsInf(e.Detectable, 1) {
-				t.Errorf("interval %v to %v, detectable %v with %q", e.Low, e.High, e.Detectable, e.Word)
+			if e.Low > e.High || e.Result == TooFew && !math.IsInf(e.Detectable, 1) {
+				t.Errorf("interval %v to %v, detectable %v with %q", e.Low, e.High, e.Detectable, e.Result)
 			}
 			if again := Compare(c.base, c.other, Options{Better: c.better}); again != e {
 				t.Errorf("a second time gave %+v instead of %+v", again, e)
@@ -101,10 +101,10 @@ func TestIntervalHoldsTheTruth(t *testing.T) {
 			if e.Low <= truth && truth <= e.High {
 				held++
 			}
-			if Compare(base, runs(random, n, 100*(1+e.Detectable), 0.05), o).Word == Worse {
+			if Compare(base, runs(random, n, 100*(1+e.Detectable), 0.05), o).Result == Worse {
 				seen++
 			}
-			if w := Compare(base, runs(random, n, 100, 0.05), o).Word; w == Worse || w == Better {
+			if w := Compare(base, runs(random, n, 100, 0.05), o).Result; w == Worse || w == Better {
 				alarms++
 			}
 		}
@@ -124,7 +124,7 @@ func TestIntervalHoldsTheTruth(t *testing.T) {
 func TestEnough(t *testing.T) {
 	t.Parallel()
 	for confidence, want := range map[float64]int{0: 4, 0.9: 3, 0.95: 4, 0.99: 5, 0.999: 7} {
-		if got := Enough(confidence); got != want {
+		if got := MinRuns(confidence); got != want {
 			t.Errorf("confidence %v wants %d runs a side, got %d", confidence, want, got)
 		}
 	}
@@ -142,7 +142,7 @@ func TestDetectableWithLittleNoise(t *testing.T) {
 	for i := range trials {
 		o := Options{Better: results.Lower, MinEffect: 0.1, Seed: uint64(i)}
 		e := Compare(runs(random, 10, 100, 0.01), runs(random, 10, 100, 0.01), o)
-		if Compare(runs(random, 10, 100, 0.01), runs(random, 10, 100*(1+e.Detectable), 0.01), o).Word == Worse {
+		if Compare(runs(random, 10, 100, 0.01), runs(random, 10, 100*(1+e.Detectable), 0.01), o).Result == Worse {
 			seen++
 		}
 	}

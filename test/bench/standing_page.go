@@ -10,20 +10,20 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/report"
+	"rmqbench/report/compare"
 	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 
 // entry is one line of the page: Go compared with Java.
 type entry struct {
-	What  string     `json:"what"`
-	Java  string     `json:"java"`
-	Go    string     `json:"go"`
-	Ratio string     `json:"ratio"`
-	Word  stats.Word `json:"word"`            // of Go
-	Ahead bool       `json:"ahead,omitempty"` // Java's median is, whatever that proves
-	Brief bool       `json:"brief,omitempty"` // in the table of its section too
+	What  string       `json:"what"`
+	Java  string       `json:"java"`
+	Go    string       `json:"go"`
+	Ratio string       `json:"ratio"`
+	Word  stats.Result `json:"word"`            // of Go
+	Ahead bool         `json:"ahead,omitempty"` // Java's median is, whatever that proves
+	Brief bool         `json:"brief,omitempty"` // in the table of its section too
 }
 
 // who says which broker is ahead, in the words of the page.
@@ -112,7 +112,7 @@ func (s *standing) read(p part) (section, error) {
 		return w, fs.ErrNotExist // one side only
 	}
 	java, goes := recs[:first], recs[first:]
-	c, err := report.Compare(recs, report.CompareOptions{Force: true}) // what speaks against it stands in the notes
+	c, err := compare.New(recs, compare.Options{Force: true}) // what speaks against it stands in the notes
 	if err != nil {
 		return w, err
 	}
@@ -126,15 +126,15 @@ func (s *standing) read(p part) (section, error) {
 	}
 	w.How = fmt.Sprintf("Runs: %d of Java, %d of Go, by the driver `%s`%s.", len(java), len(goes), s.driver, warmedUp(java))
 	w.Notes = c.Warnings()
-	busy := c.Busiest()
+	busy := c.BusiestPhase()
 	for _, one := range c.Differences() {
-		if !one.Principal() || one.Metric.Better == results.Neither || strings.HasPrefix(one.Metric.Name, "generator.") {
+		if !one.IsPrincipal() || one.Metric.Better == results.Neither || strings.HasPrefix(one.Metric.Name, "generator.") {
 			continue
 		}
 		if base, other := overFaults(java, one.Metric.Name), overFaults(goes, one.Metric.Name); len(base) > 0 && len(other) > 0 {
 			one.BaseRuns, one.Runs, one.Effect = base, other, stats.Compare(base, other, stats.Options{Better: one.Metric.Better})
 		}
-		e := entry{What: one.Label(), Word: one.Word}
+		e := entry{What: one.Label(), Word: one.Result}
 		e.Java, e.Go, e.Ratio = one.Texts()
 		e.Ahead = (one.Ratio > 1) == (one.Metric.Better == results.Lower) && stats.Change(one.Ratio) >= 0.05
 		e.Brief = (one.Metric.Phase == busy || one.Metric.Phase == "") && (one.Base != 0 || one.Other != 0)
@@ -241,8 +241,8 @@ func turns(what string, u unit, samples map[string][]float64) entry {
 	java, goes := samples["java"], samples["go"]
 	effect := stats.Compare(java, goes, stats.Options{Better: better})
 	value := func(v float64) string { return number(v, u.digits) + " " + u.name }
-	return entry{What: what, Java: value(effect.Base), Go: value(effect.Other), Word: effect.Word,
-		Ratio: report.RatioText(effect, len(java), len(goes)),
+	return entry{What: what, Java: value(effect.Base), Go: value(effect.Other), Word: effect.Result,
+		Ratio: compare.RatioText(effect, len(java), len(goes)),
 		Ahead: (effect.Ratio > 1) == u.lower && stats.Change(effect.Ratio) >= 0.05}
 }
 
@@ -282,7 +282,7 @@ func (d *document) markdown(s *standing) string {
 // summary counts who is ahead, and says where Java is.
 func (d *document) summary(b *strings.Builder) {
 	var wins strings.Builder
-	counts, all := map[stats.Word]int{}, 0
+	counts, all := map[stats.Result]int{}, 0
 	for _, one := range d.sections {
 		for _, e := range one.Entries {
 			all++

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/report"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 )
 
@@ -38,7 +38,7 @@ func (w *section) saw(at time.Time, e results.Environment) {
 		w.To = at
 	}
 	if e.Cores > 0 {
-		w.Machines = add(w.Machines, fmt.Sprintf("%s, %d cores, %s of memory, Linux %s, %s", e.CPU, e.Cores, report.Bytes(e.MemoryBytes), release(e.Kernel), e.Filesystem))
+		w.Machines = add(w.Machines, fmt.Sprintf("%s, %d cores, %s of memory, Linux %s, %s", e.CPU, e.Cores, locale.Bytes(e.MemoryBytes), release(e.Kernel), e.Filesystem))
 	}
 }
 

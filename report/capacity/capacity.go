@@ -1,0 +1,213 @@
+package capacity
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// The outcomes of steps, and the ends of searches, as in capacity.json.
+const (
+	stepMet     = "met"
+	stepMissed  = "missed"
+	stepInvalid = "invalid"
+	stepShort   = "short"
+)
+
+// Text returns a capacity search for a terminal.
+func Text(c *results.Capacity, o tty.Options) string {
+	return newDocument(o.Lang, c).Text(o, func(w *doc.TextWriter) { writeCurve(w, c) })
+}
+
+// Markdown returns a capacity search as GitHub-flavoured Markdown.
+func Markdown(c *results.Capacity, l locale.Language) string {
+	return doc.Markdown(newDocument(l, c))
+}
+
+// Save writes the page of a capacity search and its plot into dir, and
+// returns the path of the page.
+func Save(c *results.Capacity, dir string, l locale.Language) (string, error) {
+	return doc.SavePage(dir, newDocument(l, c), c.Tool, chart.NonNil([]*chart.Chart{latencyChart(l, c)}))
+}
+
+func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
+	v := &doc.Document{
+		Lang: l, Kind: l.Sprintf("rmqbench capacity"), Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
+		Facts: []doc.Fact{
+			{l.Sprintf("Objectives"), locale.Clean(strings.Join(c.Objectives, " · "))},
+			{l.Sprintf("Driver"), locale.Clean(c.Driver)},
+			{l.Sprintf("Started"), c.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
+			{l.Sprintf("Steps"), strconv.Itoa(len(c.Steps))},
+		},
+		Headlines: headlines(l, c), Chart: "capacity",
+	}
+	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
+	v.Summary = describeBottleneck(l, c)
+	if c.Answer.LowerBound && c.Answer.Rate > 0 {
+		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may take more."))
+	}
+	for _, s := range []*doc.Section{planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c)} {
+		if s != nil {
+			v.Sections = append(v.Sections, *s)
+		}
+	}
+	return v
+}
+
+// verdict puts the end of the search into a word and a sentence.
+func verdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
+	a, phase := c.Answer, locale.Clean(c.Phase)
+	rate := locale.Rate(a.Rate)
+	switch a.End {
+	case "found":
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
+	case "max":
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s, the highest rate that was allowed.", phase, rate)
+	case "unmeasurable":
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s; at %s nothing could be measured.", phase, rate, locale.Rate(a.Unmeasurable))
+	case "none":
+		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the objectives are missed even at %s.", phase, locale.Rate(a.Missed))
+	case "blind":
+		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
+	case "short":
+		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough for the objectives.")
+	}
+	if a.Rate == 0 {
+		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was broken off before a rate had met the objectives.")
+	}
+	return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was broken off: in %s, the objectives have been met at %s so far.", phase, rate)
+}
+
+func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
+	a := c.Answer
+	top := doc.Headline{Label: l.Sprintf("Highest rate"), Value: locale.None, Note: l.Sprintf("of messages in %s", locale.Clean(c.Phase))}
+	if a.Rate > 0 {
+		top.Value = locale.Rate(a.Rate)
+		if a.LowerBound {
+			top.Value = "≥ " + top.Value
+		}
+		if a.Held {
+			top.Note = l.Sprintf("in %s, confirmed by a longer run", locale.Clean(c.Phase))
+		} else {
+			top.Note = l.Sprintf("in %s, not yet confirmed by a longer run", locale.Clean(c.Phase))
+		}
+	}
+	of := c.LimitingLatency()
+	latency := doc.Headline{Label: latencyName(l, of), Value: locale.None}
+	if s := c.PlanStep(); s != nil {
+		latency.Value, latency.Note = present.Latency(l, of.Of(s), of.Metric).Text, l.Sprintf("at that rate")
+		top.Note += l.Sprintf("; throughput %s", locale.Rate(s.Achieved))
+	}
+	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
+	if p := c.Plan; p != nil {
+		brokers.Value = formatUpperBound(l, p, strconv.Itoa(p.Brokers))
+		brokers.Note = l.Sprintf("for %s: %d with %s to spare, and one more", locale.Rate(p.Target), p.Needed, locale.Percent(c.Ask.Headroom))
+		if p.Needed > c.Brokers {
+			brokers.Note += l.Sprintf("; extrapolated from %s", l.Plural(int64(max(1, c.Brokers)), "broker"))
+		}
+	}
+	return []doc.Headline{top, latency, brokers}
+}
+
+// formatUpperBound qualifies an amount of a plan that is only an upper bound.
+func formatUpperBound(l locale.Language, p *results.CapacityPlan, amount string) string {
+	if p.UpperBound {
+		return l.Sprintf("at most %s", amount)
+	}
+	return amount
+}
+
+// latencyName names a latency of a search: "p99 send latency".
+func latencyName(l locale.Language, of results.CapacityLatency) string {
+	metric := locale.Clean(of.Metric)
+	switch of.Operation {
+	case results.OpReceive:
+		return l.Sprintf("%s receive latency", metric)
+	case results.OpReply:
+		return l.Sprintf("%s reply latency", metric)
+	case results.OpDelivery:
+		return l.Sprintf("%s delivery latency", metric)
+	}
+	return l.Sprintf("%s send latency", metric)
+}
+
+// stepsSection lists every run, those too that were not valid.
+func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
+	of := c.LimitingLatency()
+	t := doc.Table{Caption: l.Sprintf("Every run, in its order, with its %s", latencyName(l, of)), TextColumns: 1, Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
+	t.Head[4] = locale.Clean(of.Metric)
+	if of.Metric == "p50" {
+		t.Head[4] = "p90"
+	}
+	for _, s := range c.Steps {
+		name := locale.Clean(s.Folder)
+		if s.Hold {
+			name = l.Sprintf("%s, hold", name)
+		}
+		t.AddIf(s.Outcome != stepMet, name, doc.Rate(s.Rate), doc.Rate(s.Achieved),
+			present.Latency(l, of.Of(&s), t.Head[3]), present.Latency(l, of.Of(&s), t.Head[4]), doc.Prose(outcomeText(l, s)))
+	}
+	if len(t.Rows) == 0 {
+		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run came to its end.")}, Brief: true}
+	}
+	return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
+		l.Sprintf("A rate is good when it was met once more often than missed, and bad when it was missed twice more often than met. " +
+			"A run that is not valid as a measurement says nothing about the target and is made again. Each is an ordinary run, in the folder of its name.")}}
+}
+
+func outcomeText(l locale.Language, s results.CapacityStep) string {
+	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– not valid"), stepShort: l.Sprintf("– too short")}[s.Outcome]
+	if s.Reason == "" {
+		return word
+	}
+	why, _ := locale.WithoutAdvice(s.Reason, "): ")
+	return l.Sprintf("%s: %s", word, l.Translate(locale.Clean(why)))
+}
+
+func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
+	e := c.Environment
+	if e.Cores == 0 {
+		return nil
+	}
+	return &doc.Section{ID: "machine", Title: l.Sprintf("Machine"), Facts: []doc.Fact{
+		{l.Sprintf("Processor"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)},
+		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)}, {l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
+	}}
+}
+
+// reproduceSection is the command that makes the same search.
+func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
+	words := []string{"rmqbench", "capacity", c.Workload.File, "--profile", present.ProfileArg(c.Profile), "--driver", c.Driver}
+	for _, o := range c.Objectives {
+		words = append(words, "--slo", o)
+	}
+	for _, s := range c.Workload.Set {
+		words = append(words, "--set", s)
+	}
+	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+	length := func(seconds float64) string { return time.Duration(seconds * float64(time.Second)).String() }
+	if c.MaxRate > 0 {
+		words = append(words, "--max-rate", number(c.MaxRate)+"/s")
+	}
+	if c.Ask.Target > 0 {
+		words = append(words, "--target", number(c.Ask.Target)+"/s")
+	}
+	words = append(words, "--tolerance", number(c.Tolerance), "--headroom", number(c.Ask.Headroom),
+		"--retention", length(c.Ask.Retention), "--backlog", number(c.Ask.Backlog), "--outage", length(c.Ask.Outage))
+	took := time.Duration(0)
+	if !c.Finished.IsZero() {
+		took = c.Finished.Sub(c.Started)
+	}
+	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("The same search again"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: present.Command(words)}}}
+	if took > 0 {
+		s.Lead = []string{l.Sprintf("It took %s.", locale.LongDuration(took))}
+	}
+	return s
+}

@@ -1,0 +1,334 @@
+package report
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"gonum.org/v1/plot/plotter"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// latencyPercentiles are the lines of a latency chart.
+var latencyPercentiles = []struct {
+	name string
+	q    float64
+}{{"p50", 50}, {"p99", 99}, {"p99.9", 99.9}}
+
+// maxSeries is how many series one chart carries; the eighth marker is the last.
+const maxSeries = 8
+
+// seriesByName returns a line for each name that of gives, those with the greatest
+// values first and no more than maxSeries.
+func seriesByName[V any](cols []timeline.Column, of func(timeline.Column) map[string]V, value func(V) float64) []chart.Series {
+	names := map[string]float64{}
+	for _, c := range cols {
+		for name, v := range of(c) {
+			if y := value(v); !math.IsNaN(y) {
+				names[name] = max(names[name], y)
+			}
+		}
+	}
+	order := slices.SortedFunc(maps.Keys(names), func(a, b string) int {
+		return cmp.Or(cmp.Compare(names[b], names[a]), strings.Compare(a, b))
+	})
+	var out []chart.Series
+	for i, name := range order[:min(len(order), maxSeries)] {
+		pts := chart.Points(cols, func(c timeline.Column) (float64, float64) {
+			if v, ok := of(c)[name]; ok {
+				return c.Time, value(v)
+			}
+			return c.Time, chart.Gap
+		})
+		out = append(out, chart.Series{Label: locale.Clean(name), Style: i, Points: pts})
+	}
+	return out
+}
+
+func hasPositive(pts plotter.XYs) bool {
+	return slices.ContainsFunc(pts, func(p plotter.XY) bool { return p.Y > 0 })
+}
+
+func anySamples(cols []timeline.LatencyColumn) bool {
+	return slices.ContainsFunc(cols, func(c timeline.LatencyColumn) bool { return c.Count > 0 })
+}
+
+func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// maxMarkers is how many events are named on a chart. More names would hide its lines.
+const maxMarkers = 12
+
+func (g runReport) charts() []*chart.Chart {
+	return chart.NonNil(append([]*chart.Chart{
+		g.latencyChart("latency", g.Lang.Sprintf("Send latency over time, from the intended time"), g.Send),
+		g.rateChart(),
+		g.latencyChart("end-to-end", g.Lang.Sprintf("End-to-end latency over time, intended send to consumer"), g.Receive),
+		g.lagChart(),
+		g.latencyChart("reply", g.Lang.Sprintf("Reply latency over time, from the intended time of the request"), g.Reply),
+		g.latencyChart("delivery", g.Lang.Sprintf("Lateness of delayed messages over time"), g.Delivery),
+		g.backlogChart(),
+		g.rejectionsChart(),
+		g.percentileChart(),
+		g.cpuChart(),
+		g.memoryChart(),
+		g.replicationChart(),
+	}, g.faultCharts()...))
+}
+
+// newTimeChart returns a chart whose horizontal axis is the time of the run.
+func (g runReport) newTimeChart(name, title string) *chart.Chart {
+	return &chart.Chart{
+		Name: name, Title: title, Bands: g.Bands(), Markers: g.markers(), Rejected: g.rejectedBands(),
+		X: func(ticks int) chart.Scale { return chart.TimeScale(g.End, ticks) },
+	}
+}
+
+func (g runReport) latencyChart(name, title string, cols []timeline.LatencyColumn) *chart.Chart {
+	if !anySamples(cols) {
+		return nil
+	}
+	c := g.newTimeChart(name, title)
+	for i, p := range latencyPercentiles {
+		pts := chart.Points(cols, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(p.q) })
+		if chart.HasValue(pts) {
+			c.Series = append(c.Series, chart.Series{Label: p.name, Style: i, Points: pts})
+		}
+	}
+	top := chart.Points(cols, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(100) })
+	c.Series = append(c.Series, chart.Series{Label: g.Lang.Sprintf("max"), Style: 3, Points: top, Dots: true})
+	c.Y = chart.SharedLatencyScale(chart.Range(c.Series))
+	c.Description = chart.Describe(g.Lang, c.Series, locale.Micros) + g.describePeak(top)
+	return c
+}
+
+// describePeak says when the highest value was, and in which phase.
+func (g runReport) describePeak(top plotter.XYs) string {
+	var worst plotter.XY
+	for _, p := range top {
+		if p.Y > worst.Y {
+			worst = p
+		}
+	}
+	for _, b := range g.Bands() {
+		if worst.X >= b.From && worst.X < b.To {
+			return g.Lang.Sprintf(" The highest, %s, was in phase %s at %s s.", locale.Micros(worst.Y), b.Label, strconv.FormatFloat(worst.X, 'f', 0, 64))
+		}
+	}
+	return ""
+}
+
+func (g runReport) rateChart() *chart.Chart {
+	c := g.newTimeChart("rate", g.Lang.Sprintf("Messages per second, planned and achieved"))
+	rate := func(op string, n func(results.OpPoint) int64) plotter.XYs {
+		return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(n(p.Ops[op])) / max(p.Span, 1e-3) })
+	}
+	for i, l := range []struct {
+		label, op string
+		n         func(results.OpPoint) int64
+	}{
+		{g.Lang.Sprintf("planned"), results.OpSend, func(o results.OpPoint) int64 { return o.Planned }},
+		{g.Lang.Sprintf("acknowledged"), results.OpSend, func(o results.OpPoint) int64 { return o.Count }},
+		{g.Lang.Sprintf("received"), results.OpReceive, func(o results.OpPoint) int64 { return o.Count }},
+		{g.Lang.Sprintf("failed"), results.OpSend, func(o results.OpPoint) int64 { return o.Errors }},
+	} {
+		if pts := rate(l.op, l.n); i < 2 || hasPositive(pts) {
+			c.Series = append(c.Series, chart.Series{Label: l.label, Style: i, Points: pts})
+		}
+	}
+	_, high := chart.Range(c.Series)
+	if len(g.Columns) == 0 || high == 0 {
+		return nil
+	}
+	c.Y = chart.LinearScale(chart.RoundTop(high), 5, chart.ShortRate)
+	c.Description = chart.Describe(g.Lang, c.Series, locale.Rate)
+	return c
+}
+
+func (g runReport) lagChart() *chart.Chart {
+	c := g.newTimeChart("lag", g.Lang.Sprintf("Messages that each consumer group has not committed (lag)"))
+	c.Series = seriesByName(g.Columns, func(p timeline.Column) map[string]int64 { return p.Lag }, func(n int64) float64 {
+		if n < 0 {
+			return chart.Gap
+		}
+		return float64(n)
+	})
+	if len(c.Series) == 0 {
+		return nil
+	}
+	_, high := chart.Range(c.Series)
+	c.Y = chart.CountScale(chart.RoundTop(high), 5)
+	c.Description = chart.Describe(g.Lang, c.Series, func(v float64) string { return locale.Count(int64(v)) })
+	return c
+}
+
+func (g runReport) cpuChart() *chart.Chart {
+	c := g.newTimeChart("cpu", g.Lang.Sprintf("Processor use of each process, in cores"))
+	nodes := func(p timeline.Column) map[string]results.NodePoint { return p.Nodes }
+	c.Series = seriesByName(g.Columns, nodes, func(n results.NodePoint) float64 { return n.CPU })
+	return g.finishLinearChart(c, 1, chart.ShortCount, present.Cores(g.Lang))
+}
+
+// finishLinearChart gives c a vertical axis from 0 to at least least, and describes its lines
+// in words. It returns nil if c has no lines.
+func (g runReport) finishLinearChart(c *chart.Chart, least float64, tick, word func(float64) string) *chart.Chart {
+	if len(c.Series) == 0 {
+		return nil
+	}
+	_, high := chart.Range(c.Series)
+	c.Y = chart.LinearScale(chart.RoundTop(max(least/chart.Headroom, high)), 5, tick)
+	c.Description = chart.Describe(g.Lang, c.Series, word)
+	return c
+}
+
+func (g runReport) memoryChart() *chart.Chart {
+	c := g.newTimeChart("memory", g.Lang.Sprintf("Memory of its own of each process (anonymous, without mapped files)"))
+	nodes := func(p timeline.Column) map[string]results.NodePoint { return p.Nodes }
+	c.Series = seriesByName(g.Columns, nodes, func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) })
+	return g.finishLinearChart(c, 100, chart.MiB, chart.MiB)
+}
+
+// replicationChart draws how far the slaves of each broker were behind.
+func (g runReport) replicationChart() *chart.Chart {
+	unit, name := 1024.0, chart.KiB
+	for _, p := range g.Columns {
+		for _, n := range p.SlaveLag {
+			if n >= 1<<20 {
+				unit, name = 1<<20, chart.MiB
+			}
+		}
+	}
+	c := g.newTimeChart("replication", g.Lang.Sprintf("Log of each master that a slave had not confirmed, at most"))
+	c.Series = seriesByName(g.Columns, func(p timeline.Column) map[string]int64 { return p.SlaveLag }, func(n int64) float64 { return float64(n) / unit })
+	return g.finishLinearChart(c, 0, name, name)
+}
+
+// percentileChart draws latency by percentile. Each line ends at the highest percentile that
+// it has.
+func (g runReport) percentileChart() *chart.Chart {
+	c := &chart.Chart{Name: "percentiles", Title: g.Lang.Sprintf("Latency by percentile, without warm-up")}
+	var most int64
+	for i, l := range []struct{ label, log string }{
+		{g.Lang.Sprintf("send, from intended time"), results.LogSend},
+		{g.Lang.Sprintf("send, from the call"), results.LogSendService},
+		{g.Lang.Sprintf("end to end"), results.LogReceive},
+	} {
+		if h := g.Totals[l.log]; h.TotalCount() > 0 {
+			failed := g.FailedSends(l.log)
+			c.Series = append(c.Series, chart.Series{Label: l.label, Style: i, Points: timeline.PercentileCurve(h, failed)})
+			most = max(most, h.TotalCount()+failed)
+		}
+	}
+	if len(c.Series) == 0 {
+		return nil
+	}
+	low, high := chart.Range(c.Series)
+	c.Y = chart.SharedLatencyScale(min(low, 10), high) // the fastest message of all is on it too
+	c.X = func(int) chart.Scale { return chart.PercentileScale(most) }
+	c.Description = chart.Describe(g.Lang, c.Series, locale.Micros)
+	return c
+}
+
+// markers returns the faults and the events of the run as moments. Of many events,
+// the first of each kind has its name.
+func (g runReport) markers() []chart.Marker {
+	var out []chart.Marker
+	for _, f := range g.Record.Run.Faults {
+		out = append(out, chart.Marker{present.FaultName(g.Lang, &f), float64(f.AtMillis) / 1000})
+	}
+	events := g.Record.Run.Events
+	if len(events) > maxEvents {
+		events = events[:maxEvents]
+	}
+	named := map[string]bool{}
+	for _, e := range events {
+		if slices.ContainsFunc(g.Record.Run.Faults, func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }) {
+			continue // it has its mark
+		}
+		m := chart.Marker{At: float64(e.AtMillis) / 1000}
+		if len(events) <= maxMarkers || !named[e.What] {
+			m.Label = eventName(g.Lang, e)
+		}
+		named[e.What] = true
+		out = append(out, m)
+	}
+	return out
+}
+
+// rejectedBands returns the stretches of time in which brokers turned sends away.
+func (g runReport) rejectedBands() []chart.Band {
+	var out []chart.Band
+	for _, c := range g.Columns {
+		var n int64
+		for _, k := range c.Rejections {
+			n += k
+		}
+		from, to := c.Time-c.Span/2, c.Time+c.Span/2
+		if last := len(out) - 1; n > 0 && last >= 0 && from <= out[last].To+1e-6 {
+			out[last].To = to
+		} else if n > 0 {
+			out = append(out, chart.Band{g.Lang.Sprintf("refused"), from, to})
+		}
+	}
+	return out
+}
+
+// backlogChart draws the backlog over time. A run without a backlog has no such chart.
+func (g runReport) backlogChart() *chart.Chart {
+	if !slices.ContainsFunc(g.Record.Run.Phases, func(p results.Phase) bool { return p.CatchUp != nil }) {
+		return nil
+	}
+	c := g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"))
+	c.Series = []chart.Series{{Label: g.Lang.Sprintf("backlog"), Points: chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(p.Backlog) })}}
+	_, high := chart.Range(c.Series)
+	if high == 0 {
+		return nil
+	}
+	c.Y = chart.CountScale(high, 5)
+	c.Description = chart.Describe(g.Lang, c.Series, func(v float64) string { return locale.Count(int64(v)) })
+	return c
+}
+
+// rejectionsChart draws the refused sends, by code and kind of remark.
+func (g runReport) rejectionsChart() *chart.Chart {
+	c := g.newTimeChart("refusals", g.Lang.Sprintf("Refused sends per second, by code and kind"))
+	c.Rejected = nil // the lines say it
+	names := map[string]bool{}
+	for _, p := range g.Columns {
+		for name, n := range p.Rejections {
+			names[name] = names[name] || n > 0
+		}
+	}
+	for i, name := range SortedKeys(names) {
+		if names[name] && i < maxSeries {
+			pts := chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
+				return p.Time, float64(p.Rejections[name]) / max(p.Span, 1e-3)
+			})
+			c.Series = append(c.Series, chart.Series{Label: g.rejectionLabel(name), Style: i, Points: pts})
+		}
+	}
+	_, high := chart.Range(c.Series)
+	if high == 0 {
+		return nil
+	}
+	c.Y = chart.LinearScale(high, 5, chart.ShortRate)
+	c.Description = chart.Describe(g.Lang, c.Series, locale.Rate)
+	return c
+}
+
+// rejectionLabel is the name that the summary has for a key of the timeline.
+func (g runReport) rejectionLabel(key string) string {
+	for _, r := range g.Record.Run.Refusals {
+		if r.Key() == key && r.Name != "" {
+			return rejectionName(g.Lang, r)
+		}
+	}
+	return g.Lang.Sprintf("code %s", key)
+}

@@ -1,0 +1,176 @@
+package compare
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"gonum.org/v1/plot/plotter"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// charts overlays the runs on the same axes. The runs of a side share a style
+// and one entry of the legend.
+func (c *Comparison) charts() []*chart.Chart {
+	return chart.NonNil([]*chart.Chart{
+		c.runsChart(),
+		c.overlayChart("compare-p99", c.l.Sprintf("p99 send latency over time, from the intended time"), sendPercentile(99), locale.Micros, chart.LatencyScale),
+		c.overlayChart("compare-p50", c.l.Sprintf("Median send latency over time, from the intended time"), sendPercentile(50), locale.Micros, chart.LatencyScale),
+		c.overlayChart("compare-rate", c.l.Sprintf("Acknowledged messages per second"), func(g *timeline.Timeline) plotter.XYs {
+			return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
+				return p.Time, float64(p.Ops[results.OpSend].Count) / max(p.Span, 1e-3)
+			})
+		}, locale.Rate, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortRate) }),
+		c.overlayChart("compare-lag", c.l.Sprintf("Messages not committed, of the consumer group that is furthest behind"), maxLag, formatCount,
+			func(_, high float64) chart.Scale { return chart.CountScale(high, 5) }),
+		c.overlayChart("compare-cpu", c.l.Sprintf("Processor use of all nodes together, in cores"), nodeSum(func(n results.NodePoint) float64 { return n.CPU }),
+			present.Cores(c.l), func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortCount) }),
+		c.overlayChart("compare-memory", c.l.Sprintf("Own memory of all nodes together"), nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
+			chart.MiB, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.MiB) }),
+		c.percentileChart(),
+	})
+}
+
+// runsChart shows the first figure of every run in the order in which they were made,
+// so that a drift of the machine can be told from a difference between the sides.
+func (c *Comparison) runsChart() *chart.Chart {
+	m, ok := c.headlineMetric()
+	if !ok {
+		return nil
+	}
+	type dot struct {
+		side  int
+		at    time.Time
+		value float64
+		valid bool
+	}
+	var all []dot
+	for i, s := range c.variants {
+		for _, g := range s.countedRuns() {
+			for _, own := range g.Record.Metrics() {
+				if own.Name != m.Name {
+					continue
+				}
+				if math.IsInf(own.Value, 1) { // no answer
+					own.Value = chart.Gap
+				}
+				all = append(all, dot{i, g.Record.Run.Started, own.Value, g.Record.Run.Verdict.Status == results.Valid})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b dot) int { return a.at.Compare(b.at) })
+	lines := make([]chart.Series, len(c.variants), len(c.variants)+1)
+	framed := chart.Series{Label: c.l.Sprintf("not valid as a measurement"), Style: 6, Dots: true, Rings: true}
+	for i, s := range c.variants {
+		lines[i] = chart.Series{Label: s.label, Style: i, Dots: true}
+	}
+	for n, d := range all {
+		at := plotter.XY{X: float64(n + 1), Y: d.value}
+		lines[d.side].Points = append(lines[d.side].Points, at)
+		if !d.valid {
+			framed.Points = append(framed.Points, at)
+		}
+	}
+	if len(framed.Points) > 0 {
+		lines = append(lines, framed)
+	}
+	return present.RunsChart(c.l, "compare-runs", c.l.Sprintf("%s of every run, in the order in which they were made", locale.Clean(m.Name)), m, lines)
+}
+
+// overlayChart draws the same line of every run.
+func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs, unit func(float64) string, axis func(low, high float64) chart.Scale) *chart.Chart {
+	end := 0.0
+	for _, s := range c.variants {
+		for _, r := range s.runs {
+			end = max(end, r.End)
+		}
+	}
+	ch := &chart.Chart{Name: name, Title: title, Bands: c.variants[0].countedRuns()[0].Bands(), Series: c.seriesOfRuns(of),
+		X: func(ticks int) chart.Scale { return chart.TimeScale(end, ticks) }}
+	if len(ch.Series) == 0 {
+		return nil
+	}
+	ch.Y = axis(chart.Range(ch.Series))
+	ch.Description = chart.Describe(c.l, ch.Series, unit)
+	return ch
+}
+
+// seriesOfRuns returns the line of each run that has one.
+func (c *Comparison) seriesOfRuns(of func(*timeline.Timeline) plotter.XYs) []chart.Series {
+	var out []chart.Series
+	for i, s := range c.variants {
+		label := s.label
+		for _, r := range s.runs {
+			if pts := of(r); chart.HasValue(pts) {
+				out = append(out, chart.Series{Label: label, Style: i, Points: pts})
+				label = ""
+			}
+		}
+	}
+	return out
+}
+
+func formatCount(v float64) string { return locale.Count(int64(math.Round(v))) }
+
+func sendPercentile(q float64) func(*timeline.Timeline) plotter.XYs {
+	return func(g *timeline.Timeline) plotter.XYs {
+		return chart.Points(g.Send, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(q) })
+	}
+}
+
+func maxLag(g *timeline.Timeline) plotter.XYs {
+	return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
+		top := int64(-1)
+		for _, n := range p.Lag {
+			top = max(top, n)
+		}
+		if top < 0 {
+			return p.Time, chart.Gap
+		}
+		return p.Time, float64(top)
+	})
+}
+
+// nodeSum adds up a figure of all processes but the generators.
+func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotter.XYs {
+	return func(g *timeline.Timeline) plotter.XYs {
+		return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
+			sum, any := 0.0, false
+			for name, n := range p.Nodes {
+				if !results.IsGenerator(name) {
+					sum, any = sum+of(n), true
+				}
+			}
+			if !any {
+				return p.Time, chart.Gap
+			}
+			return p.Time, sum
+		})
+	}
+}
+
+func (c *Comparison) percentileChart() *chart.Chart {
+	var most int64
+	lines := c.seriesOfRuns(func(g *timeline.Timeline) plotter.XYs {
+		h := g.Totals[results.LogSend]
+		if h.TotalCount() == 0 {
+			return nil
+		}
+		failed := g.FailedSends(results.LogSend)
+		most = max(most, h.TotalCount()+failed)
+		return timeline.PercentileCurve(h, failed)
+	})
+	if len(lines) == 0 {
+		return nil
+	}
+	ch := &chart.Chart{Name: "compare-percentiles", Title: c.l.Sprintf("Send latency by percentile, from the intended time, without warm-up"), Series: lines,
+		X: func(int) chart.Scale { return chart.PercentileScale(most) }}
+	ch.Y = chart.LatencyScale(chart.Range(lines))
+	ch.Description = chart.Describe(c.l, lines, locale.Micros)
+	return ch
+}

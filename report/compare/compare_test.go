@@ -1,0 +1,718 @@
+package compare
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/reporttest"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// testRun is one run of a comparison: a short made run, and what is different
+// about it.
+type testRun struct {
+	profile string
+	slower  float64
+	minute  int // when it started
+	edit    func(*results.Run)
+}
+
+func (s testRun) open(t *testing.T) *results.Record {
+	t.Helper()
+	rec := reporttest.Short(t, s.profile, s.slower, s.minute)
+	if s.edit != nil {
+		s.edit(&rec.Run)
+	}
+	return rec
+}
+
+func compareRuns(t *testing.T, sides ...testRun) *Comparison {
+	t.Helper()
+	var recs []*results.Record
+	for _, s := range sides {
+		recs = append(recs, s.open(t))
+	}
+	c, err := New(recs, Options{Force: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// TestTimedOutPercentileIsWorse: a side that lacks a percentile because too many of its messages had errors is
+// worse than one that has it, and a comparison says so first.
+func TestTimedOutPercentileIsWorse(t *testing.T) {
+	t.Parallel()
+	row := regexp.MustCompile(`(?m)^\| Send p99 ↓ \| [0-9.]+ .s \| no answer \| – \|( ▼ worse \|)?$`)
+	var sides []testRun
+	for i := range 5 {
+		sides = append(sides, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, reporttest.FailHalfOfRush})
+		if i != 0 && i != 4 {
+			continue
+		}
+		c := compareRuns(t, sides...)
+		if found := row.FindStringSubmatch(c.Markdown()); found == nil || (found[1] != "") != (i == 4) {
+			t.Errorf("%d runs of each: %q in %s", i+1, found, c.Markdown())
+		}
+		if !strings.HasPrefix(c.Conclusion(), "b has no rush.send.p99, because too many messages had errors; that of a is ") {
+			t.Errorf("%d runs of each: %s", i+1, c.Conclusion())
+		}
+	}
+}
+
+// TestHeadlineTimedOutEverywhere: a figure that was asked for exists, even if no side has an answer.
+func TestHeadlineTimedOutEverywhere(t *testing.T) {
+	t.Parallel()
+	recs := []*results.Record{testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t)}
+	c, err := New(recs, Options{Metric: "rush.send.p99"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(c.Conclusion(), "rush.send.p50") || !strings.Contains(c.Warnings()[0], "rush.send.p99") {
+		t.Errorf("%s %q", c.Conclusion(), c.Warnings())
+	}
+}
+
+func fiveOfEach(t *testing.T) []*results.Record {
+	t.Helper()
+	var recs []*results.Record
+	for _, s := range alternatingRuns("go-single", "java-single", []float64{1, 1.1, 0.96, 1.02, 0.9}, []float64{2, 2.3, 1.8, 2.1, 1.9}) {
+		recs = append(recs, s.open(t))
+	}
+	return recs
+}
+
+func TestComparisonPage(t *testing.T) {
+	t.Parallel()
+	slow := reporttest.Healthy()
+	slow.Profile, slow.Slower = "java-single", 2.3
+	silent, nothing := reporttest.Healthy(), reporttest.Healthy()
+	silent.Phases = []reporttest.Phase{{Name: "nothing", Seconds: 5}}
+	nothing.Phases = nil
+	for name, recs := range map[string][]*results.Record{
+		"two":     {reporttest.Healthy().Open(t, "healthy"), slow.Open(t, "slow")},
+		"hostile": {reporttest.Hostile().Open(t, "hostile"), reporttest.Hostile().Open(t, "hostile")},
+		"silent":  {silent.Open(t, "silent"), nothing.Open(t, "nothing")},
+		"matrix":  matrixRuns(t),
+		"five":    fiveOfEach(t),
+		"three":   {testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1.5, 1, nil}.open(t), testRun{"c", 3, 2, nil}.open(t)},
+	} {
+		c, err := New(recs, Options{Force: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var b bytes.Buffer
+		if err := c.HTML(&b); err != nil {
+			t.Fatal(err)
+		}
+		text := reporttest.CheckPage(t, name, b.Bytes())
+		for _, g := range c.variants {
+			if !strings.Contains(text, g.label) {
+				t.Errorf("%s: group %q is not named", name, g.label)
+			}
+		}
+		for _, f := range c.charts() {
+			if !strings.Contains(text, f.Title) {
+				t.Errorf("%s: plot %q is not there", name, f.Title)
+			}
+		}
+		if look := os.Getenv("REPORT_LOOK"); look != "" {
+			if err := os.WriteFile(filepath.Join(look, "compare-"+name+".html"), b.Bytes(), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func TestVariantNames(t *testing.T) {
+	t.Parallel()
+	version := func(v string) func(*results.Run) { return func(r *results.Run) { r.Tool.Version = v } }
+	driver := func(d string) func(*results.Run) { return func(r *results.Run) { r.Driver = d } }
+	step := func(scale string) func(*results.Run) { // of a capacity search
+		return func(r *results.Run) {
+			r.Workload.Set = append(r.Workload.Set, "scale="+scale, "thresholds=[lost == "+scale+"]")
+		}
+	}
+	flush := func(mode string) func(*results.Run) {
+		return func(r *results.Run) { r.Profile.Settings["flushDiskType"] = mode }
+	}
+	for _, c := range []struct {
+		sides []testRun
+		want  string
+	}{
+		{[]testRun{{"go", 1, 0, nil}, {"java", 1, 1, nil}}, "go|java"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 1, driver("wire")}}, "go client-go|go wire"},
+		{[]testRun{{"go", 1, 0, version("v1")}, {"go", 1, 1, version("v2")}}, "go v1 0123abc|go v2 0123abc"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 1, nil}}, "go 00:00:00|go 00:01:00"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 24 * 60, nil}}, "go 2025-11-11 00:00:00|go 2025-11-12 00:00:00"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 0, nil}}, "go-0 (1)|go-0 (2)"},
+		{[]testRun{{"go", 1, 0, step("0.669")}, {"go", 1, 1, step("0.3")}}, "scale=0.669|scale=0.3"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 1, flush("SYNC_FLUSH")}, {"go", 1, 2, nil}}, "ASYNC_FLUSH|SYNC_FLUSH"},
+		{[]testRun{{"go", 1, 0, nil}, {"go", 1, 1, func(r *results.Run) { r.Profile.Settings = nil }}}, "go 00:00:00|go 00:01:00"},
+	} {
+		var got []string
+		for _, g := range compareRuns(t, c.sides...).variants {
+			got = append(got, g.label)
+		}
+		if strings.Join(got, "|") != c.want {
+			t.Errorf("got %v, want %s", got, c.want)
+		}
+	}
+}
+
+// alternatingRuns makes runs of two targets that take turns; the factors are those of
+// their latencies.
+func alternatingRuns(a, b string, slowA, slowB []float64) []testRun {
+	var all []testRun
+	for i := range slowA {
+		pair := []testRun{{a, slowA[i], 4 * i, nil}, {b, slowB[i], 4*i + 2, nil}}
+		if i%2 == 1 {
+			pair[0].minute, pair[1].minute = pair[1].minute, pair[0].minute
+		}
+		all = append(all, pair...)
+	}
+	return all
+}
+
+// TestResults: a target that is twice as slow is found to be so,
+// one that is not is not, and one run of each proves nothing.
+func TestResults(t *testing.T) {
+	t.Parallel()
+	steady := []float64{1, 1.02, 0.98, 1.01, 0.99}
+	slow := []float64{2, 2.04, 1.96, 2.02, 1.98}
+	same := []float64{0.99, 1.01, 1.02, 0.98, 1}
+	for _, tt := range []struct {
+		name  string
+		sides []testRun
+		word  stats.Result
+		want  []string
+	}{
+		{"twice", alternatingRuns("go-single", "java-single", steady, slow), stats.Worse,
+			[]string{"java-single's rush.send.p99 is 1.9", "times that of go-single.", "▼ Worse", "2×"}},
+		{"half", alternatingRuns("java-single", "go-single", slow, steady), stats.Better, []string{"go-single's rush.send.p99 is 0.4", "▲ Better"}},
+		{"none", alternatingRuns("go-single", "other", steady, same), stats.NoDifference, []string{"No difference between other and go-single was shown in rush.send.p99; minimum detectable change"}},
+		{"one of each", alternatingRuns("go-single", "java-single", steady[:1], slow[:1]), stats.TooFew, []string{"one run of each", "too few runs"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			c := compareRuns(t, tt.sides...)
+			found := 0
+			for _, d := range c.Differences() {
+				if d.Metric.Name == "rush.send.p99" {
+					found++
+					if d.Result != tt.word || len(d.BaseRuns) != len(tt.sides)/2 {
+						t.Errorf("%d runs: %s (%+v), want %s", len(d.BaseRuns), d.Result, d.Effect, tt.word)
+					}
+				}
+			}
+			text := c.Text(tty.Options{Width: 100})
+			text = strings.Join(strings.Fields(text), " ")
+			for _, want := range tt.want {
+				if !strings.Contains(text, want) {
+					t.Errorf("no %q in\n%s", want, text)
+				}
+			}
+			if found != 1 || strings.Contains(text, "warm-up") {
+				t.Errorf("found %d times, or warm-up is compared:\n%s", found, text)
+			}
+		})
+	}
+}
+
+// TestCompareWarnings changes one thing of the last run in each row: what makes
+// runs incomparable is refused, and said when that is forced.
+func TestCompareWarnings(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, warning string
+		refused       bool
+		edit          func(*results.Run)
+	}{
+		{"workload", "The workloads differ (flashsale / other)", true, func(r *results.Run) { r.Workload.Name = "other" }},
+		{"text", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("ab", 32) }},
+		{"text beside a setting of the brokers", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) {
+			r.Workload.SHA256, r.Workload.Set = strings.Repeat("ab", 32), append(r.Workload.Set, "broker.flushDiskType=SYNC_FLUSH")
+		}},
+		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) { r.Workload.FilesSHA256 = strings.Repeat("b", 64) }},
+		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
+		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) { r.Workload.LeftOut = []string{"partition"} }},
+		{"shard", "is a shard, a part of one load", true, func(r *results.Run) { r.Shard = &results.Shard{Of: 2} }},
+		{"seed", "The seeds differ (42 / 7)", true, func(r *results.Run) { r.Workload.Seed = 7 }},
+		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
+		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},
+		{"driver", "The drivers differ (client-go / wire)", false, func(r *results.Run) { r.Driver = "wire" }},
+		{"warm-up", "The warm-ups differ (as in the workload / longer, for nodes in Java)", false, func(r *results.Run) { r.Workload.LongWarmUp = true }},
+		{"rates by due time", "counted the rates of java-5 by due time", false, func(r *results.Run) { r.RatesByDueTime = true }},
+		{"filesystem", "The filesystems", false, func(r *results.Run) { r.Environment.Filesystem = "tmpfs" }},
+		{"version", "The versions of rmqbench differ", false, func(r *results.Run) { r.Tool.Version = "v9" }},
+		{"setting", "The setting flushDiskType differs (ASYNC_FLUSH / SYNC_FLUSH)", false, func(r *results.Run) { r.Profile.Settings["flushDiskType"] = "SYNC_FLUSH" }},
+		{"setting that was not taken", "The brokers did not take a setting: readAheadCacheSize is 64 (asked for: much).", false, func(r *results.Run) {
+			r.Profile.Settings["readAheadCacheSize"] = "64 (asked for: much)"
+		}},
+		{"invalid", "Not valid as a measurement: 1 of 1 runs of java. What they measured counts all the same", false, func(r *results.Run) {
+			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"too late"}}
+		}},
+		{"incomplete", "No run of java reached its end: the figures are of what was measured until then.", false, func(r *results.Run) {
+			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"stopped"}}
+		}},
+		{"no reason", "Not valid as a measurement: 1 of 1 runs of java.", false, func(r *results.Run) {
+			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{""}}
+		}},
+		{"busy machine", "All processors were busy in 1 of 1 runs of java: the figures include waiting for one.", false, func(r *results.Run) { r.Generator.MachineCPU = 0.99 }},
+		{"phase", "Phase rush is not in every run; without it: java-5.", false, func(r *results.Run) { r.Phases = r.Phases[:2] }},
+		{"nothing", "one run of each", false, func(*results.Run) {}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			sides := []testRun{{"go", 1, 0, nil}, {"java", 1, 5, tt.edit}}
+			_, err := New([]*results.Record{sides[0].open(t), sides[1].open(t)}, Options{})
+			if errors.Is(err, ErrNotComparable) != tt.refused || tt.refused && !strings.Contains(err.Error(), tt.warning) {
+				t.Errorf("refused: %v", err)
+			}
+			cmp := compareRuns(t, sides...)
+			text := strings.ReplaceAll(cmp.Markdown(), `\`, "")
+			if strings.Count(text, tt.warning) != 1 || strings.Contains(text, "Not comparable") != tt.refused {
+				t.Errorf("warning %q %d times in %s", tt.warning, strings.Count(text, tt.warning), text)
+			}
+		})
+	}
+}
+
+func TestInvalidInput(t *testing.T) {
+	t.Parallel()
+	rec := testRun{"go", 1, 0, nil}.open(t)
+	if _, err := New([]*results.Record{rec}, Options{}); !errors.Is(err, ErrTooFewRuns) {
+		t.Errorf("one run: %v", err)
+	}
+	unpacked := *rec
+	unpacked.Dir = t.TempDir()
+	if _, err := New([]*results.Record{rec, &unpacked}, Options{}); !errors.Is(err, ErrNotComparable) || !strings.Contains(err.Error(), "given twice") {
+		t.Errorf("same run twice: %v", err)
+	}
+	other := testRun{"java", 1, 1, nil}.open(t)
+	if _, err := New([]*results.Record{rec, other}, Options{Metric: "rsh.send.p99"}); !errors.Is(err, ErrNoMetric) || !strings.Contains(err.Error(), "rush.send.p99") {
+		t.Errorf("a figure that is not there: %v", err)
+	}
+	calm := testRun{"java", 1, 2, func(r *results.Run) { r.Phases = r.Phases[:2] }}.open(t)
+	c, err := New([]*results.Record{rec, calm}, Options{Metric: "rush.send.p99"})
+	if err != nil || !strings.Contains(c.Text(tty.Options{Width: 200}), "Not every side has rush.send.p99") {
+		t.Errorf("a figure that one side has: %v", err)
+	}
+	if _, err := New([]*results.Record{rec, other}, Options{NoiseFloor: true}); !errors.Is(err, ErrNotComparable) {
+		t.Errorf("A against B as A against A: %v", err)
+	}
+}
+
+// TestVariantsNamedBySeries: runs that are all alike are told apart by the folder
+// of their series.
+func TestVariantsNamedBySeries(t *testing.T) {
+	t.Parallel()
+	var recs []*results.Record
+	for i := range 4 {
+		rec := testRun{"go", 1, i, nil}.open(t)
+		dir := filepath.Join(t.TempDir(), []string{"monday", "tuesday"}[i/2], fmt.Sprint(i))
+		if err := os.CopyFS(dir, os.DirFS(rec.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		rec.Dir = dir
+		recs = append(recs, rec)
+	}
+	recs[1].Dir, recs[3].Dir = filepath.Dir(recs[0].Dir)+"/1", filepath.Dir(recs[2].Dir)+"/3"
+	c, err := New(recs, Options{})
+	if err != nil || len(c.variants) != 2 || c.variants[0].label != "go monday" || c.variants[1].label != "go tuesday" {
+		t.Errorf("%v: %d sides, %q", err, len(c.variants), c.variants[0].label)
+	}
+}
+
+// TestNoiseFloor: the same target on both sides, in the order A B B A.
+func TestNoiseFloor(t *testing.T) {
+	t.Parallel()
+	var recs []*results.Record
+	for i, slow := range []float64{1, 1.03, 0.98, 1.01, 0.99, 1.02, 1, 0.97} {
+		recs = append(recs, testRun{"go", slow, i, nil}.open(t))
+	}
+	c, err := New(recs, Options{NoiseFloor: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var order []string
+	for _, s := range c.variants {
+		for _, r := range s.runs {
+			order = append(order, r.Record.Run.ID)
+		}
+	}
+	if got := strings.Join(order, " "); got != "go-0 go-3 go-4 go-7 go-1 go-2 go-5 go-6" {
+		t.Errorf("sides: %s", got)
+	}
+	text := c.Text(tty.Options{Width: 100})
+	for _, want := range []string{"Noise floor", "With 4 runs of each side, this machine shows a difference in rush.send.p99 from", "Seen from", "= as it must be"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+	recs = append(recs, testRun{"go", 1, 8, nil}.open(t), testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
+	c, err = New(recs, Options{NoiseFloor: true, Metric: "rush.send.p99"})
+	if err != nil || !strings.Contains(c.Conclusion(), "From 4 runs of each side, no difference in rush.send.p99 could be shown") {
+		t.Errorf("one run lacks the figure: %v", err)
+	}
+}
+
+// matrixRuns are two targets with two sizes and two flush modes; one is missing.
+func matrixRuns(t *testing.T) []*results.Record {
+	t.Helper()
+	var recs []*results.Record
+	for i, size := range []string{"1KiB", "4KiB"} {
+		for j, flush := range []string{"ASYNC_FLUSH", "SYNC_FLUSH"} {
+			for k, target := range []string{"go", "java"} {
+				slow := float64(1 + i + 2*j + 4*k)
+				recs = append(recs, testRun{target, slow, 8*i + 4*j + 2*k, func(r *results.Run) {
+					r.Workload.Set = []string{"size=" + size, "broker.flushDiskType=" + flush}
+					r.Workload.SHA256 = strings.Repeat(size[:1], 64)
+				}}.open(t))
+			}
+		}
+	}
+	return recs[:7]
+}
+
+// TestNamesOfSettings: a side that leaves a setting as it is says so in the
+// language of the page, and no name is markup in a pull request.
+func TestNamesOfSettings(t *testing.T) {
+	t.Parallel()
+	recs := []*results.Record{
+		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
+		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = []string{"broker.storePathRootDir=@team/*x*"} }}.open(t),
+	}
+	for l, want := range map[locale.Language]string{locale.English: "storePathRootDir=as it is", locale.Chinese: "storePathRootDir=默认"} {
+		c, err := New(recs, Options{Lang: l})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := c.Markdown(); c.variants[0].label != want || strings.Contains(text, "@team") || strings.Contains(text, "*x*") || !strings.Contains(text, want) {
+			t.Errorf("no %q, or markup, in\n%s", want, text)
+		}
+	}
+}
+
+// TestMatrix: two settings and two targets make one table a figure, with every
+// cell in its place.
+func TestMatrix(t *testing.T) {
+	t.Parallel()
+	recs := matrixRuns(t)
+	c, err := New(recs, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows, column, ok := c.axes()
+	if !ok || column.name != "Target" || len(rows) != 2 {
+		t.Fatalf("%v %s %d", ok, column.name, len(rows))
+	}
+	m, _ := c.metric("rush.send.p50")
+	table := c.matrix(m, rows, column)
+	if got := strings.Join(table.Head, "|"); got != "size|flushDiskType|go|java" {
+		t.Errorf("head %s", got)
+	}
+	for i, want := range []string{"1KiB|ASYNC_FLUSH", "1KiB|SYNC_FLUSH", "4KiB|ASYNC_FLUSH", "4KiB|SYNC_FLUSH"} {
+		if got := strings.Join(table.Rows[i].Texts()[:2], "|"); got != want {
+			t.Errorf("row %d is %s", i, got)
+		}
+	}
+	if strings.ContainsAny(fmt.Sprint(table.Rows), "▲▼") || table.Rows[3].Cells[2].Heat != 0 {
+		t.Errorf("one run of each is called better or worse: %v", table.Rows)
+	}
+	c.enoughRuns = true
+	for _, s := range c.variants {
+		v := s.values[m.Name][0]
+		s.values[m.Name] = []float64{v, 0.98 * v, 1.01 * v, 0.99 * v, 1.02 * v}
+	}
+	checkAgainstFirst(t, c)
+	table = c.matrix(m, rows, column)
+	last := table.Rows[3]
+	if last.Cells[3].Text != locale.None || last.Cells[3].Heat != 0 || table.Rows[0].Cells[2].Heat != 1 || !strings.HasPrefix(table.Rows[0].Cells[2].Text, "▲ ") {
+		t.Errorf("cells %v", table.Rows)
+	}
+	c.variants[1].values[m.Name] = c.variants[0].values[m.Name]
+	if tied := c.matrix(m, rows, column).Rows; strings.Count(fmt.Sprint(tied), "▲") != 2 {
+		t.Errorf("of two that are best, not both are marked: %v", tied)
+	}
+	for _, s := range c.variants {
+		s.values[m.Name] = []float64{1000, 1001, 1002, 1003, 1004, 1005}
+	}
+	if same := c.matrix(m, rows, column).Rows; strings.ContainsAny(fmt.Sprint(same), "▲▼") || same[0].Cells[2].Heat != 0 {
+		t.Errorf("cells that do not differ are marked: %v", same)
+	}
+	lines := strings.Split(strings.TrimSpace(c.CSV()), "\n")
+	if !strings.HasPrefix(lines[0], "side,Target,size,flushDiskType,metric,phase,unit,better,runs,median,") || strings.Count(c.CSV(), "rush.send.p50,") != 7 {
+		t.Errorf("CSV: %s", lines[0])
+	}
+}
+
+// checkAgainstFirst: a page without ratios beside its medians has those of each side,
+// with what they amount to, until somebody wants to see them out of sight.
+func checkAgainstFirst(t *testing.T, c *Comparison) {
+	t.Helper()
+	v := c.document()
+	i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == "against" })
+	if i < 0 {
+		t.Fatal("no side is held against the first")
+	}
+	for _, table := range v.Sections[i].Tables {
+		for _, r := range table.Rows {
+			line := strings.Join(r.Texts(), "|")
+			if table.Collapsed && strings.HasPrefix(line, "Send p50 ↓|java 1KiB ASYNC_FLUSH|4.09 ms|5") && strings.HasSuffix(line, ")|▼ worse") {
+				return
+			}
+		}
+	}
+	t.Errorf("no interval, or no word, for java in %v", v.Sections[i].Tables)
+}
+
+func TestMetricLabels(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{
+		"rush.send.p99": "rush: send p99", "rush.send.p99.9": "rush: send p99.9", "rush.send.serviceTime.p99": "rush: send p99 from the call",
+		"rush.readers.receive.p50": "rush: receive p50, readers", "rush.send.rate": "rush: acknowledged per second", "rush.catchUp": "rush: time to catch up",
+		"rush.receive.errorRate": "rush: share not received", "lost": "Messages lost", "kill.server": "kill: new producers wait", "kill-of-disk.client": "kill of disk: producers wait",
+		"fullDisk.server": "fullDisk: new producers wait", "nodes.cpuPerMessage": "CPU of the nodes per message", "": "", "x": "x", "a.b.c": "a: b c",
+	} {
+		if got := locale.MetricLabel(locale.English, name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+	for name, want := range map[string]string{"kill.server": "强杀：新建生产者中断时长", "delay.server": "网络延迟：新建生产者中断时长"} {
+		if got := locale.MetricLabel(locale.Chinese, name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+	for _, m := range (testRun{"go", 1, 0, nil}).open(t).Metrics() {
+		if label := locale.MetricLabel(locale.English, m.Name); strings.Contains(label, ".p") || strings.HasSuffix(label, ": ") {
+			t.Errorf("%s has no label for people: %q", m.Name, label)
+		}
+	}
+}
+
+// TestMetricsThatRunsLack: runs that never caught up with a backlog do not leave the
+// good ones to speak for their side.
+func TestMetricsThatRunsLack(t *testing.T) {
+	t.Parallel()
+	caughtUp := func(millis int64) func(*results.Run) {
+		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
+	}
+	var sides []testRun
+	for i, millis := range []int64{30_000, -1, 30_100, -1, 30_200} {
+		sides = append(sides, testRun{"a", 1, 2 * i, caughtUp(40_000 + int64(i))}, testRun{"b", 1, 2*i + 1, caughtUp(millis)})
+	}
+	all := compareRuns(t, sides...).Differences()
+	d := difference(t, all, "rush.catchUp")
+	if base, other, _ := d.Texts(); d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
+		t.Errorf("%v: %s against %s", d.Result, other, base)
+	}
+	if d := difference(t, all, "rush.drainRate"); d.Result != stats.NoDifference {
+		t.Errorf("the rates, which all have: %v", d.Result)
+	}
+}
+
+// TestUnreadableRuns: what is missing of every run is said once.
+func TestUnreadableRuns(t *testing.T) {
+	t.Parallel()
+	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1, 1, nil}.open(t), testRun{"b", 1, 2, nil}.open(t)}
+	for i, r := range recs {
+		r.Problems = []string{"The timeline is missing."}
+		if i > 0 {
+			r.Problems = append(r.Problems, "The log send.hlog is missing.")
+		}
+	}
+	c, err := New(recs, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(c.remarks, "|"); got != "b-1 and b-2: The log send.hlog is missing.|Every run: The timeline is missing." {
+		t.Error(got)
+	}
+}
+
+// TestUnreceivedMessagesAreShown: who delivers only what is quick is not shown as the quicker one alone.
+func TestUnreceivedMessagesAreShown(t *testing.T) {
+	t.Parallel()
+	var sides []testRun
+	for i := range 5 {
+		sides = append(sides, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, func(r *results.Run) {
+			for k := range r.Phases[2].Operations {
+				if o := &r.Phases[2].Operations[k]; o.Name == results.OpReceive && o.Group == "" {
+					o.Count = o.Planned / 4
+				}
+			}
+		}})
+	}
+	text := compareRuns(t, sides...).Text(tty.Options{Width: 160})
+	if rows := regexp.MustCompile(`(?m)^ *Share not received ↓ +0% +75.*▼ worse$`).FindAllString(text, -1); len(rows) != 1 || strings.Count(text, "Share not received") != 1 {
+		t.Errorf("%q in\n%s", rows, text)
+	}
+}
+
+func difference(t *testing.T, all []Difference, name string) Difference {
+	t.Helper()
+	i := slices.IndexFunc(all, func(d Difference) bool { return d.Metric.Name == name })
+	if i < 0 {
+		t.Fatalf("%s is not compared", name)
+	}
+	return all[i]
+}
+
+// TestRunsWithoutABacklog have caught up at once: they speak for their side.
+func TestRunsWithoutABacklog(t *testing.T) {
+	t.Parallel()
+	behind := func(millis int64) func(*results.Run) {
+		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
+	}
+	var sides []testRun
+	for i, edit := range []func(*results.Run){nil, behind(9000), nil, nil, nil} {
+		sides = append(sides, testRun{"a", 1, 2 * i, behind(40_000)}, testRun{"b", 1, 2*i + 1, edit})
+	}
+	if d := difference(t, compareRuns(t, sides...).Differences(), "rush.catchUp"); d.Result != stats.Better || len(d.Runs) != 5 {
+		t.Errorf("time to catch up: %+v", d)
+	}
+}
+
+// TestRatioOfOneRun has no interval: the runs of the other side know nothing of its noise.
+func TestRatioOfOneRun(t *testing.T) {
+	t.Parallel()
+	e := stats.Effect{Base: 1, Other: 2, Ratio: 2, Low: 1.5, High: 2.5}
+	for runs, want := range map[[2]int]string{{1, 5}: "2×", {5, 1}: "2×", {2, 2}: "2× (1.50–2.50)"} {
+		if got := RatioText(e, runs[0], runs[1]); got != want {
+			t.Errorf("%d runs against %d: %s, want %s", runs[1], runs[0], got, want)
+		}
+	}
+	if got := RatioText(stats.Effect{Other: 1, Ratio: math.Inf(1)}, 2, 2); got != "from 0" {
+		t.Errorf("a ratio to nothing is %q", got)
+	}
+	table := compareRuns(t, testRun{"a", 1, 0, reporttest.FailHalfOfRush}, testRun{"b", 1, 1, nil}).CSV()
+	for _, want := range []string{`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`} { // p99: a has no answer
+		if !regexp.MustCompile("(?m)^b,b," + want + "too few runs,").MatchString(table) {
+			t.Errorf("no %s in\n%s", want, table)
+		}
+	}
+}
+
+// TestLossesOverrideSpeed: a side that loses messages is not called better, even if it does so in
+// one run only, which no median shows.
+func TestLossesOverrideSpeed(t *testing.T) {
+	t.Parallel()
+	var sides []testRun
+	for i := range 5 {
+		sides = append(sides, testRun{"a", 2, 2 * i, nil}, testRun{"b", 1, 2*i + 1, nil})
+	}
+	if text := compareRuns(t, sides...).Markdown(); !strings.Contains(text, "**▲ Better**") || strings.Contains(text, "The threshold") {
+		t.Fatalf("without a loss: %s", text)
+	}
+	sides[3].edit = func(r *results.Run) {
+		r.Ledger.Lost, r.Ledger.Corrupt = 1526, 2
+		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
+	}
+	c := compareRuns(t, sides...)
+	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived damaged: 2 in 1 of 5 runs of b. b's rush.send.p99 is 0."
+	if !strings.HasPrefix(c.Conclusion(), harm) {
+		t.Errorf("the answer: %s", c.Conclusion())
+	}
+	for _, want := range []string{"**✗ Messages lost** – " + harm, "**The threshold lost == 0 failed in 1 of 5 runs of b.**", "| b-3 | Valid, 1,526 lost |"} {
+		if !strings.Contains(c.Markdown(), want) {
+			t.Errorf("no %q in %s", want, c.Markdown())
+		}
+	}
+}
+
+// TestMetricFallback: runs that were made for a figure which none of them has are compared in another.
+func TestMetricFallback(t *testing.T) {
+	t.Parallel()
+	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 2, 1, nil}.open(t)}
+	if _, err := New(recs, Options{Metric: "kill.server"}); !errors.Is(err, ErrNoMetric) {
+		t.Errorf("without it: %v", err)
+	}
+	c, err := New(recs, Options{Metric: "kill.server", MetricFallback: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(c.Conclusion(), "rush.send.p99") || !strings.Contains(c.Markdown(), "Not every side has kill.server") {
+		t.Error(c.Markdown())
+	}
+}
+
+func TestNoisyComparisonIsInconclusive(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		a, b      []float64
+		text, csv string
+	}{
+		{reporttest.QuietP99s, reporttest.QuietP99s, "= No difference shown", ",no difference shown,"},
+		{reporttest.NoisyP99s, reporttest.SlowerP99s, "? Inconclusive", ",inconclusive,"},
+		{reporttest.QuietP99s[:3], reporttest.NoisyP99s[:3], "? Too few runs", ",4.2,,,"}, // no 95% interval exists
+	} {
+		comparison, err := New(append(reporttest.RunsWithP99("a", 1, c.a...), reporttest.RunsWithP99("b", 1, c.b...)...), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, p99, _ := strings.Cut(comparison.CSV(), "b,b,rush.send.p99")
+		p99, _, _ = strings.Cut(p99, "\n")
+		if !strings.Contains(comparison.Text(tty.Options{}), c.text) || !strings.Contains(p99, c.csv) {
+			t.Errorf("want %q and %q, got %s and %s", c.text, c.csv, comparison.Conclusion(), p99)
+		}
+	}
+}
+
+// TestNodeSumExcludesGenerators: what all nodes used has no generator in it, also if there were several.
+func TestNodeSumExcludesGenerators(t *testing.T) {
+	t.Parallel()
+	g := &timeline.Timeline{Columns: []timeline.Column{{Nodes: map[string]results.NodePoint{
+		"broker-a": {CPU: 1}, "broker-b": {CPU: 2}, "generator": {CPU: 9}, "generator 0": {CPU: 9}, "generator 12": {CPU: 9},
+	}}}}
+	if got := nodeSum(func(n results.NodePoint) float64 { return n.CPU })(g)[0].Y; got != 3 {
+		t.Errorf("the nodes used %v cores, want 3", got)
+	}
+}
+
+func TestCompareText(t *testing.T) {
+	t.Parallel()
+	two := compareRuns(t, testRun{"go-single", 1, 0, nil}, testRun{"java-single", 2, 5, func(r *results.Run) { r.Driver = "wire" }})
+	reporttest.Golden(t, "compare-two.txt", two.Text(tty.Options{}))
+	reporttest.Golden(t, "compare-two.md", two.Markdown())
+	many := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"java", 2, 1, nil}, testRun{"go", 1.2, 2, nil}, testRun{"java", 2.2, 3, nil})
+	reporttest.Golden(t, "compare-groups.txt", many.Text(tty.Options{Width: 100}))
+}
+
+// TestNamesStayWhole: long names of sides take two lines, and cost no figure its name.
+func TestNamesStayWhole(t *testing.T) {
+	t.Parallel()
+	var sides []testRun
+	for i := range 8 {
+		set := func(r *results.Run) {
+			r.Workload.Set = []string{"broker.allAckInSyncStateSet=" + []string{"true", "false"}[i%2]}
+		}
+		sides = append(sides, testRun{"go", 1, i, set})
+	}
+	c := compareRuns(t, sides...)
+	for _, width := range []int{40, 60, 80, 100} {
+		text := c.Text(tty.Options{Width: width})
+		_, tables, _ := strings.Cut(text, "\nPhases\n")
+		if strings.Contains(tables, "…") || !strings.Contains(tables, "Acknowledged") {
+			t.Errorf("in %d columns:\n%s", width, tables)
+		}
+		for l := range strings.Lines(text) {
+			if tty.TextWidth(strings.TrimSuffix(l, "\n")) > width {
+				t.Errorf("more than %d columns: %s", width, l)
+			}
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package compare
+
+import (
+	"encoding/csv"
+	"math"
+	"strconv"
+	"strings"
+
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// CSV returns a line for every figure of every side: the side, the median, the values
+// of its runs, and the comparison with the first side.
+func (c *Comparison) CSV() string {
+	var b strings.Builder
+	w := csv.NewWriter(&b)
+	head := []string{"side"}
+	for _, f := range c.dimensions {
+		head = append(head, f.name)
+	}
+	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow", "ratioHigh", "p", "result", "detectable", "values")}
+	for _, m := range c.metrics {
+		for _, s := range c.variants {
+			if len(s.values[m.Name]) > 0 {
+				lines = append(lines, c.csvLine(m, s))
+			}
+		}
+	}
+	_ = w.WriteAll(lines) // into memory, which takes everything
+	return b.String()
+}
+
+func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
+	line := []string{s.label}
+	for _, f := range c.dimensions {
+		line = append(line, f.value(s))
+	}
+	of := s.values[m.Name]
+	better := map[results.Direction]string{results.Lower: "lower", results.Higher: "higher"}[m.Better]
+	line = results.Cells(append(line, m.Name, m.Phase, m.Unit, better, strconv.Itoa(len(of)), csvNumber(stats.Median(of)))...)
+	if s == c.variants[0] || len(c.variants[0].values[m.Name]) == 0 {
+		line = append(line, "", "", "", "", "", "")
+	} else {
+		d := c.difference(s, m)
+		ratio, low, high := csvNumber(d.Ratio), csvNumber(d.Low), csvNumber(d.High)
+		switch {
+		case math.IsInf(max(d.Base, d.Other), 1): // no answer
+			ratio, low, high = "", "", ""
+		case !d.HasInterval():
+			low, high = "", ""
+		}
+		line = append(line, ratio, low, high, csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
+	}
+	var values []string
+	for _, v := range of {
+		values = append(values, strconv.FormatFloat(v, 'g', 10, 64)) // +Inf: no answer
+	}
+	return append(line, strings.Join(values, " "))
+}
+
+// csvNumber writes a number for machines: with a point, without thousands; "" for
+// infinity, which spreadsheets do not know.
+func csvNumber(v float64) string {
+	if math.IsInf(v, 0) {
+		return ""
+	}
+	return strconv.FormatFloat(v, 'g', 10, 64)
+}

@@ -1,0 +1,475 @@
+package compare
+
+import (
+	"errors"
+	"math"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// document puts the comparison into the form of a report.
+func (c *Comparison) document() *doc.Document {
+	var labels []string
+	for _, s := range c.variants {
+		labels = append(labels, s.label)
+	}
+	run := c.variants[0].runs[0].Record.Run
+	v := &doc.Document{
+		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels), Chart: "compare-runs", Reasons: slices.Concat(c.blockers, c.warnings),
+		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)}, {c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.formatStart()}},
+	}
+	if varied := c.variedSettings(); varied != "" {
+		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
+	}
+	v.Mark, v.Verdict, v.Sentence = c.conclusion()
+	switch {
+	case len(c.blockers) > 0:
+		v.Status, v.Mark, v.Verdict = results.Invalid, "✗", c.l.Sprintf("Not comparable")
+		v.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s", v.Sentence)
+	case len(c.describeViolations()) > 0:
+		v.Status = results.Invalid
+	case len(c.warnings) > 0:
+		v.Status = results.Incomplete
+	default:
+		v.Status = doc.StatusNeutral
+	}
+	v.Summary, v.Headlines = c.describeFailedThresholds(), c.headlines()
+	v.Failed = v.Summary != ""
+	figures := slices.Concat(c.phaseSections(), []doc.Section{c.wholeRunSection()})
+	instead := slices.Concat(c.noiseFloorSection(), c.matrixSections())
+	if len(instead) > 0 { // which have the same figures
+		for i := range figures {
+			figures[i].Tables, figures[i].Brief, figures[i].Lead = nil, false, nil
+		}
+	}
+	if len(c.variants) >= manyVariants || len(instead) > 0 && !c.opt.NoiseFloor {
+		figures = append(figures, c.againstBaseSection())
+	}
+	v.Sections = slices.Concat(c.faultsSection(), instead, figures, []doc.Section{c.runsSection()}, c.otherMetricsSection())
+	return v
+}
+
+// titleOf names two sides or three, and counts more.
+func titleOf(l locale.Language, labels []string) string {
+	if len(labels) <= 3 {
+		title := labels[0]
+		for _, other := range labels[1:] {
+			title = l.Sprintf("%s against %s", title, other)
+		}
+		return title
+	}
+	return l.Sprintf("%s against %d others", labels[0], len(labels)-1)
+}
+
+// variedSettings names the settings in which the sides differ.
+func (c *Comparison) variedSettings() string {
+	var names []string
+	for _, f := range c.dimensions {
+		if f.setting {
+			names = append(names, locale.Clean(f.name))
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// runsFact tells how many runs each side has.
+func (c *Comparison) runsFact() string {
+	var counts []string
+	same := true
+	for _, s := range c.variants {
+		counts = append(counts, strconv.Itoa(len(s.runs)))
+		same = same && counts[0] == counts[len(counts)-1]
+	}
+	if same {
+		return c.l.Sprintf("%s of each", counts[0])
+	}
+	return c.l.List(counts)
+}
+
+func (c *Comparison) formatStart() string {
+	first := c.variants[0].runs[0].Record.Run.Started
+	for _, s := range c.variants {
+		for _, g := range s.runs {
+			if t := g.Record.Run.Started; t.Before(first) {
+				first = t
+			}
+		}
+	}
+	return first.UTC().Format("2006-01-02 15:04 UTC")
+}
+
+// conclusion is the first sentence of the page. Lost and damaged messages come before any figure.
+func (c *Comparison) conclusion() (mark, word, sentence string) {
+	mark, word, sentence = c.metricConclusion()
+	if harm := c.describeViolations(); len(harm) > 0 {
+		mark, word, sentence = "✗", c.l.Sprintf("Messages lost"), c.l.Paragraph(append(harm, sentence)...)
+		if c.sumByVariant(lostOf) == "" {
+			word = c.l.Sprintf("Messages corrupt")
+		}
+	}
+	return mark, word, sentence
+}
+
+// metricConclusion says how the sides stand to each other in the figure of the first screen.
+func (c *Comparison) metricConclusion() (mark, word, sentence string) {
+	m, ok := c.headlineMetric()
+	if !ok {
+		return "?", c.l.Sprintf("Nothing to compare"), c.l.Sprintf("The runs have no figure in common.")
+	}
+	if c.opt.NoiseFloor {
+		return c.noiseFloorConclusion(m)
+	}
+	if len(c.variants) > 2 {
+		return c.extremesConclusion(m)
+	}
+	d := c.difference(c.variants[1], m)
+	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l, c.variants[0].label, d)
+}
+
+// describeDifference says how a side stands to the base in one figure: "java-single's
+// rush.send.p99 is 2.1–2.6 times that of go-single."
+func describeDifference(l locale.Language, base string, d Difference) string {
+	name := locale.Clean(d.Metric.Name)
+	switch {
+	case d.Result == stats.TooFew && d.Base == d.Other:
+		return l.Sprintf("%s's %s is the same as that of %s, in too few runs to tell a difference from chance.", d.Variant, name, base)
+	case d.Result != stats.NoDifference && math.IsInf(d.Other, 1):
+		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", d.Variant, name, locale.NoValueReason(l, d.Metric), base, present.MetricValue(d.Metric, d.Base))
+	case d.Result != stats.NoDifference && math.IsInf(d.Base, 1):
+		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", base, name, locale.NoValueReason(l, d.Metric), d.Variant, present.MetricValue(d.Metric, d.Other))
+	case d.Result == stats.TooFew && d.Base != 0:
+		return l.Sprintf("%s's %s is %s times that of %s, from too few runs to tell a difference from chance.", d.Variant, name, formatFactor(d.Ratio), base)
+	case d.Result == stats.TooFew:
+		return l.Sprintf("%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.",
+			d.Variant, name, present.MetricValue(d.Metric, d.Other), base, present.MetricValue(d.Metric, d.Base))
+	case d.Result == stats.Inconclusive:
+		return l.Sprintf("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Variant, name, formatInterval(d.Effect), base, describeDetectable(l, d.Detectable))
+	case d.Result == stats.NoDifference:
+		return l.Sprintf("No difference between %s and %s was shown in %s%s.", d.Variant, base, name, describeDetectable(l, d.Detectable))
+	case d.Base == 0 || d.Other == 0:
+		return l.Sprintf("%s's %s is %s, and that of %s is %s.", d.Variant, name, present.MetricValue(d.Metric, d.Other), base, present.MetricValue(d.Metric, d.Base))
+	}
+	return l.Sprintf("%s's %s is %s times that of %s.", d.Variant, name, formatInterval(d.Effect), base)
+}
+
+// describeDetectable says which change would have been found.
+func describeDetectable(l locale.Language, detectable float64) string {
+	switch {
+	case math.IsInf(detectable, 1):
+		return ""
+	case detectable > 1:
+		return l.Sprintf("; minimum detectable change: %s (add runs to lower it)", locale.Ratio(1+detectable))
+	}
+	return l.Sprintf("; minimum detectable change: %s", locale.Percent(detectable))
+}
+
+// formatFactor writes a factor without its sign: "2.31".
+func formatFactor(r float64) string {
+	if math.IsInf(r, 1) {
+		return "∞"
+	}
+	return strings.TrimSuffix(locale.Ratio(r), "×")
+}
+
+// formatInterval writes the interval of a ratio: "2.1–2.6".
+func formatInterval(e stats.Effect) string {
+	low, high := formatFactor(e.Low), formatFactor(e.High)
+	if low == high {
+		return low
+	}
+	return low + "–" + high
+}
+
+// equalRatio stands for a ratio of what is equal.
+const equalRatio = "="
+
+// RatioText writes a ratio with its interval, of so many runs on either side:
+// "2.31× (2.10–2.61)".
+func RatioText(e stats.Effect, base, other int) string {
+	return ratioCell(locale.English, e, base, other).Text
+}
+
+func ratioCell(l locale.Language, e stats.Effect, base, other int) doc.Cell {
+	switch {
+	case base == 0 || other == 0 || math.IsInf(max(e.Base, e.Other), 1):
+		return doc.NoValue
+	case e.Base == e.Other && e.Result != stats.Inconclusive:
+		return doc.Number(equalRatio, 1)
+	case e.Base == 0:
+		return doc.Plain(l.Sprintf("from 0"))
+	case base < 2 || other < 2 || !e.HasInterval() || !strings.Contains(formatInterval(e), "–"):
+		return doc.Ratio(e.Ratio)
+	}
+	return doc.Cell{Text: locale.Ratio(e.Ratio) + " (" + formatInterval(e) + ")", Value: e.Ratio, Style: doc.StyleInterval}
+}
+
+// Label is the name of the figure for people.
+func (d Difference) Label() string { return locale.MetricLabel(locale.English, d.Metric.Name) }
+
+// Texts returns both medians with their units, and their ratio with its interval.
+func (d Difference) Texts() (base, other, ratio string) {
+	return medianCell(locale.English, d.Metric, d.BaseRuns, d.BaseTotal).Text, medianCell(locale.English, d.Metric, d.Runs, d.Total).Text, d.ratio(locale.English).Text
+}
+
+// ratio writes the ratio with its interval: "2.31× (2.10–2.61)".
+func (d Difference) ratio(l locale.Language) doc.Cell {
+	return ratioCell(l, d.Effect, len(d.BaseRuns), len(d.Runs))
+}
+
+// IsPrincipal reports whether every form of the report has the figure; the others are only on
+// the page and in the CSV.
+func (d Difference) IsPrincipal() bool { return isPrincipal(d.Metric) }
+
+// headlines are the figure of the first screen and two beside it or, of more than
+// two sides, that figure for the best, the middle and the worst.
+func (c *Comparison) headlines() []doc.Headline {
+	m, ok := c.headlineMetric()
+	if !ok {
+		return nil
+	}
+	if len(c.variants) > 2 {
+		return c.rankHeadlines(m)
+	}
+	var out []doc.Headline
+	for _, name := range []string{m.Name, m.Phase + ".send.rate", c.BusiestPhase() + ".send.p99", c.BusiestPhase() + ".send.rate", "nodes.cpuPerMessage", "nodes.peakAnonBytes", "lost"} {
+		m, ok := c.metric(name)
+		label := locale.MetricLabel(c.l, name)
+		if !ok || len(out) == 3 || slices.ContainsFunc(out, func(n doc.Headline) bool { return n.Label == label }) {
+			continue
+		}
+		out = append(out, c.ratioHeadline(label, m))
+	}
+	return out
+}
+
+func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline {
+	d := c.difference(c.variants[1], m)
+	value := d.ratio(c.l).Text
+	if value == equalRatio {
+		value = c.l.Sprintf("equal")
+	}
+	note := c.l.Sprintf("%s %s, %s %s", d.Variant, c.median(c.variants[1], m), c.variants[0].label, c.median(c.variants[0], m))
+	switch m.Better {
+	case results.Lower:
+		note = c.l.Sprintf("%s; lower is better", note)
+	case results.Higher:
+		note = c.l.Sprintf("%s; higher is better", note)
+	}
+	if c.enoughRuns {
+		note = c.l.Sprintf("%s: %s", present.MarkedResult(c.l, d.Result), note)
+	}
+	return doc.Headline{Label: label, Value: value, Note: note}
+}
+
+// medianCell is Median where so many runs could have a value.
+func medianCell(l locale.Language, m results.Metric, values []float64, runs int) doc.Cell {
+	text := present.Median(l, m, values)
+	if n := len(values); n > 0 && n < runs {
+		return text.WithText(l.Sprintf("%s in %d of %d runs", text, n, runs))
+	}
+	return text
+}
+
+// effectsTable is a table of figures: the medians and, of every side but the first,
+// its ratio and what it amounts to.
+func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.Table {
+	t := doc.Table{Caption: caption, TextColumns: 1, Head: []string{"", c.variants[0].label}}
+	for _, s := range c.variants[1:] {
+		t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
+		if c.enoughRuns {
+			t.Head = append(t.Head, c.l.Sprintf("Result"))
+		}
+	}
+	for _, m := range metrics {
+		cells, bad := []any{labelInPhase(c.l, m), c.median(c.variants[0], m)}, false
+		for _, s := range c.variants[1:] {
+			d := c.difference(s, m)
+			bad = bad || d.Result == stats.Worse
+			cells = append(cells, c.median(s, m), d.ratio(c.l))
+			if c.enoughRuns {
+				cells = append(cells, resultCell(c.l, d))
+			}
+		}
+		t.AddIf(bad, cells...)
+	}
+	return t
+}
+
+// resultCell is the word of a difference in a table.
+func resultCell(l locale.Language, d Difference) doc.Cell {
+	switch {
+	case len(d.BaseRuns) == 0 || len(d.Runs) == 0:
+		return doc.Prose(locale.None)
+	case d.Result == stats.NoDifference:
+		return doc.Prose(present.ResultMarks[d.Result] + " " + l.Sprintf("none shown"))
+	}
+	return doc.Prose(present.MarkedResult(l, d.Result))
+}
+
+// table holds figures against each other in the form that suits the number of sides.
+func (c *Comparison) table(caption string, metrics []results.Metric) doc.Table {
+	if len(c.variants) < manyVariants {
+		return c.effectsTable(caption, metrics)
+	}
+	return c.mediansTable(caption, metrics)
+}
+
+// isShown reports whether every form of the report has a figure: a principal one, or the share of
+// messages that never came, without which the times of the others would tell half of it.
+func (c *Comparison) isShown(m results.Metric) bool {
+	return isPrincipal(m) || m.Name == m.Phase+".receive.errorRate" && !c.isAlwaysZero(m)
+}
+
+// metricsInPhase returns the figures of a phase, "" for the whole run, that every form of the report
+// shows or does not.
+func (c *Comparison) metricsInPhase(phase string, wanted bool) []results.Metric {
+	return slices.DeleteFunc(slices.Clone(c.metrics), func(m results.Metric) bool {
+		return m.Phase != phase || c.isShown(m) != wanted || phase == "" && m.Name != "lost" && c.isAlwaysZero(m)
+	})
+}
+
+// isAlwaysZero reports whether no run has anything of a figure.
+func (c *Comparison) isAlwaysZero(m results.Metric) bool {
+	return !slices.ContainsFunc(c.variants, func(s *variant) bool {
+		return slices.ContainsFunc(s.values[m.Name], func(v float64) bool { return v != 0 })
+	})
+}
+
+// labelInPhase is the label of a figure in a table that names its phase: "Send p99 ↓".
+func labelInPhase(l locale.Language, m results.Metric) string {
+	if m.Phase == "" {
+		return withDirection(l, locale.MetricLabel(l, m.Name), m.Better)
+	}
+	return withDirection(l, locale.Capitalize(locale.PhaseMetricLabel(l, strings.TrimPrefix(m.Name, m.Phase+"."))), m.Better)
+}
+
+// explainRatios explains the ratios and the results.
+func (c *Comparison) explainRatios() string {
+	return c.l.Sprintf("Ratios are to %s, with their 95%% confidence interval, which takes four runs a side. Better and worse need the interval, the rank test and a change of at least %s. "+
+		"= means that the interval rules out such a change, inconclusive that it does not.", c.variants[0].label, locale.Percent(c.opt.MinEffect))
+}
+
+func (c *Comparison) phaseSections() []doc.Section {
+	s := doc.Section{ID: "phases", Title: c.l.Sprintf("Phases"), Brief: true, Charts: []string{"compare-p99", "compare-rate", "compare-p50", "compare-percentiles", "compare-lag"}}
+	s.Lead = []string{c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower is better, ↑ higher is better.")}
+	if len(c.variants) < manyVariants {
+		s.Lead = append(s.Lead, c.explainRatios())
+	}
+	for _, p := range c.commonPhases() {
+		if metrics := c.metricsInPhase(p, true); len(metrics) > 0 {
+			s.Tables = append(s.Tables, c.table(locale.Clean(p), metrics))
+		}
+	}
+	if len(s.Tables) == 0 {
+		s.Lead = []string{c.l.Sprintf("The runs have no phase in common.")}
+	}
+	return []doc.Section{s}
+}
+
+func (c *Comparison) wholeRunSection() doc.Section {
+	return doc.Section{ID: "whole", Title: c.l.Sprintf("Whole run"), Brief: true, Charts: []string{"compare-cpu", "compare-memory"},
+		Tables: []doc.Table{c.table(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))}}
+}
+
+// runsSection shows every run, with what it has of the first figure.
+func (c *Comparison) runsSection() doc.Section {
+	m, _ := c.headlineMetric()
+	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3, Head: append(c.l.Headings("Side", "Run", "Verdict"), locale.Clean(m.Name))}
+	for _, s := range c.variants {
+		for _, g := range s.runs {
+			_, word, _ := present.Verdict(c.l, &g.Record.Run)
+			value := doc.NoValue
+			for _, own := range g.Record.Metrics() {
+				if own.Name == m.Name {
+					value = present.MetricOrError(c.l, m, own.Value)
+				}
+			}
+			id := doc.Cell{Text: locale.Clean(g.Record.Run.ID), Link: reportURL(c.opt.Dir, g.Record.Dir)}
+			lost := g.Record.Run.Ledger.Lost > 0 && !g.Record.Run.Shared()
+			if lost {
+				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Record.Run.Ledger.Lost))
+			}
+			t.AddIf(g.Record.Run.Verdict.Status != results.Valid || lost, s.label, id, word, value)
+		}
+	}
+	mind := c.remarks
+	if pause := c.describePauses(); pause != "" {
+		mind = append(mind[:len(mind):len(mind)], pause)
+	}
+	return doc.Section{ID: "runs", Title: c.l.Sprintf("Runs"), Brief: true, Caveats: mind, Tables: []doc.Table{t}}
+}
+
+// reportURL returns the address of a run's report for a page in folder. It is "" if the
+// report does not exist, or is outside folder and would not move with it.
+func reportURL(folder, run string) string {
+	from, err := filepath.Abs(folder)
+	to, err2 := filepath.Abs(filepath.Join(run, results.ReportFile))
+	if folder == "" || errors.Join(err, err2) != nil {
+		return ""
+	}
+	within, err := filepath.Rel(from, to)
+	if err != nil || !filepath.IsLocal(within) {
+		return ""
+	}
+	if _, err := os.Stat(to); err != nil {
+		return ""
+	}
+	return (&url.URL{Path: filepath.ToSlash(within)}).String()
+}
+
+// describePauses says how long the pauses between the runs were.
+func (c *Comparison) describePauses() string {
+	var all []results.Run
+	for _, s := range c.variants {
+		for _, g := range s.runs {
+			all = append(all, g.Record.Run)
+		}
+	}
+	slices.SortFunc(all, func(a, b results.Run) int { return a.Started.Compare(b.Started) })
+	var rests []float64
+	for i := range all[1:] {
+		if rest := all[i+1].Started.Sub(all[i].Finished); !all[i].Finished.IsZero() && rest >= 0 && rest < time.Hour {
+			rests = append(rests, float64(rest.Microseconds()))
+		}
+	}
+	if len(rests) == 0 {
+		return ""
+	}
+	return c.l.Sprintf("The pause between two runs was %s in the median and %s at most, including stop and start of the target.",
+		locale.Micros(stats.Median(rests)), locale.Micros(slices.Max(rests)))
+}
+
+// otherMetricsSection has the figures that the tables before leave out.
+func (c *Comparison) otherMetricsSection() []doc.Section {
+	s := doc.Section{ID: "every", Title: c.l.Sprintf("Every other figure")}
+	for _, p := range c.commonPhases() {
+		if metrics := c.metricsInPhase(p, false); len(metrics) > 0 && len(c.variants) < manyVariants {
+			s.Tables = append(s.Tables, c.effectsTable(c.l.Sprintf("%s, more", locale.Clean(p)), metrics))
+		}
+	}
+	if len(s.Tables) == 0 {
+		return nil
+	}
+	n := 0
+	for _, d := range c.Differences() {
+		if d.Result != stats.TooFew {
+			n++
+		}
+	}
+	if n > 0 {
+		s.Lead = []string{c.l.Sprintf("%s were compared on this page. Up to one in twenty would differ by chance where there is no difference at all: "+
+			"believe a pattern, or a figure that you had chosen before, rather than a single surprise.", c.l.Plural(int64(n), "figure"))}
+	}
+	return []doc.Section{s}
+}

@@ -1,0 +1,129 @@
+package compare
+
+import (
+	"slices"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// faultGap is a row of a comparison of faults.
+type faultGap struct{ name, gap string }
+
+func faultGaps(l locale.Language) []faultGap {
+	return []faultGap{
+		{l.Sprintf("New producer"), results.GapServer}, {l.Sprintf("New consumer"), results.GapRead},
+		{l.Sprintf("Producers"), results.GapClient}, {l.Sprintf("Consumers"), results.GapConsume},
+		{l.Sprintf("… detect"), results.GapDetect}, {l.Sprintf("… elect"), results.GapElect}, {l.Sprintf("… switch"), results.GapSwitch},
+		{l.Sprintf("… publish"), results.GapPublish}, {l.Sprintf("… connect"), results.GapConnect}, {l.Sprintf("… learn"), results.GapLearn},
+		{l.Sprintf("… acknowledge"), results.GapAcknowledge},
+	}
+}
+
+// faultKind returns the kind of a fault, "kill master". Only faults of one kind are
+// compared.
+func faultKind(l locale.Language, f *results.Fault) string {
+	if f.Role != "" {
+		return l.Translate(locale.Clean(f.Action + " " + f.Role))
+	}
+	return present.FaultName(l, f)
+}
+
+// faultKinds lists the kinds of all runs, in the order in which they came.
+func (c *Comparison) faultKinds() []string {
+	var kinds []string
+	for _, s := range c.variants {
+		for _, f := range s.faults("") {
+			if k := faultKind(c.l, f); !slices.Contains(kinds, k) {
+				kinds = append(kinds, k)
+			}
+		}
+	}
+	return kinds
+}
+
+// faults returns those of a kind that were watched; of any kind for "".
+func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
+	for i := range g.Record.Run.Faults {
+		if f := &g.Record.Run.Faults[i]; len(f.Steps) > 0 && (kind == "" || faultKind(g.Lang, f) == kind) {
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// hasGap reports whether any fault of a kind has the gap.
+func (c *Comparison) hasGap(kind, gap string) bool {
+	return slices.ContainsFunc(c.variants, func(s *variant) bool {
+		return slices.ContainsFunc(s.faults(kind), func(f *results.Fault) bool { _, ok := f.Gap[gap]; return ok })
+	})
+}
+
+// faultsSection compares the medians for each kind of fault. It returns nil if there
+// were no faults.
+func (c *Comparison) faultsSection() []doc.Section {
+	s := doc.Section{ID: "faults", Title: c.l.Sprintf("Faults"), Brief: true, Lead: []string{
+		c.l.Sprintf("How long nobody was served, as medians over the runs; if a run has several faults of a kind, it counts with their median. Below them are the parts of the producers' wait. New clients ask for the route and connect each time, so their wait is the cluster's part alone.")}}
+	for _, kind := range c.faultKinds() {
+		s.Tables = append(s.Tables, c.faultTable(kind))
+	}
+	if len(s.Tables) == 0 {
+		return nil
+	}
+	return []doc.Section{s}
+}
+
+// faultTable compares the faults of a kind.
+func (c *Comparison) faultTable(kind string) doc.Table {
+	t := doc.Table{Caption: kind, TextColumns: 1, Head: []string{"", c.variants[0].label}}
+	number, missing := []any{c.l.Sprintf("Faults")}, []any{withDirection(c.l, c.l.Sprintf("Missing messages"), results.Lower)}
+	for i, s := range c.variants {
+		if i > 0 {
+			t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
+		}
+		all, gone, unread := s.faults(kind), int64(0), false
+		for _, f := range all {
+			gone, unread = gone+f.MissingCount, unread || f.Unread
+		}
+		number, missing = append(number, doc.Int(len(all))), append(missing, doc.Count(gone))
+		if gone == 0 && (unread || len(all) == 0) {
+			missing[len(missing)-1] = locale.None
+		}
+		if i > 0 {
+			number, missing = append(number, ""), append(missing, "")
+		}
+	}
+	t.Add(number...)
+	gap := results.Metric{Unit: "us", Better: results.Lower}
+	for _, row := range faultGaps(c.l) {
+		if !c.hasGap(kind, row.gap) { // no master is elected when a slave stops
+			continue
+		}
+		base := c.variants[0].gaps(kind, row.gap)
+		cells := []any{withDirection(c.l, row.name, gap.Better), present.Median(c.l, gap, base)}
+		for _, s := range c.variants[1:] {
+			other := s.gaps(kind, row.gap)
+			cells = append(cells, present.Median(c.l, gap, other), ratioCell(c.l, c.effect(base, other, gap.Better), len(base), len(other)))
+		}
+		t.Add(cells...)
+	}
+	t.Add(missing...)
+	return t
+}
+
+// Faults returns the part of the comparison about faults, for a terminal. It is "" if
+// there were no faults.
+func (c *Comparison) Faults(o tty.Options) string {
+	sections := c.faultsSection()
+	if sections == nil {
+		return ""
+	}
+	o.Lang = c.l
+	w := &doc.TextWriter{O: o}
+	w.Sections(&doc.Document{Sections: sections})
+	return w.String()
+}

@@ -1,0 +1,88 @@
+package compare
+
+import (
+	"strings"
+	"testing"
+
+	"rmqbench/report"
+	"rmqbench/report/internal/reporttest"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// TestUnobservedGapIsNotZero: a fault without a consumers' gap has no value in a comparison.
+func TestUnobservedGapIsNotZero(t *testing.T) {
+	t.Parallel()
+	rec := &results.Record{Run: results.Run{Faults: []results.Fault{{Action: "kill", Steps: make([]results.FaultStep, 1), Gap: map[string]int64{results.GapClient: 5}}}}}
+	s := &variant{runs: []*timeline.Timeline{{Record: rec}}}
+	if whole, part := s.gaps("", results.GapConsume), s.gaps("", results.GapElect); len(whole) != 0 || len(part) != 1 {
+		t.Errorf("consumers waited %v, the election took %v", whole, part)
+	}
+}
+
+// TestGapThatDidNotEnd: clients that were not served again had no answer, however long
+// that was watched.
+func TestGapThatDidNotEnd(t *testing.T) {
+	t.Parallel()
+	other := reporttest.Failover()
+	other.Profile = "java-controller"
+	ended, open := reporttest.Failover().Open(t, "gap that ended"), other.Open(t, "gap that did not end")
+	open.Run.Faults[0].Open = []string{results.GapClient}
+	c, err := New([]*results.Record{ended, open}, Options{Metric: "kill.client"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(report.Text(open, tty.Options{Width: 200})+c.Text(tty.Options{Width: 200})), " ")
+	for _, w := range []string{
+		"the producers were still not served after 14.9 s, when they last tried.", "≥ 14.9 s",
+		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s no answer –",
+	} {
+		if !strings.Contains(text, w) {
+			t.Errorf("no %q in\n%s", w, text)
+		}
+	}
+}
+
+// TestCompareFaults: faults of a kind are compared by the medians of the runs: one run has no interval, whatever was done in it.
+func TestCompareFaults(t *testing.T) {
+	t.Parallel()
+	side := func(profile string, server ...int64) reporttest.Spec {
+		m := reporttest.Healthy()
+		m.Profile = profile
+		m.Edit = func(r *results.Run) {
+			for i, ms := range server {
+				r.Faults = append(r.Faults, results.Fault{
+					Action: "kill", Target: "any master", Role: "master", AtMillis: int64(i+1) * 10_000,
+					Gap:   map[string]int64{"server": ms, "client": 15_000, "learn": 15_000 - ms},
+					Steps: []results.FaultStep{{Name: "served", AfterMicros: ms * 1000, Source: "new client"}},
+				})
+			}
+			r.Faults = append(r.Faults, results.Fault{Action: "died", Target: "broker-a", Gap: map[string]int64{}}) // nobody watched it
+		}
+		return m
+	}
+	brokenOff := side("go-controller", 9000).Open(t, "fault when a run was broken off")
+	brokenOff.Run.ID, brokenOff.Run.Verdict.Status = "broken off", results.Incomplete
+	java := side("java-controller", 900, 300, 600).Open(t, "faults of java")
+	java.Run.Faults[1].Unread = true
+	c, err := New([]*results.Record{side("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(c.Faults(tty.Options{Width: 100})), " ")
+	for _, w := range []string{"kill master go-controller java-controller Ratio", "Faults 3 3", "New producer ↓ 30.0 ms 600 ms 20.0× Producers", "… learn ↓ 15.0 s 14.4 s", "Missing messages ↓ 0 –"} {
+		if !strings.Contains(text, w) {
+			t.Errorf("the comparison does not say %q:\n%s", w, text)
+		}
+	}
+	if strings.Contains(text, "died") {
+		t.Error("a death that nobody watched is compared")
+	}
+	if strings.Contains(text, "… elect") {
+		t.Errorf("a part that no fault had is compared:\n%s", text)
+	}
+	if c, err = New([]*results.Record{reporttest.Healthy().Open(t, "no faults"), reporttest.Healthy().Open(t, "no faults")}, Options{Force: true}); err != nil || c.Faults(tty.Options{}) != "" {
+		t.Errorf("runs without faults: %v, %q", err, c.Faults(tty.Options{}))
+	}
+}

@@ -1,0 +1,9 @@
+package compare
+
+import (
+	"testing"
+
+	"rmqbench/report/internal/reporttest"
+)
+
+func TestMain(m *testing.M) { reporttest.Main(m) }

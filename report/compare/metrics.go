@@ -1,0 +1,112 @@
+package compare
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// ErrNoMetric reports a figure that the runs do not have.
+var ErrNoMetric = errors.New("no run has this figure")
+
+// CheckMetric returns ErrNoMetric, with the most similar names, if metrics has no
+// figure with a name.
+func CheckMetric(name string, metrics []results.Metric) error {
+	if slices.ContainsFunc(metrics, func(m results.Metric) bool { return m.Name == name }) {
+		return nil
+	}
+	alike := func(m results.Metric) (n int) { // characters in common at both ends
+		short := min(len(name), len(m.Name))
+		for n < short && name[n] == m.Name[n] {
+			n++
+		}
+		for i := 1; i <= short-n && name[len(name)-i] == m.Name[len(m.Name)-i]; i++ {
+			n++
+		}
+		return n
+	}
+	all := slices.Clone(metrics)
+	slices.SortStableFunc(all, func(a, b results.Metric) int { return alike(b) - alike(a) })
+	var near []string
+	for _, m := range all[:min(3, len(all))] {
+		near = append(near, locale.Clean(m.Name))
+	}
+	return fmt.Errorf("%w: %s; there are %s, and others", ErrNoMetric, locale.Clean(name), locale.English.List(near))
+}
+
+// withDirection adds to the label of a figure which way is better.
+func withDirection(l locale.Language, label string, better results.Direction) string {
+	switch better {
+	case results.Lower:
+		return l.Sprintf("%s ↓", label)
+	case results.Higher:
+		return l.Sprintf("%s ↑", label)
+	}
+	return label
+}
+
+// principalMetrics are those of a phase that every form of the report has; the
+// others are on the page, and in the CSV.
+var principalMetrics = []string{
+	"send.p50", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.offeredRate", "send.errorRate",
+	"receive.p50", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
+}
+
+func isPrincipal(m results.Metric) bool {
+	if m.Phase == "" {
+		return true
+	}
+	return slices.Contains(principalMetrics, strings.TrimPrefix(m.Name, m.Phase+"."))
+}
+
+// headlineMetric returns the figure of the first screen: what was asked for; the gap
+// of new producers, where something was done to the target; else what sends took
+// in the busiest phase.
+func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
+	busy := c.BusiestPhase()
+	for _, fits := range []func(results.Metric) bool{
+		func(m results.Metric) bool { return m.Name == c.opt.Metric },
+		func(m results.Metric) bool { return m.Name == "kill."+results.GapServer },
+		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapServer) && m.Phase == "" },
+		func(m results.Metric) bool { return m.Name == busy+".send.p99" },
+		func(m results.Metric) bool { return m.Name == busy+".send.p50" },
+		func(m results.Metric) bool { return m.Name == busy+".send.rate" },
+		func(results.Metric) bool { return true },
+	} {
+		i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return fits(m) && c.allVariantsHave(m.Name) })
+		if i >= 0 {
+			return c.metrics[i], true
+		}
+	}
+	return results.Metric{}, false
+}
+
+// allVariantsHave reports whether each side has a run with the figure of that name, and whether
+// there is more to say of it than that no side has an answer.
+func (c *Comparison) allVariantsHave(name string) bool {
+	silent := 0
+	for _, s := range c.variants {
+		if len(s.values[name]) == 0 {
+			return false
+		}
+		if math.IsInf(stats.Median(s.values[name]), 1) {
+			silent++
+		}
+	}
+	return silent < len(c.variants)
+}
+
+// metric returns the one of that name.
+func (c *Comparison) metric(name string) (results.Metric, bool) {
+	i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return m.Name == name })
+	if i < 0 {
+		return results.Metric{}, false
+	}
+	return c.metrics[i], true
+}

@@ -1,0 +1,319 @@
+package compare
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"rmqbench/report"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// collectWarnings collects the reasons why the runs are not comparable, and other caveats.
+func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
+	c.blockers = listBlockers(c.l, all)
+	for _, note := range c.opt.Notes {
+		c.warnings = append(c.warnings, c.l.Translate(note))
+	}
+	c.warnings = slices.Concat(c.warnings, c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(), c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
+	var whole []*timeline.Timeline
+	for _, s := range c.variants {
+		whole = append(whole, s.countedRuns()...)
+	}
+	c.remarks = slices.Concat(listReadProblems(c.l, all), listDifferences(c.l, whole), listMissingPhases(c.l, whole))
+}
+
+// warnRatesByDueTime names the runs whose rates are left out, because they are not throughput.
+func warnRatesByDueTime(l locale.Language, all []*timeline.Timeline) []string {
+	var ids []string
+	for _, g := range all {
+		if g.Record.Run.RatesByDueTime {
+			ids = append(ids, locale.Clean(g.Record.Run.ID))
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{l.Sprintf("An older rmqbench counted the rates of %s by due time, so they are left out: repeat those runs to compare throughput.", l.List(ids))}
+}
+
+// listReadProblems says what could not be read, and of which runs. Often it is the same of all: only
+// their run.json was kept.
+func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string) {
+	runs := map[string][]string{}
+	for _, g := range all {
+		for _, p := range g.Problems {
+			runs[p] = append(runs[p], locale.Clean(g.Record.Run.ID))
+		}
+	}
+	for _, p := range report.SortedKeys(runs) {
+		of := l.List(runs[p])
+		if len(runs[p]) == len(all) {
+			of = l.Sprintf("Every run")
+		}
+		out = append(out, l.Sprintf("%s: %s", of, p))
+	}
+	return out
+}
+
+// CheckComparable returns ErrNotComparable, with the reasons, if the figures of runs cannot be
+// compared. The runs may be planned ones with an ID, which were not made yet.
+func CheckComparable(runs []*results.Run) error {
+	all := make([]*timeline.Timeline, len(runs))
+	for i, r := range runs {
+		all[i] = &timeline.Timeline{Record: &results.Record{Run: *r}}
+	}
+	return checkComparable(all)
+}
+
+// checkComparable returns ErrNotComparable with the reasons, nil if there are none.
+func checkComparable(all []*timeline.Timeline) error {
+	if reasons := listBlockers(locale.English, all); len(reasons) > 0 {
+		return fmt.Errorf("%w: %s", ErrNotComparable, locale.English.Paragraph(reasons...))
+	}
+	return nil
+}
+
+// listBlockers says in which respects the figures of the runs are not about the
+// same thing.
+func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
+	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Record.Run.Environment.Cores == 0 })
+	out := slices.Concat(
+		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not carry the same load"), func(r *results.Run) string { return r.Workload.Name }),
+		warnIfDifferent(l, all, l.Sprintf("The seeds differ"), l.Sprintf("arrivals, sizes and keys are not the same"), func(r *results.Run) string { return fmt.Sprint(r.Workload.Seed) }),
+		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios are those of the machines too"), func(r *results.Run) string { return Machine(r.Environment) }),
+	)
+	out = append(out, warnDifferentLoads(l, all)...)
+	for i, g := range all {
+		if g.Record.Run.Shard != nil {
+			out = append(out, l.Sprintf("Run %s is a shard, a part of one load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Record.Run.ID)))
+		}
+		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Record.Run.Same(&g.Record.Run) }) {
+			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Record.Run.ID)))
+		}
+	}
+	return out
+}
+
+// warnDifferentLoads warns of workloads with the same name and the same changes by --set that
+// differ all the same.
+func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
+	for i, g := range all {
+		w := &g.Record.Run.Workload
+		for _, before := range all[:i] {
+			o := &before.Record.Run
+			if what, a, b := o.Workload.Apart(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.OwnSet(), g.Record.Run.OwnSet()) {
+				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b), l.Sprintf("the runs did not carry the same load"))}
+			}
+		}
+	}
+	return nil
+}
+
+// Machine describes a machine. Runs are comparable only if their descriptions are equal.
+func Machine(e results.Environment) string {
+	return fmt.Sprintf("%s, %s, %s, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), locale.Bytes(e.MemoryBytes), e.Kernel)
+}
+
+// warnIfDifferent returns a sentence when of is not the same for all runs.
+func warnIfDifferent(l locale.Language, all []*timeline.Timeline, what, means string, of func(*results.Run) string) []string {
+	var values []string
+	for _, g := range all {
+		if v := present.OrUnknown(l, of(&g.Record.Run)); !slices.Contains(values, v) {
+			values = append(values, v)
+		}
+	}
+	if len(values) < 2 {
+		return nil
+	}
+	return []string{l.Sprintf("%s (%s): %s.", what, strings.Join(values, " / "), means)}
+}
+
+// warnUnsoundRuns names the runs that are not valid, and what that means for the answer. They
+// are never left out.
+func (c *Comparison) warnUnsoundRuns() []string {
+	out := c.warnInvalidRuns()
+	for _, s := range c.variants {
+		n, why := s.countStatus(results.Incomplete)
+		switch {
+		case n == len(s.runs):
+			out = append(out, c.l.Sprintf("No run of %s reached its end: the figures are of what was measured until then.", s.label), c.l.Translate(why))
+		case n > 0:
+			out = append(out, c.l.Sprintf("Broken off, and left out of the figures: %d of %d runs of %s.", n, len(s.runs), s.label), c.l.Translate(why))
+		}
+	}
+	return slices.DeleteFunc(out, func(s string) bool { return s == "" }) // no reason was given
+}
+
+// warnInvalidRuns names the side whose runs are not valid, with the reason. If several sides
+// have such runs, it only counts them and gives each kind of reason once, so that the
+// text stays short.
+func (c *Comparison) warnInvalidRuns() []string {
+	var bad []*variant
+	var reasons, kinds []string
+	invalid, runs := 0, 0
+	for _, s := range c.variants {
+		runs += len(s.runs)
+		n, why := s.countStatus(results.Invalid)
+		if n == 0 {
+			continue
+		}
+		bad, invalid = append(bad, s), invalid+n
+		if kind, _, _ := strings.Cut(why, ":"); !slices.Contains(kinds, kind) {
+			kinds, reasons = append(kinds, kind), append(reasons, c.l.Translate(why))
+		}
+	}
+	switch len(bad) {
+	case 0:
+		return nil
+	case 1:
+		return append([]string{c.l.Sprintf("Not valid as a measurement: %d of %d runs of %s. What they measured counts all the same, so take the answer with care.",
+			invalid, len(bad[0].runs), bad[0].label)}, reasons...)
+	}
+	return append([]string{c.l.Sprintf("Not valid as a measurement: %d of %d runs, which “Runs” names. What they measured counts all the same, so take the answer with care.",
+		invalid, runs)}, reasons...)
+}
+
+// saturatedCPU is the share of all processors from which on a run had to wait for one.
+const saturatedCPU = 0.95
+
+// warnSaturatedCPU names the sides whose runs had no processor time left: what was slow may have been
+// the machine, and a side that needs less of it gains by that alone.
+func (c *Comparison) warnSaturatedCPU() []string {
+	where := c.listRunsWhere(func(r *results.Run) bool { return r.Generator.MachineCPU >= saturatedCPU })
+	if where == "" {
+		return nil
+	}
+	return []string{c.l.Sprintf("All processors were busy in %s: the figures include waiting for one.", where)}
+}
+
+// warnFewRuns warns if there are too few runs, or if the sides did not take turns.
+func (c *Comparison) warnFewRuns(runs int) []string {
+	var out []string
+	fewest := len(c.variants[0].runs)
+	for _, s := range c.variants {
+		fewest = min(fewest, len(s.countedRuns()))
+	}
+	enough := stats.MinRuns(0)
+	c.enoughRuns = fewest >= enough
+	switch {
+	case runs == len(c.variants):
+		out = append(out, c.l.Sprintf("There is one run of each: a ratio without an interval, which proves little. Make %d of each, in turn.", enough))
+	case fewest < enough:
+		out = append(out, c.l.Sprintf("A side has only %s: a difference can be shown from %d on.", c.l.Plural(int64(fewest), "run"), enough))
+	}
+	if runs > len(c.variants) && !areInterleaved(c.variants) {
+		out = append(out, c.l.Sprintf("The runs of each side followed each other instead of taking turns: a machine that changed meanwhile shows as a difference."))
+	}
+	return out
+}
+
+// areInterleaved reports whether no side ended before another began.
+func areInterleaved(sides []*variant) bool {
+	type span struct{ first, last int64 }
+	spans := make([]span, len(sides))
+	for i, s := range sides {
+		for j, r := range s.runs {
+			t := r.Record.Run.Started.UnixNano()
+			if j == 0 || t < spans[i].first {
+				spans[i].first = t
+			}
+			if j == 0 || t > spans[i].last {
+				spans[i].last = t
+			}
+		}
+	}
+	for i, a := range spans {
+		for j, b := range spans {
+			if i != j && a.last < b.first {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// listDifferences names what differs between the runs beside what is compared.
+func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
+	return slices.Concat(
+		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios are those of the client libraries too"), func(r *results.Run) string { return r.Driver }),
+		warnIfDifferent(l, all, l.Sprintf("The warm-ups differ"), l.Sprintf("`rmqbench compare` makes them alike"), func(r *results.Run) string {
+			if r.Workload.LongWarmUp {
+				return l.Sprintf("longer, for nodes in Java")
+			}
+			return l.Sprintf("as in the workload")
+		}),
+		warnIfDifferent(l, all, l.Sprintf("The filesystems of the nodes' data differ"), l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
+		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the processors did not run equally fast"), func(r *results.Run) string { return r.Environment.Governor }),
+		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), func(r *results.Run) string {
+			return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit)
+		}),
+		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"), l.Sprintf("one may have been slower by itself"), func(r *results.Run) string {
+			return fmt.Sprint(r.Generator.MaxProcs)
+		}),
+	)
+}
+
+// guaranteeSettings are the settings whose difference changes what an acknowledgement
+// means or costs.
+var guaranteeSettings = []string{"flushDiskType", "brokerRole", "heap", "defaultTopicQueueNums", "transientStorePoolEnable"}
+
+// warnDifferentSettings names those that differ without having been asked for.
+func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
+	var out []string
+	for _, key := range guaranteeSettings {
+		unstated := func(g *timeline.Timeline) bool { // a broker in Go has no heap
+			_, ok := g.Record.Run.Profile.Settings[key]
+			return !ok
+		}
+		compared := slices.ContainsFunc(c.dimensions, func(f dimension) bool { return f.name == key })
+		if !compared && !slices.ContainsFunc(all, unstated) {
+			out = append(out, warnIfDifferent(c.l, all, c.l.Sprintf("The setting %s differs", key), c.l.Sprintf("the brokers did not give the same guarantees"), func(r *results.Run) string {
+				return r.Profile.Settings[key]
+			})...)
+		}
+	}
+	return out
+}
+
+// notTaken finds what runs of earlier versions noted beside a setting that was not in force.
+// Such a run no longer starts.
+var notTaken = regexp.MustCompile(` \((asked for: .*|not known to the broker)\)$`)
+
+// warnIgnoredSettings names the settings that brokers did not take. Java's say nothing of a value that they
+// cannot read, and go on with their own.
+func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string) {
+	for _, g := range all {
+		settings := g.Record.Run.Profile.Settings
+		for _, key := range report.SortedKeys(settings) {
+			s := c.l.Sprintf("The brokers did not take a setting: %s is %s.", locale.Clean(key), locale.Clean(settings[key]))
+			if notTaken.MatchString(settings[key]) && !slices.Contains(out, s) {
+				out = append(out, s)
+			}
+		}
+	}
+	return out
+}
+
+func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
+	missing := map[string][]string{}
+	for _, a := range all {
+		for _, p := range a.Record.Run.Phases {
+			for _, b := range all {
+				if id := locale.Clean(b.Record.Run.ID); !hasPhase(b, p.Name) && !slices.Contains(missing[p.Name], id) {
+					missing[p.Name] = append(missing[p.Name], id)
+				}
+			}
+		}
+	}
+	var out []string
+	for _, p := range report.SortedKeys(missing) {
+		out = append(out, l.Sprintf("Phase %s is not in every run; without it: %s.", locale.Clean(p), l.List(missing[p])))
+	}
+	return out
+}

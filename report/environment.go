@@ -1,0 +1,171 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// describeBinary names the program that made a run, as exactly as the record allows.
+func describeBinary(t *results.Tool) string {
+	name := strings.TrimSpace(t.Version + " " + t.Commit)
+	if t.Modified {
+		name += ", modified"
+	}
+	if t.SHA256 != "" {
+		name += ", SHA-256 " + present.ShortHash(t.SHA256)
+	}
+	return name
+}
+
+// machineFacts returns facts about the machine that older runs do not have.
+func machineFacts(l locale.Language, e *results.Environment) []doc.Fact {
+	return append(diskFacts(l, e), resourceLimitFacts(l, e)...)
+}
+
+// diskFacts describe the disk of the nodes, as far as the run knows it.
+func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
+	d := &e.Disk
+	if d.Device != "" {
+		kind := l.Sprintf("solid state")
+		if d.Rotational { // a virtual disk may say so of anything
+			kind = l.Sprintf("rotating")
+		}
+		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))}, doc.Fact{l.Sprintf("Kind of disk, as it says"), kind})
+	}
+	for _, f := range []doc.Fact{
+		{l.Sprintf("Scheduler of the disk"), d.Scheduler}, {l.Sprintf("Cache of the disk"), d.WriteCache}, {l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
+	} {
+		if f.Value != "" {
+			facts = append(facts, doc.Fact{f.Name, locale.Clean(f.Value)})
+		}
+	}
+	return facts
+}
+
+// resourceLimitFacts are the limits of a container, and the swap space.
+func resourceLimitFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
+	if e.SwapBytes > 0 {
+		facts = append(facts, doc.Fact{l.Sprintf("Swap"), locale.Bytes(e.SwapBytes)})
+	}
+	if e.CPULimit > 0 {
+		facts = append(facts, doc.Fact{l.Sprintf("Cores that the container may use"), strconv.FormatFloat(e.CPULimit, 'f', -1, 64)})
+	}
+	if e.MemoryLimit > 0 {
+		facts = append(facts, doc.Fact{l.Sprintf("Memory that the container may use"), locale.Bytes(e.MemoryLimit)})
+	}
+	return facts
+}
+
+// effectiveSettings returns a text for each role with all settings of its nodes: first
+// the settings that all nodes share, then those of each node.
+func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code) {
+	var roles []string
+	byRole := map[string][]results.Node{}
+	for _, n := range nodes {
+		if len(n.Settings) == 0 {
+			continue
+		}
+		if byRole[n.Role] == nil {
+			roles = append(roles, n.Role)
+		}
+		byRole[n.Role] = append(byRole[n.Role], n)
+	}
+	for _, role := range roles {
+		all = append(all, doc.Code{Title: l.Sprintf("All settings in force: %s", locale.Clean(role)), Text: settingsText(byRole[role]), Collapsed: true})
+	}
+	return all
+}
+
+func settingsText(nodes []results.Node) string {
+	common := maps.Clone(nodes[0].Settings)
+	for _, n := range nodes[1:] {
+		maps.DeleteFunc(common, func(k, v string) bool { own, ok := n.Settings[k]; return !ok || own != v })
+	}
+	var b strings.Builder
+	lines := func(settings map[string]string) {
+		for _, k := range slices.Sorted(maps.Keys(settings)) {
+			b.WriteString(locale.Clean(k) + "=" + locale.Clean(settings[k]) + "\n")
+		}
+	}
+	lines(common)
+	for _, n := range nodes {
+		own := maps.Clone(n.Settings)
+		maps.DeleteFunc(own, func(k, _ string) bool { _, shared := common[k]; return shared })
+		if len(own) > 0 {
+			b.WriteString("\n# " + locale.Clean(n.Name) + "\n")
+			lines(own)
+		}
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+func environmentSection(l locale.Language, run *results.Run) *doc.Section {
+	e := run.Environment
+	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
+		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("Processor"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
+		{l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
+		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
+		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
+		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
+	}}
+	s.Facts = append(s.Facts, machineFacts(l, &e)...)
+	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
+	var own []string // of single nodes: their ports and folders
+	for _, k := range SortedKeys(run.Profile.Settings) {
+		node, _, _ := strings.Cut(k, ".")
+		if slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Name == node }) {
+			own = append(own, locale.Clean(k)+"="+locale.Clean(run.Profile.Settings[k]))
+		} else {
+			t.Add(locale.Clean(k), locale.Clean(run.Profile.Settings[k]))
+		}
+	}
+	if len(t.Rows) > 0 {
+		s.Tables = []doc.Table{t}
+	}
+	if len(own) > 0 {
+		s.Code = []doc.Code{{Title: l.Sprintf("Settings of single nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
+	}
+	s.Code = append(s.Code, effectiveSettings(l, run.Nodes)...)
+	return s
+}
+
+func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
+	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to run it again"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
+	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.", strconv.FormatUint(run.Workload.Seed, 10))}
+	if run.Workload.Text != "" {
+		s.Code = append(s.Code, doc.Code{Title: l.Sprintf("The workload as it ran"), Text: cleanLines(run.Workload.Text), Collapsed: true})
+	}
+	return s
+}
+
+// cleanLines is clean for text of several lines.
+func cleanLines(s string) string {
+	lines := strings.Split(strings.ReplaceAll(s, "\r\n", "\n"), "\n")
+	for i := range lines {
+		lines[i] = locale.Clean(strings.ReplaceAll(lines[i], "\t", "    "))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// reproduceCommand is what to type to run the same again.
+func reproduceCommand(run *results.Run) string {
+	args := []string{"rmqbench", "run", run.Workload.File, "--profile", present.ProfileArg(run.Profile), "--driver", run.Driver}
+	for _, s := range run.Workload.Set {
+		args = append(args, "--set", s)
+	}
+	switch { // of a common load, each generator is told its part and the moment
+	case run.Shard != nil:
+		args = append(args, "--shard", fmt.Sprintf("%d/%d", run.Shard.Index, run.Shard.Of), "--start", "TIME")
+	case len(run.Merged) > 0:
+		args = append(args, "--shard", fmt.Sprintf("INDEX/%d", run.Merged[0].Of), "--start", "TIME")
+	}
+	return present.Command(args)
+}

@@ -1,0 +1,114 @@
+package report
+
+import (
+	"strconv"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// maxEvents bounds the rows of the table of events: a group whose members come
+// and go each ten seconds makes thousands in a long run.
+const maxEvents = 100
+
+// eventsSection lists the events of the workload.
+func eventsSection(l locale.Language, run *results.Run) *doc.Section {
+	if len(run.Events) == 0 {
+		return nil
+	}
+	shown := run.Events[:min(len(run.Events), maxEvents)]
+	t := doc.Table{Caption: l.Sprintf("What the workload did, and what came of it"), TextColumns: 2, Head: l.Headings("What", "Whom", "At", "Took", "Result")}
+	for _, e := range shown {
+		result := l.Translate(locale.OneLine(e.Result))
+		if e.Failed {
+			result = l.Sprintf("✗ failed: %s", result)
+		}
+		t.AddIf(e.Failed, l.Translate(locale.Clean(e.What)), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
+	}
+	if len(shown) < len(run.Events) {
+		t.Caption = l.Sprintf("What the workload did, and what came of it (the first %d of %s; all are in run.json)", maxEvents, locale.Count(int64(len(run.Events))))
+	}
+	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{t}, Brief: true}
+	if r := rewindTable(l, shown); len(r.Rows) > 0 {
+		s.Tables = append(s.Tables, r)
+		s.Lead = []string{l.Sprintf("A rewind is exact when every queue was set to the offset that was asked for. History is what the group had already received after that offset.")}
+	}
+	return s
+}
+
+// eventName is "rewind readers" on a plot.
+func eventName(l locale.Language, e results.Event) string {
+	if e.Group == "" && e.Target == "" {
+		return l.Translate(locale.Clean(e.What))
+	}
+	return l.Sprintf("%s %s", l.Translate(locale.Clean(e.What)), eventSubject(l, e))
+}
+
+func eventSubject(l locale.Language, e results.Event) string {
+	switch {
+	case e.Group == "" && e.Target == "":
+		return locale.None
+	case e.Group == "" || e.Target == "":
+		return l.Translate(locale.Clean(e.Group + e.Target))
+	}
+	return locale.Clean(e.Group + ", " + e.Target)
+}
+
+func rewindTable(l locale.Language, events []results.Event) doc.Table {
+	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1, Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Came again", "Did not come", "First after")}
+	for _, e := range events {
+		r := e.Rewind
+		if r == nil {
+			continue
+		}
+		first := doc.Plain(l.Sprintf("never"))
+		if r.FirstMillis >= 0 {
+			first = doc.Millis(r.FirstMillis)
+		}
+		missing := max(0, r.Expected-r.Replayed)
+		t.AddIf(r.Exact < r.Queues || missing > 0, locale.Clean(e.Group), doc.Millis(e.AtMillis), doc.Int(r.Queues),
+			doc.Number(l.Sprintf("%d of %d", r.Exact, r.Queues), float64(r.Exact)), doc.Count(r.Expected), doc.Count(r.Replayed), doc.Count(missing), first)
+	}
+	return t
+}
+
+// rejectionsSection groups what brokers refused, and explains it.
+func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
+	if len(run.Refusals) == 0 {
+		return nil
+	}
+	s := &doc.Section{ID: "refusals", Title: l.Sprintf("Refusals"), Brief: true, Charts: []string{"refusals"}, Lead: []string{
+		l.Sprintf("Sends that a broker turned away, by response code and kind of remark. None of them was tried again.")}}
+	t := doc.Table{Caption: l.Sprintf("What brokers refused"), TextColumns: 1, Head: l.Headings("Refusal", "Count", "First", "Last")}
+	for _, r := range run.Refusals {
+		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.First), doc.Millis(r.Last))
+		if n := rejectionNote(l, r); len(n.Facts) > 0 {
+			s.Notes = append(s.Notes, n)
+		}
+	}
+	s.Tables = []doc.Table{t}
+	return s
+}
+
+// rejectionName is "SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]".
+func rejectionName(l locale.Language, r results.Refusal) string {
+	name := l.Sprintf("code %s", strconv.Itoa(int(r.Code)))
+	if r.Name != "" {
+		name = locale.Clean(r.Name) + " (" + strconv.Itoa(int(r.Code)) + ")"
+	}
+	if r.Kind != "" {
+		name += " " + locale.Clean(r.Kind)
+	}
+	return name
+}
+
+func rejectionNote(l locale.Language, r results.Refusal) doc.Note {
+	n := doc.Note{Title: rejectionName(l, r)}
+	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("What helps"), r.Help}, {l.Sprintf("As sent"), r.Remark}} {
+		if f.Value != "" {
+			n.Facts = append(n.Facts, doc.Fact{f.Name, l.Translate(locale.Clean(f.Value))})
+		}
+	}
+	return n
+}

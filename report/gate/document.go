@@ -1,0 +1,396 @@
+package gate
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+
+	"gonum.org/v1/plot/plotter"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// Text returns the decision for a terminal.
+func (g *Gate) Text(o tty.Options) string {
+	return g.document(true).Text(o, nil)
+}
+
+// Markdown returns the decision for a pull request: the verdict, the changes, and all
+// metrics in a folded section.
+func (g *Gate) Markdown() string {
+	var b strings.Builder
+	b.WriteString("<!-- rmqbench gate -->\n") // lets scripts find their last comment
+	b.WriteString(doc.Markdown(g.document(false)))
+	if len(g.metrics) > 0 {
+		fmt.Fprintf(&b, "<details><summary>%s</summary>\n\n", g.l.Plural(int64(len(g.metrics)), "metric"))
+		moving, still := g.nonZeroMetrics()
+		doc.WriteMarkdownTable(&b, g.table(g.l.Sprintf("All metrics"), moving))
+		for _, s := range still {
+			fmt.Fprintf(&b, "%s\n\n", doc.EscapeMarkdown(s))
+		}
+		b.WriteString("</details>\n")
+	}
+	return b.String()
+}
+
+// HTML writes the decision as one self-contained page.
+func (g *Gate) HTML(w io.Writer) error {
+	return doc.WritePage(w, g.document(true), g.tool(), chart.NonNil([]*chart.Chart{g.chart()}))
+}
+
+func (g *Gate) tool() results.Tool {
+	if len(g.recs) == 0 {
+		return results.Tool{}
+	}
+	return g.recs[0].Run.Tool
+}
+
+func (g *Gate) document(everything bool) *doc.Document {
+	v := &doc.Document{
+		Lang: g.l, Kind: g.l.Sprintf("rmqbench gate"),
+		Title: g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
+		Facts: g.facts(), Reasons: g.problems(g.l), Headlines: g.headlines(), Chart: "gate",
+	}
+	v.Status, v.Mark, v.Verdict, v.Sentence = g.verdict()
+	v.Thresholds, v.Summary, v.Failed = g.thresholdTable()
+	v.Failures = doc.BadRows(v.Thresholds)
+	v.Sections = g.sections(everything)
+	return v
+}
+
+func (g *Gate) verdict() (status results.Status, mark, word, sentence string) {
+	switch {
+	case g.Status == Failed:
+		return results.Invalid, "✗", g.l.Sprintf("Failed"), g.l.Sprintf("Look at the problems below before you go on.")
+	case g.Status == NotJudged:
+		return results.Incomplete, "…", g.l.Sprintf("Not judged"), g.l.Sprintf("These runs cannot tell whether anything became worse.")
+	case g.Status == Inconclusive:
+		return results.Incomplete, "?", g.l.Sprintf("Inconclusive"), g.l.Sprintf("These runs cannot tell whether anything became worse.")
+	case g.base == nil:
+		return results.Valid, "✓", g.l.Sprintf("Passed"), g.l.Sprintf("The thresholds hold. There was no baseline to compare with.")
+	}
+	return results.Valid, "✓", g.l.Sprintf("Passed"), g.l.Sprintf("No regression was found.")
+}
+
+func (g *Gate) facts() []doc.Fact {
+	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), count(len(g.recs))}}
+	if g.base != nil {
+		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
+		if n := len(g.base.Runs); n > 0 {
+			all = append(all, doc.Fact{g.l.Sprintf("Made"), g.base.Runs[n-1].Started.UTC().Format("2006-01-02")})
+		}
+	}
+	return all
+}
+
+func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
+	if len(g.thresholds) == 0 {
+		if len(g.recs) == 0 || len(g.blockers) > 0 {
+			return nil, "", false
+		}
+		return nil, g.l.Sprintf("The workload sets no thresholds."), false
+	}
+	t := &doc.Table{Caption: g.l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: g.l.Headings("", "Demand", "Measured")}
+	failed := 0
+	for _, th := range g.thresholds {
+		word := g.l.Sprintf("✓ passed")
+		if !th.Passed {
+			word = g.l.Sprintf("✗ failed")
+			failed++
+		}
+		measured := g.l.Sprintf("measured %s", g.l.Translate(locale.Clean(th.Actual)))
+		if th.runs > 1 {
+			measured = g.l.Sprintf("held in %s of %s runs", count(th.passes), count(th.runs))
+		}
+		t.AddIf(!th.Passed, word, locale.Clean(th.Expression), measured)
+	}
+	if failed > 0 {
+		return t, g.l.Sprintf("%d of %s failed.", failed, g.l.Plural(int64(len(g.thresholds)), "threshold")), true
+	}
+	return t, g.l.Sprintf("%s passed.", g.l.Plural(int64(len(g.thresholds)), "threshold")), false
+}
+
+// headlines are the largest change for the worse, the number of regressions, and the
+// smallest regression that would have been found.
+func (g *Gate) headlines() []doc.Headline {
+	if len(g.metrics) == 0 {
+		return nil
+	}
+	worst, change := g.metrics[0], 0.0
+	for _, m := range g.metrics {
+		if by := stats.Change(m.effect.Ratio); (m.effect.Ratio > 1) == (m.Direction() == results.Lower) && by > change {
+			worst, change = m, by
+		}
+	}
+	if w := g.regressions(); len(w) > 0 { // not one that is larger and noise
+		worst, change = w[0], 1
+	}
+	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
+	if change > 0 {
+		top.Value, top.Bad = worst.change(g.l).Text, worst.effect.Result == stats.Worse
+		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name), present.MetricOrError(g.l, worst.definition(), worst.effect.Other), present.MetricValue(worst.definition(), worst.effect.Base))
+		switch {
+		case worst.effect.Result == stats.TooFew:
+			top.Note = g.l.Sprintf("%s; from too few runs to tell it from noise", top.Note)
+		case g.isInconclusive(worst):
+			top.Note = g.l.Sprintf("%s; inconclusive", top.Note)
+		case !top.Bad && change >= g.minEffect(worst):
+			top.Note = g.l.Sprintf("%s; within the noise", top.Note)
+		case !top.Bad:
+			top.Note = g.l.Sprintf("%s; that is too little to count", top.Note)
+		}
+	}
+	if g.nothingMeasured() {
+		top.Value = locale.None
+	}
+	bad := len(g.regressions())
+	regressions := doc.Headline{Label: g.l.Sprintf("Regressions"), Value: count(bad), Note: g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")), Bad: bad > 0}
+	if open := len(g.inconclusiveMetrics()); open > 0 {
+		regressions.Note = g.l.Sprintf("%s; %d inconclusive", regressions.Note, open)
+	}
+	if bad == 0 && (g.Status == Inconclusive || len(g.blockers) > 0) {
+		regressions.Value = g.l.Sprintf("not known")
+	}
+	return []doc.Headline{top, regressions, g.detectableHeadline()}
+}
+
+// detectableHeadline says how large a regression has to be to be found.
+func (g *Gate) detectableHeadline() doc.Headline {
+	n := doc.Headline{Label: g.l.Sprintf("Minimum detectable change"), Value: locale.None}
+	if all := g.byDetectable(); len(all) > 0 && !math.IsInf(g.medianDetectable, 1) {
+		n.Value = present.Change(g.l, 1+g.medianDetectable).Text
+		n.Note = g.l.Sprintf("in half of the metrics, four times in five; in the noisiest, %s, %s", locale.Clean(all[len(all)-1].Name), formatDetectable(g.l, all[len(all)-1].effect))
+	}
+	return n
+}
+
+// byDetectable returns the metrics whose change is a share, the least noisy first.
+func (g *Gate) byDetectable() []metric {
+	all, _ := g.nonZeroMetrics()
+	all = slices.DeleteFunc(all, func(m metric) bool { return m.effect.Base == 0 || math.IsInf(m.effect.Other, 1) })
+	slices.SortStableFunc(all, func(a, b metric) int { return cmp.Compare(a.effect.Detectable, b.effect.Detectable) })
+	return all
+}
+
+func formatDetectable(l locale.Language, e stats.Effect) string {
+	if math.IsInf(e.Detectable, 1) {
+		return l.Sprintf("nothing")
+	}
+	return present.Change(l, 1+e.Detectable).Text
+}
+
+func (g *Gate) sections(everything bool) []doc.Section {
+	var all []doc.Section
+	if len(g.differences)+len(g.skipped)+len(g.notes) > 0 {
+		s := doc.Section{ID: "mind", Title: g.l.Sprintf("To keep in mind"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
+		for _, d := range g.differences {
+			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline is of something else, and was used because --force says so. %s.", g.l.Translate(locale.Capitalize(locale.Clean(d)))))
+		}
+		all = append(all, s)
+	}
+	if len(g.metrics) == 0 {
+		return all
+	}
+	add := func(id, title string, metrics []metric, mind ...string) {
+		if len(metrics) > 0 {
+			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind, Tables: []doc.Table{g.table(g.l.Sprintf("Before and now, medians over the runs; = stands for a change that is too small to count"), metrics)}})
+		}
+	}
+	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
+	if len(g.blockers) == 0 {
+		add("inconclusive", g.l.Sprintf("Inconclusive"), g.inconclusiveMetrics())
+	}
+	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better), g.l.Sprintf("If this is to stay, `rmqbench gate --update` makes these runs the new baseline."))
+	if everything {
+		moving, still := g.nonZeroMetrics()
+		add("metrics", g.l.Sprintf("All metrics"), moving, still...)
+	}
+	all = append(all, doc.Section{ID: "how", Title: g.l.Sprintf("How this is decided"), Lead: []string{g.l.Sprintf(
+		"A change counts when it is at least %s, its interval excludes “no change”, and chance does not explain it: if the runs are dealt out at random to before and now, any metric stands out as much in fewer than %s of the ways.",
+		locale.Percent(g.opt.MinEffect), locale.Percent(1-familyConfidence)),
+		g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
+			locale.Percent(grossEffect(g.opt.MinEffect)))}})
+	return all
+}
+
+// nonZeroMetrics returns the metrics that get a row, and a sentence with those that are zero in
+// every run.
+func (g *Gate) nonZeroMetrics() (metrics []metric, still []string) {
+	var names []string
+	for _, m := range g.metrics {
+		if m.effect.Result != stats.TooFew && !slices.ContainsFunc(slices.Concat(m.Numbers(), m.now), func(v float64) bool { return v != 0 }) {
+			names = append(names, locale.Clean(m.Name))
+			continue
+		}
+		metrics = append(metrics, m)
+	}
+	if len(names) > 0 {
+		still = []string{g.l.Sprintf("Zero in every run, before and now: %s.", g.l.List(names))}
+	}
+	return metrics, still
+}
+
+// result is the verdict on a metric, short enough for a column.
+func (g *Gate) result(m metric) string {
+	if m.effect.Result == stats.Inconclusive && !g.isInconclusive(m) {
+		if m.effect.RulesOutWorse(m.Direction(), g.minEffect(m)) { // it may have become better
+			return g.l.Sprintf("✓ not worse")
+		}
+		return g.l.Sprintf("~ within the noise")
+	}
+	return map[stats.Result]string{
+		stats.Worse: g.l.Sprintf("▼ worse"), stats.Better: g.l.Sprintf("▲ better"), stats.NoDifference: "=",
+		stats.Inconclusive: present.MarkedResult(g.l, stats.Inconclusive), stats.TooFew: g.l.Sprintf("? too few runs"),
+	}[m.effect.Result]
+}
+
+func (g *Gate) table(caption string, metrics []metric) doc.Table {
+	t := doc.Table{Caption: caption, TextColumns: 1, Head: g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result")}
+	for _, m := range metrics {
+		e, of := m.effect, m.definition()
+		change, interval, word := doc.NoValue, doc.NoValue, "? "+g.l.Sprintf("not measured")
+		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
+			change, interval, word = m.change(g.l), doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low), g.result(m)
+		}
+		if math.IsInf(e.High, 1) { // no answer, a change from nothing, or too few runs
+			interval = doc.NoValue
+		}
+		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now), change, interval, doc.Spark(m.spark()), doc.Prose(word))
+	}
+	return t
+}
+
+// spark draws the runs of the baseline and, after a vertical line, the judged runs. The bars begin at
+// two thirds of the highest, or at the lowest: from zero, a change of a fifth would hardly show.
+func (m *metric) spark() string {
+	const most = 10 // of each side
+	before, now := tty.Downsample(m.Numbers(), most), tty.Downsample(m.now, most)
+	all, low, high := slices.Concat(before, now), math.Inf(1), 0.
+	for _, v := range all {
+		if v < math.Inf(1) { // nor NaN
+			low, high = min(low, v), max(high, v)
+		}
+	}
+	for i := range all {
+		all[i] -= min(low, high*2/3)
+	}
+	bars := []rune(tty.Sparkline(all))
+	return string(bars[:len(before)]) + "│" + string(bars[len(before):])
+}
+
+// chart draws the metric that changed most, run by run.
+func (g *Gate) chart() *chart.Chart {
+	if len(g.metrics) == 0 {
+		return nil
+	}
+	worst := g.metrics[0]
+	for _, m := range g.metrics {
+		if !math.IsInf(m.effect.Ratio, 0) && stats.Change(m.effect.Ratio) > stats.Change(worst.effect.Ratio) {
+			worst = m
+		}
+	}
+	if w := g.regressions(); len(w) > 0 {
+		worst = w[0]
+	}
+	before, now := plotter.XYs{}, plotter.XYs{}
+	for i, v := range worst.Numbers() {
+		before = append(before, plotter.XY{X: float64(i + 1), Y: v})
+	}
+	for i, v := range worst.now {
+		if math.IsInf(v, 1) { // no answer
+			v = chart.Gap
+		}
+		now = append(now, plotter.XY{X: float64(len(before) + i + 1), Y: v})
+	}
+	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), worst.definition(), []chart.Series{
+		{Label: g.l.Sprintf("baseline"), Style: 0, Points: before, Dots: true}, {Label: g.l.Sprintf("these runs"), Style: 1, Points: now, Dots: true},
+	})
+}
+
+// Summary returns the decision in one sentence.
+func (g *Gate) Summary() string {
+	problems := g.problems(locale.English)
+	if len(problems) == 0 {
+		return "passed"
+	}
+	text := strings.TrimSuffix(problems[0], ".")
+	if more := len(problems) - 1; more > 0 {
+		text += fmt.Sprintf(", and %d more", more)
+	}
+	return text
+}
+
+// inconclusiveReason says why the gate is inconclusive, and what to do.
+func (g *Gate) inconclusiveReason(l locale.Language) string {
+	if g.checksNothing() {
+		return l.Sprintf("Nothing was checked: the workload sets no thresholds, and no --baseline was given.")
+	}
+	var names []string
+	for _, m := range g.inconclusiveMetrics() {
+		names = append(names, locale.Clean(m.Name))
+	}
+	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.", abridgedList(l, names))
+}
+
+// abridgedList lists the first few names, and counts the others.
+func abridgedList(l locale.Language, names []string) string {
+	const shown = 3
+	if len(names) > shown+1 {
+		names = append(names[:shown:shown], l.Sprintf("%d more", len(names)-shown))
+	}
+	return l.List(names)
+}
+
+// problems returns the reasons why the gate does not pass, as sentences, the most
+// serious first.
+func (g *Gate) problems(l locale.Language) []string {
+	var all []string
+	for _, t := range g.thresholds {
+		if !t.Passed {
+			all = append(all, t.describe(l))
+		}
+	}
+	for _, m := range g.regressions() {
+		all = append(all, m.describe(l))
+	}
+	if g.Status == Inconclusive {
+		all = append(all, g.inconclusiveReason(l))
+	}
+	return append(all, l.All(g.blockers)...)
+}
+
+func (t *threshold) describe(l locale.Language) string {
+	s := l.Sprintf("The threshold %s failed: it was %s", locale.Clean(t.Expression), l.Translate(locale.Clean(t.Actual)))
+	if t.runs > 1 {
+		return l.Sprintf("%s, and held in %s of %s runs.", s, count(t.passes), count(t.runs))
+	}
+	return l.Sprintf("%s.", s)
+}
+
+func (m *metric) describe(l locale.Language) string {
+	if math.IsInf(m.effect.Other, 1) {
+		return l.Sprintf("%s is worse than the baseline: it has no answer, because %s; it was %s.", locale.Clean(m.Name), locale.NoValueReason(l, m.definition()), present.MetricValue(m.definition(), m.effect.Base))
+	}
+	if math.IsInf(m.effect.High, 1) { // of nothing, no change is a share
+		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", locale.Clean(m.Name), present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base))
+	}
+	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).", locale.Clean(m.Name),
+		present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base), present.Change(l, m.effect.Ratio), present.Change(l, m.effect.Low), present.Change(l, m.effect.High))
+}
+
+// change returns the change of the median.
+func (m *metric) change(l locale.Language) doc.Cell {
+	if math.IsInf(m.effect.Other, 1) {
+		return doc.Plain(l.Sprintf("no answer"))
+	}
+	return present.Change(l, m.effect.Ratio)
+}

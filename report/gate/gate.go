@@ -1,0 +1,412 @@
+package gate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// Options say how strict a gate is. docs/gate.md has the rates of false alarms and
+// misses for the zero value.
+type Options struct {
+	MinEffect float64 // smallest change for the worse that counts, as a share; 0 stands for 0.1
+	Force     bool    // accept a baseline of something else, with a warning
+	Lang      locale.Language
+	Spare     int // how many runs may be invalid or incomplete, if no node died; they are named and left out
+}
+
+// familyConfidence is the probability that chance makes no metric at all look worse.
+const familyConfidence = 0.995
+
+// Status is what a gate decides.
+type Status int
+
+// The decisions.
+const (
+	Passed       Status = iota
+	Failed              // a threshold failed, or something is worse than the baseline
+	NotJudged           // these runs cannot be judged
+	Inconclusive        // no regression was shown, but one cannot be ruled out
+)
+
+// Gate is a decision on runs of one workload, by its thresholds and, if there is one, by a
+// baseline.
+type Gate struct {
+	Status Status
+
+	l           locale.Language // opt.Lang
+	opt         Options
+	base, now   *results.Baseline // base is nil when there are thresholds alone
+	recs        []*results.Record // that were judged
+	invalid     []*results.Record // that are not valid, whose ledgers count all the same
+	blockers    []locale.Deferred // sentences: why these runs cannot be judged
+	skipped     []locale.Deferred // sentences: which runs were left out, and why
+	differences []string          // between the runs and the baseline, judged anyway
+	notes       []string          // sentences about the baseline, such as what was in force for it and is another now
+	thresholds  []threshold
+	metrics     []metric
+
+	medianDetectable float64 // the minimum detectable change that half of the metrics reach
+}
+
+// threshold is one demand of the workload over all runs.
+type threshold struct {
+	results.Threshold     // with the value of a run that failed, if one did
+	passes, runs      int // runs
+}
+
+// metric is one metric of the baseline and what became of it.
+type metric struct {
+	results.BaselineMetric
+	now    []float64 // NaN where a run has none, +Inf where it has no answer
+	effect stats.Effect
+}
+
+func (m *metric) definition() results.Metric {
+	return results.Metric{Name: m.Name, Unit: m.Unit, Better: m.Direction()}
+}
+
+// Errors of New, for runs and baselines that it cannot use.
+var (
+	ErrBaselineMismatch = errors.New("the baseline is of something else")
+	ErrSmallBaseline    = errors.New("a baseline has to have two runs at least")
+	ErrNoSamples        = errors.New("nothing was measured")
+	ErrDuplicateRun     = errors.New("a run counts once, and this one is given twice")
+	ErrShard            = errors.New("a shard is a part of one load, and no run of its own")
+)
+
+// New judges runs of one workload on one target. Without a baseline (nil), only the
+// thresholds count.
+func New(recs []*results.Record, base *results.Baseline, o Options) (*Gate, error) {
+	o.MinEffect = cmp.Or(o.MinEffect, 0.1)
+	g := &Gate{l: o.Lang, opt: o, base: base}
+	if err := g.selectRuns(recs); err != nil {
+		return nil, err
+	}
+	if err := g.checkCompatible(); err != nil {
+		return nil, err
+	}
+	g.judgeThresholds()
+	if len(g.blockers) == 0 {
+		g.judgeMetrics()
+	}
+	g.decide()
+	return g, nil
+}
+
+// selectRuns selects the runs that can be judged, and says why others cannot.
+func (g *Gate) selectRuns(recs []*results.Record) error {
+	if len(recs) == 0 {
+		return fmt.Errorf("%w: there are no runs", ErrNoSamples)
+	}
+	died := false
+	for i, r := range recs {
+		if slices.ContainsFunc(recs[:i], func(o *results.Record) bool { return o.Run.Same(&r.Run) }) {
+			return fmt.Errorf("%w: %s", ErrDuplicateRun, r.Source())
+		}
+		if r.Run.Shard != nil {
+			return fmt.Errorf("%w: put %s and the others together with `rmqbench merge`, and judge what that makes", ErrShard, r.Source())
+		}
+		if v := r.Run.Verdict; v.Status != results.Valid {
+			if v.Status == results.Invalid {
+				g.invalid = append(g.invalid, r)
+			}
+			g.skipped = append(g.skipped, explainSkippedRun(&r.Run))
+			died = died || slices.ContainsFunc(r.Run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
+			continue
+		}
+		if !slices.ContainsFunc(r.Metrics(), func(m results.Metric) bool { return m.Phase != "" }) {
+			return fmt.Errorf("%w in %s: it has no sample beyond its warm-up", ErrNoSamples, r.Source())
+		}
+		g.recs = append(g.recs, r)
+	}
+	if len(g.skipped) > g.opt.Spare || len(g.recs) == 0 || died { // which may be what is to be found
+		g.blockers, g.skipped = g.skipped, nil
+	}
+	if len(g.recs) == 0 {
+		g.now = results.BaselineOf(&recs[0].Run)
+		return nil
+	}
+	g.now = results.NewBaseline(g.recs)
+	return nil
+}
+
+// explainSkippedRun says why a run that is not valid cannot be judged.
+func explainSkippedRun(run *results.Run) locale.Deferred {
+	return func(l locale.Language) string {
+		why := l.Sprintf("it did not reach its end")
+		if run.Verdict.Status == results.Invalid {
+			why = l.Sprintf("it is not valid as a measurement")
+		} else if len(run.Merged) > 0 {
+			why = l.Sprintf("parts of its load are missing")
+		}
+		if reasons := run.Verdict.Reasons; len(reasons) > 0 {
+			why = l.Sprintf("%s: %s", why, l.Translate(strings.TrimSuffix(locale.OneLine(reasons[0]), ".")))
+		}
+		return l.Sprintf("%s cannot be judged: %s.", locale.Clean(run.ID), why)
+	}
+}
+
+// checkCompatible refuses runs of different things, and a baseline of another.
+func (g *Gate) checkCompatible() error {
+	for _, r := range g.recs {
+		if d := g.now.Differs(results.BaselineOf(&r.Run)); len(d) > 0 {
+			return fmt.Errorf("these are not runs of one series: %s and %s differ in %s; judge them apart", g.recs[0].Source(), r.Source(), d[0])
+		}
+	}
+	if g.base == nil {
+		return nil
+	}
+	if len(g.base.Runs) < 2 {
+		return fmt.Errorf("%w, for one number says nothing about noise; this one has %d: make it from a series of --repeat 10", ErrSmallBaseline, len(g.base.Runs))
+	}
+	for _, r := range g.recs {
+		for _, s := range describeChangedSettings(g.l, results.BaselineOf(&r.Run), g.base) {
+			if !slices.Contains(g.notes, s) {
+				g.notes = append(g.notes, s)
+			}
+		}
+	}
+	if g.now.SharesRuns(g.base) {
+		g.notes = append(g.notes, g.l.Sprintf("The baseline was made from some of these very runs: they cannot differ from it."))
+	}
+	g.differences = g.now.Differs(g.base)
+	if len(g.differences) > 0 && !g.opt.Force {
+		return fmt.Errorf("%w: %s; make one for these runs with --update, or judge by it all the same with --force",
+			ErrBaselineMismatch, strings.Join(g.differences, "; "))
+	}
+	return nil
+}
+
+// describeChangedSettings says in a sentence each which settings were not in force for old.
+func describeChangedSettings(l locale.Language, now, old *results.Baseline) (all []string) {
+	for _, s := range now.OtherSettings(old) {
+		all = append(all, l.Sprintf("The setting %s is %s now, and was %s.", locale.Clean(s[0]), orNone(l, s[1]), orNone(l, s[2])))
+	}
+	return all
+}
+
+func orNone(l locale.Language, value string) string {
+	if value == "" {
+		return l.Sprintf("none")
+	}
+	return locale.Clean(value)
+}
+
+// judgeThresholds counts the runs that passed each threshold. Thresholds on counts of
+// the ledger have to pass in every run, even if its generator was late, because a lost
+// message is not noise. All others have to pass in more than half of the valid runs,
+// like a median, and stay open if there are too few runs.
+func (g *Gate) judgeThresholds() {
+	refused := len(g.blockers) > 0
+	for _, r := range slices.Concat(g.recs, g.invalid) {
+		for _, t := range r.Run.Thresholds {
+			if r.Run.Judges(t) && (!refused || t.Counted()) {
+				g.countThreshold(t)
+			}
+		}
+	}
+	for i := range g.thresholds {
+		t := &g.thresholds[i]
+		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !t.Counted()
+	}
+	if refused {
+		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return t.Passed })
+	}
+}
+
+// countThreshold counts what became of a threshold in one run.
+func (g *Gate) countThreshold(t results.Threshold) {
+	i := slices.IndexFunc(g.thresholds, func(sum threshold) bool { return sum.Expression == t.Expression })
+	if i < 0 {
+		i = len(g.thresholds)
+		g.thresholds = append(g.thresholds, threshold{Threshold: t})
+	}
+	sum := &g.thresholds[i]
+	sum.runs++
+	if t.Passed {
+		sum.passes++
+	} else {
+		sum.Actual = t.Actual
+	}
+}
+
+// judgeMetrics holds the metrics of the baseline against the runs, all at once.
+func (g *Gate) judgeMetrics() {
+	if g.base == nil {
+		return
+	}
+	var all []stats.Metric
+	silent := unboundedRuns(g.recs)
+	for _, m := range g.base.Metrics {
+		now := make([]float64, len(g.now.Runs))
+		if i := slices.IndexFunc(g.now.Metrics, func(o results.BaselineMetric) bool { return o.Name == m.Name }); i >= 0 {
+			now = g.now.Metrics[i].Numbers()
+		} else {
+			for i, r := range g.recs {
+				if !r.Run.KeptUp(m.Name) {
+					now[i] = math.NaN()
+				}
+			}
+		}
+		for _, i := range silent[m.Name] {
+			now[i] = math.Inf(1)
+		}
+		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now})
+		all = append(all, stats.Metric{Base: m.Numbers(), Other: now, Better: m.Direction(), MinEffect: m.MinEffect})
+	}
+	effects := stats.CompareAll(all, stats.Options{MinEffect: g.opt.MinEffect, Confidence: familyConfidence, Seed: g.base.Workload.Seed})
+	for i, e := range effects {
+		g.metrics[i].effect = e
+	}
+	if all := g.byDetectable(); len(all) > 0 {
+		g.medianDetectable = all[len(all)/2].effect.Detectable
+	}
+	g.checkRunCount()
+	if names := g.missingMetrics(); len(names) > 0 && (g.sameWorkloadAndTarget() || g.nothingMeasured()) {
+		g.blockers = append(g.blockers, func(l locale.Language) string {
+			return l.Sprintf("The baseline has figures that many of these runs lack: %s.", l.List(names))
+		})
+	}
+}
+
+// sameWorkloadAndTarget reports whether the runs have to have the figures of the baseline: with --force, it
+// may be of another workload, which has other phases, or of a target that tells less.
+func (g *Gate) sameWorkloadAndTarget() bool {
+	return g.now.Subject() == g.base.Subject() && g.now.Workload.SHA256 == g.base.Workload.SHA256
+}
+
+// nothingMeasured reports whether the runs have no figure of the baseline at all.
+func (g *Gate) nothingMeasured() bool {
+	return !slices.ContainsFunc(g.metrics, func(m metric) bool { return present.AnyMeasured(m.now) })
+}
+
+// unboundedRuns returns, by metric, the indexes of the runs in which it is +Inf. A Baseline has no
+// value for these.
+func unboundedRuns(recs []*results.Record) map[string][]int {
+	all := map[string][]int{}
+	for i, r := range recs {
+		for _, m := range r.Metrics() {
+			if math.IsInf(m.Value, 1) {
+				all[m.Name] = append(all[m.Name], i)
+			}
+		}
+	}
+	return all
+}
+
+// checkRunCount refuses to judge if there are too few runs to show even the largest regression.
+func (g *Gate) checkRunCount() {
+	runs, base := len(g.now.Runs), len(g.base.Runs)
+	need := stats.MinRunsAgainst(base, familyConfidence)
+	if stats.MinFamilyP(base, runs) <= 1-familyConfidence+1e-9 {
+		return
+	}
+	g.blockers = append(g.blockers, func(l locale.Language) string {
+		enough := l.Sprintf("make %s with --repeat", l.Plural(int64(need), "run"))
+		if need == 0 {
+			enough = l.Sprintf("the baseline needs more too")
+		}
+		return l.Sprintf("%s against %s of the baseline can prove no regression, however large: %s.", l.Plural(int64(runs), "run"), count(base), enough)
+	})
+}
+
+func count(n int) string { return locale.Count(int64(n)) }
+
+func (g *Gate) decide() {
+	switch {
+	case slices.ContainsFunc(g.thresholds, func(t threshold) bool { return !t.Passed }), len(g.regressions()) > 0:
+		g.Status = Failed
+	case len(g.blockers) > 0:
+		g.Status = NotJudged
+	case g.checksNothing(), slices.ContainsFunc(g.metrics, g.isInconclusive):
+		g.Status = Inconclusive
+	}
+}
+
+// checksNothing reports whether there is neither a threshold nor a baseline to judge by.
+func (g *Gate) checksNothing() bool { return g.base == nil && len(g.thresholds) == 0 }
+
+// minEffect returns the smallest change of a metric that counts, as a share.
+func (g *Gate) minEffect(m metric) float64 { return cmp.Or(m.MinEffect, g.opt.MinEffect) }
+
+// grossEffect returns the size of a regression that a passing gate must have ruled out, as a
+// share: ten times the minimum effect, but at most a doubling unless the minimum effect is larger.
+// The minimum effect itself cannot serve, because ten quiet runs rarely rule out 10% in a p99.
+func grossEffect(minEffect float64) float64 { return max(minEffect, min(10*minEffect, 1)) }
+
+// isInconclusive reports whether the runs are no evidence against a regression of a metric. That
+// is so if its interval allows for a gross regression, or lies wholly beyond the minimum effect
+// without the permutation test confirming it, or if the runs as a whole are too noisy. Metrics that
+// one side lacks are left to missing, and the drain rate is absent when consumers kept up.
+func (g *Gate) isInconclusive(m metric) bool {
+	e, limit := m.effect, g.minEffect(m)
+	switch {
+	case e.Result.Differs(), !present.AnyMeasured(m.now), !present.AnyMeasured(m.Numbers()):
+		return false
+	case e.Result == stats.TooFew && strings.HasSuffix(m.Name, ".drainRate"):
+		return false
+	case e.RulesOutWorse(m.Direction(), limit):
+		return false
+	}
+	gross := grossEffect(limit)
+	return !e.RulesOutWorse(m.Direction(), gross) || e.ShowsWorse(m.Direction(), limit) ||
+		min(e.Detectable, g.medianDetectable) > gross
+}
+
+// inconclusiveMetrics returns the metrics for which isInconclusive holds, the largest change first.
+func (g *Gate) inconclusiveMetrics() []metric { return g.filter(g.isInconclusive) }
+
+// regressions are the regressions, the largest first.
+func (g *Gate) regressions() []metric { return g.withResult(stats.Worse) }
+
+func (g *Gate) withResult(word stats.Result) []metric {
+	return g.filter(func(m metric) bool { return m.effect.Result == word })
+}
+
+// filter returns the metrics that keep accepts, the largest change first.
+func (g *Gate) filter(keep func(metric) bool) []metric {
+	var all []metric
+	for _, m := range g.metrics {
+		if keep(m) {
+			all = append(all, m)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b metric) int {
+		return cmp.Compare(stats.Change(b.effect.Ratio), stats.Change(a.effect.Ratio))
+	})
+	return all
+}
+
+// missingMetrics returns the metrics that most runs of the baseline have, and that a share of
+// these runs lacks which is larger by a quarter of all or more. A missing metric may be
+// the regression: a backlog that is never caught up has no time to catch up. Only the
+// drain rate may be missing because all is well.
+func (g *Gate) missingMetrics() (names []string) {
+	lacking := func(values []float64) float64 {
+		n := 0
+		for _, v := range values {
+			if math.IsNaN(v) {
+				n++
+			}
+		}
+		return float64(n) / float64(len(values))
+	}
+	for _, m := range g.metrics {
+		if before := lacking(m.Numbers()); before < 0.5 && lacking(m.now) >= before+0.25 && !strings.HasSuffix(m.Name, ".drainRate") {
+			names = append(names, locale.Clean(m.Name))
+		}
+	}
+	return names
+}
+
+// Baseline returns a baseline made from the judged runs.
+func (g *Gate) Baseline() *results.Baseline { return g.now }

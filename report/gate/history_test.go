@@ -1,0 +1,130 @@
+package gate
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/report/internal/reporttest"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+func TestHistory(t *testing.T) {
+	t.Parallel()
+	var recs []*results.Record
+	for i, slower := range []float64{1, 1.4} {
+		recs = append(recs, seriesOfRuns(t, 10, slower, func(n int, r *results.Run) {
+			r.ID, r.Started = fmt.Sprintf("run-%d", 10*i+n), r.Started.Add(time.Duration(i)*24*time.Hour)
+			r.Tool.Commit = "abcdef012345"
+			r.Profile.Settings["new"] = fmt.Sprint(i) // a setting may be why it is another since
+		})...)
+	}
+	other := seriesOfRuns(t, 2, 1, func(_ int, r *results.Run) { r.Driver = "wire" })
+	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
+	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
+	shard := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Shard = "part", &results.Shard{Of: 2} })
+	slices.Reverse(recs) // the order of time is not that of folders
+	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []string{"Left out: x."}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := h.Text(tty.Options{Width: 160})
+	for _, want := range []string{
+		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is left out.", "part is a shard", "Left out: x.", "in 2 series", "+40",
+		"2 runs can show no change", "flashsale against go-single by wire",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is missing in\n%s", want, text)
+		}
+	}
+	for _, r := range h.series[1].table().Rows {
+		if newest := r.Cells[4].Text; (newest == locale.None) != (r.Cells[0].Text == "rush.send.p99") {
+			t.Errorf("the newest run has %s: %s", r.Cells[0], newest)
+		}
+	}
+	var page, data bytes.Buffer
+	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(data.String(), `"metric":"rush.send.p50","run":"run-10","index":10`) || !strings.Contains(data.String(), `"leftOut":["Left out: x."`) {
+		t.Errorf("the change is not in %s", data.String())
+	}
+	if n := strings.Count(page.String(), "<figure"); n < 3 {
+		t.Errorf("the page has %d figures", n)
+	}
+	page.Reset()
+	data.Reset()
+	if h, err = NewHistory(append(other, broken...), HistoryOptions{Lang: locale.Chinese}); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(page.String(), "所有序列都太短") {
+		t.Error("two runs say that nothing has changed")
+	}
+	if !strings.Contains(page.String(), "broken 无效，已排除。") || !strings.Contains(data.String(), `"broken is invalid and is left out."`) {
+		t.Errorf("people do not read Chinese, or programs do: %s", data.String())
+	}
+	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
+	if h, err = NewHistory(append(other, recs...), HistoryOptions{Metric: "kill."}); err != nil || len(h.series) != 1 {
+		t.Errorf("only one series has the figure that was asked for: %+v, %v", h, err)
+	}
+	if _, err := NewHistory(broken, HistoryOptions{}); !errors.Is(err, ErrNoHistory) {
+		t.Errorf("only invalid runs gave %v", err)
+	}
+}
+
+// TestHistoryNames: no two series of a page have the same name.
+func TestHistoryNames(t *testing.T) {
+	t.Parallel()
+	var recs []*results.Record
+	for i, edit := range []func(*results.Run){
+		func(r *results.Run) { r.Workload.Set = []string{"scale=1"} },
+		func(r *results.Run) { r.Workload.Set = []string{"scale=1", "broker.flushDiskType=SYNC_FLUSH"} },
+		func(r *results.Run) { r.Workload.Set = []string{"scale=1"}; r.Workload.SHA256 = "0123456789abcdef" },
+		func(r *results.Run) { r.Driver = "wire" },
+	} {
+		recs = append(recs, seriesOfRuns(t, 5-i, 1, func(_ int, r *results.Run) { r.ID += fmt.Sprint("-", i); edit(r) })...)
+	}
+	h, err := NewHistory(recs, HistoryOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, s := range h.series {
+		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single by "))
+	}
+	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(got, "|") != want {
+		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
+	}
+}
+
+func TestNoisyHistoryIsInconclusive(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		before, after []float64
+		want          string
+	}{
+		{reporttest.QuietP99s, reporttest.QuietP99s, "= No change"},
+		{reporttest.NoisyP99s, reporttest.SlowerP99s, "? Inconclusive"},
+		{reporttest.QuietP99s, []float64{-1, -1, -1, -1, -1, -1}, "rush.send.p99 is no answer; it was 10.0 ms."},
+	} {
+		h, err := NewHistory(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...), HistoryOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := h.Text(tty.Options{Width: 200}); !strings.Contains(text, c.want) {
+			t.Errorf("%q is missing in %.300s", c.want, text)
+		}
+		if err := h.JSON(new(bytes.Buffer)); err != nil {
+			t.Error(err)
+		}
+	}
+}

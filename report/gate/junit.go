@@ -1,0 +1,194 @@
+package gate
+
+import (
+	"encoding/xml"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/stats"
+)
+
+// The elements of a JUnit file as Jenkins, GitLab and others read it. There is no
+// standard; this is what https://github.com/jenkinsci/xunit-plugin (junit-10.xsd)
+// allows.
+type (
+	junitSuites struct {
+		XMLName  xml.Name     `xml:"testsuites"`
+		Name     string       `xml:"name,attr"`
+		Tests    int          `xml:"tests,attr"`
+		Failures int          `xml:"failures,attr"`
+		Errors   int          `xml:"errors,attr"`
+		Suites   []junitSuite `xml:"testsuite"`
+	}
+	junitSuite struct {
+		Name      string      `xml:"name,attr"`
+		Tests     int         `xml:"tests,attr"`
+		Failures  int         `xml:"failures,attr"`
+		Errors    int         `xml:"errors,attr"`
+		Skipped   int         `xml:"skipped,attr"`
+		Time      string      `xml:"time,attr"` // seconds
+		Timestamp string      `xml:"timestamp,attr"`
+		Cases     []junitCase `xml:"testcase"`
+	}
+	junitCase struct {
+		Class   string        `xml:"classname,attr"`
+		Name    string        `xml:"name,attr"`
+		Time    string        `xml:"time,attr"`
+		Skipped *junitOutcome `xml:"skipped,omitempty"`
+		Error   *junitOutcome `xml:"error,omitempty"`
+		Failure *junitOutcome `xml:"failure,omitempty"`
+		Output  string        `xml:"system-out,omitempty"`
+	}
+	junitOutcome struct {
+		Message string `xml:"message,attr"`
+		Type    string `xml:"type,attr,omitempty"`
+		Text    string `xml:",chardata"`
+	}
+)
+
+// JUnit writes the decision as a JUnit file, with one suite for the thresholds and one
+// for the metrics of the baseline. If the gate could not judge the runs, the reason is
+// an error. So is an inconclusive metric, unless the gate has failed or refused anyway.
+func (g *Gate) JUnit(w io.Writer) error {
+	class := locale.Clean(g.now.Workload.Name) + "." + locale.Clean(g.now.Target.Profile)
+	all := junitSuites{Name: "rmqbench gate"}
+	var took time.Duration
+	started := time.Time{}
+	for i, r := range g.recs {
+		took += r.Run.Finished.Sub(r.Run.Started)
+		if i == 0 {
+			started = r.Run.Started
+		}
+	}
+	add := func(name string, cases []junitCase) {
+		if len(cases) == 0 {
+			return
+		}
+		s := junitSuite{Name: name, Tests: len(cases), Cases: cases, Time: fmt.Sprintf("%.3f", took.Seconds()), Timestamp: started.UTC().Format("2006-01-02T15:04:05")}
+		for i := range cases {
+			c := &cases[i]
+			c.Class, c.Time = class, "0"
+			s.Failures += countOutcome(c.Failure)
+			s.Errors += countOutcome(c.Error)
+			s.Skipped += countOutcome(c.Skipped)
+		}
+		all.Tests, all.Failures, all.Errors = all.Tests+s.Tests, all.Failures+s.Failures, all.Errors+s.Errors
+		all.Suites = append(all.Suites, s)
+	}
+	add("runs", g.blockerCases())
+	add("thresholds", g.thresholdCases())
+	add("baseline", g.metricCases())
+	if len(all.Suites) == 0 { // a workload without thresholds, and no baseline
+		add("runs", []junitCase{{Name: "something is checked", Error: &junitOutcome{Message: g.inconclusiveReason(locale.English), Type: "inconclusive"}}})
+	}
+	if _, err := io.WriteString(w, xml.Header); err != nil {
+		return fmt.Errorf("write the JUnit file: %w", err)
+	}
+	enc := xml.NewEncoder(w)
+	enc.Indent("", "  ")
+	if err := enc.Encode(all); err != nil {
+		return fmt.Errorf("write the JUnit file: %w", err)
+	}
+	if _, err := io.WriteString(w, "\n"); err != nil {
+		return fmt.Errorf("write the JUnit file: %w", err)
+	}
+	return nil
+}
+
+func countOutcome(o *junitOutcome) int {
+	if o == nil {
+		return 0
+	}
+	return 1
+}
+
+func (g *Gate) blockerCases() (cases []junitCase) {
+	for i, r := range g.blockers {
+		cases = append(cases, junitCase{Name: fmt.Sprintf("can be judged (%d)", i+1), Error: &junitOutcome{Message: r(locale.English), Type: "refused"}})
+	}
+	return cases
+}
+
+func (g *Gate) thresholdCases() (cases []junitCase) {
+	for _, t := range g.thresholds {
+		c := junitCase{Name: locale.Clean(t.Expression)}
+		if !t.Passed {
+			c.Failure = &junitOutcome{Message: t.describe(locale.English), Type: "threshold"}
+		}
+		cases = append(cases, c)
+	}
+	return cases
+}
+
+func (g *Gate) metricCases() (cases []junitCase) {
+	for _, m := range g.metrics {
+		c := junitCase{Name: locale.Clean(m.Name)}
+		values := m.formatValues()
+		open := &junitOutcome{Message: "inconclusive: a regression of " + locale.Percent(g.minEffect(m)) + " cannot be ruled out", Text: values}
+		switch {
+		case m.effect.Result == stats.Worse:
+			c.Failure = &junitOutcome{Message: m.describe(locale.English), Type: "regression", Text: values}
+		case g.isInconclusive(m) && g.Status == Inconclusive:
+			c.Error, open.Type = open, "inconclusive"
+		case g.isInconclusive(m):
+			c.Skipped = open
+		case m.effect.Result == stats.TooFew:
+			c.Skipped = &junitOutcome{Message: "too few runs to tell"}
+		default:
+			c.Output = values
+		}
+		cases = append(cases, c)
+	}
+	return cases
+}
+
+// formatValues lists the values of a metric, run by run.
+func (m *metric) formatValues() string {
+	text := func(all []float64) string {
+		var out []string
+		for _, v := range all {
+			if v != v { // this run has none
+				out = append(out, locale.None)
+				continue
+			}
+			out = append(out, present.MetricOrError(locale.English, m.definition(), v).Text)
+		}
+		return strings.Join(out, ", ")
+	}
+	return "before: " + text(m.Numbers()) + "\nnow: " + text(m.now)
+}
+
+// maxAnnotations is how many of a kind GitHub shows for a step.
+const maxAnnotations = 10
+
+// Annotations returns the commands that make GitHub show each problem beside the
+// change, one a line. There are none if the gate passed. See "Workflow commands for
+// GitHub Actions" in its documentation.
+func (g *Gate) Annotations() string {
+	level, title := "error", "Regression of "+g.now.Workload.Name
+	switch g.Status {
+	case NotJudged:
+		title = g.now.Workload.Name + " was not judged"
+	case Inconclusive:
+		level, title = "warning", g.now.Workload.Name+" is inconclusive"
+	}
+	problems := g.problems(locale.English)
+	if more := len(problems) - maxAnnotations + 1; more > 1 {
+		problems = append(problems[:maxAnnotations-1:maxAnnotations-1], fmt.Sprintf("and %d more, see the summary of this job", more))
+	}
+	var b strings.Builder
+	for _, p := range problems {
+		fmt.Fprintf(&b, "::%s title=%s::%s\n", level, escapeProperty(title), escapeCommand(p))
+	}
+	return b.String()
+}
+
+// GitHub undoes these (actions/toolkit, packages/core/src/command.ts).
+var (
+	escapeCommand  = strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace
+	escapeProperty = strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A", ":", "%3A", ",", "%2C").Replace
+)

@@ -1,0 +1,219 @@
+package chart
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+
+	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/font"
+	"gonum.org/v1/plot/text"
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+	"gonum.org/v1/plot/vg/vgsvg"
+
+	"rmqbench/report/locale"
+)
+
+// Chart is one drawing: lines over two axes. If the horizontal axis is time, the phases of
+// the run are shaded in the background.
+type Chart struct {
+	Name        string // of the file, without its ending
+	Title       string
+	Description string // the same in words, for people who cannot see the drawing
+	X           func(ticks int) Scale
+	Y           Scale
+	Series      []Series
+	Bands       []Band
+	Markers     []Marker
+
+	Rejected []Band // stretches in which brokers turned sends away
+
+	Rows []string // names of rows of bars, instead of a vertical axis
+	Bars []Bar
+}
+
+// NonNil leaves out the charts that are nil, because there is nothing to draw.
+func NonNil(charts []*Chart) []*Chart {
+	return slices.DeleteFunc(charts, func(c *Chart) bool { return c == nil })
+}
+
+// Band is one phase on the time axis, in seconds.
+type Band struct {
+	Label    string
+	From, To float64
+}
+
+// Marker is one moment on the time axis, marked by a vertical line.
+type Marker struct {
+	Label string
+	At    float64
+}
+
+// Size is that of a drawing, in the units of its viewBox, which are CSS pixels
+// where it is shown at its own size.
+type Size struct {
+	width, height float64
+	ticks         int // on the horizontal axis
+}
+
+var (
+	Wide   = Size{860, 380, 12}
+	Narrow = Size{360, 320, 5}
+)
+
+const (
+	fontTick   = 12
+	fontLegend = 12.5
+	fontTitle  = 15
+	rowHeight  = 18
+	maxRows    = 3               // of phase labels
+	legendRoom = 4*rowHeight + 2 // a higher legend makes the drawing higher, not the plot lower
+)
+
+type lineStyle struct {
+	dashes []vg.Length
+	width  vg.Length
+	glyph  draw.GlyphDrawer
+}
+
+// lineStyles tell series apart by colour, dashes and marker.
+var lineStyles = []lineStyle{
+	{nil, 1.8, glyph{filled: true}},
+	{[]vg.Length{7, 3}, 1.8, glyph{sides: 4, rotation: math.Pi / 4}},
+	{[]vg.Length{2, 2.5}, 2, glyph{sides: 3, rotation: math.Pi / 2}},
+	{[]vg.Length{9, 3, 2, 3}, 1.8, glyph{}},
+	{[]vg.Length{4, 2}, 1.6, glyph{sides: 4, rotation: math.Pi / 4, filled: true}},
+	{[]vg.Length{12, 3}, 1.6, glyph{sides: 3, rotation: math.Pi / 2, filled: true}},
+	{[]vg.Length{1, 3}, 2, glyph{sides: 4}},
+	{[]vg.Length{6, 2, 1, 2, 1, 2}, 1.6, glyph{sides: 3, rotation: -math.Pi / 2, filled: true}},
+}
+
+func textStyle(i palette, size float64) text.Style {
+	return text.Style{
+		Color: i.color(), Font: font.From(font.Font{Typeface: "Liberation", Variant: "Sans"}, vg.Length(size)),
+		XAlign: draw.XLeft, YAlign: draw.YTop, Handler: textHandler,
+	}
+}
+
+// newCanvas returns a canvas of the size, and what is to be drawn on.
+func (s Size) newCanvas() (*vgsvg.Canvas, draw.Canvas) {
+	canvas := vgsvg.New(vg.Length(s.width), vg.Length(s.height))
+	return canvas, draw.Crop(draw.New(canvas), 4, -10, 4, -4)
+}
+
+// SVG draws the chart. A drawing that stands alone carries its title.
+func (c *Chart) SVG(s Size, id string, alone bool) ([]byte, error) {
+	if len(c.Rows) > 0 {
+		s.height = float64(len(c.Rows)*barRow + barAxis)
+	}
+	if alone {
+		s.height += rowHeight + 8
+	}
+	_, sketch := s.newCanvas()
+	s.height += float64(max(0, c.drawLegend(sketch)-legendRoom))
+	canvas, area := s.newCanvas()
+	if alone {
+		title := textStyle(inkText, fontTitle)
+		area.FillText(title, vg.Point{X: area.Min.X, Y: area.Max.Y}, fitLabel(c.Title, title, area.Size().X))
+		area.Max.Y -= rowHeight + 8
+	}
+	area.Max.Y -= c.drawLegend(area)
+	p, err := c.plot(s)
+	if err != nil {
+		return nil, fmt.Errorf("plot %s: %w", c.Name, err)
+	}
+	labels := c.placeLabels(p.DataCanvas(area))
+	area.Max.Y -= labels.height
+	data := p.DataCanvas(area)
+	p.Draw(area)
+	labels.draw(area)
+	var raw bytes.Buffer
+	if _, err := canvas.WriteTo(&raw); err != nil {
+		return nil, fmt.Errorf("plot %s: %w", c.Name, err)
+	}
+	return retheme(raw.Bytes(), svgFrame{
+		id: id, title: c.Title, desc: c.Description, width: s.width, height: s.height, standalone: alone,
+		area: fmt.Sprintf("%.1f %.1f %.1f %.1f", data.Min.X, vg.Length(s.height)-data.Max.Y, data.Max.X, vg.Length(s.height)-data.Min.Y),
+	})
+}
+
+// plot builds the plot without its legend and phase labels.
+func (c *Chart) plot(s Size) (*plot.Plot, error) {
+	p := plot.New()
+	p.BackgroundColor = nil
+	setAxis(&p.X, c.X(s.ticks))
+	setAxis(&p.Y, c.Y)
+	p.Add(bandPlotter(c.Bands), gridPlotter{c.Y}, rejectedPlotter(c.Rejected), markerPlotter(c.Markers), barPlotter{c.Bars, len(c.Rows)})
+	for _, l := range c.Series {
+		if err := l.addTo(p); err != nil {
+			return nil, fmt.Errorf("line %s: %w", l.Label, err)
+		}
+	}
+	// Adding a line widens the axes; ours are set.
+	p.X.Min, p.X.Max, p.Y.Min, p.Y.Max = c.X(s.ticks).Min, c.X(s.ticks).Max, c.Y.Min, c.Y.Max
+	return p, nil
+}
+
+func setAxis(a *plot.Axis, s Scale) {
+	a.Min, a.Max, a.Scale, a.Tick.Marker = s.Min, s.Max, s, s
+	a.Padding = 0
+	a.LineStyle = draw.LineStyle{Color: inkMuted.color(), Width: 0.8}
+	a.Tick.LineStyle = a.LineStyle
+	a.Tick.Length = 5
+	x, y := a.Tick.Label.XAlign, a.Tick.Label.YAlign
+	a.Tick.Label = textStyle(inkText, fontTick)
+	a.Tick.Label.XAlign, a.Tick.Label.YAlign = x, y
+}
+
+// drawLegend draws the names of the lines in rows across the top of area and
+// returns the height that they take.
+func (c *Chart) drawLegend(area draw.Canvas) vg.Length {
+	if len(c.Series) == 0 {
+		return 0
+	}
+	const sample, gap = 30, 14
+	st := textStyle(inkText, fontLegend)
+	x, y := area.Min.X, area.Max.Y
+	for _, l := range c.Series {
+		if l.Label == "" {
+			continue
+		}
+		name := fitLabel(l.Label, st, area.Size().X-sample)
+		w := sample + st.Width(name)
+		if x > area.Min.X && x+w > area.Max.X {
+			x, y = area.Min.X, y-rowHeight
+		}
+		l.drawSample(area, x, y-rowHeight/2+2, sample-6)
+		area.FillText(st, vg.Point{X: x + sample, Y: y}, name)
+		x += w + gap
+	}
+	return area.Max.Y - y + rowHeight + 2
+}
+
+// fitLabel cuts s to a width.
+func fitLabel(s string, st text.Style, room vg.Length) string {
+	if st.Width(s) <= room {
+		return s
+	}
+	r := []rune(s)
+	for len(r) > 1 && st.Width(string(r)+"…") > room {
+		r = r[:len(r)-1]
+	}
+	return string(r) + "…"
+}
+
+// Bar is a stretch of time in a row of a chart, with what it stands for beside it.
+type Bar struct {
+	row      int // from the top
+	from, To float64
+	style    int // of inkSeries
+	Label    string
+}
+
+// AddBar adds a bar in a row of its own.
+func (c *Chart) AddBar(row string, from, to int64, style int) {
+	c.Rows = append(c.Rows, row)
+	c.Bars = append(c.Bars, Bar{row: len(c.Rows) - 1, from: float64(max(0, from)), To: float64(max(0, to)), style: style, Label: locale.Micros(to - from)})
+}

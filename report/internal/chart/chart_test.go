@@ -1,0 +1,228 @@
+package chart
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"gonum.org/v1/plot/plotter"
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+	"gonum.org/v1/plot/vg/vgsvg"
+
+	"rmqbench/report/internal/reporttest"
+)
+
+func TestRateScale(t *testing.T) {
+	t.Parallel()
+	for _, r := range [][2]float64{{0.5, 0.6}, {1, 1e6}, {900, 1100}, {1100, 4200}, {1000, 80_000}} {
+		for _, n := range []int{5, 12} {
+			s := RateScale(r[0], r[1], n)
+			named := 0
+			for _, tick := range s.ticks {
+				if tick.Value < r[0] || tick.Value > r[1] || math.IsNaN(tick.Value) {
+					t.Errorf("%v: a tick at %g", r, tick.Value)
+				}
+				if tick.Label != "" {
+					named++
+				}
+			}
+			if named < 1 || named > 14 {
+				t.Errorf("%v with room for %d: %d names", r, n, named)
+			}
+		}
+	}
+}
+
+// TestAxes holds axes to: the data is inside, ticks rise, and there are enough
+// labels to read a value from but not so many that they touch.
+func TestAxes(t *testing.T) {
+	t.Parallel()
+	check := func(name string, s Scale, low, high float64) {
+		t.Helper()
+		labels, last := 0, math.Inf(-1)
+		for _, tick := range s.ticks {
+			if tick.Value <= last {
+				t.Errorf("%s: ticks do not rise: %v", name, s.ticks)
+			}
+			last = tick.Value
+			if tick.Label != "" && tick.Value >= s.Min && tick.Value <= s.Max {
+				labels++
+			}
+		}
+		if labels < 2 || labels > 13 {
+			t.Errorf("%s: %d labels: %v", name, labels, s.ticks)
+		}
+		for _, v := range []float64{low, high} {
+			if n := s.Normalize(s.Min, s.Max, v); n < -1e-9 || n > 1+1e-9 || math.IsNaN(n) {
+				t.Errorf("%s: %v is at %v", name, v, n)
+			}
+		}
+	}
+	for exp := -2; exp < 13; exp++ {
+		for _, m := range []float64{1, 1.9, 3, 7.77} {
+			v := m * math.Pow(10, float64(exp))
+			check(fmt.Sprint("linear ", v), LinearScale(v, 5, ShortCount), 0, v)
+			check(fmt.Sprint("counts ", v), CountScale(v, 5), 0, v)
+			for _, span := range []float64{1, 2, 11, 90, 4e3, 1e6, 1e9} {
+				check(fmt.Sprintf("latency %v to %v", v, v*span), LatencyScale(v, v*span), max(1, v), max(1, v*span))
+			}
+		}
+	}
+	for high, want := range map[float64]float64{0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100} { // runs of about the same height share an axis
+		for name, s := range map[string]Scale{"linear": LinearScale(RoundTop(high), 5, ShortCount), "counts": CountScale(RoundTop(high), 5)} {
+			if least := 5.0; name == "counts" && want < least {
+				continue
+			}
+			if math.Abs(s.Max-want) > 1e-9*want {
+				t.Errorf("%s: the axis for %v ends at %v, want %v", name, high, s.Max, want)
+			}
+		}
+		check(fmt.Sprint("shared ", high), LinearScale(RoundTop(high), 5, ShortCount), 0, high)
+	}
+	for top := range 100 {
+		for _, tick := range CountScale(float64(top), 5).ticks {
+			if tick.Value != math.Trunc(tick.Value) {
+				t.Errorf("counts up to %d have a tick at %v", top, tick.Value)
+			}
+		}
+	}
+	for _, end := range []float64{0, 1, 5, 74, 90, 179, 181, 3600, 7300, 86400, 60 * 86400, 1e10} { // the last is in a damaged run
+		for _, n := range []int{5, 12} {
+			check(fmt.Sprintf("time %v in %d", end, n), TimeScale(end, n), 0, end)
+		}
+	}
+	for _, n := range []int64{1, 10, 100, 12345, 10_000_000} {
+		s := PercentileScale(n)
+		if p := s.Normalize(s.Min, s.Max, PercentileX(100*(1-1/float64(max(n, 2))))); p < 0 || p > 1+1e-9 {
+			t.Errorf("percentiles of %d samples: the last is at %v", n, p)
+		}
+	}
+}
+
+// TestContrast holds every ink to WCAG AA on the paper and on the bands of its
+// screen: 4.5 to 1 for text and lines.
+func TestContrast(t *testing.T) {
+	t.Parallel()
+	for _, i := range append([]palette{inkText, inkMuted}, inkSeries...) {
+		for _, c := range []struct{ fg, bg string }{
+			{i.light, inkPaper.light}, {i.light, inkBand.light}, {i.dark, inkPaper.dark}, {i.dark, inkBand.dark},
+		} {
+			if r := reporttest.Contrast(t, c.fg, c.bg); r < 4.5 {
+				t.Errorf("%s: %s on %s has %.2f", i.class, c.fg, c.bg, r)
+			}
+		}
+	}
+}
+
+// TestSeriesStylesDiffer: sides of a comparison can be told apart, however many there are.
+func TestSeriesStylesDiffer(t *testing.T) {
+	t.Parallel()
+	seen := map[string]int{}
+	for i := range 64 {
+		st, colour := Series{Style: i}.appearance()
+		look := fmt.Sprint(st, colour)
+		if other, ok := seen[look]; ok {
+			t.Errorf("styles %d and %d look the same: %s", other, i, look)
+		}
+		seen[look] = i
+	}
+}
+
+func TestLinesBreakAtGaps(t *testing.T) {
+	t.Parallel()
+	y := func(vs ...float64) (pts plotter.XYs) {
+		for i, v := range vs {
+			pts = append(pts, plotter.XY{X: float64(i), Y: v})
+		}
+		return pts
+	}
+	for _, c := range []struct {
+		pts   plotter.XYs
+		parts string
+		alone string
+	}{
+		{y(1, 2, 3), "[3]", "[]"},
+		{y(1, Gap, 3), "[]", "[0 2]"},
+		{y(Gap, 1, 2, Gap, 3, Gap, 4, 5), "[2 2]", "[4]"},
+		{y(Gap, Gap), "[]", "[]"},
+		{nil, "[]", "[]"},
+	} {
+		l := Series{Points: c.pts}
+		parts, alone := []int{}, []int{}
+		for _, p := range l.segments() {
+			parts = append(parts, len(p))
+		}
+		for i, p := range c.pts {
+			if !math.IsNaN(p.Y) && l.isIsolated(i) {
+				alone = append(alone, i)
+			}
+		}
+		if fmt.Sprint(parts) != c.parts || fmt.Sprint(alone) != c.alone {
+			t.Errorf("%v: parts %v, want %s; alone %v, want %s", c.pts, parts, c.parts, alone, c.alone)
+		}
+	}
+}
+
+// TestLongLegend: the names of many sides leave the plot its height, on a phone too.
+func TestLongLegend(t *testing.T) {
+	t.Parallel()
+	axis := LinearScale(1, 5, ShortCount)
+	c := &Chart{Name: "many", X: func(int) Scale { return axis }, Y: axis}
+	for i := range 24 {
+		c.Series = append(c.Series, Series{Label: fmt.Sprintf("java-single 16KiB queues=%d SYNC_FLUSH", i), Style: i, Points: plotter.XYs{{X: 0, Y: 0}, {X: 1, Y: 1}}})
+	}
+	svg, err := c.SVG(Narrow, "many", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var width, height, left, top, right, bottom float64
+	_, frame, _ := strings.Cut(string(svg), `viewBox="0 0 `)
+	if _, err := fmt.Sscanf(frame, `%f %f" data-area="%f %f %f %f"`, &width, &height, &left, &top, &right, &bottom); err != nil || bottom-top < 150 || bottom > height {
+		t.Errorf("the plot goes down from %v to %v in a drawing of %v (%v)", top, bottom, height, err)
+	}
+}
+
+// TestLabelsDoNotTouch holds the strip of phase names to it, whatever their
+// number: in each row they are apart, and inside the drawing.
+func TestLabelsDoNotTouch(t *testing.T) {
+	t.Parallel()
+	st := textStyle(inkMuted, fontTick)
+	for n := 1; n < 60; n += 3 {
+		c := &Chart{X: func(ticks int) Scale { return TimeScale(float64(n), ticks) }, Y: LinearScale(1, 5, ShortCount)}
+		for i := range n {
+			c.Bands = append(c.Bands, Band{fmt.Sprintf("phase number %d", i), float64(i), float64(i + 1)})
+		}
+		for _, width := range []float64{300, 800} {
+			area := newTestCanvas(width, 200)
+			placed := c.placeLabels(area)
+			if len(placed.labels) == 0 {
+				t.Errorf("%d phases in %v: none is named", n, width)
+			}
+			ends := map[int]float64{}
+			for _, l := range placed.labels {
+				if float64(l.x) < ends[l.row] || float64(l.x) < 0 || float64(l.x+st.Width(l.text)) > width+1e-6 {
+					t.Errorf("%d phases in %v: %q at %v in row %d touches", n, width, l.text, l.x, l.row)
+				}
+				ends[l.row] = float64(l.x + st.Width(l.text))
+			}
+		}
+	}
+}
+
+// The names of events at nearly the same time are not drawn over each other.
+func TestMarkerLabelsAreMerged(t *testing.T) {
+	t.Parallel()
+	marks := markerPlotter{{"kill", 4}, {"a leaves", 3}, {"b leaves", 3}, {"", 3.1}, {"cut", 3.4}, {"heal", 5}}
+	got := marks.mergeLabels(func(a, b float64) bool { return b-a < 0.5 })
+	if want := []Marker{{"cut, b leaves, a leaves", 3.4}, {"kill", 4}, {"heal", 5}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// newTestCanvas returns a drawing area of its own.
+func newTestCanvas(width, height float64) draw.Canvas {
+	return draw.New(vgsvg.New(vg.Length(width), vg.Length(height)))
+}

@@ -1,0 +1,132 @@
+package chart
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+)
+
+// bandPlotter shades every second phase.
+type bandPlotter []Band
+
+// Plot implements plot.Plotter.
+func (b bandPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	tx, _ := p.Transforms(&c)
+	for i, ph := range b {
+		left, right := max(c.Min.X, tx(ph.From)), min(c.Max.X, tx(ph.To))
+		if i%2 == 0 && right > left {
+			c.FillPolygon(inkBand.color(), []vg.Point{
+				{X: left, Y: c.Min.Y}, {X: right, Y: c.Min.Y}, {X: right, Y: c.Max.Y}, {X: left, Y: c.Max.Y},
+			})
+		}
+		if ph.From > p.X.Min {
+			c.StrokeLine2(draw.LineStyle{Color: inkGrid.color(), Width: 0.8}, left, c.Min.Y, left, c.Max.Y)
+		}
+	}
+}
+
+// gridPlotter draws a line at each labelled tick of the vertical axis.
+type gridPlotter struct{ y Scale }
+
+// Plot implements plot.Plotter.
+func (g gridPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	_, ty := p.Transforms(&c)
+	for _, t := range g.y.ticks {
+		if t.Label != "" {
+			c.StrokeLine2(draw.LineStyle{Color: inkGrid.color(), Width: 0.6}, c.Min.X, ty(t.Value), c.Max.X, ty(t.Value))
+		}
+	}
+}
+
+// rejectedPlotter draws a thick line along the bottom of the stretches in which
+// brokers turned sends away, with the word above the first that has room for it.
+type rejectedPlotter []Band
+
+// Plot implements plot.Plotter.
+func (r rejectedPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	tx, _ := p.Transforms(&c)
+	st := textStyle(inkSeries[7], fontTick-1)
+	st.YAlign = draw.YBottom
+	for i, b := range r {
+		left, right := max(c.Min.X, tx(b.From)), min(c.Max.X, tx(b.To))
+		y := c.Min.Y + 2.5
+		c.StrokeLine2(draw.LineStyle{Color: inkSeries[7].color(), Width: 5}, left, y, max(right, left+2), y)
+		if i == 0 {
+			c.FillText(st, vg.Point{X: min(left, c.Max.X-st.Width(b.Label)), Y: y + 4}, b.Label)
+		}
+	}
+}
+
+// markerPlotter marks events and faults by a vertical line with its name along it.
+type markerPlotter []Marker
+
+// Plot implements plot.Plotter.
+func (e markerPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	tx, _ := p.Transforms(&c)
+	st := textStyle(inkText, fontTick-1)
+	st.Rotation, st.YAlign, st.XAlign = math.Pi/2, draw.YTop, draw.XRight
+	for _, ev := range e {
+		x := tx(ev.At)
+		c.StrokeLine2(draw.LineStyle{Color: inkText.color(), Width: 1.2, Dashes: []vg.Length{3, 3}}, x, c.Min.Y, x, c.Max.Y)
+	}
+	for _, ev := range e.mergeLabels(func(a, b float64) bool { return tx(b)-tx(a) < fontTick+2 }) {
+		c.FillText(st, vg.Point{X: tx(ev.At) + 2, Y: c.Max.Y - 4}, fitLabel(ev.Label, st, c.Size().Y-8))
+	}
+}
+
+// mergeLabels returns the marks that have names. Those that are so near to each other that their
+// names would overlap become one, beside the last line and beginning with its name.
+func (e markerPlotter) mergeLabels(near func(a, b float64) bool) (all []Marker) {
+	for _, ev := range slices.SortedStableFunc(slices.Values(e), func(a, b Marker) int { return cmp.Compare(a.At, b.At) }) {
+		switch n := len(all) - 1; {
+		case ev.Label == "":
+		case n >= 0 && near(all[n].At, ev.At):
+			all[n] = Marker{ev.Label + ", " + all[n].Label, ev.At}
+		default:
+			all = append(all, ev)
+		}
+	}
+	return all
+}
+
+const barRow = 19 // height of a row of bars
+
+const barAxis = 44 // of the axis below them
+
+// barPlotter draws the bars. The label of a bar is to its right, or to its left if
+// there is no room.
+type barPlotter struct {
+	bars []Bar
+	rows int
+}
+
+// Plot implements plot.Plotter.
+func (b barPlotter) Plot(c draw.Canvas, p *plot.Plot) {
+	tx, ty := p.Transforms(&c)
+	st := textStyle(inkText, fontTick-1)
+	st.YAlign = draw.YCenter
+	for _, one := range b.bars {
+		middle := ty(float64(b.rows-one.row) - 0.5)
+		text := middle + 1.5 // as the labels of the axis
+		left, right := tx(one.from), max(tx(one.To), tx(one.from)+1.5)
+		const half = barRow/2 - 3.5
+		c.FillPolygon(inkSeries[one.style].color(), []vg.Point{
+			{X: left, Y: middle - half}, {X: right, Y: middle - half}, {X: right, Y: middle + half}, {X: left, Y: middle + half},
+		})
+		x := right + 4
+		if x+st.Width(one.Label) > c.Max.X {
+			x = left - 4 - st.Width(one.Label)
+		}
+		if x < c.Min.X { // no room on either side: on the bar
+			inside := st
+			inside.Color = inkPaper.color()
+			c.FillText(inside, vg.Point{X: right - 4 - st.Width(one.Label), Y: text}, one.Label)
+			continue
+		}
+		c.FillText(st, vg.Point{X: x, Y: text}, one.Label)
+	}
+}

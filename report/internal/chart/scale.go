@@ -1,0 +1,298 @@
+package chart
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"gonum.org/v1/plot"
+
+	"rmqbench/report/locale"
+)
+
+// Scale is one axis of a chart: its range, where its ticks are and what they
+// are called.
+type Scale struct {
+	Min, Max float64
+	Log      bool
+	ticks    []plot.Tick
+	Format   func(float64) string // writes a value of the axis; may be nil
+}
+
+// Normalize implements plot.Normalizer.
+func (s Scale) Normalize(lo, hi, v float64) float64 {
+	if s.Log {
+		floor := math.SmallestNonzeroFloat64
+		return math.Log(max(v, floor)/lo) / math.Log(hi/lo)
+	}
+	return (v - lo) / (hi - lo)
+}
+
+// Ticks implements plot.Ticker.
+func (s Scale) Ticks(_, _ float64) []plot.Tick { return s.ticks }
+
+// LinearScale returns an axis from zero to at least top, with about n labelled ticks
+// of round distance.
+func LinearScale(top float64, n int, name func(float64) string) Scale {
+	return steppedScale(top, n, name, niceStep)
+}
+
+// CountScale is linear for whole numbers, whose ticks are whole too.
+func CountScale(top float64, n int) Scale {
+	return steppedScale(max(top, float64(n)-0.5), n, ShortCount, func(v float64) float64 { return math.Ceil(niceStep(v)) })
+}
+
+// Headroom is what an axis has above its greatest value, as a factor.
+const Headroom = 1.04
+
+// RoundTop is for the report of one run, which does not know the others: it returns
+// a top for linear and counts by which their axes end at 1, 2, 3 or 5 times a power of
+// ten, so that runs of about the same height can be laid side by side.
+func RoundTop(high float64) float64 {
+	if high <= 0 || math.IsNaN(high) || math.IsInf(high, 0) {
+		return high
+	}
+	high *= Headroom
+	power := math.Pow(10, math.Floor(math.Log10(high)))
+	for _, m := range []float64{1, 2, 3, 5} {
+		if m*power >= high*(1-1e-9) {
+			return m * power / Headroom
+		}
+	}
+	return 10 * power / Headroom
+}
+
+// steppedScale is linear with a distance of ticks that round makes of the least one.
+func steppedScale(top float64, n int, name func(float64) string, round func(float64) float64) Scale {
+	if top <= 0 || math.IsNaN(top) || math.IsInf(top, 0) {
+		top = 1
+	}
+	step := round(top / float64(n))
+	s := Scale{Max: math.Ceil(top*Headroom/step-1e-9) * step, Format: name}
+	for i := 0; float64(i)*step <= s.Max*(1+1e-9); i++ {
+		v := float64(i) * step
+		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: name(v)})
+	}
+	return s
+}
+
+// niceStep returns the least of 1, 2, 2.5 and 5 times a power of ten that is not
+// below v.
+func niceStep(v float64) float64 {
+	power := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, m := range []float64{1, 2, 2.5, 5} {
+		if m*power >= v*(1-1e-9) {
+			return m * power
+		}
+	}
+	return 10 * power
+}
+
+// LatencyScale returns an axis for times in microseconds: logarithmic when the
+// greatest is more than ten times the least.
+func LatencyScale(least, most float64) Scale {
+	least, most = max(least, 1), max(most, 1)
+	if most <= 10*least {
+		return LinearScale(most, 5, tickMicros)
+	}
+	s := Scale{Log: true, Min: logFloor(least), Max: logCeil(most), Format: locale.Micros[float64]}
+	wide := math.Log10(s.Max/s.Min) > 3
+	if wide { // only decades have labels, and either end is to have one
+		s.Min, s.Max = math.Pow(10, math.Floor(math.Log10(s.Min))), math.Pow(10, math.Ceil(math.Log10(s.Max)))
+	}
+	for decade := math.Pow(10, math.Floor(math.Log10(s.Min))); decade <= s.Max; decade *= 10 {
+		for m := 1.0; m < 10; m++ {
+			v := decade * m
+			if v < s.Min*0.999 || v > s.Max*1.001 {
+				continue
+			}
+			t := plot.Tick{Value: v}
+			if m == 1 || !wide && (m == 2 || m == 5) {
+				t.Label = tickMicros(v)
+			}
+			s.ticks = append(s.ticks, t)
+		}
+	}
+	return s
+}
+
+// SharedLatencyScale is for the report of one run, which does not know the others:
+// most have nothing outside of 100 µs to 1 s, so that their plots can be laid side
+// by side.
+func SharedLatencyScale(least, most float64) Scale {
+	return LatencyScale(min(least, 100), max(most, 1e6))
+}
+
+// logFloor and logCeil return the next of 1, 2 and 5 times a power of ten.
+func logFloor(v float64) float64 {
+	power := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, m := range []float64{5, 2} {
+		if m*power <= v {
+			return m * power
+		}
+	}
+	return power
+}
+
+func logCeil(v float64) float64 {
+	power := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, m := range []float64{1, 2, 5} {
+		if m*power >= v {
+			return m * power
+		}
+	}
+	return 10 * power
+}
+
+// timeSteps are distances of ticks on a time axis, in seconds.
+var timeSteps = []float64{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400, 28800, 86400}
+
+// TimeScale returns an axis of seconds since the start.
+func TimeScale(end float64, n int) Scale {
+	end = max(end, 1)
+	step := 86400 * math.Ceil(end/86400/float64(n)) // whole days, for what is longer than all of timeSteps
+	for _, s := range timeSteps {
+		if end/s <= float64(n) {
+			step = s
+			break
+		}
+	}
+	s := Scale{Max: end, Format: func(seconds float64) string { return locale.Micros(seconds * 1e6) }}
+	for v := 0.0; v <= end; v += step {
+		s.ticks = append(s.ticks, plot.Tick{Value: v, Label: formatTimeTick(v, end)})
+	}
+	return s
+}
+
+func formatTimeTick(v, end float64) string {
+	n := int(v)
+	switch {
+	case n == 0:
+		return "0"
+	case end > 7200:
+		return strconv.Itoa(n/3600) + ":" + pad2(n/60%60) + " h"
+	case end > 180:
+		return strconv.Itoa(n/60) + ":" + pad2(n%60) + " min"
+	}
+	return strconv.Itoa(n) + " s"
+}
+
+func pad2(n int) string { return string([]byte{'0' + byte(n/10%10), '0' + byte(n%10)}) }
+
+// PercentileX returns where percentile q (0…100) is on the axis of percentiles:
+// each nine takes the same room.
+func PercentileX(q float64) float64 { return -math.Log10(1 - q/100) }
+
+// formatPercentileX writes a place on the axis of percentiles, with a digit for
+// each nine.
+func formatPercentileX(x float64) string {
+	return strconv.FormatFloat(100*(1-math.Pow(10, -x)), 'f', max(0, int(x)), 64) + "%"
+}
+
+// PercentileScale returns the axis of percentiles up to that which n samples
+// can carry.
+func PercentileScale(n int64) Scale {
+	s := Scale{Max: max(1, math.Log10(float64(max(n, 1)))), Format: formatPercentileX}
+	for _, q := range []float64{0, 50, 90, 99, 99.9, 99.99, 99.999, 99.9999} {
+		if at := PercentileX(q); at <= s.Max+1e-9 {
+			s.ticks = append(s.ticks, plot.Tick{Value: at, Label: strconv.FormatFloat(q, 'f', -1, 64) + "%"})
+		}
+	}
+	s.ticks[0].Label = "" // it would touch that of 50%
+	return s
+}
+
+// tickMicros writes the time of a tick without zeros that say nothing.
+func tickMicros(us float64) string {
+	for _, u := range []struct {
+		size float64
+		name string
+	}{{1e6, " s"}, {1e3, " ms"}} {
+		if us >= u.size {
+			return strconv.FormatFloat(locale.Round3(us/u.size), 'f', -1, 64) + u.name
+		}
+	}
+	return strconv.FormatFloat(locale.Round3(us), 'f', -1, 64) + " µs"
+}
+
+// ShortCount writes the number of a tick: "500", "20k", "1.5M".
+func ShortCount(v float64) string {
+	switch {
+	case v >= 1e9:
+		return strconv.FormatFloat(locale.Round3(v/1e9), 'f', -1, 64) + "G"
+	case v >= 1e6:
+		return strconv.FormatFloat(locale.Round3(v/1e6), 'f', -1, 64) + "M"
+	case v >= 1e4:
+		return strconv.FormatFloat(locale.Round3(v/1e3), 'f', -1, 64) + "k"
+	case v >= 1e3:
+		return locale.Count(int64(v))
+	}
+	return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64)
+}
+
+func ShortRate(v float64) string { return ShortCount(v) + "/s" }
+
+// KiB writes a tick of an axis whose values are KiB.
+func KiB(v float64) string { return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " KiB" }
+
+// MiB writes a tick of an axis whose values are MiB.
+func MiB(v float64) string {
+	if v >= 1024 {
+		return strconv.FormatFloat(locale.Round3(v/1024), 'f', -1, 64) + " GiB"
+	}
+	return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " MiB"
+}
+
+// RateScale is an axis of rates: logarithmic when the highest is more than four
+// times the lowest, as rates that grow by factors are.
+func RateScale(from, to float64, n int) Scale {
+	s := Scale{Min: from, Max: to, Log: to > 4*from, Format: locale.Rate}
+	if !s.Log {
+		step := niceStep((to - from) / float64(max(2, n/2)))
+		for v := math.Ceil(from/step) * step; v <= to; v += step {
+			s.ticks = append(s.ticks, plot.Tick{Value: v, Label: ShortRate(v)})
+		}
+		return s
+	}
+	few := math.Log10(to/from) > float64(n)/3
+	for power := math.Pow(10, math.Floor(math.Log10(from))); power <= to; power *= 10 {
+		for _, m := range []float64{1, 2, 5} {
+			if v := m * power; v >= from && v <= to {
+				t := plot.Tick{Value: v}
+				if m == 1 || !few {
+					t.Label = ShortRate(v)
+				}
+				s.ticks = append(s.ticks, t)
+			}
+		}
+	}
+	return s
+}
+
+// RunScale is an axis of numbered runs, with room at either end.
+func RunScale(runs, ticks int) Scale {
+	s := Scale{Min: 0.5, Max: float64(runs) + 0.5, Format: func(n float64) string { return "#" + strconv.Itoa(int(n)) }}
+	for i := 1; i <= runs; i += (runs + ticks - 1) / ticks {
+		s.ticks = append(s.ticks, plot.Tick{Value: float64(i), Label: strconv.Itoa(i)})
+	}
+	return s
+}
+
+// ElapsedScale is the time after a fault, in microseconds, with room for the label
+// of the longest bar.
+func ElapsedScale(last float64, ticks int) Scale {
+	s := LinearScale(last, ticks, tickMicros)
+	s.Max = max(1, last) * 1.1
+	s.ticks = slices.DeleteFunc(s.ticks, func(t plot.Tick) bool { return t.Value > s.Max })
+	s.ticks[0].Label = "0"
+	return s
+}
+
+// RowScale has a tick for each row, in its middle.
+func RowScale(rows []string) Scale {
+	s := Scale{Max: float64(len(rows))}
+	for i, name := range rows {
+		s.ticks = append(s.ticks, plot.Tick{Value: s.Max - float64(i) - 0.5, Label: name})
+	}
+	return s
+}

@@ -1,0 +1,191 @@
+package chart
+
+import (
+	"image/color"
+	"math"
+	"slices"
+	"strings"
+
+	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/plotter"
+	"gonum.org/v1/plot/vg"
+	"gonum.org/v1/plot/vg/draw"
+
+	"rmqbench/report/locale"
+)
+
+// Series is one series. A point whose Y is NaN is a gap.
+type Series struct {
+	Label  string // empty: not in the legend, an earlier line of the style is
+	Style  int    // of lineStyles
+	Points plotter.XYs
+	Dots   bool // markers only, no line
+	Rings  bool // markers around those of other lines
+}
+
+// appearance returns dashes, marker and colour. When all colours are used up, they are used
+// again with other dashes and markers.
+func (l Series) appearance() (lineStyle, color.Color) {
+	return lineStyles[(l.Style+l.Style/len(inkSeries))%len(lineStyles)], inkSeries[l.Style%len(inkSeries)].color()
+}
+
+// radius of the markers.
+func (l Series) radius() vg.Length {
+	if l.Rings {
+		return 6
+	}
+	return 3
+}
+
+// addTo adds the unbroken parts of the line, with a marker now and then. A part of a
+// single point always gets a marker, because it would not show as a line.
+func (l Series) addTo(p *plot.Plot) error {
+	st, color := l.appearance()
+	var marks plotter.XYs
+	every := max(1, len(l.Points)/8)
+	for i, pt := range l.Points {
+		if !math.IsNaN(pt.Y) && (l.Dots || i%every == (l.Style*every/4)%every || l.isIsolated(i)) {
+			marks = append(marks, pt)
+		}
+	}
+	for _, part := range l.segments() {
+		ln, err := plotter.NewLine(part)
+		if err != nil {
+			return err
+		}
+		ln.LineStyle = draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}
+		p.Add(ln)
+	}
+	if len(marks) == 0 {
+		return nil
+	}
+	sc, err := plotter.NewScatter(marks)
+	if err != nil {
+		return err
+	}
+	sc.GlyphStyle = draw.GlyphStyle{Color: color, Radius: l.radius(), Shape: st.glyph}
+	p.Add(sc)
+	return nil
+}
+
+// isIsolated reports whether point i has a gap on either side.
+func (l Series) isIsolated(i int) bool {
+	gap := func(j int) bool { return j < 0 || j >= len(l.Points) || math.IsNaN(l.Points[j].Y) }
+	return gap(i-1) && gap(i+1)
+}
+
+// segments returns the stretches of two points and more between the gaps.
+func (l Series) segments() []plotter.XYs {
+	if l.Dots {
+		return nil
+	}
+	var parts []plotter.XYs
+	var part plotter.XYs
+	for _, pt := range append(l.Points[:len(l.Points):len(l.Points)], plotter.XY{Y: math.NaN()}) {
+		if !math.IsNaN(pt.Y) {
+			part = append(part, pt)
+			continue
+		}
+		if len(part) > 1 {
+			parts = append(parts, part)
+		}
+		part = nil
+	}
+	return parts
+}
+
+func (l Series) drawSample(area draw.Canvas, x, y, width vg.Length) {
+	st, color := l.appearance()
+	if !l.Dots {
+		area.StrokeLine2(draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}, x, y, x+width, y)
+	}
+	area.DrawGlyph(draw.GlyphStyle{Color: color, Radius: l.radius(), Shape: st.glyph}, vg.Point{X: x + width/2, Y: y})
+}
+
+// Gap interrupts a line where there is no value.
+var Gap = math.NaN()
+
+func Points[T any](cols []T, f func(T) (x, y float64)) plotter.XYs {
+	out := make(plotter.XYs, len(cols))
+	for i, c := range cols {
+		out[i].X, out[i].Y = f(c)
+	}
+	return out
+}
+
+// Range returns the least and the greatest value of all lines.
+func Range(lines []Series) (low, high float64) {
+	low = math.Inf(1)
+	for _, l := range lines {
+		for _, p := range l.Points {
+			if !math.IsNaN(p.Y) {
+				low, high = min(low, p.Y), max(high, p.Y)
+			}
+		}
+	}
+	return low, high
+}
+
+func HasValue(pts plotter.XYs) bool {
+	return slices.ContainsFunc(pts, func(p plotter.XY) bool { return !math.IsNaN(p.Y) })
+}
+
+// Describe puts the lines into words.
+func Describe(l locale.Language, lines []Series, unit func(float64) string) string {
+	var parts []string
+	for _, one := range lines {
+		if low, high := Range([]Series{one}); one.Label != "" && !math.IsInf(low, 1) {
+			parts = append(parts, l.Sprintf("%s between %s and %s", one.Label, unit(low), unit(high)))
+		}
+	}
+	return l.Sprintf("%s.", strings.Join(parts, l.Sprintf("; ")))
+}
+
+func YValues(pts plotter.XYs) []float64 {
+	out := make([]float64, len(pts))
+	for i, p := range pts {
+		out[i] = p.Y
+	}
+	return out
+}
+
+// glyph is a marker: a circle or a regular polygon, filled or as an outline
+// thick enough to be seen on a phone.
+type glyph struct {
+	sides    int     // 0 is a circle
+	rotation float64 // of the first corner, in radians
+	filled   bool
+}
+
+// DrawGlyph implements draw.GlyphDrawer.
+func (g glyph) DrawGlyph(c *draw.Canvas, sty draw.GlyphStyle, at vg.Point) {
+	path := g.path(sty.Radius, at)
+	if g.filled {
+		c.SetColor(sty.Color)
+		c.Fill(path)
+		return
+	}
+	c.SetLineStyle(draw.LineStyle{Color: sty.Color, Width: 1.1})
+	c.Stroke(path)
+}
+
+func (g glyph) path(r vg.Length, at vg.Point) vg.Path {
+	var p vg.Path
+	if g.sides == 0 {
+		p.Move(vg.Point{X: at.X + r, Y: at.Y})
+		p.Arc(at, r, 0, 2*math.Pi)
+		p.Close()
+		return p
+	}
+	for i := range g.sides {
+		sin, cos := math.Sincos(g.rotation + 2*math.Pi*float64(i)/float64(g.sides))
+		corner := vg.Point{X: at.X + 1.2*r*vg.Length(cos), Y: at.Y + 1.2*r*vg.Length(sin)}
+		if i == 0 {
+			p.Move(corner)
+		} else {
+			p.Line(corner)
+		}
+	}
+	p.Close()
+	return p
+}

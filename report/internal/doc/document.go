@@ -1,0 +1,128 @@
+package doc
+
+import (
+	"fmt"
+	"slices"
+
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// StatusNeutral is for answers that are neither good nor bad by themselves.
+const StatusNeutral results.Status = "plain"
+
+// Document is a report without a format: the answer first, then sections. Text, Markdown
+// and HTML are three ways to write it.
+type Document struct {
+	Lang       locale.Language
+	Kind       string // what kind of page it is
+	Title      string // workload and target
+	Facts      []Fact
+	Status     results.Status
+	Mark       string // a sign beside the word, so that colour is not alone
+	Verdict    string
+	Sentence   string
+	Reasons    []string
+	Thresholds *Table
+	Failures   *Table // those of Thresholds that failed
+	Summary    string // "All 2 thresholds passed."
+	Failed     bool
+	Headlines  []Headline
+	Chart      string // of the first screen
+	Footer     string // other files in the folder of the page
+	Sections   []Section
+}
+
+// Headline is one of the three figures of the first screen.
+type Headline struct {
+	Label, Value, Note string
+	Bad                bool
+}
+
+type Fact struct{ Name, Value string }
+
+// Section is one part of a report.
+type Section struct {
+	ID, Title string
+	Lead      []string // paragraphs
+	Caveats   []string // paragraphs that the short forms have too
+	Tables    []Table
+	Charts    []string // names
+	Facts     []Fact
+	Notes     []Note
+	Code      []Code
+	Brief     bool // the short forms for terminals have it too
+}
+
+// Note explains one thing: a title, and what there is to say about it.
+type Note struct {
+	Title string
+	Facts []Fact
+}
+
+// Code is text to be copied.
+type Code struct {
+	Title, Text string
+	Collapsed   bool
+}
+
+// Table has a head and rows; the first Left columns are text, the others numbers.
+type Table struct {
+	Caption     string
+	TextColumns int
+	Head        []string
+	Rows        []Row
+	Collapsed   bool // closed on a page until the reader opens it
+	HiddenHead  bool // caption and head are for screen readers only
+}
+
+// Row is a table row.
+type Row struct {
+	Cells []Cell
+	Bad   bool // highlighted; a word in the row says why
+}
+
+// Add appends a row. Each value is a Cell, or a string, which stands for a Plain cell.
+func (t *Table) Add(values ...any) { t.AddIf(false, values...) }
+
+// AddIf is Add for a row that is highlighted if bad is true.
+func (t *Table) AddIf(bad bool, values ...any) {
+	row := Row{Bad: bad}
+	for _, v := range values {
+		cell, ok := v.(Cell)
+		if !ok {
+			cell = Plain(fmt.Sprint(v))
+		}
+		row.Cells = append(row.Cells, cell)
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+// Texts returns the texts of the cells.
+func (r Row) Texts() []string {
+	texts := make([]string, len(r.Cells))
+	for i, c := range r.Cells {
+		texts[i] = c.Text
+	}
+	return texts
+}
+
+// isTextColumn reports whether column i has words, and so is aligned left.
+func isTextColumn(t Table, i int) bool { return i < t.TextColumns || isProseColumn(t, i) }
+
+func isProseColumn(t Table, i int) bool {
+	return slices.ContainsFunc(t.Rows, func(r Row) bool { return r.Cells[i].Style == StyleProse })
+}
+
+// BadRows returns the rows of t that need attention, nil when there are none.
+func BadRows(t *Table) *Table {
+	if t == nil {
+		return nil
+	}
+	out := *t
+	out.Rows = slices.DeleteFunc(slices.Clone(t.Rows), func(r Row) bool { return !r.Bad })
+	if len(out.Rows) == 0 {
+		return nil
+	}
+	return &out
+}

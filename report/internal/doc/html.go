@@ -1,0 +1,246 @@
+package doc
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"embed"
+	"encoding/base64"
+	"fmt"
+	"html/template"
+	"io"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+//go:embed page.css page.js *.tmpl
+var assets embed.FS
+
+// templates returns the templates in a language. They are valid XML too, with every
+// element closed and no named entities, so that a test can check them.
+func templates(l locale.Language) *template.Template {
+	if l == locale.Chinese {
+		return chineseTemplates()
+	}
+	return englishTemplates()
+}
+
+var (
+	englishTemplates = sync.OnceValue(func() *template.Template { return parseTemplates(locale.English) })
+	chineseTemplates = sync.OnceValue(func() *template.Template { return parseTemplates(locale.Chinese) })
+)
+
+func parseTemplates(l locale.Language) *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"broad":     isWide,
+		"left":      isTextColumn,
+		"cellClass": cellClass,
+		"sortKey":   sortKey,
+		"prose":     proseHTML,
+		"cell":      cellHTML, "breakable": breakableHTML,
+		"say":     l.Sprintf,
+		"foreign": l.IsUntranslated,
+		"tongue":  func() string { return map[locale.Language]string{locale.English: "en", locale.Chinese: "zh-CN"}[l] },
+	}).ParseFS(assets, "*.tmpl"))
+}
+
+// cellClass returns the CSS class of a cell in column i.
+func cellClass(t Table, c Cell, i int) string {
+	switch {
+	case c.Heat > 0:
+		return "heat" + strconv.Itoa(c.Heat)
+	case isTextColumn(t, i) && isLongText(c):
+		return "text long"
+	case isTextColumn(t, i):
+		return "text"
+	case c.Style == StyleInterval:
+		return "pair"
+	case c.Style == StyleSpark:
+		return "spark"
+	}
+	return ""
+}
+
+// sortKey returns the number by which the page sorts a cell in column i, or "" in a text column.
+func sortKey(t Table, c Cell, i int) string {
+	if isTextColumn(t, i) {
+		return ""
+	}
+	return strconv.FormatFloat(c.sortKey(), 'g', -1, 64)
+}
+
+// markFlags wraps each command-line flag in a span that does not break.
+func markFlags(s string) string {
+	parts := strings.Split(s, "--")
+	for i, part := range parts[1:] {
+		rest := strings.TrimLeft(part, "abcdefghijklmnopqrstuvwxyz-")
+		parts[i+1] = "--" + part
+		if name := part[:len(part)-len(rest)]; name != "" && name[0] != '-' {
+			parts[i+1] = `<span class="flag">--` + name + "</span>" + rest
+		}
+	}
+	return strings.Join(parts, "")
+}
+
+// proseHTML is a text of ours on a page. Commands between backticks are set as code, and
+// the name of a flag stays on one line.
+func proseHTML(s string) template.HTML {
+	parts := strings.Split(template.HTMLEscapeString(s), "`")
+	if len(parts)%2 == 0 { // one of them has no other
+		return template.HTML(strings.Join(parts, "`"))
+	}
+	for i := range parts {
+		if i%2 == 1 {
+			parts[i] = "<code>" + parts[i] + "</code>"
+		} else {
+			parts[i] = markFlags(parts[i])
+		}
+	}
+	return template.HTML(strings.Join(parts, ""))
+}
+
+// breakableHTML escapes a name or heading and lets a narrow screen wrap it at the joints of a name
+// such as "rush.send.p99" or "ASYNC_FLUSH", but not before an arrow that says which way is better.
+func breakableHTML(s string) template.HTML {
+	text := []rune(template.HTMLEscapeString(strings.NewReplacer(" ↑", "\u00a0↑", " ↓", "\u00a0↓").Replace(s)))
+	var b strings.Builder
+	for i, r := range text {
+		if i >= 2 && unicode.IsLetter(r) && strings.ContainsRune("._=", text[i-1]) &&
+			(unicode.IsLetter(text[i-2]) || unicode.IsDigit(text[i-2])) {
+			b.WriteString("<wbr/>")
+		}
+		b.WriteRune(r)
+	}
+	return template.HTML(b.String())
+}
+
+// cellHTML is breakableHTML for a cell. The interval of a ratio stays on one line.
+func cellHTML(c Cell) template.HTML {
+	if c.Style != StyleInterval {
+		return breakableHTML(c.Text)
+	}
+	ratio, interval, _ := strings.Cut(c.Text, " ")
+	return breakableHTML(ratio) + " <span>" + breakableHTML(interval) + "</span>"
+}
+
+// isWide reports whether a table has more columns than a phone can show, or than it can show
+// beside a sentence: there, each of its rows becomes a small table of its own.
+func isWide(t Table) bool {
+	n := len(t.Head)
+	return n > 6 || n > 4 && isProseColumn(t, n-1) && slices.ContainsFunc(t.Rows, func(r Row) bool { return isLongText(r.Cells[n-1]) })
+}
+
+func isLongText(c Cell) bool { return tty.TextWidth(c.Text) > 28 }
+
+// page is what the templates are given.
+type page struct {
+	*Document
+	Tool       string
+	CSS        template.CSS
+	Script     template.JS
+	ScriptHash string // the hash of Script
+	Figures    map[string]inlineChart
+}
+
+// inlineChart is one plot in the two sizes that the style sheet chooses from.
+type inlineChart struct {
+	Name, Title  string
+	Hover        *chart.Hover
+	Wide, Narrow template.HTML
+}
+
+// inlineCharts draws charts to be put into a page. Ids carry the chart's name and
+// the size, so that no two of a page are the same.
+func inlineCharts(charts []*chart.Chart) (map[string]inlineChart, error) {
+	out := map[string]inlineChart{}
+	for _, c := range charts {
+		w, err := c.SVG(chart.Wide, c.Name+"-wide", false)
+		if err != nil {
+			return nil, err
+		}
+		n, err := c.SVG(chart.Narrow, c.Name+"-narrow", false)
+		if err != nil {
+			return nil, err
+		}
+		// The drawings are ours, with every name in them escaped by retheme.
+		out[c.Name] = inlineChart{Name: c.Name, Title: c.Title, Hover: c.Hover(), Wide: template.HTML(w), Narrow: template.HTML(n)}
+	}
+	return out, nil
+}
+
+func styleSheet() (template.CSS, error) {
+	css, err := assets.ReadFile("page.css")
+	if err != nil {
+		return "", fmt.Errorf("style sheet: %w", err)
+	}
+	return template.CSS(css) + chart.ThemeCSS(), nil
+}
+
+// WritePage writes a view and its charts as one self-contained page. Its script only adds
+// sorting and the values of plots.
+func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Chart) error {
+	drawn, err := inlineCharts(charts)
+	if err != nil {
+		return err
+	}
+	css, err := styleSheet()
+	if err != nil {
+		return err
+	}
+	code, hash, err := pageScript()
+	if err != nil {
+		return fmt.Errorf("script of the report: %w", err)
+	}
+	p := page{Document: v, Tool: toolName(tool), CSS: css, Script: code, ScriptHash: hash, Figures: drawn}
+	if err := templates(v.Lang).ExecuteTemplate(w, "run", p); err != nil {
+		return fmt.Errorf("write the report: %w", err)
+	}
+	return nil
+}
+
+func toolName(t results.Tool) string {
+	if t.Version == "" {
+		return "rmqbench"
+	}
+	return "rmqbench " + locale.Clean(t.Version)
+}
+
+func SavePage(dir string, v *Document, tool results.Tool, charts []*chart.Chart) (string, error) {
+	for _, c := range charts {
+		svg, err := c.SVG(chart.Wide, c.Name, true)
+		if err != nil {
+			return "", err
+		}
+		if err := results.ReplaceFile(filepath.Join(dir, c.Name+".svg"), svg); err != nil {
+			return "", fmt.Errorf("save the plot: %w", err)
+		}
+	}
+	var b bytes.Buffer
+	if err := WritePage(&b, v, tool, charts); err != nil {
+		return "", err
+	}
+	path := filepath.Join(dir, results.ReportFile)
+	if err := results.ReplaceFile(path, b.Bytes()); err != nil {
+		return "", fmt.Errorf("save the report: %w", err)
+	}
+	return path, nil
+}
+
+// pageScript returns the script of every page. The hash allows the browser to run it, and no
+// other.
+func pageScript() (code template.JS, hash string, err error) {
+	b, err := assets.ReadFile("page.js")
+	if err != nil {
+		return "", "", err
+	}
+	sum := sha256.Sum256(b)
+	return template.JS(b), "sha256-" + base64.StdEncoding.EncodeToString(sum[:]), nil
+}

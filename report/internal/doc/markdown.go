@@ -1,0 +1,94 @@
+package doc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmqbench/report/locale"
+)
+
+func Markdown(v *Document) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "## %s\n\n", EscapeMarkdown(v.Title))
+	fmt.Fprintf(&b, "**%s %s** – %s\n\n", v.Mark, v.Verdict, EscapeMarkdown(v.Sentence))
+	for _, r := range v.Reasons {
+		fmt.Fprintf(&b, "- %s\n", EscapeMarkdown(locale.Clean(r)))
+	}
+	if v.Summary != "" {
+		fmt.Fprintf(&b, "\n**%s**\n", EscapeMarkdown(v.Summary))
+	}
+	b.WriteByte('\n')
+	if v.Thresholds != nil {
+		WriteMarkdownTable(&b, *v.Thresholds)
+	}
+	for _, n := range v.Headlines {
+		fmt.Fprintf(&b, "- %s: **%s** %s\n", EscapeMarkdown(n.Label), EscapeMarkdown(n.Value), EscapeMarkdown(n.Note))
+	}
+	b.WriteByte('\n')
+	for _, s := range v.Sections {
+		if s.Brief || s.ID == "reproduce" {
+			writeMarkdownSection(&b, s)
+		}
+	}
+	return b.String()
+}
+
+func writeMarkdownSection(b *strings.Builder, s Section) {
+	fmt.Fprintf(b, "### %s\n\n", EscapeMarkdown(s.Title))
+	for _, p := range slices.Concat(s.Lead, s.Caveats) {
+		fmt.Fprintf(b, "%s\n\n", EscapeMarkdown(p))
+	}
+	for _, t := range s.Tables {
+		fmt.Fprintf(b, "%s:\n\n", EscapeMarkdown(t.Caption))
+		WriteMarkdownTable(b, t)
+	}
+	for _, f := range s.Facts {
+		fmt.Fprintf(b, "- %s: %s\n", EscapeMarkdown(f.Name), EscapeMarkdown(f.Value))
+	}
+	if len(s.Facts) > 0 {
+		b.WriteByte('\n')
+	}
+	for _, n := range s.Notes {
+		fmt.Fprintf(b, "**%s**\n\n", EscapeMarkdown(n.Title))
+		for _, f := range n.Facts {
+			fmt.Fprintf(b, "- %s: %s\n", EscapeMarkdown(f.Name), EscapeMarkdown(f.Value))
+		}
+		b.WriteByte('\n')
+	}
+	for _, c := range s.Code {
+		if !c.Collapsed {
+			fence := "```"
+			for strings.Contains(c.Text, fence) {
+				fence += "`"
+			}
+			fmt.Fprintf(b, "%s\n%s\n%s\n\n", fence, c.Text, fence)
+		}
+	}
+}
+
+func WriteMarkdownTable(b *strings.Builder, t Table) {
+	write := func(cells []string) {
+		for _, c := range cells {
+			b.WriteString("| " + EscapeMarkdown(c) + " ")
+		}
+		b.WriteString("|\n")
+	}
+	write(t.Head)
+	for i := range t.Head {
+		if isTextColumn(t, i) {
+			b.WriteString("|:--")
+		} else {
+			b.WriteString("|--:")
+		}
+	}
+	b.WriteString("|\n")
+	for _, r := range t.Rows {
+		write(r.Texts())
+	}
+	b.WriteByte('\n')
+}
+
+// EscapeMarkdown keeps names from being read as markup.
+var EscapeMarkdown = strings.NewReplacer(`\`, `\\`, "`", "\\`", "*", `\*`, "_", `\_`, "|", `\|`, "<", "&lt;", ">", "&gt;",
+	"[", `\[`, "]", `\]`, "#", `\#`, "@", "&#64;").Replace

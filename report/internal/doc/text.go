@@ -1,0 +1,152 @@
+package doc
+
+import (
+	"strings"
+
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// Text returns the view for a terminal, in its language. more, which may be nil, writes what
+// follows the first screen.
+func (v *Document) Text(o tty.Options, more func(*TextWriter)) string {
+	o.Lang = v.Lang
+	w := &TextWriter{O: o}
+	w.writeHeader(v)
+	if more != nil {
+		more(w)
+	}
+	w.Sections(v)
+	return w.String()
+}
+
+func (w *TextWriter) Sections(v *Document) {
+	for _, s := range v.Sections {
+		if s.Brief {
+			w.writeSection(s)
+		}
+	}
+}
+
+// TextWriter writes a view as text of a given width.
+type TextWriter struct {
+	b strings.Builder
+	O tty.Options
+}
+
+// String returns what was written.
+func (w *TextWriter) String() string { return w.b.String() }
+
+func (w *TextWriter) Line(s string) { w.b.WriteString(strings.TrimRight(s, " ") + "\n") }
+
+// Paragraph writes s in lines of the terminal's width, each after indent.
+func (w *TextWriter) Paragraph(s, indent string) {
+	w.hangingIndent(indent, s, tty.TextWidth(indent))
+}
+
+// hangingIndent writes a head and, beside it, a text. All lines of the text begin at the same
+// column.
+func (w *TextWriter) hangingIndent(head, text string, column int) {
+	if column > 4 && w.O.Columns()-column < 24 { // too narrow for two columns
+		w.Line(tty.Truncate(head, w.O.Columns()))
+		head, column = "", 4
+	}
+	room := max(10, w.O.Columns()-column)
+	head = tty.Pad(head, column)
+	for _, l := range tty.Wrap(text, room) {
+		w.Line(head + l)
+		head = strings.Repeat(" ", column)
+	}
+}
+
+func StatusStyle(s results.Status) string {
+	switch s {
+	case results.Valid:
+		return tty.Good
+	case results.Invalid:
+		return tty.Bad
+	case StatusNeutral:
+		return tty.Bold
+	}
+	return tty.Warn
+}
+
+func (w *TextWriter) writeHeader(v *Document) {
+	w.Line(w.O.Paint(tty.Bold, tty.Truncate(v.Title, w.O.Columns())))
+	var facts []string
+	for _, f := range v.Facts {
+		facts = append(facts, w.O.Lang.Lower(f.Name)+" "+f.Value)
+	}
+	w.Paragraph(strings.Join(facts, " · "), "")
+	w.Line("")
+	word := v.Mark + " " + v.Verdict + "  "
+	w.hangingIndent(w.O.Paint(StatusStyle(v.Status), word), v.Sentence, tty.TextWidth(word))
+	for _, r := range v.Reasons {
+		w.Paragraph(locale.Clean(r), "  ")
+	}
+	style := tty.Bold
+	switch {
+	case v.Failed:
+		style = tty.Bad
+	case v.Thresholds != nil:
+		style = tty.Good
+	}
+	for _, l := range tty.Wrap(v.Summary, w.O.Columns()) {
+		if l != "" {
+			w.Line(w.O.Paint(style, l))
+		}
+	}
+	if v.Thresholds != nil {
+		w.Table(*v.Thresholds, false)
+	}
+	w.Line("")
+	w.writeHeadlines(v.Headlines)
+}
+
+func (w *TextWriter) writeHeadlines(all []Headline) {
+	label, value := 0, 0
+	for _, n := range all {
+		label, value = max(label, tty.TextWidth(n.Label)), max(value, tty.TextWidth(n.Value))
+	}
+	for _, n := range all {
+		style := tty.Bold
+		if n.Bad {
+			style = tty.Bad
+		}
+		w.hangingIndent(tty.Pad(n.Label, label)+"  "+w.O.Paint(style, tty.Pad(n.Value, value))+"  ", n.Note, label+value+4)
+	}
+}
+
+func (w *TextWriter) writeSection(s Section) {
+	w.Line("")
+	w.Line(w.O.Paint(tty.Bold, s.Title))
+	if len(s.Tables) == 0 && len(s.Facts) == 0 {
+		for _, p := range s.Lead {
+			w.Paragraph(p, "  ")
+		}
+	}
+	for _, p := range s.Caveats {
+		w.Paragraph(p, "  ")
+	}
+	for i, t := range s.Tables {
+		if i > 0 {
+			w.Line("")
+		}
+		w.Line("  " + w.O.Paint(tty.Faint, tty.Truncate(t.Caption, w.O.Columns()-2)))
+		w.Table(t, true)
+	}
+	if len(s.Facts) > 0 {
+		var parts []string
+		for _, f := range s.Facts {
+			parts = append(parts, w.O.Lang.Lower(f.Name)+" "+f.Value)
+		}
+		w.Paragraph(strings.Join(parts, " · "), "  ")
+	}
+	for _, n := range s.Notes {
+		w.Paragraph(w.O.Paint(tty.Bold, n.Title), "  ")
+		for _, f := range n.Facts {
+			w.hangingIndent("    "+w.O.Lang.Lower(f.Name), f.Value, 16)
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package doc
+
+import (
+	"slices"
+	"strings"
+
+	"rmqbench/report/tty"
+)
+
+// Table writes a table, its columns as wide as they must be. Where the terminal is too narrow,
+// heads and texts take several lines; when that is not enough, each row becomes a paragraph.
+func (w *TextWriter) Table(t Table, head bool) {
+	widths, ok := fitColumns(t, head, w.O.Columns())
+	if !ok {
+		w.writeStacked(t)
+		return
+	}
+	if head {
+		w.writeRow(t, t.Head, widths, tty.Faint)
+	}
+	for _, r := range t.Rows {
+		style := ""
+		if r.Bad {
+			style = tty.Warn
+		}
+		w.writeRow(t, r.Texts(), widths, style)
+	}
+}
+
+func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style string) {
+	lines, height := make([][]string, len(cells)), 0
+	for i, c := range cells {
+		lines[i] = wrapCell(c, widths[i])
+		height = max(height, len(lines[i]))
+	}
+	for at := range height {
+		var b strings.Builder
+		for i, own := range lines {
+			text, n := "", widths[i]
+			if at < len(own) {
+				text = own[at]
+			}
+			if !isTextColumn(t, i) {
+				n = -n
+			}
+			b.WriteString("  " + tty.Pad(text, n))
+		}
+		w.writeStyled(strings.TrimRight(b.String(), " "), style)
+	}
+}
+
+// wrapCell breaks a cell into lines of at most n columns, also after the = of a setting. A name that
+// is longer than a line keeps its end, in which it differs from others.
+func wrapCell(cell string, n int) []string {
+	if tty.TextWidth(cell) <= n {
+		return []string{cell}
+	}
+	all := strings.Fields(bindArrows.Replace(cell))
+	for i, word := range all {
+		if key, value, ok := strings.Cut(word, "="); ok && tty.TextWidth(word) > n {
+			all[i] = tty.TruncateMiddle(key+"=", n) + " " + tty.TruncateMiddle(value, n)
+		} else if len(tty.SplitAtBreaks(word)) == 1 {
+			all[i] = tty.TruncateMiddle(word, n)
+		}
+	}
+	all = tty.Wrap(strings.Join(all, " "), n)
+	all[len(all)-1] = unbindArrows.Replace(all[len(all)-1])
+	return all
+}
+
+// The arrow that says which way is better stays with the word before it.
+var (
+	bindArrows   = strings.NewReplacer(" ↑", "_↑", " ↓", "_↓")
+	unbindArrows = strings.NewReplacer("_↑", " ↑", "_↓", " ↓")
+)
+
+func (w *TextWriter) writeStyled(line, style string) {
+	if style != "" {
+		line = w.O.Paint(style, line)
+	}
+	w.Line(line)
+}
+
+// writeStacked writes each row as its name and, below, the rest with their heads.
+func (w *TextWriter) writeStacked(t Table) {
+	for _, r := range t.Rows {
+		w.Paragraph(r.Cells[0].Text, "  ")
+		var parts []string
+		for i := 1; i < len(r.Cells); i++ {
+			parts = append(parts, w.O.Lang.Lower(t.Head[i])+" "+r.Cells[i].Text)
+		}
+		w.Paragraph(strings.Join(parts, " · "), "    ")
+	}
+}
+
+// maxWordWidth bounds the words for which a column makes room. Longer ones are cut.
+const maxWordWidth = 24
+
+// fitColumns returns widths with which a table fits into room, if there are any. Heads give way first,
+// then the widest of the text columns.
+func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
+	body, least := make([]int, len(t.Head)), make([]int, len(t.Head))
+	for _, r := range t.Rows {
+		for i, c := range r.Texts() {
+			body[i], least[i] = max(body[i], tty.TextWidth(c)), max(least[i], longestUnbreakable(c))
+		}
+	}
+	widths = slices.Clone(body)
+	for i, h := range t.Head {
+		if head {
+			widths[i], body[i], least[i] = max(body[i], tty.TextWidth(h)), max(body[i], longestUnbreakable(h)), max(least[i], longestUnbreakable(h))
+		}
+		if !isTextColumn(t, i) {
+			least[i] = body[i]
+		}
+	}
+	if totalWidth(widths) > room {
+		widths = body
+	}
+	for totalWidth(widths) > room {
+		widest := -1
+		for i, n := range widths {
+			if n > max(8, least[i]) && (widest < 0 || n > widths[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			return nil, false
+		}
+		widths[widest]--
+	}
+	return widths, true
+}
+
+// longestUnbreakable returns the columns of the longest part of a cell that stays on one line.
+func longestUnbreakable(cell string) (n int) {
+	for word := range strings.FieldsSeq(strings.Replace(bindArrows.Replace(cell), "=", "= ", 1)) {
+		for _, part := range tty.SplitAtBreaks(word) {
+			n = max(n, tty.TextWidth(part))
+		}
+	}
+	return min(n, maxWordWidth)
+}
+
+// totalWidth returns the columns that a table takes.
+func totalWidth(widths []int) (total int) {
+	for _, n := range widths {
+		total += n + 2
+	}
+	return total
+}

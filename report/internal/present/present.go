@@ -1,0 +1,168 @@
+package present
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// ShortHash returns the first characters of a checksum.
+func ShortHash(sum string) string { return sum[:min(len(sum), 12)] }
+
+// FaultName is "kill master of broker-a".
+func FaultName(l locale.Language, f *results.Fault) string {
+	return FaultLabel(l, locale.Clean(f.Action), f.Target)
+}
+
+func FaultLabel(l locale.Language, action, target string) string {
+	return l.Sprintf("%s %s", l.Translate(action), l.Translate(locale.Clean(target)))
+}
+
+// OptionalMicros writes a percentile that may be missing.
+func OptionalMicros(us *int64) doc.Cell {
+	if us == nil {
+		return doc.NoValue
+	}
+	return doc.Micros(*us)
+}
+
+// Latency writes a time of messages that were due: a percentile by its name, "mean" or "max".
+func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
+	if of.NoAnswer(name) {
+		return doc.Plain(l.Sprintf("no answer"))
+	}
+	return OptionalMicros(LatencyValue(of, name))
+}
+
+// LatencyValue returns a percentile, "mean" or "max" in µs, nil if the latency has none.
+func LatencyValue(of *results.Latency, name string) *int64 {
+	switch {
+	case of.Count == 0 || of.NoAnswer(name):
+		return nil
+	case name == "max":
+		return &of.Max
+	case name == "mean":
+		mean := int64(of.Mean)
+		return &mean
+	}
+	return of.At(name)
+}
+
+// Cores returns what writes a processor use.
+func Cores(l locale.Language) func(float64) string {
+	return func(v float64) string { return l.Sprintf("%s cores", strconv.FormatFloat(v, 'f', 2, 64)) }
+}
+
+// Sentences turns reasons that a run was stored with into sentences, with a capital and a
+// full stop. Several errors in one reason have a line each, and the last lines of a node's log
+// are indented below its own.
+func Sentences(l locale.Language, reasons []string) []string {
+	var out []string
+	for _, reason := range reasons {
+		for r := range strings.SplitSeq(strings.ReplaceAll(reason, "\n ", " "), "\n") {
+			r = locale.Capitalize(locale.OneLine(r))
+			if r == "" {
+				continue
+			}
+			if !strings.ContainsAny(r[len(r)-1:], ".!?>") {
+				r += "."
+			}
+			out = append(out, l.Translate(r))
+		}
+	}
+	return out
+}
+
+func Verdict(l locale.Language, run *results.Run) (mark, word, sentence string) {
+	switch {
+	case run.Verdict.Status == results.Valid:
+		return "✓", l.Sprintf("Valid"), l.Sprintf("The measurement is valid.")
+	case run.Verdict.Status == results.Invalid:
+		return "✗", l.Sprintf("Not valid"), l.Sprintf("The measurement itself failed: do not rely on these figures.")
+	case len(run.Merged) > 0: // its shards may all have reached their end
+		return "…", l.Sprintf("Incomplete"), l.Sprintf("Parts of the load are missing: these figures cover the rest.")
+	}
+	return "…", l.Sprintf("Incomplete"), l.Sprintf("The run did not reach its end: these figures cover what was measured until then.")
+}
+
+// Operation returns an operation of a phase for all groups together. If only one group
+// was recorded, it returns that.
+func Operation(p results.Phase, name string) *results.Operation {
+	var only *results.Operation
+	for i := range p.Operations {
+		o := &p.Operations[i]
+		switch {
+		case o.Name != name:
+		case o.Group == "":
+			return o
+		case only != nil:
+			return nil
+		default:
+			only = o
+		}
+	}
+	return only
+}
+
+// OfferedRate is what the schedule asked for, per second of the phase.
+func OfferedRate(p results.Phase, o *results.Operation) float64 {
+	return results.PerSecond(o.Planned, p.Length())
+}
+
+// BusiestPhase returns the phase with the highest planned send rate. It returns a warm-up
+// only if there is no other phase.
+func BusiestPhase(run *results.Run) (results.Phase, *results.Operation) {
+	var best results.Phase
+	var op *results.Operation
+	for _, p := range run.Phases {
+		o := Operation(p, results.OpSend)
+		if o == nil || o.Planned == 0 {
+			continue
+		}
+		better := OfferedRate(p, o) > 0 && (op == nil || OfferedRate(p, o) > OfferedRate(best, op))
+		if op == nil || best.Warmup && !p.Warmup || better && best.Warmup == p.Warmup {
+			best, op = p, o
+		}
+	}
+	return best, op
+}
+
+// OrZero returns a count, or 0 if it was not checked.
+func OrZero(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}
+
+func OrUnknown(l locale.Language, s string) string {
+	if s == "" {
+		return l.Sprintf("not known")
+	}
+	return locale.Clean(s)
+}
+
+// ProfileArg is what --profile was given, as far as the run knows it.
+func ProfileArg(p results.Profile) string { return cmp.Or(p.File, p.Name) }
+
+// Command joins arguments to a command line that can be pasted into a shell.
+func Command(args []string) string {
+	words := make([]string, len(args))
+	for i, arg := range args {
+		words[i] = shellQuote(locale.Clean(arg))
+	}
+	return strings.Join(words, " ")
+}
+
+// shellQuote makes s one word of a shell.
+func shellQuote(s string) string {
+	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+=:,./-"
+	if s != "" && strings.Trim(s, safe) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,264 @@
+package timeline
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+	"gonum.org/v1/plot/plotter"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// MaxColumns limits the points of a line over time. For longer runs, histograms are
+// merged and counts added; percentiles are never averaged.
+const MaxColumns = 180
+
+// Timeline is what the charts of one run are drawn from.
+type Timeline struct {
+	Lang     locale.Language // of all texts
+	Record   *results.Record
+	End      float64 // of the run, in seconds since its start
+	Columns  []Column
+	Send     []LatencyColumn
+	Receive  []LatencyColumn
+	Reply    []LatencyColumn
+	Delivery []LatencyColumn
+	Totals   map[string]*hdrhistogram.Histogram // by log, without warm-up
+	Problems []string
+}
+
+// columnPercentiles are the percentiles that a column keeps instead of its histogram,
+// which is too large.
+var columnPercentiles = []float64{50, 99, 99.9, 100}
+
+// LatencyColumn is one stretch of time of a latency log.
+type LatencyColumn struct {
+	Time   float64 // its middle, in seconds
+	Count  int64
+	Micros []float64 // by columnPercentiles; a gap where the sample is too small
+}
+
+func NewLatencyColumn(at float64, h *hdrhistogram.Histogram) LatencyColumn {
+	c := LatencyColumn{Time: at, Count: h.TotalCount()}
+	for _, q := range columnPercentiles {
+		c.Micros = append(c.Micros, percentileOrGap(h, q))
+	}
+	return c
+}
+
+// Percentile returns one of columnPercentiles, a gap for any other.
+func (c LatencyColumn) Percentile(q float64) float64 {
+	if i := slices.Index(columnPercentiles, q); i >= 0 && i < len(c.Micros) {
+		return c.Micros[i]
+	}
+	return chart.Gap
+}
+
+// Column is one stretch of time of the timeline.
+type Column struct {
+	Time     float64 // its middle, in seconds
+	Span     float64 // in seconds
+	Ops      map[string]results.OpPoint
+	Lag      map[string]int64
+	SlaveLag map[string]int64 // broker → bytes that a slave lacked, at most
+	Nodes    map[string]results.NodePoint
+
+	Rejections map[string]int64
+	Backlog    int64
+}
+
+// Read reads timeline and logs once.
+func Read(l locale.Language, rec *results.Record) *Timeline {
+	g := &Timeline{Lang: l, Record: rec, Totals: map[string]*hdrhistogram.Histogram{}}
+	for _, p := range rec.Problems {
+		g.Problems = append(g.Problems, l.Translate(p))
+	}
+	for _, p := range rec.Points {
+		g.End = max(g.End, float64(p.EndMillis)/1000)
+	}
+	for _, p := range rec.Run.Phases {
+		g.End = max(g.End, float64(p.EndMillis)/1000)
+	}
+	g.Columns = g.pointColumns()
+	g.Send = g.readLog(results.LogSend)
+	g.Receive = g.readLog(results.LogReceive)
+	g.Reply = g.readLog(results.LogReply)
+	g.Delivery = g.readLog(results.LogDelivery)
+	g.readLog(results.LogSendService)
+	return g
+}
+
+// intervalsPerColumn returns how many intervals share a column.
+func (g *Timeline) intervalsPerColumn() int {
+	return max(1, (len(g.Record.Points)+MaxColumns-1)/MaxColumns)
+}
+
+// readLog returns the columns of a log and keeps its total.
+func (g *Timeline) readLog(name string) []LatencyColumn {
+	total := results.NewHistogram()
+	g.Totals[name] = total
+	warm := warmupPhases(g.Record.Run)
+	sums := map[int]*hdrhistogram.Histogram{}
+	at := map[int]float64{}
+	err := g.Record.Intervals(name, func(i results.Interval) error {
+		if !warm[g.Record.PhaseOf(i)] {
+			total.Merge(i.Histogram)
+		}
+		n, middle := g.columnAt(i.Offset.Seconds() + i.End.Sub(i.Start).Seconds()/2)
+		at[n] = middle
+		if sums[n] == nil {
+			sums[n] = i.Histogram
+		} else {
+			sums[n].Merge(i.Histogram)
+		}
+		return nil
+	})
+	if errors.Is(err, results.ErrTorn) {
+		g.Problems = append(g.Problems, g.Lang.Sprintf("The log %s ends within a line: its last interval is left out.", name+".hlog"))
+	} else if err != nil {
+		g.Problems = append(g.Problems, g.Lang.Sprintf("The log %s could not be read to its end: %s.", name+".hlog", err.Error()))
+	}
+	return sortedColumns(sums, at)
+}
+
+// columnAt returns the number and the middle of the column at a time: that of
+// the timeline, or a second where there is no timeline.
+func (g *Timeline) columnAt(at float64) (int, float64) {
+	n, _ := slices.BinarySearchFunc(g.Columns, at, func(c Column, at float64) int {
+		return cmp.Compare(c.Time+c.Span/2, at)
+	})
+	if n < len(g.Columns) {
+		return n, g.Columns[n].Time
+	}
+	n = int(max(0, min(at, 1e9)))
+	return n + len(g.Columns), float64(n) + 0.5
+}
+
+// sortedColumns returns the columns by time. Between two columns, a stretch without samples
+// becomes an empty column, so that no line is drawn across it.
+func sortedColumns(sums map[int]*hdrhistogram.Histogram, at map[int]float64) []LatencyColumn {
+	var out []LatencyColumn
+	last := -1
+	for _, n := range slices.Sorted(maps.Keys(sums)) {
+		if last >= 0 && n > last+1 {
+			out = append(out, LatencyColumn{Time: at[n]})
+		}
+		out, last = append(out, NewLatencyColumn(at[n], sums[n])), n
+	}
+	return out
+}
+
+func warmupPhases(run results.Run) map[string]bool {
+	warm := map[string]bool{}
+	for _, p := range run.Phases {
+		if p.Warmup {
+			warm[p.Name] = true
+		}
+	}
+	return warm
+}
+
+// pointColumns sums the timeline up.
+func (g *Timeline) pointColumns() []Column {
+	var out []Column
+	for part := range slices.Chunk(g.Record.Points, g.intervalsPerColumn()) {
+		out = append(out, mergePoints(part))
+	}
+	return out
+}
+
+func mergePoints(part []results.Point) Column {
+	c := Column{Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, SlaveLag: map[string]int64{}, Nodes: map[string]results.NodePoint{}, Rejections: map[string]int64{}}
+	from := float64(part[0].EndMillis-part[0].SpanMillis) / 1000
+	to := float64(part[len(part)-1].EndMillis) / 1000
+	c.Time, c.Span = (from+to)/2, to-from
+	for _, p := range part {
+		for name, op := range p.Ops {
+			sum := c.Ops[name]
+			sum.Planned, sum.Count, sum.Errors = sum.Planned+op.Planned, sum.Count+op.Count, sum.Errors+op.Errors
+			c.Ops[name] = sum
+		}
+		for name, n := range p.Lag {
+			c.Lag[name] = max(n, valueOr(c.Lag, name, -1))
+		}
+		for name, n := range p.Behind {
+			c.SlaveLag[name] = max(n, c.SlaveLag[name])
+		}
+		for name, n := range p.Refusals {
+			c.Rejections[name] += n
+		}
+		c.Backlog = max(c.Backlog, p.Backlog)
+		for name, n := range p.Nodes {
+			c.Nodes[name] = mergeNode(c.Nodes[name], n, float64(p.SpanMillis)/1000/max(c.Span, 1e-3))
+		}
+	}
+	return c
+}
+
+// mergeNode adds an interval to the mean processor use of a column, and keeps the
+// greatest memory.
+func mergeNode(sum, n results.NodePoint, share float64) results.NodePoint {
+	sum.CPU += n.CPU * share
+	sum.RSSBytes, sum.AnonBytes = max(sum.RSSBytes, n.RSSBytes), max(sum.AnonBytes, n.AnonBytes)
+	return sum
+}
+
+func valueOr(m map[string]int64, k string, otherwise int64) int64 {
+	if v, ok := m[k]; ok {
+		return v
+	}
+	return otherwise
+}
+
+// Bands returns the phases as the time axis shows them, from the summary.
+func (g *Timeline) Bands() []chart.Band {
+	var out []chart.Band
+	for _, p := range g.Record.Run.Phases {
+		out = append(out, chart.Band{locale.Clean(p.Name), float64(p.StartMillis) / 1000, float64(p.EndMillis) / 1000})
+	}
+	return out
+}
+
+// percentileOrGap returns percentile q of a column, a gap when its sample is too small.
+func percentileOrGap(h *hdrhistogram.Histogram, q float64) float64 {
+	if n := h.TotalCount(); n == 0 || n < results.MinSamples(q) {
+		return chart.Gap
+	}
+	return max(1, float64(results.ValueAtPercentile(h, q)))
+}
+
+// FailedSends returns how many messages have no time in a log because they failed, without
+// warm-up.
+func (g *Timeline) FailedSends(log string) (n int64) {
+	if log != results.LogSend && log != results.LogSendService {
+		return 0
+	}
+	for _, p := range g.Record.Run.Phases {
+		if o := present.Operation(p, results.OpSend); o != nil && !p.Warmup {
+			n += o.Latency.Failed
+		}
+	}
+	return n
+}
+
+// PercentileCurve returns the curve of a histogram over the percentile axis. Messages that
+// failed are slower than all in it: the curve ends where they begin.
+func PercentileCurve(h *hdrhistogram.Histogram, failed int64) plotter.XYs {
+	const steps = 25 // a nine
+	all := float64(h.TotalCount() + failed)
+	end := math.Log10(all / float64(max(1, failed)))
+	var pts plotter.XYs
+	for i := 0; float64(i)/steps < end; i++ {
+		x := float64(i) / steps
+		share := (1 - math.Pow(10, -x)) * all / float64(h.TotalCount())
+		pts = append(pts, plotter.XY{X: x, Y: max(1, float64(results.ValueAtPercentile(h, 100*share)))})
+	}
+	return append(pts, plotter.XY{X: end, Y: max(1, float64(h.Max()))})
+}

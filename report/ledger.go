@@ -1,0 +1,246 @@
+package report
+
+import (
+	"slices"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
+	sum := rec.Run.Ledger
+	s := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true}
+	if rec.Recovered && sum.Sent == 0 {
+		s.Lead = []string{l.Sprintf("The generator was killed, and its ledger with it: what became of the messages is not known.")}
+		return s
+	}
+	if rec.Recovered {
+		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not been received by then may have been on their way, and do not count as lost.",
+			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
+	}
+	if rec.Run.Shard != nil {
+		s.Caveats = append(s.Caveats, l.Sprintf("Messages of this generator may have gone to consumers of another one: `rmqbench merge` joins all ledgers."))
+	}
+	t := doc.Table{Caption: l.Sprintf("Every message, warm-up included"), TextColumns: 1, Head: l.Headings("", "Messages", "Meaning")}
+	for _, r := range ledgerRows(l) {
+		if n, _ := sum.Figure("", r.metric); r.always || n > 0 {
+			t.AddIf(r.violation && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name, ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
+		}
+	}
+	s.Tables = []doc.Table{t}
+	if g := groupLedgerTable(l, rec); len(g.Rows) > 1 {
+		s.Tables = append(s.Tables, g)
+	}
+	// A run that has deliveries, but no check for conflicts, was made before there were checks.
+	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
+		s.Tables = append(s.Tables, consistencyTable(l, &sum))
+	}
+	if len(sum.Violations) > 0 {
+		s.Tables = append(s.Tables, violationTable(l, sum.Violations))
+	}
+	return s
+}
+
+// coverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
+func coverage(rec *results.Record, group, metric string) results.Coverage {
+	if rec.Recovered && metric == "lost" && rec.Run.HasConsumers() {
+		return results.NotKnown
+	}
+	return rec.Run.Coverage(group, metric)
+}
+
+// ledgerCell formats a count of the ledger, or says why there is none.
+func ledgerCell(l locale.Language, rec *results.Record, group, metric string) doc.Cell {
+	switch coverage(rec, group, metric) {
+	case results.NotChecked:
+		return doc.Plain(l.Sprintf("not checked"))
+	case results.NotKnown:
+		return doc.Plain(l.Sprintf("not known"))
+	}
+	n, _ := rec.Run.Ledger.Figure(group, metric)
+	return doc.Count(n)
+}
+
+// ledgerRow is one line of the ledger. Some lines are left out if they are zero.
+type ledgerRow struct {
+	name      string
+	metric    string // in results.Ledger.Figure
+	always    bool
+	violation bool
+	meaning   string
+}
+
+func ledgerRows(l locale.Language) []ledgerRow {
+	return []ledgerRow{
+		{l.Sprintf("Sent"), "sent", true, false, l.Sprintf("given to the driver")},
+		{l.Sprintf("Acknowledged"), "acked", true, false, l.Sprintf("stored as asked")},
+		{l.Sprintf("Failed"), "failed", true, false, l.Sprintf("answered with an error, or never left")},
+		{l.Sprintf("Failed, received"), "failedReceived", false, false, l.Sprintf("stored in spite of the error: a group received them")},
+		{l.Sprintf("Unknown"), "unknown", true, false, l.Sprintf("no answer: stored or not, nobody knows")},
+		{l.Sprintf("Unknown, received"), "unknownReceived", false, false, l.Sprintf("stored after all: a group received them")},
+		{l.Sprintf("Received"), "received", true, false, l.Sprintf("by all consumer groups together")},
+		{l.Sprintf("Retried"), "retried", false, false, l.Sprintf("came again: the consumer had failed them")},
+		{l.Sprintf("Replayed"), "replayed", false, false, l.Sprintf("came again: the group had been rewound")},
+		{l.Sprintf("Redelivered"), "redelivered", false, false, l.Sprintf("came again: not yet committed when members or a broker came or went")},
+		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("failed until they were put into the dead letter queue")},
+		{l.Sprintf("Rolled back"), "rolledBack", false, false, l.Sprintf("half messages, which nobody may see; the phases count them as acked")},
+		{l.Sprintf("Not reached"), "left", false, false, l.Sprintf("acknowledged, and not consumed when the run ended: lost or not, nobody knows")},
+		{l.Sprintf("Lost"), "lost", true, true, l.Sprintf("acknowledged, never received by a group")},
+		{l.Sprintf("Duplicated"), "duplicated", true, true, l.Sprintf("received again by the same group, without a cause")},
+		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, where the workload asks for order")},
+		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("did not come again after the group was rewound")},
+		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
+		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, and received nevertheless")},
+		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("the body is not what was sent")},
+		{l.Sprintf("Foreign"), "foreign", true, true, l.Sprintf("not of this run")},
+	}
+}
+
+// consistencyTable lists the checks of results.Consistency. For one that was not made, it
+// says what the check needs.
+func consistencyTable(l locale.Language, sum *results.Ledger) doc.Table {
+	t := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
+	for _, c := range []struct{ check, name, meaning, needs string }{
+		{results.KindOffsetMismatch, l.Sprintf("Offset mismatches"),
+			l.Sprintf("received from another offset than was acknowledged; %s deliveries compared", locale.Count(sum.OffsetsCompared)),
+			l.Sprintf("needs consumers, and acknowledgements with an offset")},
+		{results.KindOffsetConflict, l.Sprintf("Offset conflicts"), l.Sprintf("offsets that held two different messages"),
+			l.Sprintf("needs consumers, or acknowledgements with an offset")},
+		{results.KindSkippedOffset, l.Sprintf("Skipped offsets"), l.Sprintf("passed over by a consumer without a cause"),
+			l.Sprintf("needs a group that reads every offset: no filter, no POP")},
+		{results.KindBackwardStep, l.Sprintf("Backward steps"), l.Sprintf("a consumer went back in a queue without a cause"),
+			l.Sprintf("needs the wire driver, and a group that does not use POP")},
+		{results.KindDisappeared, l.Sprintf("Disappeared"), l.Sprintf("received, and in no queue after the run"),
+			l.Sprintf("needs a read-back: after faults, or with a threshold on `disappeared`")},
+	} {
+		n := sum.Count(c.check)
+		if n == nil {
+			t.Add(c.name, l.Sprintf("not checked"), doc.Prose(c.needs))
+			continue
+		}
+		if groups := uncheckedGroups(sum.Groups, c.check); len(groups) > 0 {
+			c.meaning = l.Sprintf("%s; not checked for %s", c.meaning, l.List(groups))
+		}
+		t.AddIf(*n > 0, c.name, doc.Count(*n), doc.Prose(c.meaning))
+	}
+	return t
+}
+
+// uncheckedGroups names the groups without a check that other groups had.
+func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
+	for i := range all {
+		if all[i].Count(check) == nil {
+			names = append(names, locale.Clean(all[i].Name))
+		}
+	}
+	if len(names) == len(all) { // the check is not made by group
+		return nil
+	}
+	return names
+}
+
+// groupLedgerTable is the ledger by consumer group. Columns in which no group has
+// anything are left out.
+func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
+	sum := &rec.Run.Ledger
+	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "To receive")}
+	for _, g := range sum.Groups {
+		acked := doc.NoValue // only the broker knows what its expression lets through
+		if g.Expected >= 0 {
+			acked = doc.Count(g.Expected)
+		}
+		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
+		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0, locale.Clean(g.Name), acked)
+	}
+	for _, c := range []struct {
+		name, metric string
+		always       bool
+	}{
+		{l.Sprintf("Received"), "received", true},
+		{l.Sprintf("Lost"), "lost", true},
+		{l.Sprintf("Not reached"), "left", false},
+		{l.Sprintf("Duplicated"), "duplicated", true},
+		{l.Sprintf("Out of order"), "outOfOrder", rec.Run.Coverage("", "outOfOrder") == results.Checked},
+		{l.Sprintf("Retried"), "retried", false},
+		{l.Sprintf("Replayed"), "replayed", false},
+		{l.Sprintf("Redelivered"), "redelivered", false},
+		{l.Sprintf("Not replayed"), "notReplayed", false},
+		{l.Sprintf("Dead"), "dead", false},
+		{l.Sprintf("Skipped offsets"), results.KindSkippedOffset, false},
+		{l.Sprintf("Backward steps"), results.KindBackwardStep, false},
+	} {
+		if !c.always && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Figure(g.Name, c.metric); return n > 0 }) {
+			continue
+		}
+		t.Head = append(t.Head, c.name)
+		for i, g := range sum.Groups {
+			t.Rows[i].Cells = append(t.Rows[i].Cells, ledgerCell(l, rec, g.Name, c.metric))
+		}
+	}
+	return t
+}
+
+// maxViolationRows is how many violations a report lists; run.json has more.
+const maxViolationRows = 20
+
+func violationTable(l locale.Language, all []results.Violation) doc.Table {
+	caption := l.Sprintf("Violations")
+	if len(all) > maxViolationRows {
+		caption = l.Sprintf("The first %d violations; run.json has %d", maxViolationRows, len(all))
+		all = firstOfEachKind(all, maxViolationRows)
+	}
+	t := doc.Table{Caption: caption, TextColumns: 3,
+		Head: l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence")}
+	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
+	if withEarlier {
+		t.Head = append(t.Head, l.Sprintf("Contradicts"))
+	}
+	for _, v := range all {
+		cells := []any{l.Translate(locale.Clean(v.Kind)), locale.Clean(v.Group), locale.Clean(v.Broker), queueName(l, v), doc.Count(v.Offset), doc.Int(v.Producer), doc.Count(v.Sequence)}
+		if withEarlier {
+			cells = append(cells, describeEarlier(l, v))
+		}
+		t.Add(cells...)
+	}
+	return t
+}
+
+// firstOfEachKind returns n violations: the first of each kind, then the second of each, and
+// so on, in their original order.
+func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
+	seen, ranks := map[string]int{}, make([]int, len(all))
+	for i := range all {
+		ranks[i] = seen[all[i].Kind]*len(all) + i
+		seen[all[i].Kind]++
+	}
+	last := slices.Sorted(slices.Values(ranks))[n-1]
+	for i := range all {
+		if ranks[i] <= last {
+			out = append(out, all[i])
+		}
+	}
+	return out
+}
+
+// describeEarlier describes the earlier observation of a violation.
+func describeEarlier(l locale.Language, v results.Violation) string {
+	switch e := v.Earlier; {
+	case e == results.Observation{}:
+		return locale.None
+	case v.Kind == results.KindOffsetMismatch:
+		return l.Sprintf("acknowledged at %s/%d, offset %s", locale.Clean(e.Broker), e.Queue, locale.Count(e.Offset))
+	case v.Kind == results.KindOffsetConflict:
+		return l.Sprintf("producer %d, sequence %s", e.Producer, locale.Count(e.Sequence))
+	}
+	return l.Sprintf("fetched after offset %s", locale.Count(v.Earlier.Offset))
+}
+
+// queueName tells a queue of the group's retry topic from one of the topic.
+func queueName(l locale.Language, v results.Violation) doc.Cell {
+	if v.Retry {
+		return doc.Int(v.Queue).WithText(l.Sprintf("%d (retry)", v.Queue))
+	}
+	return doc.Int(v.Queue)
+}

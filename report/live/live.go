@@ -1,0 +1,387 @@
+package live
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/report/internal/chart"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
+	"rmqbench/results"
+)
+
+// Mode says how the live view writes.
+type Mode int
+
+// The ways of the live view.
+const (
+	Plain    Mode = iota // a line now and then, for logs and pipes
+	Terminal             // a block of lines, redrawn in place
+	JSON                 // one JSON object a line
+	Quiet                // nothing
+)
+
+// Options describe the live view of one run.
+type Options struct {
+	Mode  Mode
+	Title string        // what runs against what
+	Width func() int    // columns of the terminal now; nil means 80
+	Color bool          // ANSI colours, see ColorWanted
+	Every time.Duration // at most one plain line in this time (phase changes apart); 0 means 1 s
+
+	ControlTag string // see Options
+}
+
+// View is the live view of one run. It is not safe for concurrent use.
+type View struct {
+	w     io.Writer
+	o     Options
+	drawn int // lines of the block on the screen
+	phase int // of the last plain line, -1 before the first
+	last  time.Duration
+	rates []float64 // achieved, of the last intervals
+	p99s  []float64
+}
+
+// New returns a view that writes to w.
+func New(w io.Writer, o Options) *View {
+	if o.Width == nil {
+		o.Width = func() int { return 80 }
+	}
+	if o.Every <= 0 {
+		o.Every = time.Second
+	}
+	o.Title = locale.Clean(o.Title)
+	return &View{w: w, o: o, phase: -1}
+}
+
+// Show writes the next state of the run.
+func (l *View) Show(s results.Snapshot) error {
+	send := s.Point.Ops[results.OpSend]
+	l.rates = appendBounded(l.rates, perSecond(send.Count, s.Point.SpanMillis))
+	l.p99s = appendBounded(l.p99s, sampledOrGap(send.P99, 99, send.Count))
+	switch l.o.Mode {
+	case Terminal:
+		return l.redraw(l.Block(s))
+	case JSON:
+		return json.NewEncoder(l.w).Encode(liveEvent(s))
+	case Quiet:
+		return nil
+	}
+	if s.PhaseIndex == l.phase && s.Elapsed-l.last < l.o.Every {
+		return nil
+	}
+	l.phase, l.last = s.PhaseIndex, s.Elapsed
+	_, err := fmt.Fprintln(l.w, plainLine(s))
+	return err
+}
+
+// Note writes a sentence above the block, or, in the other modes, as a separate line or
+// JSON object.
+func (l *View) Note(text string) error {
+	if l.o.Mode == JSON {
+		return json.NewEncoder(l.w).Encode(struct {
+			Event string `json:"event"`
+			Text  string `json:"text"`
+		}{"note", text})
+	}
+	if l.o.Mode == Quiet {
+		return nil
+	}
+	up := ""
+	if l.drawn > 0 {
+		up = l.toBlockStart() + l.options().CSI("J")
+	}
+	l.drawn = 0
+	_, err := fmt.Fprintln(l.w, up+locale.Clean(text))
+	return err
+}
+
+// Done ends the view. The last block stays on the screen.
+func (l *View) Done() error {
+	l.drawn = 0
+	return nil
+}
+
+func (l *View) options() tty.Options {
+	return tty.Options{Width: l.o.Width(), Color: l.o.Color, ControlTag: l.o.ControlTag}
+}
+
+// toBlockStart moves the cursor to where the last block begins.
+func (l *View) toBlockStart() string {
+	return l.options().CSI(fmt.Sprintf("%dA", l.drawn)) + "\r" + l.o.ControlTag
+}
+
+// redraw puts lines where the last block was.
+func (l *View) redraw(lines []string) error {
+	o := l.options()
+	var b strings.Builder
+	if l.drawn > 0 {
+		b.WriteString(l.toBlockStart())
+	}
+	for _, line := range lines {
+		b.WriteString(line + o.CSI("K") + "\n")
+	}
+	if l.drawn > len(lines) {
+		b.WriteString(o.CSI("J"))
+	}
+	l.drawn = len(lines)
+	_, err := io.WriteString(l.w, b.String())
+	return err
+}
+
+// Block returns the lines of the terminal view, none wider than the terminal.
+func (l *View) Block(s results.Snapshot) []string {
+	o := l.options()
+	lines := []string{
+		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), sendLine(s, o),
+		lagLine(s, o), errorLine(s, o), ledgerLine(s, o),
+	}
+	if room := o.Columns() - 2*(labelWidth+3); room >= 20 {
+		lines = append(lines, label("trend")+"rate "+tty.Sparkline(tail(l.rates, room/2))+
+			"   p99 "+tty.Sparkline(tail(l.p99s, room/2)))
+	}
+	for i := range lines {
+		lines[i] = tty.Truncate(lines[i], o.Columns()-1)
+	}
+	return lines
+}
+
+const labelWidth = 9
+
+func label(s string) string { return tty.Pad(s, labelWidth) }
+
+func (l *View) headLine(s results.Snapshot, o tty.Options) string {
+	times := locale.Clock(s.Elapsed) + " of " + locale.Clock(s.Duration)
+	if left := s.Duration - s.Elapsed; left > 0 {
+		times += ", about " + formatTimeLeft(left) + " left"
+	}
+	room := o.Columns() - 1 - tty.TextWidth(times) - 2
+	return o.Paint(tty.Bold, tty.Pad(tty.Truncate(l.o.Title, room), room)) + "  " + times
+}
+
+// formatTimeLeft writes a time as 1m20s, without zeros at its end.
+func formatTimeLeft(d time.Duration) string {
+	s := d.Round(time.Second).String()
+	for _, zero := range []struct{ unit, end string }{{"m", "0s"}, {"h", "0m"}} {
+		if short := strings.TrimSuffix(s, zero.end); strings.HasSuffix(short, zero.unit) {
+			s = short
+		}
+	}
+	return s
+}
+
+func phaseLine(s results.Snapshot, o tty.Options) string {
+	share := 0.0
+	if s.PhaseDuration > 0 {
+		share = min(1, float64(s.PhaseElapsed)/float64(s.PhaseDuration))
+	}
+	name := fmt.Sprintf("%d/%d %s", s.PhaseIndex+1, s.Phases, locale.Clean(s.Phase))
+	if s.Draining {
+		name += " (draining)"
+	}
+	after := fmt.Sprintf(" %3.0f%%  %s left", share*100, locale.Clock(s.PhaseDuration-s.PhaseElapsed))
+	name = tty.Truncate(name, max(10, o.Columns()/3))
+	room := o.Columns() - 1 - labelWidth - tty.TextWidth(name) - 1 - tty.TextWidth(after)
+	return label("phase") + o.Paint(tty.Bold, name) + " " + progressBar(share, min(room, 60)) + after
+}
+
+// progressBar draws a share of n columns, in eighths.
+func progressBar(share float64, n int) string {
+	if n < 3 {
+		return ""
+	}
+	eighths := int(share * float64(n*8))
+	s := strings.Repeat("█", eighths/8)
+	if rest := eighths % 8; rest > 0 {
+		s += string([]rune(" ▏▎▍▌▋▊▉")[rest])
+	}
+	return s + strings.Repeat("░", n-tty.TextWidth(s))
+}
+
+func rateLine(s results.Snapshot, o tty.Options) string {
+	send, span := s.Point.Ops[results.OpSend], s.Point.SpanMillis
+	planned, got := perSecond(send.Planned, span), perSecond(send.Count, span)
+	line := label("rate") + tty.Pad(locale.Rate(got), 10)
+	if planned > 0 || got == 0 { // a closed loop has no plan
+		line += " of " + locale.Rate(planned) + " planned"
+	}
+	if planned > 0 && got < 0.95*planned {
+		line += o.Paint(tty.Warn, " (behind)")
+	}
+	if !s.HasConsumers() {
+		return line
+	}
+	return line + ", received " + locale.Rate(perSecond(s.Point.Ops[results.OpReceive].Count, span))
+}
+
+func sendLine(s results.Snapshot, _ tty.Options) string {
+	p := s.Point.Ops[results.OpSend]
+	if p.Count == 0 {
+		return label("send") + "no answers in this interval"
+	}
+	line := label("send") + "p50 " + tty.Pad(formatSampled(p.P50, 50, p.Count), 8) + "  p99 " + tty.Pad(formatSampled(p.P99, 99, p.Count), 8) +
+		"  p99.9 " + tty.Pad(formatSampled(p.P999, 99.9, p.Count), 8) + "  max " + formatSampled(p.Max, 100, p.Count)
+	if s.Point.LateMicros > 0 {
+		line += "  late " + locale.Micros(s.Point.LateMicros)
+	}
+	return line
+}
+
+func lagLine(s results.Snapshot, _ tty.Options) string {
+	if len(s.Point.Lag) == 0 {
+		return label("lag") + "no consumers"
+	}
+	var parts []string
+	for _, g := range slices.Sorted(maps.Keys(s.Point.Lag)) {
+		parts = append(parts, locale.Clean(g)+" "+lagText(s.Point.Lag[g]))
+	}
+	return label("lag") + strings.Join(parts, ", ")
+}
+
+func lagText(n int64) string {
+	if n < 0 {
+		return "unknown"
+	}
+	return locale.Count(n)
+}
+
+func errorLine(s results.Snapshot, o tty.Options) string {
+	if s.Total.Errors == 0 {
+		return label("errors") + "none"
+	}
+	return label("errors") + o.Paint(tty.Bad, locale.Count(s.Total.Errors)) + "  " + formatErrorCounts(s.Outcomes)
+}
+
+// formatErrorCounts writes errors by name, the most frequent first.
+func formatErrorCounts(errors map[string]int64) string {
+	names := slices.SortedFunc(maps.Keys(errors), func(a, b string) int {
+		if d := errors[b] - errors[a]; d != 0 {
+			return int(max(-1, min(1, d)))
+		}
+		return strings.Compare(a, b)
+	})
+	var parts []string
+	for _, n := range names {
+		if errors[n] != 0 {
+			parts = append(parts, locale.Clean(n)+" "+locale.Count(errors[n]))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func ledgerLine(s results.Snapshot, o tty.Options) string {
+	l := s.Ledger
+	var wrong []string
+	for _, c := range []struct {
+		name string
+		n    int64
+	}{{"duplicated", l.Duplicated}, {"out of order", l.OutOfOrder}, {"corrupt", l.Corrupt}, {"foreign", l.Foreign}, {"unknown", l.Unknown}} {
+		if c.n > 0 {
+			wrong = append(wrong, c.name+" "+locale.Count(c.n))
+		}
+	}
+	line := label("ledger")
+	if len(wrong) > 0 { // first, where a narrow terminal does not cut it off
+		line += o.Paint(tty.Warn, strings.Join(wrong, ", ")) + "; "
+	}
+	line += fmt.Sprintf("sent %s, acked %s", locale.Count(l.Sent), locale.Count(l.Acked))
+	if !s.HasConsumers() {
+		return line
+	}
+	return line + fmt.Sprintf(", received %s, on the way %s", locale.Count(l.Received), locale.Count(l.Lost))
+}
+
+// plainLine is one line for logs; its order never changes.
+func plainLine(s results.Snapshot) string {
+	send, span := s.Point.Ops[results.OpSend], s.Point.SpanMillis
+	lag := int64(-1) // unknown
+	for _, n := range s.Point.Lag {
+		lag = max(lag, n)
+	}
+	behind, received := locale.None, locale.None
+	if s.HasConsumers() {
+		behind, received = lagText(lag), locale.Count(s.Ledger.Received)
+	}
+	return fmt.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
+		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,
+		locale.Rate(perSecond(send.Planned, span)), locale.Rate(perSecond(send.Count, span)),
+		formatSampled(send.P50, 50, send.Count), formatSampled(send.P99, 99, send.Count), formatSampled(send.P999, 99.9, send.Count),
+		locale.Count(s.Total.Errors), behind, locale.Count(s.Ledger.Sent), locale.Count(s.Ledger.Acked), received)
+}
+
+// formatSampled writes percentile q of an interval, a dash when its sample is too small. That
+// is also so if us is 0: requests count as sends, but have no send latency.
+func formatSampled(us int64, q float64, samples int64) string {
+	if us == 0 || samples < results.MinSamples(q) {
+		return locale.None
+	}
+	return locale.Micros(us)
+}
+
+// sampledOrGap is sampled for a line: a gap when the sample is too small.
+func sampledOrGap(us int64, q float64, samples int64) float64 {
+	if us == 0 || samples < results.MinSamples(q) {
+		return chart.Gap
+	}
+	return float64(us)
+}
+
+// event is one line of the JSON view.
+type event struct {
+	Event         string           `json:"event"` // interval
+	Phase         string           `json:"phase"`
+	PhaseIndex    int              `json:"phaseIndex"`
+	Phases        int              `json:"phases"`
+	ElapsedMillis int64            `json:"elapsedMillis"`
+	TotalMillis   int64            `json:"totalMillis"`
+	Draining      bool             `json:"draining"`
+	Point         results.Point    `json:"point"`
+	Ledger        map[string]int64 `json:"ledger"`
+	Errors        map[string]int64 `json:"errors"`
+}
+
+func liveEvent(s results.Snapshot) event {
+	l, ledger := s.Ledger, s.Anomalies()
+	ledger["sent"], ledger["acked"], ledger["failed"], ledger["unknown"] = l.Sent, l.Acked, l.Failed, l.Unknown
+	if s.HasConsumers() {
+		ledger["received"], ledger["outstanding"] = l.Received, l.Lost
+	}
+	return event{
+		Event: "interval", Phase: s.Phase, PhaseIndex: s.PhaseIndex, Phases: s.Phases,
+		ElapsedMillis: s.Elapsed.Milliseconds(), TotalMillis: s.Duration.Milliseconds(),
+		Draining: s.Draining, Point: dropUnsupportedPercentiles(s.Point), Errors: s.Outcomes, Ledger: ledger,
+	}
+}
+
+// dropUnsupportedPercentiles returns a point without the percentiles that its samples cannot carry.
+func dropUnsupportedPercentiles(p results.Point) results.Point {
+	ops := make(map[string]results.OpPoint, len(p.Ops))
+	for name, op := range p.Ops {
+		ops[name] = op.Carried()
+	}
+	p.Ops = ops
+	return p
+}
+
+func perSecond(n, spanMillis int64) float64 {
+	if spanMillis <= 0 {
+		return 0
+	}
+	return float64(n) * 1000 / float64(spanMillis)
+}
+
+// maxHistory bounds what the trend lines remember.
+const maxHistory = 200
+
+func appendBounded(s []float64, v float64) []float64 {
+	s = append(s, v)
+	return tail(s, maxHistory)
+}
+
+func tail(s []float64, n int) []float64 { return s[max(0, len(s)-n):] }

@@ -1,0 +1,178 @@
+package locale
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// None stands for a missing figure, for example a percentile with too few samples.
+const None = "–"
+
+// Micros returns a time in microseconds as text, with three digits and a suitable unit:
+// "850 µs", "12.3 ms", "1.20 s", "1 min 23 s".
+func Micros[T int64 | float64](micros T) string {
+	us := float64(micros)
+	if us < 0 {
+		return "−" + Micros(-us)
+	}
+	exact := us
+	us = Round3(us)
+	switch {
+	case us < 1e3 && us == math.Trunc(us):
+		return strconv.Itoa(int(us)) + " µs"
+	case us < 1e3:
+		return formatDigits(us) + " µs"
+	case us < 1e6:
+		return formatDigits(us/1e3) + " ms"
+	case us < 60e6:
+		return formatDigits(us/1e6) + " s"
+	}
+	return LongDuration(time.Duration(exact) * time.Microsecond)
+}
+
+// LongDuration writes a time of a minute or more, and shorter ones in seconds.
+func LongDuration(d time.Duration) string {
+	d = d.Round(time.Second)
+	h, m, s := int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60
+	switch {
+	case h > 0:
+		return fmt.Sprintf("%d h %d min", h, m)
+	case m > 0:
+		return fmt.Sprintf("%d min %d s", m, s)
+	}
+	return fmt.Sprintf("%d s", s)
+}
+
+// Clock writes a time as 01:28 or 1:02:03.
+func Clock(d time.Duration) string {
+	s := int(max(d, 0).Round(time.Second).Seconds())
+	if s >= 3600 {
+		return fmt.Sprintf("%d:%02d:%02d", s/3600, s/60%60, s%60)
+	}
+	return fmt.Sprintf("%02d:%02d", s/60, s%60)
+}
+
+// Count returns a whole number as text with separators: "1,234,567".
+func Count(n int64) string {
+	s := strconv.FormatInt(n, 10)
+	sign := ""
+	if n < 0 {
+		sign, s = "−", s[1:]
+	}
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return sign + s
+}
+
+// Rate returns a number per second as text: "12,345/s", "3.25/s".
+func Rate(perSecond float64) string {
+	switch {
+	case perSecond < 0:
+		return None
+	case perSecond == 0 || perSecond >= 99.95:
+		return Count(int64(math.Round(perSecond))) + "/s"
+	}
+	return formatDigits(Round3(perSecond)) + "/s"
+}
+
+// Bytes returns a size as text: "512 B", "1.50 GiB".
+func Bytes(n int64) string {
+	if n < 0 {
+		return None
+	}
+	v := float64(n)
+	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
+		if v < 1000 {
+			return formatDigits(Round3(v)) + " " + unit
+		}
+		v /= 1024
+	}
+	return formatDigits(Round3(v)) + " TiB"
+}
+
+// Percent returns a share as text: "12.3%". A share just above zero is "<0.01%", not "0%".
+func Percent(share float64) string {
+	switch p := share * 100; {
+	case p == 0:
+		return "0%"
+	case p > 0 && p < 0.01:
+		return "<0.01%"
+	case p > 99.99 && p < 100:
+		return ">99.99%"
+	case p >= 99.95 && p < 100:
+		return strconv.FormatFloat(p, 'f', 2, 64) + "%"
+	default:
+		return formatDigits(Round3(p)) + "%"
+	}
+}
+
+// Ratio returns a factor as text: "1.25×".
+func Ratio(r float64) string {
+	if math.IsNaN(r) || math.IsInf(r, 0) {
+		return None
+	}
+	if r > 0 && r < 0.01 {
+		return "<0.01×"
+	}
+	return formatDigits(Round3(r)) + "×"
+}
+
+// formatDigits writes v, rounded by round3, with three digits where it has fewer
+// before the point: "1.20", "12.3", "123", "1,230". Whole numbers below ten
+// stay whole: "7".
+func formatDigits(v float64) string {
+	switch {
+	case v == math.Trunc(v) && v < 10:
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	case v < 10:
+		return strconv.FormatFloat(v, 'f', 2, 64)
+	case v < 100:
+		return strconv.FormatFloat(v, 'f', 1, 64)
+	}
+	return Count(int64(math.Round(v)))
+}
+
+// Round3 rounds v to three significant digits.
+func Round3(v float64) float64 {
+	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
+		return v
+	}
+	exp := 2 - math.Floor(math.Log10(math.Abs(v)))
+	if scale := math.Pow(10, math.Abs(exp)); exp < 0 {
+		return math.Round(v/scale) * scale // a power of ten above one is exact
+	} else {
+		return math.Round(v*scale) / scale
+	}
+}
+
+// Decimal formats v with three significant digits.
+func Decimal(v float64) string { return formatDigits(Round3(v)) }
+
+// Capitalize begins a sentence.
+func Capitalize(s string) string {
+	first, n := utf8.DecodeRuneInString(s)
+	if n == 0 {
+		return s
+	}
+	return string(unicode.ToUpper(first)) + s[n:]
+}
+
+// Clean removes what a name must not do to a terminal: control characters,
+// escape sequences, newlines.
+func Clean(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
+			return '?'
+		}
+		return r
+	}, s)
+}
+
+// OneLine is clean for a text that may have several lines.
+func OneLine(s string) string { return Clean(strings.Join(strings.Fields(s), " ")) }

@@ -1,0 +1,344 @@
+package report
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// warnClosedLoops warns that the latencies of closed-loop phases hide waiting times.
+func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
+	var names []string
+	for _, p := range phases {
+		if p.Closed {
+			names = append(names, locale.Clean(p.Name))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{l.Sprintf("Closed loop (%s): each sender waits for its answer before it sends again, so a slow target is asked less. Latency counts from the call there, and hides the time that messages would have waited for their turn: do not compare it with an open loop.", l.List(names))}
+}
+
+// groupOperations returns the operations of one kind that belong to a group, and how
+// many groups there are.
+func groupOperations(p results.Phase, name string) []results.Operation {
+	var out []results.Operation
+	for _, o := range p.Operations {
+		if o.Name == name && o.Group != "" {
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// groupNames returns the groups that a kind of operation has over all phases.
+func groupNames(run *results.Run, name string) []string {
+	var out []string
+	for _, p := range run.Phases {
+		for _, o := range groupOperations(p, name) {
+			if !slices.Contains(out, o.Group) {
+				out = append(out, o.Group)
+			}
+		}
+	}
+	return out
+}
+
+// groupsSection has the figures of each group. With a single group, those of the phases
+// are enough.
+func groupsSection(l locale.Language, run *results.Run) *doc.Section {
+	s := &doc.Section{ID: "groups", Title: l.Sprintf("By group"), Brief: true, Lead: []string{
+		l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")}}
+	for _, kind := range []struct{ op, caption, planned string }{
+		{results.OpSend, l.Sprintf("Sent, by producer group"), l.Sprintf("Planned")},
+		{results.OpReceive, l.Sprintf("Received, by consumer group"), l.Sprintf("Expected")},
+		{results.OpReply, l.Sprintf("Replies, by producer group"), l.Sprintf("Asked")},
+	} {
+		if len(groupNames(run, kind.op)) > 1 {
+			s.Tables = append(s.Tables, groupTables(l, run, kind.op, kind.caption, kind.planned)...)
+		}
+	}
+	if len(s.Tables) == 0 {
+		return nil
+	}
+	return s
+}
+
+// groupTables returns the counts and rates of an operation by group, and its latencies.
+func groupTables(l locale.Language, run *results.Run, op, caption, planned string) []doc.Table {
+	t := doc.Table{Caption: caption, TextColumns: 2, Head: l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s")}
+	times := doc.Table{Caption: l.Sprintf("%s: latency", caption), TextColumns: 2, Head: l.Headings("Phase", "Group", "p50", "p99", "p99.9")}
+	t.Head[2] = planned
+	for _, p := range run.Phases {
+		for _, o := range groupOperations(p, op) {
+			bad := sumOf(o.Errors)
+			want := doc.Count(o.Planned)
+			if o.Planned == 0 && o.Count > 0 {
+				want = doc.NoValue // an expression of the broker decides
+			}
+			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count), doc.Count(bad), offeredRate(p, &o), ratePerSecond(o.Rate))
+			times.Add(phaseName(l, p), locale.Clean(o.Group), present.Latency(l, &o.Latency, "p50"), present.Latency(l, &o.Latency, "p99"), present.Latency(l, &o.Latency, "p99.9"))
+		}
+	}
+	if op == results.OpReceive { // deliveries have no errors
+		t.Head = slices.Delete(t.Head, 4, 5)
+		for i := range t.Rows {
+			t.Rows[i].Cells = slices.Delete(t.Rows[i].Cells, 4, 5)
+		}
+	}
+	return []doc.Table{t, times}
+}
+
+func replySection(l locale.Language, run *results.Run) *doc.Section {
+	s := &doc.Section{ID: "replies", Title: l.Sprintf("Requests and replies"), Brief: true, Charts: []string{"reply"}, Lead: []string{
+		l.Sprintf("From the intended time of a request until its reply came: the way through the broker and back, and the work of the consumer that answered.")}}
+	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1, Head: l.Headings("Phase", "Asked", "Answered", "Not answered", "Offered/s", "Answered/s")}
+	lat := latencyTable(l, l.Sprintf("Reply latency, from the intended time of the request"))
+	for _, p := range run.Phases {
+		if o := present.Operation(p, results.OpReply); o != nil {
+			missing := max(0, o.Planned-o.Count)
+			got.AddIf(missing > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(missing), offeredRate(p, o), ratePerSecond(o.Rate))
+			addLatency(l, &lat, p, o.Latency)
+		}
+	}
+	if len(got.Rows) == 0 {
+		return nil
+	}
+	s.Tables = []doc.Table{got, lat}
+	return s
+}
+
+// deliverySection says how punctual delayed messages were.
+func deliverySection(g runReport) *doc.Section {
+	l, run := g.Lang, &g.Record.Run
+	s := &doc.Section{ID: "delivery", Title: l.Sprintf("Precision of delayed messages"), Brief: true, Charts: []string{"delivery"}, Lead: []string{
+		l.Sprintf("Late is the time from the moment a message was due until the consumer got it. Early messages are counted separately and are in no percentile.")}}
+	t := doc.Table{Caption: l.Sprintf("How late messages were delivered"), TextColumns: 2,
+		Head: l.Headings("Phase", "Group", "Delivered", "Early", "Late p50", "p90", "p99", "p99.9", "Max")}
+	var early int64
+	for _, p := range run.Phases {
+		all := groupOperations(p, results.OpDelivery)
+		if o := present.Operation(p, results.OpDelivery); o != nil {
+			addDelivery(&t, phaseName(l, p), l.Sprintf("all"), o)
+			early += countEarly(o)
+		}
+		if len(all) < 2 {
+			continue
+		}
+		for i := range all {
+			addDelivery(&t, phaseName(l, p), locale.Clean(all[i].Group), &all[i])
+		}
+	}
+	if len(t.Rows) == 0 {
+		return nil
+	}
+	if early = max(early, run.Ledger.Early); early > 0 {
+		s.Caveats = append(s.Caveats, l.Sprintf("%s came too early.", l.Plural(early, "message")))
+		if by := describeEarliness(l, g.Record.Histogram(results.LogEarly, nil)); by != "" {
+			s.Caveats = append(s.Caveats, by)
+		}
+	}
+	s.Tables = []doc.Table{t}
+	return s
+}
+
+func addDelivery(t *doc.Table, phase, group string, o *results.Operation) {
+	top := doc.NoValue
+	if o.Latency.Count > 0 {
+		top = doc.Micros(o.Latency.Max)
+	}
+	early := countEarly(o)
+	t.AddIf(early > 0, phase, group, doc.Count(o.Count), doc.Count(early), present.OptionalMicros(o.Latency.P50), present.OptionalMicros(o.Latency.P90),
+		present.OptionalMicros(o.Latency.P99), present.OptionalMicros(o.Latency.P999), top)
+}
+
+// countEarly counts the deliveries that have no lateness: they came before their time.
+func countEarly(o *results.Operation) int64 { return max(o.NegativeTime, o.Count-o.Latency.Count, 0) }
+
+// describeEarliness says how early the early messages were.
+func describeEarliness(l locale.Language, h *hdrhistogram.Histogram) string {
+	by := results.LatencyOf(h)
+	if by.Count == 0 {
+		return ""
+	}
+	return l.Sprintf("They were early by %s at most, p50 %s, p99 %s.", locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99))
+}
+
+// catchUpSection says how consumers caught up with backlogs.
+func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
+	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1, Head: l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s")}
+	for _, p := range run.Phases {
+		c := p.CatchUp
+		if c == nil {
+			continue
+		}
+		after := doc.Plain(l.Sprintf("✗ not in it"))
+		if c.Millis >= 0 {
+			after = doc.Millis(c.Millis)
+		}
+		sent := doc.NoValue
+		if o := present.Operation(p, results.OpSend); o != nil {
+			sent = ratePerSecond(o.Rate)
+		}
+		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
+	}
+	if len(t.Rows) == 0 {
+		return nil
+	}
+	return &doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Tables: []doc.Table{t}, Charts: []string{"backlog"}, Lead: []string{
+		l.Sprintf("A backlog is what was acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers took for it. The drain rate counts all first deliveries in that time. Fresh messages kept coming in, so the backlog itself went down by the difference.")}}
+}
+
+// offeredRate writes the offered rate for a column whose head names the unit. It is unknown for
+// a group whose messages only the broker's filter selects.
+func offeredRate(p results.Phase, o *results.Operation) doc.Cell {
+	if o.Planned == 0 && o.Count > 0 {
+		return doc.NoValue
+	}
+	return ratePerSecond(present.OfferedRate(p, o))
+}
+
+func phaseName(l locale.Language, p results.Phase) string {
+	name := locale.Clean(p.Name)
+	if p.Warmup && !strings.Contains(strings.ToLower(p.Name), "warm") {
+		name = l.Sprintf("%s (warm-up)", name)
+	}
+	if p.Closed {
+		name = l.Sprintf("%s (closed loop)", name)
+	}
+	return name
+}
+
+func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
+	run := &rec.Run
+	s := &doc.Section{ID: "phases", Title: l.Sprintf("Phases"), Brief: true, Charts: []string{"rate"}}
+	sent := doc.Table{Caption: l.Sprintf("Sent"), TextColumns: 1, Head: l.Headings("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s")}
+	intended := latencyTable(l, l.Sprintf("Send latency, from the intended time"))
+	service := latencyTable(l, l.Sprintf("Send latency, from the call (service time)"))
+	failed := latencyTable(l, l.Sprintf("Latency of sends with an error"))
+	kind := doc.Table{Caption: l.Sprintf("Errors"), TextColumns: 3, Head: l.Headings("Phase", "Outcome", "Kind", "Count", "Share")}
+	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
+		sent.Head[slices.Index(sent.Head, l.Sprintf("Acked"))] = l.Sprintf("Acked or rolled back")
+	}
+	var negative, failures int64
+	for _, p := range run.Phases {
+		o := present.Operation(p, results.OpSend)
+		if o == nil {
+			continue
+		}
+		bad := sumOf(o.Errors)
+		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad), ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate))
+		addLatency(l, &intended, p, o.Latency)
+		addLatency(l, &service, p, o.ServiceTime)
+		if o.ErrorLatency.Count > 0 {
+			addLatency(l, &failed, p, o.ErrorLatency)
+		}
+		addErrorKinds(l, &kind, p, o)
+		negative += o.NegativeTime
+		failures += o.Latency.Failed
+	}
+	if len(sent.Rows) == 0 {
+		s.Lead = []string{l.Sprintf("No phase sent anything.")}
+		return s
+	}
+	belongs := l.Sprintf("Counts and latencies are of the messages that were due in a phase. Acked/s is the throughput: the acknowledgements that came during the phase, divided by its length.")
+	if rec.Recovered {
+		belongs = l.Sprintf("The summary was lost with the generator. These figures are from the timeline and the histogram logs, where a message counts in the phase in which it was answered.")
+	}
+	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash stands for a percentile whose sample is too small to carry it.")))
+	if failures > 0 {
+		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank slower than all others: a percentile that falls among them has no answer."))
+	}
+	s.Caveats = warnClosedLoops(l, run.Phases)
+	if run.RatesByDueTime {
+		s.Lead = s.Lead[1:]
+		s.Caveats = append(s.Caveats, l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late it was answered: they are not throughput."))
+	}
+	if negative > 0 {
+		s.Caveats = append(s.Caveats, l.Sprintf("%s seen, left out of every latency: the clock was set back.", l.Plural(negative, "impossible (negative) time")))
+	}
+	for _, t := range []doc.Table{sent, kind, intended, service, failed} {
+		if len(t.Rows) > 0 {
+			s.Tables = append(s.Tables, t)
+		}
+	}
+	return s
+}
+
+// ratePerSecond is Rate for a column whose head names the unit.
+func ratePerSecond(v float64) doc.Cell {
+	return doc.Number(strings.TrimSuffix(locale.Rate(v), "/s"), v)
+}
+
+func sumOf(m map[string]int64) int64 {
+	var n int64
+	for _, v := range m {
+		n += v
+	}
+	return n
+}
+
+func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.Operation) {
+	outcomes := map[results.Outcome]string{
+		results.OutcomeFailed: l.Sprintf("Failed"), results.OutcomeUnknown: l.Sprintf("Unknown"), results.OutcomeDropped: l.Sprintf("Dropped"), "": locale.None,
+	}
+	for _, k := range SortedKeys(o.Errors) {
+		if n := o.Errors[k]; n > 0 {
+			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Translate(locale.Clean(k)), doc.Count(n), doc.Percent(float64(n)/float64(max(o.Planned, n))))
+		}
+	}
+}
+
+func latencyTable(l locale.Language, caption string) doc.Table {
+	return doc.Table{Caption: caption, TextColumns: 1, Head: l.Headings("Phase", "p50", "p90", "p99", "p99.9", "Max")}
+}
+
+func addLatency(l locale.Language, t *doc.Table, p results.Phase, of results.Latency) {
+	row := []any{phaseName(l, p)}
+	for _, name := range []string{"p50", "p90", "p99", "p99.9", "max"} {
+		row = append(row, present.Latency(l, &of, name))
+	}
+	t.Add(row...)
+}
+
+func endToEndSection(l locale.Language, run *results.Run) *doc.Section {
+	s := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
+	got := doc.Table{Caption: l.Sprintf("Received"), TextColumns: 1, Head: l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s")}
+	lat := latencyTable(l, l.Sprintf("From the intended send time to the consumer"))
+	for _, p := range run.Phases {
+		if o := present.Operation(p, results.OpReceive); o != nil {
+			n, _ := p.Missing(o.Name, "")
+			missing := doc.Count(n)
+			switch {
+			case run.Shared():
+				n, missing = 0, doc.NoValue
+			case n == 0 && o.Count > o.Planned: // more came than was known to be expected
+				missing = doc.NoValue
+			}
+			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o), ratePerSecond(o.Rate))
+			addLatency(l, &lat, p, o.Latency)
+		}
+	}
+	if len(got.Rows) == 0 {
+		return nil
+	}
+	s.Lead = []string{l.Sprintf("Expected are the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}
+	s.Tables = []doc.Table{got, lat}
+	return s
+}
+
+func percentileSection(g runReport) *doc.Section {
+	if g.percentileChart() == nil {
+		return nil
+	}
+	return &doc.Section{ID: "percentiles", Title: g.Lang.Sprintf("Latency by percentile"), Charts: []string{"percentiles"}, Lead: []string{
+		g.Lang.Sprintf("Each nine takes the same room, so the rare slow messages on the right can be read as well as the many on the left. " +
+			"Where the line from the intended time leaves the one from the call, messages waited for their turn to be sent.")}}
+}

@@ -1,0 +1,151 @@
+package report
+
+import (
+	"slices"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// thresholdTable returns the results of the thresholds. If the run did not reach its end, a
+// threshold can only have failed, not passed.
+func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence string, failed bool) {
+	all, early := run.Thresholds, run.Verdict.Status == results.Incomplete
+	if len(all) == 0 {
+		return nil, l.Sprintf("The workload sets no thresholds."), false
+	}
+	t = &doc.Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Demand", "Measured")}
+	bad := 0
+	for _, th := range all {
+		word, missed := l.Sprintf("✓ passed"), !th.Passed && (!early || run.Judges(th))
+		switch {
+		case missed:
+			word = l.Sprintf("✗ failed")
+			bad++
+		case !th.Passed:
+			word = l.Sprintf("– missed so far")
+		case early:
+			word = l.Sprintf("– held so far")
+		}
+		t.AddIf(missed, word, locale.Clean(th.Expression), l.Sprintf("measured %s", l.Translate(locale.Clean(th.Actual))))
+	}
+	switch {
+	case bad > 0 && len(all) == 1:
+		return t, l.Sprintf("The threshold failed."), true
+	case bad > 0:
+		return t, l.Sprintf("%d of %s failed.", bad, l.Plural(int64(len(all)), "threshold")), true
+	case early && len(run.Merged) > 0:
+		return t, l.Sprintf("The thresholds were not judged, because parts of the load are missing."), false
+	case early:
+		return t, l.Sprintf("The thresholds were not judged, because the run did not reach its end."), false
+	case len(all) == 1:
+		return t, l.Sprintf("The threshold passed."), false
+	}
+	return t, l.Sprintf("All %d thresholds passed.", len(all)), false
+}
+
+// thresholdsSection is for the page, whose first screen only has the failures.
+func thresholdsSection(l locale.Language, t *doc.Table) *doc.Section {
+	if t == nil {
+		return nil
+	}
+	return &doc.Section{ID: "thresholds", Title: l.Sprintf("Thresholds"), Tables: []doc.Table{*t}}
+}
+
+func headFacts(l locale.Language, run *results.Run) []doc.Fact {
+	took := l.Sprintf("not finished")
+	if !run.Finished.IsZero() {
+		took = locale.LongDuration(run.Finished.Sub(run.Started))
+	}
+	kind := map[string]string{"go": l.Sprintf("Go nodes"), "java": l.Sprintf("Java nodes"), "external": l.Sprintf("external cluster")}[run.Profile.Kind]
+	if kind == "" {
+		kind = locale.Clean(run.Profile.Kind)
+	}
+	return []doc.Fact{
+		{l.Sprintf("Target"), kind},
+		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
+		{l.Sprintf("Started"), run.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
+		{l.Sprintf("Took"), took},
+	}
+}
+
+func headlines(l locale.Language, rec *results.Record) []doc.Headline {
+	p, o := present.BusiestPhase(&rec.Run)
+	if o == nil {
+		nothing := l.Sprintf("no message was sent")
+		return []doc.Headline{{l.Sprintf("p99 send latency"), locale.None, nothing, false}, {l.Sprintf("Acknowledged rate"), locale.None, nothing, false}, lostHeadline(l, rec)}
+	}
+	latency := doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, &o.Latency, "p99").Text,
+		Note: l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name))}
+	switch {
+	case o.Latency.NoAnswer("p99"):
+		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
+		latency.Note, latency.Bad = l.Sprintf("busiest phase, %s: %s of the messages had errors", locale.Clean(p.Name), locale.Percent(share)), true
+	case o.Latency.P99 == nil:
+		latency.Note = l.Sprintf("busiest phase, %s: %s, p99 needs 100", locale.Clean(p.Name), l.Plural(o.Latency.Count, "sample"))
+	case o.ServiceTime.P99 != nil:
+		latency.Note += l.Sprintf("; from the call %s", present.OptionalMicros(o.ServiceTime.P99))
+	}
+	want := present.OfferedRate(p, o)
+	rate := doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.Rate(o.Rate), Bad: o.Rate < 0.95*want,
+		Note: l.Sprintf("of %s offered in %s", locale.Rate(want), locale.Clean(p.Name))}
+	if want > 0 {
+		rate.Note += l.Sprintf(" (%s)", locale.Percent(o.Rate/want))
+	}
+	return []doc.Headline{latency, rate, lostHeadline(l, rec)}
+}
+
+func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
+	sum, label, unknown := rec.Run.Ledger, l.Sprintf("Messages lost"), l.Sprintf("not known")
+	n := doc.Headline{Label: label, Value: locale.Count(sum.Lost), Bad: sum.Lost > 0 || sum.Corrupt > 0}
+	switch {
+	case rec.Recovered && sum.Sent == 0:
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was lost with the generator")}
+	case rec.Recovered:
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was last saved some time before the generator was killed")}
+	case rec.Run.Shard != nil:
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("one generator of several: `rmqbench merge` joins their ledgers")}
+	case !rec.Run.HasConsumers():
+		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("no consumer group: nothing was received back")}
+	case sum.Sent == 0:
+		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("nothing was sent")}
+	case rec.Run.Coverage("", "lost") == results.NotChecked:
+		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("no acknowledged message was meant for a consumer group")}
+	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("only the broker can tell what the SQL expressions of its groups let through")}
+	case sum.Left > 0 && sum.Lost == 0:
+		n.Value = unknown
+		n.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))
+		if len(rec.Run.Merged) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator without a ledger may have got them
+			n.Note = l.Sprintf("what became of %s is not known, ", locale.Count(sum.Left))
+		}
+	}
+	n.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))
+	if unread := countUnsubscribed(&sum); unread > 0 {
+		n.Note += l.Sprintf(", at least %s not checked (no group subscribes to them)", locale.Count(unread))
+	}
+	for _, c := range []struct {
+		text string
+		n    int64
+	}{{l.Sprintf(", %s duplicated", locale.Count(sum.Duplicated)), sum.Duplicated}, {l.Sprintf(", %s out of order", locale.Count(sum.OutOfOrder)), sum.OutOfOrder},
+		{l.Sprintf(", %s corrupt", locale.Count(sum.Corrupt)), sum.Corrupt}, {l.Sprintf(", %s unknown", locale.Count(sum.Unknown)), sum.Unknown}} {
+		if c.n > 0 {
+			n.Note += c.text
+		}
+	}
+	return n
+}
+
+// countUnsubscribed returns a lower bound of the acknowledged messages that no group was to receive.
+func countUnsubscribed(sum *results.Ledger) int64 {
+	if len(sum.Groups) == 0 || len(sum.Untold()) > 0 {
+		return 0
+	}
+	n := sum.Acked
+	for _, g := range sum.Groups {
+		n -= g.Expected
+	}
+	return max(0, n)
+}

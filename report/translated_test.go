@@ -1,0 +1,83 @@
+package report
+
+import (
+	"regexp"
+	"slices"
+	"testing"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// TestChineseMeasured: what was measured for a threshold is in words now and then.
+func TestChineseMeasured(t *testing.T) {
+	t.Parallel()
+	for english, want := range map[string]string{
+		"12ms": "12ms", "no samples": "没有样本", "1.2s in the 10s until 40s": "1.2s（到 40s 为止的 10s 内）", "too few answers in the 1s until 5s": "应答太少（到 5s 为止的 1s 内）",
+		"not answered: 5% of the messages had errors": "没有应答：5% 的消息出错", "not answered: 5% of the messages had errors in the 1s until 5s": "没有应答：5% 的消息出错（到 5s 为止的 1s 内）",
+		"never received: 12% of the messages":                "始终没有收到：12% 的消息",
+		"0, but 12 had not been consumed when the run ended": "0，但结束时尚有 12 条未消费", "no backlog": "没有积压",
+	} {
+		rows, _, _ := thresholdTable(locale.Chinese, &results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: english}}})
+		if got := rows.Rows[0].Cells[2].Text; got != "实测 "+want {
+			t.Errorf("%q: got %q, want %q", english, got, want)
+		}
+	}
+}
+
+// TestChineseReportHasNoEnglish writes every made run in Chinese and looks for what
+// is still English: two words of small letters side by side.
+func TestChineseReportHasNoEnglish(t *testing.T) {
+	t.Parallel()
+	english := regexp.MustCompile(`\b[a-z]{2,} [a-z]{2,}\b`)
+	names := regexp.MustCompile("`[^`]*`|step number|" + // and what made runs say beyond what the engine does
+		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads wait|broker busy|not available now|The generator was late).*")
+	for name, m := range runs() {
+		if name == "hostile" {
+			continue // its names are English
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := newRunReport(locale.Chinese, m.Open(t, name))
+			all := allTexts(newDocument(g))
+			for _, m := range g.markers() {
+				all = append(all, m.Label)
+			}
+			for _, s := range all {
+				if found := english.FindString(names.ReplaceAllString(s, "")); found != "" {
+					t.Errorf("%q in %q", found, s)
+				}
+			}
+		})
+	}
+}
+
+// allTexts returns what people read of a view, the code to copy apart.
+func allTexts(v *doc.Document) []string {
+	out := slices.Concat([]string{v.Title, v.Verdict, v.Sentence, v.Summary, v.Footer}, v.Reasons)
+	add := func(all []doc.Fact) {
+		for _, f := range all {
+			out = append(out, f.Name, f.Value)
+		}
+	}
+	add(v.Facts)
+	for _, n := range v.Headlines {
+		out = append(out, n.Label, n.Value, n.Note)
+	}
+	for _, s := range v.Sections {
+		out = slices.Concat(out, []string{s.Title}, s.Lead, s.Caveats)
+		add(s.Facts)
+		for _, t := range s.Tables {
+			out = append(append(out, t.Caption), t.Head...)
+			for _, r := range t.Rows {
+				out = append(out, r.Texts()...)
+			}
+		}
+		for _, n := range s.Notes {
+			out = append(out, n.Title)
+			add(n.Facts)
+		}
+	}
+	return out
+}
