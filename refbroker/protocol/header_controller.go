@@ -149,6 +149,6 @@ type BrokerHeartbeatRequestHeader struct {
 	Epoch            int32  `field:"epoch,default=-1"`
 	MaxOffset        int64  `field:"maxOffset,default=-1"`
 	ConfirmOffset    int64  `field:"confirmOffset,default=-1"`
-	TimeoutMillis    int64  `field:"heartbeatTimeoutMills"`
+	TimeoutMillis    int64  `field:"heartbeatTimeoutMills,default=10000"`
 	ElectionPriority int32  `field:"electionPriority,default=2147483647"` // among equal candidates the lowest wins
 }

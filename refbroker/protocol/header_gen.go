@@ -2252,7 +2252,7 @@ func (h *CleanControllerBrokerDataRequestHeader) AppendTo(e *FieldEncoder) {
 
 // Decode implements HeaderDecoder.
 func (h *BrokerHeartbeatRequestHeader) Decode(fields Fields) error {
-	*h = BrokerHeartbeatRequestHeader{Epoch: -1, MaxOffset: -1, ConfirmOffset: -1, ElectionPriority: 2147483647}
+	*h = BrokerHeartbeatRequestHeader{Epoch: -1, MaxOffset: -1, ConfirmOffset: -1, TimeoutMillis: 10000, ElectionPriority: 2147483647}
 	d := headerDecoder{missing: 1<<3 - 1}
 	for i := range fields {
 		switch f := &fields[i]; f.Key {

@@ -37,7 +37,6 @@ func answer(v verdict, header protocol.Header, body any) *protocol.Command {
 // heartbeat records that a broker is alive.
 func (c *Controller) heartbeat(r *remoting.Request) {
 	var h protocol.BrokerHeartbeatRequestHeader
-	h.TimeoutMillis = defaultTimeout.Milliseconds()
 	if err := protocol.DecodeHeader(r.Fields, &h); err != nil {
 		r.Reply(refuse(err))
 		return

@@ -111,3 +111,11 @@ func TestLostTogether(t *testing.T) {
 		t.Errorf("it leads in epoch %d, want 2", epoch)
 	}
 }
+
+func TestHeartbeatWithoutTimeout(t *testing.T) {
+	t.Parallel()
+	var h protocol.BrokerHeartbeatRequestHeader
+	if _ = h.Decode(nil); protocol.Millis(h.TimeoutMillis) != defaultTimeout {
+		t.Errorf("the timeout is %d ms, want %s", h.TimeoutMillis, defaultTimeout)
+	}
+}
