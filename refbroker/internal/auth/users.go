@@ -181,3 +181,241 @@ func (u *Users) save(all map[string]*User) error {
 	}
 	return conf.Replace(u.path, text, 0o600)
 }
+
+// Create creates a user. It fails if the user exists.
+func (u *Users) Create(info protocol.UserInfo) error { return u.create(info, nil) }
+
+func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) error {
+	switch {
+	case protocol.IsBlank(info.Username):
+		return refuse("username can not be blank")
+	case protocol.IsBlank(info.Password):
+		return refuse("password can not be blank")
+	}
+	return u.change(info.Username, func(old *Account) (*Account, error) {
+		if old != nil {
+			return nil, refuse("The user is existed")
+		}
+		a := &Account{UserInfo: protocol.UserInfo{Username: info.Username, UserType: normalType, UserStatus: enabled}, Policies: policies}
+		return a, a.set(info)
+	})
+}
+
+// Update changes the fields of a user that are set in info.
+func (u *Users) Update(info protocol.UserInfo) error {
+	return u.change(info.Username, func(old *Account) (*Account, error) {
+		if old == nil {
+			return nil, refuse("The user is not exist")
+		}
+		return old, old.set(info)
+	})
+}
+
+// set copies the fields that are set in info. It refuses unknown types and states: Java's
+// brokers ignore them, and a user who was to be "disabled", not "disable", goes on.
+func (a *Account) set(info protocol.UserInfo) error {
+	if !protocol.IsBlank(info.Password) {
+		a.Password = info.Password
+	}
+	return errors.Join(choose(&a.UserType, info.UserType, superType, normalType), choose(&a.UserStatus, info.UserStatus, enabled, disabled))
+}
+
+// choose replaces a word by another of the known ones, unless that is blank.
+func choose(word *string, next string, known ...string) error {
+	at := index(known, next)
+	switch {
+	case at >= 0:
+		*word = known[at]
+	case !protocol.IsBlank(next):
+		return refuse("%s is not %s or %s", next, known[0], known[1])
+	}
+	return nil
+}
+
+// Delete removes a user with its access control list. It fails if there is no such user.
+func (u *Users) Delete(name string) error {
+	if protocol.IsBlank(name) {
+		return refuse("username can not be blank")
+	}
+	return u.change(name, func(old *Account) (*Account, error) {
+		if old == nil {
+			return nil, refuse("The user is not exist")
+		}
+		return nil, nil
+	})
+}
+
+// subjectKey is the prefix of a user's name in the subject of a list.
+const subjectKey = "User:"
+
+// userOf returns the name of the user in a subject.
+func userOf(subject string) (string, error) {
+	if len(subject) < len(subjectKey) || !strings.EqualFold(subject[:len(subjectKey)], subjectKey) {
+		return "", refuse("The subject is null.")
+	}
+	return subject[len(subjectKey):], nil
+}
+
+// Grant adds policies to the list of a subject. An entry replaces the one for the same resource.
+func (u *Users) Grant(subject string, policies []protocol.PolicyInfo) error {
+	name, err := userOf(subject)
+	if err != nil {
+		return err
+	}
+	return u.change(name, func(old *Account) (*Account, error) {
+		if old == nil {
+			return nil, refuse("The subject of %s%s is not exist.", subjectKey, name)
+		}
+		old.Policies, err = merge(old.Policies, policies)
+		return old, err
+	})
+}
+
+// merge returns the old list with more policies, in Java's spelling. It changes neither argument.
+func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
+	more = slices.DeleteFunc(slices.Clone(more), func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
+	if len(more) == 0 {
+		return nil, refuse("The policies is empty.")
+	}
+	all := slices.Clone(old)
+	for _, p := range more {
+		policy := custom
+		if err := choose(&policy, p.PolicyType, custom, byDefault); err != nil {
+			return nil, err
+		}
+		own := policyOf(&all, policy)
+		own.Entries = slices.Clone(own.Entries)
+		for i := range p.Entries {
+			r, err := parseEntry(&p.Entries[i])
+			if err != nil {
+				return nil, err
+			}
+			entry := r.entry(p.Entries[i])
+			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers leave unknown ones out, also of what is to be denied
+				return nil, refuse("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
+			}
+			// Java's brokers accept these, as a name that nothing has, or as a shorter prefix than was meant.
+			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
+				return nil, refuse("%s is no resource: want a name, or a prefix with one * at its end.", given)
+			}
+			if at := entryOf(own, entry.Resource); at >= 0 {
+				own.Entries[at] = entry
+			} else {
+				own.Entries = append(own.Entries, entry)
+			}
+		}
+	}
+	return all, nil
+}
+
+// policyOf finds or adds the policy of a type, custom or byDefault.
+func policyOf(all *[]protocol.PolicyInfo, of string) *protocol.PolicyInfo {
+	for i := range *all {
+		if (*all)[i].PolicyType == of {
+			return &(*all)[i]
+		}
+	}
+	*all = append(*all, protocol.PolicyInfo{PolicyType: of})
+	return &(*all)[len(*all)-1]
+}
+
+func entryOf(p *protocol.PolicyInfo, resource string) int {
+	return slices.IndexFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool { return e.Resource == resource })
+}
+
+// entry returns e, from which r was made, in Java's spelling.
+func (r *rule) entry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
+	e.Resource, e.Decision = r.resource(), allow
+	if r.deny {
+		e.Decision = deny
+	}
+	given := e.Actions
+	e.Actions = nil
+	for _, name := range given {
+		if at := index(actions, name); at >= 0 {
+			e.Actions = append(e.Actions, actions[at])
+		}
+	}
+	return e
+}
+
+// Revoke removes the list of a subject. With a resource, it removes only the entry for that
+// resource in a policy, and fails if there is none. Without a policy, as Java's mqadmin asks, that
+// is the entry in force: the custom one, else the default one. A text that is no resource is
+// refused: Java's brokers remove the list.
+func (u *Users) Revoke(subject, policy, resource string) error {
+	name, err := userOf(subject)
+	if err != nil {
+		return err
+	}
+	return u.change(name, func(old *Account) (*Account, error) {
+		switch {
+		case old == nil:
+			return nil, refuse("The subject is not exist.")
+		case len(old.Policies) == 0:
+			return nil, refuse("The acl is not exist.")
+		}
+		if resource == "" {
+			old.Policies = nil
+			return old, nil
+		}
+		r, ok := parseResource(resource)
+		if !ok {
+			return nil, refuse("%s is no resource such as Topic:a", resource)
+		}
+		old.Policies, err = without(old.Policies, policy, r.resource())
+		return old, err
+	})
+}
+
+// without returns a list without the entry for a resource, see Revoke. It does not change its argument.
+func without(old []protocol.PolicyInfo, policy, resource string) ([]protocol.PolicyInfo, error) {
+	all := slices.Clone(old)
+	for _, of := range []string{custom, byDefault} {
+		p := policyOf(&all, of)
+		if at := entryOf(p, resource); at >= 0 && (protocol.IsBlank(policy) || strings.EqualFold(policy, of)) {
+			p.Entries = slices.Delete(slices.Clone(p.Entries), at, at+1)
+			return slices.DeleteFunc(all, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 }), nil
+		}
+	}
+	return nil, refuse("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
+}
+
+// ACL returns the list of a subject, or nil if it has none.
+func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
+	name, err := userOf(subject)
+	if err != nil {
+		return nil, err
+	}
+	user := u.Find(name)
+	switch {
+	case user == nil:
+		return nil, refuse("The subject is not exist.")
+	case len(user.Policies) == 0:
+		return nil, nil
+	}
+	return &protocol.ACLInfo{Subject: subjectKey + name, Policies: user.Policies}, nil
+}
+
+// ACLs returns the lists of all subjects that contain the text subject. Of each list it
+// returns the entries whose resource contains the text resource.
+func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
+	var all []protocol.ACLInfo
+	for _, user := range u.List("") {
+		key := subjectKey + user.Username
+		if !strings.Contains(key, subject) {
+			continue
+		}
+		list := protocol.ACLInfo{Subject: key}
+		for _, p := range user.Policies {
+			p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) })
+			if len(p.Entries) > 0 {
+				list.Policies = append(list.Policies, p)
+			}
+		}
+		if len(list.Policies) > 0 {
+			all = append(all, list)
+		}
+	}
+	return all
+}

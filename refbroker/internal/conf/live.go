@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/netip"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -211,24 +210,3 @@ func Replace(path string, data []byte, mode fs.FileMode) error {
 func BlackList(value string, more ...string) []string {
 	return append(strings.Split(value, ";"), more...)
 }
-
-// Home returns the default parent folder of RocketMQ's stores and settings. It is $HOME or,
-// for a service without that variable, the home folder of the user in the system's
-// database. If there is neither, it is "", and no node starts.
-func Home() string {
-	if home := os.Getenv("HOME"); home != "" {
-		return home
-	}
-	u, err := user.Current()
-	if err != nil {
-		return ""
-	}
-	return u.HomeDir
-}
-
-// NameServers returns the environment variable NAMESRV_ADDR: addresses separated by ";".
-func NameServers() string { return os.Getenv("NAMESRV_ADDR") }
-
-// RocketMQHome returns the environment variable ROCKETMQ_HOME. Java does not start without
-// it. We do, because none of our files are there.
-func RocketMQHome() string { return os.Getenv("ROCKETMQ_HOME") }

@@ -2,7 +2,9 @@ package controller
 
 import (
 	"fmt"
+	"io"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -153,6 +155,16 @@ func TestElectPolicy(t *testing.T) {
 			if got := e.choose(s); got != tc.a.ID {
 				t.Errorf("%s: chose %d of %v", fmt.Sprint(i), got, alive)
 			}
+		}
+	}
+}
+
+// TestRestoreRefuses: a damaged snapshot is an error at the start, not a panic later.
+func TestRestoreRefuses(t *testing.T) {
+	t.Parallel()
+	for _, snapshot := range []string{`{"version":1,"sets":null}`, `{"version":1,"sets":{"a":null}}`, `{"version":9}`, `{`} {
+		if err := new(tables).Restore(io.NopCloser(strings.NewReader(snapshot))); err == nil {
+			t.Errorf("%s is taken", snapshot)
 		}
 	}
 }

@@ -2,14 +2,20 @@ package proxy
 
 import (
 	"context"
+	"maps"
 	"math"
+	"strconv"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/proxy/v2"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 )
 
 // mostClients is how many clients a proxy accepts.
@@ -226,4 +232,117 @@ func (c *clients) command(topic string, command *v2.TelemetryCommand) bool {
 		}
 	}
 	return false
+}
+
+// caller is the client that makes a request, from the metadata.
+type caller struct {
+	id       string          // identifies the client in the proxy: its user, if any, and clientID, so that users cannot act as each other's clients
+	clientID string          // x-mq-client-id
+	version  string          // x-mq-client-version
+	language string          // x-mq-language
+	remote   string          // host:port
+	account  *budget.Account // of its connection
+}
+
+// longestClientID limits client ids, in bytes. Up to mostClients of them outlive their connections.
+const longestClientID = 512
+
+// callerOf returns the client that makes a request. It returns an error if the client has
+// no id, or if access control has refused the request.
+func callerOf(ctx context.Context) (caller, error) {
+	if err, refused := ctx.Value(verdict{}).(error); refused {
+		return caller{}, err
+	}
+	fields, _ := metadata.FromIncomingContext(ctx)
+	first := func(key string) string {
+		if values := fields.Get(key); len(values) > 0 {
+			return values[0]
+		}
+		return ""
+	}
+	c := caller{clientID: first("x-mq-client-id"), version: first("x-mq-client-version"), language: first("x-mq-language")}
+	if from, ok := peer.FromContext(ctx); ok {
+		c.remote = from.Addr.String()
+	}
+	if conn := connOf(ctx); conn != nil {
+		c.account = conn.account
+	}
+	if len(c.clientID) > longestClientID {
+		return c, refuse(v2.Code_BAD_REQUEST, "the client id has %d bytes, at most %d are allowed", len(c.clientID), longestClientID)
+	}
+	if protocol.IsBlank(c.clientID) {
+		return c, refuse(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
+	}
+	c.id = c.clientID
+	if proof, err := proofIn(fields); err == nil && proof.User != "" {
+		c.id = strconv.Quote(proof.User) + c.clientID
+	}
+	return c, nil
+}
+
+// timeLeft returns how long the caller waits for its answer, or most if it has set no deadline.
+func timeLeft(ctx context.Context, most time.Duration) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return ms(time.Until(end).Milliseconds()) // limited, because callers add to it
+	}
+	return most
+}
+
+// connections handles GET_CONSUMER_CONNECTION_LIST, with which RocketMQ's dashboard asks a proxy
+// who is in a group. Brokers know only remoting clients; the proxy adds its gRPC clients.
+func (s *session) connections(ctx context.Context, r *remoting.Request) {
+	var h protocol.GetConsumerConnectionListRequestHeader
+	_ = h.Decode(r.Fields) // the brokers reject a request without a group
+	body := s.p.clients.consuming(h.ConsumerGroup)
+	if len(body.ConnectionSet) == 0 {
+		s.toAny(ctx, r)
+		return
+	}
+	var theirs protocol.ConsumerConnection
+	answer, _ := s.askAny(ctx, r)
+	if answer != nil && answer.Status == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &theirs) == nil {
+		body.ConnectionSet = append(body.ConnectionSet, theirs.ConnectionSet...)
+		maps.Copy(body.SubscriptionTable, theirs.SubscriptionTable)
+	}
+	r.Reply(&protocol.Command{Body: protocol.Marshal(&body)})
+}
+
+// consuming describes a consumer group and those of its members that are clients of the proxy.
+func (c *clients) consuming(group string) protocol.ConsumerConnection {
+	body := protocol.ConsumerConnection{
+		SubscriptionTable: map[string]protocol.SubscriptionData{}, MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range c.byID {
+		sub := m.settings.GetSubscription()
+		if sub == nil || sub.GetGroup().GetName() != group {
+			continue
+		}
+		body.ConnectionSet = append(body.ConnectionSet, m.from.connection())
+		body.ConsumeType = "CONSUME_PASSIVELY"
+		if m.settings.GetClientType() == v2.ClientType_SIMPLE_CONSUMER {
+			body.ConsumeType = "CONSUME_ACTIVELY"
+		}
+		for _, e := range sub.GetSubscriptions() {
+			body.SubscriptionTable[e.GetTopic().GetName()] = subscriptionOf(e)
+		}
+	}
+	return body
+}
+
+// connection describes the caller to tools. RocketMQ has no numbers for the versions of gRPC
+// clients, and Java's proxy gives its own instead.
+func (c *caller) connection() protocol.Connection {
+	one := protocol.Connection{ClientID: c.clientID, ClientAddr: c.remote, Version: protocol.Version}
+	_ = one.Language.UnmarshalText([]byte(c.language)) // never fails
+	return one
+}
+
+func subscriptionOf(e *v2.SubscriptionEntry) protocol.SubscriptionData {
+	var q popping
+	_ = q.filter(e.GetExpression()) // was checked when the client sent it
+	d := protocol.SubscriptionData{Topic: e.GetTopic().GetName(), SubString: q.Expression, ExpressionType: q.ExpressionType, TagsSet: q.tags}
+	d.RecomputeCodes()
+	return d
 }

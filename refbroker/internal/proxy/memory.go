@@ -1,9 +1,27 @@
 package proxy
 
 import (
+	"bytes"
+	"compress/gzip"
+	"context"
 	"encoding/binary"
+	"fmt"
+	"io"
 	"net"
+	"runtime"
+	"slices"
 	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	grpcstatus "google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"rmqbench/refbroker/internal/budget"
 )
@@ -168,4 +186,292 @@ func (c *meteredConn) Close() error {
 	c.mu.Unlock()
 	c.account.Close()
 	return c.Conn.Close()
+}
+
+// gRPC decompresses and decodes a request before any interceptor runs, and its codecs do not
+// know the connection. So the proxy's codec only hands over bytes, and meteredCall decodes
+// them after it has reserved the memory.
+
+// messageShare limits a request, as a divisor of the budget's limit: its length, its length
+// when it is decompressed, and the memory of its decoded fields.
+const messageShare = 8
+
+// maxMessage returns the length of the longest request in bytes.
+func (p *Proxy) maxMessage() int {
+	return int(min(int64(p.config.GrpcMaxInbound), p.budget.Limit()/messageShare))
+}
+
+// rawCodec passes encoded messages, of type *mem.BufferSlice, between gRPC and meteredCall.
+type rawCodec struct{}
+
+func (rawCodec) Name() string { return "proto" }
+
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) { return *v.(*mem.BufferSlice), nil }
+
+func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	data.Ref()
+	*v.(*mem.BufferSlice) = data
+	return nil
+}
+
+// deferredGzip accepts requests that are compressed with gzip, and leaves them compressed.
+// meteredCall recognizes them by gzipMagic.
+type deferredGzip struct{}
+
+// gzipMagic cannot begin a protobuf message, because there is no wire type 7.
+var gzipMagic = []byte{0x1f, 0x8b}
+
+func (deferredGzip) Type() string { return "gzip" }
+
+func (deferredGzip) Do(r io.Reader) ([]byte, error) {
+	var b bytes.Buffer
+	if sized, ok := r.(interface{ Remaining() int }); ok {
+		b.Grow(sized.Remaining() + bytes.MinRead)
+	}
+	if _, err := b.ReadFrom(r); err != nil {
+		return nil, err
+	}
+	if !bytes.HasPrefix(b.Bytes(), gzipMagic) {
+		return nil, gzip.ErrHeader
+	}
+	return b.Bytes(), nil
+}
+
+// meteredServer registers services so that all their methods run as a meteredCall.
+type meteredServer struct {
+	*grpc.Server
+	p *Proxy
+}
+
+func (s meteredServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	d := *desc
+	d.Methods, d.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	for i, m := range d.Methods {
+		d.Methods[i].Handler = func(srv any, ctx context.Context, receive func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+			call := s.p.beginCall(ctx)
+			defer call.end()
+			response, err := m.Handler(srv, ctx, func(request any) error { return call.receive(receive, request) }, intercept)
+			if err != nil {
+				return nil, err
+			}
+			return call.encode(response)
+		}
+	}
+	s.Server.RegisterService(&d, impl)
+}
+
+// meterStream runs a streaming method as a meteredCall. It must be the first interceptor.
+func (p *Proxy) meterStream(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	call := p.beginCall(s.Context())
+	defer call.end()
+	return handler(srv, &meteredStream{s, call})
+}
+
+type meteredStream struct {
+	grpc.ServerStream
+	call *meteredCall
+}
+
+func (s *meteredStream) RecvMsg(m any) error { return s.call.receive(s.ServerStream.RecvMsg, m) }
+
+func (s *meteredStream) SendMsg(m any) error {
+	encoded, err := s.call.encode(m)
+	if err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(encoded)
+}
+
+// meteredCall accounts for a running call and for the last request that it has received.
+type meteredCall struct {
+	ctx      context.Context
+	conn     *meteredConn
+	limit    int          // see maxMessage
+	maxCost  int64        // of the decoded fields of a request
+	overhead int64        // charged until end
+	request  atomic.Int64 // reserved for the last request; callEnded after end
+}
+
+const callEnded = -1
+
+func connOf(ctx context.Context) *meteredConn {
+	if from, ok := peer.FromContext(ctx); ok {
+		info, _ := from.AuthInfo.(frontInfo)
+		return info.conn
+	}
+	return nil
+}
+
+func (p *Proxy) beginCall(ctx context.Context) *meteredCall {
+	c := &meteredCall{ctx: ctx, conn: connOf(ctx), limit: p.maxMessage(), maxCost: p.budget.Limit() / messageShare, overhead: handlerCost}
+	md, _ := metadata.FromIncomingContext(ctx)
+	for key, values := range md {
+		for _, v := range values {
+			c.overhead += int64(len(key) + len(v) + fieldCost)
+		}
+	}
+	c.conn.account.Charge(c.overhead)
+	return c
+}
+
+func (c *meteredCall) end() { c.conn.account.Release(c.overhead + c.request.Swap(callEnded)) }
+
+// setRequest replaces the reservation for the last request by one of n bytes. Telemetry
+// receives on another goroutine, which may do so while the call ends.
+func (c *meteredCall) setRequest(n int64) {
+	if last := c.request.Load(); last != callEnded && c.request.CompareAndSwap(last, n) {
+		n = last
+	}
+	c.conn.account.Release(n)
+}
+
+// receive gets the next encoded request from next, and decodes it into m.
+func (c *meteredCall) receive(next func(any) error, m any) error {
+	c.setRequest(0)
+	var data mem.BufferSlice
+	if err := next(&data); err != nil {
+		return err
+	}
+	defer data.Free()
+	size, compressed, err := c.plainSize(data)
+	if err != nil {
+		return err
+	}
+	// Three copies: the contiguous one, the decoded strings, and the request to the broker.
+	if err := c.reserve(3 * int64(size)); err != nil {
+		return err
+	}
+	plain := make([]byte, size)
+	if !compressed {
+		data.CopyTo(plain)
+	} else if err := inflate(data, func(r io.Reader) error { _, err := io.ReadFull(r, plain); return err }); err != nil {
+		return err
+	}
+	message := m.(proto.Message)
+	cost := decodedCost(plain, message.ProtoReflect().Descriptor(), c.maxCost)
+	if cost > c.maxCost {
+		return grpcstatus.Errorf(codes.ResourceExhausted, "the request has too many elements: decoded it would take more than %d bytes", c.maxCost)
+	}
+	if err := c.reserve(cost); err != nil {
+		return err
+	}
+	if err := proto.Unmarshal(plain, message); err != nil {
+		return grpcstatus.Errorf(codes.Internal, "the request cannot be decoded: %v", err)
+	}
+	return nil
+}
+
+// reserve adds n bytes to the reservation for the request.
+func (c *meteredCall) reserve(n int64) error {
+	if err := c.conn.account.Reserve(n, c.ctx.Done()); err != nil {
+		return grpcstatus.Error(codes.ResourceExhausted, err.Error())
+	}
+	if last := c.request.Load(); last == callEnded || !c.request.CompareAndSwap(last, last+n) {
+		c.conn.account.Release(n)
+	}
+	return nil
+}
+
+// inflaterCost is the memory of a gzip.Reader, in bytes.
+const inflaterCost = 48 << 10
+
+// plainSize returns the length of a request after decompression, without keeping the result.
+func (c *meteredCall) plainSize(data mem.BufferSlice) (size int, compressed bool, err error) {
+	var magic [2]byte
+	if data.CopyTo(magic[:]); !bytes.Equal(magic[:], gzipMagic) {
+		return data.Len(), false, nil
+	}
+	// Reserving for the worst case also bounds how many requests are decompressed at once.
+	limit := min(c.limit, maxDeflateRatio*data.Len())
+	if err := c.reserve(int64(inflaterCost + limit)); err != nil {
+		return 0, true, err
+	}
+	defer c.setRequest(0)
+	var n int64
+	err = inflate(data, func(r io.Reader) (err error) {
+		n, err = io.Copy(io.Discard, io.LimitReader(r, int64(limit)+1))
+		return err
+	})
+	if n > int64(limit) {
+		err = grpcstatus.Errorf(codes.ResourceExhausted, "the request has more than %d bytes after decompression", limit)
+	}
+	return int(n), true, err
+}
+
+// maxDeflateRatio is how many bytes one byte of deflate can stand for.
+const maxDeflateRatio = 1032
+
+// inflate calls read with a reader of the decompressed data.
+func inflate(data mem.BufferSlice, read func(io.Reader) error) error {
+	compressed := data.Reader()
+	defer compressed.Close() //nolint:errcheck // it only drops references
+	z, err := gzip.NewReader(compressed)
+	if err == nil {
+		err = read(z)
+	}
+	if err != nil {
+		return grpcstatus.Errorf(codes.Internal, "the request cannot be decompressed: %v", err)
+	}
+	return nil
+}
+
+// Upper estimates of what protobuf allocates, in bytes.
+const (
+	messageCost = 256
+	fieldCost   = 32 // an element of a list, which grows by copying
+)
+
+// decodedCost estimates the memory of the encoded message b when it is decoded, without the
+// contents of strings. It stops counting above limit, and at bytes that Unmarshal will refuse.
+// No request has a recursive type, so the depth is that of the schema.
+func decodedCost(b []byte, desc protoreflect.MessageDescriptor, limit int64) int64 {
+	cost := int64(messageCost)
+	for len(b) > 0 && cost <= limit {
+		number, kind, n := protowire.ConsumeField(b)
+		if n < 0 {
+			break
+		}
+		cost += fieldCost
+		if field := desc.Fields().ByNumber(number); field != nil && kind == protowire.BytesType && field.Message() != nil {
+			_, _, tag := protowire.ConsumeTag(b)
+			value, _ := protowire.ConsumeBytes(b[tag:])
+			if cost += decodedCost(value, field.Message(), limit-cost); field.IsMap() {
+				cost -= messageCost - fieldCost // an entry is not kept as a message
+			}
+		}
+		b = b[n:]
+	}
+	return cost
+}
+
+// encode encodes a response. It counts against the budget until gRPC has written or dropped it.
+func (c *meteredCall) encode(m any) (*mem.BufferSlice, error) {
+	b, err := proto.Marshal(m.(proto.Message))
+	if err != nil {
+		return nil, fmt.Errorf("encode %T: %w", m, err)
+	}
+	if mem.IsBelowBufferPoolingThreshold(cap(b)) { // gRPC would not call Put; see streamCost
+		return &mem.BufferSlice{mem.SliceBuffer(b)}, nil
+	}
+	r := &response{conn: c.conn}
+	r.charged.Store(int64(cap(b)))
+	c.conn.addResponse(int64(cap(b)))
+	runtime.AddCleanup(&b, (*response).release, r) // gRPC does not free a response that races with a reset
+	return &mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
+}
+
+// response is a mem.BufferPool only to learn when gRPC is done with one encoded response.
+type response struct {
+	conn    *meteredConn
+	charged atomic.Int64
+}
+
+func (*response) Get(n int) *[]byte { return new(make([]byte, n)) }
+
+func (r *response) Put(*[]byte) { r.release() }
+
+func (r *response) release() {
+	if n := r.charged.Swap(0); n > 0 {
+		r.conn.addResponse(-n)
+	}
 }

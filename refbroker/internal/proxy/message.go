@@ -1,12 +1,14 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/md5"
 	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -95,4 +97,265 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 		system.DeadLetterQueue = dead
 	}
 	return user
+}
+
+// reserved are RocketMQ's own properties (MessageConst.STRING_HASH_SET). Applications
+// cannot set or see them.
+var reserved = map[string]bool{
+	protocol.PropTraceOn: true, protocol.PropMsgRegion: true, protocol.PropKeys: true, protocol.PropTags: true, protocol.PropWait: true,
+	protocol.PropDelay: true, protocol.PropRetryTopic: true, protocol.PropRealTopic: true, protocol.PropRealQueueID: true,
+	protocol.PropTransactionPrepared: true, protocol.PropProducerGroup: true, protocol.PropMinOffset: true, protocol.PropMaxOffset: true,
+	"BUYER_ID": true, protocol.PropOriginMessageID: true, "TRANSFER_FLAG": true, "CORRECTION_FLAG": true, "MQ2_FLAG": true,
+	protocol.PropReconsumeTime: true, protocol.PropUniqKey: true, protocol.PropMaxReconsumeTimes: true, protocol.PropConsumeStartTime: true,
+	protocol.PropPopCK: true, protocol.PropPopCKOffset: true, protocol.PropFirstPopTime: true, protocol.PropPreparedQueueOffset: true,
+	protocol.PropDupInfo: true, "EXTEND_UNIQ_INFO": true, protocol.PropInstanceID: true, protocol.PropCorrelationID: true,
+	protocol.PropReplyToClient: true, protocol.PropTTL: true, protocol.PropArriveTime: true, protocol.PropPushReplyTime: true,
+	protocol.PropCluster: true, protocol.PropMessageType: true, protocol.PropInnerMultiQueueOff: true, protocol.PropTimerDelayMs: true,
+	protocol.PropTimerDelaySec: true, protocol.PropTimerDeliverMs: true, protocol.PropTimerEnqueueMs: true, protocol.PropTimerDequeueMs: true,
+	protocol.PropTimerRollTimes: true, protocol.PropTimerOutMs: true, protocol.PropTimerDelUniqKey: true, protocol.PropTimerDelayLevel: true,
+	protocol.PropBornHost: true, protocol.PropBornTimestamp: true, protocol.PropDLQOriginTopic: true, protocol.PropDLQOriginMessageID: true,
+	protocol.PropCRC32: true,
+}
+
+// properties builds the properties of a message to be sent.
+type properties struct {
+	p    *Proxy
+	text []byte
+	size int // size of the application's properties in bytes
+}
+
+func (b *properties) set(name, value string) {
+	if value != "" {
+		b.text = protocol.AppendProperty(b.text, name, value)
+	}
+}
+
+// propertiesOf returns the properties with which a message is stored, or an error if it
+// must be refused.
+func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
+	b := &properties{p: p}
+	system := m.GetSystemProperties()
+	if err := cmp.Or(
+		b.addUser(m.GetUserProperties()), b.addTagAndKeys(system), b.addIdentity(system), b.addTransaction(system),
+		b.addDelivery(system), b.addGroup(system), b.addOrigin(system, c.remote),
+	); err != nil {
+		return "", err
+	}
+	b.set(protocol.PropReconsumeTime, strconv.Itoa(int(system.GetDeliveryAttempt())))
+	b.set(protocol.PropProducerGroup, m.GetTopic().GetName())
+	b.set(protocol.PropBornTimestamp, strconv.FormatInt(bornAt(system), 10))
+	if len(b.text) > protocol.MaxPropertiesLen {
+		return "", refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit", len(b.text), protocol.MaxPropertiesLen)
+	}
+	return string(b.text), nil
+}
+
+// bornAt returns when a message was made, ms since 1970. If that is unknown, it returns the
+// current time.
+func bornAt(system *v2.SystemProperties) int64 {
+	if at := system.GetBornTimestamp(); at.IsValid() {
+		return at.AsTime().UnixMilli()
+	}
+	return time.Now().UnixMilli()
+}
+
+func (b *properties) addUser(user map[string]string) error {
+	if most := b.p.config.UserPropertyMaxNum; most > 0 && len(user) > most {
+		return refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "%d user properties, at most %d are allowed", len(user), most)
+	}
+	for _, name := range sortedKeys(user) {
+		value := user[name]
+		switch {
+		case reserved[name]:
+			return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %s is the system's", name)
+		case hasControl(name), hasControl(value):
+			return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %q has a control character", name)
+		}
+		b.set(name, value)
+		b.size += len(name) + len(value)
+	}
+	return nil
+}
+
+func (b *properties) addTagAndKeys(system *v2.SystemProperties) error {
+	tag, keys := system.GetTag(), system.GetKeys()
+	switch {
+	case tag == "":
+	case protocol.IsBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
+		return refuse(v2.Code_ILLEGAL_MESSAGE_TAG, "the tag %q is blank, or has a | or a control character", tag)
+	}
+	b.set(protocol.PropTags, tag)
+	b.size += len(tag)
+	for _, key := range keys {
+		if key != "" && protocol.IsBlank(key) || hasControl(key) {
+			return refuse(v2.Code_ILLEGAL_MESSAGE_KEY, "the key %q is blank or has a control character", key)
+		}
+		b.size += len(key)
+	}
+	b.set(protocol.PropKeys, strings.Join(keys, " "))
+	if most := b.p.config.MaxUserPropertySize; most > 0 && b.size > most {
+		return refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed", b.size, most)
+	}
+	return nil
+}
+
+func (b *properties) addIdentity(system *v2.SystemProperties) error {
+	if protocol.IsBlank(system.GetMessageId()) || hasControl(system.GetMessageId()) {
+		return refuse(v2.Code_ILLEGAL_MESSAGE_ID, "the message id %q is blank or has a control character", system.GetMessageId())
+	}
+	b.set(protocol.PropUniqKey, system.GetMessageId())
+	return nil
+}
+
+func (b *properties) addTransaction(system *v2.SystemProperties) error {
+	if system.GetMessageType() != v2.MessageType_TRANSACTION {
+		return nil
+	}
+	b.set(protocol.PropTransactionPrepared, "true")
+	if system.GetOrphanedTransactionRecoveryDuration() == nil {
+		return nil
+	}
+	wait, most := system.GetOrphanedTransactionRecoveryDuration().GetSeconds(), b.p.config.MaxTransactionRecovery
+	if most > 0 && wait > most {
+		return refuse(v2.Code_BAD_REQUEST, "the transaction is to be recovered after %d s, at most %d are allowed", wait, most)
+	}
+	b.set(protocol.PropCheckImmunityTime, strconv.FormatInt(wait, 10))
+	return nil
+}
+
+func (b *properties) addDelivery(system *v2.SystemProperties) error {
+	if system.GetDeliveryTimestamp() == nil {
+		return nil
+	}
+	if err := system.GetDeliveryTimestamp().CheckValid(); err != nil {
+		return refuse(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
+	}
+	at := system.GetDeliveryTimestamp().AsTime()
+	wait, most := time.Until(at), ms(b.p.config.MaxDelayTime)
+	if most > 0 && wait > most {
+		return refuse(v2.Code_ILLEGAL_DELIVERY_TIME, "the message is to be delivered in %s, at most %s are allowed", wait, most)
+	}
+	if b.p.config.UseDelayLevel {
+		b.set(protocol.PropDelay, strconv.Itoa(b.p.delayLevel(wait)))
+	}
+	b.set(protocol.PropTimerDeliverMs, strconv.FormatInt(at.UnixMilli(), 10))
+	return nil
+}
+
+// delayLevel returns the first level with a delay longer than wait, or the last level.
+func (p *Proxy) delayLevel(wait time.Duration) int {
+	for i, d := range p.delays {
+		if d > wait {
+			return i + 1
+		}
+	}
+	return len(p.delays)
+}
+
+func (b *properties) addGroup(system *v2.SystemProperties) error {
+	group, most := system.GetMessageGroup(), b.p.config.MaxMessageGroupSize
+	if group == "" {
+		return nil
+	}
+	if protocol.IsBlank(group) || hasControl(group) || most > 0 && len(group) >= most {
+		return refuse(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or not less than %d bytes", group, most)
+	}
+	b.set(protocol.PropShardingKey, group)
+	return nil
+}
+
+func (b *properties) addOrigin(system *v2.SystemProperties, remote string) error {
+	host, trace := system.GetBornHost(), system.GetTraceContext()
+	if protocol.IsBlank(host) {
+		host = remote
+	}
+	if hasControl(host) || hasControl(trace) {
+		return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the born host or the trace context has a control character")
+	}
+	b.set(protocol.PropBornHost, host)
+	b.set(protocol.PropTraceContext, trace)
+	return nil
+}
+
+// typeOf returns the type of a message, from its properties, as the name that topics have for it.
+func typeOf(properties string) string {
+	kind := typeNormal
+	protocol.EachProperty(properties, func(name, value string) bool {
+		switch name {
+		case protocol.PropTransactionPrepared:
+			if value == "true" {
+				kind = typeTransaction
+				return false
+			}
+		case protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelaySec, protocol.PropTimerDelayMs:
+			kind = typeDelay
+		case protocol.PropShardingKey:
+			if kind == typeNormal {
+				kind = typeFIFO
+			}
+		}
+		return true
+	})
+	return kind
+}
+
+func checkTopic(topic *v2.Resource) error {
+	name := topic.GetName()
+	if why := badName(name, protocol.MaxTopicName); why != "" {
+		return refuse(v2.Code_ILLEGAL_TOPIC, "the topic %q %s", name, why)
+	}
+	if protocol.IsSystemTopic(name) {
+		return refuse(v2.Code_ILLEGAL_TOPIC, "the topic %s is the system's", name)
+	}
+	return nil
+}
+
+func checkGroup(group *v2.Resource) error {
+	name := group.GetName()
+	if why := badName(name, protocol.MaxGroupName); why != "" {
+		return refuse(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %q %s", name, why)
+	}
+	if strings.HasPrefix(name, protocol.PrefixSystemGroup) {
+		return refuse(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %s is the system's", name)
+	}
+	return nil
+}
+
+func checkTopicAndGroup(topic, group *v2.Resource) error {
+	return cmp.Or(checkTopic(topic), checkGroup(group))
+}
+
+// badName returns what is wrong with the name of a topic or group, or "".
+func badName(name string, longest int) string {
+	switch {
+	case protocol.IsBlank(name):
+		return "is blank"
+	case len(name) > longest:
+		return "is too long"
+	case protocol.HasIllegalRune(name):
+		return "has characters other than ^[%|a-zA-Z0-9_-]+$"
+	}
+	return ""
+}
+
+// hasControl reports whether s has a control character, or is not valid text. Control
+// characters separate the properties of a message.
+func hasControl(s string) bool {
+	return !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r >= 0x7F && r <= 0x9F })
+}
+
+// resource splits a name of the form namespace%name. The prefix of a retry or dead letter
+// topic stays with the name.
+func resource(name string) *v2.Resource {
+	for _, prefix := range []string{protocol.PrefixRetry, protocol.PrefixDLQ, ""} {
+		rest, has := strings.CutPrefix(name, prefix)
+		if !has {
+			continue
+		}
+		if space, own, cut := strings.Cut(rest, "%"); cut && space != "" && !protocol.IsSystemTopic(name) {
+			return &v2.Resource{ResourceNamespace: space, Name: prefix + own}
+		}
+		break
+	}
+	return &v2.Resource{Name: name}
 }

@@ -1,12 +1,19 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -148,4 +155,480 @@ func (r *relay) meet(down *remoting.Conn) {
 	s := &session{p: r.p, client: r.client, down: down, up: map[string]*upstream{}, brokers: map[string]bool{}}
 	down.SetValue(s)
 	down.OnClose(func() { r.p.work.Go(s.close) })
+}
+
+// session is a client of the relay, with its connections.
+type session struct {
+	p      *Proxy
+	client *remoting.Client
+	down   *remoting.Conn // to the client
+
+	mu      sync.Mutex
+	up      map[string]*upstream // by address
+	brokers map[string]bool      // names that the client knows
+	user    string               // access key of its last heartbeat
+	beat    *protocol.Command    // its last heartbeat; nil: none, or it has unregistered something since
+}
+
+// upstream is a client's connection to a broker.
+type upstream struct {
+	ready chan struct{} // closed when conn or err is set
+	conn  *remoting.Conn
+	err   error
+}
+
+// close closes the client's connections to brokers, which tells them that the client is gone.
+func (s *session) close() {
+	s.mu.Lock()
+	all := slices.Collect(maps.Values(s.up))
+	clear(s.up)
+	s.mu.Unlock()
+	for _, u := range all {
+		if <-u.ready; u.err == nil {
+			u.conn.Close()
+		}
+	}
+}
+
+// conn returns the client's connection to an address.
+func (s *session) conn(ctx context.Context, addr string) (*remoting.Conn, error) {
+	for {
+		u := s.upstream(addr)
+		select {
+		case <-u.ready:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%s: %w", addr, remoting.ErrTimeout)
+		}
+		if u.err == nil && !u.conn.Closed() {
+			return u.conn, nil
+		}
+		s.mu.Lock()
+		if s.up[addr] == u {
+			delete(s.up, addr)
+		}
+		s.mu.Unlock()
+		if u.err != nil { // otherwise the connection has ended: make a new one
+			return nil, u.err
+		}
+	}
+}
+
+// upstream finds or makes the connection to an address.
+func (s *session) upstream(addr string) *upstream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := s.up[addr]
+	if u == nil {
+		u = &upstream{ready: make(chan struct{})}
+		s.up[addr] = u
+		go s.dial(addr, u)
+	}
+	return u
+}
+
+func (s *session) dial(addr string, u *upstream) {
+	defer close(u.ready)
+	ctx, cancel := context.WithTimeout(context.Background(), s.p.patience)
+	defer cancel()
+	if u.conn, u.err = s.client.Dial(ctx, addr); u.err != nil {
+		return
+	}
+	u.conn.SetValue(s)
+	if s.down.Closed() { // the client is gone, and close may already have run
+		u.conn.Close()
+		u.err = remoting.ErrClosed
+		return
+	}
+	s.introduce(ctx, addr, u.conn)
+}
+
+// introduce repeats the client's last heartbeat on a new connection to a broker. Clients do not notice that
+// a broker has started again, or that another one is master now. Until their next heartbeat, half a minute
+// later, the broker would refuse their pulls, and leave them out when others share the queues.
+func (s *session) introduce(ctx context.Context, addr string, c *remoting.Conn) {
+	s.mu.Lock()
+	beat := s.beat
+	s.mu.Unlock()
+	if beat == nil {
+		return
+	}
+	if _, err := c.Invoke(ctx, beat); err != nil {
+		s.p.log.Debug("a broker does not know a client before its next heartbeat", "broker", addr, "err", err)
+	}
+}
+
+// remember keeps a heartbeat for introduce. When the client unregisters, the last one is not true any more.
+func (s *session) remember(r *remoting.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.beat = nil
+	if r.Code == protocol.CodeHeartBeat && len(r.Body) <= longestSettings {
+		s.beat = &r.Command
+	}
+}
+
+// brokerOf returns the name of the broker for a request. If the request does not name it,
+// brokerOf returns the only possible broker. If there are several, the name is empty. An
+// error means that the name servers did not answer.
+func (s *session) brokerOf(ctx context.Context, r *remoting.Request) (string, error) {
+	if name := firstOf(r.Fields, "bname", "n"); name != "" {
+		return name, nil
+	}
+	if r.Code == protocol.CodeEndTransaction { // see back
+		if h, known := s.p.halfMessages.take(halfKey{transaction: firstOf(r.Fields, "transactionId")}); known && h.broker != "" {
+			return h.broker, nil
+		}
+	}
+	var names []string
+	var unknown error
+	if topic := firstOf(r.Fields, "topic", "b", "originTopic"); topic != "" {
+		where, err := s.p.routes.get(ctx, topic)
+		if err == nil {
+			names = where.brokers()
+		} else if !isGone(err) {
+			unknown = err
+		}
+	}
+	if len(names) == 0 {
+		var err error
+		if names, err = s.known(ctx); err != nil {
+			unknown = err
+		}
+	}
+	if len(names) != 1 {
+		return "", unknown
+	}
+	return names[0], nil
+}
+
+// firstOf returns the first field that is not empty.
+func firstOf(fields protocol.Fields, keys ...string) string {
+	for _, key := range keys {
+		if v, _ := fields.Get(key); v != "" {
+			return v
+		}
+	}
+	return ""
+}
+
+// forward sends a request to its broker, and the answer back to the client.
+func (s *session) forward(ctx context.Context, r *remoting.Request) {
+	name, err := s.brokerOf(ctx, r)
+	switch {
+	case err != nil:
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
+	case name == "":
+		r.Error(protocol.RespVersionNotSupported, "Request doesn't have field bname")
+	default:
+		if !s.p.refusesReference(ctx, r, name) {
+			s.forwardTo(ctx, name, r)
+		}
+	}
+}
+
+func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Request) {
+	c, err := s.broker(ctx, name)
+	if err == nil && r.IsOneway() {
+		if err = c.Oneway(&r.Command); err == nil {
+			r.Ignore()
+			return
+		}
+	}
+	if err == nil {
+		left := max(timeLeft(ctx, 0), time.Millisecond)
+		err = c.Go(&r.Command, left, func(answer *protocol.Command, err error) { s.reply(name, r, answer, err) })
+	}
+	if err != nil {
+		s.reply(name, r, nil, err)
+	}
+}
+
+// reply sends a broker's answer to the client.
+func (s *session) reply(name string, r *remoting.Request, answer *protocol.Command, err error) {
+	if err != nil {
+		s.p.suspect(err, name)
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no answer of %s: %v", name, err))
+		return
+	}
+	if slices.Contains(staleRouteCodes, answer.Status) {
+		s.p.routes.doubt(name)
+	}
+	r.Reply(answer)
+}
+
+// broker returns the client's connection to a broker: to the master or, if there is
+// none, to a slave.
+func (s *session) broker(ctx context.Context, name string) (*remoting.Conn, error) {
+	where, err := s.p.relayRoute(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	addr := where.anyAddr(name)
+	if addr == "" {
+		return nil, fmt.Errorf("the broker %s has no address", name)
+	}
+	return s.conn(ctx, addr)
+}
+
+// send is forward for sends. It refuses messages of a type that the topic does not accept.
+func (s *session) send(ctx context.Context, r *remoting.Request) {
+	var h protocol.SendMessageRequestHeader
+	_ = h.DecodeOf(r.Code, r.Fields) // the broker refuses requests with missing fields
+	if h.Topic != "" {
+		if where, err := s.p.routes.get(ctx, h.Topic); err == nil {
+			s.learn(where) // heartbeats must go to these brokers, so that they can ask the client about transactions
+		}
+	}
+	if r.Code != protocol.CodeSendBatchMessage && h.Topic != "" {
+		err := s.p.checkType(ctx, h.Topic, typeOf(h.Properties))
+		if refused := (*refusal)(nil); errors.As(err, &refused) {
+			r.Error(protocol.RespMessageIllegal, refused.message)
+			return
+		}
+	}
+	s.forward(ctx, r)
+}
+
+// lock sends a request to the broker of the queues in its body.
+func (s *session) lock(ctx context.Context, r *remoting.Request) {
+	var body protocol.LockBatchBody
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil || len(body.MQSet) == 0 {
+		r.Error(protocol.RespSystemError, "the request names no queue")
+		return
+	}
+	s.forwardTo(ctx, body.MQSet[0].BrokerName, r)
+}
+
+// queryAssignment forwards QUERY_ASSIGNMENT, which Java's push consumer needs before it pops, to
+// a broker of the topic in its body. The broker is chosen at random, as the client would choose it.
+func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
+	var body protocol.QueryAssignmentBody
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	where, err := s.p.routes.get(ctx, body.Topic)
+	if err == nil && len(where.data.BrokerDatas) == 0 {
+		err = fmt.Errorf("no broker has %s", body.Topic)
+	}
+	if err != nil {
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
+		return
+	}
+	names := where.brokers()
+	s.forwardTo(ctx, names[rand.IntN(len(names))], r)
+}
+
+// known returns the names of the brokers that the client knows. If the client has asked for
+// its routes on another connection, they are unknown here, and known returns all brokers.
+func (s *session) known(ctx context.Context) ([]string, error) {
+	s.mu.Lock()
+	names := sortedKeys(s.brokers)
+	s.mu.Unlock()
+	if len(names) > 0 {
+		return names, nil
+	}
+	where, err := s.p.cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return where.brokers(), nil
+}
+
+// learn records the brokers in a route for the client.
+func (s *session) learn(where *route) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range where.data.BrokerDatas {
+		s.brokers[where.data.BrokerDatas[i].BrokerName] = true
+	}
+}
+
+// toAll sends a request to all brokers that the client knows. The answer is the first
+// success, if there is one.
+func (s *session) toAll(ctx context.Context, r *remoting.Request) {
+	if r.Code == protocol.CodeHeartBeat { // first: a broker may send a check as soon as it has the heartbeat
+		s.mu.Lock()
+		s.user = strings.Clone(firstOf(r.Fields, protocol.FieldAccessKey))
+		s.mu.Unlock()
+	}
+	s.learnSubscriptions(ctx, r)
+	answers, err := s.askAll(ctx, r)
+	s.remember(r)
+	if err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	agreed := slices.IndexFunc(answers, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
+	answer := answers[max(agreed, 0)]
+	// A broker says in its fields that later heartbeats may leave out the subscriptions. Another
+	// one that starts again would not get them.
+	answer.Fields = nil
+	r.Reply(answer)
+}
+
+// askAll sends a request to all brokers that the client knows, and returns at least one answer, or an error.
+func (s *session) askAll(ctx context.Context, r *remoting.Request) ([]*protocol.Command, error) {
+	names, err := s.known(ctx)
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]*protocol.Command, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() { answers[i], _ = s.ask(ctx, name, r) })
+	}
+	wg.Wait()
+	answers = slices.DeleteFunc(answers, func(a *protocol.Command) bool { return a == nil })
+	if len(answers) == 0 {
+		return nil, errors.New("no broker answers the proxy")
+	}
+	return answers, nil
+}
+
+// members handles GET_CONSUMER_LIST_BY_GROUP. Each consumer takes its share of the queues by this list, so
+// all have to get the same one. The client may know brokers that other members do not use, because it
+// has other topics too: these brokers know only some of the group.
+func (s *session) members(ctx context.Context, r *remoting.Request) {
+	answers, err := s.askAll(ctx, r)
+	if err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	var ids []string
+	for _, a := range answers {
+		var list protocol.ConsumerList
+		if a.Status == protocol.RespSuccess && protocol.Unmarshal(a.Body, &list) == nil {
+			ids = append(ids, list.ConsumerIDList...)
+		}
+	}
+	if len(ids) == 0 {
+		r.Reply(answers[0])
+		return
+	}
+	slices.Sort(ids)
+	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: slices.Compact(ids)})})
+}
+
+// learnSubscriptions finds the brokers for a consumer that has reconnected, because it does
+// not ask for routes again soon.
+func (s *session) learnSubscriptions(ctx context.Context, r *remoting.Request) {
+	var beat protocol.HeartbeatData
+	if r.Code != protocol.CodeHeartBeat || protocol.UnmarshalRequest(r.Body, &beat) != nil {
+		return
+	}
+	for _, c := range beat.ConsumerDataSet {
+		for _, sub := range c.SubscriptionDataSet {
+			if ctx.Err() != nil { // there may be any number, and each unknown one is a request to the name servers
+				return
+			}
+			if where, err := s.p.routes.get(ctx, sub.Topic); err == nil {
+				s.learn(where)
+			}
+		}
+	}
+}
+
+// toAny sends a request to any broker, see askAny, and the answer back to the client.
+func (s *session) toAny(ctx context.Context, r *remoting.Request) {
+	answer, err := s.askAny(ctx, r)
+	if answer == nil {
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy has no broker for the request: %v", err))
+		return
+	}
+	r.Reply(answer)
+}
+
+// askAny sends a request to the brokers that the client knows, one after the other, until
+// one returns success. Otherwise the answer is the last one that arrived, nil if none did.
+func (s *session) askAny(ctx context.Context, r *remoting.Request) (answer *protocol.Command, err error) {
+	names, err := s.known(ctx)
+	for _, name := range names {
+		half, cancel := context.WithTimeout(ctx, timeLeft(ctx, 0)/2) // leaves time for the next broker
+		said, failed := s.ask(half, name, r)
+		cancel()
+		if failed != nil {
+			err = failed
+			continue
+		}
+		if answer = said; answer.Status == protocol.RespSuccess {
+			break
+		}
+	}
+	return answer, err
+}
+
+func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (answer *protocol.Command, err error) {
+	c, err := s.broker(ctx, name)
+	if err == nil {
+		answer, err = c.Invoke(ctx, &r.Command)
+	}
+	s.p.suspect(err, name)
+	return answer, err
+}
+
+// route answers with the route of a topic, in which all brokers have the proxy's address.
+func (s *session) route(ctx context.Context, r *remoting.Request) {
+	var h protocol.GetRouteInfoRequestHeader
+	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
+	where, err := s.p.relayRoute(ctx, h.Topic)
+	var said *protocol.ResponseError
+	switch {
+	case errors.As(err, &said):
+		r.Error(said.Code, said.Remark)
+		return
+	case err != nil:
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	s.learn(where)
+	data, access := where.data, s.access()
+	data.BrokerDatas = slices.Clone(data.BrokerDatas)
+	for i := range data.BrokerDatas {
+		addrs := map[int64]string{}
+		for id := range data.BrokerDatas[i].BrokerAddrs {
+			addrs[id] = access
+		}
+		data.BrokerDatas[i].BrokerAddrs = addrs
+	}
+	r.Reply(&protocol.Command{Body: data.Marshal(r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly)})
+}
+
+// access returns the address at which clients reach the relay: the one in the settings, or
+// else the one to which this client is connected.
+func (s *session) access() string {
+	host := cmp.Or(s.p.config.RemotingAccessAddr, s.p.config.LocalServeAddr)
+	if host == "" {
+		host = s.down.Local().Addr().String()
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(s.p.relay.addr.Port())))
+}
+
+// back sends a broker's request to the client, and the answer back to the broker.
+func (s *session) back(r *remoting.Request) {
+	if r.Code == protocol.CodeCheckTransactionState {
+		if !s.mayCheck(r) {
+			r.Error(protocol.RespNoPermission, "the client of the proxy may not send to the topic of the message")
+			return
+		}
+		// client-go does not name the broker when it answers with END_TRANSACTION.
+		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, half{broker: firstOf(r.Fields, "bname")})
+	}
+	r.Fields = r.Fields.Unsigned() // Java's brokers pass the administrator's signature on
+	if r.IsOneway() {
+		_ = s.down.Oneway(&r.Command) // fails only if the client is gone, which the broker learns too
+		r.Ignore()
+		return
+	}
+	gone := func() { r.Error(protocol.RespSystemError, "the client of the proxy does not answer") }
+	err := s.down.Go(&r.Command, backPatience, func(answer *protocol.Command, err error) {
+		if err != nil {
+			gone()
+			return
+		}
+		r.Reply(answer)
+	})
+	if err != nil {
+		gone()
+	}
 }

@@ -1,0 +1,92 @@
+package conf
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"os/user"
+	"strings"
+)
+
+const maxAddressList = 64 << 10
+
+// AskAddressServer asks a web server for the name servers of an environment. The answer
+// is a line of addresses, separated by semicolons. The port of domain is 8080 unless it
+// names another.
+func AskAddressServer(ctx context.Context, domain, environment string) ([]string, error) {
+	if !strings.Contains(domain, ":") {
+		domain += ":8080"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+domain+"/rocketmq/"+environment, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close() //nolint:errcheck // only read from
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s answers %s", req.URL, resp.Status)
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAddressList))
+	if err != nil {
+		return nil, fmt.Errorf("answer of %s: %w", req.URL, err)
+	}
+	first, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n")
+	list := strings.FieldsFunc(first, func(r rune) bool { return r == ';' || r == '\r' || r == ' ' })
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%s lists nobody", req.URL)
+	}
+	return list, nil
+}
+
+// tlsFile is where Java looks for the TLS settings that the programs of a machine share, its
+// default tls.config.file.
+const tlsFile = "/etc/rocketmq/tls.properties"
+
+// LoadTLS reads the shared TLS settings into targets. The file is the one that
+// tls.config.file names among a program's own settings, else tlsFile if it exists. It is an
+// error if a file that is named cannot be read.
+func LoadTLS(log *slog.Logger, own *Properties, targets ...any) error {
+	path, named := own.Get("tls.config.file")
+	if !named {
+		path = tlsFile
+	}
+	p, err := Load(path)
+	switch {
+	case err != nil && named:
+		return err
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		log.Warn("TLS settings have no effect", "err", err)
+	}
+	Warn(log, Apply(p, targets...))
+	return nil
+}
+
+// Home returns the default parent folder of RocketMQ's stores and settings. It is $HOME or,
+// for a service without that variable, the home folder of the user in the system's
+// database. If there is neither, it is "", and no node starts.
+func Home() string {
+	if home := os.Getenv("HOME"); home != "" {
+		return home
+	}
+	u, err := user.Current()
+	if err != nil {
+		return ""
+	}
+	return u.HomeDir
+}
+
+// NameServers returns the environment variable NAMESRV_ADDR: addresses separated by ";".
+func NameServers() string { return os.Getenv("NAMESRV_ADDR") }
+
+// RocketMQHome returns the environment variable ROCKETMQ_HOME. Java does not start without
+// it. We do, because none of our files are there.
+func RocketMQHome() string { return os.Getenv("ROCKETMQ_HOME") }

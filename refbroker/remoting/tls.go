@@ -1,0 +1,293 @@
+package remoting
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/big"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/conf"
+)
+
+// TLSSettings are Java's TLS settings of a node, with their Java names. Embed them in a
+// configuration struct. Files that change are read again.
+type TLSSettings struct {
+	Mode        string `conf:"tls.server.mode" oneof:"disabled|permissive|enforcing"`
+	SelfSigned  bool   `conf:"tls.test.mode.enable"` // make a certificate at start, and ignore the paths
+	CertPath    string `conf:"tls.server.certPath"`
+	KeyPath     string `conf:"tls.server.keyPath"` // PEM
+	KeyPassword string `conf:"tls.server.keyPassword"`
+	ClientAuth  string `conf:"tls.server.need.client.auth" oneof:"none|optional|require"`
+	AuthClient  string `conf:"tls.server.authClient" oneof:"|true|false"` // verify who signed the certificates of clients; empty: true if TrustPath is set
+	TrustPath   string `conf:"tls.server.trustCertPath"`                  // authorities that may have signed them; empty: those that the system trusts
+	ConfigFile  string `conf:"tls.config.file"`                           // a file with more of these settings; the command reads it, not this package
+	TLSClientSettings
+}
+
+// DefaultTLSSettings returns Java's defaults: clients may connect with or without TLS,
+// and the certificate is self-signed.
+func DefaultTLSSettings() TLSSettings {
+	return TLSSettings{Mode: "permissive", SelfSigned: true, ClientAuth: "none"}
+}
+
+// Set applies the settings to o. It fails when a file that they name cannot be used.
+func (s TLSSettings) Set(o *ServerOptions) error {
+	log := cmp.Or(o.Log, slog.Default())
+	o.TLS = map[string]TLSMode{"disabled": TLSDisabled, "enforcing": TLSEnforcing}[s.Mode]
+	if o.TLS == TLSDisabled {
+		return nil
+	}
+	if s.SelfSigned {
+		WarnIgnored(log, s.CertPath, s.KeyPath, s.TrustPath)
+		return nil
+	}
+	cert, err := Certificate(log, s.CertPath, s.KeyPath, s.KeyPassword)
+	if err != nil {
+		return fmt.Errorf("tls.server.certPath %q and tls.server.keyPath %q: %w", s.CertPath, s.KeyPath, err)
+	}
+	o.TLSConfig = &tls.Config{
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil },
+		ClientAuth:     map[string]tls.ClientAuthType{"optional": tls.RequestClientCert, "require": tls.RequireAnyClientCert}[s.ClientAuth],
+		MinVersion:     tls.VersionTLS12,
+	}
+	if o.TLSConfig.ClientAuth == tls.NoClientCert {
+		return nil
+	}
+	if s.AuthClient == "false" || s.AuthClient == "" && s.TrustPath == "" {
+		log.Warn("clients may show any certificate; to have them verified, set tls.server.trustCertPath or tls.server.authClient=true")
+		return nil
+	}
+	o.TLSConfig.VerifyConnection, err = verifier(log, "tls.server.trustCertPath", s.TrustPath, x509.ExtKeyUsageClientAuth)
+	return err
+}
+
+// WarnIgnored warns if one of the paths to certificates is set. Test mode, which is on by
+// default, ignores them.
+func WarnIgnored(log *slog.Logger, paths ...string) {
+	if path := cmp.Or(paths...); path != "" {
+		log.Warn("TLS is in test mode, which ignores certificates: to have them used, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
+	}
+}
+
+// ToOthers returns the TLS configuration for the connections that the node makes to
+// other nodes, nil for none.
+func (s *TLSSettings) ToOthers(log *slog.Logger) (*tls.Config, error) {
+	return s.TLSClientSettings.Config(log, s.Mode, s.SelfSigned)
+}
+
+// TLSClientSettings are Java's TLS settings for the connections that a node makes to
+// other nodes, with their Java names. Embed them in a configuration struct. Files that
+// change are read again.
+type TLSClientSettings struct {
+	Enable            string `conf:"tls.enable" oneof:"|true|false"` // empty: true if the node's own servers enforce TLS
+	UseTLS            string `conf:"useTLS" oneof:"|true|false"`     // overrides Enable; Java saves it in a node's file
+	AuthServer        bool   `conf:"tls.client.authServer"`          // verify who signed the certificates of servers; their names are never checked
+	ClientTrustPath   string `conf:"tls.client.trustCertPath"`       // authorities that may have signed them; empty: those that the system trusts
+	ClientCertPath    string `conf:"tls.client.certPath"`            // shown to servers that ask for it
+	ClientKeyPath     string `conf:"tls.client.keyPath"`             // PEM
+	ClientKeyPassword string `conf:"tls.client.keyPassword"`
+}
+
+// UsesTLS reports whether the connections of a node whose servers have a
+// tls.server.mode are encrypted.
+func (s *TLSClientSettings) UsesTLS(mode string) bool {
+	wanted := cmp.Or(s.UseTLS, s.Enable)
+	return wanted == "true" || wanted == "" && mode == "enforcing"
+}
+
+// Config returns the value for ClientOptions.TLS of a node whose own servers have
+// tls.server.mode mode. With test, every server is trusted and the paths are ignored.
+// It fails when a file that the settings name cannot be used.
+func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*tls.Config, error) {
+	if !s.UsesTLS(mode) {
+		return nil, nil
+	}
+	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} //nolint:gosec // nodes are known by address: see verifier
+	if test {
+		WarnIgnored(log, s.ClientCertPath, s.ClientKeyPath, s.ClientTrustPath)
+		return c, nil
+	}
+	if s.ClientCertPath != "" || s.ClientKeyPath != "" {
+		cert, err := Certificate(log, s.ClientCertPath, s.ClientKeyPath, s.ClientKeyPassword)
+		if err != nil {
+			return nil, fmt.Errorf("tls.client.certPath %q and tls.client.keyPath %q: %w", s.ClientCertPath, s.ClientKeyPath, err)
+		}
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert(), nil }
+	}
+	if !s.AuthServer {
+		return c, nil
+	}
+	var err error
+	c.VerifyConnection, err = verifier(log, "tls.client.trustCertPath", s.ClientTrustPath, x509.ExtKeyUsageServerAuth)
+	return c, err
+}
+
+// TLSOfTool returns the value for ClientOptions.TLS of a program that is no node, from the
+// properties that Java's tools take from the options of their JVM: tls.enable=true,
+// tls.client.certPath, … (TlsSystemConfig). Without tls.enable=true or
+// tls.server.mode=enforcing it is nil. The file that tls.config.file names may have the other
+// ones, else /etc/rocketmq/tls.properties. TLSOfTool fails when a file that is named cannot
+// be used.
+func TLSOfTool(properties map[string]string) (*tls.Config, error) {
+	own := &conf.Properties{}
+	for key, value := range properties {
+		own.Set(key, value)
+	}
+	s, log := DefaultTLSSettings(), slog.New(slog.DiscardHandler)
+	if conf.Apply(own, &s); !s.UsesTLS(s.Mode) {
+		return nil, nil
+	}
+	if err := conf.LoadTLS(log, own, &s); err != nil {
+		return nil, fmt.Errorf("tls.config.file: %w", err)
+	}
+	conf.Apply(own, &s) // they override the file
+	return s.ToOthers(log)
+}
+
+// SelfSigned returns a TLS configuration with a new self-signed certificate, as Java's
+// server makes it in test mode (tls.test.mode.enable, on by default).
+func SelfSigned() (*tls.Config, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, fmt.Errorf("make a key for TLS: %w", err)
+	}
+	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
+	if err != nil {
+		return nil, fmt.Errorf("make a serial number for TLS: %w", err)
+	}
+	now := time.Now()
+	template := &x509.Certificate{
+		SerialNumber: serial,
+		Subject:      pkix.Name{CommonName: "refbroker"},
+		DNSNames:     []string{"localhost"},
+		NotBefore:    now.Add(-24 * time.Hour),
+		NotAfter:     now.AddDate(10, 0, 0),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	if err != nil {
+		return nil, fmt.Errorf("make a certificate for TLS: %w", err)
+	}
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		MinVersion:   tls.VersionTLS12,
+	}, nil
+}
+
+// renewed is a value that is loaded from files, and loaded again when they change:
+// certificates are renewed while their node runs. Each TLS handshake checks the files,
+// which is cheap compared to the handshake.
+type renewed[T any] struct {
+	paths []string
+	load  func(files [][]byte) (T, error)
+
+	mu    sync.Mutex
+	files [][]byte // their last content, or the error of reading them
+	value T
+}
+
+// renewing returns a function that returns the value which load makes of the files. It
+// fails if the files cannot be used now. If they change later and cannot be used then,
+// that is logged, and the old value stays.
+func renewing[T any](log *slog.Logger, load func(files [][]byte) (T, error), paths ...string) (func() T, error) {
+	r := &renewed[T]{paths: paths, load: load}
+	return func() T {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if err := r.reload(); err != nil {
+			log.Warn("changed files of TLS cannot be used, what they held before stays in force", "files", paths, "err", err)
+		}
+		return r.value
+	}, r.reload()
+}
+
+// reload loads the files if they have changed. If that fails, it returns the error once
+// for each change.
+func (r *renewed[T]) reload() error {
+	files, err := readAll(r.paths)
+	if err != nil {
+		files = [][]byte{[]byte(err.Error())}
+	}
+	if slices.EqualFunc(files, r.files, bytes.Equal) {
+		return nil
+	}
+	r.files = files
+	if err != nil {
+		return err
+	}
+	value, err := r.load(files)
+	if err == nil {
+		r.value = value
+	}
+	return err
+}
+
+func readAll(paths []string) (files [][]byte, err error) {
+	for _, path := range paths {
+		file, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, file)
+	}
+	return files, nil
+}
+
+// Certificate returns a function that returns the certificate in two PEM files, and
+// reads them again when they have changed. The key may be encrypted with password.
+func Certificate(log *slog.Logger, certPath, keyPath, password string) (func() *tls.Certificate, error) {
+	return renewing(log, func(files [][]byte) (*tls.Certificate, error) {
+		key, err := plainKey(files[1], password)
+		if err != nil {
+			return nil, err
+		}
+		pair, err := tls.X509KeyPair(files[0], key)
+		return &pair, err
+	}, certPath, keyPath)
+}
+
+// verifier returns a check of the certificate of the other side, if it showed one. An
+// authority from the file at path has to have signed it, or, if path is empty, one that
+// the system trusts. The name in the certificate is not checked, because nodes are known
+// by address.
+func verifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (func(tls.ConnectionState) error, error) {
+	trusted := func() *x509.CertPool { return nil }
+	if path != "" {
+		var err error
+		if trusted, err = renewing(log, pool, path); err != nil {
+			return nil, fmt.Errorf("%s %q: %w", setting, path, err)
+		}
+	}
+	return func(state tls.ConnectionState) error {
+		if len(state.PeerCertificates) == 0 {
+			return nil
+		}
+		between := x509.NewCertPool()
+		for _, cert := range state.PeerCertificates[1:] {
+			between.AddCert(cert)
+		}
+		_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: trusted(), Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}})
+		return err
+	}, nil
+}
+
+func pool(files [][]byte) (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(files[0]) {
+		return nil, errors.New("holds no certificate in PEM")
+	}
+	return pool, nil
+}
