@@ -242,7 +242,7 @@ func TestTargetsByRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Offsets(t.Context(), r)
+	c.FetchOffsets(t.Context(), r)
 	one, two := node(c, "broker-a-1").Address, node(c, "broker-a-2").Address
 	want := &Roles{Leader: node(c, "controller-2").Address, Groups: []Group{{
 		Name: "broker-a", Master: two, Epoch: 7,
@@ -317,7 +317,7 @@ func TestCheckFault(t *testing.T) {
 		{Action: faults.Delay, Target: "x"}, {Action: faults.Loss, Target: "x"}, {Action: faults.Loss, Target: "x", Share: 1.1},
 		{Action: faults.Partition, Target: "x", Way: "up"}, {Action: faults.SlowDisk, Target: "x"},
 	} {
-		if CheckFields(f) == nil {
+		if CheckFaultFields(f) == nil {
 			t.Errorf("%+v is fine", f)
 		}
 	}

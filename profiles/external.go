@@ -125,7 +125,9 @@ func (c *externalCluster) NameServers() []string                     { return c.
 func (c *externalCluster) Settings() map[string]string               { return map[string]string{} }
 func (c *externalCluster) Exits() <-chan Exit                        { return c.exits }
 func (c *externalCluster) Roles(ctx context.Context) (*Roles, error) { return c.inspector.Roles(ctx) }
-func (c *externalCluster) Offsets(ctx context.Context, r *Roles)     { c.inspector.FetchOffsets(ctx, r) }
+func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
+	c.inspector.FetchOffsets(ctx, r)
+}
 
 func (c *externalCluster) Nodes() (all []Node) {
 	for _, n := range c.nodes {
@@ -196,7 +198,7 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	if len(c.nodes) == 0 {
 		return nil, ErrUnmanaged
 	}
-	if err := CheckFields(f); err != nil {
+	if err := CheckFaultFields(f); err != nil {
 		return nil, err
 	}
 	n, err := c.findNode(ctx, f.Target)

@@ -78,9 +78,9 @@ func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	return nil
 }
 
-// CheckFields returns an error if the fields of a fault do not fit together. It does not
+// CheckFaultFields returns an error if the fields of a fault do not fit together. It does not
 // look at the target.
-func CheckFields(f faults.Fault) error {
+func CheckFaultFields(f faults.Fault) error {
 	kind := f.Action.Kind()
 	switch {
 	case kind == 0:
@@ -109,7 +109,7 @@ func CheckFields(f faults.Fault) error {
 
 // CheckFault returns a one-sentence error if a fault is not possible with this profile on this machine.
 func (p *Profile) CheckFault(f faults.Fault) error {
-	if err := CheckFields(f); err != nil {
+	if err := CheckFaultFields(f); err != nil {
 		return err
 	}
 	if why := p.Unsupported(string(f.Action)); why != "" {

@@ -376,7 +376,9 @@ func (c *localCluster) NameServers() []string                     { return c.add
 func (c *localCluster) Settings() map[string]string               { return maps.Clone(c.settings) }
 func (c *localCluster) Exits() <-chan Exit                        { return c.exits }
 func (c *localCluster) Roles(ctx context.Context) (*Roles, error) { return c.inspector().Roles(ctx) }
-func (c *localCluster) Offsets(ctx context.Context, r *Roles)     { c.inspector().FetchOffsets(ctx, r) }
+func (c *localCluster) FetchOffsets(ctx context.Context, r *Roles) {
+	c.inspector().FetchOffsets(ctx, r)
+}
 
 // Nodes leaves out the nodes that were never started, of which there are none once Start has returned.
 func (c *localCluster) Nodes() (all []Node) {

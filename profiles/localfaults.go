@@ -86,7 +86,7 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, res
 }
 
 func (c *localCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error) {
-	if err := CheckFields(f); err != nil {
+	if err := CheckFaultFields(f); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()

@@ -75,8 +75,8 @@ type Cluster interface {
 	Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 	// Roles queries the current roles of the nodes. With an error it returns a partial result.
 	Roles(ctx context.Context) (*Roles, error)
-	// Offsets sets Offset in all replicas of r. A frozen replica delays it by two seconds.
-	Offsets(ctx context.Context, r *Roles)
+	// FetchOffsets sets Offset in all replicas of r. A frozen replica delays it by two seconds.
+	FetchOffsets(ctx context.Context, r *Roles)
 }
 
 // Options are the arguments of Profile.Start.

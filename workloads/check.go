@@ -141,7 +141,7 @@ func (d *decoder) features() (f features) {
 	for _, p := range d.plan.Producers {
 		f.ordered = f.ordered || p.Ordered
 		f.delays = f.delays || p.Delay.Level > 0 || p.Delay.After.Kind != ""
-		f.transactions = f.transactions || p.Transaction.On()
+		f.transactions = f.transactions || p.Transaction.Enabled()
 		f.requests = f.requests || p.Request
 	}
 	for _, p := range d.plan.Phases {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// Demand parses a threshold that is not in the workload, for example one from the
+// ParseThreshold parses a threshold that is not in the workload, for example one from the
 // command line. It may name the phases and groups of p. Its Text has single spaces
 // around the comparison, as in a file. The error is one sentence. It is an error if p never
 // has such a figure, but not if p has too few messages for it: the caller may make p longer.
-func (p *Plan) Demand(text string) (Threshold, error) {
+func (p *Plan) ParseThreshold(text string) (Threshold, error) {
 	d := &decoder{plan: p, files: []*source{{}}}
 	t, ok := d.threshold(&node{kind: scalarNode, text: text}, "", "")
 	if ok {
@@ -58,9 +58,9 @@ func parseFor(m measure, text string) (float64, error) {
 	return v, err
 }
 
-// Scalable returns the mean and the highest rate of a phase, per second, for the
+// ScalableRates returns the mean and the highest rate of a phase, per second, for the
 // arrivals that Intensity changes. Traces and closed loops do not belong to them.
-func (ph Phase) Scalable() (mean, peak float64) {
+func (ph Phase) ScalableRates() (mean, peak float64) {
 	for _, a := range ph.Arrivals {
 		if a.Process == Constant || a.Process == Poisson {
 			mean += a.Planned(ph.Duration) / ph.Duration.Seconds()

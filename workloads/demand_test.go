@@ -26,7 +26,7 @@ func TestDemand(t *testing.T) {
 		{"\x1b[31m <= 2", "", "there is no"},
 		{"lost =< 0", "", "did you mean `<=`?"},
 	} {
-		got, err := plan.Demand(tt.text)
+		got, err := plan.ParseThreshold(tt.text)
 		switch {
 		case tt.mistake == "" && (err != nil || got.Text != tt.want):
 			t.Errorf("%q is read as %q, %v", tt.text, got.Text, err)
@@ -47,7 +47,7 @@ func TestAtTheLimit(t *testing.T) {
 		"send.errorRate <= 0.7%": 7. / 1000, "send.errorRate <= 0.07%": 7. / 10_000, "send.max <= 8.03s": 8_030_000, "send.p99 <= 2.01ms": 2010,
 		"send.rate >= 100/m": 100. / 60, "acked >= 123456789": 123_456_789,
 	} {
-		if limit, err := plan.Demand(text); err != nil || !limit.Holds(v) {
+		if limit, err := plan.ParseThreshold(text); err != nil || !limit.Holds(v) {
 			t.Errorf("%s is %v and is not met by %v: %v", text, limit.Value, v, err)
 		}
 	}

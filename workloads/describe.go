@@ -51,7 +51,7 @@ func (g *Producer) traits() []string {
 	}
 	add(g.Batch > 1, "batches of %d", g.Batch)
 	add(g.Delay.Level > 0 || g.Delay.After.Kind != "", "%s", g.Delay.describe())
-	add(g.Transaction.On(), "%s", g.Transaction.describe())
+	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
 	add(g.Request, "each asks for a reply")
 	return all
 }

@@ -145,8 +145,8 @@ func (p *Plan) Faults() []*faults.Fault {
 	return all
 }
 
-// LeaveOut removes all faults with this action from the plan.
-func (p *Plan) LeaveOut(action faults.Action) {
+// RemoveFaults removes all faults with this action from the plan.
+func (p *Plan) RemoveFaults(action faults.Action) {
 	p.LeftOut = append(p.LeftOut, string(action))
 	for i := range p.Phases {
 		ph := &p.Phases[i]

@@ -47,7 +47,7 @@ func (p *Plan) Needs() []Need {
 		add(g.Batch > 1, Batches, who)
 		add(g.Delay.Level > 0, DelayLevels, who)
 		add(g.Delay.After.Kind != "", Timers, who)
-		add(g.Transaction.On(), Transactions, who)
+		add(g.Transaction.Enabled(), Transactions, who)
 		add(g.Request, Requests, who)
 	}
 	for _, c := range p.Consumers {

@@ -17,7 +17,7 @@ type Plan struct {
 	SHA256      string // of Text
 	FilesSHA256 string // of the arrivals and bodies in other files; "" if it uses none
 	Set         []string
-	LeftOut     []string // actions of the faults that LeaveOut removed, in order
+	LeftOut     []string // actions of the faults that RemoveFaults removed, in order
 	Seed        uint64
 	Intensity   float64           // as written; the rates below are already multiplied by it
 	Scale       float64           // as written; the times below are already multiplied by it
@@ -78,8 +78,8 @@ type Transaction struct {
 	CheckCommit float64
 }
 
-// On reports whether the producer sends in transactions.
-func (t Transaction) On() bool { return t.Commit+t.Rollback+t.Unknown > 0 }
+// Enabled reports whether the producer sends in transactions.
+func (t Transaction) Enabled() bool { return t.Commit+t.Rollback+t.Unknown > 0 }
 
 // Property is a user property of each message, which SQL filters can use. Its value is
 // one of Values, chosen by weight, or a whole number drawn from Number.

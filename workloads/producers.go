@@ -79,7 +79,7 @@ func (d *decoder) checkTogether(o *object, p *Producer) {
 		o.refuse("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys", "write `keys`, for example `keys: uniform`")
 	}
 	set := map[string]bool{
-		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.On(),
+		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
 		"delay": p.Delay.Level > 0 || p.Delay.After.Kind != "",
 	}
 	for _, c := range []struct{ key, with, why string }{

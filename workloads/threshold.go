@@ -254,8 +254,8 @@ func (t Threshold) Holds(v float64) bool {
 	return false
 }
 
-// Worse reports whether a measured value is further from meeting the threshold than another.
-func (t Threshold) Worse(v, than float64) bool {
+// IsWorse reports whether a measured value is further from meeting the threshold than another.
+func (t Threshold) IsWorse(v, than float64) bool {
 	switch t.Cmp {
 	case "<", "<=":
 		return v > than
@@ -267,9 +267,9 @@ func (t Threshold) Worse(v, than float64) bool {
 	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
 }
 
-// Shown returns a measured value as text, in the unit of the threshold. An infinite
+// FormatValue returns a measured value as text, in the unit of the threshold. An infinite
 // time means that a backlog was never worked off, or that a gap did not end.
-func (t Threshold) Shown(v float64) string {
+func (t Threshold) FormatValue(v float64) string {
 	switch {
 	case t.Fault != "" && math.IsInf(v, 1):
 		return "it did not end"

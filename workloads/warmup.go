@@ -16,7 +16,7 @@ const warmRate = 2000.
 // it, and a second one has the full rates: under them, nodes run other code.
 func (p *Plan) WarmUp(length time.Duration) []*Plan {
 	full := p.warmUp(length)
-	mean, _ := full.Phases[0].Scalable()
+	mean, _ := full.Phases[0].ScalableRates()
 	if mean <= warmRate {
 		return []*Plan{full}
 	}

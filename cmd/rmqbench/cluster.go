@@ -214,7 +214,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	if f.wait && f.lasts == 0 && slices.Contains(lasting, fault.Action) {
 		return fault, errors.New("--wait would wait for ever: add --for, so that the fault ends")
 	}
-	return fault, profiles.CheckFields(fault)
+	return fault, profiles.CheckFaultFields(fault)
 }
 
 // lasting are the actions that last until they are ended.

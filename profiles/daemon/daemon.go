@@ -288,7 +288,7 @@ func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		roles, status.Problem = &profiles.Roles{}, "The roles of the nodes are not known: "+err.Error()
 	}
-	s.cluster.Offsets(r.Context(), roles)
+	s.cluster.FetchOffsets(r.Context(), roles)
 	for _, n := range s.cluster.Nodes() {
 		status.Nodes = append(status.Nodes, statusOf(n, roles, err == nil))
 	}

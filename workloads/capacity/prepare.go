@@ -149,7 +149,7 @@ func (s *Search) parseObjectives() error {
 func parseObjective(plan *workloads.Plan, text string) (objective, error) {
 	m := lagBounded.FindStringSubmatch(text)
 	if m == nil {
-		t, err := plan.Demand(text)
+		t, err := plan.ParseThreshold(text)
 		if err != nil && strings.Contains(strings.ToLower(text), "lag") {
 			err = fmt.Errorf("%w; the objective for a lag is `lag bounded`", err)
 		}
@@ -158,7 +158,7 @@ func parseObjective(plan *workloads.Plan, text string) (objective, error) {
 	one := objective{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
 	switch p := findPhase(plan, m[1]); {
 	case m[1] != "" && (p == nil || p.Warmup): // the same sentence as for thresholds
-		_, err := plan.Demand(m[1] + ".send.p99 <= 1s")
+		_, err := plan.ParseThreshold(m[1] + ".send.p99 <= 1s")
 		return one, err
 	case p != nil && len(p.Arrivals) == 0:
 		return one, fmt.Errorf("there would be no backlog: nothing is sent in phase %s", m[1])
@@ -187,7 +187,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	}
 	best := false // among those named
 	for _, p := range s.job.Plan.Phases {
-		mean, top := p.Scalable()
+		mean, top := p.ScalableRates()
 		if peak = max(peak, top); p.Warmup || mean <= 0 {
 			continue
 		}

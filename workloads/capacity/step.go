@@ -119,7 +119,7 @@ func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Th
 	if group != "" {
 		of += "." + group
 	}
-	t.Text = fmt.Sprintf("%s.send.errorRate <= %s", of, t.Shown(t.Value))
+	t.Text = fmt.Sprintf("%s.send.errorRate <= %s", of, t.FormatValue(t.Value))
 	return judge.Of(s.job.Plan, rec).Threshold(t)
 }
 

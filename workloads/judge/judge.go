@@ -58,7 +58,7 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 		v, ok = s.Figure(t.Metric)
 		return v, s.Shown(t, v), ok
 	}
-	return v, t.Shown(v), ok
+	return v, t.FormatValue(v), ok
 }
 
 // backlog returns a metric of the backlog at the start of a phase: catchUp in microseconds,

@@ -57,16 +57,16 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 // Shown returns a figure as text, in the unit of its threshold.
 func (s *Sum) Shown(t workloads.Threshold, v float64) string {
 	if math.IsInf(v, 1) {
-		share := workloads.Threshold{Unit: "ratio"}.Shown(float64(s.Failed) / float64(s.Samples()))
+		share := workloads.Threshold{Unit: "ratio"}.FormatValue(float64(s.Failed) / float64(s.Samples()))
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
 			return fmt.Sprintf("never received: %s of the messages", share)
 		}
 		return fmt.Sprintf("not answered: %s of the messages had errors", share)
 	}
 	if t.Metric == "rate" && s.Offered > 0 {
-		return fmt.Sprintf("%s of %s offered", t.Shown(v), t.Shown(results.PerSecond(s.Offered, s.Span)))
+		return fmt.Sprintf("%s of %s offered", t.FormatValue(v), t.FormatValue(results.PerSecond(s.Offered, s.Span)))
 	}
-	return t.Shown(v)
+	return t.FormatValue(v)
 }
 
 // Samples returns how many messages have a place in the latencies, failed ones included.

@@ -117,7 +117,7 @@ func (e *engine) longestWay(c *workloads.Consumer) (d time.Duration) {
 			continue
 		}
 		d = max(d, e.longestDelay(p))
-		if p.Transaction.Unknown > 0 || p.Transaction.On() && e.troubled() {
+		if p.Transaction.Unknown > 0 || p.Transaction.Enabled() && e.troubled() {
 			d = max(d, longestCheck(e.cfg.Broker, 2))
 		}
 	}

@@ -210,7 +210,7 @@ func (e *engine) keepsPlace(producer int) bool {
 	for g := range e.plan.Producers {
 		p := &e.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {
-			return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.On()
+			return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.Enabled()
 		}
 	}
 	return false

@@ -383,7 +383,7 @@ func (e *engine) startProducer(ctx context.Context, g, number, n int) (*instance
 	i := newInstance(e, g, number, e.own(n))
 	producer, err := e.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
 		Group: e.names.of("producer-" + p.Name), Instance: i.name, Topic: i.topic, MaxInFlight: max(1, p.MaxInFlight) + mostUsers(e.plan, p.Name),
-		Timeout: p.Timeout, Transaction: p.Transaction.On(), Request: p.Request, Done: i.done, Stagger: random.Stagger(number),
+		Timeout: p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.done, Stagger: random.Stagger(number),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting producer %s: %w", i.name, err)

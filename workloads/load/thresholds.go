@@ -172,7 +172,7 @@ func (w *window) judge(at time.Duration) {
 		w.blamed = w.blame()
 		w.missed = w.blamed == ""
 	}
-	if ok && (!w.judged || w.Worse(v, w.worst)) {
+	if ok && (!w.judged || w.IsWorse(v, w.worst)) {
 		w.judged, w.worst, w.shown, w.when = true, v, s.Shown(w.Threshold, v), min(at, w.began+w.Window)
 	}
 }

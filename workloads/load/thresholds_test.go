@@ -178,7 +178,7 @@ func TestWorse(t *testing.T) {
 		{"<", 10, 5, 4}, {"<=", 10, 11, 10}, {">", 10, 4, 5}, {">=", 10, 9, 12}, {"==", 10, 7, 12}, {"!=", 10, 10, 11},
 	} {
 		w := workloads.Threshold{Cmp: c.cmp, Value: c.value}
-		if !w.Worse(c.a, c.b) || w.Worse(c.b, c.a) || w.Worse(c.a, c.a) {
+		if !w.IsWorse(c.a, c.b) || w.IsWorse(c.b, c.a) || w.IsWorse(c.a, c.a) {
 			t.Errorf("%s %g: %g is worse than %g", c.cmp, c.value, c.a, c.b)
 		}
 	}

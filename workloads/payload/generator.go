@@ -201,7 +201,7 @@ func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
 			m.DeliverAt = m.Intended.Add(after).Round(time.Millisecond)
 		}
 	}
-	if g.transaction.On() {
+	if g.transaction.Enabled() {
 		m.Transaction, m.Check = g.drawTransaction(&s)
 	}
 }

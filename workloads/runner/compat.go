@@ -76,7 +76,7 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 	}
 	var warnings []string
 	for _, action := range slices.Sorted(maps.Keys(of)) {
-		plan.LeaveOut(action)
+		plan.RemoveFaults(action)
 		warnings = append(warnings, fmt.Sprintf("%d of %d faults were left out, because %s is not possible here: %s", of[action], len(all), action, why[action]))
 	}
 	return warnings

@@ -136,9 +136,9 @@ func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results
 		if t.Metric == "rate" {
 			v = results.PerSecond(count, time.Duration(span)*time.Millisecond)
 		}
-		if out.Actual == "no samples" || t.Worse(v, worst) {
+		if out.Actual == "no samples" || t.IsWorse(v, worst) {
 			until := (time.Duration(p.EndMillis) * time.Millisecond).Round(100 * time.Millisecond)
-			worst, out.Passed, out.Actual = v, t.Holds(v), fmt.Sprintf("%s in the %s until %s", t.Shown(v), t.Window, until)
+			worst, out.Passed, out.Actual = v, t.Holds(v), fmt.Sprintf("%s in the %s until %s", t.FormatValue(v), t.Window, until)
 		}
 		count, span = 0, 0
 		return nil
