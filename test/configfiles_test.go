@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 var updateGolden = flag.Bool("update", false, "keep what Java writes as the golden files of other packages")
@@ -94,7 +95,7 @@ func (f *storeDir) configFiles() map[string]any {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		standard, err := protocol.LenientJSON(text)
+		standard, err := fastjson.ToStandard(text)
 		if err != nil {
 			f.t.Fatalf("%s: %v\n%s", name, err, text)
 		}

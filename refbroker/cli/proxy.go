@@ -20,7 +20,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/proxy"
-	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/protocol/fastjson"
 	"rmqbench/refbroker/remoting"
 )
 
@@ -191,7 +191,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 func loadProxyFile(path string) (*conf.Properties, error) {
 	text, err := os.ReadFile(path)
 	if err == nil {
-		text, err = protocol.LenientJSON(text)
+		text, err = fastjson.ToStandard(text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("configuration file %s cannot be read: %w", path, err)

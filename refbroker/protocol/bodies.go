@@ -38,6 +38,9 @@ func (q MessageQueue) Compare(o MessageQueue) int {
 		strings.Compare(q.BrokerName, o.BrokerName), cmp.Compare(q.QueueID, o.QueueID))
 }
 
+// CompareKey implements fastjson.ObjectKey.
+func (q MessageQueue) CompareKey(other any) int { return q.Compare(other.(MessageQueue)) }
+
 type plainQueue MessageQueue
 
 // MarshalText writes a queue that is a key of a map, for encoding/json: its JSON as a string.

@@ -7,9 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // RegisterBrokerBody is the body of REGISTER_BROKER. It has two forms. The
@@ -74,7 +78,7 @@ func inflatedSize(body []byte) (int, error) {
 		return 0, err
 	}
 	if n > maxRegistration {
-		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", ErrDecodedTooLarge, maxRegistration)
+		return 0, fmt.Errorf("%w: it inflates to more than %d bytes", fastjson.ErrDecodedTooLarge, maxRegistration)
 	}
 	return int(n), nil
 }
@@ -101,14 +105,14 @@ func (b *RegisterBrokerBody) inflate(body []byte, version int32) error {
 
 // decodeParts reads the inflated form.
 func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
-	left := allowance(registrationLimit(len(text)))
-	topicCost := elementCost(reflect.TypeOf(b.TopicConfigs.TopicConfigTable))
-	mappingCost := elementCost(reflect.TypeOf(b.TopicConfigs.TopicQueueMappingInfoMap))
+	left := fastjson.Budget(registrationLimit(len(text)))
+	topicCost := fastjson.ElementCost(reflect.TypeOf(b.TopicConfigs.TopicConfigTable))
+	mappingCost := fastjson.ElementCost(reflect.TypeOf(b.TopicConfigs.TopicQueueMappingInfoMap))
 	part, text, ok := cutSized(text, 4)
 	if !ok {
 		return errors.New("data version cut short")
 	}
-	if err := unmarshal(part, &b.TopicConfigs.DataVersion, &left); err != nil {
+	if err := fastjson.Unmarshal(part, &b.TopicConfigs.DataVersion, &left); err != nil {
 		return err
 	}
 	b.TopicConfigs.TopicConfigTable = map[string]TopicConfig{}
@@ -117,7 +121,7 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 		if c.TopicName != "" {
 			b.TopicConfigs.TopicConfigTable[c.TopicName] = c
 		}
-		return errors.Join(err, left.take(topicCost))
+		return errors.Join(err, left.Take(topicCost))
 	})
 	if err != nil {
 		return err
@@ -126,15 +130,15 @@ func (b *RegisterBrokerBody) decodeParts(text []byte, version int32) error {
 	if !ok {
 		return errors.New("filter servers cut short")
 	}
-	if err := unmarshal(part, &b.FilterServerList, &left); err != nil || version < version500 {
+	if err := fastjson.Unmarshal(part, &b.FilterServerList, &left); err != nil || version < version500 {
 		return err
 	}
 	b.TopicConfigs.TopicQueueMappingInfoMap = map[string]TopicQueueMappingInfo{}
 	_, err = eachPart(text, "mappings", func(part []byte) error {
 		var info TopicQueueMappingInfo
-		err := unmarshal(part, &info, &left)
+		err := fastjson.Unmarshal(part, &info, &left)
 		b.TopicConfigs.TopicQueueMappingInfoMap[info.Topic] = info
-		return errors.Join(err, left.take(mappingCost))
+		return errors.Join(err, left.Take(mappingCost))
 	})
 	return err
 }
@@ -161,7 +165,7 @@ func eachPart(text []byte, what string, f func(part []byte) error) ([]byte, erro
 
 // parseTopicText reads "name read write perm filterType attributes". Attributes that
 // cannot be read are ignored. If the text has fewer than five words, the topic has no name.
-func parseTopicText(text string, left *allowance) (TopicConfig, error) {
+func parseTopicText(text string, left *fastjson.Budget) (TopicConfig, error) {
 	c := NewTopicConfig("")
 	parts := strings.SplitN(text, " ", topicTextParts)
 	if len(parts) < topicTextParts-1 {
@@ -179,7 +183,7 @@ func parseTopicText(text string, left *allowance) (TopicConfig, error) {
 	c.ReadQueueNums, c.WriteQueueNums, c.Perm = numbers[0], numbers[1], numbers[2]
 	if len(parts) == topicTextParts {
 		attributes := map[string]string{}
-		if unmarshal([]byte(parts[5]), &attributes, left) == nil && attributes != nil {
+		if fastjson.Unmarshal([]byte(parts[5]), &attributes, left) == nil && attributes != nil {
 			c.Attributes = attributes
 		}
 	}
@@ -202,7 +206,7 @@ func (b *RegisterBrokerBody) appendParts(dst []byte) []byte {
 	t := &b.TopicConfigs
 	dst = appendSized(dst, Marshal(t.DataVersion))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(t.TopicConfigTable)))
-	for _, name := range sortedKeys(t.TopicConfigTable) {
+	for _, name := range slices.Sorted(maps.Keys(t.TopicConfigTable)) {
 		c := t.TopicConfigTable[name]
 		dst = appendSized(dst, fmt.Appendf(nil, "%s %d %d %d %s %s", c.TopicName,
 			c.ReadQueueNums, c.WriteQueueNums, c.Perm, c.TopicFilterType, Marshal(c.Attributes)))
@@ -213,7 +217,7 @@ func (b *RegisterBrokerBody) appendParts(dst []byte) []byte {
 	}
 	dst = appendSized(dst, Marshal(servers))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(t.TopicQueueMappingInfoMap)))
-	for _, name := range sortedKeys(t.TopicQueueMappingInfoMap) {
+	for _, name := range slices.Sorted(maps.Keys(t.TopicQueueMappingInfoMap)) {
 		dst = appendSized(dst, Marshal(t.TopicQueueMappingInfoMap[name]))
 	}
 	return dst

@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 const subVersion = 1700000000123
@@ -135,7 +137,7 @@ func TestCasts(t *testing.T) {
 		`{"int":"five"}`, `{"int":3000000000}`, `{"long":"9223372036854775808"}`, `{"truth":"perhaps"}`, `{"float":"x"}`, `{"float":"NaN"}`,
 		`{"enum":2}`, `{"enum":true}`, `{"inner":5}`, `{"texts":"x"}`, `{"table":[1]}`, `{"queues":[{"queueId":"x"}]}`,
 	} {
-		if err := Unmarshal([]byte(bad), new(all)); !errors.Is(err, ErrBadJSON) {
+		if err := Unmarshal([]byte(bad), new(all)); !errors.Is(err, fastjson.ErrBadJSON) {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}

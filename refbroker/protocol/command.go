@@ -9,7 +9,7 @@
 //     SendMessageRequestHeader. Those of rare requests are plain structs for HeaderFields
 //     and DecodeHeader.
 //   - JSON bodies: the structs are in the body_*.go files. Unmarshal and Marshal read
-//     and write them. LenientJSON turns the output of fastjson into standard JSON.
+//     and write them. ToStandard turns the output of fastjson into standard JSON.
 //     UnmarshalRequest also limits the memory that a body may decode to.
 //   - Messages: DecodeMessage and AppendMessage; batches: DecodeBatch and
 //     AppendBatchItem; properties: Property, AppendProperty and others.

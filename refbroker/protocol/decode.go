@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"unsafe"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // maxFields bounds the fields of one command, so that a frame cannot make its
@@ -135,32 +137,48 @@ func cutBinaryField(b []byte) (key, value, rest []byte, ok bool) {
 // alias returns b as a string without copying it.
 func alias(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
+// decodeJSONFields appends the members of extFields that are not null to c.Fields.
+func decodeJSONFields(s *fastjson.Scanner, c *Command) {
+	if c.Fields == nil {
+		c.Fields = Fields{}
+	}
+	_ = s.Object(func(key string) { // s keeps the error
+		if v, ok := s.Value(); ok {
+			if len(c.Fields) == maxFields {
+				s.Fail()
+			}
+			c.Fields = append(c.Fields, Field{key, v})
+		}
+	})
+}
+
 // decodeJSONHeader reads the header leniently, as fastjson does: any order, any
 // white space, unknown members skipped.
 func decodeJSONHeader(b []byte, c *Command) error {
-	s := scanner{b: b}
+	s := fastjson.NewScanner(b)
 	code, fields := int32(0), false
 	c.Language = LanguageJava // if the header names none
-	err := s.object(func(key string) bool {
+	err := s.Object(func(key string) {
 		switch key {
 		case "code":
-			code = s.int32()
+			code = s.Int32()
 		case "language":
-			c.Language = parseLanguage(s.text())
+			c.Language = parseLanguage(s.Text())
 		case "version":
-			c.Version = s.int32()
+			c.Version = s.Int32()
 		case "opaque":
-			c.Opaque = s.int32()
+			c.Opaque = s.Int32()
 		case "flag":
-			c.Flag = s.int32()
+			c.Flag = s.Int32()
 		case "remark":
-			c.Remark = s.text()
+			c.Remark = s.Text()
 		case "extFields":
-			fields = s.fields(c)
+			if fields = s.IsObject(); fields {
+				decodeJSONFields(&s, c)
+			}
 		default:
-			s.skip()
+			s.Skip()
 		}
-		return !s.failed
 	})
 	if err != nil {
 		return fmt.Errorf("%w: JSON header: %w", ErrBadFrame, err)

@@ -7,6 +7,8 @@ import (
 	"math"
 	"strconv"
 	"sync"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // The frame of a command, as in RocketMQ's RemotingCommand (integers big-endian):
@@ -87,7 +89,7 @@ func appendJSONHeader(dst []byte, c *Command) []byte {
 	dst = strconv.AppendInt(dst, int64(c.Opaque), 10)
 	if c.Remark != "" {
 		dst = append(dst, `,"remark":`...)
-		dst = appendJSONString(dst, c.Remark)
+		dst = fastjson.AppendString(dst, c.Remark)
 	}
 	dst = append(dst, `,"serializeTypeCurrentRPC":"JSON","version":`...)
 	dst = strconv.AppendInt(dst, int64(c.Version), 10)
@@ -149,7 +151,7 @@ func (e *FieldEncoder) String(key, value string) {
 		e.buf = append(e.buf, value...)
 		return
 	}
-	e.buf = appendJSONString(e.buf, value)
+	e.buf = fastjson.AppendString(e.buf, value)
 }
 
 // Bytes is String for text in a byte slice.
@@ -162,7 +164,7 @@ func (e *FieldEncoder) Bytes(key string, value []byte) {
 		e.buf = append(e.buf, value...)
 		return
 	}
-	e.buf = appendJSONString(e.buf, value)
+	e.buf = fastjson.AppendString(e.buf, value)
 }
 
 // Int writes a number in decimal.
@@ -210,49 +212,7 @@ func (e *FieldEncoder) key(key string) bool {
 		e.buf = append(e.buf, ',')
 	}
 	e.more = true
-	e.buf = appendJSONString(e.buf, key)
+	e.buf = fastjson.AppendString(e.buf, key)
 	e.buf = append(e.buf, ':')
 	return true
-}
-
-const hexDigits = "0123456789abcdef"
-
-// mustEscape marks the bytes that cannot stand in a JSON string as they are.
-var mustEscape = func() (t [256]bool) {
-	for b := range 0x20 {
-		t[b] = true
-	}
-	t['"'], t['\\'] = true, true
-	return t
-}()
-
-// appendJSONString appends s as a JSON string. Bytes that are not UTF-8 pass
-// through: readers replace them, and nothing else is lost.
-func appendJSONString[T string | []byte](dst []byte, s T) []byte {
-	dst = append(dst, '"')
-	start := 0
-	for i := range len(s) {
-		if !mustEscape[s[i]] {
-			continue
-		}
-		dst = append(dst, s[start:i]...)
-		dst = appendEscape(dst, s[i])
-		start = i + 1
-	}
-	dst = append(dst, s[start:]...)
-	return append(dst, '"')
-}
-
-func appendEscape(dst []byte, b byte) []byte {
-	switch b {
-	case '"', '\\':
-		return append(dst, '\\', b)
-	case '\n':
-		return append(dst, '\\', 'n')
-	case '\r':
-		return append(dst, '\\', 'r')
-	case '\t':
-		return append(dst, '\\', 't')
-	}
-	return append(dst, '\\', 'u', '0', '0', hexDigits[b>>4], hexDigits[b&15])
 }

@@ -3,7 +3,6 @@ package protocol
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"maps"
 	"math"
 	"net/netip"
@@ -197,40 +196,6 @@ func FuzzBodies(f *testing.F) {
 			if diff := cmp.Diff(first.Interface(), second.Interface(), cmpopts.EquateEmpty()); diff != "" {
 				t.Fatalf("%s\nin %s", diff, again)
 			}
-		}
-	})
-}
-
-func FuzzLenientJSON(f *testing.F) {
-	for _, tt := range lenientTests {
-		f.Add([]byte(tt.in))
-	}
-	for _, g := range goldens(f) {
-		if body := g.command(f).Body; len(body) > 0 && body[0] == '{' {
-			f.Add(body)
-		}
-	}
-	f.Fuzz(func(t *testing.T, src []byte) {
-		before := bytes.Clone(src)
-		out, err := LenientJSON(src)
-		if !bytes.Equal(src, before) {
-			t.Fatal("the input was changed")
-		}
-		var want, got any
-		standard := json.Unmarshal(src, &want) == nil
-		if err != nil {
-			return
-		}
-		if !json.Valid(out) {
-			t.Fatalf("not JSON: %q", out)
-		}
-		if standard && !bytes.Contains(out, []byte(`ref`)) && !bytes.Contains(src, []byte("ref")) && !bytes.Contains(src, []byte(`\u`)) {
-			if err := json.Unmarshal(out, &got); err != nil || !reflect.DeepEqual(got, want) {
-				t.Fatalf("%q became %q", src, out)
-			}
-		}
-		if _, err := LenientJSON(out); err != nil {
-			t.Fatalf("its own output %q: %v", out, err)
 		}
 	})
 }

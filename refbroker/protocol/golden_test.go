@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // golden is a frame that went over the wire between RocketMQ's own programs;
@@ -365,7 +367,7 @@ func sameTree(t *testing.T, a, b []byte) bool { return cmp.Equal(tree(t, a), tre
 // tree reads a body without a type.
 func tree(t *testing.T, body []byte) (v any) {
 	t.Helper()
-	standard, err := LenientJSON(body)
+	standard, err := fastjson.ToStandard(body)
 	if err == nil {
 		err = json.Unmarshal(standard, &v)
 	}

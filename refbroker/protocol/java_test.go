@@ -23,6 +23,7 @@ import (
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // javaClasses are the classes of Java's bodies by our types, below
@@ -89,7 +90,7 @@ func (o *oracle) ask() map[string]any {
 		}
 		var v any
 		if err := json.Unmarshal([]byte(parts[3]), &v); err != nil {
-			text, err := protocol.LenientJSON([]byte(parts[3]))
+			text, err := fastjson.ToStandard([]byte(parts[3]))
 			if err != nil || json.Unmarshal(text, &v) != nil {
 				o.t.Errorf("answer of the oracle: %v in %s", err, parts[3])
 			}

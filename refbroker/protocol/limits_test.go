@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 func TestUnmarshalRequestRefusesExpansion(t *testing.T) {
@@ -20,7 +22,7 @@ func TestUnmarshalRequestRefusesExpansion(t *testing.T) {
 		"escapes in a key":   `{{{{"` + strings.Repeat("\x01", 100_000) + `":1}:1}:1}:1}`,
 	} {
 		var beat HeartbeatData
-		if err := UnmarshalRequest([]byte(body), &beat); !errors.Is(err, ErrDecodedTooLarge) || len(beat.ConsumerDataSet) > 0 {
+		if err := UnmarshalRequest([]byte(body), &beat); !errors.Is(err, fastjson.ErrDecodedTooLarge) || len(beat.ConsumerDataSet) > 0 {
 			t.Errorf("%s: %v, %d groups decoded", name, err, len(beat.ConsumerDataSet))
 		}
 	}
@@ -49,7 +51,7 @@ func TestCompressedRegistrationIsBounded(t *testing.T) {
 	servers := "[" + strings.Repeat(`"",`, 4<<20) + "]"
 	z.Write(appendSized(append(appendSized(nil, []byte("{}")), 0, 0, 0, 0), []byte(servers)))
 	z.Close()
-	if _, err := DecodeRegisterBrokerBody(body.Bytes(), Version); !errors.Is(err, ErrDecodedTooLarge) {
+	if _, err := DecodeRegisterBrokerBody(body.Bytes(), Version); !errors.Is(err, fastjson.ErrDecodedTooLarge) {
 		t.Errorf("%d bytes that hold 4 million strings: %v", body.Len(), err)
 	}
 	if cost := (&Command{Code: CodeRegisterBroker, Body: body.Bytes()}).DecodedCost(0); cost < int64(len(servers)) {

@@ -3,8 +3,9 @@ package protocol
 import (
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // Tags of the messages in a cluster's revive topic, whose bodies are a
@@ -80,25 +81,24 @@ var errNoCheckpoint = errors.New("lacks topic, group or the right number of offs
 // Decode fills c from body, which it may change. c does not refer to body afterwards.
 func (c *PopCheckpoint) Decode(body []byte) error {
 	*c = PopCheckpoint{}
-	s := scanner{b: body}
-	err := s.object(func(key string) bool {
+	s := fastjson.NewScanner(body)
+	err := s.Object(func(key string) {
 		switch key {
 		case "bm":
-			c.BitMap = uint32(s.int64())
+			c.BitMap = uint32(s.Int64())
 		case "it":
-			c.InvisibleTime = s.int64()
+			c.InvisibleTime = s.Int64()
 		case "le":
-			c.LogEnd = s.int64()
+			c.LogEnd = s.Int64()
 		case "n":
-			c.Num = s.int32()
+			c.Num = s.Int32()
 		case "d":
-			c.Diffs = numbers[int32](&s, MaxPopMessages)
+			c.Diffs = fastjson.Integers[int32](&s, MaxPopMessages)
 		case "rp":
-			c.Attempts = strings.Clone(s.text())
+			c.Attempts = strings.Clone(s.Text())
 		default:
-			s.popped(key, &c.BrokerName, &c.Group, &c.Topic, &c.PopTime, &c.StartOffset, &c.QueueID)
+			decodePopMember(&s, key, &c.BrokerName, &c.Group, &c.Topic, &c.PopTime, &c.StartOffset, &c.QueueID)
 		}
-		return !s.failed
 	})
 	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num)) {
 		err = errNoCheckpoint
@@ -109,17 +109,16 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 // Decode fills a from body, which it may change. a does not refer to body afterwards.
 func (a *PopAck) Decode(body []byte) error {
 	*a = PopAck{}
-	s := scanner{b: body}
-	err := s.object(func(key string) bool {
+	s := fastjson.NewScanner(body)
+	err := s.Object(func(key string) {
 		switch key {
 		case "ao":
-			a.AckOffset = s.int64()
+			a.AckOffset = s.Int64()
 		case "aol":
-			a.AckOffsets = numbers[int64](&s, MaxPopMessages)
+			a.AckOffsets = fastjson.Integers[int64](&s, MaxPopMessages)
 		default:
-			s.popped(key, &a.BrokerName, &a.Group, &a.Topic, &a.PopTime, &a.StartOffset, &a.QueueID)
+			decodePopMember(&s, key, &a.BrokerName, &a.Group, &a.Topic, &a.PopTime, &a.StartOffset, &a.QueueID)
 		}
-		return !s.failed
 	})
 	if err == nil && (a.Topic == "" || a.Group == "") {
 		err = errNoCheckpoint
@@ -127,23 +126,23 @@ func (a *PopAck) Decode(body []byte) error {
 	return named("acknowledgement of a pop", err)
 }
 
-// popped reads what checkpoints and acknowledgements have in common.
-func (s *scanner) popped(key string, broker, group, topic *string, popTime, start *int64, queue *int32) {
+// decodePopMember reads what checkpoints and acknowledgements have in common.
+func decodePopMember(s *fastjson.Scanner, key string, broker, group, topic *string, popTime, start *int64, queue *int32) {
 	switch key {
 	case "bn":
-		*broker = strings.Clone(s.text())
+		*broker = strings.Clone(s.Text())
 	case "c":
-		*group = strings.Clone(s.text())
+		*group = strings.Clone(s.Text())
 	case "t":
-		*topic = strings.Clone(s.text())
+		*topic = strings.Clone(s.Text())
 	case "pt":
-		*popTime = s.int64()
+		*popTime = s.Int64()
 	case "so":
-		*start = s.int64()
+		*start = s.Int64()
 	case "q":
-		*queue = s.int32()
+		*queue = s.Int32()
 	default:
-		s.skip()
+		s.Skip()
 	}
 }
 
@@ -151,34 +150,5 @@ func named(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: %w: %w", what, ErrBadJSON, err)
-}
-
-func (s *scanner) int64() int64 {
-	v, ok := s.value()
-	if !ok || s.failed {
-		return 0
-	}
-	n, err := strconv.ParseInt(alias(v), 10, 64)
-	if err != nil {
-		s.fail()
-	}
-	return n
-}
-
-// numbers reads a list of at most most numbers, or null.
-func numbers[T int32 | int64](s *scanner, most int) (all []T) {
-	if !s.take('[') {
-		if string(s.token()) != "null" {
-			s.fail()
-		}
-		return nil
-	}
-	for !s.failed && !s.take(']') {
-		n := s.int64()
-		if all = append(all, T(n)); len(all) > most || int64(T(n)) != n || !s.take(',') && s.peek() != ']' {
-			s.fail()
-		}
-	}
-	return all
+	return fmt.Errorf("%s: %w: %w", what, fastjson.ErrBadJSON, err)
 }

@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/protocol/fastjson"
 	"rmqbench/refbroker/statictopic"
 )
 
@@ -48,7 +49,7 @@ func readJSON(t *testing.T, path string) (v any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	standard, err := protocol.LenientJSON(text)
+	standard, err := fastjson.ToStandard(text)
 	if err == nil {
 		err = json.Unmarshal(standard, &v)
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // Checkpoint is the checkpoint file. Times are store times in ms.
@@ -92,7 +93,7 @@ func readable(path string) error {
 	if len(b) == 0 {
 		return errEmpty
 	}
-	if b, err = protocol.LenientJSON(b); err != nil {
+	if b, err = fastjson.ToStandard(b); err != nil {
 		return err
 	}
 	return json.Unmarshal(b, new(map[string]json.RawMessage)) // all of them are objects

@@ -1,11 +1,13 @@
-package protocol
+package fastjson
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,21 +20,21 @@ const (
 	maxKeyDepth = 3   // and objects that are keys: each level doubles the escapes
 )
 
-// LenientJSON converts JSON that fastjson 1.2 writes or accepts to standard JSON. Keys
+// ToStandard converts JSON that fastjson 1.2 writes or accepts to standard JSON. Keys
 // without quotes get them, even keys that are objects or arrays: {{"queueId":1}:5}
 // becomes {"{\"queueId\":1}":5}. A {"$ref":"$.path"} is replaced by the value at that
 // path, or by null if there is none. Single quotes, extra commas, raw control characters
 // and comments are corrected. Errors wrap ErrBadJSON. src is not changed.
-func LenientJSON(src []byte) ([]byte, error) { return lenientJSON(src, target{}, nil) }
+func ToStandard(src []byte) ([]byte, error) { return standardize(src, target{}, nil) }
 
-// lenientJSON is LenientJSON, and also converts the values to the types of a target. It takes
+// standardize is ToStandard, and also converts the values to the types of a target. It takes
 // the memory that decoding the result will need from left.
-func lenientJSON(src []byte, to target, left *allowance) ([]byte, error) {
-	l := lenient{src: src, left: left}
+func standardize(src []byte, to target, left *Budget) ([]byte, error) {
+	l := converter{src: src, budget: left}
 	if err := l.convert(to); err != nil || !l.refs {
 		return l.out, err
 	}
-	if err := left.take(genericCost * l.values); err != nil {
+	if err := left.Take(genericCost * l.values); err != nil {
 		return nil, err
 	}
 	limit := max(1<<20, 16*len(l.out))
@@ -43,12 +45,12 @@ func lenientJSON(src []byte, to target, left *allowance) ([]byte, error) {
 	if err != nil || left == nil {
 		return resolved, err
 	}
-	counted := lenient{src: resolved, left: left} // a reference may stand for a long list
+	counted := converter{src: resolved, budget: left} // a reference may stand for a long list
 	return resolved, counted.convert(to)
 }
 
 // convert converts all of src.
-func (l *lenient) convert(to target) error {
+func (l *converter) convert(to target) error {
 	l.out = make([]byte, 0, len(l.src)+len(l.src)/8)
 	l.value(0, to)
 	if l.err == nil && l.peek() != 0 {
@@ -61,19 +63,19 @@ func (l *lenient) convert(to target) error {
 	return nil
 }
 
-// take counts n bytes of decoded memory. Escapes that make out longer than src count too.
-func (l *lenient) take(n int64) {
+// charge counts n bytes of decoded memory. Escapes that make out longer than src count too.
+func (l *converter) charge(n int64) {
 	if grown := len(l.out) - l.i - l.i/8; grown > l.grown {
 		n += int64(grown - l.grown)
 		l.grown = grown
 	}
-	if err := l.left.take(n); err != nil && l.err == nil {
+	if err := l.budget.Take(n); err != nil && l.err == nil {
 		l.err, l.i = err, len(l.src)
 	}
 }
 
-// lenient converts src into out.
-type lenient struct {
+// converter converts src into out.
+type converter struct {
 	src  []byte
 	i    int
 	out  []byte
@@ -81,12 +83,12 @@ type lenient struct {
 	keys int  // objects that are keys around this place
 	err  error
 
-	left   *allowance
+	budget *Budget
 	grown  int   // bytes of out that were taken from left
 	values int64 // how many units of genericCost the tree takes that resolveRefs builds
 }
 
-func (l *lenient) fail(what string) {
+func (l *converter) fail(what string) {
 	if l.err == nil {
 		l.err = errors.New(what)
 	}
@@ -94,7 +96,7 @@ func (l *lenient) fail(what string) {
 }
 
 // peek skips white space and comments; 0 at the end.
-func (l *lenient) peek() byte {
+func (l *converter) peek() byte {
 	for l.i < len(l.src) {
 		switch c := l.src[l.i]; {
 		case c == ' ' || c == '\t' || c == '\n' || c == '\r' || c == '\f' || c == '\b':
@@ -111,7 +113,7 @@ func (l *lenient) peek() byte {
 }
 
 // skipComment skips a comment to the end of the line, or one in /* */.
-func (l *lenient) skipComment() bool {
+func (l *converter) skipComment() bool {
 	rest := l.src[l.i:]
 	end, skip := []byte("\n"), 1
 	switch {
@@ -129,7 +131,7 @@ func (l *lenient) skipComment() bool {
 	return true
 }
 
-func (l *lenient) value(depth int, to target) {
+func (l *converter) value(depth int, to target) {
 	start := len(l.out)
 	l.values++
 	switch c := l.peek(); {
@@ -151,19 +153,19 @@ func (l *lenient) value(depth int, to target) {
 	}
 }
 
-func (l *lenient) object(depth int, to target) {
+func (l *converter) object(depth int, to target) {
 	l.i++
-	element, cost := to.element(), elementCost(to.t)
+	element, cost := to.element(), ElementCost(to.t)
 	l.out = append(l.out, '{')
 	for more, first := false, true; l.next('}', &more); first = false {
-		if l.take(cost); first { // a map allocates eight entries at once
+		if l.charge(cost); first { // a map allocates eight entries at once
 			l.values += 5
-			l.take(4 * cost)
+			l.charge(4 * cost)
 		}
 		start := len(l.out)
 		l.key(depth)
 		if to.kind() == reflect.Struct {
-			element = l.member(start, to.t)
+			element = l.renameMember(start, to.t)
 		}
 		if l.peek() != ':' {
 			l.fail("no colon after a key")
@@ -176,26 +178,26 @@ func (l *lenient) object(depth int, to target) {
 	l.out = append(l.out, '}')
 }
 
-// member returns the target of the member whose key begins at start, and gives
+// renameMember returns the target of the member whose key begins at start, and gives
 // it the name that encoding/json knows.
-func (l *lenient) member(start int, t reflect.Type) target {
+func (l *converter) renameMember(start int, t reflect.Type) target {
 	if l.err != nil {
 		return target{}
 	}
-	m := memberCalled(t, alias(l.out[start+1:len(l.out)-1]))
+	m := findMember(t, alias(l.out[start+1:len(l.out)-1]))
 	if m == nil {
 		return target{}
 	}
-	l.out = appendJSONString(l.out[:start], m.name)
+	l.out = AppendString(l.out[:start], m.name)
 	return m.to
 }
 
-func (l *lenient) array(depth int, to target) {
+func (l *converter) array(depth int, to target) {
 	l.i++
-	element, cost := to.element(), elementCost(to.t)
+	element, cost := to.element(), ElementCost(to.t)
 	l.out = append(l.out, '[')
 	for more := false; l.next(']', &more); {
-		l.take(cost)
+		l.charge(cost)
 		l.value(depth+1, element)
 	}
 	l.out = append(l.out, ']')
@@ -203,7 +205,7 @@ func (l *lenient) array(depth int, to target) {
 
 // next reports whether there is another element before the bracket end. If there is
 // none, it consumes the bracket. It skips extra commas.
-func (l *lenient) next(end byte, more *bool) bool {
+func (l *converter) next(end byte, more *bool) bool {
 	commas := 0
 	for l.peek() == ',' {
 		l.i++
@@ -227,7 +229,7 @@ func (l *lenient) next(end byte, more *bool) bool {
 	return true
 }
 
-func (l *lenient) key(depth int) {
+func (l *converter) key(depth int) {
 	switch l.peek() {
 	case '"', '\'':
 		start := len(l.out)
@@ -236,12 +238,12 @@ func (l *lenient) key(depth int) {
 	case '{', '[':
 		l.objectKey(depth)
 	default:
-		l.quote(l.token())
+		l.appendQuoted(l.token())
 	}
 }
 
-// quote appends text as a string, after it has counted the escapes that this takes.
-func (l *lenient) quote(text []byte) {
+// appendQuoted appends text as a string, after it has counted the escapes that this takes.
+func (l *converter) appendQuoted(text []byte) {
 	escapes := 0
 	for _, c := range text {
 		if c < ' ' {
@@ -251,13 +253,13 @@ func (l *lenient) quote(text []byte) {
 		}
 	}
 	l.grown += escapes
-	if l.take(int64(escapes)); l.err == nil {
-		l.out = appendJSONString(l.out, text)
+	if l.charge(int64(escapes)); l.err == nil {
+		l.out = AppendString(l.out, text)
 	}
 }
 
 // objectKey turns a key that is an object or a list into a string.
-func (l *lenient) objectKey(depth int) {
+func (l *converter) objectKey(depth int) {
 	if l.keys++; l.keys > maxKeyDepth {
 		l.fail("objects as keys nested too deep")
 		return
@@ -266,13 +268,13 @@ func (l *lenient) objectKey(depth int) {
 	if l.value(depth+1, target{}); l.err == nil {
 		text := bytes.Clone(l.out[start:])
 		l.out = l.out[:start]
-		l.quote(text)
+		l.appendQuoted(text)
 	}
 	l.keys--
 }
 
 // token reads up to a delimiter.
-func (l *lenient) token() []byte {
+func (l *converter) token() []byte {
 	start := l.i
 	for l.i < len(l.src) && !delimiter[l.src[l.i]] {
 		l.i++
@@ -283,7 +285,7 @@ func (l *lenient) token() []byte {
 	return l.src[start:l.i]
 }
 
-func (l *lenient) literal() {
+func (l *converter) literal() {
 	switch t := l.token(); {
 	case l.err != nil:
 	case string(t) == "NaN" || string(t) == "undefined":
@@ -296,7 +298,7 @@ func (l *lenient) literal() {
 }
 
 // string copies a string, its escapes made standard.
-func (l *lenient) string() {
+func (l *converter) string() {
 	quote := l.src[l.i]
 	l.i++
 	l.out = append(l.out, '"')
@@ -311,7 +313,7 @@ func (l *lenient) string() {
 		case mustEscape[c]:
 			l.out = appendEscape(l.out, c)
 			l.i++
-			l.take(0)
+			l.charge(0)
 		default:
 			l.out = append(l.out, c)
 			l.i++
@@ -320,9 +322,9 @@ func (l *lenient) string() {
 	l.fail("string not closed")
 }
 
-func (l *lenient) escape() {
+func (l *converter) escape() {
 	rest := l.src[l.i+1:]
-	s := scanner{b: l.src}
+	s := Scanner{b: l.src}
 	switch {
 	case len(rest) == 0:
 		l.fail("string not closed")
@@ -376,7 +378,7 @@ func (r *refWriter) write(v any, depth int) error {
 	case map[string]any:
 		if path, ok := v["$ref"].(string); ok && len(v) == 1 {
 			r.limit -= len(path)
-			return r.write(lookup(r.root, path), depth+1)
+			return r.write(resolvePath(r.root, path), depth+1)
 		}
 		return r.writeMap(v, depth)
 	case []any:
@@ -384,7 +386,7 @@ func (r *refWriter) write(v any, depth int) error {
 	case json.Number:
 		r.out = append(r.out, v...)
 	case string:
-		r.out = appendJSONString(r.out, v)
+		r.out = AppendString(r.out, v)
 	case bool:
 		r.out = strconv.AppendBool(r.out, v)
 	default:
@@ -395,11 +397,11 @@ func (r *refWriter) write(v any, depth int) error {
 
 func (r *refWriter) writeMap(m map[string]any, depth int) error {
 	r.out = append(r.out, '{')
-	for i, k := range sortedKeys(m) {
+	for i, k := range slices.Sorted(maps.Keys(m)) {
 		if i > 0 {
 			r.out = append(r.out, ',')
 		}
-		r.out = append(appendJSONString(r.out, k), ':')
+		r.out = append(AppendString(r.out, k), ':')
 		if err := r.write(m[k], depth+1); err != nil {
 			return err
 		}
@@ -422,10 +424,10 @@ func (r *refWriter) writeList(list []any, depth int) error {
 	return nil
 }
 
-// lookup returns the value at a path such as $.table.a\-b[0]. A backslash escapes the
+// resolvePath returns the value at a path such as $.table.a\-b[0]. A backslash escapes the
 // special character after it. References to the parent or to the root are cycles, for
 // which lookup returns nothing.
-func lookup(v any, path string) any {
+func resolvePath(v any, path string) any {
 	path, ok := strings.CutPrefix(path, "$")
 	if !ok || path == "" {
 		return nil

@@ -1,52 +1,37 @@
-package protocol
+package fastjson
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"unsafe"
 )
 
-// Marshal returns the JSON of a body, in the form that Java's fastjson and client-go
-// read. It has no white space, and members in alphabetical order, which are named by the
-// tags of encoding/json. Nil pointers are left out. Nil slices and maps are written as
-// empty ones, unless they are omitempty. Byte slices are base64. Keys that are numbers
-// have quotes. Keys that are a MessageQueue are objects: {{"brokerName":…}:5}, which is
-// not standard JSON.
-func Marshal(v any) []byte { return AppendJSON(nil, v) }
-
-// MarshalUnquoted is Marshal, but without quotes around keys that are numbers. fastjson
-// writes them like that to old clients.
-func MarshalUnquoted(v any) []byte {
-	w := bodyWriter{bare: true}
+// Append appends the JSON of v to dst.
+func Append(dst []byte, v any) []byte {
+	w := encoder{out: dst}
 	w.value(reflect.ValueOf(v))
 	return w.out
 }
 
-// AppendJSON appends the JSON that Marshal returns.
-func AppendJSON(dst []byte, v any) []byte {
-	w := bodyWriter{out: dst}
+// AppendUnquoted is like Append, but writes numeric keys without quotes, as fastjson does by default.
+func AppendUnquoted(dst []byte, v any) []byte {
+	w := encoder{out: dst, unquotedKeys: true}
 	w.value(reflect.ValueOf(v))
 	return w.out
 }
 
-// Unmarshal reads a body into v, as encoding/json does, but accepts what fastjson
-// accepts: clients in C++ and Python write enums as numbers, and some numbers as text.
-// It knows two more tags: enum:"A,B" lists the names of an enum in Java's order, and
-// also:"name" is another name of a member. Errors wrap ErrBadJSON.
-//
-// Unmarshal is for files and for the responses of nodes. See UnmarshalRequest.
-func Unmarshal(body []byte, v any) error { return unmarshal(body, v, nil) }
-
-func unmarshal(body []byte, v any, left *allowance) error {
-	standard, err := lenientJSON(body, targetOf(reflect.TypeOf(v), nil), left)
+// Unmarshal decodes body into v.
+func Unmarshal(body []byte, v any, left *Budget) error {
+	standard, err := standardize(body, targetOf(reflect.TypeOf(v), nil), left)
 	if err != nil {
 		return fmt.Errorf("read %T: %w", v, err)
 	}
@@ -56,18 +41,23 @@ func unmarshal(body []byte, v any, left *allowance) error {
 	return nil
 }
 
-type bodyWriter struct {
-	out  []byte
-	bare bool // numbers as keys stay without quotes
+// ObjectKey must be implemented by a struct that is the key of a map. Such keys are written as objects.
+type ObjectKey interface {
+	// CompareKey orders the keys of one map; other has the type of the receiver.
+	CompareKey(other any) int
+}
+
+type encoder struct {
+	out          []byte
+	unquotedKeys bool // numbers as keys stay without quotes
 }
 
 var (
 	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
 	rawMessage    = reflect.TypeFor[json.RawMessage]()
-	queueKey      = reflect.TypeFor[MessageQueue]()
 )
 
-func (w *bodyWriter) value(v reflect.Value) {
+func (w *encoder) value(v reflect.Value) {
 	if !v.IsValid() {
 		w.out = append(w.out, "null"...)
 		return
@@ -78,7 +68,7 @@ func (w *bodyWriter) value(v reflect.Value) {
 	}
 	switch v.Kind() {
 	case reflect.String:
-		w.out = appendJSONString(w.out, v.String())
+		w.out = AppendString(w.out, v.String())
 	case reflect.Bool:
 		w.out = strconv.AppendBool(w.out, v.Bool())
 	case reflect.Float32, reflect.Float64:
@@ -86,7 +76,7 @@ func (w *bodyWriter) value(v reflect.Value) {
 	case reflect.Struct:
 		w.object(v)
 	case reflect.Map:
-		w.table(v)
+		w.mapValue(v)
 	case reflect.Slice, reflect.Array:
 		w.list(v)
 	case reflect.Pointer, reflect.Interface:
@@ -96,13 +86,13 @@ func (w *bodyWriter) value(v reflect.Value) {
 	}
 }
 
-func (w *bodyWriter) text(v reflect.Value) {
+func (w *encoder) text(v reflect.Value) {
 	text, _ := v.Interface().(encoding.TextMarshaler).MarshalText() // an enum without a name has none
-	w.out = appendJSONString(w.out, text)
+	w.out = AppendString(w.out, text)
 }
 
 // integer writes an integer. Values of other types become null.
-func (w *bodyWriter) integer(v reflect.Value) {
+func (w *encoder) integer(v reflect.Value) {
 	switch {
 	case v.CanInt():
 		w.out = strconv.AppendInt(w.out, v.Int(), 10)
@@ -113,7 +103,7 @@ func (w *bodyWriter) integer(v reflect.Value) {
 	}
 }
 
-func (w *bodyWriter) float(f float64) {
+func (w *encoder) float(f float64) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		w.out = append(w.out, "null"...)
 		return
@@ -127,10 +117,10 @@ func (w *bodyWriter) float(f float64) {
 
 // member is one field of a struct.
 type member struct {
-	name, also string
-	index      []int
-	omitEmpty  bool
-	to         target
+	name, alias string
+	index       []int
+	omitEmpty   bool
+	to          target
 }
 
 var memberPlans sync.Map // reflect.Type → []member
@@ -157,7 +147,7 @@ func membersOf(t reflect.Type) []member {
 	return plan
 }
 
-func (w *bodyWriter) object(v reflect.Value) {
+func (w *encoder) object(v reflect.Value) {
 	w.out = append(w.out, '{')
 	more := false
 	for _, m := range membersOf(v.Type()) {
@@ -166,13 +156,13 @@ func (w *bodyWriter) object(v reflect.Value) {
 			continue
 		}
 		w.comma(&more)
-		w.out = append(appendJSONString(w.out, m.name), ':')
+		w.out = append(AppendString(w.out, m.name), ':')
 		w.value(f)
 	}
 	w.out = append(w.out, '}')
 }
 
-func (w *bodyWriter) comma(more *bool) {
+func (w *encoder) comma(more *bool) {
 	if *more {
 		w.out = append(w.out, ',')
 	}
@@ -191,7 +181,7 @@ func isEmpty(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-func (w *bodyWriter) table(v reflect.Value) {
+func (w *encoder) mapValue(v reflect.Value) {
 	keys := v.MapKeys()
 	slices.SortFunc(keys, compareKeys)
 	w.out = append(w.out, '{')
@@ -205,11 +195,11 @@ func (w *bodyWriter) table(v reflect.Value) {
 	w.out = append(w.out, '}')
 }
 
-func (w *bodyWriter) key(k reflect.Value) {
+func (w *encoder) key(k reflect.Value) {
 	switch {
-	case k.Type() == queueKey || k.Kind() == reflect.String:
+	case k.Kind() == reflect.Struct || k.Kind() == reflect.String:
 		w.value(k)
-	case w.bare:
+	case w.unquotedKeys:
 		w.integer(k)
 	default:
 		w.out = append(w.out, '"')
@@ -221,14 +211,14 @@ func (w *bodyWriter) key(k reflect.Value) {
 func compareKeys(a, b reflect.Value) int {
 	switch {
 	case a.CanInt():
-		return int(min(max(a.Int()-b.Int(), -1), 1))
-	case a.Type() == queueKey:
-		return a.Interface().(MessageQueue).Compare(b.Interface().(MessageQueue))
+		return cmp.Compare(a.Int(), b.Int())
+	case a.Kind() == reflect.Struct:
+		return a.Interface().(ObjectKey).CompareKey(b.Interface())
 	}
 	return strings.Compare(a.String(), b.String())
 }
 
-func (w *bodyWriter) list(v reflect.Value) {
+func (w *encoder) list(v reflect.Value) {
 	switch {
 	case v.Type() == rawMessage:
 		w.out = append(w.out, v.Bytes()...)
@@ -249,4 +239,5 @@ func (w *bodyWriter) list(v reflect.Value) {
 	w.out = append(w.out, ']')
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+// alias returns b as a string without copying it.
+func alias(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

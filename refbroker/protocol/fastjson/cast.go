@@ -1,4 +1,4 @@
-package protocol
+package fastjson
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ func targetOf(t reflect.Type, names []string) target {
 		t = t.Elem()
 	}
 	switch {
-	case t == reflect.TypeFor[Language]():
+	case t.Kind() != reflect.Struct && t.Implements(textMarshaler): // an enum that parses its own names
 		return target{t: reflect.TypeFor[string]()}
 	case t.Kind() == reflect.Interface, t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
 		return target{}
@@ -45,14 +45,14 @@ func (to target) element() target {
 	return target{}
 }
 
-// memberCalled finds a member of a struct by one of its names, in any case.
-func memberCalled(t reflect.Type, name string) *member {
+// findMember finds a member of a struct by one of its names, in any case.
+func findMember(t reflect.Type, name string) *member {
 	plan := membersOf(t)
 	if i, ok := slices.BinarySearchFunc(plan, name, func(m member, name string) int { return strings.Compare(m.name, name) }); ok {
 		return &plan[i]
 	}
 	for i := range plan {
-		if plan[i].also == name || strings.EqualFold(plan[i].name, name) {
+		if plan[i].alias == name || strings.EqualFold(plan[i].name, name) {
 			return &plan[i]
 		}
 	}
@@ -74,18 +74,18 @@ func (to target) cast(out []byte, start int) []byte {
 	case !quoted && text == "null":
 	case kind == reflect.String && to.names == nil:
 		if !quoted {
-			return appendJSONString(out[:start], bytes.Clone(v))
+			return AppendString(out[:start], bytes.Clone(v))
 		}
 	case quoted && (text == "" || strings.EqualFold(text, "null")):
 		return append(out[:start], "null"...)
 	case kind == reflect.String:
-		return to.enum(out, start)
+		return to.castEnum(out, start)
 	case kind == reflect.Bool:
-		if b, ok := truth(text); ok {
+		if b, ok := parseBool(text); ok {
 			return strconv.AppendBool(out[:start], b)
 		}
 	case kind >= reflect.Int && kind <= reflect.Uint64:
-		if n, ok := whole(text); ok {
+		if n, ok := parseInt(text); ok {
 			return strconv.AppendInt(out[:start], n, 10)
 		}
 	case kind == reflect.Float64 && quoted:
@@ -96,37 +96,37 @@ func (to target) cast(out []byte, start int) []byte {
 	return out
 }
 
-// enum replaces the last value of out, a number or a name in any case, by the name of the
+// castEnum replaces the last value of out, a number or a name in any case, by the name of the
 // enum's constant. Unknown names become null.
-func (to target) enum(out []byte, start int) []byte {
+func (to target) castEnum(out []byte, start int) []byte {
 	text := alias(out[start:])
 	if text[0] != '"' {
 		if n, err := strconv.Atoi(text); err == nil && n >= 0 && n < len(to.names) {
-			return appendJSONString(out[:start], to.names[n])
+			return AppendString(out[:start], to.names[n])
 		}
 		return out
 	}
 	for _, name := range to.names {
 		if strings.EqualFold(name, text[1:len(text)-1]) {
-			return appendJSONString(out[:start], name)
+			return AppendString(out[:start], name)
 		}
 	}
 	return append(out[:start], "null"...)
 }
 
-func truth(text string) (value, ok bool) {
+func parseBool(text string) (value, ok bool) {
 	switch strings.ToUpper(text) {
 	case "TRUE", "Y", "T":
 		return true, true
 	case "FALSE", "N", "F":
 		return false, true
 	}
-	n, ok := whole(text)
+	n, ok := parseInt(text)
 	return n == 1, ok
 }
 
-// whole reads a number, and ignores its fraction and commas between its digits.
-func whole(text string) (int64, bool) {
+// parseInt reads a number, and ignores its fraction and commas between its digits.
+func parseInt(text string) (int64, bool) {
 	switch text {
 	case "true":
 		return 1, true

@@ -1,4 +1,4 @@
-package protocol
+package fastjson
 
 import (
 	"fmt"
@@ -7,18 +7,22 @@ import (
 	"unicode/utf8"
 )
 
-// scanner reads JSON as fastjson writes and accepts it. It replaces escapes in place, so it
+// Scanner reads JSON as fastjson writes and accepts it. It replaces escapes in place, so it
 // changes its input, and needs no memory for text. After the first error it reads nothing
 // more; err says where that was.
-type scanner struct {
+type Scanner struct {
 	b      []byte
 	i      int
 	failed bool
 }
 
-func (s *scanner) fail() { s.failed = true }
+// NewScanner returns a scanner that reads, and may modify, b.
+func NewScanner(b []byte) Scanner { return Scanner{b: b} }
 
-func (s *scanner) err() error {
+// Fail marks the input as malformed at the current position.
+func (s *Scanner) Fail() { s.failed = true }
+
+func (s *Scanner) err() error {
 	if !s.failed {
 		return nil
 	}
@@ -26,7 +30,7 @@ func (s *scanner) err() error {
 }
 
 // peek skips white space and returns the byte after it, 0 at the end.
-func (s *scanner) peek() byte {
+func (s *Scanner) peek() byte {
 	for s.i < len(s.b) {
 		switch s.b[s.i] {
 		case ' ', '\t', '\n', '\r', '\f', '\b':
@@ -38,8 +42,8 @@ func (s *scanner) peek() byte {
 	return 0
 }
 
-// take consumes c if it comes next.
-func (s *scanner) take(c byte) bool {
+// consume consumes c if it comes next.
+func (s *Scanner) consume(c byte) bool {
 	if s.peek() != c || s.failed {
 		return false
 	}
@@ -47,30 +51,31 @@ func (s *scanner) take(c byte) bool {
 	return true
 }
 
-// object reads an object. It calls f at each value, until f returns false; f has to read
+// Object reads an object. It calls f at each value, until f returns false; f has to read
 // the value.
-func (s *scanner) object(f func(key string) bool) error {
-	if !s.take('{') {
-		s.fail()
+func (s *Scanner) Object(f func(key string)) error {
+	if !s.consume('{') {
+		s.Fail()
 		return s.err()
 	}
-	for !s.failed && !s.take('}') {
+	for !s.failed && !s.consume('}') {
 		key := s.key()
-		if !s.take(':') {
-			s.fail()
+		if !s.consume(':') {
+			s.Fail()
 		}
-		if s.failed || !f(key) {
+		if s.failed {
 			break
 		}
-		if !s.take(',') && s.peek() != '}' {
-			s.fail()
+		f(key)
+		if !s.failed && !s.consume(',') && s.peek() != '}' {
+			s.Fail()
 		}
 	}
 	return s.err()
 }
 
 // key reads a key, which fastjson may have left without quotes.
-func (s *scanner) key() string {
+func (s *Scanner) key() string {
 	switch s.peek() {
 	case '"', '\'':
 		return alias(s.quoted())
@@ -79,14 +84,14 @@ func (s *scanner) key() string {
 }
 
 // token reads up to the next delimiter: a number, a literal or a key without quotes.
-func (s *scanner) token() []byte {
+func (s *Scanner) token() []byte {
 	s.peek()
 	start := s.i
 	for s.i < len(s.b) && !delimiter[s.b[s.i]] {
 		s.i++
 	}
 	if s.i == start {
-		s.fail()
+		s.Fail()
 	}
 	return s.b[start:s.i]
 }
@@ -98,67 +103,62 @@ var delimiter = func() (t [256]bool) {
 	return t
 }()
 
-// text reads a value as text: a string without its escapes, null as "", and other values
+// Text reads a value as text: a string without its escapes, null as "", and other values
 // as they are written.
-func (s *scanner) text() string {
-	v, ok := s.value()
-	if !ok {
-		return ""
+func (s *Scanner) Text() string {
+	if v, ok := s.Value(); ok {
+		return v
 	}
-	return alias(v)
+	return ""
 }
 
-// value is text, but tells null from the empty string: ok is false for null.
-func (s *scanner) value() (v []byte, ok bool) {
+// Value is like Text, but ok is false for null.
+func (s *Scanner) Value() (v string, ok bool) {
 	switch s.peek() {
 	case '"', '\'':
-		return s.quoted(), true
+		return alias(s.quoted()), true
 	case '{', '[':
 		start := s.i
-		s.skip()
-		return s.b[start:s.i], true
+		s.Skip()
+		return alias(s.b[start:s.i]), true
 	}
-	v = s.token()
-	return v, string(v) != "null"
+	v = alias(s.token())
+	return v, v != "null"
 }
 
-func (s *scanner) int32() int32 {
-	v, ok := s.value()
+// Int32 reads a number, which may be quoted. Null is 0.
+func (s *Scanner) Int32() int32 { return int32(s.integer(32)) }
+
+// Int64 is like Int32 for 64 bits.
+func (s *Scanner) Int64() int64 { return s.integer(64) }
+
+func (s *Scanner) integer(bits int) int64 {
+	v, ok := s.Value()
 	if !ok || s.failed {
 		return 0
 	}
-	n, err := strconv.ParseInt(alias(v), 10, 32)
+	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
-		s.fail()
+		s.Fail()
 	}
-	return int32(n)
+	return n
 }
 
-// fields reads extFields into c and reports whether they were not null.
-func (s *scanner) fields(c *Command) bool {
-	if s.peek() != '{' {
-		if v := s.token(); string(v) != "null" {
-			s.fail()
-		}
-		return false
+// IsObject reports whether the next value is an object. If it is not, it must be null, which is consumed.
+func (s *Scanner) IsObject() bool { return s.begins('{') }
+
+func (s *Scanner) begins(bracket byte) bool {
+	if s.peek() == bracket {
+		return true
 	}
-	if c.Fields == nil {
-		c.Fields = Fields{}
+	if string(s.token()) != "null" {
+		s.Fail()
 	}
-	_ = s.object(func(key string) bool { // s keeps the error
-		if v, ok := s.value(); ok {
-			if len(c.Fields) == maxFields {
-				s.fail()
-			}
-			c.Fields = append(c.Fields, Field{key, alias(v)})
-		}
-		return !s.failed
-	})
-	return true
+	return false
 }
 
-// skip skips a value of any kind.
-func (s *scanner) skip() {
+// Skip skips a value of any kind.
+func (s *Scanner) Skip() {
 	depth := 0
 	for !s.failed {
 		switch s.peek() {
@@ -170,7 +170,7 @@ func (s *scanner) skip() {
 			depth--
 		case ',', ':':
 			if depth == 0 {
-				s.fail()
+				s.Fail()
 				return
 			}
 			s.i++
@@ -184,11 +184,11 @@ func (s *scanner) skip() {
 		}
 	}
 	if depth < 0 {
-		s.fail()
+		s.Fail()
 	}
 }
 
-func (s *scanner) skipQuoted() {
+func (s *Scanner) skipQuoted() {
 	quote := s.b[s.i]
 	for s.i++; s.i < len(s.b); s.i++ {
 		switch s.b[s.i] {
@@ -200,11 +200,11 @@ func (s *scanner) skipQuoted() {
 		}
 	}
 	s.i = len(s.b)
-	s.fail()
+	s.Fail()
 }
 
 // quoted reads a string and returns it without its escapes.
-func (s *scanner) quoted() []byte {
+func (s *Scanner) quoted() []byte {
 	quote := s.b[s.i]
 	s.i++
 	start := s.i
@@ -217,13 +217,13 @@ func (s *scanner) quoted() []byte {
 			return s.unescape(quote, start)
 		}
 	}
-	s.fail()
+	s.Fail()
 	return nil
 }
 
 // unescape is the part of quoted from the first escape on. It moves the text to the left,
 // because no escape is shorter than what it stands for.
-func (s *scanner) unescape(quote byte, start int) []byte {
+func (s *Scanner) unescape(quote byte, start int) []byte {
 	w := s.i
 	for s.i < len(s.b) {
 		switch c := s.b[s.i]; c {
@@ -241,7 +241,7 @@ func (s *scanner) unescape(quote byte, start int) []byte {
 			s.i++
 		}
 	}
-	s.fail()
+	s.Fail()
 	return nil
 }
 
@@ -252,9 +252,9 @@ var plainEscape = [256]byte{
 
 // escape reads one escape and writes what it stands for at w. It returns how many bytes it
 // wrote.
-func (s *scanner) escape(w int) int {
+func (s *Scanner) escape(w int) int {
 	if s.i+1 >= len(s.b) {
-		s.fail()
+		s.Fail()
 		return 0
 	}
 	c := s.b[s.i+1]
@@ -266,7 +266,7 @@ func (s *scanner) escape(w int) int {
 		return utf8.EncodeRune(s.b[w:], r)
 	}
 	if plainEscape[c] == 0 {
-		s.fail()
+		s.Fail()
 		return 0
 	}
 	s.b[w] = plainEscape[c]
@@ -276,10 +276,10 @@ func (s *scanner) escape(w int) int {
 
 // unicode reads \uXXXX, and a second one after it if the two are a surrogate pair. Half a
 // pair becomes U+FFFD.
-func (s *scanner) unicode() rune {
+func (s *Scanner) unicode() rune {
 	r := s.hex4(s.i + 2)
 	if r < 0 {
-		s.fail()
+		s.Fail()
 		return utf8.RuneError
 	}
 	s.i += 6
@@ -293,7 +293,7 @@ func (s *scanner) unicode() rune {
 	return pair
 }
 
-func (s *scanner) hex4(at int) rune {
+func (s *Scanner) hex4(at int) rune {
 	if at+4 > len(s.b) {
 		return -1
 	}
@@ -312,4 +312,18 @@ func (s *scanner) hex4(at int) rune {
 		r = r<<4 | rune(c)
 	}
 	return r
+}
+
+// Integers reads a list of at most most numbers, or null.
+func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
+	if !s.begins('[') || !s.consume('[') {
+		return nil
+	}
+	for !s.failed && !s.consume(']') {
+		n := s.Int64()
+		if all = append(all, T(n)); len(all) > limit || int64(T(n)) != n || !s.consume(',') && s.peek() != ']' {
+			s.Fail()
+		}
+	}
+	return all
 }
