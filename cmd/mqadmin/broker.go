@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
@@ -74,27 +76,6 @@ var brokerCommands = []command{
 	}, run: checkRocksDB},
 }
 
-// each runs f for all items, even if it fails for some.
-func each[T any](all []T, f func(T) error) error {
-	var failed error
-	for _, one := range all {
-		failed = errors.Join(failed, f(one))
-	}
-	return failed
-}
-
-// tell sends a request to the chosen brokers. It prints done, with %s for the address,
-// for each broker that succeeds.
-func (c *call) tell(slaves bool, done string, request *protocol.Command) error {
-	return c.forChosen(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
-}
-
-// exec sends a request for which package admin has no method.
-func (c *call) exec(node admin.Client, request *protocol.Command) error {
-	_, err := node.Do(c.ctx, request)
-	return err
-}
-
 func updateBrokerConfig(c *call) error {
 	key, value := c.given["k"], c.given["v"]
 	if perm, err := strconv.Atoi(value); key == "brokerPermission" && (err != nil || perm < 0 || perm > 7) {
@@ -154,35 +135,9 @@ func clean(code protocol.RequestCode) func(*call) error {
 	}
 }
 
-// everywhere returns the brokers of -b or -c, or all brokers without these flags.
-func (c *call) everywhere() ([]string, error) {
-	if c.has("b") || c.has("c") {
-		return c.chosen(true)
-	}
-	info, err := c.namesrv().ClusterInfo(c.ctx)
-	var addrs []string
-	for _, r := range replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...) {
-		addrs = append(addrs, r.addr)
-	}
-	if err == nil && len(addrs) == 0 {
-		err = errors.New("the name servers know no broker")
-	}
-	return addrs, err
-}
-
 func resetMasterFlushOffset(c *call) error {
 	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset, &protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.number("o", 0)})
 	return c.confirm(c.exec(c.node(c.given["b"]), request), "reset master flush offset to %s success\n", c.given["o"])
-}
-
-// named returns the brokers of a name.
-func (c *call) named(name string) ([]replica, error) {
-	info, err := c.namesrv().ClusterInfo(c.ctx)
-	all := replicasOf(&info, name)
-	if err == nil && len(all) == 0 {
-		err = fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", name)
-	}
-	return all, err
 }
 
 func getBrokerEpoch(c *call) error {
@@ -213,4 +168,192 @@ func (c *call) printEpochs(r replica) error {
 	}
 	c.printf("\n")
 	return nil
+}
+
+// brokerInfo is the state that a broker reports. It is empty if the broker does not answer.
+type brokerInfo map[string]string
+
+// or returns a value, or a default if only this value is missing.
+func (i brokerInfo) or(key, missing string) string {
+	if v, ok := i[key]; ok || i == nil {
+		return v
+	}
+	return missing
+}
+
+// number returns the first number of a value, 0 if there is none.
+func (i brokerInfo) number(key string) float64 {
+	first, _, _ := strings.Cut(i[key], " ")
+	n, _ := strconv.ParseFloat(first, 64)
+	return n
+}
+
+// yesterday and today return how much a count of messages grew.
+func (i brokerInfo) yesterday(key string) int64 {
+	return int64(i.number(key+"TodayMorning") - i.number(key+"YesterdayMorning"))
+}
+
+func (i brokerInfo) today(key string) int64 {
+	return int64(i.number(key+"TodayNow") - i.number(key+"TodayMorning"))
+}
+
+func brokerStatus(c *call) error {
+	return c.forChosen(true, func(addr string) error {
+		info, err := c.node(addr).RuntimeInfo(c.ctx)
+		for _, key := range slices.Sorted(maps.Keys(info)) {
+			if c.has("c") {
+				c.printf("%-24s ", addr)
+			}
+			c.printf("%-32s: %s\n", key, info[key])
+		}
+		return err
+	})
+}
+
+func brokerConsumeStats(c *call) error {
+	limit := time.Duration(c.number("t", 50_000)) * time.Millisecond // the answer has every group on every topic
+	all, err := c.slowNode(c.given["b"], limit).BrokerConsumeStats(c.ctx, c.yes("o", false))
+	if err != nil {
+		return err
+	}
+	c.printf("%-64s  %-64s  %-32s  %-4s  %-20s  %-20s  %-20s  %s\n",
+		"#Topic", "#Group", "#Broker Name", "#QID", "#Broker Offset", "#Consumer Offset", "#Diff", "#LastTime")
+	for _, groups := range all.ConsumeStatsList {
+		for _, group := range slices.Sorted(maps.Keys(groups)) {
+			for _, stats := range groups[group] {
+				c.printConsumeStats(group, stats.OffsetTable)
+			}
+		}
+	}
+	c.printf("\nDiff Total: %d\n", all.TotalDiff)
+	return nil
+}
+
+// printConsumeStats leaves out queues of which the group has consumed nothing.
+func (c *call) printConsumeStats(group string, queues map[protocol.MessageQueue]protocol.OffsetWrapper) {
+	least := c.number("l", 0)
+	for _, q := range inOrder(queues) {
+		o := queues[q]
+		diff := o.BrokerOffset - o.ConsumerOffset
+		if diff < least || o.LastTimestamp <= 0 {
+			continue
+		}
+		c.printf("%-64.64s  %-64s  %-32.32s  %-4d  %-20d  %-20d  %-20d  %s\n",
+			q.Topic, group, q.BrokerName, q.QueueID, o.BrokerOffset, o.ConsumerOffset, diff, time.UnixMilli(o.LastTimestamp).Format(time.DateTime))
+	}
+}
+
+func sendMsgStatus(c *call) error {
+	send, err := c.sender(c.given["b"], "PID_SMSC")
+	if err != nil {
+		return err
+	}
+	if _, err := send(); err != nil { // the first one makes the connection
+		return err
+	}
+	for range c.number("c", 50) {
+		begin := time.Now()
+		result, err := send()
+		if err != nil {
+			return err
+		}
+		c.printf("rt=%dms, SendResult=%s\n", time.Since(begin).Milliseconds(), result)
+	}
+	return nil
+}
+
+func getColdReads(c *call) error {
+	return c.headed(" ", func(addr string) error {
+		info, err := c.node(addr).ColdReads(c.ctx)
+		if info == nil {
+			return c.confirm(err, "Broker[%s] has no cold ctr table !\n", addr)
+		}
+		groups := map[string]any{}
+		for group, r := range info.RuntimeTable {
+			groups[group] = map[string]any{
+				"coldAcc":                r.ColdAcc,
+				"createTimeFormat":       time.UnixMilli(r.CreateTimeMills).Format(time.DateTime),
+				"lastColdReadTimeFormat": time.UnixMilli(r.LastColdReadTimeMills).Format(time.DateTime),
+			}
+		}
+		c.printf("%s\n", pretty(protocol.Marshal(map[string]any{
+			"runtimeTable": groups, "configTable": info.ConfigTable, "globalAcc": info.GlobalAcc,
+			"cgColdReadThreshold": info.CgColdReadThreshold, "globalColdReadThreshold": info.GlobalColdReadThreshold,
+		})))
+		return nil
+	})
+}
+
+func limitColdReads(c *call) error {
+	limit := c.given["g"] + "=" + c.given["v"] + "\n"
+	return c.tell(false, "updateColdDataFlowCtrGroupConfig success, %s\n",
+		&protocol.Command{Code: protocol.CodeUpdateColdDataFlowCtrConfig, Body: []byte(limit)})
+}
+
+func unlimitColdReads(c *call) error {
+	return c.tell(false, "remove broker cold read threshold success, %s\n",
+		&protocol.Command{Code: protocol.CodeRemoveColdDataFlowCtrConfig, Body: []byte(c.given["g"])})
+}
+
+func setReadAhead(c *call) error {
+	mode := c.given["m"]
+	if mode != "0" && mode != "1" {
+		return usagef("-m %s: want 0 or 1", mode)
+	}
+	return c.headed(" ", func(addr string) error {
+		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode, &protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
+		if err == nil {
+			c.printf("commitLog set readAhead mode rstStr%s\n", cmp.Or(resp.Remark, "null"))
+		}
+		return err
+	})
+}
+
+const ruler = "======================================\n"
+
+func queryQueue(c *call) error {
+	topic, index := c.given["t"], c.number("i", 0)
+	addr, err := c.brokerOf(topic)
+	if err != nil {
+		return err
+	}
+	queue, err := c.node(addr).ConsumeQueue(c.ctx, &protocol.QueryConsumeQueueRequestHeader{
+		Topic: topic, QueueID: c.int32("q", 0), Index: index, Count: c.int32("c", 10), ConsumerGroup: c.given["g"],
+	})
+	if err != nil {
+		return err
+	}
+	if s := queue.SubscriptionData; s != nil {
+		c.printf("Subscription data: \n%s\n"+ruler, pretty(protocol.Marshal(s), "tagsSet", "codeSet"))
+	}
+	if queue.FilterData != "" {
+		c.printf("Filter data: \n%s\n"+ruler, queue.FilterData)
+	}
+	c.printf("Queue data: \nmax: %d, min: %d\n"+ruler, queue.MaxQueueIndex, queue.MinQueueIndex)
+	for i, d := range queue.QueueData {
+		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+ruler,
+			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"), cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
+	}
+	return nil
+}
+
+func checkRocksDB(c *call) error {
+	all, err := c.masters()
+	if err != nil {
+		return err
+	}
+	since := c.number("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
+	return each(all, func(r replica) error {
+		result, err := c.node(r.addr).CheckRocksDB(c.ctx, &protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.given["t"], CheckStoreTime: since})
+		const failed = 3
+		switch {
+		case err != nil:
+			return err
+		case result.CheckStatus == failed:
+			c.printf("%s check error, please check log... errInfo: %s\n", r.name, result.CheckResult)
+			return errors.New(r.name + " could not compare the queues")
+		}
+		c.printf("%s check doing, please wait and get the result from log... \n", r.name)
+		return nil
+	})
 }

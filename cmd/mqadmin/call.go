@@ -11,9 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/goccy/go-yaml"
@@ -87,39 +84,6 @@ func credentials(home string) (*protocol.Credentials, error) {
 
 // printf writes to standard output.
 func (c *call) printf(format string, args ...any) { fmt.Fprintf(c.out, format, args...) }
-
-// or returns the value of a flag, or a default if the flag is not given.
-func (g given) or(short, def string) string {
-	if v, ok := g[short]; ok {
-		return v
-	}
-	return def
-}
-
-// number returns the value of a flag that takes a number.
-func (g given) number(short string, def int64) int64 {
-	if n, err := strconv.ParseInt(g[short], 10, 64); err == nil {
-		return n
-	}
-	return def
-}
-
-// int32 returns the value of a flag that takes a 32-bit number.
-func (g given) int32(short string, def int32) int32 { return int32(g.number(short, int64(def))) }
-
-// moment returns the value of a flag that takes a time, in ms since 1970.
-func (g given) moment(short string) int64 {
-	ms, _ := parseTime(g[short])
-	return ms
-}
-
-// yes returns the value of a flag that takes true or false.
-func (g given) yes(short string, def bool) bool {
-	if v, ok := g[short]; ok {
-		return strings.EqualFold(v, "true")
-	}
-	return def
-}
 
 // confirm prints a message if err is nil, and returns err.
 func (c *call) confirm(err error, format string, args ...any) error {
@@ -195,66 +159,50 @@ func (c *call) askNames(ctx context.Context, request *protocol.Command) (*protoc
 	return nil, failed
 }
 
-// replica is one broker of a cluster.
-type replica struct {
-	name string
-	id   int64 // 0: the master
-	addr string
+// each runs f for all items, even if it fails for some.
+func each[T any](all []T, f func(T) error) error {
+	var failed error
+	for _, one := range all {
+		failed = errors.Join(failed, f(one))
+	}
+	return failed
 }
 
-// replicasOf returns the brokers with some names, sorted by name and id, so that each
-// master comes before its slaves.
-func replicasOf(info *protocol.ClusterInfo, names ...string) []replica {
-	var all []replica
-	for _, name := range names {
-		for id, addr := range info.BrokerAddrTable[name].BrokerAddrs {
-			all = append(all, replica{name, id, addr})
+// tell sends a request to the chosen brokers. It prints done, with %s for the address,
+// for each broker that succeeds.
+func (c *call) tell(slaves bool, done string, request *protocol.Command) error {
+	return c.forChosen(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
+}
+
+// exec sends a request for which package admin has no method.
+func (c *call) exec(node admin.Client, request *protocol.Command) error {
+	_, err := node.Do(c.ctx, request)
+	return err
+}
+
+// repeat runs f, with -i again each so many seconds.
+func (c *call) repeat(f func() error) error {
+	if !c.has("i") {
+		return f()
+	}
+	return c.every(c.number("i", 0), f)
+}
+
+// every runs f until the command is interrupted. That a node does not answer is no
+// reason to end: it may be what is waited for.
+func (c *call) every(seconds int64, f func() error) error {
+	for c.ctx.Err() == nil {
+		err := f()
+		if flushed := c.out.Flush(); flushed != nil || errors.Is(err, errUsage) {
+			return errors.Join(err, flushed)
+		}
+		if err != nil && c.ctx.Err() == nil {
+			fmt.Fprintf(c.errOut, "mqadmin: %v\n", err)
+		}
+		select {
+		case <-c.ctx.Done():
+		case <-time.After(time.Duration(max(1, seconds)) * time.Second):
 		}
 	}
-	slices.SortFunc(all, func(a, b replica) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.id, b.id)) })
-	return all
-}
-
-// replicas returns the brokers of a cluster as replicasOf does.
-func (c *call) replicas(cluster string) ([]replica, error) {
-	info, err := c.namesrv().ClusterInfo(c.ctx)
-	if err != nil {
-		return nil, err
-	}
-	names, ok := info.ClusterAddrTable[cluster]
-	if !ok {
-		return nil, fmt.Errorf("the name servers know no cluster %s; `mqadmin clusterList` shows them", cluster)
-	}
-	return replicasOf(&info, names...), nil
-}
-
-// forChosen calls f for each broker that chosen returns, even if some calls fail.
-func (c *call) forChosen(slaves bool, f func(addr string) error) error {
-	addrs, err := c.chosen(slaves)
-	return errors.Join(err, each(addrs, f))
-}
-
-// masters returns the masters of the cluster of -c.
-func (c *call) masters() ([]replica, error) {
-	all, err := c.replicas(c.given["c"])
-	return slices.DeleteFunc(all, func(r replica) bool { return r.id != 0 }), err
-}
-
-// chosen returns the addresses for -b and -c: that broker, or all brokers of that
-// cluster. If slaves is false, it returns only the masters.
-func (c *call) chosen(slaves bool) ([]string, error) {
-	if c.has("b") {
-		return []string{c.given["b"]}, nil
-	}
-	all, err := c.replicas(c.given["c"])
-	var addrs []string
-	for _, r := range all {
-		if slaves || r.id == 0 {
-			addrs = append(addrs, r.addr)
-		}
-	}
-	if err == nil && len(addrs) == 0 {
-		err = fmt.Errorf("cluster %s has no master", c.given["c"])
-	}
-	return addrs, err
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -237,4 +238,72 @@ func (c *command) printHelp(out io.Writer) {
 // split returns the non-empty parts of text between any of the separators.
 func split(text, separators string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(separators, r) })
+}
+
+// words returns an error if a flag has others than these, with commas between them. Java's brokers
+// ignore those, and say that they did what they were told.
+func (c *call) words(short string, known ...string) error {
+	for _, word := range c.list(short) {
+		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, word) }) {
+			return usagef("-%s %s: want %s", short, word, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+// list returns the items of a flag that takes several, with commas between them.
+func (c *call) list(short string) []string {
+	var all []string
+	for item := range strings.SplitSeq(c.given[short], ",") {
+		if item != "" {
+			all = append(all, protocol.Trim(item))
+		}
+	}
+	return all
+}
+
+// or returns the value of a flag, or a default if the flag is not given.
+func (g given) or(short, def string) string {
+	if v, ok := g[short]; ok {
+		return v
+	}
+	return def
+}
+
+// number returns the value of a flag that takes a number.
+func (g given) number(short string, def int64) int64 {
+	if n, err := strconv.ParseInt(g[short], 10, 64); err == nil {
+		return n
+	}
+	return def
+}
+
+// int32 returns the value of a flag that takes a 32-bit number.
+func (g given) int32(short string, def int32) int32 { return int32(g.number(short, int64(def))) }
+
+// moment returns the value of a flag that takes a time, in ms since 1970.
+func (g given) moment(short string) int64 {
+	ms, _ := parseTime(g[short])
+	return ms
+}
+
+// yes returns the value of a flag that takes true or false.
+func (g given) yes(short string, def bool) bool {
+	if v, ok := g[short]; ok {
+		return strings.EqualFold(v, "true")
+	}
+	return def
+}
+
+// parseTime reads a moment as Java's tool takes it, in local time.
+func parseTime(text string) (ms int64, ok bool) {
+	if text == "now" {
+		return time.Now().UnixMilli(), true
+	}
+	if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return ms, true
+	}
+	var year, month, day, hour, minute, second, milli int
+	_, err := fmt.Sscanf(text, "%d-%d-%d#%d:%d:%d:%d", &year, &month, &day, &hour, &minute, &second, &milli)
+	return time.Date(year, time.Month(month), day, hour, minute, second, milli*int(time.Millisecond), time.Local).UnixMilli(), err == nil
 }

@@ -148,15 +148,6 @@ func policyText(p *protocol.GroupRetryPolicy) string {
 	return fmt.Sprintf("GroupRetryPolicy{type=%s, exponentialRetryPolicy=%s, customizedRetryPolicy=%s}", p.Type, exponential, customized)
 }
 
-// tableText is Java's text of a map, sorted.
-func tableText(table map[string]string) string {
-	var all []string
-	for _, key := range slices.Sorted(maps.Keys(table)) {
-		all = append(all, key+"="+table[key])
-	}
-	return "{" + strings.Join(all, ", ") + "}"
-}
-
 func updateSubGroupList(c *call) error {
 	list, err := fromFile[protocol.SubscriptionGroupConfig](c.given["f"])
 	if err != nil {

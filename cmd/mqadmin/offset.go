@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strconv"
-	"time"
 
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
@@ -41,19 +39,6 @@ var offsetCommands = []command{
 
 // toTheEnd stands for a time in requests.
 const toTheEnd = -1
-
-// parseTime reads a moment as Java's tool takes it, in local time.
-func parseTime(text string) (ms int64, ok bool) {
-	if text == "now" {
-		return time.Now().UnixMilli(), true
-	}
-	if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return ms, true
-	}
-	var year, month, day, hour, minute, second, milli int
-	_, err := fmt.Sscanf(text, "%d-%d-%d#%d:%d:%d:%d", &year, &month, &day, &hour, &minute, &second, &milli)
-	return time.Date(year, time.Month(month), day, hour, minute, second, milli*int(time.Millisecond), time.Local).UnixMilli(), err == nil
-}
 
 func resetOffsetByTime(c *call) error {
 	at := c.moment("s")

@@ -2,45 +2,16 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"rmqbench/refbroker/admin"
 )
 
 // withMillis is the form in which Java's tool writes most times; the others are time.DateTime.
 const withMillis = "2006-01-02 15:04:05,000"
-
-// repeat runs f, with -i again each so many seconds.
-func (c *call) repeat(f func() error) error {
-	if !c.has("i") {
-		return f()
-	}
-	return c.every(c.number("i", 0), f)
-}
-
-// every runs f until the command is interrupted. That a node does not answer is no
-// reason to end: it may be what is waited for.
-func (c *call) every(seconds int64, f func() error) error {
-	for c.ctx.Err() == nil {
-		err := f()
-		if flushed := c.out.Flush(); flushed != nil || errors.Is(err, errUsage) {
-			return errors.Join(err, flushed)
-		}
-		if err != nil && c.ctx.Err() == nil {
-			fmt.Fprintf(c.errOut, "mqadmin: %v\n", err)
-		}
-		select {
-		case <-c.ctx.Done():
-		case <-time.After(time.Duration(max(1, seconds)) * time.Second):
-		}
-	}
-	return nil
-}
 
 // set has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
 // setting that it does not have, and Java's of a value that it cannot read.
@@ -140,4 +111,21 @@ func endOfText(text []byte, i int) int {
 		}
 	}
 	return i + 1
+}
+
+// inBrackets writes a list as Java does.
+func inBrackets(list []string) string {
+	if list == nil {
+		return "null"
+	}
+	return fmt.Sprintf("[%s]", strings.Join(list, ", "))
+}
+
+// tableText is Java's text of a map, sorted.
+func tableText(table map[string]string) string {
+	var all []string
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		all = append(all, key+"="+table[key])
+	}
+	return "{" + strings.Join(all, ", ") + "}"
 }

@@ -14,14 +14,6 @@ import (
 
 var askedWay = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or the topic whose messages it has", 0}
 
-// wayTo returns the topic whose route leads to a topic: a light queue has none of its own.
-func (c *call) wayTo(topic string) string {
-	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.PrefixSystemTopic+"wheel_timer" {
-		return c.or("c", topic)
-	}
-	return topic
-}
-
 // errBroadcast says that the members of a group keep their offsets themselves.
 var errBroadcast = errors.New("every member of the group gets all messages, and keeps its offsets itself")
 
@@ -64,17 +56,6 @@ func (c *call) offsetBrokers(group, topic string) ([]string, error) {
 		return addrs, err
 	}
 	return c.allBrokerNames()
-}
-
-// allBrokerNames returns one address for each broker name that the name servers know.
-func (c *call) allBrokerNames() (addrs []string, _ error) {
-	info, err := c.namesrv().ClusterInfo(c.ctx)
-	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
-		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
-			addrs = append(addrs, addr)
-		}
-	}
-	return addrs, err
 }
 
 // progressAt asks one broker, which may take its time: it looks at a message of each queue.
@@ -224,4 +205,185 @@ func (c *call) printGroupSummary(group, version string) error {
 	c.printf("%-64.64s  %-6d  %-24s %-5s  %-14s  %-7d  %d\n",
 		group, len(members.ConnectionSet), version, kind, model, int64(all.ConsumeTPS), diff)
 	return errors.Join(unlessNothing(noProgress), unlessNothing(noMembers))
+}
+
+func statsAll(c *call) error {
+	topics, err := c.topics()
+	if err != nil {
+		return err
+	}
+	if c.has("t") && !slices.Contains(topics, c.given["t"]) {
+		return fmt.Errorf("the name servers know no topic %s", c.given["t"])
+	}
+	c.printf("%-64s  %-64s %12s %11s %11s %14s %14s\n",
+		"#Topic", "#Consumer Group", "#Accumulation", "#InTPS", "#OutTPS", "#InMsg24Hour", "#OutMsg24Hour")
+	return each(topics, func(topic string) error {
+		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.or("t", topic) != topic {
+			return nil
+		}
+		return c.topicTraffic(topic)
+	})
+}
+
+// topicTraffic writes a line for each group that consumes a topic, or one if none does.
+func (c *call) topicTraffic(topic string) error {
+	addrs, err := c.homes(topic)
+	if err != nil {
+		return unlessNothing(err)
+	}
+	groups, err := c.consumersOf(topic)
+	if err != nil {
+		return err
+	}
+	in, err := c.traffic(addrs, "TOPIC_PUT_NUMS", topic)
+	if len(groups) == 0 && (!c.has("a") || in.today > 0) {
+		c.printf("%-64.64s  %-64s %12d %11.2f %11s %14d %14s\n", topic, "", 0, in.perSecond, "", in.today, "NO_CONSUMER")
+	}
+	return errors.Join(err, each(groups, func(group string) error {
+		out, err := c.traffic(addrs, "GROUP_GET_NUMS", topic+"@"+group)
+		all, noProgress := c.progress(group, topic)
+		diff, _ := behind(all)
+		if !c.has("a") || in.today > 0 || out.today > 0 {
+			c.printf("%-64.64s  %-64.64s %12d %11.2f %11.2f %14d %14d\n",
+				topic, group, max(0, diff), in.perSecond, out.perSecond, in.today, out.today)
+		}
+		return errors.Join(err, unlessNothing(noProgress))
+	}))
+}
+
+// traffic is how many messages passed.
+type traffic struct {
+	perSecond float64 // in the last minute
+	today     int64   // in the last 24 hours, or since brokers began to count
+}
+
+// traffic adds up a statistic of brokers. Where no message has passed there is none.
+func (c *call) traffic(addrs []string, name, key string) (sum traffic, err error) {
+	err = each(addrs, func(addr string) error {
+		data, err := c.node(addr).Stats(c.ctx, name, key)
+		if protocol.IsResponseError(err, protocol.RespSystemError) {
+			return nil
+		}
+		if data.StatsMinute != nil && data.StatsHour != nil && data.StatsDay != nil {
+			sum.perSecond += data.StatsMinute.TPS
+			sum.today += cmp.Or(data.StatsDay.Sum, data.StatsHour.Sum, data.StatsMinute.Sum)
+		}
+		return err
+	})
+	return sum, err
+}
+
+// startMonitoring writes to standard output what Java's tool writes into its log.
+func startMonitoring(c *call) error {
+	told := map[protocol.MessageQueue]int64{}
+	return c.every(60, func() error {
+		groups, err := c.groups()
+		if err != nil {
+			return err
+		}
+		c.report("=========================================beginRound")
+		err = errors.Join(each(groups, c.watch), c.reportMoved(told))
+		c.report("=========================================endRound")
+		return err
+	})
+}
+
+func (c *call) report(format string, args ...any) {
+	c.printf("%s [MONITOR] %s\n", time.Now().Format(time.DateTime), fmt.Sprintf(format, args...))
+}
+
+// watch reports how far an online group is, and what is wrong with its members.
+func (c *call) watch(group string) error {
+	members, err := c.members(group)
+	if err != nil {
+		return unlessNothing(err)
+	}
+	infos := map[string]*protocol.ConsumerRunningInfo{}
+	silent := each(members.ConnectionSet, func(m protocol.Connection) error {
+		info, err := c.memberInfo(group, m.ClientID, false)
+		if err == nil {
+			infos[m.ClientID] = info
+		}
+		return err
+	})
+	all, err := c.progress(group, "")
+	err = errors.Join(silent, unlessNothing(err), c.reportProgress(group, all))
+	if len(infos) > 0 && !sameSubscriptions(infos) {
+		c.report(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, Subscription different", group)
+	}
+	for _, m := range members.ConnectionSet {
+		if info := infos[m.ClientID]; info != nil {
+			for line := range strings.Lines(stuck(m.ClientID, info)) {
+				c.report(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, ClientId: %s, %s", group, m.ClientID, strings.TrimSpace(line))
+			}
+		}
+	}
+	return err
+}
+
+// reportProgress writes a line for each topic: the backlog of all queues and of the
+// fullest one, and how much older the last consumed message is than the newest.
+func (c *call) reportProgress(group string, all *protocol.ConsumeStats) error {
+	queues := inOrder(all.OffsetTable)
+	var failed error
+	for len(queues) > 0 {
+		topic := queues[0].Topic
+		addrs, err := c.homes(topic)
+		newest, _, silent := c.extents(addrs, topic)
+		failed = errors.Join(failed, unlessNothing(err), unlessNothing(silent))
+		var total, most, late int64
+		for len(queues) > 0 && queues[0].Topic == topic {
+			q := queues[0]
+			o := all.OffsetTable[q]
+			queues = queues[1:]
+			total += max(0, o.BrokerOffset-o.ConsumerOffset)
+			most = max(most, o.BrokerOffset-o.ConsumerOffset)
+			if o.LastTimestamp > 0 {
+				late = max(late, newest[q].LastUpdateTimestamp-o.LastTimestamp)
+			}
+		}
+		c.report("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]",
+			group, topic, total, most, late)
+	}
+	return failed
+}
+
+// reportMoved reports groups that asked for deleted messages. Java's brokers record
+// that in a topic; told says how far each of its queues was read.
+func (c *call) reportMoved(told map[protocol.MessageQueue]int64) error {
+	queues, err := c.queues(wanted{topic: protocol.TopicOffsetMoved, perm: protocol.PermRead})
+	if err != nil {
+		return unlessNothing(err)
+	}
+	return each(queues, func(q queue) error {
+		_, to, err := c.span(q, "", "")
+		from, known := told[q.MessageQueue]
+		if err != nil {
+			return err
+		}
+		told[q.MessageQueue] = to
+		if !known {
+			return nil
+		}
+		return c.walk(q, toolsGroup, "*", from, to, func(p *pulled) {
+			for i := range p.messages {
+				c.reportEvent(&p.messages[i])
+			}
+		})
+	})
+}
+
+func (c *call) reportEvent(m *message) {
+	var moved struct {
+		ConsumerGroup string                `json:"consumerGroup"`
+		MessageQueue  protocol.MessageQueue `json:"messageQueue"`
+		OffsetRequest int64                 `json:"offsetRequest"`
+		OffsetNew     int64                 `json:"offsetNew"`
+	}
+	if err := protocol.Unmarshal(m.Body, &moved); err != nil {
+		c.report("reportDeleteMsgsEvent: %v", err)
+		return
+	}
+	c.report("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
+		moved.ConsumerGroup, queue{MessageQueue: moved.MessageQueue}, moved.OffsetRequest, moved.OffsetNew, m.StoreTimestamp)
 }

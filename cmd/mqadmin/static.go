@@ -145,13 +145,6 @@ func (c *call) targets(info *protocol.ClusterInfo) ([]string, error) {
 	return names, nil
 }
 
-func masterOf(info *protocol.ClusterInfo, name string) (string, error) {
-	if addr := info.BrokerAddrTable[name].BrokerAddrs[0]; addr != "" {
-		return addr, nil
-	}
-	return "", fmt.Errorf("the name servers know no master of %s", name)
-}
-
 // mappings asks brokers what they know of a static topic. Those that do not have it are left out.
 func (c *call) mappings(topic string, brokers []protocol.BrokerData) (statictopic.Brokers, error) {
 	known := statictopic.Brokers{}

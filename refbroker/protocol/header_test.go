@@ -1,7 +1,9 @@
 package protocol
 
 import (
+	"bytes"
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"pgregory.net/rapid"
 )
 
 var fullSend = SendMessageRequestHeader{
@@ -243,4 +246,79 @@ func TestControllerAddresses(t *testing.T) {
 			t.Errorf("%q: %q, want %q", peers, got, want)
 		}
 	}
+}
+
+func TestHeaderFields(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		header Header
+		want   Fields
+	}{
+		{&MasterInfo{MasterBrokerID: 2, MasterAddress: "a:1", MasterEpoch: 3, SyncStateSetEpoch: 4},
+			Fields{{"masterBrokerId", "2"}, {"masterAddress", "a:1"}, {"masterEpoch", "3"}, {"syncStateSetEpoch", "4"}}},
+		{&GetReplicaInfoResponseHeader{MasterEpoch: 0}, Fields{{"masterEpoch", "0"}}},
+		{&ElectMasterRequestHeader{BrokerName: "b", BrokerID: AnyBroker, Designate: true},
+			Fields{{"clusterName", ""}, {"brokerName", "b"}, {"brokerId", "-1"}, {"designateElect", "true"}, {"invokeTime", "0"}}},
+	} {
+		if got := HeaderFields(tc.header); !cmp.Equal(got, tc.want) {
+			t.Errorf("%T: %s", tc.header, cmp.Diff(tc.want, got))
+		}
+	}
+}
+
+func TestDecodeHeader(t *testing.T) {
+	t.Parallel()
+	fields := Fields{{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset", "9223372036854775807"}, {"other", "x"}}
+	want := BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
+		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
+	var h BrokerHeartbeatRequestHeader
+	if err := DecodeHeader(fields, &h); err != nil || h != want {
+		t.Errorf("%+v, %v", h, err)
+	}
+	for _, bad := range []Fields{
+		fields[1:], // clusterName is required
+		append(Fields{{"epoch", "2147483648"}}, fields...),
+		append(Fields{{"electionPriority", ""}}, fields...),
+	} {
+		if err := DecodeHeader(bad, &h); !errors.Is(err, ErrBadField) {
+			t.Errorf("%v: %v", bad, err)
+		}
+	}
+}
+
+// TestSendTemplate: what a template writes is what the general encoder writes,
+// whatever is in the header.
+func TestSendTemplate(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		text, number := rapid.String(), rapid.Int32()
+		draw := func(name string) string { return text.Draw(t, name) }
+		h := SendMessageRequestHeader{
+			ProducerGroup: draw("group"), Topic: draw("topic"), DefaultTopic: draw("default topic"), BrokerName: draw("broker"),
+			DefaultTopicQueueNums: number.Draw(t, "queues"),
+			Flag:                  number.Draw(t, "flag"), ReconsumeTimes: number.Draw(t, "reconsumed"), MaxReconsumeTimes: number.Draw(t, "max reconsume"),
+			UnitMode: rapid.Bool().Draw(t, "unit"), Batch: rapid.Bool().Draw(t, "batch"), HasMaxReconsumeTimes: rapid.Bool().Draw(t, "has max"),
+		}
+		template := NewSendTemplate(h)
+		opaque := number.Draw(t, "opaque")
+		for range 2 { // a template is used again
+			h.QueueID, h.SysFlag = number.Draw(t, "queue"), number.Draw(t, "system flag")
+			h.BornTimestamp, h.Properties = rapid.Int64().Draw(t, "born"), draw("properties")
+			for _, encoding := range []Encoding{JSON, Binary} {
+				c := Command{Code: CodeSendMessageV2, Version: Version, Opaque: opaque, Encoding: encoding, Header: &h, Body: []byte("body")}
+				want, _ := AppendCommand(nil, &c, MaxFrame)
+				c.Header = &TemplateSend{template, h.QueueID, h.SysFlag, h.BornTimestamp, h.Properties}
+				if encoding == Binary {
+					c.Opaque = 0
+				}
+				got, _ := AppendCommand(nil, &c, MaxFrame)
+				if encoding == Binary {
+					SetOpaque(got, opaque)
+				}
+				if !bytes.Equal(got, want) {
+					t.Fatalf("encoding %d:\n%q\nwant\n%q", encoding, got, want)
+				}
+			}
+		}
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -214,4 +216,169 @@ func (r *route) checkReadable(topic string) error {
 		}
 	}
 	return nil
+}
+
+// CreateGroup creates a consumer group on every master that does not have it. exists
+// reports whether some master had it; there the group is not changed. A RetryMax of 0
+// means RocketMQ's default, 16.
+func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
+	group := g.Name
+	masters, err := a.names.masters(ctx)
+	if err != nil {
+		return false, fmt.Errorf("creating group %s: %w", group, err)
+	}
+	config := groupConfig(&g)
+	for name, addr := range masters {
+		all, err := a.node(addr).GroupConfigs(ctx) // a request for this group alone would create it
+		_, has := all.SubscriptionGroupTable[group]
+		if err == nil && !has {
+			err = a.node(addr).CreateGroup(ctx, &config)
+		}
+		if err != nil {
+			return exists, fmt.Errorf("creating group %s on broker %s: %w", group, name, err)
+		}
+		exists = exists || has
+	}
+	if !g.Broadcast { // brokers create the retry topic with the first retry, and clients would learn of it half a minute late
+		_, err = a.CreateTopic(ctx, protocol.PrefixRetry+group, 1)
+	}
+	return exists, err
+}
+
+func groupConfig(g *driver.GroupConfig) protocol.SubscriptionGroupConfig {
+	c := protocol.NewSubscriptionGroupConfig(g.Name)
+	if g.RetryMax > 0 {
+		c.RetryMaxTimes = int32(min(g.RetryMax, math.MaxInt32))
+	}
+	c.ConsumeBroadcastEnable, c.ConsumeMessageOrderly = g.Broadcast, g.Orderly
+	return c
+}
+
+// DeleteGroup removes a consumer group with its offsets, its retry topic and
+// its dead letters.
+func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
+	if err := a.onMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
+		return fmt.Errorf("deleting group %s: %w", group, err)
+	}
+	return errors.Join(a.DeleteTopic(ctx, protocol.PrefixRetry+group), a.DeleteTopic(ctx, protocol.PrefixDLQ+group))
+}
+
+// Lag returns how many messages of topic the group has not yet committed, over all masters.
+func (a *Admin) Lag(ctx context.Context, group, topic string) (int64, error) {
+	r, err := a.wholeRoute(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	addrs := map[string]bool{}
+	for _, q := range r.readable {
+		addrs[q.Addr] = true
+	}
+	var lag int64
+	for addr := range addrs {
+		stats, err := a.node(addr).ConsumeStats(ctx, group, topic)
+		if err != nil {
+			return 0, fmt.Errorf("lag of group %s in topic %s: %w", group, topic, err)
+		}
+		for q, o := range stats.OffsetTable {
+			if q.Topic == topic {
+				lag += max(0, o.BrokerOffset-max(0, o.ConsumerOffset))
+			}
+		}
+	}
+	return lag, nil
+}
+
+// Slaves asks every master how far its slaves are behind, as mqadmin haStatus
+// does. A master that does not answer is left out, with an error.
+func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
+	masters, err := a.names.masters(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("replication of the cluster: %w", err)
+	}
+	out := map[string]driver.Slave{}
+	for name, addr := range masters {
+		status, failed := a.node(addr).HAStatus(ctx)
+		if failed != nil {
+			err = fmt.Errorf("replication of broker %s: %w", name, failed)
+			continue
+		}
+		for _, s := range status.HAConnectionInfo {
+			if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // below 0: the slave has not reported yet
+				out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
+			}
+		}
+	}
+	return out, err
+}
+
+var errNoTime = errors.New("the broker does not list its producers with the time of their heartbeat")
+
+const (
+	clockTries = 8
+	clockGroup = "rmqbench_clock"
+	clockStep  = time.Millisecond // the precision of the broker's answer
+)
+
+// Clocks compares the clock of each master, by name, with this machine's.
+func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
+	masters, err := a.names.masters(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("clocks of the cluster: %w", err)
+	}
+	names := slices.Sorted(maps.Keys(masters))
+	all, errs := make([]driver.Clock, len(names)), make([]error, len(names))
+	var asked sync.WaitGroup
+	for i, name := range names {
+		asked.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })
+	}
+	asked.Wait()
+	unknown := func(c driver.Clock) bool { return c.Uncertain == 0 }
+	return slices.DeleteFunc(all, unknown), errors.Join(errs...)
+}
+
+// clock compares the clock of one broker with this machine's. The broker records the
+// time of every heartbeat. Of several heartbeats, clock uses the one with the shortest
+// round trip. The result may be wrong by half of that round trip and one millisecond.
+func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err error) {
+	id := clientID("clock-" + protocol.NewUniqKey())
+	defer a.forget(ctx, addr, id)
+	for range clockTries {
+		ahead, uncertain, err := a.clockOnce(ctx, addr, id)
+		if err != nil {
+			return driver.Clock{}, fmt.Errorf("clock of %s: %w", addr, err)
+		}
+		if best.Uncertain == 0 || uncertain < best.Uncertain {
+			best = driver.Clock{Ahead: ahead, Uncertain: uncertain}
+		}
+	}
+	return best, nil
+}
+
+func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertain time.Duration, err error) {
+	body := producerBeat(id, clockGroup)
+	asked := time.Now()
+	if _, err = a.node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
+		return 0, 0, err
+	}
+	trip := time.Since(asked)
+	table, err := a.node(addr).Producers(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, p := range table.Data[clockGroup] {
+		if p.ClientID == id {
+			then := time.UnixMilli(p.LastUpdateTimestamp).Add(clockStep / 2)
+			return then.Sub(asked.Add(trip / 2)), (trip + clockStep) / 2, nil
+		}
+	}
+	return 0, 0, errNoTime
+}
+
+// forget unregisters the producer that clock used.
+func (a *Admin) forget(ctx context.Context, addr, id string) {
+	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
+		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
+	if err != nil {
+		a.names.log.Debug("leaving a broker whose clock was read", "broker", addr, "error", err)
+	}
 }

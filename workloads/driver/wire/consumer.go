@@ -296,3 +296,14 @@ func (c *consumer) leave(ctx context.Context) error {
 	}
 	return failed
 }
+
+// invokeAsync sends a request without waiting for the response, and reports a failure as one of op.
+func (c *consumer) invokeAsync(op driver.Op, addr string, cmd *protocol.Command) {
+	err := c.client.GoTimeout(addr, cmd, stepTimeout, func(resp *protocol.Command, err error) {
+		if err == nil {
+			err = refusal(resp)
+		}
+		c.names.failed(op, err)
+	})
+	c.names.failed(op, err)
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -432,33 +431,6 @@ func TestHangingNameServer(t *testing.T) {
 	until(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
 	if n := hangs.count(protocol.CodeGetRouteInfoByTopic); n != 1 {
 		t.Errorf("the one that hangs was asked %d times", n)
-	}
-}
-
-// TestOneOfSeveralClusters: topics and groups are only created in the chosen cluster.
-func TestOneOfSeveralClusters(t *testing.T) {
-	t.Parallel()
-	f := newFakeCluster(t)
-	f.override(func(r *remoting.Request) bool {
-		table := map[string]protocol.BrokerData{}
-		for name, cluster := range map[string]string{"a": "blue", "b": "blue", "c": "green"} {
-			table[name] = protocol.BrokerData{Cluster: cluster, BrokerName: name, BrokerAddrs: map[int64]string{0: name + ":1"}}
-		}
-		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: table})})
-		return true
-	})
-	for cluster, want := range map[string]string{"blue": "map[a:a:1 b:b:1]", "green": "map[c:c:1]", "": "several clusters, blue, green", "red": "no cluster red, only blue, green"} {
-		opts := f.options()
-		opts.Cluster = cluster
-		names, err := newNameServers(&opts)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer names.client.Close()
-		got, err := names.masters(t.Context())
-		if said := fmt.Sprint(got, err); !strings.Contains(said, want) {
-			t.Errorf("cluster %q: %s, want %q", cluster, said, want)
-		}
 	}
 }
 

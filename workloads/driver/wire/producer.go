@@ -233,3 +233,123 @@ func (p *producer) Close(ctx context.Context) error {
 	p.requests.abandon()
 	return err
 }
+
+// master is a broker that a producer sends to.
+type master struct {
+	name, addr string
+	one, batch *protocol.SendTemplate
+	gathered   *remoting.Batch // sends that wait for Flush; only for the goroutine that calls it
+	gathers    bool            // it is in producer.gathered; only for the same goroutine
+}
+
+// outlet is one writable queue of a master.
+type outlet struct {
+	*master
+	queue int32
+}
+
+// outlets are the queues among which a producer distributes its sends.
+type outlets struct {
+	topic   string
+	queues  []outlet
+	masters []*master
+}
+
+func (p *producer) newOutlets(r *route) *outlets {
+	o := &outlets{topic: p.cfg.Topic}
+	byAddr := map[string]*master{}
+	for i := range r.writable {
+		q := &r.writable[i]
+		m := byAddr[q.Addr]
+		if m == nil {
+			m = p.newMaster(q)
+			byAddr[q.Addr] = m
+			o.masters = append(o.masters, m)
+		}
+		o.queues = append(o.queues, outlet{m, q.QueueID})
+	}
+	return o
+}
+
+func (p *producer) newMaster(q *target) *master {
+	h := protocol.SendMessageRequestHeader{
+		ProducerGroup: p.cfg.Group, Topic: q.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: defaultQueueNums,
+		BrokerName: q.BrokerName,
+	}
+	m := &master{name: q.BrokerName, addr: q.Addr, one: protocol.NewSendTemplate(h)}
+	h.Batch = true
+	m.batch = protocol.NewSendTemplate(h)
+	m.gathered = p.client.Batch(q.Addr, p.cfg.Timeout)
+	return m
+}
+
+// Enqueue sends m with the next Flush.
+func (p *producer) Enqueue(m *driver.Message) { p.send(m, true) }
+
+// Flush sends the gathered messages, with one write for each broker.
+func (p *producer) Flush() {
+	for _, m := range p.gathered {
+		m.gathers = false
+		m.gathered.Release()
+	}
+	p.gathered = p.gathered[:0]
+}
+
+// gather adds a call to those that wait for Flush. It is called by the goroutine that
+// calls Flush.
+func (p *producer) gather(c *call, cmd *protocol.Command) error {
+	if m := c.to.master; !m.gathers {
+		m.gathers = true
+		p.gathered = append(p.gathered, m)
+	}
+	return c.to.gathered.Go(cmd, c.done)
+}
+
+// flight counts a producer's sends in flight. Sends and answers are counted in separate
+// cache lines, because they are mostly handled by different processors.
+type flight struct {
+	closing atomic.Bool
+	idle    chan struct{} // closed when closing and nothing is in flight
+	once    sync.Once
+	_       [64]byte
+	begun   atomic.Int64
+	_       [64]byte
+	ended   atomic.Int64
+	_       [64]byte
+}
+
+// begin counts a send. It returns how many there were before, and whether the producer
+// is open. The caller has to call end in either case.
+func (f *flight) begin() (before int64, open bool) {
+	before = f.begun.Add(1) - 1
+	return before, !f.closing.Load()
+}
+
+func (f *flight) end() {
+	f.ended.Add(1)
+	if f.closing.Load() {
+		f.look()
+	}
+}
+
+// close closes the producer for new sends. It returns false if it was closed already.
+func (f *flight) close() bool {
+	if f.closing.Swap(true) {
+		return false
+	}
+	f.look()
+	return true
+}
+
+func (f *flight) look() {
+	if f.count() == 0 {
+		f.once.Do(func() { close(f.idle) })
+	}
+}
+
+// count returns how many sends are in flight. The number may be too high, because the
+// ended ones are read first. So 0 means that at some moment there were none.
+func (f *flight) count() int64 {
+	ended := f.ended.Load()
+	return f.begun.Load() - ended
+}

@@ -357,3 +357,26 @@ func (p *puller) failed(err error) {
 	}
 	p.c.names.failed(driver.OpPull, err)
 }
+
+// States of a pull.
+const (
+	pullAsked int32 = iota
+	pullAnswered
+	pullVoid // another master has the queue: this answer is ignored
+)
+
+// move makes the puller read the queue from another master. Its current pull may hang
+// for as long as the old master is frozen.
+func (p *puller) move(addr string) {
+	if *p.addr.Swap(&addr) != addr {
+		signal(p.moved)
+	}
+}
+
+// again sends the pull to the new master, unless the old one has answered. Only run
+// calls it.
+func (p *puller) again() {
+	if p.asked.state.CompareAndSwap(pullAsked, pullVoid) {
+		p.request()
+	}
+}

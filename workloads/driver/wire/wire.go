@@ -16,11 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/admin"
@@ -91,33 +87,6 @@ func (n *nameServers) failed(op driver.Op, err error) {
 	}
 }
 
-// nameServers asks the name servers, one after the other until one answers.
-type nameServers struct {
-	addrs  []string
-	client *remoting.Client
-	log    *slog.Logger
-	next   atomic.Uint32
-	within string // name of the cluster; "" for the only one
-
-	watchers watchers
-	report   atomic.Pointer[func(driver.ClientError)] // nil: errors are only logged
-}
-
-func newNameServers(opts *Options) (*nameServers, error) {
-	if len(opts.NameServers) == 0 {
-		return nil, errors.New("wire: no name server given")
-	}
-	for _, a := range opts.NameServers {
-		if _, _, err := net.SplitHostPort(a); err != nil {
-			return nil, fmt.Errorf("wire: name server %q: %w", a, err)
-		}
-	}
-	if opts.Log == nil {
-		opts.Log = slog.Default()
-	}
-	return &nameServers{addrs: opts.NameServers, client: opts.client(0), log: opts.Log, within: opts.Cluster}, nil
-}
-
 func (o *Options) client(inFlight int) *remoting.Client {
 	return o.clientIn(protocol.Binary, inFlight)
 }
@@ -146,95 +115,6 @@ func nodeAt(cl *remoting.Client, addr string) admin.Client {
 	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 		return invoke(ctx, cl, addr, cmd)
 	})
-}
-
-// ask sends a request to one name server after the other, until one answers. A refusal
-// is an answer as well. A name server that does not answer is asked last from then on.
-func (n *nameServers) ask(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
-	var failed error
-	for left := len(n.addrs); left > 0 && (failed == nil || ctx.Err() == nil); left-- {
-		k := n.next.Load()
-		resp, err := n.askOne(ctx, n.addrs[k], left, cmd)
-		if err == nil || protocol.IsResponseError(err) {
-			return resp, err
-		}
-		n.next.CompareAndSwap(k, (k+1)%uint32(len(n.addrs)))
-		failed = errors.Join(failed, err)
-	}
-	return nil, failed
-}
-
-// askOne asks one name server. It may take its share of the remaining time, so that the
-// others can be asked as well.
-func (n *nameServers) askOne(ctx context.Context, addr string, left int, cmd *protocol.Command) (*protocol.Command, error) {
-	if left > 1 {
-		limit := stepTimeout
-		if end, ok := ctx.Deadline(); ok {
-			limit = min(limit, time.Until(end)/time.Duration(left))
-		}
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
-		defer cancel()
-	}
-	return invoke(ctx, n.client, addr, cmd)
-}
-
-// route asks for the route of a topic.
-func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
-	data, err := admin.New(n.ask).Route(ctx, topic)
-	if err != nil {
-		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
-	}
-	r := newRoute(topic, &data)
-	n.watchers.see(topic, r)
-	return r, nil
-}
-
-// BrokersOf returns the brokers of a cluster by name. With cluster "" it takes the only
-// cluster, and returns an error if there are several. It also returns an error if there
-// are clusters, but none with this name.
-func BrokersOf(info *protocol.ClusterInfo, cluster string) (map[string]protocol.BrokerData, error) {
-	found := map[string]map[string]protocol.BrokerData{}
-	for name, b := range info.BrokerAddrTable {
-		if found[b.Cluster] == nil {
-			found[b.Cluster] = map[string]protocol.BrokerData{}
-		}
-		found[b.Cluster][name] = b
-	}
-	names := strings.Join(slices.Sorted(maps.Keys(found)), ", ")
-	switch {
-	case len(found) == 0:
-		return nil, nil
-	case cluster == "" && len(found) > 1:
-		return nil, fmt.Errorf("the name server knows several clusters, %s: say which one is meant", names)
-	case cluster == "":
-		cluster = names
-	case found[cluster] == nil:
-		return nil, fmt.Errorf("the name server knows no cluster %s, only %s", cluster, names)
-	}
-	return found[cluster], nil
-}
-
-// masters returns the addresses of all masters of the cluster by broker name.
-func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
-	info, err := admin.New(n.ask).ClusterInfo(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("brokers of the cluster: %w", err)
-	}
-	brokers, err := BrokersOf(&info, n.within)
-	if err != nil {
-		return nil, err
-	}
-	out := map[string]string{}
-	for name, b := range brokers {
-		if addr := b.BrokerAddrs[masterID]; addr != "" {
-			out[name] = addr
-		}
-	}
-	if len(out) == 0 {
-		return nil, fmt.Errorf("brokers of the cluster: %w", driver.ErrNoBroker)
-	}
-	return out, nil
 }
 
 // clientID returns the name of a client in the form of RocketMQ's clients:

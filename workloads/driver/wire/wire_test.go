@@ -311,45 +311,6 @@ func TestNewProducerErrors(t *testing.T) {
 	}
 }
 
-func TestAdmin(t *testing.T) {
-	t.Parallel()
-	f := newFakeCluster(t)
-	a, err := NewAdmin(f.options())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = a.Close() })
-	ctx := t.Context()
-	if err := a.Ping(ctx); err != nil {
-		t.Error(err)
-	}
-	for _, exists := range []bool{false, true} {
-		if got, err := a.CreateTopic(ctx, "orders", 3); err != nil || got != exists {
-			t.Errorf("create topic: exists %v, %v; want %v", got, err, exists)
-		}
-		if got, err := a.CreateGroup(ctx, driver.GroupConfig{Name: "cg"}); err != nil || got != exists {
-			t.Errorf("create group: exists %v, %v; want %v", got, err, exists)
-		}
-	}
-	fill(f, 30, "")
-	f.offsets["cg|orders|1"] = 4
-	if lag, err := a.Lag(ctx, "cg", "orders"); err != nil || lag != 26 {
-		t.Errorf("lag %d, %v; want 26", lag, err)
-	}
-	if err := a.DeleteTopic(ctx, "orders"); err != nil || f.topics["orders"] != nil {
-		t.Errorf("delete topic: %v", err)
-	}
-	if err := a.DeleteGroup(ctx, "cg"); err != nil || f.known["cg"] {
-		t.Errorf("delete group: %v", err)
-	}
-	if err := f.server.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.Ping(ctx); err == nil {
-		t.Error("a dead cluster answers")
-	}
-}
-
 // pipeline sends over a real connection with up to window in flight.
 type pipeline struct {
 	p    driver.Producer

@@ -80,17 +80,6 @@ var userCommands = []command{
 	}), run: updateOldAddresses},
 }
 
-// words returns an error if a flag has others than these, with commas between them. Java's brokers
-// ignore those, and say that they did what they were told.
-func (c *call) words(short string, known ...string) error {
-	for _, word := range c.list(short) {
-		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, word) }) {
-			return usagef("-%s %s: want %s", short, word, strings.Join(known, ", "))
-		}
-	}
-	return nil
-}
-
 func createUser(c *call) error {
 	if err := c.words("t", "Super", "Normal"); err != nil {
 		return err
@@ -168,17 +157,6 @@ func listUser(c *call) error {
 		}
 		return true, err
 	})
-}
-
-// list returns the items of a flag that takes several, with commas between them.
-func (c *call) list(short string) []string {
-	var all []string
-	for item := range strings.SplitSeq(c.given[short], ",") {
-		if item != "" {
-			all = append(all, protocol.Trim(item))
-		}
-	}
-	return all
 }
 
 func copyUser(c *call) error {
@@ -292,14 +270,6 @@ func (c *call) printACLs(lists []protocol.ACLInfo) {
 			}
 		}
 	}
-}
-
-// inBrackets writes a list as Java does.
-func inBrackets(list []string) string {
-	if list == nil {
-		return "null"
-	}
-	return fmt.Sprintf("[%s]", strings.Join(list, ", "))
 }
 
 func getACL(c *call) error {

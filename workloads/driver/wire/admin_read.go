@@ -127,3 +127,16 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	})
 	return at, found, err
 }
+
+// Messages reads topic from its masters. It ends with the last message that was there
+// when it began.
+func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
+	r, err := a.wholeRoute(ctx, topic)
+	if err == nil {
+		err = a.eachQueue(ctx, r, func(q target, extent protocol.TopicOffset) error { return a.readQueue(ctx, q, extent, f) })
+	}
+	if err != nil {
+		return fmt.Errorf("messages of topic %s: %w", topic, err)
+	}
+	return nil
+}

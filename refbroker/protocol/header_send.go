@@ -1,6 +1,9 @@
 package protocol
 
-import "net/netip"
+import (
+	"encoding/binary"
+	"net/netip"
+)
 
 // SendMessageRequestHeader is the header of a send request in both its forms: V1 with
 // full names (SEND_MESSAGE, SEND_REPLY_MESSAGE) and V2 with letters
@@ -247,4 +250,129 @@ func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 		e.String(PropMsgRegion, h.Region)
 	}
 	e.Bool(PropTraceOn, h.TraceOn)
+}
+
+// SendTemplate makes the headers, in the V2 form, of many sends that differ only in the
+// fields of TemplateSend. For the binary encoding it encodes all other fields only once.
+type SendTemplate struct {
+	header SendMessageRequestHeader
+	pieces [5][]byte // the encoded bytes between the values that change; the properties come with their key
+}
+
+// NewSendTemplate returns a template for sends like h.
+func NewSendTemplate(h SendMessageRequestHeader) *SendTemplate {
+	h.Properties = ""
+	t := &SendTemplate{header: h}
+	e := FieldEncoder{encoding: Binary}
+	h.AppendTo(&e)
+	from, piece := 0, 0
+	for rest := e.buf; len(rest) > 0; {
+		key, value, next, _ := cutBinaryField(rest) // our own: it is whole
+		end := len(e.buf) - len(next)
+		switch string(key) {
+		case sendKeysV2[sendQueue], sendKeysV2[sendSysFlag], sendKeysV2[sendBorn]:
+			t.pieces[piece] = e.buf[from : end-len(value)-lengthBytes]
+			from, piece = end, piece+1
+		case sendKeysV2[sendFlag]:
+			t.pieces[piece] = e.buf[from:end]
+			from, piece = end, piece+1
+		}
+		rest = next
+	}
+	t.pieces[piece] = e.buf[from:]
+	return t
+}
+
+// TemplateSend is the header of one send with a template. Its fields are those of
+// SendMessageRequestHeader.
+type TemplateSend struct {
+	*SendTemplate
+	QueueID       int32
+	SysFlag       int32
+	BornTimestamp int64
+	Properties    string
+}
+
+// AppendTo writes exactly the bytes that SendMessageRequestHeader would write.
+func (s *TemplateSend) AppendTo(e *FieldEncoder) {
+	if e.encoding != Binary {
+		h := s.header
+		h.QueueID, h.SysFlag, h.BornTimestamp, h.Properties = s.QueueID, s.SysFlag, s.BornTimestamp, s.Properties
+		h.AppendTo(e)
+		return
+	}
+	e.buf = append(e.buf, s.pieces[0]...)
+	e.binaryInt(int64(s.QueueID))
+	e.buf = append(e.buf, s.pieces[1]...)
+	e.binaryInt(int64(s.SysFlag))
+	e.buf = append(e.buf, s.pieces[2]...)
+	e.binaryInt(s.BornTimestamp)
+	e.buf = append(e.buf, s.pieces[3]...)
+	if s.Properties != "" {
+		e.String(sendKeysV2[sendProperties], s.Properties)
+	}
+	e.buf = append(e.buf, s.pieces[4]...)
+}
+
+// opaqueAt is the position of the opaque in a frame with the binary header.
+const opaqueAt = prefixBytes + 5
+
+// SetOpaque changes the opaque of an encoded command with the binary header.
+func SetOpaque(frame []byte, opaque int32) {
+	binary.BigEndian.PutUint32(frame[opaqueAt:], uint32(opaque))
+}
+
+// ReplyMessageRequestHeader is the header of PUSH_REPLY_MESSAGE_TO_CLIENT, with which a broker
+// passes a reply to the client that waits for it. The reply itself is the body. The header
+// has the fields of the replier's send in the V1 form, without MaxReconsumeTimes, Batch and
+// BrokerName.
+type ReplyMessageRequestHeader struct {
+	SendMessageRequestHeader
+	BornHost       string // of the client that replied, host:port
+	StoreHost      string // of the broker, host:port
+	StoreTimestamp int64  // ms since 1970: when the broker got the reply
+}
+
+var replyRequired = append(sendKeysV1[:sendRequired:sendRequired], "bornHost", "storeHost", "storeTimestamp")
+
+// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
+	*h = ReplyMessageRequestHeader{}
+	d := headerDecoder{missing: 1<<len(replyRequired) - 1}
+	for i := range fields {
+		switch f := &fields[i]; f.Key {
+		case "bornHost":
+			h.BornHost = f.Value
+			d.have(sendRequired)
+		case "storeHost":
+			h.StoreHost = f.Value
+			d.have(sendRequired + 1)
+		case "storeTimestamp":
+			h.StoreTimestamp = d.int64(f)
+			d.have(sendRequired + 2)
+		default:
+			h.decodeSent(f, &d)
+		}
+	}
+	return d.err(replyRequired...)
+}
+
+// decodeSent reads a field that was also in the replier's send.
+func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerDecoder) {
+	at := sendField(f.Key)
+	if len(f.Key) == 1 || at < 0 || at >= sendMaxReconsume { // the letters of V2 mean nothing here
+		return
+	}
+	h.set(at, f, d)
+	if at < sendRequired {
+		d.have(at)
+	}
+}
+
+// AppendTo writes h.
+func (h *ReplyMessageRequestHeader) AppendTo(e *FieldEncoder) {
+	h.appendCommon(e, &sendKeysV1)
+	e.String("bornHost", h.BornHost)
+	e.String("storeHost", h.StoreHost)
+	e.Int("storeTimestamp", h.StoreTimestamp)
 }

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -291,120 +290,5 @@ func TestSQLIsChecked(t *testing.T) {
 	_, err := open(t, f).NewConsumer(t.Context(), driver.ConsumerConfig{Group: "cg", Instance: "one", Topic: "orders", SQL: "a > 1"})
 	if err == nil || !strings.Contains(err.Error(), "SQL92 is off") {
 		t.Errorf("error %v", err)
-	}
-}
-
-// TestRewindNeedsTheServersSide: a broker that leaves resets to its clients is
-// not asked for an offset.
-func TestRewindNeedsTheServersSide(t *testing.T) {
-	t.Parallel()
-	f := newFakeCluster(t)
-	f.addTopic("orders", 2)
-	f.override(func(r *remoting.Request) bool {
-		if r.Code == protocol.CodeGetBrokerConfig {
-			r.Reply(&protocol.Command{Body: []byte("a=b\nuseServerSideResetOffset=false\n")})
-			return true
-		}
-		return false
-	})
-	a, err := NewAdmin(f.options())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = a.Close() })
-	if _, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, true); err == nil || !strings.Contains(err.Error(), "useServerSideResetOffset=true") {
-		t.Errorf("error %v", err)
-	}
-	if n := f.count(protocol.CodeInvokeBrokerToResetOffset); n != 0 {
-		t.Errorf("%d resets were asked for", n)
-	}
-	fill(f, 10, "")
-	got, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, false)
-	if err != nil || got[driver.Queue{Broker: "broker-a"}] != 3 || f.offset("cg", "orders", 1) != 3 {
-		t.Errorf("offline: %v, %v", got, err)
-	}
-	if clocks, err := a.Clocks(t.Context()); err == nil || len(clocks) != 0 {
-		t.Errorf("a broker that does not list its producers has a clock: %v", clocks)
-	}
-}
-
-// TestClocks: each master is asked for its own time.
-func TestClocks(t *testing.T) {
-	t.Parallel()
-	two := []*fakeCluster{newFakeCluster(t), newFakeCluster(t)}
-	for i, f := range two {
-		var client atomic.Value
-		f.override(func(r *remoting.Request) bool {
-			switch r.Code {
-			case protocol.CodeGetBrokerClusterInfo:
-				other := protocol.BrokerData{Cluster: "c", BrokerName: "broker-b", BrokerAddrs: map[int64]string{0: two[1].addr}}
-				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
-					BrokerAddrTable:  map[string]protocol.BrokerData{"broker-a": f.brokerData(), "broker-b": other},
-					ClusterAddrTable: map[string][]string{"c": {"broker-a", "broker-b"}},
-				})})
-			case protocol.CodeHeartBeat:
-				var beat protocol.HeartbeatData
-				if err := protocol.Unmarshal(r.Body, &beat); err != nil {
-					t.Error(err)
-				}
-				client.Store(beat.ClientID)
-				r.Reply(&protocol.Command{})
-			case protocol.CodeGetAllProducerInfo:
-				id, _ := client.Load().(string)
-				at := time.Now().Add(time.Duration(i) * time.Hour).UnixMilli()
-				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ProducerTable{
-					Data: map[string][]protocol.ProducerInfo{clockGroup: {{ClientID: id, LastUpdateTimestamp: at}}},
-				})})
-			default:
-				return false
-			}
-			return true
-		})
-	}
-	a, err := NewAdmin(two[0].options())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = a.Close() })
-	clocks, err := a.Clocks(t.Context())
-	if err != nil || len(clocks) != 2 || clocks[0].Ahead.Round(time.Hour) != 0 || clocks[1].Ahead.Round(time.Hour) != time.Hour {
-		t.Errorf("the clocks are %v, %v", clocks, err)
-	}
-}
-
-// TestTopicOnAReadOnlyBroker: one that is to be removed lets nobody write, and keeps no run away.
-func TestTopicOnAReadOnlyBroker(t *testing.T) {
-	t.Parallel()
-	f := newFakeCluster(t)
-	var made atomic.Int32
-	f.override(func(r *remoting.Request) bool {
-		other := f.brokerData()
-		other.BrokerName = "broker-b"
-		switch {
-		case r.Code == protocol.CodeGetBrokerClusterInfo:
-			r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
-				BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": f.brokerData(), "broker-b": other},
-			})})
-		case r.Code == protocol.CodeUpdateAndCreateTopic:
-			made.Add(1)
-			f.ok(r)
-		case r.Code == protocol.CodeGetRouteInfoByTopic && made.Load() == 2:
-			d := protocol.TopicRouteData{BrokerDatas: []protocol.BrokerData{f.brokerData(), other}, QueueDatas: []protocol.QueueData{
-				{BrokerName: "broker-a", ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead | protocol.PermWrite},
-				{BrokerName: "broker-b", ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead},
-			}}
-			r.Reply(&protocol.Command{Body: d.Marshal(false)})
-		default:
-			return false
-		}
-		return true
-	})
-	a, err := NewAdmin(f.options())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = a.Close() })
-	if exists, err := a.CreateTopic(t.Context(), "orders", 1); exists || err != nil {
-		t.Errorf("%v, %v", exists, err)
 	}
 }

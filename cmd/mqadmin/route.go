@@ -1,0 +1,269 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/refbroker/protocol"
+)
+
+// queue is one of a topic, with the address of its broker.
+type queue struct {
+	protocol.MessageQueue
+	addr string
+}
+
+func (q queue) String() string {
+	return fmt.Sprintf("MessageQueue [topic=%s, brokerName=%s, queueId=%d]", q.Topic, q.BrokerName, q.QueueID)
+}
+
+// wanted says which queues of a topic are looked for.
+type wanted struct {
+	topic      string
+	way        string // topic whose route counts, if it is not this one
+	broker, id string // "": all of them
+	perm       int32  // protocol.PermRead, also from a slave while there is no master, or PermWrite
+}
+
+// queues returns the queues that are wanted, at least one, by broker and number.
+func (c *call) queues(w wanted) ([]queue, error) {
+	route, err := c.namesrv().Route(c.ctx, cmp.Or(w.way, w.topic))
+	if err != nil {
+		return nil, err
+	}
+	addrs := map[string]string{}
+	for _, b := range route.BrokerDatas {
+		addrs[b.BrokerName] = b.BrokerAddrs[0]
+		if w.perm == protocol.PermRead {
+			addrs[b.BrokerName] = addrOf(b)
+		}
+	}
+	var all []queue
+	for _, q := range route.QueueDatas {
+		addr := addrs[q.BrokerName]
+		if addr == "" || q.Perm&w.perm == 0 || w.broker != "" && w.broker != q.BrokerName {
+			continue
+		}
+		count := q.ReadQueueNums
+		if w.perm == protocol.PermWrite {
+			count = q.WriteQueueNums
+		}
+		for id := range count {
+			if w.id == "" || w.id == strconv.Itoa(int(id)) {
+				all = append(all, queue{protocol.MessageQueue{Topic: w.topic, BrokerName: q.BrokerName, QueueID: id}, addr})
+			}
+		}
+	}
+	if len(all) == 0 {
+		does := map[int32]string{protocol.PermRead: "gives", protocol.PermWrite: "takes"}
+		return nil, fmt.Errorf("topic %s has no such queue that %s messages", w.topic, does[w.perm])
+	}
+	slices.SortFunc(all, func(a, b queue) int { return a.Compare(b.MessageQueue) })
+	return all, nil
+}
+
+// newQueues is how many queues a broker makes of a topic that a message asks for.
+const newQueues = 4
+
+// outlets returns the queues that take messages, of those that are wanted. Of a topic
+// that does not exist they are those that brokers make when it gets its first message.
+func (c *call) outlets(w wanted) ([]queue, error) {
+	w.perm = protocol.PermWrite
+	all, err := c.queues(w)
+	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		return all, err
+	}
+	w.way = protocol.TopicAutoCreate
+	all, _ = c.queues(w) // nothing if brokers make no topics
+	all = slices.DeleteFunc(all, func(q queue) bool { return q.QueueID >= newQueues })
+	if len(all) == 0 {
+		return nil, err
+	}
+	return all, nil
+}
+
+// everywhere returns the brokers of -b or -c, or all brokers without these flags.
+func (c *call) everywhere() ([]string, error) {
+	if c.has("b") || c.has("c") {
+		return c.chosen(true)
+	}
+	info, err := c.namesrv().ClusterInfo(c.ctx)
+	var addrs []string
+	for _, r := range replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...) {
+		addrs = append(addrs, r.addr)
+	}
+	if err == nil && len(addrs) == 0 {
+		err = errors.New("the name servers know no broker")
+	}
+	return addrs, err
+}
+
+// named returns the brokers of a name.
+func (c *call) named(name string) ([]replica, error) {
+	info, err := c.namesrv().ClusterInfo(c.ctx)
+	all := replicasOf(&info, name)
+	if err == nil && len(all) == 0 {
+		err = fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", name)
+	}
+	return all, err
+}
+
+// brokerOf returns the broker of -b, or the first master that has a topic.
+func (c *call) brokerOf(topic string) (string, error) {
+	if c.has("b") {
+		return c.given["b"], nil
+	}
+	route, err := c.namesrv().Route(c.ctx, topic)
+	if err != nil {
+		return "", err
+	}
+	for _, b := range route.BrokerDatas {
+		if addr, ok := b.BrokerAddrs[0]; ok {
+			return addr, nil
+		}
+	}
+	return "", fmt.Errorf("topic %s has no master", topic)
+}
+
+// replica is one broker of a cluster.
+type replica struct {
+	name string
+	id   int64 // 0: the master
+	addr string
+}
+
+// replicasOf returns the brokers with some names, sorted by name and id, so that each
+// master comes before its slaves.
+func replicasOf(info *protocol.ClusterInfo, names ...string) []replica {
+	var all []replica
+	for _, name := range names {
+		for id, addr := range info.BrokerAddrTable[name].BrokerAddrs {
+			all = append(all, replica{name, id, addr})
+		}
+	}
+	slices.SortFunc(all, func(a, b replica) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.id, b.id)) })
+	return all
+}
+
+// replicas returns the brokers of a cluster as replicasOf does.
+func (c *call) replicas(cluster string) ([]replica, error) {
+	info, err := c.namesrv().ClusterInfo(c.ctx)
+	if err != nil {
+		return nil, err
+	}
+	names, ok := info.ClusterAddrTable[cluster]
+	if !ok {
+		return nil, fmt.Errorf("the name servers know no cluster %s; `mqadmin clusterList` shows them", cluster)
+	}
+	return replicasOf(&info, names...), nil
+}
+
+// forChosen calls f for each broker that chosen returns, even if some calls fail.
+func (c *call) forChosen(slaves bool, f func(addr string) error) error {
+	addrs, err := c.chosen(slaves)
+	return errors.Join(err, each(addrs, f))
+}
+
+// masters returns the masters of the cluster of -c.
+func (c *call) masters() ([]replica, error) {
+	all, err := c.replicas(c.given["c"])
+	return slices.DeleteFunc(all, func(r replica) bool { return r.id != 0 }), err
+}
+
+// chosen returns the addresses for -b and -c: that broker, or all brokers of that
+// cluster. If slaves is false, it returns only the masters.
+func (c *call) chosen(slaves bool) ([]string, error) {
+	if c.has("b") {
+		return []string{c.given["b"]}, nil
+	}
+	all, err := c.replicas(c.given["c"])
+	var addrs []string
+	for _, r := range all {
+		if slaves || r.id == 0 {
+			addrs = append(addrs, r.addr)
+		}
+	}
+	if err == nil && len(addrs) == 0 {
+		err = fmt.Errorf("cluster %s has no master", c.given["c"])
+	}
+	return addrs, err
+}
+
+// homes returns the brokers to ask about a topic: one address for each broker name that
+// has it.
+func (c *call) homes(topic string) ([]string, error) {
+	route, err := c.namesrv().Route(c.ctx, topic)
+	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
+			"`consumerConnection -b` asks a proxy or broker directly): %w", group, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
+	}
+	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
+	var addrs []string
+	for _, b := range route.BrokerDatas {
+		if addr := addrOf(b); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	if len(addrs) == 0 {
+		return nil, fmt.Errorf("no broker has topic %s", topic)
+	}
+	return addrs, nil
+}
+
+// firstAnswer asks the brokers of a topic one after the other until one answers:
+// clients need not be connected to all of them.
+func firstAnswer[T any](c *call, topic string, ask func(addr string) (T, error)) (answer T, err error) {
+	addrs, err := c.homes(topic)
+	if err != nil {
+		return answer, err
+	}
+	for _, addr := range addrs {
+		if answer, err = ask(addr); err == nil {
+			break
+		}
+	}
+	return answer, err
+}
+
+// wayTo returns the topic whose route leads to a topic: a light queue has none of its own.
+func (c *call) wayTo(topic string) string {
+	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.PrefixSystemTopic+"wheel_timer" {
+		return c.or("c", topic)
+	}
+	return topic
+}
+
+// allBrokerNames returns one address for each broker name that the name servers know.
+func (c *call) allBrokerNames() (addrs []string, _ error) {
+	info, err := c.namesrv().ClusterInfo(c.ctx)
+	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
+		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, err
+}
+
+func masterOf(info *protocol.ClusterInfo, name string) (string, error) {
+	if addr := info.BrokerAddrTable[name].BrokerAddrs[0]; addr != "" {
+		return addr, nil
+	}
+	return "", fmt.Errorf("the name servers know no master of %s", name)
+}
+
+// addrOf returns where a broker can be asked: its master, or the first of its
+// slaves; "" if it has none.
+func addrOf(b protocol.BrokerData) string {
+	if len(b.BrokerAddrs) == 0 {
+		return ""
+	}
+	return b.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(b.BrokerAddrs)))]
+}
