@@ -35,3 +35,23 @@ func newAdmin(from driver.Admin) (a admin) {
 }
 
 var errNoTopicReader = errors.New("the admin client cannot read topics")
+
+// protocolOf returns the driver's Protocol, or one that knows nothing.
+func protocolOf(d driver.Driver) driver.Protocol {
+	if p, ok := d.(driver.Protocol); ok {
+		return p
+	}
+	return unknownProtocol{}
+}
+
+type unknownProtocol struct{}
+
+func (unknownProtocol) CodeName(int32) string { return "" }
+
+func (unknownProtocol) IsTransient(int32) bool { return false }
+
+func (unknownProtocol) RejectionKind(int32, string) string { return "" }
+
+func (unknownProtocol) Explain(int32, string) (e driver.Explanation, ok bool) { return e, false }
+
+func (unknownProtocol) PopRetryTopics(_, _ string) []string { return nil }

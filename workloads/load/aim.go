@@ -1,7 +1,6 @@
 package load
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -23,30 +22,23 @@ type aim struct {
 	ready      int      // replicas that could take the master's place
 }
 
-// aim chooses the node that a fault is going to strike. Of several with the same role, the
-// seed decides.
-func (e *engine) aim(ctx context.Context, f *faults.Fault) (aim, error) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	roles, err := e.cfg.Faults.Roles(ctx)
-	if err != nil && f.ByRole() {
-		return aim{}, fmt.Errorf("looking for %s: %w", f.Target, err)
-	}
-	wanted, _ := faults.ParseRole(f.Target)
-	var fit []profiles.Node
-	var have []string
-	for _, n := range e.nodes() {
+// ChooseTarget picks one of the nodes that match selector, which is a node's name or a role such as
+// "any master".
+func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles, rng *rand.Rand) (aim, error) {
+	wanted, _ := faults.ParseRole(selector)
+	var matches []profiles.Node
+	var all []string
+	for _, n := range nodes {
 		role := roles.Of(n)
-		if n.Name == f.Target || wanted.Includes(role) {
-			fit = append(fit, n)
+		if n.Name == selector || wanted.Includes(role) {
+			matches = append(matches, n)
 		}
-		have = append(have, strings.TrimSpace(n.Name+" "+role.Name))
+		all = append(all, strings.TrimSpace(n.Name+" "+role.Name))
 	}
-	if len(fit) == 0 {
-		return aim{}, fmt.Errorf("there is no %s now; there are %s", strings.TrimPrefix(f.Target, "any "), strings.Join(have, ", "))
+	if len(matches) == 0 {
+		return aim{}, fmt.Errorf("there is no %s now; there are %s", strings.TrimPrefix(selector, "any "), strings.Join(all, ", "))
 	}
-	choose := rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead)))
-	return aimAt(fit[choose.IntN(len(fit))], roles), nil
+	return aimAt(matches[rng.IntN(len(matches))], roles), nil
 }
 
 func aimAt(n profiles.Node, r *profiles.Roles) aim {

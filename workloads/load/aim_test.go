@@ -43,7 +43,7 @@ func (town) nodes() []profiles.Node {
 
 func (t town) aim(seed uint64, target string) (aim, error) {
 	e := &engine{cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: plainClock{}, start: time.Now()}
-	return e.aim(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
+	return e.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
 }
 
 // A node that is down has no role: a fault of "any slave" strikes one that is up.

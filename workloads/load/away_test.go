@@ -17,34 +17,6 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// TestWhoWaitsAfterAFault: only the groups of a message's topic wait for it, and only
-// if they have members.
-func TestWhoWaitsAfterAFault(t *testing.T) {
-	t.Parallel()
-	away := 2
-	at := time.Unix(1000, 0)
-	s := newSightings(at, time.Second)
-	s.readers, s.away = map[string][]int{"orders": {0, 2}, "payments": {1}}, func(g int) bool { return g == away }
-	m := &driver.Message{Topic: "orders", Intended: at, Called: at}
-	s.sent(m, &driver.Result{Broker: "b", Queue: 12, Offset: 7}, at.Add(ms))
-	if got := s.waiting(time.Second); got < 900*ms {
-		t.Errorf("group 0 waits for %s", got)
-	}
-	s.received(0, payload.Identity{Intended: at.UnixNano()}, &driver.Received{Broker: "b", Queue: 12, Offset: 7}, at.Add(2*ms))
-	if got := s.waiting(time.Second); got > 0 {
-		t.Errorf("somebody waits for %s", got)
-	}
-	away = 0
-	s.sent(m, &driver.Result{Broker: "b", Queue: 12, Offset: 8}, at.Add(ms))
-	if got := s.waiting(time.Second); got < 900*ms {
-		t.Errorf("group 2 waits for %s", got)
-	}
-	away = 2
-	if got := s.waiting(time.Second); got > 0 {
-		t.Errorf("a group that left waits for %s", got)
-	}
-}
-
 // TestWhatStaysIsTold: the report lists topics and groups that could not be removed
 // from the cluster.
 func TestWhatStaysIsTold(t *testing.T) {

@@ -186,22 +186,12 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 		delivery.Count = n
 		p.Ops[results.OpDelivery] = delivery
 	}
-	p.Steal = c.e.usage.machine.steal()
+	p.Steal = c.e.usage.Steal()
 	if len(c.e.plan.Consumers) > 0 && !c.e.sharded() {
 		_, st := c.e.ledger.Counts()
 		p.Backlog = c.e.backlog(st)
 	}
 	return p
-}
-
-// opPoint returns the percentiles of h, with its number of samples as the count.
-func opPoint(h *histogram) results.OpPoint {
-	if h.count() == 0 {
-		return results.OpPoint{}
-	}
-	all := h.export()
-	at := func(q float64) int64 { return results.ValueAtPercentile(all, q) }
-	return results.OpPoint{Count: h.count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
 }
 
 // write hands the interval to the sink. The first error ends the run.

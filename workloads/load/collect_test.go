@@ -14,3 +14,5 @@ func TestLongWritesAreRare(t *testing.T) {
 		}
 	}
 }
+
+const ms = time.Millisecond

@@ -34,7 +34,7 @@ func (m *member) account(r *driver.Received, now time.Time) (failed bool) {
 		return false
 	case ledger.First:
 		m.record(id, r, now)
-		e.witnesses.received(m.g.index, id, r, now)
+		e.witnesses.received(m.g.index, id.Intended, r, now)
 	case ledger.Replayed:
 		m.g.replay.CompareAndSwap(0, now.UnixNano())
 	}

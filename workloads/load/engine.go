@@ -63,10 +63,10 @@ type engine struct {
 	created   created
 
 	levels    []time.Duration // of delayed messages, from 1 on
-	refusals  refusals
+	refusals  *refusals
 	diary     diary
 	allDone   atomic.Bool // every event has happened and is over
-	witnesses witnesses
+	witnesses *witnesses
 	follower  *follower
 	ticks     int           // of awaitEnd
 	cut       atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
@@ -96,8 +96,9 @@ type ending struct {
 	drain  time.Duration  // when the final drain was over
 	rested bool           // consumers had received nothing for the last sharedSpell of the drain
 
-	consumedAll []bool // by consumer group: it had no lag left
-	readBackErr error  // why the topics could not be read back
+	interference Interference
+	consumedAll  []bool // by consumer group: it had no lag left
+	readBackErr  error  // why the topics could not be read back
 }
 
 // sumCounters adds up the counters of a phase.
@@ -138,7 +139,7 @@ func newEngine(cfg Config) (*engine, error) {
 		e.limits.Interval = time.Second
 	}
 	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)
-	e.refusals.protocol = e.protocol
+	e.refusals = newRefusals(e.protocol)
 	e.clientErrors = newClientErrors(e.log, e.protocol)
 	e.phases = spans(cfg.Plan)
 	e.follower = newFollower(len(e.phases))
@@ -152,6 +153,7 @@ func newEngine(cfg Config) (*engine, error) {
 		Queues: totalQueues(cfg.Plan), OnExpected: e.promised,
 	})
 	e.levels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
+	e.witnesses = e.newFaultMonitor()
 	e.kept = newKept(e.clock.Now())
 	for g := range cfg.Plan.Consumers {
 		e.groups = append(e.groups, newGroup(e, g))
@@ -438,9 +440,6 @@ func (e *engine) phaseAt(at time.Duration) int {
 	}
 	return max(0, len(e.phases)-1)
 }
-
-// afterRun stands for the phase of an operation that completed when all phases were over.
-const afterRun = -1
 
 // completionPhase returns the phase that is running at now, or afterRun. The search begins at
 // due, the phase in which the operation was due, because it mostly completes there.

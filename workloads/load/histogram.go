@@ -109,3 +109,13 @@ func valueOf(page int, slot int64) int64 {
 	}
 	return (pageCounts + slot) << (page - 1)
 }
+
+// opPoint returns the percentiles of h, with its number of samples as the count.
+func opPoint(h *histogram) results.OpPoint {
+	if h.count() == 0 {
+		return results.OpPoint{}
+	}
+	all := h.export()
+	at := func(q float64) int64 { return results.ValueAtPercentile(all, q) }
+	return results.OpPoint{Count: h.count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
+}

@@ -6,14 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/workloads/driver"
 )
 
 const (
-	scoutTopic = "scout"
-	lookEvery  = 10 * time.Millisecond
-	lookWithin = 500 * time.Millisecond // for an answer of a name server or controller
+	replicasTimeout = 2 * time.Second // for the query before a fault
+	lookEvery       = 10 * time.Millisecond
+	lookWithin      = 500 * time.Millisecond // for an answer of a name server or controller
 	// leaderWithin is how long a controller may take to name the leader.
 	leaderWithin = 200 * time.Millisecond
 	// freshWithin is how long a new client waits for its acknowledgement: the default
@@ -28,10 +27,9 @@ const (
 // to every replica. Each question has its own loop, so that one without an answer does not
 // delay the others.
 type lookout struct {
-	e     *engine
-	scout driver.Prober
-	seen  *sightings
-	aim   *aim
+	cfg  *MonitorConfig
+	seen *sightings
+	aim  *aim
 
 	routed  atomic.Pointer[string] // the master by the route; nil: not known yet
 	mu      sync.Mutex
@@ -68,13 +66,13 @@ func (l *lookout) each(ctx context.Context, look func(context.Context)) {
 	}
 }
 
-func (l *lookout) now() time.Duration { return l.e.clock.Now().Sub(l.seen.at) }
+func (l *lookout) now() time.Duration { return l.cfg.Now().Sub(l.seen.at) }
 
 func (l *lookout) askNames(ctx context.Context) {
 	short, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
 	asked := l.now()
-	addr, err := l.scout.Master(short, l.e.names.of(scoutTopic), l.aim.broker)
+	addr, err := l.cfg.Prober.Master(short, l.cfg.ProbeTopic, l.aim.broker)
 	if err != nil {
 		return
 	}
@@ -88,14 +86,14 @@ func (l *lookout) askController(ctx context.Context) {
 	short, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
 	asked := l.now()
-	r, err := l.scout.Replicas(short, l.aim.controller, l.aim.broker)
+	r, err := l.cfg.Prober.Replicas(short, l.aim.controller, l.aim.broker)
 	if err == nil {
 		l.seen.replicas(asked, l.now(), &r)
 		l.know(r.All)
 		return
 	}
 	asked = l.now()
-	if leader := l.e.leader(ctx); leader != "" && leader != l.aim.controller {
+	if leader := l.cfg.leader(ctx); leader != "" && leader != l.aim.controller {
 		l.aim.controller = leader
 		l.seen.leads(asked, l.now(), leader)
 	}
@@ -144,7 +142,7 @@ func (l *lookout) read(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
-	if n, err := l.scout.Newest(ctx, *routed, l.e.names.of(scoutTopic), l.aim.broker); err == nil {
+	if n, err := l.cfg.Prober.Newest(ctx, *routed, l.cfg.ProbeTopic, l.aim.broker); err == nil {
 		l.seen.readable(l.now(), n)
 	}
 }
@@ -161,7 +159,7 @@ func (l *lookout) sendTo(ctx context.Context, addr string, routed bool) {
 		patient, cancel := context.WithTimeout(ctx, freshWithin)
 		defer cancel()
 		asked := l.now()
-		err := l.scout.Deliver(patient, addr, l.e.names.of(scoutTopic), l.aim.broker)
+		err := l.cfg.Prober.Deliver(patient, addr, l.cfg.ProbeTopic, l.aim.broker)
 		if err == nil || ctx.Err() == nil { // else nobody waited for the answer
 			l.seen.delivered(asked, l.now(), addr, routed, err)
 		}
@@ -169,26 +167,4 @@ func (l *lookout) sendTo(ctx context.Context, addr string, routed bool) {
 		defer l.mu.Unlock()
 		l.waiting[addr]--
 	})
-}
-
-// leader asks one controller after the other which of them leads. The word of the leader
-// itself counts most: the others may not have noticed a change yet. Admin keeps its
-// connections, so this can be asked again and again while the cluster recovers.
-func (e *engine) leader(ctx context.Context) string {
-	said := ""
-	for _, n := range e.nodes() {
-		if n.Role != profiles.RoleController {
-			continue
-		}
-		short, cancel := context.WithTimeout(ctx, leaderWithin)
-		addr, err := e.admin.prober.Leader(short, n.Address)
-		cancel()
-		if err == nil && addr == n.Address {
-			return addr
-		}
-		if err == nil && addr != "" {
-			said = addr
-		}
-	}
-	return said
 }

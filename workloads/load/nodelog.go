@@ -37,9 +37,9 @@ type nodeLog struct {
 	from int64
 }
 
-func (e *engine) nodeLogs() []nodeLog {
+func nodeLogs(nodes []profiles.Node) []nodeLog {
 	var all []nodeLog
-	for _, n := range e.nodes() {
+	for _, n := range nodes {
 		if info, err := os.Stat(n.Log); err == nil {
 			all = append(all, nodeLog{n, info.Size()})
 		}

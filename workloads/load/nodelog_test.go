@@ -18,10 +18,7 @@ func TestRefine(t *testing.T) {
 	if err := os.WriteFile(file, []byte(before), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	e := &engine{cfg: Config{Nodes: func() []profiles.Node {
-		return []profiles.Node{{Name: "controller-1", Role: "controller", Log: file}, {Name: "controller-2", Role: "controller", Log: file + ".gone"}}
-	}}}
-	logs := e.nodeLogs()
+	logs := nodeLogs([]profiles.Node{{Name: "controller-1", Log: file}, {Name: "controller-2", Log: file + ".gone"}})
 	since := "java wrote this\n" +
 		`time=2026-01-01T00:00:00.022Z level=WARN msg="master lost" cluster=c broker=broker-b id=1 addr=x` + "\n" +
 		`time=2026-01-01T00:00:00.024Z level=WARN msg="master lost" cluster=c broker=broker-a id=1 addr=x` + "\n" +
@@ -33,18 +30,18 @@ func TestRefine(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newSightings(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Second)
-	s.detected = moment{seen: true, at: 30 * ms, since: 20 * ms}
-	s.elected = moment{seen: true, at: 40 * ms, since: 30 * ms}
-	s.switched = moment{seen: true, at: 40 * ms, since: 28 * ms}
-	s.published = moment{seen: true, at: 42 * ms, since: 30 * ms}
+	s.detected = moment{seen: true, at: 30 * msec, since: 20 * msec}
+	s.elected = moment{seen: true, at: 40 * msec, since: 30 * msec}
+	s.switched = moment{seen: true, at: 40 * msec, since: 28 * msec}
+	s.published = moment{seen: true, at: 42 * msec, since: 30 * msec}
 	s.refine(logs, "broker-a")
-	if s.switched.at != 33*ms || s.published.at != 36*ms || s.published.source != "log of controller-1" {
+	if s.switched.at != 33*msec || s.published.at != 36*msec || s.published.source != "log of controller-1" {
 		t.Errorf("switched %+v, published %+v", s.switched, s.published)
 	}
-	if want := (moment{seen: true, at: 24 * ms, since: 23 * ms, source: "log of controller-1"}); s.detected != want {
+	if want := (moment{seen: true, at: 24 * msec, since: 23 * msec, source: "log of controller-1"}); s.detected != want {
 		t.Errorf("detected %+v, want %+v", s.detected, want)
 	}
-	if s.elected.source != "" || s.elected.at != 40*ms {
+	if s.elected.source != "" || s.elected.at != 40*msec {
 		t.Errorf("elected %+v by a log that does not fit", s.elected)
 	}
 }

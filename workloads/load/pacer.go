@@ -221,12 +221,6 @@ type pacer struct {
 	body     []byte        // that array
 }
 
-// held is a send that waits for a release. Its lateness is measured when it leaves.
-type held struct {
-	phase, messages int
-	at              time.Duration // intended
-}
-
 // gatherMost is how many sends are gathered at most: one that becomes due meanwhile has to
 // wait for them.
 const gatherMost = 128
@@ -362,7 +356,7 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	}
 	m.Called = p.e.now()
 	if i.gatherer != nil && (more || len(p.gathered) > 0) { // it leaves with the others
-		p.waiting = append(p.waiting, held{a.Phase, a.Messages, a.At})
+		p.waiting = append(p.waiting, held{phase: a.Phase, messages: a.Messages, at: a.At})
 		p.gather(i, m)
 		return
 	}

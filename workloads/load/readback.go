@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"rmqbench/results"
@@ -27,49 +26,7 @@ import (
 const (
 	readBackWithin = time.Minute
 	extentsTimeout = 5 * time.Second
-	keptAcks       = 1 << 16 // the latest ones, while a fault is watched
 )
-
-// acks remembers where the latest messages were stored.
-type acks struct {
-	ring   []ack
-	next   int
-	broker string // of the last one, as a copy: names may share memory with a frame
-}
-
-type ack struct {
-	producer int
-	sequence int64
-	messages int
-	at       driver.Queue
-	offset   int64
-}
-
-func (a *acks) add(m *driver.Message, r *driver.Result) {
-	if a.broker != r.Broker {
-		a.broker = strings.Clone(r.Broker)
-	}
-	one := ack{m.Producer, m.Sequence, m.Messages(), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
-	if len(a.ring) < keptAcks {
-		a.ring = append(a.ring, one)
-		return
-	}
-	a.ring[a.next%keptAcks] = one
-	a.next++
-}
-
-// place returns where a message was stored; ok is false if that is no longer known.
-func (a *acks) place(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
-	for i := range a.ring {
-		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
-			if one.offset < 0 {
-				return one.at, -1, true
-			}
-			return one.at, one.offset + sequence - one.sequence, true
-		}
-	}
-	return q, -1, false
-}
 
 // errCutShort says why a run does not read its topics back: it was cut short, and has
 // to end at once.
@@ -218,7 +175,7 @@ func (e *engine) keepsPlace(producer int) bool {
 
 func (e *engine) missing(producer int, seq int64) results.Missing {
 	m := e.ledger.Locate(producer, seq)
-	if q, offset, ok := e.witnesses.acks.place(producer, seq); ok && q.Broker != "" {
+	if q, offset, ok := e.witnesses.Locate(producer, seq); ok && q.Broker != "" {
 		m.Broker, m.Queue, m.Offset = q.Broker, int(q.ID), offset
 	}
 	return m

@@ -182,3 +182,12 @@ func (s *stripe) collect(f func(phase, stream int, t *tally)) {
 		}
 	})
 }
+
+// afterRun stands for the phase of an operation that completed when all phases were over.
+const afterRun = -1
+
+// held is a send that waits for a release. Its lateness is measured when it leaves.
+type held struct {
+	phase, messages int
+	at              time.Duration // intended
+}

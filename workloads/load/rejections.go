@@ -39,6 +39,11 @@ type refusals struct {
 	kinds map[refusalKey]*refusal
 }
 
+// newRefusals returns a counter that classifies and explains rejections with p.
+func newRefusals(p driver.Protocol) *refusals {
+	return &refusals{protocol: p, kinds: map[refusalKey]*refusal{}}
+}
+
 // refusal is one kind of refusal.
 type refusal struct {
 	label       string // in Point.Refusals
@@ -65,9 +70,6 @@ func (r *refusals) add(at time.Duration, code int32, remark string, n int64) {
 
 // keep adds a new kind. It copies the key, which may be part of a remark.
 func (r *refusals) keep(key refusalKey, at time.Duration, remark string) *refusal {
-	if r.kinds == nil {
-		r.kinds = map[refusalKey]*refusal{}
-	}
 	if len(r.kinds) >= maxRefusals {
 		key = overflow
 		if one := r.kinds[key]; one != nil {
@@ -151,22 +153,6 @@ func codeName(p driver.Protocol, code int32) string {
 	}
 	return fmt.Sprintf("code %d", code)
 }
-
-// protocolOf returns the driver's Protocol, or one that knows nothing.
-func protocolOf(d driver.Driver) driver.Protocol {
-	if p, ok := d.(driver.Protocol); ok {
-		return p
-	}
-	return unknownProtocol{}
-}
-
-type unknownProtocol struct{}
-
-func (unknownProtocol) CodeName(int32) string                                 { return "" }
-func (unknownProtocol) IsTransient(int32) bool                                { return false }
-func (unknownProtocol) RejectionKind(int32, string) string                    { return "" }
-func (unknownProtocol) Explain(int32, string) (e driver.Explanation, ok bool) { return e, false }
-func (unknownProtocol) PopRetryTopics(_, _ string) []string                   { return nil }
 
 // cleanRemark makes a remark fit for a report: on one line, and not long.
 func cleanRemark(s string) string {

@@ -198,7 +198,7 @@ func (e *engine) awaitReplicas(ctx context.Context) error {
 func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
 	e.log.Info("waiting for a replica to copy the topics", "address", addr)
 	for unanswered := 0; ; {
-		has, err := e.hasTopics(ctx, addr)
+		has, err := e.witnesses.hasTopics(ctx, addr)
 		if unanswered++; err == nil {
 			unanswered = 0
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
 // sightings records everything that was seen from outside after one fault, with the time
@@ -224,23 +223,16 @@ func (s *sightings) consumption(k groupQueue, asked time.Duration) *reader {
 }
 
 // received records that a consumer group received a message of the load for the first time.
-func (s *sightings) received(group int, id payload.Identity, r *driver.Received, now time.Time) {
+func (s *sightings) received(group int, intended int64, r *driver.Received, now time.Time) {
 	if r.Retry {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	asked := time.Unix(0, id.Intended).Sub(s.at)
+	asked := time.Unix(0, intended).Sub(s.at)
 	c := s.consumption(groupQueue{group, driver.Queue{Broker: r.Broker, ID: r.Queue}}, asked)
 	c.serve(asked, asked, now.Sub(s.at))
 	c.reached = max(c.reached, r.Offset)
-}
-
-// moved reports whether the name servers have a new master, or the old one again.
-func (s *sightings) moved() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.published.seen
 }
 
 // waiting returns how long a client has been waiting at now, at most: a client of the load,

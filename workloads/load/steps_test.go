@@ -9,12 +9,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
-const ms = time.Millisecond
+const msec = time.Millisecond
 
 // outage is a failover as it really was: what changes at which time after the fault.
 type outage struct {
@@ -34,8 +32,8 @@ type outage struct {
 const (
 	oldMaster = "127.0.0.1:1"
 	newMaster = "127.0.0.1:2"
-	trip      = ms // of every question and every send
-	step      = 10 * ms
+	trip      = msec // of every question and every send
+	step      = 10 * msec
 )
 
 var errDead = errors.New("connection refused")
@@ -61,15 +59,15 @@ func (p *outage) routed(at time.Duration) string {
 // unread is how long a message that was stored at a time cannot be read yet.
 func (p *outage) unread(at time.Duration) time.Duration {
 	if at < p.dead {
-		return 2 * ms
+		return 2 * msec
 	}
-	return max(2*ms, p.hidden-at)
+	return max(2*msec, p.hidden-at)
 }
 
 // seen returns sightings of the outage, as all observers see it in each step.
 func (p *outage) seen() *sightings {
 	at := time.Unix(1000, 0)
-	s := newSightings(at, 100*ms)
+	s := newSightings(at, 100*msec)
 	s.struck, s.master, s.readers = oldMaster, oldMaster, map[string][]int{"orders": {0}}
 	type answer struct {
 		at   time.Duration
@@ -78,7 +76,7 @@ func (p *outage) seen() *sightings {
 	var answers []answer // in the order in which they come
 	stored := int64(0)
 	tell := func(at time.Duration, told func()) { answers = append(answers, answer{at, told}) }
-	for asked, n := -100*ms, 0; asked < p.end; asked, n = asked+step, n+1 {
+	for asked, n := -100*msec, 0; asked < p.end; asked, n = asked+step, n+1 {
 		now := asked + trip
 		tell(now, func() { s.route(asked, now, p.routed(now)) })
 		tell(now, func() {
@@ -113,7 +111,7 @@ func (p *outage) seen() *sightings {
 }
 
 // client has a client in use send one message, to the next of two queues; a consumer
-// gets it 2 ms later.
+// gets it 2 msec later.
 func (p *outage) client(s *sightings, at time.Time, asked time.Duration, n int, tell func(time.Duration, func())) {
 	addr, now := oldMaster, asked+trip
 	if asked >= p.learned {
@@ -127,8 +125,8 @@ func (p *outage) client(s *sightings, at time.Time, asked time.Duration, n int, 
 		return
 	}
 	tell(now, func() { s.sent(m, r, at.Add(now)) })
-	tell(now+2*ms, func() {
-		s.received(0, payload.Identity{Intended: at.Add(asked).UnixNano()}, &driver.Received{Broker: r.Broker, Queue: r.Queue, Offset: r.Offset}, at.Add(now+2*ms))
+	tell(now+2*msec, func() {
+		s.received(0, at.Add(asked).UnixNano(), &driver.Received{Broker: r.Broker, Queue: r.Queue, Offset: r.Offset}, at.Add(now+2*msec))
 	})
 }
 
@@ -139,10 +137,10 @@ func TestDecompose(t *testing.T) {
 	for name, c := range map[string]struct {
 		outage
 		gap   map[string]int64
-		steps map[string]int64 // ms
+		steps map[string]int64 // msec
 	}{
 		"killed": {
-			outage{dead: 0, back: never, detected: 200 * ms, elected: 250 * ms, switched: 300 * ms, published: 400 * ms, learned: 2000 * ms, hidden: 1500 * ms, end: 5 * time.Second},
+			outage{dead: 0, back: never, detected: 200 * msec, elected: 250 * msec, switched: 300 * msec, published: 400 * msec, learned: 2000 * msec, hidden: 1500 * msec, end: 5 * time.Second},
 			map[string]int64{
 				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 0, "learn": 1599, "acknowledge": 11,
 				"server": 401, "read": 1500, "client": 2011, "total": 2001, "consume": 2013,
@@ -152,7 +150,7 @@ func TestDecompose(t *testing.T) {
 			},
 		},
 		"frozen, and sends hang": {
-			outage{dead: 0, back: never, detected: 9000 * ms, elected: 9000 * ms, switched: 9500 * ms, published: 9600 * ms, learned: 10000 * ms, hang: 3 * time.Second, end: 20 * time.Second},
+			outage{dead: 0, back: never, detected: 9000 * msec, elected: 9000 * msec, switched: 9500 * msec, published: 9600 * msec, learned: 10000 * msec, hang: 3 * time.Second, end: 20 * time.Second},
 			map[string]int64{
 				"detect": 9001, "elect": 0, "switch": 500, "publish": 100, "connect": 0, "learn": 399, "acknowledge": 11,
 				"server": 9601, "read": 9603, "client": 10011, "total": 10001, "consume": 10013,
@@ -162,17 +160,17 @@ func TestDecompose(t *testing.T) {
 			},
 		},
 		"an orderly stop hands over first": {
-			outage{dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms, learned: 500 * ms, end: 5 * time.Second},
+			outage{dead: 500 * msec, back: never, detected: 600 * msec, elected: 100 * msec, switched: 200 * msec, published: 300 * msec, learned: 500 * msec, end: 5 * time.Second},
 			map[string]int64{"server": 1, "read": 2, "client": 1, "total": 1, "consume": 3, "connect": 0, "learn": 0, "acknowledge": 1},
 			map[string]int64{"elected": 101, "switched": 201, "published": 301, "detected": 601},
 		},
 		"killed, and once more": {
-			outage{dead: 0, back: never, detected: 20 * ms, elected: 20 * ms, switched: 20 * ms, published: 20 * ms, learned: 20 * ms, away: 3000 * ms, end: 8 * time.Second},
+			outage{dead: 0, back: never, detected: 20 * msec, elected: 20 * msec, switched: 20 * msec, published: 20 * msec, learned: 20 * msec, away: 3000 * msec, end: 8 * time.Second},
 			map[string]int64{"detect": 21, "elect": 0, "switch": 0, "publish": 0, "connect": 0, "learn": 0, "acknowledge": 10, "server": 21, "read": 23, "client": 31, "total": 21, "consume": 33, "again": 1011},
 			map[string]int64{"silent": 0, "served": 21, "acknowledged": 31, "again": 3000},
 		},
 		"nobody takes over": {
-			outage{dead: 0, back: 1000 * ms, detected: never, elected: never, switched: never, published: never, learned: never, end: 5 * time.Second},
+			outage{dead: 0, back: 1000 * msec, detected: never, elected: never, switched: never, published: never, learned: never, end: 5 * time.Second},
 			map[string]int64{"server": 1001, "read": 1003, "client": 1011, "total": 1001, "consume": 1013, "connect": 1001, "learn": 0, "acknowledge": 10},
 			map[string]int64{"silent": 0, "served": 1001, "learned": 1000, "acknowledged": 1011, "consumed": 1013},
 		},
@@ -201,46 +199,36 @@ func TestDecompose(t *testing.T) {
 				sum += f.Gap[part]
 			}
 			if sum != f.Gap[results.GapClient] {
-				t.Errorf("the parts add up to %d of %d ms", sum, f.Gap[results.GapClient])
+				t.Errorf("the parts add up to %d of %d msec", sum, f.Gap[results.GapClient])
 			}
 		})
 	}
 }
 
-// TestThresholdsOfFaults: all faults of a kind have to meet a limit. A fault whose gap
-// does not end meets none.
-func TestThresholdsOfFaults(t *testing.T) {
+// TestWhoWaitsAfterAFault: only the groups of a message's topic wait for it, and only
+// if they have members.
+func TestWhoWaitsAfterAFault(t *testing.T) {
 	t.Parallel()
-	run := &results.Run{}
-	for _, one := range []struct {
-		action string
-		back   time.Duration
-	}{{"kill", 300 * ms}, {"kill", 1000 * ms}, {"kill", 200 * ms}, {"stop", never}, {"stop", 200 * ms}} {
-		f := results.Fault{Action: one.action, Gap: map[string]int64{}}
-		o := outage{back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second}
-		o.seen().decompose(&f, 0, o.end, func(int) string { return "billing" })
-		if ended := f.Step(results.StepAcknowledged) != nil; ended != (one.back != never) {
-			t.Errorf("%s, back after %s: acknowledged again: %v", one.action, one.back, ended)
-		}
-		run.Faults = append(run.Faults, f)
+	away := 2
+	at := time.Unix(1000, 0)
+	s := newSightings(at, time.Second)
+	s.readers, s.away = map[string][]int{"orders": {0, 2}, "payments": {1}}, func(g int) bool { return g == away }
+	m := &driver.Message{Topic: "orders", Intended: at, Called: at}
+	s.sent(m, &driver.Result{Broker: "b", Queue: 12, Offset: 7}, at.Add(msec))
+	if got := s.waiting(time.Second); got < 900*msec {
+		t.Errorf("group 0 waits for %s", got)
 	}
-	plan, want := &workloads.Plan{}, []results.Threshold{}
-	for _, c := range []struct {
-		fault, gap string
-		limit      float64
-		actual     string
-		passed     bool
-	}{
-		{"kill", "server", 1001e3, "1.001s", true}, {"kill", "server", 1e6, "1.001s", false}, {"kill", "consume", 2e6, "1.013s", true},
-		{"stop", "server", 9e6, "it did not end", false}, {"stop", "read", 9e6, "it did not end", false},
-		{"stop", "client", 9e6, "it did not end", false}, {"stop", "consume", 9e6, "it did not end", false},
-		{"freeze", "server", 9e6, "no samples", false},
-	} {
-		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
-		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed})
+	s.received(0, at.UnixNano(), &driver.Received{Broker: "b", Queue: 12, Offset: 7}, at.Add(2*msec))
+	if got := s.waiting(time.Second); got > 0 {
+		t.Errorf("somebody waits for %s", got)
 	}
-	e := &engine{plan: plan, collector: &collector{windows: make([]*window, len(want))}}
-	if diff := cmp.Diff(want, e.thresholds(run)); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
+	away = 0
+	s.sent(m, &driver.Result{Broker: "b", Queue: 12, Offset: 8}, at.Add(msec))
+	if got := s.waiting(time.Second); got < 900*msec {
+		t.Errorf("group 2 waits for %s", got)
+	}
+	away = 2
+	if got := s.waiting(time.Second); got > 0 {
+		t.Errorf("a group that left waits for %s", got)
 	}
 }

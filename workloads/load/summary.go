@@ -29,7 +29,7 @@ func (e *engine) summary() *results.Run {
 		run.Faults = append(run.Faults, *e.end.death)
 	}
 	run.Nodes, run.Replication = e.usage.nodes(), e.collector.slaves.summary()
-	run.Generator = e.usage.generator()
+	run.Generator, e.end.interference = e.usage.generator(), e.usage.Interference()
 	all, judged := e.merged()
 	run.Generator.Lateness = results.LatencyOf(all.hist[lateness].export())
 	run.Generator.Dropped = all.outcomes[driver.Dropped]

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -181,5 +183,43 @@ func TestWorse(t *testing.T) {
 		if !w.IsWorse(c.a, c.b) || w.IsWorse(c.b, c.a) || w.IsWorse(c.a, c.a) {
 			t.Errorf("%s %g: %g is worse than %g", c.cmp, c.value, c.a, c.b)
 		}
+	}
+}
+
+// TestThresholdsOfFaults: all faults of a kind have to meet a limit. A fault whose gap
+// does not end meets none.
+func TestThresholdsOfFaults(t *testing.T) {
+	t.Parallel()
+	run := &results.Run{}
+	for _, one := range []struct {
+		action string
+		back   time.Duration
+	}{{"kill", 300 * ms}, {"kill", 1000 * ms}, {"kill", 200 * ms}, {"stop", never}, {"stop", 200 * ms}} {
+		f := results.Fault{Action: one.action, Gap: map[string]int64{}}
+		o := outage{back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second}
+		o.seen().decompose(&f, 0, o.end, func(int) string { return "billing" })
+		if ended := f.Step(results.StepAcknowledged) != nil; ended != (one.back != never) {
+			t.Errorf("%s, back after %s: acknowledged again: %v", one.action, one.back, ended)
+		}
+		run.Faults = append(run.Faults, f)
+	}
+	plan, want := &workloads.Plan{}, []results.Threshold{}
+	for _, c := range []struct {
+		fault, gap string
+		limit      float64
+		actual     string
+		passed     bool
+	}{
+		{"kill", "server", 1001e3, "1.001s", true}, {"kill", "server", 1e6, "1.001s", false}, {"kill", "consume", 2e6, "1.013s", true},
+		{"stop", "server", 9e6, "it did not end", false}, {"stop", "read", 9e6, "it did not end", false},
+		{"stop", "client", 9e6, "it did not end", false}, {"stop", "consume", 9e6, "it did not end", false},
+		{"freeze", "server", 9e6, "no samples", false},
+	} {
+		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
+		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed})
+	}
+	e := &engine{plan: plan, collector: &collector{windows: make([]*window, len(want))}}
+	if diff := cmp.Diff(want, e.thresholds(run)); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

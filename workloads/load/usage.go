@@ -161,3 +161,18 @@ func (u *usage) generator() results.Generator {
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// Steal returns the share of the machine's CPU time that the hypervisor took in the last interval.
+func (u *usage) Steal() float64 { return u.machine.steal() }
+
+// Interference is what may have disturbed the measured intervals of a run.
+type Interference struct {
+	CPU  machineUse // zero if it was not measured
+	GC   pauses
+	Span time.Duration // total length of the intervals
+}
+
+// Interference returns the sums over the intervals that were sampled as measured.
+func (u *usage) Interference() Interference {
+	return Interference{CPU: u.machine.judged, GC: u.garbage.judged, Span: u.garbage.span}
+}

@@ -103,3 +103,22 @@ func TestGarbageMakesNone(t *testing.T) {
 		t.Errorf("%+v", g)
 	}
 }
+
+func TestMachineUse(t *testing.T) {
+	t.Parallel()
+	var u machineUse
+	u.add(cpuTimes{}) // no tick yet
+	u.add(cpuTimes{idle: 0.10, steal: 0.5, total: 2})
+	u.add(cpuTimes{idle: 0.11, total: 2})
+	u.add(cpuTimes{idle: -0.01, steal: -0.01, total: 1}) // the kernel's counters went back
+	if u.intervals != 3 || u.saturated != 2 || u.worst != 0.25 {
+		t.Errorf("%+v", u)
+	}
+	if got := u.busyShare(); got < 0.959 || got > 0.961 {
+		t.Errorf("busy %v", got)
+	}
+	var none machineUse
+	if none.busyShare() != 0 || none.stealShare() != 0 {
+		t.Error("figures without an interval")
+	}
+}

@@ -43,9 +43,9 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 			notes = append(notes, reason)
 		}
 	}
-	if _, real := e.clock.(preciseClock); real && e.usage != nil {
-		g, m := &e.usage.garbage, &e.usage.machine.judged
-		put(longPause(g.judged, g.span, e.limits.LatenessP99), true)
+	if _, real := e.clock.(preciseClock); real {
+		m := &e.end.interference.CPU
+		put(longPause(e.end.interference.GC, e.end.interference.Span, e.limits.LatenessP99), true)
 		put(busyMachine(m), late != "")
 		put(stolen(m), late != "" || m.stealShare() >= stealFault && e.limits.LatenessP99 < untimed)
 	}
@@ -62,12 +62,12 @@ func longPause(p pauses, span, limit time.Duration) string {
 		return ""
 	}
 	return fmt.Sprintf("garbage collection stopped the generator for up to %s (limit %s; %d collections, %.2f%% of the time): give it more memory (GOGC), lower the rate, or use --driver wire",
-		p.longest.Round(10*time.Microsecond), limit, p.cycles, 100*share(float64(p.paused), float64(span)))
+		p.longest.Round(10*time.Microsecond), limit, p.cycles, 100*min(1, p.paused.Seconds()/span.Seconds()))
 }
 
 // busyMachine says that the machine had no processor time left.
 func busyMachine(u *machineUse) string {
-	if u.intervals == 0 || share(float64(u.saturated), float64(u.intervals)) <= saturatedShare {
+	if u.intervals == 0 || float64(u.saturated)/float64(u.intervals) <= saturatedShare {
 		return ""
 	}
 	return fmt.Sprintf("figures include waiting for a processor: all of them were busy in %d of %d intervals (%.0f%% busy on average): lower the rate, or give generator and target machines of their own",

@@ -39,10 +39,10 @@ func lates(n int64, micros, most int64) *hdrhistogram.Histogram {
 
 // recorded is the same as the recorder keeps it.
 func recorded(n int64, micros, most int64) *histogram {
-	h := new(histogram)
-	h.record(micros, n)
-	h.record(most, 1)
-	return h
+	var t tally
+	t.record(lateness, time.Duration(micros)*time.Microsecond, n)
+	t.record(lateness, time.Duration(most)*time.Microsecond, 1)
+	return t.hist[lateness]
 }
 
 func TestLateness(t *testing.T) {
@@ -101,32 +101,13 @@ func TestStolen(t *testing.T) {
 	check(t, "in a burst", stolen(use(1, 0.25)), "took 1.0%", "up to 25%")
 	check(t, "nothing known", stolen(&machineUse{}))
 
-	e := &engine{clock: preciseClock{}, usage: &usage{}}
-	e.usage.machine.judged = *use(30, 0.4)
+	e := &engine{clock: preciseClock{}}
+	e.end.interference.CPU = *use(30, 0.4)
 	for limit, faults := range map[time.Duration]int{10 * time.Millisecond: 1, 10 * time.Second: 0} {
 		e.limits.LatenessP99 = limit
 		if got, notes := e.judgeMachine(""); len(got) != faults || len(notes) != 1-faults {
 			t.Errorf("limit %s: faults %q, notes %q", limit, got, notes)
 		}
-	}
-}
-
-func TestMachineUse(t *testing.T) {
-	t.Parallel()
-	var u machineUse
-	u.add(cpuTimes{}) // no tick yet
-	u.add(cpuTimes{idle: 0.10, steal: 0.5, total: 2})
-	u.add(cpuTimes{idle: 0.11, total: 2})
-	u.add(cpuTimes{idle: -0.01, steal: -0.01, total: 1}) // the kernel's counters went back
-	if u.intervals != 3 || u.saturated != 2 || u.worst != 0.25 {
-		t.Errorf("%+v", u)
-	}
-	if got := u.busyShare(); got < 0.959 || got > 0.961 {
-		t.Errorf("busy %v", got)
-	}
-	var none machineUse
-	if none.busyShare() != 0 || none.stealShare() != 0 {
-		t.Error("figures without an interval")
 	}
 }
 
@@ -199,14 +180,14 @@ func TestVerdict(t *testing.T) {
 			e.totals.at(2, 0).used = true
 			e.totals.at(1, 0).hist[lateness], e.totals.at(2, 0).hist[lateness] = recorded(200, 50_000, 50_000), recorded(100_000, 0, 0)
 		}, results.Valid, "phase rush has the lateness of the generator in its latencies: 1% of its messages left more than 50ms late (limit 10ms)"},
-		{"long pause", nil, func(e *engine) { e.usage.garbage.judged = pauses{1, time.Second, time.Second} }, results.Invalid, "garbage collection"},
-		{"busy", nil, func(e *engine) { e.usage.machine.judged = machineUse{intervals: 4, saturated: 4} }, results.Valid, "waiting for a processor"},
+		{"long pause", nil, func(e *engine) { e.end.interference.GC = pauses{cycles: 1, paused: time.Second, longest: time.Second} }, results.Invalid, "garbage collection"},
+		{"busy", nil, func(e *engine) { e.end.interference.CPU = machineUse{intervals: 4, saturated: 4} }, results.Valid, "waiting for a processor"},
 		{"busy and late", nil, func(e *engine) {
-			e.usage.machine.judged = machineUse{intervals: 4, saturated: 4}
+			e.end.interference.CPU = machineUse{intervals: 4, saturated: 4}
 			e.totals.at(1, 0).hist[lateness] = recorded(100, 1e6, 1e6)
 		}, results.Invalid, "waiting for a processor"},
-		{"some stolen", nil, func(e *engine) { e.usage.machine.judged.times = cpuTimes{steal: 10, total: 100} }, results.Valid, "hypervisor"},
-		{"much stolen", nil, func(e *engine) { e.usage.machine.judged.times = cpuTimes{steal: 25, total: 100} }, results.Invalid, "hypervisor"},
+		{"some stolen", nil, func(e *engine) { e.end.interference.CPU.times = cpuTimes{steal: 10, total: 100} }, results.Valid, "hypervisor"},
+		{"much stolen", nil, func(e *engine) { e.end.interference.CPU.times = cpuTimes{steal: 25, total: 100} }, results.Invalid, "hypervisor"},
 		{"stepped", nil, func(e *engine) { e.collector.jumps.largest = time.Second }, results.Invalid, "was stepped by up to 1s"},
 		{"network limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
 			func(e *engine) { *e.totals.at(1, 0) = *acked(1800, 0) }, results.Valid, "phase rush made 900 sends"},
@@ -251,7 +232,7 @@ func TestVerdict(t *testing.T) {
 					tt.plan(p, c)
 				}
 			})
-			e.usage.garbage.judged, e.usage.machine.judged = pauses{}, machineUse{}
+			e.end.interference.GC, e.end.interference.CPU = pauses{}, machineUse{}
 			e.totals.at(1, 0).used = true
 			if tt.engine != nil {
 				tt.engine(e)
@@ -289,8 +270,8 @@ func TestWaitForTheStart(t *testing.T) {
 		if err == nil {
 			_, err = e.run(context.Background())
 		}
-		if err != nil || e.usage.garbage.span > 2*time.Second {
-			t.Errorf("%v, a load of a second has %s of measured time", err, e.usage.garbage.span)
+		if err != nil || e.end.interference.Span > 2*time.Second {
+			t.Errorf("%v, a load of a second has %s of measured time", err, e.end.interference.Span)
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 
 func TestRefusals(t *testing.T) {
 	t.Parallel()
-	r := refusals{protocol: rocketmq.Protocol{}}
+	r := newRefusals(rocketmq.Protocol{})
 	busy := func(ms int) string {
 		return fmt.Sprintf("[TIMEOUT_CLEAN_QUEUE]broker busy, period in queue: %dms", ms)
 	}
@@ -53,7 +53,7 @@ func TestRefusals(t *testing.T) {
 // A broker that invents codes and words without end does not fill the memory.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
-	r := refusals{protocol: rocketmq.Protocol{}}
+	r := newRefusals(rocketmq.Protocol{})
 	for i := range 1000 {
 		r.add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
 	}
@@ -91,7 +91,7 @@ func TestCleanRemark(t *testing.T) {
 
 // A flood of refusals must not become a flood of garbage in the generator.
 func TestRefusalsAllocateNothing(t *testing.T) {
-	r := refusals{protocol: rocketmq.Protocol{}}
+	r := newRefusals(rocketmq.Protocol{})
 	remarks := []string{
 		"[REJECTREQUEST]system busy, start flow control for a while", "in-sync replicas not enough", "java.lang.Exception",
 	}
