@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/payload"
 )
 
@@ -115,10 +116,10 @@ func TestClocksOfGenerators(t *testing.T) {
 		payload.StampMessage(&m, from.runID, from.levels, from.targetClock.shared)
 		id, err := payload.ReadIdentity(m.Body)
 		newMember(to.groups[0], 0).record(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
-		var got tally
-		to.rec.collect(func(_, _ int, part *tally) { got.add(part) })
-		if late := got.hist[deliveryError]; err != nil || late.count() != 1 || opPoint(late).Max != 0 {
-			t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.count(), opPoint(late).Max, got.negative[deliveryError])
+		var got recorder.Tally
+		to.rec.Collect(func(_, _ int, part *recorder.Tally) { got.Add(part) })
+		if late := got.Hist[recorder.DeliveryError]; err != nil || late.Count() != 1 || recorder.OpPoint(late).Max != 0 {
+			t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.Count(), recorder.OpPoint(late).Max, got.Negative[recorder.DeliveryError])
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 const (
@@ -64,12 +65,12 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	}
 	if i < 0 {
 		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{
-			codeName: codeName(c.protocol, err.Code), rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
+			codeName: recorder.CodeName(c.protocol, err.Code), rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
 		})
 	}
 	k := &c.kinds[i]
 	if now.Sub(k.last) > errorGap {
-		k.ClientError, k.since = driver.ClientError{Op: err.Op, Code: err.Code, Text: cleanRemark(err.Text)}, now
+		k.ClientError, k.since = driver.ClientError{Op: err.Op, Code: err.Code, Text: recorder.CleanRemark(err.Text)}, now
 		c.log.Warn("a request of a client failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
 	k.count++

@@ -27,10 +27,3 @@ func (preciseClock) SleepUntil(t time.Time, done <-chan struct{}) {
 		nanosleep(d)
 	}
 }
-
-// pinner is a Clock on which a goroutine has to be prepared before it sleeps.
-type pinner interface {
-	// pin ties the calling goroutine to a thread that wakes up precisely, and
-	// returns how to undo that.
-	pin() func()
-}

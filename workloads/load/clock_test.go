@@ -2,12 +2,10 @@ package load
 
 import (
 	"context"
-	"math"
 	"runtime"
 	"testing"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -45,28 +43,6 @@ func BenchmarkPacing(b *testing.B) {
 		b.ReportMetric(float64(r.Generator.Lateness.Max), "max-late-µs")
 		b.ReportMetric(r.Generator.CPUSeconds/2, "cores")
 		b.ReportMetric(float64(r.Phases[0].Operations[0].Count), "sent")
-	}
-}
-
-// TestSleepIsPrecise holds the clock to what the pacer needs. The bound is far
-// above what it reaches, because other processes share the machine.
-func TestSleepIsPrecise(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("precise sleeps are made for Linux")
-	}
-	defer preciseClock{}.pin()()
-	p50 := int64(math.MaxInt64)
-	for end := time.Now().Add(time.Minute); p50 > 500 && time.Now().Before(end); {
-		late := results.NewHistogram()
-		for range 200 {
-			at := time.Now().Add(200 * time.Microsecond)
-			preciseClock{}.SleepUntil(at, nil)
-			_ = late.RecordValue(time.Since(at).Microseconds())
-		}
-		p50 = late.ValueAtPercentile(50)
-	}
-	if p50 > 500 {
-		t.Errorf("half of the sleeps end more than %d µs late", p50)
 	}
 }
 

@@ -100,7 +100,7 @@ func (u *user) send() {
 	p, e := u.p, u.p.e
 	a := p.nextClosed()
 	a.At, a.Phase = min(e.elapsed(), e.phases[u.phase].To-1), u.phase // the phase may just have ended
-	e.planned.at(u.phase, p.group).Add(int64(a.Messages))
+	e.planned.At(u.phase, p.group).Add(int64(a.Messages))
 	i, free := p.fill(&u.m, a, u)
 	if free {
 		i.transmit(&u.m)

@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 const (
@@ -31,9 +32,9 @@ type collector struct {
 	jumps  clockJumps
 	last   time.Duration // end of the last interval
 
-	interval tally     // of the current interval
-	refused  int64     // requests that failed in it
-	windows  []*window // by threshold; nil for those of a whole phase
+	interval recorder.Tally // of the current interval
+	refused  int64          // requests that failed in it
+	windows  []*window      // by threshold; nil for those of a whole phase
 	sinkErr  error
 	total    struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
 
@@ -67,7 +68,7 @@ func (c *collector) run() {
 		case <-timer.C:
 			now := c.e.elapsed()
 			if next == 0 { // machine and nodes may have waited for long until the load began
-				c.e.usage.sample(false)
+				c.e.usage.Sample(false)
 				next = interval
 			}
 			c.gather(now, false)
@@ -100,11 +101,11 @@ func (c *collector) wake(at time.Duration) time.Duration {
 
 // gather takes what the stripes hold and ends the windows that are over.
 func (c *collector) gather(now time.Duration, last bool) {
-	c.e.rec.collect(func(phase, stream int, t *tally) {
-		c.e.totals.at(phase, stream).add(t)
-		c.interval.add(t)
+	c.e.rec.Collect(func(phase, stream int, t *recorder.Tally) {
+		c.e.totals.At(phase, stream).Add(t)
+		c.interval.Add(t)
 		if stream < len(c.e.plan.Producers) && c.e.plan.Producers[stream].Request {
-			c.refused += t.errors()
+			c.refused += t.Errors()
 		}
 		for _, w := range c.windows {
 			if w != nil {
@@ -124,15 +125,15 @@ func (c *collector) gather(now time.Duration, last bool) {
 func (c *collector) gatherExpected() {
 	for phase := range c.e.phases {
 		for g := range c.e.plan.Consumers {
-			delayed := c.e.delayed.at(phase, g).Swap(0) // first: those are expected by then
-			n := c.e.expected.at(phase, g).Swap(0)
+			delayed := c.e.delayed.At(phase, g).Swap(0) // first: those are expected by then
+			n := c.e.expected.At(phase, g).Swap(0)
 			if n == 0 && delayed == 0 {
 				continue
 			}
 			stream := len(c.e.plan.Producers) + g
-			one := tally{expected: n, delayed: delayed, used: true}
-			c.e.totals.at(phase, stream).add(&one)
-			c.interval.add(&one)
+			one := recorder.Tally{Expected: n, Delayed: delayed, Used: true}
+			c.e.totals.At(phase, stream).Add(&one)
+			c.interval.Add(&one)
 			for _, w := range c.windows {
 				if w != nil {
 					w.add(phase, stream, &one)
@@ -145,7 +146,7 @@ func (c *collector) gatherExpected() {
 // flush closes the interval that ends at end.
 func (c *collector) flush(end time.Duration) {
 	t := &c.interval
-	defer func() { t.reset(); c.refused = 0 }()
+	defer func() { t.Reset(); c.refused = 0 }()
 	c.jumps.look()
 	p := c.point(t, end)
 	c.write(p, t, end)
@@ -156,15 +157,15 @@ func (c *collector) flush(end time.Duration) {
 	}
 }
 
-func (c *collector) point(t *tally, end time.Duration) results.Point {
+func (c *collector) point(t *recorder.Tally, end time.Duration) results.Point {
 	p := results.Point{
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
-		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.sample(c.e.measured((c.last + end) / 2)),
-		LateMicros: opPoint(t.hist[lateness]).Max, Refusals: c.e.refusals.take(), Behind: c.slaves.take(),
+		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.Sample(c.e.measured((c.last + end) / 2)),
+		LateMicros: recorder.OpPoint(t.Hist[recorder.Lateness]).Max, Refusals: c.e.rejections.Take(), Behind: c.slaves.take(),
 	}
-	send, reply := opPoint(t.hist[sendLatency]), opPoint(t.hist[replyLatency])
-	send.Count, send.Errors, reply.Errors = t.outcomes[driver.Acked], t.errors(), c.refused
+	send, reply := recorder.OpPoint(t.Hist[recorder.SendLatency]), recorder.OpPoint(t.Hist[recorder.ReplyLatency])
+	send.Count, send.Errors, reply.Errors = t.Outcomes[driver.Acked], t.Errors(), c.refused
 	for g, d := range c.demand {
 		n := d.until(end)
 		send.Planned += n
@@ -177,12 +178,12 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 		p.Ops[results.OpReply] = reply
 	}
 	if len(c.e.plan.Consumers) > 0 {
-		receive := opPoint(t.hist[receiveLatency])
-		receive.Count, receive.Planned = t.received, t.expected
+		receive := recorder.OpPoint(t.Hist[recorder.ReceiveLatency])
+		receive.Count, receive.Planned = t.Received, t.Expected
 		p.Ops[results.OpReceive] = receive
 	}
-	if n := t.hist[deliveryError].count() + t.negative[deliveryError]; n > 0 { // early messages have no latency
-		delivery := opPoint(t.hist[deliveryError])
+	if n := t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError]; n > 0 { // early messages have no latency
+		delivery := recorder.OpPoint(t.Hist[recorder.DeliveryError])
 		delivery.Count = n
 		p.Ops[results.OpDelivery] = delivery
 	}
@@ -195,16 +196,16 @@ func (c *collector) point(t *tally, end time.Duration) results.Point {
 }
 
 // write hands the interval to the sink. The first error ends the run.
-func (c *collector) write(p results.Point, t *tally, end time.Duration) {
+func (c *collector) write(p results.Point, t *recorder.Tally, end time.Duration) {
 	out := c.e.cfg.Out
 	if out == nil || c.sinkErr != nil {
 		return
 	}
 	c.sinkErr = out.Point(p)
 	from, to := c.e.start.Add(c.last), c.e.start.Add(end)
-	for m, h := range t.hist {
-		if h.count() > 0 && c.sinkErr == nil {
-			c.sinkErr = out.Interval(logNames[m], from, to, h.export())
+	for m, h := range t.Hist {
+		if h.Count() > 0 && c.sinkErr == nil {
+			c.sinkErr = out.Interval(recorder.LogNames[m], from, to, h.Export())
 		}
 	}
 	if c.sinkErr != nil {
@@ -242,7 +243,7 @@ func (c *collector) keepLedger(last bool) {
 	}
 }
 
-func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
+func (c *collector) snapshot(p results.Point, t *recorder.Tally) results.Snapshot {
 	at := min(max(0, c.last), c.e.phases[len(c.e.phases)-1].To)
 	i := c.e.phaseAt(max(0, at-1))
 	ph := c.e.phases[i]
@@ -250,11 +251,11 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 		Phase: ph.Name, PhaseIndex: i, Phases: len(c.e.phases), PhaseElapsed: at - ph.From, PhaseDuration: ph.Duration,
 		Elapsed: at, Duration: c.e.phases[len(c.e.phases)-1].To, Draining: ph.Drain, Point: p, Outcomes: map[string]int64{},
 	}
-	c.e.totals.each(func(_, _ int, total *tally) {
-		if !total.used {
+	c.e.totals.Each(func(_, _ int, total *recorder.Tally) {
+		if !total.Used {
 			return
 		}
-		for name, n := range total.failures(c.e.protocol) {
+		for name, n := range total.ErrorsByName(c.e.protocol) {
 			s.Outcomes[name] += n
 		}
 	})
@@ -264,7 +265,7 @@ func (c *collector) snapshot(p results.Point, t *tally) results.Snapshot {
 	c.total.Planned += op.Planned
 	c.total.Acked += op.Count
 	c.total.Errors += op.Errors
-	c.total.Received += t.received
+	c.total.Received += t.Received
 	s.Total = c.total
 	return s
 }
@@ -288,7 +289,7 @@ func newDemand(e *engine, g int) *demand {
 	if closedLoop || e.sharded() && e.plan.Producers[g].Ordered {
 		d.due = func() (n int64) {
 			for i := range e.phases {
-				n += e.planned.at(i, g).Load()
+				n += e.planned.At(i, g).Load()
 			}
 			return n
 		}

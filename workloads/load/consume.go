@@ -34,7 +34,7 @@ func (m *member) account(r *driver.Received, now time.Time) (failed bool) {
 		return false
 	case ledger.First:
 		m.record(id, r, now)
-		e.witnesses.received(m.g.index, id.Intended, r, now)
+		e.faultMonitor.RecordDelivery(m.g.index, id.Intended, r, now)
 	case ledger.Replayed:
 		m.g.replay.CompareAndSwap(0, now.UnixNano())
 	}
@@ -53,14 +53,14 @@ func (m *member) record(id payload.Identity, r *driver.Received, now time.Time) 
 	phase := e.phaseAt(at)
 	completedIn := e.completionPhase(phase, now)
 	if id.Due == 0 {
-		m.lane.receive(phase, completedIn, len(r.Body), now.Sub(e.start)-at)
+		m.lane.RecordReceive(phase, completedIn, len(r.Body), now.Sub(e.start)-at)
 		return
 	}
 	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano()) + e.targetClock.shared
 	if late < -e.targetClock.blur {
 		e.ledger.RecordEarly(m.view, id, r)
 	}
-	m.lane.deliver(phase, completedIn, len(r.Body), late)
+	m.lane.RecordDelayed(phase, completedIn, len(r.Body), late)
 }
 
 // worker simulates the processing of messages by sleeping. Sleeps end late, so each one

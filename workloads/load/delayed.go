@@ -70,8 +70,8 @@ func (e *engine) backlog(st ledger.Pending) int64 {
 // promised counts a message that consumer group g should receive.
 func (e *engine) promised(g int, intended int64, delayed bool) {
 	phase := e.phaseAt(time.Duration(intended - e.start.UnixNano()))
-	e.expected.at(phase, g).Add(1)
+	e.expected.At(phase, g).Add(1)
 	if delayed {
-		e.delayed.at(phase, g).Add(1)
+		e.delayed.At(phase, g).Add(1)
 	}
 }

@@ -18,6 +18,9 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/failover"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/load/internal/sysmon"
 	"rmqbench/workloads/payload"
 )
 
@@ -45,16 +48,16 @@ type engine struct {
 	protocol driver.Protocol
 
 	phases  []span
-	planned grid[atomic.Int64] // messages of producer groups that came due
+	planned recorder.Grid[atomic.Int64] // messages of producer groups that came due
 
-	expected grid[atomic.Int64] // deliveries to consumer groups, promised since the collector last looked
-	delayed  grid[atomic.Int64] // of those, the ones of delayed messages
+	expected recorder.Grid[atomic.Int64] // deliveries to consumer groups, promised since the collector last looked
+	delayed  recorder.Grid[atomic.Int64] // of those, the ones of delayed messages
 	kept     *kept
-	rec      *recorder
+	rec      *recorder.Recorder
 	ledger   *ledger.Ledger
-	totals   grid[tally] // of streams, see recorder; only the collector touches them until it has ended
+	totals   recorder.Grid[recorder.Tally] // of streams, see recorder; only the collector touches them until it has ended
 	limits   workloads.Limits
-	usage    *usage
+	usage    *sysmon.Monitor
 
 	instances []*instance
 	byGroup   [][]*instance
@@ -62,16 +65,16 @@ type engine struct {
 	groups    []*group
 	created   created
 
-	levels    []time.Duration // of delayed messages, from 1 on
-	refusals  *refusals
-	diary     diary
-	allDone   atomic.Bool // every event has happened and is over
-	witnesses *witnesses
-	follower  *follower
-	ticks     int           // of awaitEnd
-	cut       atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
-	excused   time.Duration // when consumers were last excused for that, into the run
-	dead      deadLetters
+	levels       []time.Duration // of delayed messages, from 1 on
+	rejections   *recorder.Rejections
+	diary        diary
+	allDone      atomic.Bool // every event has happened and is over
+	faultMonitor *failover.Monitor
+	follower     *follower
+	ticks        int           // of awaitEnd
+	cut          atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
+	excused      time.Duration // when consumers were last excused for that, into the run
+	dead         deadLetters
 
 	clientErrors *clientErrors
 	targetClock  targetClock
@@ -96,7 +99,7 @@ type ending struct {
 	drain  time.Duration  // when the final drain was over
 	rested bool           // consumers had received nothing for the last sharedSpell of the drain
 
-	interference Interference
+	interference sysmon.Interference
 	consumedAll  []bool // by consumer group: it had no lag left
 	readBackErr  error  // why the topics could not be read back
 }
@@ -139,21 +142,21 @@ func newEngine(cfg Config) (*engine, error) {
 		e.limits.Interval = time.Second
 	}
 	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)
-	e.refusals = newRefusals(e.protocol)
+	e.rejections = recorder.NewRejections(e.protocol)
 	e.clientErrors = newClientErrors(e.log, e.protocol)
 	e.phases = spans(cfg.Plan)
 	e.follower = newFollower(len(e.phases))
 	phases, producers, consumers := len(e.phases), len(cfg.Plan.Producers), len(cfg.Plan.Consumers)
-	e.planned = newGrid[atomic.Int64](phases, producers)
-	e.expected, e.delayed = newGrid[atomic.Int64](phases, consumers), newGrid[atomic.Int64](phases, consumers)
-	e.totals = newGrid[tally](phases, producers+consumers)
-	e.rec = newRecorder(4*runtime.NumCPU(), phases, producers, producers+consumers)
+	e.planned = recorder.NewGrid[atomic.Int64](phases, producers)
+	e.expected, e.delayed = recorder.NewGrid[atomic.Int64](phases, consumers), recorder.NewGrid[atomic.Int64](phases, consumers)
+	e.totals = recorder.NewGrid[recorder.Tally](phases, producers+consumers)
+	e.rec = recorder.New(4*runtime.NumCPU(), phases, producers, producers+consumers)
 	e.ledger = ledger.New(ledger.Config{
 		Run: e.runID, Producers: e.ledgerProducers(), Groups: consumerGroups(&cfg), Ordered: asksForOrder(cfg.Plan),
 		Queues: totalQueues(cfg.Plan), OnExpected: e.promised,
 	})
 	e.levels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
-	e.witnesses = e.newFaultMonitor()
+	e.faultMonitor = e.newFaultMonitor()
 	e.kept = newKept(e.clock.Now())
 	for g := range cfg.Plan.Consumers {
 		e.groups = append(e.groups, newGroup(e, g))
@@ -217,7 +220,7 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 		return nil, err
 	}
 	pacers := e.pacers()
-	e.usage = newUsage(e.nodes)
+	e.usage = sysmon.New(e.nodes)
 	if err := e.setStart(); err != nil {
 		e.closeClients()
 		return nil, err
@@ -441,11 +444,11 @@ func (e *engine) phaseAt(at time.Duration) int {
 	return max(0, len(e.phases)-1)
 }
 
-// completionPhase returns the phase that is running at now, or afterRun. The search begins at
+// completionPhase returns the phase that is running at now, or AfterRun. The search begins at
 // due, the phase in which the operation was due, because it mostly completes there.
 func (e *engine) completionPhase(due int, now time.Time) int {
 	if isClosed(e.stopLoad) { // the last phase ended early
-		return afterRun
+		return recorder.AfterRun
 	}
 	at := now.Sub(e.start)
 	for i := due; i < len(e.phases); i++ {
@@ -453,7 +456,7 @@ func (e *engine) completionPhase(due int, now time.Time) int {
 			return i
 		}
 	}
-	return afterRun
+	return recorder.AfterRun
 }
 
 func (e *engine) longestTimeout() time.Duration {

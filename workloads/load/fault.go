@@ -14,6 +14,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/failover"
 )
 
 // FaultInjector makes the faults of a workload in the nodes of the target.
@@ -34,7 +35,7 @@ type Effect struct {
 }
 
 const (
-	scoutTopic = "scout"
+	probeTopic = "scout"
 	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
 	// afterFault is how long a fault is watched after it is over and every client is
 	// served.
@@ -52,18 +53,18 @@ func (e *engine) fault(ctx context.Context, at time.Duration, f *faults.Fault) {
 		if e.cfg.Faults == nil {
 			return "", errors.New("this target was not started by the run: nothing was done to it")
 		}
-		aim, err := e.chooseTarget(ctx, f)
+		target, err := e.chooseTarget(ctx, f)
 		for begin := e.elapsed(); err != nil && f.ByRole() && e.elapsed()-begin < wholeWithin && e.wait(e.elapsed()+settleStep); {
-			aim, err = e.chooseTarget(ctx, f) // there may be no master at the moment
+			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
 			return "", err
 		}
-		waited := e.awaitHeir(ctx, &aim)
-		if err := e.injectFault(ctx, f, aim, max(at, e.elapsed()+faultLead/2)); err != nil {
+		waited := e.awaitHeir(ctx, &target)
+		if err := e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2)); err != nil {
 			return "", err
 		}
-		return aim.name + " is back" + waited, nil
+		return target.Name + " is back" + waited, nil
 	})
 }
 
@@ -73,8 +74,8 @@ var errTooLate = errors.New("the run was over before it: nothing was done to the
 // injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
 // for longer, in the background. Consumers may receive again what they had not committed, so the ledger is
 // told to expect that before and after the fault.
-func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target aim, at time.Duration) error {
-	watch := e.witnesses.Watch(ctx, target, e.start.Add(at))
+func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
+	watch := e.faultMonitor.Watch(ctx, target, e.start.Add(at))
 	excusing, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { e.expectRedeliveryOnFailover(excusing, watch) })
@@ -89,7 +90,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target aim, a
 	}
 	e.expectRedelivery()
 	resolved := *f
-	resolved.Target = target.name
+	resolved.Target = target.Name
 	effect, err := e.cfg.Faults.Fault(ctx, resolved)
 	if err != nil {
 		stop()
@@ -102,7 +103,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target aim, a
 		stop()
 		result := results.Fault{
 			Action: string(f.Action), Target: f.Target, AtMillis: effect.At.Sub(e.start).Milliseconds(), Gap: map[string]int64{},
-			Node: target.name, Broker: target.broker, Role: target.role, ForMillis: f.For.Milliseconds(), Ready: target.ready,
+			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(), Ready: target.InSyncSlaves,
 		}
 		if err != nil {
 			result.Notes = append(result.Notes, err.Error())
@@ -116,7 +117,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target aim, a
 // expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master,
 // or the old one after an outage. That master may lack some commits and does not know the members yet, so
 // queues are rebalanced until every member has registered.
-func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *Watch) {
+func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
 	tick := time.NewTicker(settleStep)
 	defer tick.Stop()
 	for wasStalled, wasPublished := false, false; ; {
@@ -139,7 +140,7 @@ func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *Watch) {
 
 // awaitRecovery returns when no client has been stalled for afterFault, when the next fault is due, or when
 // the run is over.
-func (e *engine) awaitRecovery(watch *Watch) {
+func (e *engine) awaitRecovery(watch *failover.Watch) {
 	for quiet := e.elapsed(); e.elapsed()-quiet < afterFault; {
 		if watch.Superseded() || !e.wait(e.elapsed()+settleStep) {
 			return
@@ -166,14 +167,14 @@ func (d *diary) addFault(f results.Fault, acked []ledger.SequenceSet) {
 
 // awaitHeir waits before a fault of a master until another replica can replace it and has
 // the topics of the run. It gives up after a while. The text says so, for the record.
-func (e *engine) awaitHeir(ctx context.Context, a *aim) string {
-	if a.role != faults.Master || a.controller == "" {
+func (e *engine) awaitHeir(ctx context.Context, a *failover.Target) string {
+	if a.Role != faults.Master || a.Controller == "" {
 		return ""
 	}
 	begin := e.elapsed()
 	for e.elapsed()-begin < wholeWithin && ctx.Err() == nil {
-		ready, alone := e.witnesses.heirs(ctx, a)
-		if a.ready = ready; ready > 0 || alone {
+		ready, alone := e.faultMonitor.CountInSyncSlaves(ctx, a)
+		if a.InSyncSlaves = ready; ready > 0 || alone {
 			break
 		}
 		if !e.wait(e.elapsed() + settleStep) {
@@ -181,7 +182,7 @@ func (e *engine) awaitHeir(ctx context.Context, a *aim) string {
 		}
 	}
 	switch waited := e.elapsed() - begin; {
-	case a.ready == 0:
+	case a.InSyncSlaves == 0:
 		return fmt.Sprintf("; no replica could take its place, also not after %s", roundDuration(waited))
 	case waited > faultLead:
 		return fmt.Sprintf("; it was struck %s late, when a replica could take its place", roundDuration(waited))
@@ -190,20 +191,20 @@ func (e *engine) awaitHeir(ctx context.Context, a *aim) string {
 }
 
 // chooseTarget chooses the node for a fault. Among several with the same role, the plan's seed decides.
-func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (aim, error) {
+func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	roles, err := e.cfg.Faults.Roles(ctx)
 	if err != nil && f.ByRole() {
-		return aim{}, fmt.Errorf("looking for %s: %w", f.Target, err)
+		return failover.Target{}, fmt.Errorf("looking for %s: %w", f.Target, err)
 	}
-	return ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
+	return failover.ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
 }
 
 // newFaultMonitor returns the monitor for the faults of the run.
-func (e *engine) newFaultMonitor() *witnesses {
-	c := MonitorConfig{
-		Now: e.clock.Now, Nodes: e.nodes, Prober: e.admin.prober, ProbeTopic: e.names.of(scoutTopic),
+func (e *engine) newFaultMonitor() *failover.Monitor {
+	c := failover.Config{
+		Now: e.clock.Now, Nodes: e.nodes, Prober: e.admin.prober, ProbeTopic: e.names.of(probeTopic),
 		Readers: map[string][]int{}, IsEmpty: func(g int) bool { return e.groups[g].size() == 0 },
 	}
 	for _, t := range e.plan.Topics {
@@ -216,5 +217,5 @@ func (e *engine) newFaultMonitor() *witnesses {
 			c.Readers[topic] = append(c.Readers[topic], g)
 		}
 	}
-	return NewMonitor(c)
+	return failover.NewMonitor(c)
 }

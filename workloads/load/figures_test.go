@@ -9,6 +9,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/rocketmq"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // TestPointsTellRefusals: refusals are on the timeline of a run, and so are the requests
@@ -19,10 +20,10 @@ func TestPointsTellRefusals(t *testing.T) {
 	tg.plant = every(map[int64]deed{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
 	cfg.Plan.Producers[0].Request = true
-	var told, asked, failed int64
+	var told, requested, failed int64
 	cfg.Progress = func(s results.Snapshot) {
 		reply := s.Point.Ops[results.OpReply]
-		asked, failed = asked+reply.Planned, failed+reply.Errors
+		requested, failed = requested+reply.Planned, failed+reply.Errors
 		for kind, n := range s.Point.Refusals {
 			if kind == "14" {
 				told += n
@@ -33,8 +34,8 @@ func TestPointsTellRefusals(t *testing.T) {
 		if n := operation(t, r, "rush", results.OpSend).Errors["SERVICE_NOT_AVAILABLE"]; n == 0 || n != told {
 			t.Errorf("%d refused, %d on the timeline", n, told)
 		}
-		if o := operation(t, r, "rush", results.OpReply); o.Latency.Failed != failed || o.Planned != asked {
-			t.Errorf("%d of %d requests failed, on the timeline %d of %d", o.Latency.Failed, o.Planned, failed, asked)
+		if o := operation(t, r, "rush", results.OpReply); o.Latency.Failed != failed || o.Planned != requested {
+			t.Errorf("%d of %d requests failed, on the timeline %d of %d", o.Latency.Failed, o.Planned, failed, requested)
 		}
 	})
 }
@@ -72,13 +73,13 @@ func TestSoakStaysFlat(t *testing.T) {
 func TestFailedSends(t *testing.T) {
 	t.Parallel()
 	for o := range driver.NumOutcomes {
-		one := new(tally)
-		one.outcomes[o] = 1
+		one := new(recorder.Tally)
+		one.Outcomes[o] = 1
 		if o == driver.Rejected {
-			one.reject(13, 1)
+			one.AddRejections(13, 1)
 		}
 		byOutcome := map[results.Outcome]int64{}
-		for kind, n := range one.failures(rocketmq.Protocol{}) {
+		for kind, n := range one.ErrorsByName(rocketmq.Protocol{}) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
 		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]

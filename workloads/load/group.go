@@ -13,6 +13,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // group is one consumer group of the run, with its running members.
@@ -368,7 +369,7 @@ type member struct {
 	name     string
 	slow     float64 // factor of its processing time
 	stagger  float64 // see driver.ConsumerConfig
-	lane     lane
+	lane     recorder.Lane
 	workers  chan *worker
 	consumer driver.Consumer
 	left     chan struct{} // closed when the member must finish its current messages at once
@@ -382,7 +383,7 @@ func newMember(g *group, n int) *member {
 	threads := max(1, c.Threads)
 	m := &member{
 		g: g, view: e.ledger.SubscriberOf(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
-		lane: e.rec.lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
+		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
 		stagger: random.Stagger(g.index*c.Members + e.own(n)),
 	}
 	if c.Reply.Kind != "" {

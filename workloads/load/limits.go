@@ -7,15 +7,14 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // SleepLateness sleeps n times for d as pacers do, on a thread of its own. It returns how
 // late it woke up, in microseconds.
 func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
-	var clock Clock = preciseClock{}
-	if p, ok := clock.(pinner); ok {
-		defer p.pin()()
-	}
+	var clock preciseClock
+	defer clock.pin()()
 	late := results.NewHistogram()
 	for range n {
 		at := time.Now().Add(d)
@@ -33,17 +32,17 @@ func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 // the clock is not included.
 func RecordNanos(n int) float64 {
 	const spread = 1 << 10 // so that values differ, as they do in a run
-	rec := newRecorder(1, 1, 1, 2)
-	pacer, sender, receiver := rec.pacer(0), rec.lane(0, 0), rec.lane(0, 1)
+	rec := recorder.New(1, 1, 1, 2)
+	pacer, sender, receiver := rec.PacerLane(0), rec.Lane(0, 0), rec.Lane(0, 1)
 	begin := time.Now()
 	m := driver.Message{Body: make([]byte, 1024), Intended: begin, Called: begin}
 	r := driver.Result{Outcome: driver.Acked}
 	record := func(n int) {
 		for i := range n {
 			d := time.Duration(i%spread) * 7 * time.Microsecond
-			pacer.late(0, d, 1)
-			sender.done(&m, &r, begin.Add(d), m.Phase)
-			receiver.receive(0, 0, len(m.Body), d)
+			pacer.RecordLateness(0, d, 1)
+			sender.RecordResult(&m, &r, begin.Add(d), m.Phase)
+			receiver.RecordReceive(0, 0, len(m.Body), d)
 		}
 	}
 	record(spread) // the histograms are there now

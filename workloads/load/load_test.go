@@ -15,6 +15,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // run runs cfg in a bubble of its own and passes the result to check. The bubble only
@@ -430,7 +431,7 @@ func TestClockSteps(t *testing.T) {
 		t.Errorf("largest %s", j.largest)
 	}
 	e := &engine{plan: simplePlan(1, time.Second), collector: &collector{jumps: j}}
-	v := e.verdict(new(tally), &results.Run{})
+	v := e.verdict(new(recorder.Tally), &results.Run{})
 	if v.Status != results.Invalid || !strings.Contains(v.Reasons[0], "stepped by up to 3s") {
 		t.Errorf("verdict %+v", v)
 	}
@@ -520,4 +521,35 @@ func TestPlanNeedsAdmin(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
+}
+
+// TestNegativeTimesAreCounted: an impossible time is in no histogram and not
+// made into a possible one.
+func TestNegativeTimesAreCounted(t *testing.T) {
+	t.Parallel()
+	r := recorder.New(1, 1, 0, 1)
+	s := r.Lane(0, 0)
+	s.RecordReceive(0, 0, 100, -time.Millisecond)
+	s.RecordReceive(0, 0, 100, 3*time.Millisecond)
+	s.RecordReceive(0, 0, 100, 20*time.Hour) // by a group that was away
+	var all recorder.Tally
+	r.Collect(func(_, _ int, t *recorder.Tally) { all.Add(t) })
+	op := receivedBy("", 0, &all)[0]
+	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
+		t.Errorf("operation %+v", op)
+	}
+}
+
+func TestFewSamplesAreNoted(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	run(t, configOf(tg, simplePlan(50, time.Second)), tg, func(r *results.Run) {
+		send := operation(t, r, "rush", results.OpSend)
+		if send.Latency.P50 == nil || send.Latency.P90 == nil || send.Latency.P99 != nil || send.Latency.P999 != nil {
+			t.Errorf("latency of 50 messages %+v", send.Latency)
+		}
+		if v := r.Verdict; v.Status != results.Valid || len(v.Reasons) != 1 || !strings.Contains(v.Reasons[0], "phase rush has only 50 acknowledged messages") {
+			t.Errorf("verdict %+v", v)
+		}
+	})
 }

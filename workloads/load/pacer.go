@@ -9,6 +9,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/payload"
 )
 
@@ -20,7 +21,7 @@ type instance struct {
 	number   int // over all producer groups, and over all shards
 	group    int // of the plan
 	slots    *slots
-	lane     lane
+	lane     recorder.Lane
 	producer driver.Producer
 	gatherer driver.BufferedProducer // nil if the driver cannot send several messages together
 	gathers  bool                    // it is in pacer.gathered; only the pacer uses this
@@ -78,7 +79,7 @@ func newInstance(e *engine, g, number, n int) *instance {
 	p := &e.plan.Producers[g]
 	return &instance{
 		e: e, name: fmt.Sprintf("%s-%d-%08x", p.Name, n, uint32(e.runID)), topic: e.names.of(p.Topic),
-		number: number, group: g, slots: &slots{left: max(1, p.MaxInFlight)}, lane: e.rec.lane(number, g),
+		number: number, group: g, slots: &slots{left: max(1, p.MaxInFlight)}, lane: e.rec.Lane(number, g),
 	}
 }
 
@@ -94,9 +95,9 @@ func (i *instance) done(m *driver.Message, r driver.Result) {
 	if n := i.e.ledger.RecordResult(m, &r); n > 0 {
 		i.e.keep(m, n, now)
 	}
-	i.lane.done(m, &r, now, i.e.completionPhase(m.Phase, now))
+	i.lane.RecordResult(m, &r, now, i.e.completionPhase(m.Phase, now))
 	if r.Code != 0 && r.Outcome != driver.Acked {
-		i.e.refusals.add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
+		i.e.rejections.Add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
 	}
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.e.cut.Store(now.UnixNano())
@@ -104,7 +105,7 @@ func (i *instance) done(m *driver.Message, r driver.Result) {
 			i.e.clientErrors.add(driver.ClientError{Op: opSend, Text: r.Remark}, now)
 		}
 	}
-	i.e.witnesses.sent(m, &r, now)
+	i.e.faultMonitor.RecordResult(m, &r, now)
 	if i.order != nil {
 		i.order.leave(m)
 	}
@@ -121,7 +122,7 @@ type source struct {
 	e         *engine
 	group     int
 	batch     int // messages per send
-	lane      lane
+	lane      recorder.Lane
 	instances []*instance
 	keyed     bool // messages of a key go to one queue
 	order     *sequencer
@@ -135,7 +136,7 @@ func newSource(e *engine, g int, instances []*instance) *source {
 	p := &e.plan.Producers[g]
 	s := &source{
 		e: e, group: g, batch: arrival.BatchSize(e.plan, g), instances: instances, generator: payload.NewGenerator(e.plan, g),
-		keyed: e.keyed(g), lane: e.rec.pacer(g),
+		keyed: e.keyed(g), lane: e.rec.PacerLane(g),
 	}
 	if p.Ordered {
 		s.order = newSequencer(e, len(instances)*max(1, p.MaxInFlight)+mostUsers(e.plan, p.Name))
@@ -213,12 +214,12 @@ func (s *source) turn(n int64) *instance {
 type pacer struct {
 	*source
 	schedule *arrival.Schedule
-	now      time.Duration // into the run, when last asked for; negative before the start
-	gathered []*instance   // instances with sends that wait for a release
-	waiting  []held        // those sends
-	sent     int           // since the last release
-	lends    bool          // messages have their bodies in one array, until they are sent
-	body     []byte        // that array
+	now      time.Duration           // into the run, when last asked for; negative before the start
+	gathered []*instance             // instances with sends that wait for a release
+	waiting  []recorder.BufferedSend // those sends
+	sent     int                     // since the last release
+	lends    bool                    // messages have their bodies in one array, until they are sent
+	body     []byte                  // that array
 }
 
 // gatherMost is how many sends are gathered at most: one that becomes due meanwhile has to
@@ -252,7 +253,7 @@ func (e *engine) schedule(g int) *arrival.Schedule {
 }
 
 func (p *pacer) run() {
-	if c, ok := p.e.clock.(pinner); ok {
+	if c, ok := p.e.clock.(preciseClock); ok {
 		defer c.pin()()
 	}
 	p.closedLoops(&p.e.users)
@@ -313,7 +314,7 @@ func (p *pacer) release() {
 		i.gatherer.Flush()
 	}
 	if len(p.waiting) > 0 {
-		p.lane.left(p.e.elapsed(), p.waiting)
+		p.lane.RecordFlush(p.e.elapsed(), p.waiting)
 	}
 	p.gathered, p.waiting, p.sent = p.gathered[:0], p.waiting[:0], 0
 }
@@ -335,11 +336,11 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	if !p.mine(a.Index) {
 		return
 	}
-	p.e.planned.at(a.Phase, p.group).Add(int64(a.Messages))
+	p.e.planned.At(a.Phase, p.group).Add(int64(a.Messages))
 	m := p.slotsFor(a).take()
 	if m == nil {
-		p.lane.late(a.Phase, p.e.elapsed()-a.At, a.Messages)
-		p.lane.drop(a.Phase, a.Messages)
+		p.lane.RecordLateness(a.Phase, p.e.elapsed()-a.At, a.Messages)
+		p.lane.RecordDrop(a.Phase, a.Messages)
 		return
 	}
 	if p.lends {
@@ -351,15 +352,15 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	}
 	p.sent++
 	if !free { // the sequencer has it, and may have sent it already: do not touch it
-		p.lane.late(a.Phase, p.e.elapsed()-a.At, a.Messages)
+		p.lane.RecordLateness(a.Phase, p.e.elapsed()-a.At, a.Messages)
 		return
 	}
 	m.Called = p.e.now()
 	if i.gatherer != nil && (more || len(p.gathered) > 0) { // it leaves with the others
-		p.waiting = append(p.waiting, held{phase: a.Phase, messages: a.Messages, at: a.At})
+		p.waiting = append(p.waiting, recorder.BufferedSend{Phase: a.Phase, Messages: a.Messages, At: a.At})
 		p.gather(i, m)
 		return
 	}
-	p.lane.late(a.Phase, m.Called.Sub(m.Intended), a.Messages)
+	p.lane.RecordLateness(a.Phase, m.Called.Sub(m.Intended), a.Messages)
 	i.producer.Send(m)
 }

@@ -175,7 +175,7 @@ func (e *engine) keepsPlace(producer int) bool {
 
 func (e *engine) missing(producer int, seq int64) results.Missing {
 	m := e.ledger.Locate(producer, seq)
-	if q, offset, ok := e.witnesses.Locate(producer, seq); ok && q.Broker != "" {
+	if q, offset, ok := e.faultMonitor.Locate(producer, seq); ok && q.Broker != "" {
 		m.Broker, m.Queue, m.Offset = q.Broker, int(q.ID), offset
 	}
 	return m

@@ -11,6 +11,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/payload"
 )
 
@@ -68,7 +69,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 	t.Parallel()
 	for minOffset, want := range []*int64{new(int64(1)), nil} {
 		l := ledger.New(ledger.Config{Run: 1, Producers: []ledger.Producer{{Topic: "t"}}, Groups: []ledger.Group{{Name: "g", Topic: "t"}}})
-		e := &engine{runID: 1, ledger: l, witnesses: NewMonitor(MonitorConfig{}), admin: newAdmin(trimmedTopic{min: int64(minOffset)}), plan: &workloads.Plan{
+		e := &engine{runID: 1, ledger: l, faultMonitor: failover.NewMonitor(failover.Config{}), admin: newAdmin(trimmedTopic{min: int64(minOffset)}), plan: &workloads.Plan{
 			Topics: []workloads.Topic{{Name: "t"}}, Producers: []workloads.Producer{{Topic: "t"}}, Consumers: []workloads.Consumer{{Name: "g", Topic: "t"}},
 		}}
 		for seq := range int64(2) {

@@ -101,7 +101,7 @@ func (e *engine) setup(ctx context.Context) error {
 	}
 	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 {
 		// This topic is created last, so that a replica that has it has copied the groups as well.
-		if err := e.createTopic(ctx, workloads.Topic{Name: scoutTopic, Queues: 1}); err != nil {
+		if err := e.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
 			return err
 		}
 		if err := e.awaitReplicas(ctx); err != nil {
@@ -198,7 +198,7 @@ func (e *engine) awaitReplicas(ctx context.Context) error {
 func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
 	e.log.Info("waiting for a replica to copy the topics", "address", addr)
 	for unanswered := 0; ; {
-		has, err := e.witnesses.hasTopics(ctx, addr)
+		has, err := e.faultMonitor.HasTopics(ctx, addr)
 		if unanswered++; err == nil {
 			unanswered = 0
 		}

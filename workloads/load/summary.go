@@ -8,13 +8,14 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // summary makes the record of the run when everything has ended.
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
-		Phases: []results.Phase{}, Refusals: e.refusals.list(), Shard: e.shard(),
+		Phases: []results.Phase{}, Refusals: e.rejections.List(), Shard: e.shard(),
 	}
 	for i := range e.phases {
 		if p, ok := e.phaseResult(i); ok {
@@ -28,11 +29,11 @@ func (e *engine) summary() *results.Run {
 	if e.end.death != nil {
 		run.Faults = append(run.Faults, *e.end.death)
 	}
-	run.Nodes, run.Replication = e.usage.nodes(), e.collector.slaves.summary()
-	run.Generator, e.end.interference = e.usage.generator(), e.usage.Interference()
+	run.Nodes, run.Replication = e.usage.Nodes(), e.collector.slaves.summary()
+	run.Generator, e.end.interference = e.usage.Generator(), e.usage.Interference()
 	all, judged := e.merged()
-	run.Generator.Lateness = results.LatencyOf(all.hist[lateness].export())
-	run.Generator.Dropped = all.outcomes[driver.Dropped]
+	run.Generator.Lateness = results.LatencyOf(all.Hist[recorder.Lateness].Export())
+	run.Generator.Dropped = all.Outcomes[driver.Dropped]
 	run.Thresholds = e.thresholds(run)
 	run.Verdict = e.verdict(judged, run)
 	return run
@@ -81,8 +82,8 @@ func Planned(plan *workloads.Plan) (all []results.Phase) {
 // phaseResult sums up one phase; ok is false for one that never began.
 func (e *engine) phaseResult(i int) (results.Phase, bool) {
 	from, to := e.bounds(i)
-	total := sumTallies(e.totals.phase(i))
-	if e.end.why != "" && from >= e.end.cut && !total.used {
+	total := recorder.SumTallies(e.totals.Phase(i))
+	if e.end.why != "" && from >= e.end.cut && !total.Used {
 		return results.Phase{}, false
 	}
 	p := e.phases[i]
@@ -90,10 +91,10 @@ func (e *engine) phaseResult(i int) (results.Phase, bool) {
 		Name: p.Name, StartMillis: from.Milliseconds(), EndMillis: to.Milliseconds(), Warmup: p.Warmup,
 		Closed: hasClosedLoop(&p.Phase, ""), Operations: []results.Operation{}, CatchUp: e.follower.phases[i],
 	}
-	if planned := sumCounters(e.planned.phase(i)); planned > 0 || !p.Drain {
+	if planned := sumCounters(e.planned.Phase(i)); planned > 0 || !p.Drain {
 		out.Operations = append(out.Operations, e.sendOperations(i, planned, total)...)
 	}
-	if len(e.plan.Consumers) > 0 && (!p.Drain || total.received > 0) {
+	if len(e.plan.Consumers) > 0 && (!p.Drain || total.Received > 0) {
 		out.Operations = append(out.Operations, e.receiveOperations(i, total)...)
 	}
 	out.SetRates()
@@ -102,25 +103,25 @@ func (e *engine) phaseResult(i int) (results.Phase, bool) {
 
 // sendOperations returns the sends and requests of a phase: in total and, if there are
 // several producer groups, for each.
-func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Operation {
-	asked, requests := new(tally), int64(0)
+func (e *engine) sendOperations(i int, planned int64, total *recorder.Tally) []results.Operation {
+	requested, requests := new(recorder.Tally), int64(0)
 	var groups []results.Operation
 	for g := range e.plan.Producers {
-		p, t, n := &e.plan.Producers[g], e.totals.at(i, g), e.planned.at(i, g).Load()
-		if n == 0 && t.completed.acked == 0 {
+		p, t, n := &e.plan.Producers[g], e.totals.At(i, g), e.planned.At(i, g).Load()
+		if n == 0 && t.Completed.Acked == 0 {
 			continue
 		}
 		if !p.Request {
-			groups = append(groups, e.sentBy(p.Name, n, t, t.errors()))
+			groups = append(groups, e.sentBy(p.Name, n, t, t.Errors()))
 			continue
 		}
-		asked.add(t)
+		requested.Add(t)
 		requests += n
 		groups = append(groups, e.sentBy(p.Name, n, t, 0), e.repliedTo(p.Name, n, t))
 	}
-	out := []results.Operation{e.sentBy("", planned, total, total.errors()-asked.errors())}
-	if requests > 0 || asked.completed.acked > 0 {
-		out = append(out, e.repliedTo("", requests, asked))
+	out := []results.Operation{e.sentBy("", planned, total, total.Errors()-requested.Errors())}
+	if requests > 0 || requested.Completed.Acked > 0 {
+		out = append(out, e.repliedTo("", requests, requested))
 	}
 	if len(e.plan.Producers) > 1 {
 		out = append(out, groups...)
@@ -130,34 +131,34 @@ func (e *engine) sendOperations(i int, planned int64, total *tally) []results.Op
 
 // sentBy returns the sends of a group. failed is how many of them have no latency because
 // they failed: requests have none in any case, but that of their replies.
-func (e *engine) sentBy(group string, planned int64, t *tally, failed int64) results.Operation {
+func (e *engine) sentBy(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
 	return results.Operation{
-		Name: results.OpSend, Group: group, Planned: planned, Count: t.outcomes[driver.Acked], Errors: t.failures(e.protocol),
-		Completed: t.completed.acked, Bytes: t.ackedBytes, Sends: t.sends,
-		Latency: results.LatencyOfDue(t.hist[sendLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[sendService].export(), failed),
-		ErrorLatency: results.LatencyOf(t.hist[sendError].export()),
-		NegativeTime: t.negative[sendLatency] + t.negative[sendService] + t.negative[sendError],
+		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(e.protocol),
+		Completed: t.Completed.Acked, Bytes: t.AckedBytes, Sends: t.Sends,
+		Latency: results.LatencyOfDue(t.Hist[recorder.SendLatency].Export(), failed), ServiceTime: results.LatencyOfDue(t.Hist[recorder.SendService].Export(), failed),
+		ErrorLatency: results.LatencyOf(t.Hist[recorder.SendError].Export()),
+		NegativeTime: t.Negative[recorder.SendLatency] + t.Negative[recorder.SendService] + t.Negative[recorder.SendError],
 	}
 }
 
 // repliedTo returns the replies to requests.
-func (e *engine) repliedTo(group string, planned int64, t *tally) results.Operation {
-	n, failed := t.hist[replyLatency].count(), t.errors()
+func (e *engine) repliedTo(group string, planned int64, t *recorder.Tally) results.Operation {
+	n, failed := t.Hist[recorder.ReplyLatency].Count(), t.Errors()
 	return results.Operation{
-		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.failures(e.protocol), Completed: t.completed.acked,
-		Latency: results.LatencyOfDue(t.hist[replyLatency].export(), failed), ServiceTime: results.LatencyOfDue(t.hist[replyService].export(), failed),
-		NegativeTime: t.negative[replyLatency] + t.negative[replyService],
+		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(e.protocol), Completed: t.Completed.Acked,
+		Latency: results.LatencyOfDue(t.Hist[recorder.ReplyLatency].Export(), failed), ServiceTime: results.LatencyOfDue(t.Hist[recorder.ReplyService].Export(), failed),
+		NegativeTime: t.Negative[recorder.ReplyLatency] + t.Negative[recorder.ReplyService],
 	}
 }
 
 // receiveOperations returns what consumers received of the messages of a phase: in total
 // and, if there are several consumer groups, for each.
-func (e *engine) receiveOperations(i int, total *tally) []results.Operation {
-	out := receivedBy("", total.expected, total)
+func (e *engine) receiveOperations(i int, total *recorder.Tally) []results.Operation {
+	out := receivedBy("", total.Expected, total)
 	for g := range e.plan.Consumers {
-		t := e.totals.at(i, len(e.plan.Producers)+g)
-		if len(e.plan.Consumers) > 1 && (t.expected > 0 || t.received > 0 || t.completed.received > 0) {
-			out = append(out, receivedBy(e.plan.Consumers[g].Name, t.expected, t)...)
+		t := e.totals.At(i, len(e.plan.Producers)+g)
+		if len(e.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
+			out = append(out, receivedBy(e.plan.Consumers[g].Name, t.Expected, t)...)
 		}
 	}
 	return out
@@ -165,29 +166,29 @@ func (e *engine) receiveOperations(i int, total *tally) []results.Operation {
 
 // receivedBy returns a receive operation and, if messages were delayed, a delivery
 // operation.
-func receivedBy(group string, expected int64, t *tally) []results.Operation {
+func receivedBy(group string, expected int64, t *recorder.Tally) []results.Operation {
 	receive := results.Operation{
-		Name: results.OpReceive, Group: group, Planned: expected, Count: t.received, Errors: map[string]int64{},
-		Completed: t.completed.received, Bytes: t.receivedBytes, Latency: results.LatencyOf(t.hist[receiveLatency].export()),
-		NegativeTime: t.negative[receiveLatency],
+		Name: results.OpReceive, Group: group, Planned: expected, Count: t.Received, Errors: map[string]int64{},
+		Completed: t.Completed.Received, Bytes: t.ReceivedBytes, Latency: results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
+		NegativeTime: t.Negative[recorder.ReceiveLatency],
 	}
-	n, early := t.hist[deliveryError].count(), t.negative[deliveryError]
-	if t.delayed+n+early+t.completed.delayed == 0 {
+	n, early := t.Hist[recorder.DeliveryError].Count(), t.Negative[recorder.DeliveryError]
+	if t.Delayed+n+early+t.Completed.Delayed == 0 {
 		return []results.Operation{receive}
 	}
 	return []results.Operation{receive, {
-		Name: results.OpDelivery, Group: group, Planned: t.delayed, Count: n + early, Errors: map[string]int64{},
-		Completed: t.completed.delayed, Latency: results.LatencyOf(t.hist[deliveryError].export()),
+		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: n + early, Errors: map[string]int64{},
+		Completed: t.Completed.Delayed, Latency: results.LatencyOf(t.Hist[recorder.DeliveryError].Export()),
 	}}
 }
 
 // merged adds up all phases, and separately those that count, without warm-up.
-func (e *engine) merged() (all, judged *tally) {
-	all, judged = new(tally), new(tally)
-	e.totals.each(func(i, _ int, t *tally) {
-		all.add(t)
+func (e *engine) merged() (all, judged *recorder.Tally) {
+	all, judged = new(recorder.Tally), new(recorder.Tally)
+	e.totals.Each(func(i, _ int, t *recorder.Tally) {
+		all.Add(t)
 		if !e.phases[i].Warmup {
-			judged.add(t)
+			judged.Add(t)
 		}
 	})
 	return all, judged

@@ -11,6 +11,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // thresholds holds the run to all thresholds of its plan.
@@ -43,27 +44,27 @@ func (e *engine) judged(run *results.Run) *judge.Case {
 // samples returns the times of an operation in the phases that keep accepts, as
 // results.Record.Samples reads them from the logs.
 func (e *engine) samples(op, group string, keep func(phase string) bool) *hdrhistogram.Histogram {
-	streams, all := e.streamsOf(op, group), new(tally)
-	e.totals.each(func(i, stream int, t *tally) {
+	streams, all := e.streamsOf(op, group), new(recorder.Tally)
+	e.totals.Each(func(i, stream int, t *recorder.Tally) {
 		if streams[stream] && keep(e.phases[i].Name) {
-			all.add(t)
+			all.Add(t)
 		}
 	})
 	return summed(op, all).Times
 }
 
 // summed returns what was measured of an operation.
-func summed(op string, t *tally) *judge.Sum {
+func summed(op string, t *recorder.Tally) *judge.Sum {
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{Times: t.hist[sendLatency].export(), Count: t.outcomes[driver.Acked], Completed: t.completed.acked, Failed: t.errors()}
+		return &judge.Sum{Times: t.Hist[recorder.SendLatency].Export(), Count: t.Outcomes[driver.Acked], Completed: t.Completed.Acked, Failed: t.Errors()}
 	case results.OpReply:
-		return &judge.Sum{Times: t.hist[replyLatency].export(), Count: t.hist[replyLatency].count(), Completed: t.completed.acked, Failed: t.errors()}
+		return &judge.Sum{Times: t.Hist[recorder.ReplyLatency].Export(), Count: t.Hist[recorder.ReplyLatency].Count(), Completed: t.Completed.Acked, Failed: t.Errors()}
 	case results.OpReceive:
-		return &judge.Sum{Times: t.hist[receiveLatency].export(), Count: t.received, Completed: t.completed.received}
+		return &judge.Sum{Times: t.Hist[recorder.ReceiveLatency].Export(), Count: t.Received, Completed: t.Completed.Received}
 	}
-	n := t.hist[deliveryError].count() + t.negative[deliveryError] // early messages are counted there, without a time
-	return &judge.Sum{Times: t.hist[deliveryError].export(), Count: n, Completed: t.completed.delayed}
+	n := t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError] // early messages are counted there, without a time
+	return &judge.Sum{Times: t.Hist[recorder.DeliveryError].Export(), Count: n, Completed: t.Completed.Delayed}
 }
 
 // window checks a threshold in each stretch of a given length. A stretch has the
@@ -77,10 +78,10 @@ type window struct {
 	workloads.Threshold
 	streams  []bool
 	phases   []bool
-	from, to time.Duration // of the phases
-	began    time.Duration // the current stretch
-	next     time.Duration // its end
-	tally    tally         // of the current stretch
+	from, to time.Duration  // of the phases
+	began    time.Duration  // the current stretch
+	next     time.Duration  // its end
+	tally    recorder.Tally // of the current stretch
 
 	judged bool // there was a stretch with samples
 	worst  float64
@@ -135,9 +136,9 @@ func (e *engine) newWindow(t workloads.Threshold) *window {
 }
 
 // add takes what was measured since the last time.
-func (w *window) add(phase, stream int, t *tally) {
+func (w *window) add(phase, stream int, t *recorder.Tally) {
 	if w.phases[phase] && w.streams[stream] {
-		w.tally.add(t)
+		w.tally.Add(t)
 	}
 }
 
@@ -154,7 +155,7 @@ func (w *window) end(at time.Duration, last bool) {
 	if at > w.began && !(counted && (last && at < w.next || w.next > w.to)) {
 		w.judge(at)
 	}
-	w.tally.reset()
+	w.tally.Reset()
 	w.began = at
 	for w.next <= at {
 		w.next += w.Window
@@ -180,13 +181,13 @@ func (w *window) judge(at time.Duration) {
 // blame says that the current stretch misses a limit on times only because the generator was
 // late: from the calls, the limit held. Otherwise it returns "".
 func (w *window) blame() string {
-	service, there := map[string]measure{results.OpSend: sendService, results.OpReply: replyService}[w.Op]
+	service, there := map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
 		return ""
 	}
-	micros, _ := (&judge.Sum{Times: w.tally.hist[lateness].export()}).Figure(w.Metric)
+	micros, _ := (&judge.Sum{Times: w.tally.Hist[recorder.Lateness].Export()}).Figure(w.Metric)
 	late := time.Duration(micros) * time.Microsecond
-	v, ok := (&judge.Sum{Times: w.tally.hist[service].export(), Failed: w.tally.errors()}).Figure(w.Metric)
+	v, ok := (&judge.Sum{Times: w.tally.Hist[service].Export(), Failed: w.tally.Errors()}).Figure(w.Metric)
 	if late <= w.limit || !ok || !w.Holds(v) {
 		return ""
 	}
@@ -204,7 +205,7 @@ func (e *engine) blamed(run *results.Run) (out []string) {
 		w := e.collector.windows[i]
 		if w == nil { // all of its phases are one stretch
 			w = e.newWindow(e.plan.Thresholds[i])
-			e.totals.each(w.add)
+			e.totals.Each(w.add)
 			w.blamed = w.blame()
 		}
 		switch {
@@ -219,8 +220,8 @@ func (e *engine) blamed(run *results.Run) (out []string) {
 
 // completed returns how many sends and requests ended in a stretch, successfully or not.
 // Messages that consumers have not received do not count: they may be on their way.
-func completed(t *tally) (n int64) {
-	for _, o := range t.outcomes {
+func completed(t *recorder.Tally) (n int64) {
+	for _, o := range t.Outcomes {
 		n += o
 	}
 	return n

@@ -5,11 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // windowed is a threshold on sends that has to hold in each window.
@@ -79,11 +78,11 @@ func TestWindowBounds(t *testing.T) {
 	count.Group = "web"
 	windows := twoGroups(late, count).newWindows()
 	sample := func(phase, stream, n int, d time.Duration) {
-		var s tally
+		var s recorder.Tally
 		for range n {
-			s.record(sendLatency, d, 1)
-			s.outcomes[0]++
-			s.completed.acked++
+			s.Record(recorder.SendLatency, d, 1)
+			s.Outcomes[0]++
+			s.Completed.Acked++
 		}
 		for _, w := range windows {
 			w.add(phase, stream, &s)
@@ -124,8 +123,8 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		outcome driver.Outcome
 		n       int64
 	}{{10, driver.Acked, 1000}, {15, driver.Acked, 999}, {20, driver.Timeout, 1}, {25, driver.Acked, 0}} {
-		answers := tally{used: true}
-		answers.outcomes[until.outcome] = until.n
+		answers := recorder.Tally{Used: true}
+		answers.Outcomes[until.outcome] = until.n
 		w.add(1, 0, &answers)
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
@@ -151,18 +150,18 @@ func TestWindowsWithoutAnswers(t *testing.T) {
 		e := twoGroups(windowed("", "p90", "<=", 2000, "us", 4*time.Second))
 		e.plan.Producers[1].Request = true
 		w := e.newWindows()[0]
-		asked := tally{used: true, outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}} // is in no latency of sends
+		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}} // is in no latency of sends
 		for i, n := range []struct{ acked, refused int }{{100, 0}, {c.acked, c.refused}, {100, 0}} {
-			var s tally
+			var s recorder.Tally
 			for range n.acked {
-				s.record(sendLatency, time.Millisecond, 1)
+				s.Record(recorder.SendLatency, time.Millisecond, 1)
 			}
 			for range n.refused {
-				s.record(sendError, time.Millisecond, 1)
+				s.Record(recorder.SendError, time.Millisecond, 1)
 			}
-			s.outcomes[driver.Acked], s.outcomes[driver.Rejected] = int64(n.acked), int64(n.refused)
+			s.Outcomes[driver.Acked], s.Outcomes[driver.Rejected] = int64(n.acked), int64(n.refused)
 			w.add(1, 0, &s)
-			w.add(1, 1, &asked)
+			w.add(1, 1, &requested)
 			w.end(time.Duration(9+4*i)*time.Second, false)
 		}
 		if got := w.result(); got != c.want {
@@ -183,43 +182,5 @@ func TestWorse(t *testing.T) {
 		if !w.IsWorse(c.a, c.b) || w.IsWorse(c.b, c.a) || w.IsWorse(c.a, c.a) {
 			t.Errorf("%s %g: %g is worse than %g", c.cmp, c.value, c.a, c.b)
 		}
-	}
-}
-
-// TestThresholdsOfFaults: all faults of a kind have to meet a limit. A fault whose gap
-// does not end meets none.
-func TestThresholdsOfFaults(t *testing.T) {
-	t.Parallel()
-	run := &results.Run{}
-	for _, one := range []struct {
-		action string
-		back   time.Duration
-	}{{"kill", 300 * ms}, {"kill", 1000 * ms}, {"kill", 200 * ms}, {"stop", never}, {"stop", 200 * ms}} {
-		f := results.Fault{Action: one.action, Gap: map[string]int64{}}
-		o := outage{back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second}
-		o.seen().decompose(&f, 0, o.end, func(int) string { return "billing" })
-		if ended := f.Step(results.StepAcknowledged) != nil; ended != (one.back != never) {
-			t.Errorf("%s, back after %s: acknowledged again: %v", one.action, one.back, ended)
-		}
-		run.Faults = append(run.Faults, f)
-	}
-	plan, want := &workloads.Plan{}, []results.Threshold{}
-	for _, c := range []struct {
-		fault, gap string
-		limit      float64
-		actual     string
-		passed     bool
-	}{
-		{"kill", "server", 1001e3, "1.001s", true}, {"kill", "server", 1e6, "1.001s", false}, {"kill", "consume", 2e6, "1.013s", true},
-		{"stop", "server", 9e6, "it did not end", false}, {"stop", "read", 9e6, "it did not end", false},
-		{"stop", "client", 9e6, "it did not end", false}, {"stop", "consume", 9e6, "it did not end", false},
-		{"freeze", "server", 9e6, "no samples", false},
-	} {
-		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
-		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed})
-	}
-	e := &engine{plan: plan, collector: &collector{windows: make([]*window, len(want))}}
-	if diff := cmp.Diff(want, e.thresholds(run)); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

@@ -11,10 +11,11 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // verdict judges whether the run is valid as a measurement. Warm-up does not count.
-func (e *engine) verdict(judged *tally, run *results.Run) results.Verdict {
+func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdict {
 	v := results.Verdict{Status: results.Valid, Reasons: []string{}}
 	if e.end.why != "" {
 		v.Status = results.Incomplete
@@ -29,7 +30,7 @@ func (e *engine) verdict(judged *tally, run *results.Run) results.Verdict {
 		v.Status = results.Incomplete
 		v.Reasons = append(v.Reasons, refused)
 	}
-	faults, notes := e.judgeMachine(tooLate(judged.hist[lateness].export(), e.limits.LatenessP99))
+	faults, notes := e.judgeMachine(tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99))
 	for _, reason := range append(e.faultsOfMeasurement(judged, run), faults...) {
 		if v.Status == results.Valid {
 			v.Status = results.Invalid
@@ -43,19 +44,19 @@ func (e *engine) verdict(judged *tally, run *results.Run) results.Verdict {
 }
 
 // faultsOfMeasurement lists what makes the figures unusable.
-func (e *engine) faultsOfMeasurement(t *tally, run *results.Run) []string {
+func (e *engine) faultsOfMeasurement(t *recorder.Tally, run *results.Run) []string {
 	var out []string
 	add := func(reason string) {
 		if reason != "" {
 			out = append(out, reason)
 		}
 	}
-	if late := tooLate(t.hist[lateness].export(), e.limits.LatenessP99); late != "" {
+	if late := tooLate(t.Hist[recorder.Lateness].Export(), e.limits.LatenessP99); late != "" {
 		add(late)
 	} else {
 		out = append(out, e.blamed(run)...) // it may have been late for a short time
 	}
-	add(tooManyDrops(t.outcomes[driver.Dropped], e.plannedJudged(), e.limits.DropShare))
+	add(tooManyDrops(t.Outcomes[driver.Dropped], e.plannedJudged(), e.limits.DropShare))
 	add(steppedClock(e.collector.jumps.largest))
 	e.diary.mu.Lock()
 	defer e.diary.mu.Unlock()
@@ -71,7 +72,7 @@ func (e *engine) faultsOfMeasurement(t *tally, run *results.Run) []string {
 func (e *engine) plannedJudged() (n int64) {
 	for i := range e.phases {
 		if !e.phases[i].Warmup {
-			n += sumCounters(e.planned.phase(i))
+			n += sumCounters(e.planned.Phase(i))
 		}
 	}
 	return n
@@ -162,11 +163,11 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 // notesOnPhase lists what has to be known about the latencies of a phase.
 func (e *engine) notesOnPhase(i int) []string {
 	var out []string
-	p, t := &e.phases[i], sumTallies(e.totals.phase(i))
-	if n := t.outcomes[driver.Acked]; sumCounters(e.planned.phase(i)) > 0 && n > 0 && n+t.errors() < results.MinSamples(99) && !e.sharded() {
+	p, t := &e.phases[i], recorder.SumTallies(e.totals.Phase(i))
+	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) && !e.sharded() {
 		out = append(out, fmt.Sprintf("phase %s has only %d acknowledged messages: it has no p99 and beyond", p.Name, n))
 	}
-	if late := t.hist[lateness].export(); tooLate(late, e.limits.LatenessP99) != "" && late.TotalCount() >= results.MinSamples(99) {
+	if late := t.Hist[recorder.Lateness].Export(); tooLate(late, e.limits.LatenessP99) != "" && late.TotalCount() >= results.MinSamples(99) {
 		out = append(out, fmt.Sprintf("phase %s has the lateness of the generator in its latencies: 1%% of its messages left more than %s late (limit %s)",
 			p.Name, (time.Duration(results.ValueAtPercentile(late, 99))*time.Microsecond).Round(100*time.Microsecond), e.limits.LatenessP99))
 	}

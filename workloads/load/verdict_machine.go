@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/load/internal/sysmon"
 )
 
 // How much the machine may disturb a measurement until the verdict says so.
@@ -47,7 +49,7 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 		m := &e.end.interference.CPU
 		put(longPause(e.end.interference.GC, e.end.interference.Span, e.limits.LatenessP99), true)
 		put(busyMachine(m), late != "")
-		put(stolen(m), late != "" || m.stealShare() >= stealFault && e.limits.LatenessP99 < untimed)
+		put(stolen(m), late != "" || m.StealShare() >= stealFault && e.limits.LatenessP99 < untimed)
 	}
 	for _, reason := range e.limitsReached() {
 		put(reason, false)
@@ -57,30 +59,30 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 
 // longPause says that the garbage collector stopped the generator for longer than it may be
 // late. Answers that came meanwhile look slower by that much.
-func longPause(p pauses, span, limit time.Duration) string {
-	if limit <= 0 || p.longest <= limit {
+func longPause(p sysmon.GCPauses, span, limit time.Duration) string {
+	if limit <= 0 || p.Longest <= limit {
 		return ""
 	}
 	return fmt.Sprintf("garbage collection stopped the generator for up to %s (limit %s; %d collections, %.2f%% of the time): give it more memory (GOGC), lower the rate, or use --driver wire",
-		p.longest.Round(10*time.Microsecond), limit, p.cycles, 100*min(1, p.paused.Seconds()/span.Seconds()))
+		p.Longest.Round(10*time.Microsecond), limit, p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds()))
 }
 
 // busyMachine says that the machine had no processor time left.
-func busyMachine(u *machineUse) string {
-	if u.intervals == 0 || float64(u.saturated)/float64(u.intervals) <= saturatedShare {
+func busyMachine(u *sysmon.CPUUsage) string {
+	if u.Intervals == 0 || float64(u.Saturated)/float64(u.Intervals) <= saturatedShare {
 		return ""
 	}
 	return fmt.Sprintf("figures include waiting for a processor: all of them were busy in %d of %d intervals (%.0f%% busy on average): lower the rate, or give generator and target machines of their own",
-		u.saturated, u.intervals, 100*u.busyShare())
+		u.Saturated, u.Intervals, 100*u.BusyShare())
 }
 
 // stolen says that the hypervisor gave processor time to other machines.
-func stolen(u *machineUse) string {
-	if u.stealShare() < stealNote && u.worst < stealBurst {
+func stolen(u *sysmon.CPUUsage) string {
+	if u.StealShare() < stealNote && u.MaxSteal < stealBurst {
 		return ""
 	}
 	return fmt.Sprintf("the hypervisor took %.1f%% of the processor time away, up to %.0f%% in an interval: run on a machine whose processors are not shared",
-		100*u.stealShare(), 100*u.worst)
+		100*u.StealShare(), 100*u.MaxSteal)
 }
 
 // limitsReached says that the load reached a limit of the machine, if the limits were
@@ -96,9 +98,9 @@ func (e *engine) limitsReached() []string {
 		if p.Warmup || p.Drain || to-from < leastSpan {
 			continue
 		}
-		t := sumTallies(e.totals.phase(i))
-		sends.see(p.Name, results.PerSecond(t.completed.sends, to-from))
-		bytes.see(p.Name, results.PerSecond(t.completed.bytes, to-from))
+		t := recorder.SumTallies(e.totals.Phase(i))
+		sends.see(p.Name, results.PerSecond(t.Completed.Sends, to-from))
+		bytes.see(p.Name, results.PerSecond(t.Completed.Bytes, to-from))
 	}
 	return atLimits(e.cfg.Calibration, sends, bytes)
 }

@@ -8,12 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/load/internal/sysmon"
 )
 
 // check wants a reason with the words, or none at all.
@@ -38,11 +40,11 @@ func lates(n int64, micros, most int64) *hdrhistogram.Histogram {
 }
 
 // recorded is the same as the recorder keeps it.
-func recorded(n int64, micros, most int64) *histogram {
-	var t tally
-	t.record(lateness, time.Duration(micros)*time.Microsecond, n)
-	t.record(lateness, time.Duration(most)*time.Microsecond, 1)
-	return t.hist[lateness]
+func recorded(n int64, micros, most int64) *recorder.Histogram {
+	var t recorder.Tally
+	t.Record(recorder.Lateness, time.Duration(micros)*time.Microsecond, n)
+	t.Record(recorder.Lateness, time.Duration(most)*time.Microsecond, 1)
+	return t.Hist[recorder.Lateness]
 }
 
 func TestLateness(t *testing.T) {
@@ -77,29 +79,29 @@ func TestSteppedClock(t *testing.T) {
 func TestLongPause(t *testing.T) {
 	t.Parallel()
 	const limit = 10 * time.Millisecond
-	check(t, "on the limit", longPause(pauses{cycles: 3, paused: 12 * time.Millisecond, longest: limit}, time.Second, limit))
-	check(t, "beyond", longPause(pauses{cycles: 3, paused: 15 * time.Millisecond, longest: 11 * time.Millisecond}, time.Second, limit),
+	check(t, "on the limit", longPause(sysmon.GCPauses{Cycles: 3, Paused: 12 * time.Millisecond, Longest: limit}, time.Second, limit))
+	check(t, "beyond", longPause(sysmon.GCPauses{Cycles: 3, Paused: 15 * time.Millisecond, Longest: 11 * time.Millisecond}, time.Second, limit),
 		"up to 11ms", "limit 10ms", "3 collections, 1.50% of the time", "GOGC")
-	check(t, "no limit", longPause(pauses{longest: time.Second}, time.Second, 0))
+	check(t, "no limit", longPause(sysmon.GCPauses{Longest: time.Second}, time.Second, 0))
 }
 
 func TestBusyMachine(t *testing.T) {
 	t.Parallel()
-	check(t, "no interval", busyMachine(&machineUse{}))
-	check(t, "on the limit", busyMachine(&machineUse{intervals: 20, saturated: 2}))
-	check(t, "beyond", busyMachine(&machineUse{intervals: 20, saturated: 3, times: cpuTimes{idle: 25, total: 100}}),
+	check(t, "no interval", busyMachine(&sysmon.CPUUsage{}))
+	check(t, "on the limit", busyMachine(&sysmon.CPUUsage{Intervals: 20, Saturated: 2}))
+	check(t, "beyond", busyMachine(&sysmon.CPUUsage{Intervals: 20, Saturated: 3, Times: sysmon.CPUTimes{Idle: 25, Total: 100}}),
 		"busy in 3 of 20 intervals (75% busy on average)", "figures include waiting for a processor")
 }
 
 func TestStolen(t *testing.T) {
 	t.Parallel()
-	use := func(steal, worst float64) *machineUse {
-		return &machineUse{times: cpuTimes{steal: steal, total: 100}, intervals: 10, worst: worst}
+	use := func(steal, worst float64) *sysmon.CPUUsage {
+		return &sysmon.CPUUsage{Times: sysmon.CPUTimes{Steal: steal, Total: 100}, Intervals: 10, MaxSteal: worst}
 	}
 	check(t, "little", stolen(use(4.9, 0.24)))
 	check(t, "on average", stolen(use(5, 0.06)), "took 5.0%", "up to 6% in an interval")
 	check(t, "in a burst", stolen(use(1, 0.25)), "took 1.0%", "up to 25%")
-	check(t, "nothing known", stolen(&machineUse{}))
+	check(t, "nothing known", stolen(&sysmon.CPUUsage{}))
 
 	e := &engine{clock: preciseClock{}}
 	e.end.interference.CPU = *use(30, 0.4)
@@ -147,14 +149,14 @@ func judgedEngine(t *testing.T, change func(*workloads.Plan, *Config)) *engine {
 		t.Fatal(err)
 	}
 	e.collector = newCollector(e)
-	e.usage = newUsage(e.nodes)
+	e.usage = sysmon.New(e.nodes)
 	return e
 }
 
-func acked(n int64, bytes int64) *tally {
-	t := &tally{used: true, completed: completions{acked: n, sends: n, bytes: bytes}}
-	t.outcomes[driver.Acked] = n
-	t.hist[sendLatency] = recorded(n-1, 1000, 1000)
+func acked(n int64, bytes int64) *recorder.Tally {
+	t := &recorder.Tally{Used: true, Completed: recorder.Completions{Acked: n, Sends: n, Bytes: bytes}}
+	t.Outcomes[driver.Acked] = n
+	t.Hist[recorder.SendLatency] = recorded(n-1, 1000, 1000)
 	return t
 }
 
@@ -170,48 +172,53 @@ func TestVerdict(t *testing.T) {
 		reason string // words of one; empty: no reason at all
 	}{
 		{"nothing to say", nil, nil, results.Valid, ""},
-		{"interrupted", nil, func(e *engine) { e.end.why = "interrupted"; e.totals.at(1, 0).hist[lateness] = recorded(100, 1e6, 1e6) }, results.Incomplete, "could not keep"},
+		{"interrupted", nil, func(e *engine) {
+			e.end.why = "interrupted"
+			e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
+		}, results.Incomplete, "could not keep"},
 		{"late in the warm-up", nil, func(e *engine) {
-			e.totals.at(0, 0).used = true
-			e.totals.at(0, 0).hist[lateness] = recorded(100, 1e6, 1e6)
+			e.totals.At(0, 0).Used = true
+			e.totals.At(0, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
 		}, results.Valid, ""},
-		{"late", nil, func(e *engine) { e.totals.at(1, 0).hist[lateness] = recorded(100, 1e6, 1e6) }, results.Invalid, "could not keep"},
+		{"late", nil, func(e *engine) { e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6) }, results.Invalid, "could not keep"},
 		{"late in one phase", nil, func(e *engine) {
-			e.totals.at(2, 0).used = true
-			e.totals.at(1, 0).hist[lateness], e.totals.at(2, 0).hist[lateness] = recorded(200, 50_000, 50_000), recorded(100_000, 0, 0)
+			e.totals.At(2, 0).Used = true
+			e.totals.At(1, 0).Hist[recorder.Lateness], e.totals.At(2, 0).Hist[recorder.Lateness] = recorded(200, 50_000, 50_000), recorded(100_000, 0, 0)
 		}, results.Valid, "phase rush has the lateness of the generator in its latencies: 1% of its messages left more than 50ms late (limit 10ms)"},
-		{"long pause", nil, func(e *engine) { e.end.interference.GC = pauses{cycles: 1, paused: time.Second, longest: time.Second} }, results.Invalid, "garbage collection"},
-		{"busy", nil, func(e *engine) { e.end.interference.CPU = machineUse{intervals: 4, saturated: 4} }, results.Valid, "waiting for a processor"},
+		{"long pause", nil, func(e *engine) {
+			e.end.interference.GC = sysmon.GCPauses{Cycles: 1, Paused: time.Second, Longest: time.Second}
+		}, results.Invalid, "garbage collection"},
+		{"busy", nil, func(e *engine) { e.end.interference.CPU = sysmon.CPUUsage{Intervals: 4, Saturated: 4} }, results.Valid, "waiting for a processor"},
 		{"busy and late", nil, func(e *engine) {
-			e.end.interference.CPU = machineUse{intervals: 4, saturated: 4}
-			e.totals.at(1, 0).hist[lateness] = recorded(100, 1e6, 1e6)
+			e.end.interference.CPU = sysmon.CPUUsage{Intervals: 4, Saturated: 4}
+			e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
 		}, results.Invalid, "waiting for a processor"},
-		{"some stolen", nil, func(e *engine) { e.end.interference.CPU.times = cpuTimes{steal: 10, total: 100} }, results.Valid, "hypervisor"},
-		{"much stolen", nil, func(e *engine) { e.end.interference.CPU.times = cpuTimes{steal: 25, total: 100} }, results.Invalid, "hypervisor"},
+		{"some stolen", nil, func(e *engine) { e.end.interference.CPU.Times = sysmon.CPUTimes{Steal: 10, Total: 100} }, results.Valid, "hypervisor"},
+		{"much stolen", nil, func(e *engine) { e.end.interference.CPU.Times = sysmon.CPUTimes{Steal: 25, Total: 100} }, results.Invalid, "hypervisor"},
 		{"stepped", nil, func(e *engine) { e.collector.jumps.largest = time.Second }, results.Invalid, "was stepped by up to 1s"},
 		{"network limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(1800, 0) }, results.Valid, "phase rush made 900 sends"},
+			func(e *engine) { *e.totals.At(1, 0) = *acked(1800, 0) }, results.Valid, "phase rush made 900 sends"},
 		{"below the limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(1798, 0) }, results.Valid, ""},
+			func(e *engine) { *e.totals.At(1, 0) = *acked(1798, 0) }, results.Valid, ""},
 		{"batches are one send", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(1800, 0); e.totals.at(1, 0).completed.sends = 180 }, results.Valid, ""},
+			func(e *engine) { *e.totals.At(1, 0) = *acked(1800, 0); e.totals.At(1, 0).Completed.Sends = 180 }, results.Valid, ""},
 		{"warm-up at the limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(0, 0) = *acked(18_000, 0) }, results.Valid, ""},
+			func(e *engine) { *e.totals.At(0, 0) = *acked(18_000, 0) }, results.Valid, ""},
 		{"disk limit", func(_ *workloads.Plan, c *Config) { c.Calibration, c.Nodes = limits, own },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(200, 1.8e6) }, results.Valid, "the disk was measured"},
+			func(e *engine) { *e.totals.At(1, 0) = *acked(200, 1.8e6) }, results.Valid, "the disk was measured"},
 		{"the limit of another machine", func(_ *workloads.Plan, c *Config) { c.Calibration = limits },
-			func(e *engine) { *e.totals.at(1, 0) = *acked(2000, 0) }, results.Valid, ""},
+			func(e *engine) { *e.totals.At(1, 0) = *acked(2000, 0) }, results.Valid, ""},
 		{"threshold without samples for it", func(p *workloads.Plan, _ *Config) {
 			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
-		}, func(e *engine) { *e.totals.at(1, 0) = *acked(200, 0) }, results.Valid, "was not judged: p99.9 needs 1000 samples and there are 200"},
+		}, func(e *engine) { *e.totals.At(1, 0) = *acked(200, 0) }, results.Valid, "was not judged: p99.9 needs 1000 samples and there are 200"},
 		{"too few samples in a share of the load", func(p *workloads.Plan, c *Config) {
 			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
 			c.Shard = Shard{Index: 0, Of: 2}
-		}, func(e *engine) { e.planned.at(1, 0).Store(50); *e.totals.at(1, 0) = *acked(50, 0) }, results.Valid, ""},
+		}, func(e *engine) { e.planned.At(1, 0).Store(50); *e.totals.At(1, 0) = *acked(50, 0) }, results.Valid, ""},
 		{"failed messages are samples", nil, func(e *engine) {
-			e.planned.at(1, 0).Store(100)
-			*e.totals.at(1, 0) = *acked(99, 0)
-			e.totals.at(1, 0).outcomes[driver.Timeout] = 1
+			e.planned.At(1, 0).Store(100)
+			*e.totals.At(1, 0) = *acked(99, 0)
+			e.totals.At(1, 0).Outcomes[driver.Timeout] = 1
 		}, results.Valid, ""},
 		{"producers without arrivals", func(p *workloads.Plan, _ *Config) {
 			for _, name := range []string{"d", "b", "a", "c"} {
@@ -232,8 +239,8 @@ func TestVerdict(t *testing.T) {
 					tt.plan(p, c)
 				}
 			})
-			e.end.interference.GC, e.end.interference.CPU = pauses{}, machineUse{}
-			e.totals.at(1, 0).used = true
+			e.end.interference.GC, e.end.interference.CPU = sysmon.GCPauses{}, sysmon.CPUUsage{}
+			e.totals.At(1, 0).Used = true
 			if tt.engine != nil {
 				tt.engine(e)
 			}
@@ -292,9 +299,9 @@ func TestUntold(t *testing.T) {
 // have no delay.
 func TestEarlyDeliveriesCount(t *testing.T) {
 	t.Parallel()
-	var got tally
-	got.record(deliveryError, -time.Millisecond, 1)
-	got.record(deliveryError, time.Millisecond, 2)
+	var got recorder.Tally
+	got.Record(recorder.DeliveryError, -time.Millisecond, 1)
+	got.Record(recorder.DeliveryError, time.Millisecond, 2)
 	if s := summed(results.OpDelivery, &got); s.Count != 3 {
 		t.Errorf("%d deliveries, want 3", s.Count)
 	}

@@ -1,4 +1,4 @@
-package load
+package recorder
 
 import (
 	"cmp"
@@ -15,37 +15,37 @@ import (
 )
 
 const (
-	maxRefusals = 64  // kinds that a run counts separately; all further ones are otherKind
-	maxRemark   = 200 // bytes kept of a remark
-	otherKind   = "other"
+	maxRejectionKinds = 64  // kinds that a run counts separately; all further ones are otherKind
+	maxRemark         = 200 // bytes kept of a remark
+	otherKind         = "other"
 )
 
-// refusalKey identifies a kind of refusal.
-type refusalKey struct {
+// rejectionKey identifies a kind of refusal.
+type rejectionKey struct {
 	code int32
 	kind string
 }
 
-// overflow is the key for all kinds after the first maxRefusals. No broker refuses with
+// overflow is the key for all kinds after the first maxRejectionKinds. No broker refuses with
 // code 0.
-var overflow = refusalKey{0, otherKind}
+var overflow = rejectionKey{0, otherKind}
 
-// refusals counts messages that brokers refused. Any goroutine may add to it. Adding to a
+// Rejections counts messages that brokers refused. Any goroutine may add to it. Adding to a
 // known kind allocates nothing.
-type refusals struct {
+type Rejections struct {
 	protocol driver.Protocol
 
 	mu    sync.Mutex
-	kinds map[refusalKey]*refusal
+	kinds map[rejectionKey]*rejection
 }
 
-// newRefusals returns a counter that classifies and explains rejections with p.
-func newRefusals(p driver.Protocol) *refusals {
-	return &refusals{protocol: p, kinds: map[refusalKey]*refusal{}}
+// NewRejections returns a counter that classifies and explains rejections with p.
+func NewRejections(p driver.Protocol) *Rejections {
+	return &Rejections{protocol: p, kinds: map[rejectionKey]*rejection{}}
 }
 
-// refusal is one kind of refusal.
-type refusal struct {
+// rejection is one kind of refusal.
+type rejection struct {
 	label       string // in Point.Refusals
 	count       int64
 	interval    int64 // of count, since the last take
@@ -53,45 +53,45 @@ type refusal struct {
 	remark      string
 }
 
-// add counts n messages that were refused at a time of the run. Code and remark
+// Add counts n messages that were refused at a time of the run. Code and remark
 // are as the broker sent them.
-func (r *refusals) add(at time.Duration, code int32, remark string, n int64) {
-	key := refusalKey{code, r.protocol.RejectionKind(code, remark)}
+func (r *Rejections) Add(at time.Duration, code int32, remark string, n int64) {
+	key := rejectionKey{code, r.protocol.RejectionKind(code, remark)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	one := r.kinds[key]
 	if one == nil {
-		one = r.keep(key, at, remark)
+		one = r.addKind(key, at, remark)
 	}
 	one.count += n
 	one.interval += n
 	one.first, one.last = min(one.first, at), max(one.last, at)
 }
 
-// keep adds a new kind. It copies the key, which may be part of a remark.
-func (r *refusals) keep(key refusalKey, at time.Duration, remark string) *refusal {
-	if len(r.kinds) >= maxRefusals {
+// addKind adds a new kind. It copies the key, which may be part of a remark.
+func (r *Rejections) addKind(key rejectionKey, at time.Duration, remark string) *rejection {
+	if len(r.kinds) >= maxRejectionKinds {
 		key = overflow
 		if one := r.kinds[key]; one != nil {
 			return one
 		}
 	}
 	key.kind = strings.Clone(key.kind)
-	one := &refusal{label: key.label(), first: at, last: at, remark: cleanRemark(remark)}
+	one := &rejection{label: key.label(), first: at, last: at, remark: CleanRemark(remark)}
 	r.kinds[key] = one
 	return one
 }
 
 // label names a kind in one word or a few: "2 [TIMEOUT_CLEAN_QUEUE]", "17".
-func (k refusalKey) label() string {
+func (k rejectionKey) label() string {
 	if k == overflow {
 		return otherKind
 	}
 	return strings.TrimSpace(fmt.Sprintf("%d %s", k.code, k.kind))
 }
 
-// take returns what was refused since the last take, by label; nil when nothing was.
-func (r *refusals) take() map[string]int64 {
+// Take returns what was refused since the last take, by label; nil when nothing was.
+func (r *Rejections) Take() map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out map[string]int64
@@ -108,13 +108,13 @@ func (r *refusals) take() map[string]int64 {
 	return out
 }
 
-// list returns every kind with its explanation, the most frequent first.
-func (r *refusals) list() []results.Refusal {
+// List returns every kind with its explanation, the most frequent first.
+func (r *Rejections) List() []results.Refusal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := []results.Refusal{}
 	for key, one := range r.kinds {
-		name := codeName(r.protocol, key.code)
+		name := CodeName(r.protocol, key.code)
 		if key == overflow {
 			name = otherKind
 		}
@@ -133,10 +133,10 @@ func (r *refusals) list() []results.Refusal {
 }
 
 // explain describes a kind of rejection, including those that the protocol does not know.
-func (r *refusals) explain(key refusalKey) driver.Explanation {
+func (r *Rejections) explain(key rejectionKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{
-			Meaning: fmt.Sprintf("brokers refused in more than %d different ways; these are the others", maxRefusals),
+			Meaning: fmt.Sprintf("brokers refused in more than %d different ways; these are the others", maxRejectionKinds),
 			Help:    "look into broker.log",
 		}
 	}
@@ -146,16 +146,16 @@ func (r *refusals) explain(key refusalKey) driver.Explanation {
 	return driver.Explanation{Meaning: "this program does not know this kind of refusal", Help: "look for the remark in broker.log"}
 }
 
-// codeName returns the protocol's name of a response code, or "code N".
-func codeName(p driver.Protocol, code int32) string {
+// CodeName returns the protocol's name of a response code, or "code N".
+func CodeName(p driver.Protocol, code int32) string {
 	if name := p.CodeName(code); name != "" {
 		return name
 	}
 	return fmt.Sprintf("code %d", code)
 }
 
-// cleanRemark makes a remark fit for a report: on one line, and not long.
-func cleanRemark(s string) string {
+// CleanRemark makes a remark fit for a report: on one line, and not long.
+func CleanRemark(s string) string {
 	s = s[:min(len(s), 4*maxRemark)] // a remark may be a stack trace
 	s = strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) || c == utf8.RuneError {

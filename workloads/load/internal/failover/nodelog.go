@@ -1,4 +1,4 @@
-package load
+package failover
 
 import (
 	"bufio"
@@ -15,20 +15,20 @@ import (
 // more precise than asking every ten milliseconds. If a log agrees with what was seen, the
 // time in the log is used.
 
-// wroteDown are the log lines that mark the steps after a fault.
-var wroteDown = []struct {
+// logMarkers are the log lines that mark the steps after a fault.
+var logMarkers = []struct {
 	event, with string // its message, and another attribute
-	moment      func(*sightings) *moment
+	moment      func(*observations) *transition
 }{
-	{`msg="master lost"`, "", func(s *sightings) *moment { return &s.detected }},
-	{`msg="master elected"`, "", func(s *sightings) *moment { return &s.elected }},
-	{`msg="role changed"`, " id=0 ", func(s *sightings) *moment { return &s.switched }},
-	{`msg="broker registered"`, " id=0 ", func(s *sightings) *moment { return &s.published }},
+	{`msg="master lost"`, "", func(s *observations) *transition { return &s.detected }},
+	{`msg="master elected"`, "", func(s *observations) *transition { return &s.elected }},
+	{`msg="role changed"`, " id=0 ", func(s *observations) *transition { return &s.switched }},
+	{`msg="broker registered"`, " id=0 ", func(s *observations) *transition { return &s.published }},
 }
 
 const (
-	logMost  = 4 << 20 // bytes of a node's log that are read at most
-	logGrain = time.Millisecond
+	maxLogBytes   = 4 << 20 // bytes of a node's log that are read at most
+	logResolution = time.Millisecond
 )
 
 // nodeLog is what a node logs after a fault is about to strike.
@@ -55,7 +55,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 		return
 	}
 	defer file.Close()
-	lines := bufio.NewScanner(io.NewSectionReader(file, l.from, logMost))
+	lines := bufio.NewScanner(io.NewSectionReader(file, l.from, maxLogBytes))
 	for lines.Scan() {
 		stamp, rest, _ := strings.Cut(strings.TrimPrefix(lines.Text(), "time="), " ")
 		if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
@@ -65,7 +65,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 }
 
 // refine replaces the times of what was seen by the more precise ones in the logs.
-func (s *sightings) refine(logs []nodeLog, broker string) {
+func (s *observations) refine(logs []nodeLog, broker string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range logs {
@@ -73,9 +73,9 @@ func (s *sightings) refine(logs []nodeLog, broker string) {
 			if !strings.Contains(line, " broker="+broker+" ") {
 				return
 			}
-			for _, w := range wroteDown {
+			for _, w := range logMarkers {
 				if strings.Contains(line, w.event) && strings.Contains(line, w.with) {
-					w.moment(s).refine(at.Sub(s.at.Round(0)), "log of "+logs[i].node.Name)
+					w.moment(s).refine(at.Sub(s.dueAt.Round(0)), "log of "+logs[i].node.Name)
 				}
 			}
 		})
@@ -83,8 +83,8 @@ func (s *sightings) refine(logs []nodeLog, broker string) {
 }
 
 // refine takes the time at, if the moment can have been then.
-func (m *moment) refine(at time.Duration, source string) {
-	if m.seen && m.source == "" && m.since-logGrain <= at && at <= m.at {
-		m.at, m.since, m.source = at, at-logGrain, source
+func (m *transition) refine(at time.Duration, source string) {
+	if m.seen && m.source == "" && m.notBefore-logResolution <= at && at <= m.at {
+		m.at, m.notBefore, m.source = at, at-logResolution, source
 	}
 }

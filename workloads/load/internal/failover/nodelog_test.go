@@ -1,4 +1,4 @@
-package load
+package failover
 
 import (
 	"os"
@@ -29,19 +29,19 @@ func TestRefine(t *testing.T) {
 	if err := os.WriteFile(file, []byte(before+since), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s := newSightings(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Second)
-	s.detected = moment{seen: true, at: 30 * msec, since: 20 * msec}
-	s.elected = moment{seen: true, at: 40 * msec, since: 30 * msec}
-	s.switched = moment{seen: true, at: 40 * msec, since: 28 * msec}
-	s.published = moment{seen: true, at: 42 * msec, since: 30 * msec}
+	s := newObservations(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Second)
+	s.detected = transition{seen: true, at: 30 * ms, notBefore: 20 * ms}
+	s.elected = transition{seen: true, at: 40 * ms, notBefore: 30 * ms}
+	s.switched = transition{seen: true, at: 40 * ms, notBefore: 28 * ms}
+	s.published = transition{seen: true, at: 42 * ms, notBefore: 30 * ms}
 	s.refine(logs, "broker-a")
-	if s.switched.at != 33*msec || s.published.at != 36*msec || s.published.source != "log of controller-1" {
+	if s.switched.at != 33*ms || s.published.at != 36*ms || s.published.source != "log of controller-1" {
 		t.Errorf("switched %+v, published %+v", s.switched, s.published)
 	}
-	if want := (moment{seen: true, at: 24 * msec, since: 23 * msec, source: "log of controller-1"}); s.detected != want {
+	if want := (transition{seen: true, at: 24 * ms, notBefore: 23 * ms, source: "log of controller-1"}); s.detected != want {
 		t.Errorf("detected %+v, want %+v", s.detected, want)
 	}
-	if s.elected.source != "" || s.elected.at != 40*msec {
+	if s.elected.source != "" || s.elected.at != 40*ms {
 		t.Errorf("elected %+v by a log that does not fit", s.elected)
 	}
 }

@@ -1,4 +1,4 @@
-package load
+package recorder
 
 import (
 	"fmt"
@@ -15,27 +15,27 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-func TestRefusals(t *testing.T) {
+func TestRejections(t *testing.T) {
 	t.Parallel()
-	r := newRefusals(rocketmq.Protocol{})
+	r := NewRejections(rocketmq.Protocol{})
 	busy := func(ms int) string {
 		return fmt.Sprintf("[TIMEOUT_CLEAN_QUEUE]broker busy, period in queue: %dms", ms)
 	}
-	r.add(3*time.Second, 2, busy(201), 1)
-	r.add(2*time.Second, 2, busy(300), 4)
-	r.add(5*time.Second, 17, "topic[a] not exist", 2)
+	r.Add(3*time.Second, 2, busy(201), 1)
+	r.Add(2*time.Second, 2, busy(300), 4)
+	r.Add(5*time.Second, 17, "topic[a] not exist", 2)
 	want := map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5, "17": 2}
-	if diff := cmp.Diff(want, r.take()); diff != "" {
+	if diff := cmp.Diff(want, r.Take()); diff != "" {
 		t.Error(diff)
 	}
-	r.add(9*time.Second, 17, "topic[b] not exist", 1)
-	if diff := cmp.Diff(map[string]int64{"17": 1}, r.take()); diff != "" {
+	r.Add(9*time.Second, 17, "topic[b] not exist", 1)
+	if diff := cmp.Diff(map[string]int64{"17": 1}, r.Take()); diff != "" {
 		t.Error(diff)
 	}
-	if got := r.take(); got != nil {
+	if got := r.Take(); got != nil {
 		t.Errorf("nothing was refused: %v", got)
 	}
-	got := r.list()
+	got := r.List()
 	for i := range got {
 		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" {
 			t.Errorf("not explained: %+v", got[i])
@@ -51,21 +51,21 @@ func TestRefusals(t *testing.T) {
 }
 
 // A broker that invents codes and words without end does not fill the memory.
-func TestRefusalsAreBounded(t *testing.T) {
+func TestRejectionsAreBounded(t *testing.T) {
 	t.Parallel()
-	r := newRefusals(rocketmq.Protocol{})
+	r := NewRejections(rocketmq.Protocol{})
 	for i := range 1000 {
-		r.add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
+		r.Add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
 	}
-	all := r.list()
-	if len(all) != maxRefusals+1 || all[0].Name != otherKind || all[0].Count != 1000-maxRefusals {
+	all := r.List()
+	if len(all) != maxRejectionKinds+1 || all[0].Name != otherKind || all[0].Count != 1000-maxRejectionKinds {
 		t.Errorf("%d kinds, the first is %+v", len(all), all[0])
 	}
 	if e := all[1]; e.Meaning == "" || e.Setting != "" || e.Help == "" {
 		t.Errorf("an unknown code is explained by %+v", e)
 	}
-	labels := slices.Sorted(maps.Keys(r.take()))
-	if len(labels) != maxRefusals+1 || !slices.Contains(labels, otherKind) || !slices.Contains(labels, "2000 [W0]") {
+	labels := slices.Sorted(maps.Keys(r.Take()))
+	if len(labels) != maxRejectionKinds+1 || !slices.Contains(labels, otherKind) || !slices.Contains(labels, "2000 [W0]") {
 		t.Errorf("labels %q", labels)
 	}
 }
@@ -79,25 +79,25 @@ func TestCleanRemark(t *testing.T) {
 		strings.Repeat("é", 150):       strings.Repeat("é", 100),
 		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 99),
 	} {
-		got := cleanRemark(in)
+		got := CleanRemark(in)
 		if got != want || len(got) > maxRemark || !utf8.ValidString(got) {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}
-	if got := cleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
+	if got := CleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
 		t.Errorf("%d bytes kept", len(got))
 	}
 }
 
 // A flood of refusals must not become a flood of garbage in the generator.
-func TestRefusalsAllocateNothing(t *testing.T) {
-	r := newRefusals(rocketmq.Protocol{})
+func TestRejectionsDoNotAllocate(t *testing.T) {
+	r := NewRejections(rocketmq.Protocol{})
 	remarks := []string{
 		"[REJECTREQUEST]system busy, start flow control for a while", "in-sync replicas not enough", "java.lang.Exception",
 	}
 	one := func() {
 		for code, remark := range remarks {
-			r.add(time.Second, int32(2-min(code, 1)), remark, 1)
+			r.Add(time.Second, int32(2-min(code, 1)), remark, 1)
 		}
 	}
 	one()

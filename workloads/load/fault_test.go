@@ -11,15 +11,16 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads"
+	"rmqbench/workloads/load/internal/failover"
 )
 
-// town is a cluster of which the roles are known, unless there is an error.
-type town struct {
+// fakeCluster is a cluster of which the roles are known, unless there is an error.
+type fakeCluster struct {
 	FaultInjector
 	err error
 }
 
-func (t town) Roles(context.Context) (*profiles.Roles, error) {
+func (t fakeCluster) Roles(context.Context) (*profiles.Roles, error) {
 	if t.err != nil {
 		return new(profiles.Roles), t.err
 	}
@@ -29,7 +30,7 @@ func (t town) Roles(context.Context) (*profiles.Roles, error) {
 	}}, nil
 }
 
-func (town) nodes() []profiles.Node {
+func (fakeCluster) nodes() []profiles.Node {
 	return []profiles.Node{
 		{Name: "controller-1", Role: profiles.RoleController, Address: "c:1", PID: 1},
 		{Name: "controller-2", Role: profiles.RoleController, Address: "c:2"},
@@ -41,30 +42,30 @@ func (town) nodes() []profiles.Node {
 	}
 }
 
-func (t town) aim(seed uint64, target string) (aim, error) {
+func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error) {
 	e := &engine{cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: plainClock{}, start: time.Now()}
 	return e.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
 }
 
 // A node that is down has no role: a fault of "any slave" strikes one that is up.
-func TestAim(t *testing.T) {
+func TestChooseTarget(t *testing.T) {
 	t.Parallel()
 	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no answer")
 	for _, tt := range []struct {
 		target string
 		err    error // of the look at the roles
-		want   aim
+		want   failover.Target
 		wrong  string
 	}{
-		{"any slave", nil, aim{name: "broker-a-3", address: "a:3", role: "slave", broker: "broker-a", master: "a:1", replicas: a, controller: "c:1"}, ""},
-		{"master of broker-b", nil, aim{name: "broker-b", address: "b:1", role: "master", broker: "broker-b", master: "b:1", replicas: []string{"b:1"}, controller: "c:1"}, ""},
-		{"controller follower", nil, aim{name: "controller-3", address: "c:3", role: "controller follower", broker: "broker-a", master: "a:1", replicas: a, controller: "c:1"}, ""},
-		{"broker-b", silent, aim{name: "broker-b", address: "b:1"}, ""},
-		{"any master", silent, aim{}, "looking for any master: no answer"},
-		{"slave of broker-b", nil, aim{}, "there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
+		{"any slave", nil, failover.Target{Name: "broker-a-3", Address: "a:3", Role: "slave", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
+		{"master of broker-b", nil, failover.Target{Name: "broker-b", Address: "b:1", Role: "master", Broker: "broker-b", Master: "b:1", Replicas: []string{"b:1"}, Controller: "c:1"}, ""},
+		{"controller follower", nil, failover.Target{Name: "controller-3", Address: "c:3", Role: "controller follower", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
+		{"broker-b", silent, failover.Target{Name: "broker-b", Address: "b:1"}, ""},
+		{"any master", silent, failover.Target{}, "looking for any master: no answer"},
+		{"slave of broker-b", nil, failover.Target{}, "there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
 			"controller-3 controller follower, broker-a-1 master, broker-a-2, broker-a-3 slave, broker-b master"},
 	} {
-		got, err := town{err: tt.err}.aim(1, tt.target)
+		got, err := fakeCluster{err: tt.err}.choose(1, tt.target)
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: %+v, want %+v", tt.target, got, tt.want)
 		}
@@ -75,17 +76,17 @@ func TestAim(t *testing.T) {
 }
 
 // Of several masters the seed chooses one, and always the same.
-func TestAimFollowsSeed(t *testing.T) {
+func TestTargetFollowsSeed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // the choice also depends on the time of the run
 		struck := map[string]bool{}
 		for seed := range uint64(20) {
-			first, err := town{}.aim(seed, "any master")
-			again, _ := town{}.aim(seed, "any master")
-			if err != nil || first.name != again.name {
-				t.Errorf("seed %d: %q, then %q, %v", seed, first.name, again.name, err)
+			first, err := fakeCluster{}.choose(seed, "any master")
+			again, _ := fakeCluster{}.choose(seed, "any master")
+			if err != nil || first.Name != again.Name {
+				t.Errorf("seed %d: %q, then %q, %v", seed, first.Name, again.Name, err)
 			}
-			struck[first.name] = true
+			struck[first.Name] = true
 		}
 		if len(struck) != 2 {
 			t.Errorf("20 seeds strike only %v", struck)

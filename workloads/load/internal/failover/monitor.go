@@ -1,4 +1,4 @@
-package load
+package failover
 
 import (
 	"context"
@@ -15,11 +15,11 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const waitsLong = 500 * time.Millisecond // a client that waits longer than this waits because of the fault
+const stallThreshold = 500 * time.Millisecond // a client that waits longer than this waits because of the fault
 
-// MonitorConfig describes the cluster and the load. Topic names are those on the target, and consumer
+// Config describes the cluster and the load. Topic names are those on the target, and consumer
 // groups are identified by their index in Groups.
-type MonitorConfig struct {
+type Config struct {
 	Now        func() time.Time
 	Nodes      func() []profiles.Node
 	Prober     driver.Prober
@@ -30,25 +30,25 @@ type MonitorConfig struct {
 	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
 }
 
-// witnesses passes the results of sends and deliveries to the faults that are being watched. It is safe for
+// Monitor passes the results of sends and deliveries to the faults that are being watched. It is safe for
 // concurrent use, and takes no lock while no fault is watched.
-type witnesses struct {
-	cfg  MonitorConfig
-	open atomic.Int32 // len(all)
-	mu   sync.Mutex
-	all  []*sightings
-	acks acks
-	last *Watch
+type Monitor struct {
+	cfg      Config
+	watching atomic.Int32 // len(all)
+	mu       sync.Mutex
+	watches  []*observations
+	acks     recentAcks
+	latest   *Watch
 }
 
 // NewMonitor returns a monitor that watches nothing yet.
-func NewMonitor(c MonitorConfig) *witnesses { return &witnesses{cfg: c} }
+func NewMonitor(c Config) *Monitor { return &Monitor{cfg: c} }
 
 // Watch is the observation of one fault.
 type Watch struct {
-	monitor    *witnesses
+	monitor    *Monitor
 	broker     string
-	seen       *sightings
+	obs        *observations
 	logs       []nodeLog
 	cancel     context.CancelFunc
 	probing    sync.WaitGroup
@@ -57,23 +57,23 @@ type Watch struct {
 
 // Watch begins to observe the load, the cluster and the nodes' logs for a fault that is due at a time in
 // the near future. The caller must call Stop.
-func (w *witnesses) Watch(ctx context.Context, target aim, at time.Time) *Watch {
-	seen := newSightings(at, at.Sub(w.cfg.Now()))
-	seen.master, seen.readers, seen.away = target.master, w.cfg.Readers, w.cfg.IsEmpty
-	if target.role == faults.Master || target.role == faults.Slave {
-		seen.struck = target.address
+func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
+	seen := newObservations(at, at.Sub(w.cfg.Now()))
+	seen.master, seen.readers, seen.isEmpty = target.Master, w.cfg.Readers, w.cfg.IsEmpty
+	if target.Role == faults.Master || target.Role == faults.Slave {
+		seen.targetAddr = target.Address
 	}
-	watch := &Watch{monitor: w, broker: target.broker, seen: seen, logs: nodeLogs(w.cfg.Nodes())}
+	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
 	ctx, watch.cancel = context.WithCancel(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.last != nil {
-		w.last.superseded.Store(true)
+	if w.latest != nil {
+		w.latest.superseded.Store(true)
 	}
-	w.last, w.all = watch, append(w.all, seen)
-	w.open.Store(int32(len(w.all)))
-	if target.broker != "" {
-		watch.probing.Go(func() { (&lookout{cfg: &w.cfg, seen: seen, aim: &target}).run(ctx) })
+	w.latest, w.watches = watch, append(w.watches, seen)
+	w.watching.Store(int32(len(w.watches)))
+	if target.Broker != "" {
+		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
 	}
 	return watch
 }
@@ -85,41 +85,41 @@ func (w *Watch) Stop() {
 	m := w.monitor
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all = slices.DeleteFunc(m.all, func(other *sightings) bool { return other == w.seen })
-	m.open.Store(int32(len(m.all)))
+	m.watches = slices.DeleteFunc(m.watches, func(other *observations) bool { return other == w.obs })
+	m.watching.Store(int32(len(m.watches)))
 }
 
 // Superseded reports whether a later fault is being watched, which may be the cause of what happens now.
 func (w *Watch) Superseded() bool { return w.superseded.Load() }
 
 // ClientsStalled reports whether some client has been waiting for so long that the fault must be the cause.
-func (w *Watch) ClientsStalled() bool { return w.seen.waiting(w.now()) > waitsLong }
+func (w *Watch) ClientsStalled() bool { return w.obs.longestWait(w.now()) > stallThreshold }
 
 // MasterPublished reports whether the name servers have published a new master, or the old one again.
 func (w *Watch) MasterPublished() bool {
-	w.seen.mu.Lock()
-	defer w.seen.mu.Unlock()
-	return w.seen.published.seen
+	w.obs.mu.Lock()
+	defer w.obs.mu.Unlock()
+	return w.obs.published.seen
 }
 
 // Decompose adds the gaps and the steps of the recovery to f, whose Gap must not be nil. Call it after Stop.
 func (w *Watch) Decompose(f *results.Fault, injectedAt time.Time) {
-	w.seen.refine(w.logs, w.broker)
-	w.seen.decompose(f, injectedAt.Sub(w.seen.at), w.now(), func(g int) string { return w.monitor.cfg.Groups[g] })
+	w.obs.refine(w.logs, w.broker)
+	w.obs.decompose(f, injectedAt.Sub(w.obs.dueAt), w.now(), func(g int) string { return w.monitor.cfg.Groups[g] })
 }
 
-func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.seen.at) }
+func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt) }
 
 // Locate returns where a message was stored, if it is among the latest that were acknowledged while a fault
 // was watched. The offset is -1 if the acknowledgement had none.
-func (w *witnesses) Locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
+func (w *Monitor) Locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.acks.place(producer, sequence)
+	return w.acks.locate(producer, sequence)
 }
 
-func (w *witnesses) sent(m *driver.Message, r *driver.Result, now time.Time) {
-	if w.open.Load() == 0 {
+func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Time) {
+	if w.watching.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
@@ -127,30 +127,30 @@ func (w *witnesses) sent(m *driver.Message, r *driver.Result, now time.Time) {
 	if r.Outcome == driver.Acked {
 		w.acks.add(m, r)
 	}
-	for _, s := range w.all {
-		s.sent(m, r, now)
+	for _, s := range w.watches {
+		s.recordResult(m, r, now)
 	}
 }
 
-func (w *witnesses) received(group int, intended int64, r *driver.Received, now time.Time) {
-	if w.open.Load() == 0 {
+func (w *Monitor) RecordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
+	if w.watching.Load() == 0 {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, s := range w.all {
-		s.received(group, intended, r, now)
+	for _, s := range w.watches {
+		s.recordDelivery(group, intended, r, now)
 	}
 }
 
-// heirs returns how many replicas could replace the master now. alone reports whether the
+// CountInSyncSlaves returns how many replicas could replace the master now. alone reports whether the
 // master is the only replica.
-func (w *witnesses) heirs(ctx context.Context, a *aim) (ready int, alone bool) {
+func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, alone bool) {
 	ctx, cancel := context.WithTimeout(ctx, replicasTimeout)
 	defer cancel()
-	r, err := w.cfg.Prober.Replicas(ctx, a.controller, a.broker)
+	r, err := w.cfg.Prober.Replicas(ctx, a.Controller, a.Broker)
 	if errors.Is(err, driver.ErrNotLeader) {
-		a.controller = w.cfg.leader(ctx)
+		a.Controller = w.cfg.findLeader(ctx)
 	}
 	if err != nil {
 		return 0, false
@@ -159,16 +159,16 @@ func (w *witnesses) heirs(ctx context.Context, a *aim) (ready int, alone bool) {
 		if !one.Alive || !one.InSync || one.Address == r.Master {
 			continue
 		}
-		if has, _ := w.hasTopics(ctx, one.Address); has { // one that does not answer is not ready
+		if has, _ := w.HasTopics(ctx, one.Address); has { // one that does not answer is not ready
 			ready++
 		}
 	}
 	return ready, len(r.All) == 1
 }
 
-// hasTopics reports whether a replica has the topics of the run: a master
+// HasTopics reports whether a replica has the topics of the run: a master
 // without them would refuse the messages.
-func (w *witnesses) hasTopics(ctx context.Context, addr string) (bool, error) {
+func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 	for _, t := range append([]string{w.cfg.ProbeTopic}, w.cfg.Topics...) {
 		if has, err := w.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {
 			return false, err
@@ -177,10 +177,10 @@ func (w *witnesses) hasTopics(ctx context.Context, addr string) (bool, error) {
 	return true, nil
 }
 
-const keptAcks = 1 << 16 // the latest ones, while a fault is watched
+const maxRecentAcks = 1 << 16 // the latest ones, while a fault is watched
 
-// acks remembers where the latest messages were stored.
-type acks struct {
+// recentAcks remembers where the latest messages were stored.
+type recentAcks struct {
 	ring   []ack
 	next   int
 	broker string // of the last one, as a copy: names may share memory with a frame
@@ -194,21 +194,21 @@ type ack struct {
 	offset   int64
 }
 
-func (a *acks) add(m *driver.Message, r *driver.Result) {
+func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	if a.broker != r.Broker {
 		a.broker = strings.Clone(r.Broker)
 	}
 	one := ack{m.Producer, m.Sequence, m.Messages(), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
-	if len(a.ring) < keptAcks {
+	if len(a.ring) < maxRecentAcks {
 		a.ring = append(a.ring, one)
 		return
 	}
-	a.ring[a.next%keptAcks] = one
+	a.ring[a.next%maxRecentAcks] = one
 	a.next++
 }
 
-// place returns where a message was stored; ok is false if that is no longer known.
-func (a *acks) place(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
+// locate returns where a message was stored; ok is false if that is no longer known.
+func (a *recentAcks) locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
 	for i := range a.ring {
 		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
 			if one.offset < 0 {
@@ -220,16 +220,16 @@ func (a *acks) place(producer int, sequence int64) (q driver.Queue, offset int64
 	return q, -1, false
 }
 
-// leader asks one controller after the other which of them leads. The word of the leader
+// findLeader asks one controller after the other which of them leads. The word of the leader
 // itself counts most: the others may not have noticed a change yet. Admin keeps its
 // connections, so this can be asked again and again while the cluster recovers.
-func (c *MonitorConfig) leader(ctx context.Context) string {
+func (c *Config) findLeader(ctx context.Context) string {
 	said := ""
 	for _, n := range c.Nodes() {
 		if n.Role != profiles.RoleController {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, leaderWithin)
+		short, cancel := context.WithTimeout(ctx, leaderTimeout)
 		addr, err := c.Prober.Leader(short, n.Address)
 		cancel()
 		if err == nil && addr == n.Address {

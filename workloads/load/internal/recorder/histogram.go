@@ -1,4 +1,4 @@
-package load
+package recorder
 
 import (
 	"math/bits"
@@ -8,14 +8,14 @@ import (
 	"rmqbench/results"
 )
 
-// histogram counts times in microseconds in the buckets of
+// Histogram counts times in microseconds in the buckets of
 // results.NewHistogram, so that nothing is lost on the way from one to the other.
 // Its counts are kept in pages, which are allocated when first used: times of one kind are
 // close together, and a whole histogram takes 250 KiB.
 //
 // Page 0 has a bucket for each value below 1024. Page k has the values of k+10 bits; the 10
 // bits after the leading one choose the bucket.
-type histogram struct {
+type Histogram struct {
 	pages [numPages]*[pageCounts]int64
 	total int64
 }
@@ -26,12 +26,12 @@ const (
 	numPages   = 31
 )
 
-// longest is the greatest time that can be recorded; longer ones count as that.
-var longest = results.NewHistogram().HighestTrackableValue()
+// maxMicros is the greatest time that can be recorded; longer ones count as that.
+var maxMicros = results.NewHistogram().HighestTrackableValue()
 
 // record counts n times of so many microseconds, which must not be negative.
-func (h *histogram) record(micros, n int64) {
-	micros = min(micros, longest)
+func (h *Histogram) record(micros, n int64) {
+	micros = min(micros, maxMicros)
 	h.total += n
 	page, slot := 0, micros
 	if micros >= pageCounts {
@@ -41,7 +41,7 @@ func (h *histogram) record(micros, n int64) {
 	h.page(page)[slot%pageCounts] += n
 }
 
-func (h *histogram) page(i int) *[pageCounts]int64 {
+func (h *Histogram) page(i int) *[pageCounts]int64 {
 	if h.pages[i] == nil {
 		h.pages[i] = new([pageCounts]int64)
 	}
@@ -49,7 +49,7 @@ func (h *histogram) page(i int) *[pageCounts]int64 {
 }
 
 // add merges from into h.
-func (h *histogram) add(from *histogram) {
+func (h *Histogram) add(from *Histogram) {
 	for i, p := range from.pages {
 		if p == nil {
 			continue
@@ -63,7 +63,7 @@ func (h *histogram) add(from *histogram) {
 }
 
 // reset forgets the counts and keeps the pages.
-func (h *histogram) reset() {
+func (h *Histogram) reset() {
 	if h == nil || h.total == 0 {
 		return
 	}
@@ -75,17 +75,17 @@ func (h *histogram) reset() {
 	}
 }
 
-// count returns how many times were recorded; h may be nil, here and in the methods below.
-func (h *histogram) count() int64 {
+// Count returns how many times were recorded; h may be nil, here and in the methods below.
+func (h *Histogram) Count() int64 {
 	if h == nil {
 		return 0
 	}
 	return h.total
 }
 
-// export returns the counts as an HDR histogram, nil if there are none.
-func (h *histogram) export() *hdrhistogram.Histogram {
-	if h.count() == 0 {
+// Export returns the counts as an HDR histogram, nil if there are none.
+func (h *Histogram) Export() *hdrhistogram.Histogram {
+	if h.Count() == 0 {
 		return nil
 	}
 	out := results.NewHistogram()
@@ -110,12 +110,12 @@ func valueOf(page int, slot int64) int64 {
 	return (pageCounts + slot) << (page - 1)
 }
 
-// opPoint returns the percentiles of h, with its number of samples as the count.
-func opPoint(h *histogram) results.OpPoint {
-	if h.count() == 0 {
+// OpPoint returns the percentiles of h, with its number of samples as the count.
+func OpPoint(h *Histogram) results.OpPoint {
+	if h.Count() == 0 {
 		return results.OpPoint{}
 	}
-	all := h.export()
+	all := h.Export()
 	at := func(q float64) int64 { return results.ValueAtPercentile(all, q) }
-	return results.OpPoint{Count: h.count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
+	return results.OpPoint{Count: h.Count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
 }

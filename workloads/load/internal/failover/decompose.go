@@ -1,0 +1,177 @@
+package failover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// How sightings become a result. The steps of the recovery divide a gap: each step gets the
+// time since the step before it. So the parts add up to the gap, and each second counts for
+// the first step that was still missing.
+
+// maxQueueGaps bounds the list of queues, which has those with the longest gaps.
+const maxQueueGaps = 128
+
+// gaps are the times after a fault in which clients had to wait.
+type gaps struct {
+	publishedAt                time.Duration // a gap that began before this is the first effect of the fault
+	newProducers, newConsumers interval      // of new producers, and of new consumers
+	open                       bool          // fresh had not ended
+	sending, consuming         interval      // of the clients of the load, all queues together
+	later                      interval      // a later gap of their sends
+}
+
+// decompose fills f with the result of what was seen until now. hit is when the fault
+// really struck, counted from s.at.
+func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := gaps{publishedAt: never}
+	if s.published.seen {
+		g.publishedAt = s.published.at
+	}
+	g.newProducers, g.open = s.newProducers.mainOutage(now, g.publishedAt)
+	g.newConsumers, _ = s.newConsumers.mainOutage(now, g.publishedAt)
+	s.addQueueGaps(f, &g, injectedAt, now, groupName)
+	s.addSteps(f, &g, injectedAt)
+	total, _ := s.anyQueue.mainOutage(now, g.publishedAt)
+	f.Gap[results.GapTotal], f.Gap[results.GapServer] = wholeMillis(total.length()), wholeMillis(g.newProducers.length())
+	if s.readable > 0 {
+		f.Gap[results.GapRead] = wholeMillis(g.newConsumers.length())
+	}
+	if g.sending.length() > 0 {
+		f.Gap[results.GapClient] = wholeMillis(g.sending.length())
+		s.addParts(f, &g)
+	}
+	if g.later.length() >= stallThreshold {
+		f.Gap[results.GapAgain] = wholeMillis(g.later.length())
+	}
+	if len(s.consumed) > 0 {
+		f.Gap[results.GapConsume] = wholeMillis(g.consuming.length())
+	}
+	for i, one := range []interval{g.newProducers, g.newConsumers, g.sending, g.consuming} {
+		if one.open {
+			f.Open = append(f.Open, []string{results.GapServer, results.GapRead, results.GapClient, results.GapConsume}[i])
+		}
+	}
+	if g.sending.length() > 0 && g.sending.begin() < injectedAt-minOutage {
+		f.Notes = append(f.Notes, "clients had not been served for a while when it struck: leave more time between faults")
+	}
+	if g.open {
+		f.Notes = append(f.Notes, "a client that connects anew was still not served when the fault was no longer watched")
+	}
+}
+
+// addQueueGaps lists the gap of every queue. It also finds the time in which senders, and
+// consumers, had to wait for some queue.
+func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now time.Duration, groupName func(int) string) {
+	gapOf := func(group string, q driver.Queue, u *outageTracker) []interval {
+		one, open := u.mainOutage(now, g.publishedAt)
+		if one.length() <= 0 {
+			return nil
+		}
+		f.Queues = append(f.Queues, results.QueueGap{
+			Group: group, Queue: fmt.Sprintf("%s/%d", q.Broker, q.ID), FromMicros: (one.begin() - injectedAt).Microseconds(), ToMicros: (one.to - injectedAt).Microseconds(), Open: open,
+		})
+		return []interval{one}
+	}
+	var sending, consuming, again []interval
+	for q, u := range s.sends {
+		sending = append(sending, gapOf("", q, u)...)
+	}
+	g.sending = joinOverlapping(sending)
+	for _, u := range s.sends {
+		again = append(again, u.longestAfter(g.sending.to))
+	}
+	for k, u := range s.consumed {
+		consuming = append(consuming, gapOf(groupName(k.group), k.queue, u.outageTracker)...)
+	}
+	g.consuming, g.later = joinOverlapping(consuming), joinOverlapping(again)
+	slices.SortFunc(f.Queues, func(a, b results.QueueGap) int { return cmp.Compare(b.ToMicros-b.FromMicros, a.ToMicros-a.FromMicros) })
+	f.Queues = f.Queues[:min(len(f.Queues), maxQueueGaps)]
+	slices.SortFunc(f.Queues, func(a, b results.QueueGap) int {
+		return cmp.Or(strings.Compare(a.Group, b.Group), compareNatural(a.Queue, b.Queue))
+	})
+}
+
+// joinOverlapping joins the gaps of several queues into one, from the first beginning to the
+// last end. It takes only gaps that overlap the longest one and are at least half as
+// long, because every queue has some gaps of milliseconds.
+func joinOverlapping(all []interval) interval {
+	if len(all) == 0 {
+		return interval{}
+	}
+	longest := slices.MaxFunc(all, func(a, b interval) int { return cmp.Or(cmp.Compare(a.length(), b.length()), cmp.Compare(a.to, b.to)) })
+	one := interval{from: longest.begin(), to: longest.to, requested: longest.begin(), called: longest.called}
+	for _, s := range all {
+		if 2*s.length() >= longest.length() && s.begin() < longest.to && s.to > longest.begin() {
+			one.from, one.to, one.called = min(one.from, s.begin()), max(one.to, s.to), min(one.called, s.called)
+			one.open = one.open || s.open
+		}
+	}
+	one.requested = one.from
+	return one
+}
+
+// compareNatural sorts broker-a/2 before broker-a/10.
+func compareNatural(a, b string) int {
+	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
+}
+
+// addSteps lists the steps of the recovery in their order.
+func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Duration) {
+	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
+		if seen {
+			f.Steps = append(f.Steps, results.FaultStep{
+				Name: name, AfterMicros: (at - injectedAt).Microseconds(), UncertainMicros: max(0, at-since).Microseconds(), Source: source, Detail: detail,
+			})
+		}
+	}
+	waited := func(one interval) bool { return one.length() > 0 }
+	over := func(one interval) bool { return waited(one) && !one.open }
+	add(waited(g.newProducers), results.StepSilent, g.newProducers.begin(), g.newProducers.begin()-probeInterval, "new client", "")
+	for _, m := range []struct {
+		name, source string
+		transition
+	}{
+		{results.StepLed, "controllers", s.leaderChanged},
+		{results.StepDetected, "controller", s.detected}, {results.StepElected, "controller", s.elected},
+		{results.StepSwitched, "new client", s.switched}, {results.StepPublished, "name server", s.published},
+	} {
+		add(m.seen, m.name, m.at, m.notBefore, cmp.Or(m.transition.source, m.source), m.detail)
+	}
+	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
+	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
+	// g.sending.called is when the send was made that first ended the gap of a queue.
+	// By then its client knew the new master.
+	add(over(g.sending), results.StepLearned, g.sending.called, g.sending.called, "clients", "")
+	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
+	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
+	add(g.later.length() >= stallThreshold, results.StepAgain, g.later.begin(), g.later.begin(), "clients", "")
+}
+
+// addParts divides the gap of the load's clients among the steps.
+func (s *observations) addParts(f *results.Fault, g *gaps) {
+	gap := g.sending
+	// A client that is served shows that the cluster works, even if no new client has
+	// tried yet.
+	connected := transition{seen: g.newProducers.length() > 0 && g.newProducers.begin() < gap.to, at: min(g.newProducers.to, gap.to)}
+	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called}, {seen: true, at: gap.to}}
+	at := gap.begin()
+	for i, m := range marks {
+		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // what came later was not missing
+			continue
+		}
+		next := max(at, min(m.at, gap.to))
+		f.Gap[results.GapParts[i]] = wholeMillis(next-gap.begin()) - wholeMillis(at-gap.begin()) // so that they add up
+		at = next
+	}
+}
+
+func wholeMillis(d time.Duration) int64 { return d.Round(time.Millisecond).Milliseconds() }

@@ -1,0 +1,253 @@
+package failover
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/workloads/driver"
+)
+
+// observations records everything that was seen from outside after one fault, with the time
+// since the fault. decompose computes the result from that alone.
+type observations struct {
+	mu         sync.Mutex
+	dueAt      time.Time // of the fault
+	targetAddr string    // address of the replica that was struck; "" if the node is no replica
+	master     string    // address of the broker's master at that time; "" if not known
+
+	controllerPoll, routePoll pollState // the questions that are asked again and again
+	detected, elected         transition
+	leaderChanged             transition
+	published                 transition
+	routeWasEmpty             bool // the name servers had no master since
+	switched                  transition
+	lastRejected              map[string]time.Duration // by address: when a new client last sent a message in vain
+	newProducers              *outageTracker           // new clients, which ask for the route and connect each time
+
+	newConsumers *outageTracker // new consumers: until they can read something new
+	readable     int64          // how much they could read last
+	anyQueue     *outageTracker // sends of the load, to any queue
+	sends        map[driver.Queue]*outageTracker
+	consumed     map[groupQueue]*consumerTracker
+	// readers are the consumer groups that should receive all messages of a topic, by its
+	// name on the target.
+	readers map[string][]int
+	isEmpty func(group int) bool // reports that a group has no members now; nil: all have some
+}
+
+// consumerTracker is a consumer group on one queue.
+type consumerTracker struct {
+	*outageTracker
+	highestOffset int64 // highest offset received
+}
+
+type groupQueue struct {
+	group int
+	queue driver.Queue
+}
+
+// transition is when a change was first seen. It happened after the last question whose answer
+// did not show it yet.
+type transition struct {
+	seen          bool
+	at, notBefore time.Duration
+	detail        string // an address
+	source        string // the log that gave a more precise time; "" if none did
+}
+
+// pollState is a question that is asked again and again.
+type pollState struct{ lastSent time.Duration } // when the last question that got an answer was sent
+
+// transitionAt makes a moment of an answer at now, and records when its question was sent.
+func (p *pollState) transitionAt(now time.Duration, detail string) transition {
+	return transition{seen: true, at: now, notBefore: min(p.lastSent, now), detail: detail}
+}
+
+func newObservations(at time.Time, before time.Duration) *observations {
+	return &observations{
+		dueAt: at, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before), newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
+		sends: map[driver.Queue]*outageTracker{}, consumed: map[groupQueue]*consumerTracker{},
+	}
+}
+
+// recordReplicas records what the leading controller answered at now to a question sent at asked.
+func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer func() { s.controllerPoll.lastSent = requested }()
+	if now < 0 || s.master == "" {
+		return
+	}
+	other := r.Master != "" && r.Master != s.master
+	if !s.detected.seen && s.targetAddr != "" && !r.Alive(s.targetAddr) {
+		s.detected = s.controllerPoll.transitionAt(now, s.targetAddr)
+	}
+	if !s.elected.seen && other {
+		s.elected = s.controllerPoll.transitionAt(now, r.Master)
+	}
+}
+
+// recordLeader records a new leader of the controllers.
+func (s *observations) recordLeader(requested, now time.Duration, leader string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now > 0 && !s.leaderChanged.seen && leader != "" {
+		s.leaderChanged = transition{seen: true, at: now, notBefore: min(requested, now), detail: leader}
+	}
+}
+
+// recordRoute records which master the name servers named at now; "" for none.
+func (s *observations) recordRoute(requested, now time.Duration, addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer func() { s.routePoll.lastSent = requested }()
+	if now < 0 {
+		return
+	}
+	if addr == "" {
+		s.routeWasEmpty = true
+		return
+	}
+	if !s.published.seen && (addr != s.master || s.routeWasEmpty) {
+		s.published = s.routePoll.transitionAt(now, addr)
+	}
+}
+
+// recordProbe records the result of a small message that was sent at asked to addr, over
+// a new connection. routed says that the route named this address then.
+func (s *observations) recordProbe(requested, now time.Duration, addr string, routed bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err != nil:
+		s.lastRejected[addr] = max(requested, s.lastRejected[addr])
+		if routed {
+			s.newProducers.recordRejected(requested, now)
+			s.newConsumers.recordRejected(requested, now)
+		}
+		return
+	case routed:
+		s.newProducers.recordServed(requested, requested, now)
+		s.newConsumers.recordWaiting(now)
+	}
+	if now > 0 && !s.switched.seen && addr != s.master {
+		s.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, s.lastRejected[addr]), detail: addr}
+	}
+}
+
+// recordNoMaster records that a new client found no master in the route.
+func (s *observations) recordNoMaster(requested, now time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newProducers.recordRejected(requested, now)
+	s.newConsumers.recordRejected(requested, now)
+}
+
+// recordReadable records, from an answer at now, how many messages a consumer can read.
+func (s *observations) recordReadable(now time.Duration, newest int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if newest != s.readable { // also when there are fewer: a new master may have started with fewer
+		s.newConsumers.recordServed(now, now, now)
+		s.readable = newest
+	}
+}
+
+// recordResult records the result of a message of the load.
+func (s *observations) recordResult(m *driver.Message, r *driver.Result, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	requested, called, at := m.Intended.Sub(s.dueAt), m.Called.Sub(s.dueAt), now.Sub(s.dueAt)
+	if r.Outcome == driver.Unsent && r.Broker == "" { // no queue was known
+		s.anyQueue.recordRejected(requested, at)
+		s.rejectAll(m.Topic, requested, at)
+		return
+	}
+	queue, acked := driver.Queue{Broker: r.Broker, ID: r.Queue}, r.Outcome == driver.Acked
+	for _, q := range []*outageTracker{s.anyQueue, s.sendTracker(queue, requested)} {
+		if acked {
+			q.recordServed(requested, called, at)
+		} else {
+			q.recordRejected(requested, at)
+		}
+	}
+	for _, g := range s.readers[m.Topic] {
+		if s.groupIsEmpty(g) {
+			continue
+		}
+		c := s.consumeTracker(groupQueue{g, queue}, requested)
+		if !acked {
+			c.recordRejected(requested, at) // it would have consumed the message
+		} else if r.Offset > c.highestOffset { // it may have come before its acknowledgement
+			c.recordWaiting(at)
+		}
+	}
+}
+
+// rejectAll records that no queue of a topic was known. It is called with s.mu held.
+func (s *observations) rejectAll(topic string, requested, at time.Duration) {
+	for _, q := range s.sends {
+		q.recordRejected(requested, at)
+	}
+	for k, q := range s.consumed {
+		if slices.Contains(s.readers[topic], k.group) {
+			q.recordRejected(requested, at)
+		}
+	}
+}
+
+// sendTracker is called with s.mu held.
+func (s *observations) sendTracker(queue driver.Queue, requested time.Duration) *outageTracker {
+	q := s.sends[queue]
+	if q == nil {
+		queue.Broker = strings.Clone(queue.Broker) // the name may alias a frame
+		q = newOutageTracker(min(0, requested))
+		s.sends[queue] = q
+	}
+	return q
+}
+
+func (s *observations) groupIsEmpty(group int) bool { return s.isEmpty != nil && s.isEmpty(group) }
+
+// consumeTracker is called with s.mu held.
+func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *consumerTracker {
+	c := s.consumed[k]
+	if c == nil {
+		k.queue.Broker = strings.Clone(k.queue.Broker)
+		c = &consumerTracker{newOutageTracker(min(0, requested)), -1}
+		s.consumed[k] = c
+	}
+	return c
+}
+
+// recordDelivery records that a consumer group received a message of the load for the first time.
+func (s *observations) recordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
+	if r.Retry {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	requested := time.Unix(0, intended).Sub(s.dueAt)
+	c := s.consumeTracker(groupQueue{group, driver.Queue{Broker: r.Broker, ID: r.Queue}}, requested)
+	c.recordServed(requested, requested, now.Sub(s.dueAt))
+	c.highestOffset = max(c.highestOffset, r.Offset)
+}
+
+// longestWait returns how long a client has been waiting at now, at most: a client of the load,
+// a consumer, or a new client.
+func (s *observations) longestWait(now time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	longest := s.newProducers.currentWait(now)
+	for _, q := range s.sends {
+		longest = max(longest, q.currentWait(now))
+	}
+	for k, q := range s.consumed {
+		if !s.groupIsEmpty(k.group) {
+			longest = max(longest, q.currentWait(now))
+		}
+	}
+	return longest
+}

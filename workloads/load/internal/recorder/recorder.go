@@ -1,0 +1,193 @@
+package recorder
+
+import (
+	"sync"
+	"time"
+
+	"rmqbench/workloads/driver"
+)
+
+// A stripe takes the measurements of a few goroutines. The collector replaces its tallies by
+// clean ones, so that these goroutines never wait for a merge.
+type stripe struct {
+	mu      sync.Mutex
+	current Grid[*Tally] // of streams; nil until first used
+	spare   Grid[*Tally]
+	_       [64]byte // stripes do not share a cache line
+}
+
+func newStripe(phases, streams int) *stripe {
+	return &stripe{current: NewGrid[*Tally](phases, streams), spare: NewGrid[*Tally](phases, streams)}
+}
+
+func (s *stripe) tally(phase, stream int) *Tally {
+	at := s.current.At(phase, stream)
+	if *at == nil {
+		*at = new(Tally)
+	}
+	return *at
+}
+
+// complete counts operations for the throughput of the phase in which they completed.
+func (s *stripe) complete(phase, stream int, c Completions) {
+	if phase == AfterRun {
+		return
+	}
+	t := s.tally(phase, stream)
+	t.Used = true
+	t.Completed.add(c)
+}
+
+// swap returns what was measured since the last take. The collector calls it, and returns
+// the tallies clean before it calls take again.
+func (s *stripe) swap() *Grid[*Tally] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current, s.spare = s.spare, s.current
+	return &s.spare
+}
+
+// Recorder holds the stripes. The measurements of a producer instance always go to the same
+// stripe, and so do those of a consumer. Each pacer has a stripe of its own, which it shares
+// only with the collector.
+type Recorder struct {
+	stripes []*stripe
+	pacers  []*stripe
+}
+
+// New makes a recorder for so many phases and streams. Each producer group is a
+// stream, and then each consumer group.
+func New(stripes, phases, producers, streams int) *Recorder {
+	r := &Recorder{}
+	for range stripes {
+		r.stripes = append(r.stripes, newStripe(phases, streams))
+	}
+	for range producers {
+		r.pacers = append(r.pacers, newStripe(phases, streams))
+	}
+	return r
+}
+
+// Lane is a stream in a stripe: where a producer instance, a pacer or a member records.
+type Lane struct {
+	stripe *stripe
+	stream int
+}
+
+func (r *Recorder) Lane(n, stream int) Lane { return Lane{r.stripes[n%len(r.stripes)], stream} }
+
+// PacerLane returns the lane of the pacer of producer group g.
+func (r *Recorder) PacerLane(g int) Lane { return Lane{r.pacers[g], g} }
+
+// RecordLateness records the lateness of a call for n messages.
+func (l Lane) RecordLateness(phase int, d time.Duration, n int) {
+	l.stripe.mu.Lock()
+	l.stripe.tally(phase, l.stream).Record(Lateness, d, int64(n))
+	l.stripe.mu.Unlock()
+}
+
+// RecordFlush records the lateness of sends that left together, at now into the run.
+func (l Lane) RecordFlush(now time.Duration, sends []BufferedSend) {
+	l.stripe.mu.Lock()
+	for _, s := range sends {
+		l.stripe.tally(s.Phase, l.stream).Record(Lateness, now-s.At, int64(s.Messages))
+	}
+	l.stripe.mu.Unlock()
+}
+
+// RecordDrop counts n messages that were not sent.
+func (l Lane) RecordDrop(phase, n int) {
+	l.stripe.mu.Lock()
+	t := l.stripe.tally(phase, l.stream)
+	t.Used = true
+	t.Outcomes[driver.Dropped] += int64(n)
+	l.stripe.mu.Unlock()
+}
+
+// RecordResult records the outcome of a send, which became known at now, in phase completedIn. It
+// counts for each message of a batch.
+func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, completedIn int) {
+	latency, service, n := now.Sub(m.Intended), now.Sub(m.Called), int64(m.Messages())
+	l.stripe.mu.Lock()
+	defer l.stripe.mu.Unlock()
+	t := l.stripe.tally(m.Phase, l.stream)
+	t.Outcomes[r.Outcome] += n
+	if r.Outcome != driver.Acked {
+		t.Record(SendError, latency, n)
+		if r.Outcome == driver.Rejected {
+			t.AddRejections(r.Code, n)
+		}
+		return
+	}
+	bytes := m.BodyBytes()
+	t.AckedBytes += bytes
+	t.Sends++
+	l.stripe.complete(completedIn, l.stream, Completions{Acked: n, Sends: 1, Bytes: bytes})
+	if m.Request {
+		t.Record(ReplyLatency, latency, n)
+		t.Record(ReplyService, service, n)
+		return
+	}
+	t.Record(SendLatency, latency, n)
+	t.Record(SendService, service, n)
+}
+
+// RecordReceive records a first delivery in phase completedIn, d after the intended time.
+func (l Lane) RecordReceive(phase, completedIn, bodyBytes int, d time.Duration) {
+	l.recordDelivery(phase, completedIn, bodyBytes, ReceiveLatency, d)
+}
+
+// RecordDelayed records the first delivery of a delayed message, d after it was due. With a
+// negative d the message came too early, which is recorded separately.
+func (l Lane) RecordDelayed(phase, completedIn, bodyBytes int, d time.Duration) {
+	l.recordDelivery(phase, completedIn, bodyBytes, DeliveryError, d)
+}
+
+func (l Lane) recordDelivery(phase, completedIn, bodyBytes int, m Measure, d time.Duration) {
+	one := Completions{Received: 1}
+	if m == DeliveryError {
+		one.Delayed = 1
+	}
+	l.stripe.mu.Lock()
+	l.stripe.complete(completedIn, l.stream, one)
+	t := l.stripe.tally(phase, l.stream)
+	t.Received++
+	t.ReceivedBytes += int64(bodyBytes)
+	t.Record(m, d, 1)
+	if m == DeliveryError && d < 0 {
+		t.Record(deliveryEarly, -d, 1)
+	}
+	l.stripe.mu.Unlock()
+}
+
+// Collect passes everything that was measured since the last collect to f. A tally is valid
+// only during the call.
+func (r *Recorder) Collect(f func(phase, stream int, t *Tally)) {
+	for _, stripes := range [][]*stripe{r.stripes, r.pacers} {
+		for _, s := range stripes {
+			s.collect(f)
+		}
+	}
+}
+
+func (s *stripe) collect(f func(phase, stream int, t *Tally)) {
+	s.swap().Each(func(phase, stream int, at **Tally) {
+		switch t := *at; {
+		case t == nil:
+		case t.Used:
+			f(phase, stream, t)
+			t.Reset()
+		default: // the phase is over: free its memory
+			*at = nil
+		}
+	})
+}
+
+// AfterRun stands for the phase of an operation that completed when all phases were over.
+const AfterRun = -1
+
+// BufferedSend is a send that waits for a release. Its lateness is measured when it leaves.
+type BufferedSend struct {
+	Phase, Messages int
+	At              time.Duration // intended
+}

@@ -1,0 +1,162 @@
+package recorder
+
+import (
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// Measure is one kind of time that is recorded.
+type Measure uint8
+
+const (
+	SendLatency Measure = iota
+	SendService
+	SendError // of requests as well
+	ReplyLatency
+	ReplyService
+	ReceiveLatency // of messages that were not delayed
+	DeliveryError  // how late delayed messages came
+	deliveryEarly  // how early delayed messages came
+	Lateness
+	numMeasures
+)
+
+var LogNames = [numMeasures]string{
+	results.LogSend, results.LogSendService, results.LogSendError, results.LogReply, results.LogReplyService,
+	results.LogReceive, results.LogDelivery, results.LogEarly, results.LogLateness,
+}
+
+// Completions counts the operations that succeeded during a phase or window, whichever phase
+// they were due in. All throughput is computed from it.
+type Completions struct {
+	Acked    int64 // messages
+	Sends    int64 // that the acknowledged messages took; a batch is one
+	Bytes    int64 // acknowledged payload
+	Received int64 // first deliveries
+	Delayed  int64 // those of delayed messages among them
+}
+
+func (c *Completions) add(o Completions) {
+	c.Acked += o.Acked
+	c.Sends += o.Sends
+	c.Bytes += o.Bytes
+	c.Received += o.Received
+	c.Delayed += o.Delayed
+}
+
+// Tally is what was measured of one stream in one phase. Every field but completed is about
+// the messages that were due in the phase, whenever they completed.
+type Tally struct {
+	Hist          [numMeasures]*Histogram // nil until there is a sample
+	Negative      [numMeasures]int64      // number of times below zero; for DeliveryError, of early messages
+	Outcomes      [driver.NumOutcomes]int64
+	codes         map[int32]int64 // rejections by response code
+	Expected      int64           // deliveries that should come: of acknowledged messages, and of others that were received
+	Delayed       int64           // those of delayed messages among them
+	Received      int64           // first deliveries
+	AckedBytes    int64           // payload bytes acknowledged
+	Sends         int64           // acknowledged sends, each of a message or a batch
+	ReceivedBytes int64           // payload bytes received
+	Used          bool
+
+	Completed Completions
+}
+
+// Record records the time of n messages.
+func (t *Tally) Record(m Measure, d time.Duration, n int64) {
+	t.Used = true
+	if d < 0 {
+		t.Negative[m] += n
+		return
+	}
+	h := t.Hist[m]
+	if h == nil {
+		h = new(Histogram)
+		t.Hist[m] = h
+	}
+	h.record(int64(d/time.Microsecond), n)
+}
+
+// Add merges from into t.
+func (t *Tally) Add(from *Tally) {
+	if !from.Used {
+		return
+	}
+	t.Used = true
+	for m, h := range from.Hist {
+		t.Negative[m] += from.Negative[m]
+		if h.Count() == 0 {
+			continue
+		}
+		if t.Hist[m] == nil {
+			t.Hist[m] = new(Histogram)
+		}
+		t.Hist[m].add(h)
+	}
+	for o, n := range from.Outcomes {
+		t.Outcomes[o] += n
+	}
+	for code, n := range from.codes {
+		t.AddRejections(code, n)
+	}
+	t.Expected += from.Expected
+	t.Delayed += from.Delayed
+	t.Received += from.Received
+	t.AckedBytes += from.AckedBytes
+	t.Sends += from.Sends
+	t.ReceivedBytes += from.ReceivedBytes
+	t.Completed.add(from.Completed)
+}
+
+// Reset forgets what was measured and keeps the memory.
+func (t *Tally) Reset() {
+	for _, h := range t.Hist {
+		h.reset()
+	}
+	*t = Tally{Hist: t.Hist}
+}
+
+// AddRejections counts n messages that the broker refused with a code.
+func (t *Tally) AddRejections(code int32, n int64) {
+	if t.codes == nil {
+		t.codes = map[int32]int64{}
+	}
+	t.codes[code] += n
+}
+
+// Errors is the number of messages that were not acknowledged.
+func (t *Tally) Errors() int64 {
+	var n int64
+	for o, c := range t.Outcomes {
+		if driver.Outcome(o) != driver.Acked {
+			n += c
+		}
+	}
+	return n
+}
+
+// ErrorsByName returns the number of errors by name. Rejections are named after the broker's
+// response code.
+func (t *Tally) ErrorsByName(p driver.Protocol) map[string]int64 {
+	out := map[string]int64{}
+	for o, n := range t.Outcomes {
+		if o := driver.Outcome(o); n > 0 && o != driver.Acked && o != driver.Rejected {
+			out[o.String()] = n
+		}
+	}
+	for code, n := range t.codes {
+		out[CodeName(p, code)] += n
+	}
+	return out
+}
+
+// SumTallies returns a new tally with the sum of those of a phase.
+func SumTallies(all []Tally) *Tally {
+	sum := new(Tally)
+	for i := range all {
+		sum.Add(&all[i])
+	}
+	return sum
+}

@@ -1,0 +1,178 @@
+package sysmon
+
+import (
+	"os"
+	"runtime"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+)
+
+// Monitor measures from /proc what the nodes, the generator and the whole machine use. Nodes
+// without a PID have no figures, and neither has a system without /proc.
+type Monitor struct {
+	currentNodes func() []profiles.Node // the nodes as they are now
+	processes    []*process             // of the nodes, then our own
+	cpu          cpuMonitor
+	gc           gcMonitor
+}
+
+// process is one watched node. A dead node keeps its last figures. A node that was
+// restarted has a new process, whose figures are added.
+type process struct {
+	node       profiles.Node
+	pid        int // of its last process
+	at         time.Time
+	earlierCPU float64 // CPU seconds of earlier processes, since the start of the run
+	initialCPU float64 // CPU seconds of this process at the start of the run
+	last       processStats
+	peakAnon   int64
+	seen       bool
+}
+
+type processStats struct {
+	cpu         float64
+	rss         int64
+	anon, file  int64
+	read, write int64
+}
+
+// New begins to watch. ask returns the nodes; it is called in each interval, because a
+// restarted node has a new PID.
+func New(ask func() []profiles.Node) *Monitor {
+	u := &Monitor{currentNodes: ask}
+	for _, n := range ask() {
+		u.processes = append(u.processes, &process{node: n, pid: n.PID})
+	}
+	self := os.Getpid()
+	u.processes = append(u.processes, &process{node: profiles.Node{Name: results.GeneratorNode, PID: self}, pid: self})
+	u.cpu.begin()
+	u.gc.begin()
+	u.Sample(false)
+	return u
+}
+
+// Sample reads all figures and returns what each process used since the last sample.
+// measured says that this time was not warm-up: only then the load of the machine
+// counts for the verdict.
+func (u *Monitor) Sample(measured bool) map[string]results.NodePoint {
+	u.cpu.sample(measured)
+	u.gc.sample(measured)
+	for i, n := range u.currentNodes() {
+		if i < len(u.processes)-1 {
+			u.processes[i].setNode(n)
+		}
+	}
+	out := map[string]results.NodePoint{}
+	for _, p := range u.processes {
+		if point, ok := p.sample(time.Now()); ok {
+			out[p.node.Name] = point
+		}
+	}
+	return out
+}
+
+// setNode switches to the current process of a node, if it has one. What the old process
+// used after its last sample is not known.
+func (p *process) setNode(n profiles.Node) {
+	p.node = n
+	if n.PID == 0 || n.PID == p.pid {
+		return
+	}
+	p.pid = n.PID
+	p.earlierCPU += p.last.cpu - p.initialCPU
+	p.initialCPU, p.last = 0, processStats{}
+}
+
+func (p *process) sample(now time.Time) (results.NodePoint, bool) {
+	s, err := readProcess(p.node.PID)
+	if err != nil {
+		return results.NodePoint{}, false
+	}
+	if !p.seen {
+		p.seen, p.initialCPU, p.last = true, s.cpu, s
+	}
+	point := results.NodePoint{
+		RSSBytes: s.rss, AnonBytes: s.anon, ReadBytes: s.read - p.last.read, WriteBytes: s.write - p.last.write,
+	}
+	if d := now.Sub(p.at).Seconds(); d > 0 && !p.at.IsZero() {
+		point.CPU = (s.cpu - p.last.cpu) / d
+	}
+	p.last, p.at, p.peakAnon = s, now, max(p.peakAnon, s.anon)
+	return point, true
+}
+
+// cpu returns the CPU seconds since the start of the run.
+func (p *process) cpu() float64 { return p.earlierCPU + p.last.cpu - p.initialCPU }
+
+func readProcess(pid int) (processStats, error) {
+	if pid <= 0 || !hasProc {
+		return processStats{}, os.ErrNotExist
+	}
+	proc, err := procfs.NewProc(pid)
+	if err != nil {
+		return processStats{}, err
+	}
+	stat, err := proc.Stat()
+	if err != nil {
+		return processStats{}, err
+	}
+	status, err := proc.NewStatus()
+	if err != nil {
+		return processStats{}, err
+	}
+	s := processStats{
+		cpu: stat.CPUTime(), rss: int64(status.VmRSS), anon: int64(status.RssAnon), file: int64(status.RssFile),
+	}
+	if stat.State == "Z" {
+		return processStats{}, os.ErrProcessDone
+	}
+	if io, err := proc.IO(); err == nil { // forbidden for processes of others
+		s.read, s.write = int64(io.ReadBytes), int64(io.WriteBytes)
+	}
+	return s, nil
+}
+
+// Nodes returns the figures of the target's nodes over the whole run.
+func (u *Monitor) Nodes() []results.Node {
+	out := []results.Node{}
+	for _, p := range u.processes[:len(u.processes)-1] {
+		out = append(out, results.Node{
+			Name: p.node.Name, Role: p.node.Role, Address: p.node.Address, Version: p.node.Version,
+			CPUSeconds: p.cpu(), RSSBytes: p.last.rss, AnonBytes: p.last.anon, FileBytes: p.last.file,
+			PeakAnonBytes: p.peakAnon, Command: p.node.Command,
+		})
+	}
+	return out
+}
+
+// Generator returns the figures of this process over the run, and of the
+// machine over its measured time.
+func (u *Monitor) Generator() results.Generator {
+	p := u.processes[len(u.processes)-1]
+	return results.Generator{
+		CPUSeconds: p.cpu(), RSSBytes: p.last.rss, PeakBytes: p.peakAnon, MaxProcs: runtime.GOMAXPROCS(0),
+		GCCycles: u.gc.all.Cycles, GCPauseMillis: millis(u.gc.all.Paused), GCMaxPauseMillis: millis(u.gc.all.Longest),
+		MachineCPU: u.cpu.measured.BusyShare(), StealShare: u.cpu.measured.StealShare(),
+	}
+}
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// Steal returns the share of the machine's CPU time that the hypervisor took in the last interval.
+func (u *Monitor) Steal() float64 { return u.cpu.steal() }
+
+// Interference is what may have disturbed the measured intervals of a run.
+type Interference struct {
+	CPU  CPUUsage // zero if it was not measured
+	GC   GCPauses
+	Span time.Duration // total length of the intervals
+}
+
+// Interference returns the sums over the intervals that were sampled as measured.
+func (u *Monitor) Interference() Interference {
+	return Interference{CPU: u.cpu.measured, GC: u.gc.measured, Span: u.gc.span}
+}
