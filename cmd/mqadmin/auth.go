@@ -13,19 +13,19 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// copied are the flags of commands that copy. Each broker has users and lists of its own:
+// copyFlags are the flags of commands that copy. Each broker has users and lists of its own:
 // what changes them goes to slaves, too, and what shows them asks masters.
-var copied = flags{
+var copyFlags = flags{
 	{"f", "fromBroker", "`HOST:PORT` of the broker that has them", required},
 	{"t", "toBroker", "`HOST:PORT` of the broker that is to have them", required},
 }
 
 var (
-	ofUser   = flag{"u", "username", "name of the user, the access key of clients", required}
-	userType = flag{"t", "userType", "Super or Normal", 0}
-	subject  = flag{"s", "subject", "the user, as User:NAME", required}
-	access   = slices.Concat(oneOrAll, flags{
-		subject,
+	usernameFlag = flag{"u", "username", "name of the user, the access key of clients", required}
+	userTypeFlag = flag{"t", "userType", "Super or Normal", 0}
+	subjectFlag  = flag{"s", "subject", "the user, as User:NAME", required}
+	aclFlags     = slices.Concat(brokerOrAllFlags, flags{
+		subjectFlag,
 		{"r", "resources", "what it is about, with commas: Topic:NAME, Group:BEGIN*, Cluster:* or * for everything", required},
 		{"a", "actions", "what is done with it, with commas: Pub, Sub, Create, Update, Delete, Get, List or All", required},
 		{"d", "decision", "Allow or Deny", required},
@@ -34,34 +34,34 @@ var (
 )
 
 var userCommands = []command{
-	{name: "createUser", about: "create a user", flags: slices.Concat(oneOrAll, flags{
-		ofUser, {"p", "password", "the user's password, the secret key of clients", required}, userType,
+	{name: "createUser", summary: "create a user", flags: slices.Concat(brokerOrAllFlags, flags{
+		usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
 	}), run: createUser},
-	{name: "updateUser", about: "change a user; what is not given stays", flags: slices.Concat(oneOrAll, flags{
-		ofUser, {"p", "password", "another password", some}, {"t", "userType", userType.about, some}, {"s", "userStatus", "enable or disable", some},
+	{name: "updateUser", summary: "change a user; what is not given stays", flags: slices.Concat(brokerOrAllFlags, flags{
+		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf}, {"s", "userStatus", "enable or disable", anyOf},
 	}), run: updateUser},
-	{name: "deleteUser", about: "delete a user with the access control list", flags: slices.Concat(oneOrAll, flags{ofUser}), run: deleteUser},
-	{name: "getUser", about: "show a user, with the password", flags: slices.Concat(oneOrMasters, flags{{"u", "username", "name of the user", 0}}), run: getUser},
-	{name: "listUser", about: "show users, with their passwords", flags: slices.Concat(oneOrMasters, flags{
+	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
+	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
+	{name: "listUser", summary: "show users, with their passwords", flags: slices.Concat(brokerOrMastersFlags, flags{
 		{"f", "filter", "only names with this in them", 0},
 	}), run: listUser},
-	{name: "copyUser", about: "copy users from one broker to another", flags: slices.Concat(copied, flags{
+	{name: "copyUser", summary: "copy users from one broker to another", flags: slices.Concat(copyFlags, flags{
 		{"u", "usernames", "only these, with commas", 0},
 	}), run: copyUser},
-	{name: "createAcl", about: "add rules on what a user may do", flags: access, run: grant("create", admin.Client.CreateACL)},
-	{name: "updateAcl", about: "replace the rules of a user on these resources", flags: access, run: grant("update", admin.Client.UpdateACL)},
-	{name: "deleteAcl", about: "delete the rules of a user, or those on some resources", flags: slices.Concat(oneOrAll, flags{
-		subject, {"r", "resources", "only the rules on these resources, with commas", 0},
+	{name: "createAcl", summary: "add rules on what a user may do", flags: aclFlags, run: putACLCommand("create", admin.Client.CreateACL)},
+	{name: "updateAcl", summary: "replace the rules of a user on these resources", flags: aclFlags, run: putACLCommand("update", admin.Client.UpdateACL)},
+	{name: "deleteAcl", summary: "delete the rules of a user, or those on some resources", flags: slices.Concat(brokerOrAllFlags, flags{
+		subjectFlag, {"r", "resources", "only the rules on these resources, with commas", 0},
 	}), run: deleteACL},
-	{name: "getAcl", about: "show what a user may do", flags: slices.Concat(oneOrMasters, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
-	{name: "listAcl", about: "show what users may do", flags: slices.Concat(oneOrMasters, flags{
+	{name: "getAcl", summary: "show what a user may do", flags: slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
+	{name: "listAcl", summary: "show what users may do", flags: slices.Concat(brokerOrMastersFlags, flags{
 		{"s", "subject", "only subjects with this in them", 0},
 		{"r", "resource", "only resources with this in them", 0},
 	}), run: listACL},
-	{name: "copyAcl", about: "copy access control lists from one broker to another", flags: slices.Concat(copied, flags{
+	{name: "copyAcl", summary: "copy access control lists from one broker to another", flags: slices.Concat(copyFlags, flags{
 		{"s", "subjects", "only of these, with commas", 0},
 	}), run: copyACL},
-	{name: "updateAclConfig", about: "create or change an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(oneOrAll, flags{
+	{name: "updateAclConfig", summary: "create or change an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
 		{"a", "accessKey", "name of the account", required},
 		{"s", "secretKey", "its password", required},
 		{"w", "whiteRemoteAddress", "addresses from which it needs no signature", 0},
@@ -69,40 +69,40 @@ var userCommands = []command{
 		{"u", "defaultGroupPerm", "the same for groups", 0},
 		{"t", "topicPerms", "what it may do with topics, such as a=DENY,b=SUB", 0},
 		{"g", "groupPerms", "the same with groups", 0},
-		{"m", "admin", "true: it may do everything", yesNo},
-	}), run: updateOldAccount},
-	{name: "deleteAclConfig", alias: "deleteAccessConfig", about: "delete an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(oneOrAll, flags{
+		{"m", "admin", "true: it may do everything", boolValue},
+	}), run: updateACLConfig},
+	{name: "deleteAclConfig", alias: "deleteAccessConfig", summary: "delete an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
 		{"a", "accessKey", "name of the account", required},
-	}), run: deleteOldAccount},
-	{name: "updateGlobalWhiteAddr", about: "set the addresses from which brokers with aclEnable accept requests without a signature", flags: slices.Concat(oneOrAll, flags{
+	}), run: deleteACLConfig},
+	{name: "updateGlobalWhiteAddr", summary: "set the addresses from which brokers with aclEnable accept requests without a signature", flags: slices.Concat(brokerOrAllFlags, flags{
 		{"g", "globalWhiteRemoteAddresses", "addresses, with commas, such as 10.10.103.*", required},
 		{"p", "aclFileFullPath", "the file of the broker to write them to", 0},
-	}), run: updateOldAddresses},
+	}), run: updateGlobalWhiteAddr},
 }
 
-func createUser(c *call) error {
-	if err := c.words("t", "Super", "Normal"); err != nil {
+func createUser(c *invocation) error {
+	if err := c.checkChoices("t", "Super", "Normal"); err != nil {
 		return err
 	}
-	user := protocol.UserInfo{Username: c.given["u"], Password: c.given["p"], UserType: c.given["t"]}
-	return c.forChosen(true, func(addr string) error {
+	user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"]}
+	return c.forTargets(true, func(addr string) error {
 		return c.confirm(c.node(addr).CreateUser(c.ctx, &user), "create user to %s success.\n", addr)
 	})
 }
 
-func updateUser(c *call) error {
-	if err := cmp.Or(c.words("t", "Super", "Normal"), c.words("s", "enable", "disable")); err != nil {
+func updateUser(c *invocation) error {
+	if err := cmp.Or(c.checkChoices("t", "Super", "Normal"), c.checkChoices("s", "enable", "disable")); err != nil {
 		return err
 	}
-	user := protocol.UserInfo{Username: c.given["u"], Password: c.given["p"], UserType: c.given["t"], UserStatus: c.given["s"]}
-	return c.forChosen(true, func(addr string) error {
+	user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"], UserStatus: c.options["s"]}
+	return c.forTargets(true, func(addr string) error {
 		return c.confirm(c.node(addr).UpdateUser(c.ctx, &user), "update user to %s success.\n", addr)
 	})
 }
 
-func deleteUser(c *call) error {
-	name := c.given["u"]
-	return c.forChosen(true, func(addr string) error {
+func deleteUser(c *invocation) error {
+	name := c.options["u"]
+	return c.forTargets(true, func(addr string) error {
 		// Java's brokers report success for an unknown user. If the question is refused, the request decides.
 		if user, err := c.node(addr).User(c.ctx, name); err == nil && user.Username == "" {
 			return fmt.Errorf("%s has no user %s", addr, name)
@@ -114,16 +114,16 @@ func deleteUser(c *call) error {
 
 const userFormat = "%-16s  %-22s  %-22s  %-22s\n"
 
-func (c *call) printUsers(users []protocol.UserInfo) {
+func (c *invocation) printUsers(users []protocol.UserInfo) {
 	c.printf(userFormat, "#UserName", "#Password", "#UserType", "#UserStatus")
 	for _, u := range users {
 		c.printf(userFormat, u.Username, cmp.Or(u.Password, "null"), cmp.Or(u.UserType, "null"), cmp.Or(u.UserStatus, "null"))
 	}
 }
 
-// firstWith asks the masters one after the other until one has something to show.
-func (c *call) firstWith(show func(addr string) (shown bool, err error)) error {
-	addrs, err := c.chosen(false)
+// showFirstMaster asks the masters one after the other until one has something to show.
+func (c *invocation) showFirstMaster(show func(addr string) (shown bool, err error)) error {
+	addrs, err := c.targetBrokers(false)
 	for _, addr := range addrs {
 		shown, failed := show(addr)
 		if shown {
@@ -134,9 +134,9 @@ func (c *call) firstWith(show func(addr string) (shown bool, err error)) error {
 	return err
 }
 
-func getUser(c *call) error {
-	return c.firstWith(func(addr string) (bool, error) {
-		user, err := c.node(addr).User(c.ctx, c.given["u"])
+func getUser(c *invocation) error {
+	return c.showFirstMaster(func(addr string) (bool, error) {
+		user, err := c.node(addr).User(c.ctx, c.options["u"])
 		if user.Username == "" {
 			return false, err
 		}
@@ -145,9 +145,9 @@ func getUser(c *call) error {
 	})
 }
 
-func listUser(c *call) error {
-	return c.firstWith(func(addr string) (bool, error) {
-		users, err := c.node(addr).Users(c.ctx, &protocol.ListUsersRequestHeader{Filter: protocol.Some(c.given["f"])})
+func listUser(c *invocation) error {
+	return c.showFirstMaster(func(addr string) (bool, error) {
+		users, err := c.node(addr).Users(c.ctx, &protocol.ListUsersRequestHeader{Filter: protocol.Some(c.options["f"])})
 		if len(users) == 0 {
 			return false, err
 		}
@@ -159,8 +159,8 @@ func listUser(c *call) error {
 	})
 }
 
-func copyUser(c *call) error {
-	from, to, names := c.given["f"], c.given["t"], c.list("u")
+func copyUser(c *invocation) error {
+	from, to, names := c.options["f"], c.options["t"], c.commaList("u")
 	if !c.has("u") {
 		users, err := c.node(from).Users(c.ctx, &protocol.ListUsersRequestHeader{})
 		if err != nil {
@@ -170,7 +170,7 @@ func copyUser(c *call) error {
 			names = append(names, u.Username)
 		}
 	}
-	return each(names, func(name string) error {
+	return forEach(names, func(name string) error {
 		user, err := c.node(from).User(c.ctx, name)
 		switch {
 		case err != nil:
@@ -192,42 +192,42 @@ func copyUser(c *call) error {
 	})
 }
 
-// grant returns a command that creates or updates an access control list.
-func grant(verb string, put func(admin.Client, context.Context, *protocol.ACLInfo) error) func(*call) error {
-	return func(c *call) error {
-		if err := c.words("a", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List", "All"); err != nil {
+// putACLCommand returns a command that creates or updates an access control list.
+func putACLCommand(verb string, put func(admin.Client, context.Context, *protocol.ACLInfo) error) func(*invocation) error {
+	return func(c *invocation) error {
+		if err := c.checkChoices("a", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List", "All"); err != nil {
 			return err
 		}
 		var policy protocol.PolicyInfo
-		for _, resource := range c.list("r") {
+		for _, resource := range c.commaList("r") {
 			policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{
-				Resource: resource, Actions: c.list("a"), SourceIPs: c.list("i"), Decision: c.given["d"],
+				Resource: resource, Actions: c.commaList("a"), SourceIPs: c.commaList("i"), Decision: c.options["d"],
 			})
 		}
-		list := protocol.ACLInfo{Subject: c.given["s"], Policies: []protocol.PolicyInfo{policy}}
-		return c.forChosen(true, func(addr string) error {
+		list := protocol.ACLInfo{Subject: c.options["s"], Policies: []protocol.PolicyInfo{policy}}
+		return c.forTargets(true, func(addr string) error {
 			return c.confirm(put(c.node(addr), c.ctx, &list), "%s acl to %s success.\n", verb, addr)
 		})
 	}
 }
 
-// resourceForm is that of a resource. Java's brokers take any other text for all resources.
-var resourceForm = regexp.MustCompile(`^(?i:\*|(cluster|namespace|topic|group):.+)$`)
+// resourcePattern is that of a resource. Java's brokers take any other text for all resources.
+var resourcePattern = regexp.MustCompile(`^(?i:\*|(cluster|namespace|topic|group):.+)$`)
 
-func deleteACL(c *call) error {
+func deleteACL(c *invocation) error {
 	const done = "delete acl to %s success.\n"
 	if !c.has("r") {
-		return c.tell(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL, &protocol.DeleteACLRequestHeader{Subject: c.given["s"]}))
+		return c.sendToTargets(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL, &protocol.DeleteACLRequestHeader{Subject: c.options["s"]}))
 	}
-	resources := strings.Split(c.given["r"], ",")
+	resources := strings.Split(c.options["r"], ",")
 	for i, r := range resources {
-		if resources[i] = protocol.Trim(r); !resourceForm.MatchString(resources[i]) {
-			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.given["r"])
+		if resources[i] = protocol.Trim(r); !resourcePattern.MatchString(resources[i]) {
+			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.options["r"])
 		}
 	}
-	return c.forChosen(true, func(addr string) error {
-		return each(resources, func(resource string) error { // brokers take only one at a time
-			err := c.deleteEntry(addr, c.given["s"], resource)
+	return c.forTargets(true, func(addr string) error {
+		return forEach(resources, func(resource string) error { // brokers take only one at a time
+			err := c.deleteEntry(addr, c.options["s"], resource)
 			return c.confirm(err, done, addr)
 		})
 	})
@@ -236,7 +236,7 @@ func deleteACL(c *call) error {
 // deleteEntry deletes the entry for a resource that is in force: the custom one, else the default one.
 // It looks for the entry first, because Java's brokers search only the policy that is named, and
 // report success if they find nothing. If that question is refused, the request decides.
-func (c *call) deleteEntry(addr, subject, resource string) error {
+func (c *invocation) deleteEntry(addr, subject, resource string) error {
 	request := &protocol.DeleteACLRequestHeader{Subject: subject, Resource: resource}
 	if list, err := c.node(addr).ACL(c.ctx, subject); err == nil {
 		kind, name, _ := strings.Cut(resource, ":")
@@ -258,7 +258,7 @@ func (c *call) deleteEntry(addr, subject, resource string) error {
 
 const aclFormat = "%-16s  %-10s  %-22s  %-20s  %-24s  %-10s\n"
 
-func (c *call) printACLs(lists []protocol.ACLInfo) {
+func (c *invocation) printACLs(lists []protocol.ACLInfo) {
 	c.printf(aclFormat, "#Subject", "#PolicyType", "#Resource", "#Actions", "#SourceIp", "#Decision")
 	for _, list := range lists {
 		if len(list.Policies) == 0 {
@@ -266,15 +266,15 @@ func (c *call) printACLs(lists []protocol.ACLInfo) {
 		}
 		for _, p := range list.Policies {
 			for _, e := range p.Entries {
-				c.printf(aclFormat, list.Subject, cmp.Or(p.PolicyType, "null"), e.Resource, inBrackets(e.Actions), inBrackets(e.SourceIPs), cmp.Or(e.Decision, "null"))
+				c.printf(aclFormat, list.Subject, cmp.Or(p.PolicyType, "null"), e.Resource, formatList(e.Actions), formatList(e.SourceIPs), cmp.Or(e.Decision, "null"))
 			}
 		}
 	}
 }
 
-func getACL(c *call) error {
-	return c.forChosen(false, func(addr string) error {
-		list, err := c.node(addr).ACL(c.ctx, c.given["s"])
+func getACL(c *invocation) error {
+	return c.forTargets(false, func(addr string) error {
+		list, err := c.node(addr).ACL(c.ctx, c.options["s"])
 		if list.Subject != "" {
 			c.printACLs([]protocol.ACLInfo{list})
 		}
@@ -282,10 +282,10 @@ func getACL(c *call) error {
 	})
 }
 
-func listACL(c *call) error {
-	return c.forChosen(false, func(addr string) error {
+func listACL(c *invocation) error {
+	return c.forTargets(false, func(addr string) error {
 		lists, err := c.node(addr).ACLs(c.ctx, &protocol.ListACLsRequestHeader{
-			SubjectFilter: protocol.Some(c.given["s"]), ResourceFilter: protocol.Some(c.given["r"]),
+			SubjectFilter: protocol.Some(c.options["s"]), ResourceFilter: protocol.Some(c.options["r"]),
 		})
 		if len(lists) > 0 {
 			c.printACLs(lists)
@@ -294,8 +294,8 @@ func listACL(c *call) error {
 	})
 }
 
-func copyACL(c *call) error {
-	from, to, subjects := c.given["f"], c.given["t"], c.list("s")
+func copyACL(c *invocation) error {
+	from, to, subjects := c.options["f"], c.options["t"], c.commaList("s")
 	if !c.has("s") {
 		lists, err := c.node(from).ACLs(c.ctx, &protocol.ListACLsRequestHeader{})
 		if err != nil {
@@ -305,7 +305,7 @@ func copyACL(c *call) error {
 			subjects = append(subjects, list.Subject)
 		}
 	}
-	return each(subjects, func(subject string) error {
+	return forEach(subjects, func(subject string) error {
 		list, err := c.node(from).ACL(c.ctx, subject)
 		if err == nil && list.Subject == "" {
 			err = fmt.Errorf("%s has no access control list of %s", from, subject)
@@ -318,25 +318,25 @@ func copyACL(c *call) error {
 	})
 }
 
-// updateOldAccount, deleteOldAccount and updateOldAddresses are about access control as it
+// updateACLConfig, deleteACLConfig and updateGlobalWhiteAddr are about access control as it
 // was before RocketMQ 5.3, which brokers have with aclEnable=true up to 5.3.2.
-func updateOldAccount(c *call) error {
+func updateACLConfig(c *invocation) error {
 	request := protocol.NewRequest(protocol.CodeUpdateAndCreateACLConfig, &protocol.CreateAccessConfigRequestHeader{
-		AccessKey: c.given["a"], SecretKey: c.given["s"], Admin: c.yes("m", false), WhiteRemoteAddress: c.given["w"],
-		DefaultTopicPerm: c.given["i"], DefaultGroupPerm: c.given["u"], TopicPerms: c.given["t"], GroupPerms: c.given["g"],
+		AccessKey: c.options["a"], SecretKey: c.options["s"], Admin: c.bool("m", false), WhiteRemoteAddress: c.options["w"],
+		DefaultTopicPerm: c.options["i"], DefaultGroupPerm: c.options["u"], TopicPerms: c.options["t"], GroupPerms: c.options["g"],
 	})
-	err := c.tell(true, "create or update plain access config to %s success.\n", request)
+	err := c.sendToTargets(true, "create or update plain access config to %s success.\n", request)
 	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
-		c.given["a"], c.or("w", "null"), c.yes("m", false), c.or("i", "null"), c.or("u", "null"), inBrackets(c.list("t")), inBrackets(c.list("g")))
+		c.options["a"], c.valueOr("w", "null"), c.bool("m", false), c.valueOr("i", "null"), c.valueOr("u", "null"), formatList(c.commaList("t")), formatList(c.commaList("g")))
 }
 
-func deleteOldAccount(c *call) error {
-	err := c.tell(true, "delete plain access config account from %s success.\n",
-		protocol.NewRequest(protocol.CodeDeleteACLConfig, &protocol.DeleteAccessConfigRequestHeader{AccessKey: c.given["a"]}))
-	return c.confirm(err, "account's accessKey is:%s", c.given["a"])
+func deleteACLConfig(c *invocation) error {
+	err := c.sendToTargets(true, "delete plain access config account from %s success.\n",
+		protocol.NewRequest(protocol.CodeDeleteACLConfig, &protocol.DeleteAccessConfigRequestHeader{AccessKey: c.options["a"]}))
+	return c.confirm(err, "account's accessKey is:%s", c.options["a"])
 }
 
-func updateOldAddresses(c *call) error {
-	return c.tell(true, "update global white remote addresses to %s success.\n", protocol.NewRequest(protocol.CodeUpdateGlobalWhiteAddrsConfig,
-		&protocol.UpdateGlobalWhiteAddrsConfigRequestHeader{GlobalWhiteAddrs: c.given["g"], ACLFileFullPath: c.given["p"]}))
+func updateGlobalWhiteAddr(c *invocation) error {
+	return c.sendToTargets(true, "update global white remote addresses to %s success.\n", protocol.NewRequest(protocol.CodeUpdateGlobalWhiteAddrsConfig,
+		&protocol.UpdateGlobalWhiteAddrsConfigRequestHeader{GlobalWhiteAddrs: c.options["g"], ACLFileFullPath: c.options["p"]}))
 }

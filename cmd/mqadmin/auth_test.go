@@ -71,13 +71,13 @@ func keeper(t *testing.T) string {
 		{"subject", protocol.CodeAuthCreateACL, protocol.CodeAuthUpdateACL, protocol.CodeAuthDeleteACL, protocol.CodeAuthGetACL, protocol.CodeAuthListACL},
 	} {
 		kept := map[string][]byte{}
-		handle := func(code protocol.RequestCode, answer func(key string, body []byte) []byte) {
+		handle := func(code protocol.RequestCode, result func(key string, body []byte) []byte) {
 			s.Handle(code, func(r *remoting.Request) {
 				mu.Lock()
 				defer mu.Unlock()
 				key, _ := r.Fields.Get(kind.key)
 				resp := r.Response()
-				resp.Body = answer(key, r.Body)
+				resp.Body = result(key, r.Body)
 				r.Reply(resp)
 			})
 		}

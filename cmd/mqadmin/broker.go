@@ -13,87 +13,87 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// orAll are the flags of commands that go to all brokers if no cluster is given.
-var orAll = flags{
+// optionalTargetFlags are the flags of commands that go to all brokers if no cluster is given.
+var optionalTargetFlags = flags{
 	{"b", "brokerAddr", "`HOST:PORT` of one broker", 0},
 	{"c", "cluster", "the brokers of this cluster; default: all that the name servers know", 0},
 }
 
 var (
-	coldGroup   = flag{"g", "consumerGroup", "consumer group", required}
-	everySecond = flag{"i", "interval", "repeat every so many seconds, until interrupted", count}
+	coldGroupFlag = flag{"g", "consumerGroup", "consumer group", required}
+	intervalFlag  = flag{"i", "interval", "repeat every so many seconds, until interrupted", int32Value}
 )
 
 var brokerCommands = []command{
-	{name: "updateBrokerConfig", about: "change a setting of brokers", flags: slices.Concat(oneOrCluster, flags{
+	{name: "updateBrokerConfig", summary: "change a setting of brokers", flags: slices.Concat(brokerOrClusterFlags, flags{
 		{"a", "updateAllBroker", "with any value: the slaves of the cluster too", 0},
-	}, setting), run: updateBrokerConfig},
-	{name: "getBrokerConfig", about: "show the settings of brokers", flags: oneOrCluster, run: getBrokerConfig},
-	{name: "brokerStatus", about: "show what brokers tell of their state", flags: oneOrAll, run: brokerStatus},
-	{name: "brokerConsumeStats", about: "show how far the consumer groups of a broker are, queue by queue", flags: flags{
+	}, settingFlags), run: updateBrokerConfig},
+	{name: "getBrokerConfig", summary: "show the settings of brokers", flags: brokerOrClusterFlags, run: getBrokerConfig},
+	{name: "brokerStatus", summary: "show what brokers tell of their state", flags: brokerOrAllFlags, run: brokerStatus},
+	{name: "brokerConsumeStats", summary: "show how far the consumer groups of a broker are, queue by queue", flags: flags{
 		{"b", "brokerAddr", "`HOST:PORT` of the broker", required},
-		{"t", "timeoutMillis", "how long the broker may take; default: 50000", count},
-		{"l", "level", "leave out queues with a smaller backlog; default: 0", number},
-		{"o", "order", "true: only topics in order", yesNo},
+		{"t", "timeoutMillis", "how long the broker may take; default: 50000", int32Value},
+		{"l", "level", "leave out queues with a smaller backlog; default: 0", int64Value},
+		{"o", "order", "true: only topics in order", boolValue},
 	}, run: brokerConsumeStats},
-	{name: "sendMsgStatus", about: "send messages to a broker and show how long each takes", flags: flags{
+	{name: "sendMsgStatus", summary: "send messages to a broker and show how long each takes", flags: flags{
 		{"b", "brokerName", "name of the broker, and of the topic that the messages go to", required},
-		{"s", "messageSize", "bytes of a message; default: 128", number},
-		{"c", "count", "how many messages; default: 50", number},
+		{"s", "messageSize", "bytes of a message; default: 128", int64Value},
+		{"c", "count", "how many messages; default: 50", int64Value},
 	}, run: sendMsgStatus},
-	{name: "cleanExpiredCQ", about: "delete consume queues whose messages are all gone", flags: orAll, run: clean(protocol.CodeCleanExpiredConsumeQueue)},
-	{name: "deleteExpiredCommitLog", about: "delete expired files of the commit log now", flags: orAll, run: clean(protocol.CodeDeleteExpiredCommitLog)},
-	{name: "cleanUnusedTopic", about: "delete the queues of topics that do not exist any more", flags: orAll, run: clean(protocol.CodeCleanUnusedTopic)},
-	{name: "resetMasterFlushOffset", about: "tell a slave up to which offset its master has flushed", flags: flags{
+	{name: "cleanExpiredCQ", summary: "delete consume queues whose messages are all gone", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanExpiredConsumeQueue)},
+	{name: "deleteExpiredCommitLog", summary: "delete expired files of the commit log now", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeDeleteExpiredCommitLog)},
+	{name: "cleanUnusedTopic", summary: "delete the queues of topics that do not exist any more", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanUnusedTopic)},
+	{name: "resetMasterFlushOffset", summary: "tell a slave up to which offset its master has flushed", flags: flags{
 		{"b", "brokerAddr", "`HOST:PORT` of the slave", required},
-		{"o", "offset", "offset in the commit log", required | number},
+		{"o", "offset", "offset in the commit log", required | int64Value},
 	}, run: resetMasterFlushOffset},
-	{name: "getBrokerEpoch", about: "show which masters wrote the commit logs of replicas", flags: flags{
-		{"c", "clusterName", "the brokers of this cluster, if -b is not given", some},
-		{"b", "brokerName", "the brokers of this name", some},
-		everySecond,
+	{name: "getBrokerEpoch", summary: "show which masters wrote the commit logs of replicas", flags: flags{
+		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
+		{"b", "brokerName", "the brokers of this name", anyOf},
+		intervalFlag,
 	}, run: getBrokerEpoch},
-	{name: "getColdDataFlowCtrInfo", about: "show how much old data groups read, and their limits", flags: oneOrCluster, run: getColdReads},
-	{name: "updateColdDataFlowCtrGroupConfig", about: "limit how much old data a group may read", flags: slices.Concat(oneOrCluster, flags{
-		coldGroup, {"v", "threshold", "bytes in a while", required | number},
+	{name: "getColdDataFlowCtrInfo", summary: "show how much old data groups read, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
+	{name: "updateColdDataFlowCtrGroupConfig", summary: "limit how much old data a group may read", flags: slices.Concat(brokerOrClusterFlags, flags{
+		coldGroupFlag, {"v", "threshold", "bytes in a while", required | int64Value},
 	}), run: limitColdReads},
-	{name: "removeColdDataFlowCtrGroupConfig", about: "remove the limit on how much old data a group may read", flags: slices.Concat(oneOrCluster, flags{coldGroup}), run: unlimitColdReads},
-	{name: "setCommitLogReadAheadMode", about: "set how the system reads the files of the commit log", flags: slices.Concat(oneOrCluster, flags{
+	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on how much old data a group may read", flags: slices.Concat(brokerOrClusterFlags, flags{coldGroupFlag}), run: unlimitColdReads},
+	{name: "setCommitLogReadAheadMode", summary: "set how the system reads the files of the commit log", flags: slices.Concat(brokerOrClusterFlags, flags{
 		{"m", "commitLogReadAheadMode", "0: read ahead, 1: read only what is asked for", required},
 	}), run: setReadAhead},
-	{name: "queryCq", about: "show entries of a consume queue", flags: flags{
+	{name: "queryCq", summary: "show entries of a consume queue", flags: flags{
 		{"t", "topic", "topic", required},
-		{"q", "queue", "number of the queue", required | count},
-		{"i", "index", "offset of the first entry", required | number},
-		{"c", "count", "how many; default: 10", count},
+		{"q", "queue", "number of the queue", required | int32Value},
+		{"i", "index", "offset of the first entry", required | int64Value},
+		{"c", "count", "how many; default: 10", int32Value},
 		{"b", "broker", "`HOST:PORT` of the broker; default: the first master with the topic", 0},
 		{"g", "consumer", "show whether they pass the filter of this group", 0},
-	}, run: queryQueue},
-	{name: "checkRocksdbCqWriteProgress", about: "have brokers compare consume queues in files with those in RocksDB", flags: flags{
+	}, run: queryConsumeQueue},
+	{name: "checkRocksdbCqWriteProgress", summary: "have brokers compare consume queues in files with those in RocksDB", flags: flags{
 		{"c", "cluster", "cluster", required},
 		{"t", "topic", "only this topic", 0},
-		{"cf", "checkFrom", "only messages since this time, in ms since 1970; default: 30 days ago", number},
+		{"cf", "checkFrom", "only messages since this time, in ms since 1970; default: 30 days ago", int64Value},
 	}, run: checkRocksDB},
 }
 
-func updateBrokerConfig(c *call) error {
-	key, value := c.given["k"], c.given["v"]
+func updateBrokerConfig(c *invocation) error {
+	key, value := c.options["k"], c.options["v"]
 	if perm, err := strconv.Atoi(value); key == "brokerPermission" && (err != nil || perm < 0 || perm > 7) {
 		return usagef("brokerPermission is the sum of 4 (read), 2 (write) and 1 (inherit), not %s", value)
 	}
-	return c.forChosen(c.has("a"), func(addr string) error {
-		return c.confirm(c.set(addr, admin.Broker), "update broker config success, %s\n", addr)
+	return c.forTargets(c.has("a"), func(addr string) error {
+		return c.confirm(c.updateSetting(addr, admin.Broker), "update broker config success, %s\n", addr)
 	})
 }
 
-// headed runs show for the broker of -b, or for each broker of a cluster, slaves after
+// showPerBroker runs show for the broker of -b, or for each broker of a cluster, slaves after
 // their master. A line above each output says which broker it is.
-func (c *call) headed(indent string, show func(addr string) error) error {
-	if addr, ok := c.given["b"]; ok {
+func (c *invocation) showPerBroker(indent string, show func(addr string) error) error {
+	if addr, ok := c.options["b"]; ok {
 		c.printf("%s============%s============\n", indent, addr)
 		return show(addr)
 	}
-	all, err := c.replicas(c.given["c"])
+	all, err := c.replicas(c.options["c"])
 	var failed error
 	master := ""
 	for i, r := range all {
@@ -112,8 +112,8 @@ func (c *call) headed(indent string, show func(addr string) error) error {
 	return errors.Join(err, failed)
 }
 
-func getBrokerConfig(c *call) error {
-	return c.headed("", func(addr string) error {
+func getBrokerConfig(c *invocation) error {
+	return c.showPerBroker("", func(addr string) error {
 		all, err := c.node(addr).Config(c.ctx, admin.Broker)
 		if err == nil {
 			c.printSettings(all)
@@ -123,38 +123,38 @@ func getBrokerConfig(c *call) error {
 	})
 }
 
-// clean returns a command that sends a request without fields to all chosen brokers.
-func clean(code protocol.RequestCode) func(*call) error {
-	return func(c *call) error {
-		addrs, err := c.everywhere()
+// cleanCommand returns a command that sends a request without fields to all chosen brokers.
+func cleanCommand(code protocol.RequestCode) func(*invocation) error {
+	return func(c *invocation) error {
+		addrs, err := c.targetOrAllBrokers()
 		if err != nil {
 			return err
 		}
-		err = each(addrs, func(addr string) error { return c.exec(c.node(addr), protocol.NewRequest(code, nil)) })
+		err = forEach(addrs, func(addr string) error { return c.exec(c.node(addr), protocol.NewRequest(code, nil)) })
 		return c.confirm(err, "success\n")
 	}
 }
 
-func resetMasterFlushOffset(c *call) error {
-	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset, &protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.number("o", 0)})
-	return c.confirm(c.exec(c.node(c.given["b"]), request), "reset master flush offset to %s success\n", c.given["o"])
+func resetMasterFlushOffset(c *invocation) error {
+	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset, &protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.int64("o", 0)})
+	return c.confirm(c.exec(c.node(c.options["b"]), request), "reset master flush offset to %s success\n", c.options["o"])
 }
 
-func getBrokerEpoch(c *call) error {
-	return c.repeat(func() error {
-		find, name := c.replicas, c.given["c"]
+func getBrokerEpoch(c *invocation) error {
+	return c.repeatAtInterval(func() error {
+		find, name := c.replicas, c.options["c"]
 		if c.has("b") {
-			find, name = c.named, c.given["b"]
+			find, name = c.replicasNamed, c.options["b"]
 		}
 		all, err := find(name)
 		if err != nil {
 			return err
 		}
-		return each(all, c.printEpochs)
+		return forEach(all, c.printEpochs)
 	})
 }
 
-func (c *call) printEpochs(r replica) error {
+func (c *invocation) printEpochs(r replica) error {
 	log, err := c.node(r.addr).Epochs(c.ctx)
 	if err != nil {
 		return err
@@ -170,35 +170,35 @@ func (c *call) printEpochs(r replica) error {
 	return nil
 }
 
-// brokerInfo is the state that a broker reports. It is empty if the broker does not answer.
-type brokerInfo map[string]string
+// runtimeInfo is the state that a broker reports. It is empty if the broker does not answer.
+type runtimeInfo map[string]string
 
-// or returns a value, or a default if only this value is missing.
-func (i brokerInfo) or(key, missing string) string {
+// valueOr returns a value, or a default if only this value is missing.
+func (i runtimeInfo) valueOr(key, missing string) string {
 	if v, ok := i[key]; ok || i == nil {
 		return v
 	}
 	return missing
 }
 
-// number returns the first number of a value, 0 if there is none.
-func (i brokerInfo) number(key string) float64 {
+// float returns the first number of a value, 0 if there is none.
+func (i runtimeInfo) float(key string) float64 {
 	first, _, _ := strings.Cut(i[key], " ")
 	n, _ := strconv.ParseFloat(first, 64)
 	return n
 }
 
 // yesterday and today return how much a count of messages grew.
-func (i brokerInfo) yesterday(key string) int64 {
-	return int64(i.number(key+"TodayMorning") - i.number(key+"YesterdayMorning"))
+func (i runtimeInfo) yesterday(key string) int64 {
+	return int64(i.float(key+"TodayMorning") - i.float(key+"YesterdayMorning"))
 }
 
-func (i brokerInfo) today(key string) int64 {
-	return int64(i.number(key+"TodayNow") - i.number(key+"TodayMorning"))
+func (i runtimeInfo) today(key string) int64 {
+	return int64(i.float(key+"TodayNow") - i.float(key+"TodayMorning"))
 }
 
-func brokerStatus(c *call) error {
-	return c.forChosen(true, func(addr string) error {
+func brokerStatus(c *invocation) error {
+	return c.forTargets(true, func(addr string) error {
 		info, err := c.node(addr).RuntimeInfo(c.ctx)
 		for _, key := range slices.Sorted(maps.Keys(info)) {
 			if c.has("c") {
@@ -210,9 +210,9 @@ func brokerStatus(c *call) error {
 	})
 }
 
-func brokerConsumeStats(c *call) error {
-	limit := time.Duration(c.number("t", 50_000)) * time.Millisecond // the answer has every group on every topic
-	all, err := c.slowNode(c.given["b"], limit).BrokerConsumeStats(c.ctx, c.yes("o", false))
+func brokerConsumeStats(c *invocation) error {
+	limit := time.Duration(c.int64("t", 50_000)) * time.Millisecond // the answer has every group on every topic
+	all, err := c.slowNode(c.options["b"], limit).BrokerConsumeStats(c.ctx, c.bool("o", false))
 	if err != nil {
 		return err
 	}
@@ -230,12 +230,12 @@ func brokerConsumeStats(c *call) error {
 }
 
 // printConsumeStats leaves out queues of which the group has consumed nothing.
-func (c *call) printConsumeStats(group string, queues map[protocol.MessageQueue]protocol.OffsetWrapper) {
-	least := c.number("l", 0)
-	for _, q := range inOrder(queues) {
+func (c *invocation) printConsumeStats(group string, queues map[protocol.MessageQueue]protocol.OffsetWrapper) {
+	minLag := c.int64("l", 0)
+	for _, q := range sortedQueues(queues) {
 		o := queues[q]
 		diff := o.BrokerOffset - o.ConsumerOffset
-		if diff < least || o.LastTimestamp <= 0 {
+		if diff < minLag || o.LastTimestamp <= 0 {
 			continue
 		}
 		c.printf("%-64.64s  %-64s  %-32.32s  %-4d  %-20d  %-20d  %-20d  %s\n",
@@ -243,15 +243,15 @@ func (c *call) printConsumeStats(group string, queues map[protocol.MessageQueue]
 	}
 }
 
-func sendMsgStatus(c *call) error {
-	send, err := c.sender(c.given["b"], "PID_SMSC")
+func sendMsgStatus(c *invocation) error {
+	send, err := c.brokerSender(c.options["b"], "PID_SMSC")
 	if err != nil {
 		return err
 	}
 	if _, err := send(); err != nil { // the first one makes the connection
 		return err
 	}
-	for range c.number("c", 50) {
+	for range c.int64("c", 50) {
 		begin := time.Now()
 		result, err := send()
 		if err != nil {
@@ -262,8 +262,8 @@ func sendMsgStatus(c *call) error {
 	return nil
 }
 
-func getColdReads(c *call) error {
-	return c.headed(" ", func(addr string) error {
+func getColdReads(c *invocation) error {
+	return c.showPerBroker(" ", func(addr string) error {
 		info, err := c.node(addr).ColdReads(c.ctx)
 		if info == nil {
 			return c.confirm(err, "Broker[%s] has no cold ctr table !\n", addr)
@@ -276,7 +276,7 @@ func getColdReads(c *call) error {
 				"lastColdReadTimeFormat": time.UnixMilli(r.LastColdReadTimeMills).Format(time.DateTime),
 			}
 		}
-		c.printf("%s\n", pretty(protocol.Marshal(map[string]any{
+		c.printf("%s\n", indentJSON(protocol.Marshal(map[string]any{
 			"runtimeTable": groups, "configTable": info.ConfigTable, "globalAcc": info.GlobalAcc,
 			"cgColdReadThreshold": info.CgColdReadThreshold, "globalColdReadThreshold": info.GlobalColdReadThreshold,
 		})))
@@ -284,23 +284,23 @@ func getColdReads(c *call) error {
 	})
 }
 
-func limitColdReads(c *call) error {
-	limit := c.given["g"] + "=" + c.given["v"] + "\n"
-	return c.tell(false, "updateColdDataFlowCtrGroupConfig success, %s\n",
+func limitColdReads(c *invocation) error {
+	limit := c.options["g"] + "=" + c.options["v"] + "\n"
+	return c.sendToTargets(false, "updateColdDataFlowCtrGroupConfig success, %s\n",
 		&protocol.Command{Code: protocol.CodeUpdateColdDataFlowCtrConfig, Body: []byte(limit)})
 }
 
-func unlimitColdReads(c *call) error {
-	return c.tell(false, "remove broker cold read threshold success, %s\n",
-		&protocol.Command{Code: protocol.CodeRemoveColdDataFlowCtrConfig, Body: []byte(c.given["g"])})
+func unlimitColdReads(c *invocation) error {
+	return c.sendToTargets(false, "remove broker cold read threshold success, %s\n",
+		&protocol.Command{Code: protocol.CodeRemoveColdDataFlowCtrConfig, Body: []byte(c.options["g"])})
 }
 
-func setReadAhead(c *call) error {
-	mode := c.given["m"]
+func setReadAhead(c *invocation) error {
+	mode := c.options["m"]
 	if mode != "0" && mode != "1" {
 		return usagef("-m %s: want 0 or 1", mode)
 	}
-	return c.headed(" ", func(addr string) error {
+	return c.showPerBroker(" ", func(addr string) error {
 		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode, &protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
 		if err == nil {
 			c.printf("commitLog set readAhead mode rstStr%s\n", cmp.Or(resp.Remark, "null"))
@@ -309,42 +309,42 @@ func setReadAhead(c *call) error {
 	})
 }
 
-const ruler = "======================================\n"
+const separatorLine = "======================================\n"
 
-func queryQueue(c *call) error {
-	topic, index := c.given["t"], c.number("i", 0)
+func queryConsumeQueue(c *invocation) error {
+	topic, index := c.options["t"], c.int64("i", 0)
 	addr, err := c.brokerOf(topic)
 	if err != nil {
 		return err
 	}
 	queue, err := c.node(addr).ConsumeQueue(c.ctx, &protocol.QueryConsumeQueueRequestHeader{
-		Topic: topic, QueueID: c.int32("q", 0), Index: index, Count: c.int32("c", 10), ConsumerGroup: c.given["g"],
+		Topic: topic, QueueID: c.int32("q", 0), Index: index, Count: c.int32("c", 10), ConsumerGroup: c.options["g"],
 	})
 	if err != nil {
 		return err
 	}
 	if s := queue.SubscriptionData; s != nil {
-		c.printf("Subscription data: \n%s\n"+ruler, pretty(protocol.Marshal(s), "tagsSet", "codeSet"))
+		c.printf("Subscription data: \n%s\n"+separatorLine, indentJSON(protocol.Marshal(s), "tagsSet", "codeSet"))
 	}
 	if queue.FilterData != "" {
-		c.printf("Filter data: \n%s\n"+ruler, queue.FilterData)
+		c.printf("Filter data: \n%s\n"+separatorLine, queue.FilterData)
 	}
-	c.printf("Queue data: \nmax: %d, min: %d\n"+ruler, queue.MaxQueueIndex, queue.MinQueueIndex)
+	c.printf("Queue data: \nmax: %d, min: %d\n"+separatorLine, queue.MaxQueueIndex, queue.MinQueueIndex)
 	for i, d := range queue.QueueData {
-		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+ruler,
+		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+separatorLine,
 			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"), cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
 	}
 	return nil
 }
 
-func checkRocksDB(c *call) error {
+func checkRocksDB(c *invocation) error {
 	all, err := c.masters()
 	if err != nil {
 		return err
 	}
-	since := c.number("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
-	return each(all, func(r replica) error {
-		result, err := c.node(r.addr).CheckRocksDB(c.ctx, &protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.given["t"], CheckStoreTime: since})
+	since := c.int64("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
+	return forEach(all, func(r replica) error {
+		result, err := c.node(r.addr).CheckRocksDB(c.ctx, &protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.options["t"], CheckStoreTime: since})
 		const failed = 3
 		switch {
 		case err != nil:

@@ -87,8 +87,8 @@ func TestPretty(t *testing.T) {
 	t.Parallel()
 	route := protocol.BrokerData{Cluster: "c", BrokerAddrs: map[int64]string{0: "x:1", 1: "y:{2}"}}
 	for _, c := range []struct{ got, want string }{
-		{pretty(protocol.MarshalUnquoted(&route)), "{\n\t\"brokerAddrs\":{0:\"x:1\",1:\"y:{2}\"\n\t},\n\t\"brokerName\":\"\",\n\t\"cluster\":\"c\",\n\t\"enableActingMaster\":false\n}"},
-		{pretty([]byte(`{"list":["a\",",{}],"set":["a","b"]}`), "set"), "{\n\t\"list\":[\n\t\t\"a\\\",\",\n\t\t{}\n\t],\n\t\"set\":[\"a\",\"b\"]\n}"},
+		{indentJSON(protocol.MarshalUnquoted(&route)), "{\n\t\"brokerAddrs\":{0:\"x:1\",1:\"y:{2}\"\n\t},\n\t\"brokerName\":\"\",\n\t\"cluster\":\"c\",\n\t\"enableActingMaster\":false\n}"},
+		{indentJSON([]byte(`{"list":["a\",",{}],"set":["a","b"]}`), "set"), "{\n\t\"list\":[\n\t\t\"a\\\",\",\n\t\t{}\n\t],\n\t\"set\":[\"a\",\"b\"]\n}"},
 	} {
 		if c.got != c.want {
 			t.Errorf("got\n%s\nwant\n%s", c.got, c.want)

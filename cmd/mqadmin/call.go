@@ -20,28 +20,28 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// call is one use of a command.
-type call struct {
-	given
-	ctx    context.Context
-	out    *bufio.Writer
-	errOut io.Writer
-	java   map[string]string // properties of the JVM that Java's tool would run in
-	names  []string          // name servers; see namesKnown
-	first  int               // the one of them that is asked first
-	client *remoting.Client
-	who    *protocol.Credentials // nil: requests are not signed
+// invocation is one use of a command.
+type invocation struct {
+	options
+	ctx             context.Context
+	out             *bufio.Writer
+	errOut          io.Writer
+	jvmProperties   map[string]string // properties of the JVM that Java's tool would run in
+	nameServers     []string          // name servers; see resolveNameServers
+	firstNameServer int               // the one of them that is asked first
+	client          *remoting.Client
+	signer          *protocol.Credentials // nil: requests are not signed
 }
 
-// askTimeout is how long a node may take to answer. Tests raise it.
-var askTimeout = 5 * time.Second
+// requestTimeout is how long a node may take to answer. Tests raise it.
+var requestTimeout = 5 * time.Second
 
-func newCall(ctx context.Context, g given, out *bufio.Writer, errOut io.Writer) (*call, error) {
+func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.Writer) (*invocation, error) {
 	if _, err := remoting.FrameLimit(); err != nil {
 		return nil, usagef("%v", err)
 	}
 	java := remoting.JavaProperties()
-	who, err := credentials(cmp.Or(java["rocketmq.home.dir"], os.Getenv("ROCKETMQ_HOME")))
+	who, err := loadCredentials(cmp.Or(java["rocketmq.home.dir"], os.Getenv("ROCKETMQ_HOME")))
 	if err != nil {
 		return nil, err
 	}
@@ -50,18 +50,18 @@ func newCall(ctx context.Context, g given, out *bufio.Writer, errOut io.Writer) 
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
 	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
-	return &call{given: g, ctx: ctx, out: out, errOut: errOut, java: java, names: names, who: who, client: remoting.NewClient(remoting.ClientOptions{
-		Log: slog.New(slog.DiscardHandler), Timeout: askTimeout, TLS: encrypted, Credentials: who,
+	return &invocation{options: g, ctx: ctx, out: out, errOut: errOut, jvmProperties: java, nameServers: names, signer: who, client: remoting.NewClient(remoting.ClientOptions{
+		Log: slog.New(slog.DiscardHandler), Timeout: requestTimeout, TLS: encrypted, Credentials: who,
 	})}, nil
 }
 
-// credentials reads accessKey and secretKey from conf/tools.yml of RocketMQ's
+// loadCredentials reads accessKey and secretKey from conf/tools.yml of RocketMQ's
 // folder, as Java's tool does. Without them requests are not signed.
-func credentials(home string) (*protocol.Credentials, error) {
-	if home == "" {
+func loadCredentials(brokerAddr string) (*protocol.Credentials, error) {
+	if brokerAddr == "" {
 		return nil, nil
 	}
-	path := filepath.Join(home, "conf", "tools.yml")
+	path := filepath.Join(brokerAddr, "conf", "tools.yml")
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -83,10 +83,10 @@ func credentials(home string) (*protocol.Credentials, error) {
 }
 
 // printf writes to standard output.
-func (c *call) printf(format string, args ...any) { fmt.Fprintf(c.out, format, args...) }
+func (c *invocation) printf(format string, args ...any) { fmt.Fprintf(c.out, format, args...) }
 
 // confirm prints a message if err is nil, and returns err.
-func (c *call) confirm(err error, format string, args ...any) error {
+func (c *invocation) confirm(err error, format string, args ...any) error {
 	if err == nil {
 		c.printf(format, args...)
 	}
@@ -94,22 +94,22 @@ func (c *call) confirm(err error, format string, args ...any) error {
 }
 
 // node returns a client for one node.
-func (c *call) node(addr string) admin.Client { return c.slowNode(addr, askTimeout) }
+func (c *invocation) node(addr string) admin.Client { return c.slowNode(addr, requestTimeout) }
 
 // slowNode is like node, with another timeout for each request.
-func (c *call) slowNode(addr string, timeout time.Duration) admin.Client {
+func (c *invocation) slowNode(addr string, timeout time.Duration) admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return c.invoke(ctx, addr, request, succeeded)
+		return c.invoke(ctx, addr, request, successOnly)
 	})
 }
 
-// succeeded is the only response code that administrative requests accept.
-var succeeded = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
+// successOnly is the only response code that administrative requests accept.
+var successOnly = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
 // invoke sends a command to one node. An answer with an unexpected code is a *protocol.ResponseError.
-func (c *call) invoke(ctx context.Context, addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
+func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
 	_ = c.out.Flush() // whoever waits sees what is known so far; an error is still there at the end
 	resp, err := c.client.Invoke(ctx, addr, cmd)
 	if err != nil {
@@ -118,22 +118,22 @@ func (c *call) invoke(ctx context.Context, addr string, cmd *protocol.Command, e
 	if _, ok := expected[resp.Status]; !ok {
 		return nil, fmt.Errorf("%s refuses with %w", addr, resp.Err())
 	}
-	return resp, c.who.Unseal(resp)
+	return resp, c.signer.Unseal(resp)
 }
 
-// namesKnown asks an address server for the name servers if nobody has named them, and
+// resolveNameServers asks an address server for the name servers if nobody has named them, and
 // fails if there are none.
-func (c *call) namesKnown() error {
-	if len(c.names) > 0 {
+func (c *invocation) resolveNameServers() error {
+	if len(c.nameServers) > 0 {
 		return nil
 	}
-	ctx, done := context.WithTimeout(c.ctx, askTimeout)
+	ctx, done := context.WithTimeout(c.ctx, requestTimeout)
 	defer done()
 	var err error
-	if c.names, err = remoting.NameServersOfTool(ctx, c.java); err != nil {
+	if c.nameServers, err = remoting.NameServersOfTool(ctx, c.jvmProperties); err != nil {
 		return fmt.Errorf("asking rocketmq.namesrv.domain for the name servers: %w", err)
 	}
-	if len(c.names) == 0 {
+	if len(c.nameServers) == 0 {
 		return usagef("say where the name servers are: -n HOST:PORT, or NAMESRV_ADDR in the environment")
 	}
 	return nil
@@ -141,26 +141,26 @@ func (c *call) namesKnown() error {
 
 // namesrv returns a client that tries the name servers in turn until one responds. That one is tried first
 // next time, because an unreachable host would cost seconds for each request.
-func (c *call) namesrv() admin.Client { return admin.New(c.askNames) }
+func (c *invocation) namesrv() admin.Client { return admin.New(c.invokeNameServer) }
 
-func (c *call) askNames(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
-	if err := c.namesKnown(); err != nil {
+func (c *invocation) invokeNameServer(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
+	if err := c.resolveNameServers(); err != nil {
 		return nil, err
 	}
 	var failed error
-	for range c.names {
-		resp, err := c.invoke(ctx, c.names[c.first], request, succeeded)
+	for range c.nameServers {
+		resp, err := c.invoke(ctx, c.nameServers[c.firstNameServer], request, successOnly)
 		if err == nil || protocol.IsResponseError(err) {
 			return resp, err
 		}
 		failed = errors.Join(failed, err)
-		c.first = (c.first + 1) % len(c.names)
+		c.firstNameServer = (c.firstNameServer + 1) % len(c.nameServers)
 	}
 	return nil, failed
 }
 
-// each runs f for all items, even if it fails for some.
-func each[T any](all []T, f func(T) error) error {
+// forEach runs f for all items, even if it fails for some.
+func forEach[T any](all []T, f func(T) error) error {
 	var failed error
 	for _, one := range all {
 		failed = errors.Join(failed, f(one))
@@ -168,29 +168,29 @@ func each[T any](all []T, f func(T) error) error {
 	return failed
 }
 
-// tell sends a request to the chosen brokers. It prints done, with %s for the address,
+// sendToTargets sends a request to the chosen brokers. It prints done, with %s for the address,
 // for each broker that succeeds.
-func (c *call) tell(slaves bool, done string, request *protocol.Command) error {
-	return c.forChosen(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
+func (c *invocation) sendToTargets(slaves bool, done string, request *protocol.Command) error {
+	return c.forTargets(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
 }
 
 // exec sends a request for which package admin has no method.
-func (c *call) exec(node admin.Client, request *protocol.Command) error {
+func (c *invocation) exec(node admin.Client, request *protocol.Command) error {
 	_, err := node.Do(c.ctx, request)
 	return err
 }
 
-// repeat runs f, with -i again each so many seconds.
-func (c *call) repeat(f func() error) error {
+// repeatAtInterval runs f, with -i again each so many seconds.
+func (c *invocation) repeatAtInterval(f func() error) error {
 	if !c.has("i") {
 		return f()
 	}
-	return c.every(c.number("i", 0), f)
+	return c.runEvery(c.int64("i", 0), f)
 }
 
-// every runs f until the command is interrupted. That a node does not answer is no
+// runEvery runs f until the command is interrupted. That a node does not answer is no
 // reason to end: it may be what is waited for.
-func (c *call) every(seconds int64, f func() error) error {
+func (c *invocation) runEvery(seconds int64, f func() error) error {
 	for c.ctx.Err() == nil {
 		err := f()
 		if flushed := c.out.Flush(); flushed != nil || errors.Is(err, errUsage) {

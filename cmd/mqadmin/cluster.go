@@ -14,47 +14,47 @@ import (
 )
 
 var clusterCommands = []command{
-	{name: "clusterList", about: "list clusters with their brokers", flags: flags{
-		{"m", "moreStats", "show the messages of today and yesterday instead", toggle},
-		everySecond,
+	{name: "clusterList", summary: "list clusters with their brokers", flags: flags{
+		{"m", "moreStats", "show the messages of today and yesterday instead", noValue},
+		intervalFlag,
 		{"c", "clusterName", "only this cluster", 0},
 	}, run: clusterList},
-	{name: "clusterRT", about: "send messages to all brokers and show how long they take, again and again", flags: flags{
-		{"a", "amount", "how many messages a broker gets each time; default: 100", number},
-		{"s", "size", "bytes of a message; default: 128", number},
+	{name: "clusterRT", summary: "send messages to all brokers and show how long they take, again and again", flags: flags{
+		{"a", "amount", "how many messages a broker gets each time; default: 100", int64Value},
+		{"s", "size", "bytes of a message; default: 128", int64Value},
 		{"c", "cluster", "only this cluster", 0},
-		{"p", "print log", "true: lines with the time, for a log", yesNo},
+		{"p", "print log", "true: lines with the time, for a log", boolValue},
 		{"m", "machine room", "name of the location in these lines; default: noname", 0},
-		{"i", "interval", "seconds between two rounds; default: 10", count},
+		{"i", "interval", "seconds between two rounds; default: 10", int32Value},
 	}, run: clusterRT},
-	{name: "haStatus", about: "show how far slaves have replicated", flags: flags{
-		{"c", "clusterName", "the masters of this cluster, if -b is not given", some},
-		{"b", "brokerAddr", "`HOST:PORT` of one broker, master or slave", some},
-		everySecond,
+	{name: "haStatus", summary: "show how far slaves have replicated", flags: flags{
+		{"c", "clusterName", "the masters of this cluster, if -b is not given", anyOf},
+		{"b", "brokerAddr", "`HOST:PORT` of one broker, master or slave", anyOf},
+		intervalFlag,
 	}, run: haStatus},
-	{name: "getSyncStateSet", about: "show which replicas are in sync, according to the controllers", flags: flags{
-		anyController,
-		{"c", "clusterName", "the brokers of this cluster, if -b is not given", some},
-		{"b", "brokerName", "the brokers of this name", some},
-		everySecond,
+	{name: "getSyncStateSet", summary: "show which replicas are in sync, according to the controllers", flags: flags{
+		anyControllerFlag,
+		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
+		{"b", "brokerName", "the brokers of this name", anyOf},
+		intervalFlag,
 	}, run: getSyncStateSet},
 }
 
 // clusters returns the cluster of -c, or all.
-func (c *call) clusters() ([]string, error) {
+func (c *invocation) clusters() ([]string, error) {
 	if c.has("c") {
-		return []string{c.given["c"]}, nil
+		return []string{c.options["c"]}, nil
 	}
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	return slices.Sorted(maps.Keys(info.ClusterAddrTable)), err
 }
 
-func clusterList(c *call) error {
+func clusterList(c *invocation) error {
 	row := printBroker
 	if c.has("m") {
-		row = printTraffic
+		row = printMessageTotals
 	}
-	return c.repeat(func() error {
+	return c.repeatAtInterval(func() error {
 		names, err := c.clusters()
 		if err != nil {
 			return err
@@ -65,9 +65,9 @@ func clusterList(c *call) error {
 			c.printf("%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s\n", "#Cluster Name", "#Broker Name", "#BID",
 				"#Addr", "#Version", "#InTPS(LOAD)", "#OutTPS(LOAD)", "#Timer(Progress)", "#PCWait(ms)", "#Hour", "#SPACE", "#ACTIVATED")
 		}
-		return each(names, func(cluster string) error {
+		return forEach(names, func(cluster string) error {
 			all, err := c.replicas(cluster)
-			return errors.Join(err, each(all, func(r replica) error {
+			return errors.Join(err, forEach(all, func(r replica) error {
 				info, err := c.node(r.addr).RuntimeInfo(c.ctx)
 				row(c, cluster, r, info) // also of a broker that does not answer
 				return err
@@ -76,49 +76,49 @@ func clusterList(c *call) error {
 	})
 }
 
-func printBroker(c *call, cluster string, r replica, info brokerInfo) {
+func printBroker(c *invocation, cluster string, r replica, info runtimeInfo) {
 	hours := 0.0
 	if _, ok := info["earliestMessageTimeStamp"]; ok {
-		hours = time.Since(time.UnixMilli(int64(info.number("earliestMessageTimeStamp")))).Hours()
+		hours = time.Since(time.UnixMilli(int64(info.float("earliestMessageTimeStamp")))).Hours()
 	}
 	waits := func(pool, missing string) string {
-		return info.or(pool+"ThreadPoolQueueSize", missing) + "," + info.or(pool+"ThreadPoolQueueHeadWaitTimeMills", missing) + "ms"
+		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," + info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills", missing) + "ms"
 	}
 	c.printf("%-22s  %-22s  %-4d  %-22s %-16s  %16s  %30s  %-22s  %11s  %-12s  %-8s  %10t\n",
-		cluster, r.name, r.id, r.addr, info.or("brokerVersionDesc", "null"),
-		fmt.Sprintf("%9.2f(%s)", info.number("putTps"), waits("send", "null")),
-		fmt.Sprintf("%9.2f(%s|%s)", info.number("getTransferredTps"), waits("pull", "null"), waits("ack", "N")),
-		fmt.Sprintf("%.0f-%.0f(%.1fw, %.1f, %.1f)", info.number("timerReadBehind"), info.number("timerOffsetBehind"),
-			info.number("timerCongestNum")/10_000, info.number("timerEnqueueTps"), info.number("timerDequeueTps")),
-		info.or("pageCacheLockTimeMills", "null"), fmt.Sprintf("%.2f", hours),
-		fmt.Sprintf("%.4f", info.number("commitLogDiskRatio")), info["brokerActive"] == "true")
+		cluster, r.name, r.id, r.addr, info.valueOr("brokerVersionDesc", "null"),
+		fmt.Sprintf("%9.2f(%s)", info.float("putTps"), waits("send", "null")),
+		fmt.Sprintf("%9.2f(%s|%s)", info.float("getTransferredTps"), waits("pull", "null"), waits("ack", "N")),
+		fmt.Sprintf("%.0f-%.0f(%.1fw, %.1f, %.1f)", info.float("timerReadBehind"), info.float("timerOffsetBehind"),
+			info.float("timerCongestNum")/10_000, info.float("timerEnqueueTps"), info.float("timerDequeueTps")),
+		info.valueOr("pageCacheLockTimeMills", "null"), fmt.Sprintf("%.2f", hours),
+		fmt.Sprintf("%.4f", info.float("commitLogDiskRatio")), info["brokerActive"] == "true")
 }
 
-func printTraffic(c *call, cluster string, r replica, info brokerInfo) {
+func printMessageTotals(c *invocation, cluster string, r replica, info runtimeInfo) {
 	c.printf("%-16s  %-32s %14d %14d %14d %14d\n", cluster, r.name,
 		info.yesterday("msgPutTotal"), info.yesterday("msgGetTotal"), info.today("msgPutTotal"), info.today("msgGetTotal"))
 }
 
-func clusterRT(c *call) error {
-	forLog := c.yes("p", false)
+func clusterRT(c *invocation) error {
+	forLog := c.bool("p", false)
 	if !forLog {
 		c.printf("%-24s  %-24s  %-4s  %-8s  %-8s\n", "#Cluster Name", "#Broker Name", "#RT", "#successCount", "#failCount")
 	}
-	return c.every(c.number("i", 10), func() error {
+	return c.runEvery(c.int64("i", 10), func() error {
 		names, err := c.clusters()
 		if err != nil {
 			return err
 		}
-		return each(names, func(cluster string) error {
+		return forEach(names, func(cluster string) error {
 			all, err := c.replicas(cluster)
 			all = slices.CompactFunc(all, func(a, b replica) bool { return a.name == b.name })
-			return errors.Join(err, each(all, func(r replica) error {
-				millis, failures, err := c.sendTime(r.name)
+			return errors.Join(err, forEach(all, func(r replica) error {
+				millis, failures, err := c.measureSendLatency(r.name)
 				if forLog {
 					now := time.Now().In(time.FixedZone("GMT+8", 8*60*60)).Format(time.DateTime)
-					c.printf("%s|%s|%s|%s|%.0f\n", now, c.or("m", "noname"), cluster, r.name, math.Round(millis))
+					c.printf("%s|%s|%s|%s|%.0f\n", now, c.valueOr("m", "noname"), cluster, r.name, math.Round(millis))
 				} else {
-					c.printf("%-24s  %-24s  %-8.2f  %-16d  %-16d\n", cluster, r.name, millis, c.number("a", 100)-failures, failures)
+					c.printf("%-24s  %-24s  %-8.2f  %-16d  %-16d\n", cluster, r.name, millis, c.int64("a", 100)-failures, failures)
 				}
 				return err
 			}))
@@ -126,11 +126,11 @@ func clusterRT(c *call) error {
 	})
 }
 
-// sendTime sends messages one after the other to the broker's own topic. It returns how
+// measureSendLatency sends messages one after the other to the broker's own topic. It returns how
 // long they took on average, without the first one, and how many failed.
-func (c *call) sendTime(broker string) (millis float64, failures int64, err error) {
-	amount := c.number("a", 100)
-	send, err := c.sender(broker, strconv.FormatInt(time.Now().UnixMilli(), 10))
+func (c *invocation) measureSendLatency(broker string) (millis float64, failures int64, err error) {
+	amount := c.int64("a", 100)
+	send, err := c.brokerSender(broker, strconv.FormatInt(time.Now().UnixMilli(), 10))
 	if err != nil {
 		return 0, amount, err
 	}
@@ -147,17 +147,17 @@ func (c *call) sendTime(broker string) (millis float64, failures int64, err erro
 	return float64(time.Since(begin).Microseconds()) / 1000 / float64(max(1, amount-1)), failures, err
 }
 
-func haStatus(c *call) error {
-	return c.repeat(func() error { return c.forChosen(false, c.printReplication) })
+func haStatus(c *invocation) error {
+	return c.repeatAtInterval(func() error { return c.forTargets(false, c.printHAStatus) })
 }
 
-func (c *call) printReplication(addr string) error {
+func (c *invocation) printHAStatus(addr string) error {
 	info, err := c.node(addr).HAStatus(c.ctx)
 	if err != nil {
 		return err
 	}
 	if !info.Master {
-		c.printMaster(info.HAClientRuntimeInfo)
+		c.printHAClient(info.HAClientRuntimeInfo)
 		return nil
 	}
 	c.printf("\n#MasterAddr\t%s\n#MasterCommitLogMaxOffset\t%d\n#SlaveNum\t%d\n#InSyncSlaveNum\t%d\n",
@@ -173,49 +173,49 @@ func (c *call) printReplication(addr string) error {
 	return nil
 }
 
-// printMaster shows what a slave reports about its master.
-func (c *call) printMaster(m *protocol.HAClientRuntimeInfo) {
+// printHAClient shows what a slave reports about its master.
+func (c *invocation) printHAClient(m *protocol.HAClientRuntimeInfo) {
 	if m == nil {
 		m = &protocol.HAClientRuntimeInfo{}
 	}
 	c.printf("\n#MasterAddr\t%s\n", cmp.Or(m.MasterAddr, "null"))
 	c.printf("#CommitLogMaxOffset\t%d\n", m.MaxOffset)
 	c.printf("#TransferSpeed(KB/s)\t%.2f\n", float64(m.TransferredByteInSecond)/1024)
-	c.printf("#LastReadTime\t%s\n", time.UnixMilli(m.LastReadTimestamp).Format(withMillis))
-	c.printf("#LastWriteTime\t%s\n", time.UnixMilli(m.LastWriteTimestamp).Format(withMillis))
+	c.printf("#LastReadTime\t%s\n", time.UnixMilli(m.LastReadTimestamp).Format(dateTimeMillis))
+	c.printf("#LastWriteTime\t%s\n", time.UnixMilli(m.LastWriteTimestamp).Format(dateTimeMillis))
 	c.printf("#MasterFlushOffset\t%d\n", m.MasterFlushOffset)
 }
 
-func getSyncStateSet(c *call) error {
-	return c.repeat(func() error {
-		names := []string{c.given["b"]}
+func getSyncStateSet(c *invocation) error {
+	return c.repeatAtInterval(func() error {
+		names := []string{c.options["b"]}
 		if !c.has("b") {
 			info, err := c.namesrv().ClusterInfo(c.ctx)
 			if err != nil {
 				return err
 			}
-			names = info.ClusterAddrTable[c.given["c"]]
+			names = info.ClusterAddrTable[c.options["c"]]
 		}
 		if len(names) == 0 {
-			return fmt.Errorf("the name servers know no broker of cluster %s", c.given["c"])
+			return fmt.Errorf("the name servers know no broker of cluster %s", c.options["c"])
 		}
 		sets, err := c.leader().SyncStateSets(c.ctx, names...)
 		if err != nil {
 			return err
 		}
 		slices.Sort(names)
-		return each(names, func(name string) error {
+		return forEach(names, func(name string) error {
 			r, ok := sets[name]
 			if !ok {
 				return fmt.Errorf("the controllers know no broker %s", name)
 			}
-			c.printInSync(name, &r)
+			c.printSyncStateSet(name, &r)
 			return nil
 		})
 	})
 }
 
-func (c *call) printInSync(name string, r *protocol.ReplicasInfo) {
+func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 	master := "null"
 	if r.MasterBrokerID != nil {
 		master = fmt.Sprint(*r.MasterBrokerID)

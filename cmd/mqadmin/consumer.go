@@ -14,23 +14,23 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// members returns the members of a consumer group by their ids. If there is
+// consumerConnections returns the members of a consumer group by their ids. If there is
 // none, the error is refused with RespConsumerNotOnline.
-func (c *call) members(group string) (protocol.ConsumerConnection, error) {
-	return firstAnswer(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerConnection, error) {
-		return c.membersAt(addr, group)
+func (c *invocation) consumerConnections(group string) (protocol.ConsumerConnection, error) {
+	return queryFirstBroker(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerConnection, error) {
+		return c.consumerConnectionsAt(addr, group)
 	})
 }
 
-// membersOfFlags returns the members of the group -g, as the broker -b knows them if it is given.
-func (c *call) membersOfFlags() (protocol.ConsumerConnection, error) {
+// connectionsOfFlags returns the members of the group -g, as the broker -b knows them if it is given.
+func (c *invocation) connectionsOfFlags() (protocol.ConsumerConnection, error) {
 	if c.has("b") {
-		return c.membersAt(c.given["b"], c.given["g"])
+		return c.consumerConnectionsAt(c.options["b"], c.options["g"])
 	}
-	return c.members(c.given["g"])
+	return c.consumerConnections(c.options["g"])
 }
 
-func (c *call) membersAt(addr, group string) (protocol.ConsumerConnection, error) {
+func (c *invocation) consumerConnectionsAt(addr, group string) (protocol.ConsumerConnection, error) {
 	all, err := c.node(addr).ConsumerConnections(c.ctx, group)
 	if err == nil && len(all.ConnectionSet) == 0 {
 		err = fmt.Errorf("%s refuses with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
@@ -45,8 +45,8 @@ func sortClients(all []protocol.Connection) {
 	})
 }
 
-func consumerConnection(c *call) error {
-	all, err := c.membersOfFlags()
+func consumerConnection(c *invocation) error {
+	all, err := c.connectionsOfFlags()
 	if !c.has("b") && protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		return fmt.Errorf("%w; brokers do not know the gRPC clients of a proxy, so ask the proxy with -b", err)
 	}
@@ -67,9 +67,9 @@ func consumerConnection(c *call) error {
 	return nil
 }
 
-func producerConnection(c *call) error {
-	all, err := firstAnswer(c, c.given["t"], func(addr string) (protocol.ProducerConnection, error) {
-		return c.node(addr).ProducerConnections(c.ctx, c.given["g"])
+func producerConnection(c *invocation) error {
+	all, err := queryFirstBroker(c, c.options["t"], func(addr string) (protocol.ProducerConnection, error) {
+		return c.node(addr).ProducerConnections(c.ctx, c.options["g"])
 	})
 	if err != nil {
 		return err
@@ -81,8 +81,8 @@ func producerConnection(c *call) error {
 	return nil
 }
 
-func producers(c *call) error {
-	table, err := c.node(c.given["b"]).Producers(c.ctx)
+func listProducers(c *invocation) error {
+	table, err := c.node(c.options["b"]).Producers(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -98,41 +98,41 @@ func producers(c *call) error {
 	return nil
 }
 
-// memberInfo asks one member of a group for its state, with the stacks of its threads
+// runningInfo asks one member of a group for its state, with the stacks of its threads
 // if stacks is true.
-func (c *call) memberInfo(group, client string, stacks bool) (*protocol.ConsumerRunningInfo, error) {
+func (c *invocation) runningInfo(group, client string, stacks bool) (*protocol.ConsumerRunningInfo, error) {
 	request := &protocol.GetConsumerRunningInfoRequestHeader{ConsumerGroup: group, ClientID: client, JstackEnable: stacks}
-	info, err := firstAnswer(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerRunningInfo, error) {
-		return c.slowNode(addr, 3*askTimeout).ConsumerRunningInfo(c.ctx, request)
+	info, err := queryFirstBroker(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerRunningInfo, error) {
+		return c.slowNode(addr, 3*requestTimeout).ConsumerRunningInfo(c.ctx, request)
 	})
 	return &info, err
 }
 
 // consumerStatus writes the state of each member into a file below the working folder,
 // as Java's tool does.
-func consumerStatus(c *call) error {
-	group, stacks := c.given["g"], c.has("s")
+func consumerStatus(c *invocation) error {
+	group, stacks := c.options["g"], c.has("s")
 	if c.has("i") {
-		info, err := c.memberInfo(group, c.given["i"], stacks)
-		return c.confirm(err, "%s", describeMember(info))
+		info, err := c.runningInfo(group, c.options["i"], stacks)
+		return c.confirm(err, "%s", formatRunningInfo(info))
 	}
-	members, err := c.membersOfFlags()
+	members, err := c.connectionsOfFlags()
 	if err != nil {
 		return err
 	}
-	folder := strconv.FormatInt(time.Now().UnixMilli(), 10)
-	if err := os.Mkdir(folder, 0o755); err != nil {
+	dir := strconv.FormatInt(time.Now().UnixMilli(), 10)
+	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("making the folder for the state of the members: %w", err)
 	}
 	c.printf("%-10s %-40s %-20s %s\n", "#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile")
 	infos := map[string]*protocol.ConsumerRunningInfo{}
-	err = each(members.ConnectionSet, func(m protocol.Connection) error {
-		info, err := c.memberInfo(group, m.ClientID, stacks)
+	err = forEach(members.ConnectionSet, func(m protocol.Connection) error {
+		info, err := c.runningInfo(group, m.ClientID, stacks)
 		if err != nil {
 			return err
 		}
-		path := filepath.Join(folder, strings.ReplaceAll(m.ClientID, "/", "_")) // clients choose their ids
-		if err := os.WriteFile(path, []byte(describeMember(info)), 0o644); err != nil {
+		path := filepath.Join(dir, strings.ReplaceAll(m.ClientID, "/", "_")) // clients choose their ids
+		if err := os.WriteFile(path, []byte(formatRunningInfo(info)), 0o644); err != nil {
 			return fmt.Errorf("writing the state of a member: %w", err)
 		}
 		infos[m.ClientID] = info
@@ -144,7 +144,7 @@ func consumerStatus(c *call) error {
 	case sameSubscriptions(infos):
 		c.printf("\n\nSame subscription in the same group of consumer\n\nRebalance OK\n")
 		for _, id := range slices.Sorted(maps.Keys(infos)) {
-			c.printf("%s", stuck(id, infos[id]))
+			c.printf("%s", formatStalledQueues(id, infos[id]))
 		}
 	default:
 		c.printf("\n\nWARN: Different subscription in the same group of consumer!!!\n")
@@ -152,8 +152,8 @@ func consumerStatus(c *call) error {
 	return err
 }
 
-// describeMember writes what a member tells of itself as Java does.
-func describeMember(info *protocol.ConsumerRunningInfo) string {
+// formatRunningInfo writes what a member tells of itself as Java does.
+func formatRunningInfo(info *protocol.ConsumerRunningInfo) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("#Consumer Properties#")
@@ -161,19 +161,19 @@ func describeMember(info *protocol.ConsumerRunningInfo) string {
 		line("%-40s: %s", key, info.Properties[key])
 	}
 	line("\n\n#Consumer Subscription#")
-	for i, s := range bySubscription(info) {
+	for i, s := range sortedSubscriptions(info) {
 		line("%03d Topic: %-40s ClassFilter: %-8t SubExpression: %s", i+1, s.Topic, s.ClassFilterMode, s.SubString)
 	}
 	line("\n\n#Consumer Offset#\n%-64s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#Consumer Offset")
-	for _, q := range inOrder(info.MQTable) {
+	for _, q := range sortedQueues(info.MQTable) {
 		line("%-32s  %-32s  %-4d  %-20d", q.Topic, q.BrokerName, q.QueueID, info.MQTable[q].CommitOffset)
 	}
 	line("\n\n#Consumer MQ Detail#\n%-64s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo")
-	for _, q := range inOrder(info.MQTable) {
-		line("%-64s  %-32s  %-4d  %s", q.Topic, q.BrokerName, q.QueueID, pulledText(info.MQTable[q]))
+	for _, q := range sortedQueues(info.MQTable) {
+		line("%-64s  %-32s  %-4d  %s", q.Topic, q.BrokerName, q.QueueID, formatProcessQueue(info.MQTable[q]))
 	}
 	line("\n\n#Consumer Pop Detail#\n%-32s  %-32s  %-4s  %-20s", "#Topic", "#Broker Name", "#QID", "#ProcessQueueInfo")
-	for _, q := range inOrder(info.MQPopTable) {
+	for _, q := range sortedQueues(info.MQPopTable) {
 		p := info.MQPopTable[q]
 		line("%-32s  %-32s  %-4d  PopProcessQueueInfo [waitAckCount:%d, droped:%t, lastPopTimestamp:%d]",
 			q.Topic, q.BrokerName, q.QueueID, p.WaitAckCount, p.Dropped, p.LastPopTimestamp)
@@ -195,7 +195,7 @@ func describeMember(info *protocol.ConsumerRunningInfo) string {
 	return b.String()
 }
 
-func pulledText(p protocol.ProcessQueueInfo) string {
+func formatProcessQueue(p protocol.ProcessQueueInfo) string {
 	at := func(ms int64) string {
 		t := time.UnixMilli(ms)
 		return fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/int(time.Millisecond))
@@ -208,15 +208,15 @@ func pulledText(p protocol.ProcessQueueInfo) string {
 		p.Dropped, at(p.LastPullTimestamp), at(p.LastConsumeTimestamp))
 }
 
-// bySubscription returns what a member subscribes to, in Java's order.
-func bySubscription(info *protocol.ConsumerRunningInfo) []protocol.SubscriptionData {
+// sortedSubscriptions returns what a member subscribes to, in Java's order.
+func sortedSubscriptions(info *protocol.ConsumerRunningInfo) []protocol.SubscriptionData {
 	return slices.SortedFunc(slices.Values(info.SubscriptionSet), func(a, b protocol.SubscriptionData) int {
 		return strings.Compare(a.Topic+"@"+a.SubString, b.Topic+"@"+b.SubString)
 	})
 }
 
-// pushes reports whether messages are pushed to the program around a member.
-func pushes(info *protocol.ConsumerRunningInfo) bool {
+// isPushConsumer reports whether messages are pushed to the program around a member.
+func isPushConsumer(info *protocol.ConsumerRunningInfo) bool {
 	return info.Properties["PROP_CONSUME_TYPE"] == "CONSUME_PASSIVELY"
 }
 
@@ -226,26 +226,26 @@ func sameSubscriptions(infos map[string]*protocol.ConsumerRunningInfo) bool {
 	ids := slices.Sorted(maps.Keys(infos))
 	first := infos[ids[0]]
 	started, _ := strconv.ParseInt(first.Properties["PROP_CONSUMER_START_TIMESTAMP"], 10, 64) // without it: long ago
-	if !pushes(first) || time.Since(time.UnixMilli(started)) <= 2*time.Minute {
+	if !isPushConsumer(first) || time.Since(time.UnixMilli(started)) <= 2*time.Minute {
 		return true
 	}
 	return !slices.ContainsFunc(ids, func(id string) bool {
-		return !slices.EqualFunc(bySubscription(first), bySubscription(infos[id]), func(a, b protocol.SubscriptionData) bool {
+		return !slices.EqualFunc(sortedSubscriptions(first), sortedSubscriptions(infos[id]), func(a, b protocol.SubscriptionData) bool {
 			return a.Topic == b.Topic && a.SubString == b.SubString
 		})
 	})
 }
 
-// stuck names the queues in which a member makes no progress, a line each.
-func stuck(client string, info *protocol.ConsumerRunningInfo) string {
+// formatStalledQueues names the queues in which a member makes no progress, a line each.
+func formatStalledQueues(client string, info *protocol.ConsumerRunningInfo) string {
 	var b strings.Builder
 	ordered, _ := strconv.ParseBool(info.Properties["PROP_CONSUMEORDERLY"])
-	for _, q := range inOrder(info.MQTable) {
+	for _, q := range sortedQueues(info.MQTable) {
 		p := info.MQTable[q]
 		where := client + " " + queue{MessageQueue: q}.String()
 		idle := time.Since(time.UnixMilli(p.LastConsumeTimestamp))
 		switch {
-		case !pushes(info):
+		case !isPushConsumer(info):
 		case ordered && !p.Locked:
 			fmt.Fprintf(&b, "%s can't lock for a while, %dms\n", where, time.Since(time.UnixMilli(p.LastLockTimestamp)).Milliseconds())
 		case ordered && p.Dropped && p.TryUnlockTimes > 0:

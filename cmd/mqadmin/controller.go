@@ -14,35 +14,35 @@ import (
 )
 
 var (
-	anyController  = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them; one will do", required}
-	allControllers = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them", required}
-	replicaName    = flag{"bn", "brokerName", "name of the replicas", required}
+	anyControllerFlag  = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them; one will do", required}
+	allControllersFlag = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them", required}
+	replicaNameFlag    = flag{"bn", "brokerName", "name of the replicas", required}
 )
 
 var controllerCommands = []command{
-	{name: "getControllerMetaData", about: "show the controllers and which one leads them", flags: flags{anyController}, run: getControllerMetadata},
-	{name: "getControllerConfig", about: "show the settings of controllers", flags: flags{allControllers}, run: getControllerConfig},
-	{name: "updateControllerConfig", about: "change a setting of controllers", flags: slices.Concat(flags{allControllers}, setting), run: updateControllerConfig},
-	{name: "electMaster", about: "make a replica the master", flags: flags{
-		anyController, replicaName,
-		{"b", "brokerId", "number that the controllers gave it; getSyncStateSet shows them", required | number},
+	{name: "getControllerMetaData", summary: "show the controllers and which one leads them", flags: flags{anyControllerFlag}, run: getControllerMetadata},
+	{name: "getControllerConfig", summary: "show the settings of controllers", flags: flags{allControllersFlag}, run: getControllerConfig},
+	{name: "updateControllerConfig", summary: "change a setting of controllers", flags: slices.Concat(flags{allControllersFlag}, settingFlags), run: updateControllerConfig},
+	{name: "electMaster", summary: "make a replica the master", flags: flags{
+		anyControllerFlag, replicaNameFlag,
+		{"b", "brokerId", "number that the controllers gave it; getSyncStateSet shows them", required | int64Value},
 		{"c", "clusterName", "cluster of the replicas", required},
 	}, run: electMaster},
-	{name: "cleanBrokerMetadata", about: "have the controllers forget replicas", flags: flags{
-		anyController, replicaName,
+	{name: "cleanBrokerMetadata", summary: "have the controllers forget replicas", flags: flags{
+		anyControllerFlag, replicaNameFlag,
 		{"b", "brokerControllerIdsToClean", "their numbers, with a semicolon between them; default: all of the name", 0},
-		{"c", "clusterName", "cluster of the replicas; may be left out with -l", some},
-		{"l", "cleanLivingBroker", "also those that are alive", toggle | some},
+		{"c", "clusterName", "cluster of the replicas; may be left out with -l", anyOf},
+		{"l", "cleanLivingBroker", "also those that are alive", noValue | anyOf},
 	}, run: cleanBrokerMetadata},
 }
 
 // controllers returns the addresses of -a.
-func (c *call) controllers() []string {
-	return split(c.given["a"], "; ")
+func (c *invocation) controllers() []string {
+	return split(c.options["a"], "; ")
 }
 
 // controllerMetadata asks the controllers in turn, until one answers.
-func (c *call) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error) {
+func (c *invocation) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error) {
 	var failed error
 	for _, addr := range c.controllers() {
 		m, err := c.node(addr).ControllerMetadata(c.ctx)
@@ -55,7 +55,7 @@ func (c *call) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error)
 }
 
 // leader returns a client for the leading controller.
-func (c *call) leader() admin.Client {
+func (c *invocation) leader() admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		m, err := c.controllerMetadata()
 		if err != nil {
@@ -64,11 +64,11 @@ func (c *call) leader() admin.Client {
 		if m.LeaderAddress == "" {
 			return nil, errors.New("the controllers have no leader now")
 		}
-		return c.invoke(ctx, m.LeaderAddress, request, succeeded)
+		return c.invoke(ctx, m.LeaderAddress, request, successOnly)
 	})
 }
 
-func getControllerMetadata(c *call) error {
+func getControllerMetadata(c *invocation) error {
 	m, err := c.controllerMetadata()
 	if err != nil {
 		return err
@@ -83,19 +83,19 @@ func getControllerMetadata(c *call) error {
 	return nil
 }
 
-func getControllerConfig(c *call) error {
+func getControllerConfig(c *invocation) error {
 	return c.printConfigs(c.controllers(), admin.Controller)
 }
 
-func updateControllerConfig(c *call) error {
-	err := each(c.controllers(), func(addr string) error { return c.set(addr, admin.Controller) })
-	return c.confirm(err, "update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "), c.given["k"], c.given["v"])
+func updateControllerConfig(c *invocation) error {
+	err := forEach(c.controllers(), func(addr string) error { return c.updateSetting(addr, admin.Controller) })
+	return c.confirm(err, "update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "), c.options["k"], c.options["v"])
 }
 
-func electMaster(c *call) error {
-	cluster, name := c.given["c"], c.given["bn"]
+func electMaster(c *invocation) error {
+	cluster, name := c.options["c"], c.options["bn"]
 	master, body, err := c.leader().ElectMaster(c.ctx, &protocol.ElectMasterRequestHeader{
-		ClusterName: cluster, BrokerName: name, BrokerID: c.number("b", protocol.AnyBroker), Designate: true, InvokeTime: time.Now().UnixMilli(),
+		ClusterName: cluster, BrokerName: name, BrokerID: c.int64("b", protocol.AnyBroker), Designate: true, InvokeTime: time.Now().UnixMilli(),
 	})
 	if err != nil {
 		return err
@@ -110,10 +110,10 @@ func electMaster(c *call) error {
 	return nil
 }
 
-func cleanBrokerMetadata(c *call) error {
-	name := c.given["bn"]
+func cleanBrokerMetadata(c *invocation) error {
+	name := c.options["bn"]
 	err := c.leader().CleanBrokerData(c.ctx, &protocol.CleanControllerBrokerDataRequestHeader{
-		ClusterName: c.given["c"], BrokerName: name, BrokerIDs: c.given["b"], CleanLiving: c.has("l"), InvokeTime: time.Now().UnixMilli(),
+		ClusterName: c.options["c"], BrokerName: name, BrokerIDs: c.options["b"], CleanLiving: c.has("l"), InvokeTime: time.Now().UnixMilli(),
 	})
 	return c.confirm(err, "clear broker %s metadata from controller success! \n", name)
 }

@@ -15,43 +15,43 @@ import (
 )
 
 var (
-	ofCluster    = flag{"c", "clusterName", "cluster", required}
-	exportFolder = flag{"f", "filePath", "folder for the file; default: /tmp/rocketmq/export", 0}
+	clusterFlag   = flag{"c", "clusterName", "cluster", required}
+	exportDirFlag = flag{"f", "filePath", "folder for the file; default: /tmp/rocketmq/export", 0}
 )
 
 var exportCommands = []command{
-	{name: "exportMetadata", about: "write the topics and consumer groups of users into a file", flags: slices.Concat(oneOrCluster, flags{
-		exportFolder,
-		{"t", "topic", "only the topics; -b needs this or -g", toggle},
-		{"g", "subscriptionGroup", "only the consumer groups", toggle},
-		{"s", "specialTopic", "the topics for retries and dead letters too", toggle},
+	{name: "exportMetadata", summary: "write the topics and consumer groups of users into a file", flags: slices.Concat(brokerOrClusterFlags, flags{
+		exportDirFlag,
+		{"t", "topic", "only the topics; -b needs this or -g", noValue},
+		{"g", "subscriptionGroup", "only the consumer groups", noValue},
+		{"s", "specialTopic", "the topics for retries and dead letters too", noValue},
 	}), run: exportMetadata},
-	{name: "exportConfigs", about: "write the size of a cluster and the settings of its brokers into a file", flags: flags{ofCluster, exportFolder}, run: exportConfigs},
-	{name: "exportMetrics", about: "write the traffic of the brokers of a cluster into a file", flags: flags{ofCluster, exportFolder}, run: exportMetrics},
-	{name: "exportPopRecord", about: "have brokers write their records of popped messages where older versions look for them", flags: slices.Concat(oneOrCluster, flags{
-		{"d", "dryRun", "true: only list the brokers that would do it", yesNo},
+	{name: "exportConfigs", summary: "write the size of a cluster and the settings of its brokers into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportConfigs},
+	{name: "exportMetrics", summary: "write the traffic of the brokers of a cluster into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportMetrics},
+	{name: "exportPopRecord", summary: "have brokers write their records of popped messages where older versions look for them", flags: slices.Concat(brokerOrClusterFlags, flags{
+		{"d", "dryRun", "true: only list the brokers that would do it", boolValue},
 	}), run: exportPopRecord},
 }
 
-// save writes content into a file in the folder of -f, and prints its name. JSON
+// writeExport writes content into a file in the folder of -f, and prints its name. JSON
 // members called clientInfo stay on one line.
-func (c *call) save(name string, content any, end string) error {
-	path := c.or("f", "/tmp/rocketmq/export") + "/" + name
+func (c *invocation) writeExport(name string, content any, end string) error {
+	path := c.valueOr("f", "/tmp/rocketmq/export") + "/" + name
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return fmt.Errorf("exporting: %w", err)
 	}
-	if err := os.WriteFile(path, []byte(pretty(protocol.Marshal(content), "clientInfo")), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(indentJSON(protocol.Marshal(content), "clientInfo")), 0o644); err != nil {
 		return fmt.Errorf("exporting: %w", err)
 	}
 	c.printf("export %s success%s", path, end)
 	return nil
 }
 
-func exportMetadata(c *call) error {
+func exportMetadata(c *invocation) error {
 	if c.has("b") {
-		return c.exportBroker(c.given["b"])
+		return c.exportBroker(c.options["b"])
 	}
-	masters, err := c.chosen(false)
+	masters, err := c.targetBrokers(false)
 	if err != nil {
 		return err
 	}
@@ -84,31 +84,31 @@ func exportMetadata(c *call) error {
 		file = "subscriptionGroup.json"
 		delete(content, "topicConfigTable")
 	}
-	return c.save(file, content, "\n")
+	return c.writeExport(file, content, "\n")
 }
 
 // exportBroker writes one table of one broker, with its version.
-func (c *call) exportBroker(addr string) error {
+func (c *invocation) exportBroker(addr string) error {
 	switch {
 	case c.has("t"):
 		topics, err := c.userTopics(addr)
 		if err != nil {
 			return err
 		}
-		return c.save("topic.json", map[string]any{"dataVersion": topics.DataVersion, "topicConfigTable": topics.TopicConfigTable}, "")
+		return c.writeExport("topic.json", map[string]any{"dataVersion": topics.DataVersion, "topicConfigTable": topics.TopicConfigTable}, "")
 	case c.has("g"):
 		groups, err := c.userGroups(addr)
 		if err != nil {
 			return err
 		}
-		return c.save("subscriptionGroup.json", map[string]any{"dataVersion": groups.DataVersion, "subscriptionGroupTable": groups.SubscriptionGroupTable}, "")
+		return c.writeExport("subscriptionGroup.json", map[string]any{"dataVersion": groups.DataVersion, "subscriptionGroupTable": groups.SubscriptionGroupTable}, "")
 	}
 	return usagef("-b needs -t or -g, for one table")
 }
 
 // userTopics returns the topics of a broker, without its system topics. Topics for
 // retries and dead letters are included only with -s.
-func (c *call) userTopics(addr string) (*protocol.TopicConfigTable, error) {
+func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error) {
 	all, err := c.node(addr).TopicConfigs(c.ctx)
 	if err != nil {
 		return nil, err
@@ -122,22 +122,22 @@ func (c *call) userTopics(addr string) (*protocol.TopicConfigTable, error) {
 	return &all, err
 }
 
-// ownGroups are groups that RocketMQ's own programs use.
-var ownGroups = []string{
+// systemGroups are groups that RocketMQ's own programs use.
+var systemGroups = []string{
 	"DEFAULT_CONSUMER", "DEFAULT_PRODUCER", toolsGroup, "SCHEDULE_CONSUMER", "FILTERSRV_CONSUMER", "__MONITOR_CONSUMER", "CLIENT_INNER_PRODUCER",
 	"SELF_TEST_P_GROUP", "SELF_TEST_C_GROUP", "CID_ONS-HTTP-PROXY", "CID_ONSAPI_PERMISSION", "CID_ONSAPI_OWNER", "CID_ONSAPI_PULL",
 }
 
-func (c *call) userGroups(addr string) (*protocol.SubscriptionGroupTable, error) {
+func (c *invocation) userGroups(addr string) (*protocol.SubscriptionGroupTable, error) {
 	all, err := c.node(addr).GroupConfigs(c.ctx)
 	maps.DeleteFunc(all.SubscriptionGroupTable, func(name string, _ protocol.SubscriptionGroupConfig) bool {
-		return strings.HasPrefix(name, protocol.PrefixSystemGroup) || slices.Contains(ownGroups, name)
+		return strings.HasPrefix(name, protocol.PrefixSystemGroup) || slices.Contains(systemGroups, name)
 	})
 	return &all, err
 }
 
-// only returns the entries of a table that have one of the keys.
-func only(table map[string]string, keys ...string) map[string]string {
+// pickKeys returns the entries of a table that have one of the keys.
+func pickKeys(table map[string]string, keys ...string) map[string]string {
 	part := map[string]string{}
 	for _, key := range keys {
 		if value, ok := table[key]; ok {
@@ -147,8 +147,8 @@ func only(table map[string]string, keys ...string) map[string]string {
 	return part
 }
 
-func exportConfigs(c *call) error {
-	all, err := c.replicas(c.given["c"])
+func exportConfigs(c *invocation) error {
+	all, err := c.replicas(c.options["c"])
 	if err != nil {
 		return err
 	}
@@ -161,29 +161,29 @@ func exportConfigs(c *call) error {
 		if err != nil {
 			return err
 		}
-		configs[r.name] = only(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime", "filterServerNums",
+		configs[r.name] = pickKeys(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime", "filterServerNums",
 			"flushDiskType", "maxMessageSize", "messageDelayLevel", "msgTraceTopicName", "slaveReadEnable", "traceOn", "traceTopicEnable",
 			"useTLS", "autoCreateTopicEnable", "autoCreateSubscriptionGroup")
 	}
-	return c.save("configs.json", map[string]any{"brokerConfigs": configs, "clusterScale": map[string]int{
-		"namesrvSize": len(c.names), "masterBrokerSize": len(configs), "slaveBrokerSize": len(all) - len(configs),
+	return c.writeExport("configs.json", map[string]any{"brokerConfigs": configs, "clusterScale": map[string]int{
+		"namesrvSize": len(c.nameServers), "masterBrokerSize": len(configs), "slaveBrokerSize": len(all) - len(configs),
 	}}, "")
 }
 
-func exportPopRecord(c *call) error {
+func exportPopRecord(c *invocation) error {
 	if !c.has("b") {
-		all, err := c.replicas(c.given["c"])
-		return errors.Join(err, each(all, c.exportPops))
+		all, err := c.replicas(c.options["c"])
+		return errors.Join(err, forEach(all, c.exportPopRecordOf))
 	}
-	config, err := c.node(c.given["b"]).Config(c.ctx, admin.Broker)
+	config, err := c.node(c.options["b"]).Config(c.ctx, admin.Broker)
 	if err != nil {
 		return err
 	}
-	return c.exportPops(replica{name: config["brokerName"], addr: c.given["b"]})
+	return c.exportPopRecordOf(replica{name: config["brokerName"], addr: c.options["b"]})
 }
 
-func (c *call) exportPops(r replica) (err error) {
-	dry, outcome := c.yes("d", false), ""
+func (c *invocation) exportPopRecordOf(r replica) (err error) {
+	dry, outcome := c.bool("d", false), ""
 	if !dry {
 		err = c.exec(c.slowNode(r.addr, 30*time.Second), protocol.NewRequest(protocol.CodePopRollback, nil))
 	}
@@ -194,20 +194,20 @@ func (c *call) exportPops(r replica) (err error) {
 	return err
 }
 
-// through is the traffic of a broker, with the names that the file has for it.
-type through struct {
+// throughput is the traffic of a broker, with the names that the file has for it.
+type throughput struct {
 	tps    map[string]float64
 	oneDay map[string]int64 // messages
 }
 
-func exportMetrics(c *call) error {
+func exportMetrics(c *invocation) error {
 	all, err := c.masters()
 	if err != nil {
 		return err
 	}
 	report, totalTPS, totalOneDay := map[string]any{}, map[string]float64{}, map[string]int64{}
 	for _, r := range all {
-		one, traffic, err := c.measure(r.addr)
+		one, traffic, err := c.brokerMetrics(r.addr)
 		if err != nil {
 			return err
 		}
@@ -219,13 +219,13 @@ func exportMetrics(c *call) error {
 			totalOneDay[name] += count
 		}
 	}
-	return c.save("metrics.json", map[string]any{
+	return c.writeExport("metrics.json", map[string]any{
 		"evaluateReport": report, "totalData": map[string]any{"totalTps": totalTPS, "totalOneDayNum": totalOneDay},
 	}, "")
 }
 
-// measure returns the part of the file that is about one broker.
-func (c *call) measure(addr string) (map[string]any, *through, error) {
+// brokerMetrics returns the part of the file that is about one broker.
+func (c *invocation) brokerMetrics(addr string) (map[string]any, *throughput, error) {
 	info, err := c.node(addr).RuntimeInfo(c.ctx)
 	if err != nil {
 		return nil, nil, err
@@ -242,37 +242,37 @@ func (c *call) measure(addr string) (map[string]any, *through, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	traffic, err := c.through(addr, info)
+	traffic, err := c.readThroughput(addr, info)
 	if err != nil {
 		return nil, nil, err
 	}
-	env := only(info, "totalMemKBytes")
+	env := pickKeys(info, "totalMemKBytes")
 	if threads, ok := config["clientCallbackExecutorThreads"]; ok { // by default one for each processor
 		env["cpuNum"] = threads
 	}
 	return map[string]any{
 		"runtimeEnv": env,
 		"runtimeQuota": map[string]any{
-			"diskRatio": only(info, "commitLogDiskRatio", "consumeQueueDiskRatio"), "tps": traffic.tps, "oneDayNum": traffic.oneDay,
+			"diskRatio": pickKeys(info, "commitLogDiskRatio", "consumeQueueDiskRatio"), "tps": traffic.tps, "oneDayNum": traffic.oneDay,
 			"messageAverageSize": info["putMessageAverageSize"], "topicSize": len(topics.TopicConfigTable), "groupSize": len(groups.SubscriptionGroupTable),
 		},
-		"runtimeVersion": map[string]any{"rocketmqVersion": protocol.VersionDesc, "clientInfo": c.clients(groups)},
+		"runtimeVersion": map[string]any{"rocketmqVersion": protocol.VersionDesc, "clientInfo": c.clientVersions(groups)},
 	}, traffic, nil
 }
 
-// through reads the traffic that a broker reports. Missing values are 0.
-func (c *call) through(addr string, info brokerInfo) (*through, error) {
-	half, err := c.traffic([]string{addr}, "TOPIC_PUT_NUMS", protocol.TopicHalf)
+// readThroughput reads the traffic that a broker reports. Missing values are 0.
+func (c *invocation) readThroughput(addr string, info runtimeInfo) (*throughput, error) {
+	half, err := c.sumTraffic([]string{addr}, "TOPIC_PUT_NUMS", protocol.TopicHalf)
 	if err != nil {
 		return nil, err
 	}
-	delayed, err := c.traffic([]string{addr}, "TOPIC_PUT_NUMS", protocol.TopicSchedule)
+	delayed, err := c.sumTraffic([]string{addr}, "TOPIC_PUT_NUMS", protocol.TopicSchedule)
 	if err != nil {
 		return nil, err
 	}
-	return &through{
+	return &throughput{
 		tps: map[string]float64{
-			"normalInTps": info.number("putTps"), "normalOutTps": info.number("getTransferredTps"),
+			"normalInTps": info.float("putTps"), "normalOutTps": info.float("getTransferredTps"),
 			"transInTps": half.perSecond, "scheduleInTps": delayed.perSecond,
 		},
 		oneDay: map[string]int64{
@@ -282,11 +282,11 @@ func (c *call) through(addr string, info brokerInfo) (*through, error) {
 	}, nil
 }
 
-// clients returns the languages and versions of the consumers that are online.
-func (c *call) clients(groups *protocol.SubscriptionGroupTable) []string {
+// clientVersions returns the languages and versions of the consumers that are online.
+func (c *invocation) clientVersions(groups *protocol.SubscriptionGroupTable) []string {
 	kinds := map[string]bool{}
 	for group := range groups.SubscriptionGroupTable {
-		members, _ := c.members(group) // most groups of a table are offline
+		members, _ := c.consumerConnections(group) // most groups of a table are offline
 		for _, m := range members.ConnectionSet {
 			kinds[m.Language.String()+"%"+protocol.VersionName(m.Version)] = true
 		}

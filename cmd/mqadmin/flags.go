@@ -16,62 +16,62 @@ import (
 // its parser (commons-cli) and not that of package flag.
 type flag struct {
 	short, long string
-	about       string
-	form        form
+	usage       string
+	kind        flagKind
 }
 
 type flags []flag
 
-// form says how a flag is used. A flag without a form takes a text and is optional. The
+// flagKind says how a flag is used. A flag without a form takes a text and is optional. The
 // text must not be empty: a script with an unset variable must not delete everything
 // instead of one thing.
-type form uint16
+type flagKind uint16
 
 const (
-	required form = 1 << iota // has to be given
-	either                    // of those marked so exactly one has to be given
-	some                      // of those marked so at least one has to be given
-	toggle                    // takes no value
-	number                    // takes a whole number
-	count                     // takes a whole number of 32 bits
-	yesNo                     // takes true or false
-	moment                    // takes a time, as parseTime does
-	blank                     // takes an empty text, too
+	required   flagKind = 1 << iota // has to be given
+	oneOf                           // of those marked so exactly one has to be given
+	anyOf                           // of those marked so at least one has to be given
+	noValue                         // takes no value
+	int64Value                      // takes a whole number
+	int32Value                      // takes a whole number of 32 bits
+	boolValue                       // takes true or false
+	timeValue                       // takes a time, as parseTime does
+	allowEmpty                      // takes an empty text, too
 )
 
-// common are the flags that every command takes.
-var common = flags{
-	{"h", "help", "print this", toggle},
+// commonFlags are the flags that every command takes.
+var commonFlags = flags{
+	{"h", "help", "print this", noValue},
 	{"n", "namesrvAddr", "`HOST:PORT` of the name servers, with a semicolon between them; default: NAMESRV_ADDR of the environment", 0},
 }
 
 // The brokers that a command goes to; see call.chosen.
 var (
-	oneOrMasters = flags{
-		{"b", "brokerAddr", "`HOST:PORT` of one broker", either},
-		{"c", "clusterName", "the masters of this cluster", either},
+	brokerOrMastersFlags = flags{
+		{"b", "brokerAddr", "`HOST:PORT` of one broker", oneOf},
+		{"c", "clusterName", "the masters of this cluster", oneOf},
 	}
-	oneOrAll = flags{
-		{"b", "brokerAddr", "`HOST:PORT` of one broker", either},
-		{"c", "clusterName", "all brokers of this cluster", either},
+	brokerOrAllFlags = flags{
+		{"b", "brokerAddr", "`HOST:PORT` of one broker", oneOf},
+		{"c", "clusterName", "all brokers of this cluster", oneOf},
 	}
-	// oneOrCluster are the flags of commands that accept both; -b then wins.
-	oneOrCluster = flags{
-		{"b", "brokerAddr", "`HOST:PORT` of one broker", some},
-		{"c", "clusterName", "the brokers of this cluster, if -b is not given", some},
+	// brokerOrClusterFlags are the flags of commands that accept both; -b then wins.
+	brokerOrClusterFlags = flags{
+		{"b", "brokerAddr", "`HOST:PORT` of one broker", anyOf},
+		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
 	}
 )
 
-// setting are the flags of commands that change a setting.
-var setting = flags{
+// settingFlags are the flags of commands that change a setting.
+var settingFlags = flags{
 	{"k", "key", "name of the setting", required},
-	{"v", "value", "its new value", required | blank},
+	{"v", "value", "its new value", required | allowEmpty},
 }
 
-// given are the flags of a call, by their short names.
-type given map[string]string
+// options are the flags of a call, by their short names.
+type options map[string]string
 
-func (g given) has(short string) bool {
+func (g options) has(short string) bool {
 	_, ok := g[short]
 	return ok
 }
@@ -80,8 +80,8 @@ func (g given) has(short string) bool {
 // until then. As in Java's tool, the first of repeated flags counts, and words that
 // belong to no flag are ignored: people write `topicList -c CLUSTER`, where -c takes no
 // value.
-func (f flags) parse(args []string) (given, error) {
-	all, g, last := slices.Concat(f, common), given{}, ""
+func (f flags) parse(args []string) (options, error) {
+	all, g, last := slices.Concat(f, commonFlags), options{}, ""
 	for len(args) > 0 {
 		arg := args[0]
 		args = args[1:]
@@ -96,8 +96,8 @@ func (f flags) parse(args []string) (given, error) {
 		if err != nil {
 			return g, err
 		}
-		if fl.form&toggle == 0 && !hasValue {
-			if len(args) == 0 || all.knows(args[0]) {
+		if fl.kind&noValue == 0 && !hasValue {
+			if len(args) == 0 || all.isFlag(args[0]) {
 				return g, usagef("-%s needs a value", fl.short)
 			}
 			value, args = args[0], args[1:]
@@ -105,25 +105,25 @@ func (f flags) parse(args []string) (given, error) {
 		value = protocol.Trim(value)
 		last = value
 		switch {
-		case value == "" && fl.form&(toggle|blank) == 0:
+		case value == "" && fl.kind&(noValue|allowEmpty) == 0:
 			return g, usagef("-%s needs a value", fl.short)
-		case !fl.takes(value):
-			return g, usagef("-%s %s: want %s", fl.short, value, fl.wants())
+		case !fl.accepts(value):
+			return g, usagef("-%s %s: want %s", fl.short, value, fl.valueFormat())
 		}
 		if !g.has(fl.short) {
 			g[fl.short] = value
 		}
 	}
-	return g, f.complete(g)
+	return g, f.checkRequired(g)
 }
 
 func looksLikeFlag(arg string) bool {
 	return strings.HasPrefix(arg, "-") && strings.Trim(arg, "-") != ""
 }
 
-// knows reports whether an argument is a flag. All others are values, even if they
+// isFlag reports whether an argument is a flag. All others are values, even if they
 // begin with a dash: -1, or the -message.type that removes an attribute of a topic.
-func (f flags) knows(arg string) bool {
+func (f flags) isFlag(arg string) bool {
 	if !looksLikeFlag(arg) {
 		return false
 	}
@@ -136,99 +136,99 @@ func (f flags) knows(arg string) bool {
 func (f flags) match(arg string) (fl flag, value string, hasValue bool, err error) {
 	long := strings.HasPrefix(arg, "--")
 	name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
-	var begun []string
+	var prefixed []string
 	for _, one := range f {
 		if one.long == name || one.short == name && !long {
 			return one, value, hasValue, nil
 		}
 		if strings.HasPrefix(one.long, name) && (long || len(name) > 1) {
-			fl, begun = one, append(begun, "--"+one.long)
+			fl, prefixed = one, append(prefixed, "--"+one.long)
 		}
 	}
-	switch len(begun) {
+	switch len(prefixed) {
 	case 0:
-		return f.glued(arg)
+		return f.matchAttached(arg)
 	case 1:
 		return fl, value, hasValue, nil
 	}
-	return fl, "", false, usagef("%s may mean %s", arg, strings.Join(begun, " or "))
+	return fl, "", false, usagef("%s may mean %s", arg, strings.Join(prefixed, " or "))
 }
 
-// glued finds the flag of an argument -tVALUE.
-func (f flags) glued(arg string) (fl flag, value string, hasValue bool, err error) {
+// matchAttached finds the flag of an argument -tVALUE.
+func (f flags) matchAttached(arg string) (fl flag, value string, hasValue bool, err error) {
 	for _, fl := range f {
-		if fl.short == arg[1:2] && fl.form&toggle == 0 {
+		if fl.short == arg[1:2] && fl.kind&noValue == 0 {
 			return fl, arg[2:], true, nil
 		}
 	}
 	return fl, "", false, usagef("there is no flag %s", arg)
 }
 
-func (fl *flag) takes(value string) bool {
+func (fl *flag) accepts(value string) bool {
 	switch {
-	case fl.form&toggle != 0:
+	case fl.kind&noValue != 0:
 		return value == ""
-	case fl.form&number != 0:
+	case fl.kind&int64Value != 0:
 		_, err := strconv.ParseInt(value, 10, 64)
 		return err == nil
-	case fl.form&count != 0:
+	case fl.kind&int32Value != 0:
 		_, err := strconv.ParseInt(value, 10, 32)
 		return err == nil
-	case fl.form&yesNo != 0:
+	case fl.kind&boolValue != 0:
 		return strings.EqualFold(value, "true") || strings.EqualFold(value, "false")
-	case fl.form&moment != 0:
+	case fl.kind&timeValue != 0:
 		_, ok := parseTime(value)
 		return ok
 	}
 	return true
 }
 
-func (fl *flag) wants() string {
+func (fl *flag) valueFormat() string {
 	switch {
-	case fl.form&toggle != 0:
+	case fl.kind&noValue != 0:
 		return "no value"
-	case fl.form&number != 0:
+	case fl.kind&int64Value != 0:
 		return "a whole number"
-	case fl.form&count != 0:
+	case fl.kind&int32Value != 0:
 		return "a whole number of 32 bits"
-	case fl.form&moment != 0:
+	case fl.kind&timeValue != 0:
 		return "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS"
 	}
 	return "true or false"
 }
 
-// complete returns an error if required flags are missing.
-func (f flags) complete(g given) error {
-	choice, chosen := map[form][]string{}, map[form]int{}
+// checkRequired returns an error if required flags are missing.
+func (f flags) checkRequired(g options) error {
+	choice, chosen := map[flagKind][]string{}, map[flagKind]int{}
 	for _, fl := range f {
-		if fl.form&required != 0 && !g.has(fl.short) {
-			return usagef("-%s is missing: %s", fl.short, fl.about)
+		if fl.kind&required != 0 && !g.has(fl.short) {
+			return usagef("-%s is missing: %s", fl.short, fl.usage)
 		}
-		kind := fl.form & (either | some)
+		kind := fl.kind & (oneOf | anyOf)
 		choice[kind] = append(choice[kind], "-"+fl.short)
 		if g.has(fl.short) {
 			chosen[kind]++
 		}
 	}
 	switch {
-	case len(choice[either]) > 0 && chosen[either] != 1:
-		return usagef("give one of %s", strings.Join(choice[either], " and "))
-	case len(choice[some]) > 0 && chosen[some] == 0:
-		return usagef("give %s", strings.Join(choice[some], " or "))
+	case len(choice[oneOf]) > 0 && chosen[oneOf] != 1:
+		return usagef("give one of %s", strings.Join(choice[oneOf], " and "))
+	case len(choice[anyOf]) > 0 && chosen[anyOf] == 0:
+		return usagef("give %s", strings.Join(choice[anyOf], " or "))
 	}
 	return nil
 }
 
 func (c *command) printHelp(out io.Writer) {
-	fmt.Fprintf(out, "mqadmin %s: %s\n\n", c.name, c.about)
-	for _, fl := range slices.Concat(c.flags, common) {
-		about := strings.ReplaceAll(fl.about, "`", "")
+	fmt.Fprintf(out, "mqadmin %s: %s\n\n", c.name, c.summary)
+	for _, fl := range slices.Concat(c.flags, commonFlags) {
+		about := strings.ReplaceAll(fl.usage, "`", "")
 		switch {
-		case fl.form&required != 0:
+		case fl.kind&required != 0:
 			about += " (required)"
-		case fl.form&either != 0:
+		case fl.kind&oneOf != 0:
 			about += " (one of those marked so)"
-		case fl.form&some != 0:
+		case fl.kind&anyOf != 0:
 			about += " (at least one of those marked so)"
 		}
 		fmt.Fprintf(out, "  -%-4s --%-28s %s\n", fl.short+",", fl.long, about)
@@ -240,10 +240,10 @@ func split(text, separators string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(separators, r) })
 }
 
-// words returns an error if a flag has others than these, with commas between them. Java's brokers
+// checkChoices returns an error if a flag has others than these, with commas between them. Java's brokers
 // ignore those, and say that they did what they were told.
-func (c *call) words(short string, known ...string) error {
-	for _, word := range c.list(short) {
+func (c *invocation) checkChoices(short string, known ...string) error {
+	for _, word := range c.commaList(short) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, word) }) {
 			return usagef("-%s %s: want %s", short, word, strings.Join(known, ", "))
 		}
@@ -251,10 +251,10 @@ func (c *call) words(short string, known ...string) error {
 	return nil
 }
 
-// list returns the items of a flag that takes several, with commas between them.
-func (c *call) list(short string) []string {
+// commaList returns the items of a flag that takes several, with commas between them.
+func (c *invocation) commaList(short string) []string {
 	var all []string
-	for item := range strings.SplitSeq(c.given[short], ",") {
+	for item := range strings.SplitSeq(c.options[short], ",") {
 		if item != "" {
 			all = append(all, protocol.Trim(item))
 		}
@@ -262,16 +262,16 @@ func (c *call) list(short string) []string {
 	return all
 }
 
-// or returns the value of a flag, or a default if the flag is not given.
-func (g given) or(short, def string) string {
+// valueOr returns the value of a flag, or a default if the flag is not given.
+func (g options) valueOr(short, def string) string {
 	if v, ok := g[short]; ok {
 		return v
 	}
 	return def
 }
 
-// number returns the value of a flag that takes a number.
-func (g given) number(short string, def int64) int64 {
+// int64 returns the value of a flag that takes a number.
+func (g options) int64(short string, def int64) int64 {
 	if n, err := strconv.ParseInt(g[short], 10, 64); err == nil {
 		return n
 	}
@@ -279,16 +279,16 @@ func (g given) number(short string, def int64) int64 {
 }
 
 // int32 returns the value of a flag that takes a 32-bit number.
-func (g given) int32(short string, def int32) int32 { return int32(g.number(short, int64(def))) }
+func (g options) int32(short string, def int32) int32 { return int32(g.int64(short, int64(def))) }
 
-// moment returns the value of a flag that takes a time, in ms since 1970.
-func (g given) moment(short string) int64 {
+// timestamp returns the value of a flag that takes a time, in ms since 1970.
+func (g options) timestamp(short string) int64 {
 	ms, _ := parseTime(g[short])
 	return ms
 }
 
-// yes returns the value of a flag that takes true or false.
-func (g given) yes(short string, def bool) bool {
+// bool returns the value of a flag that takes true or false.
+func (g options) bool(short string, def bool) bool {
 	if v, ok := g[short]; ok {
 		return strings.EqualFold(v, "true")
 	}

@@ -189,9 +189,9 @@ func TestStatusFiles(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	out := untilWritten{word: "endRound", done: stop}
-	var complaints bytes.Buffer
-	if code := run(ctx, []string{"startMonitoring", "-n", cluster.NameServer()}, &out, &complaints); code != 0 || !strings.Contains(out.String(), "maybe blocked") {
-		t.Errorf("startMonitoring ends with %d\n%s%s", code, &out, &complaints)
+	var stderr bytes.Buffer
+	if code := run(ctx, []string{"startMonitoring", "-n", cluster.NameServer()}, &out, &stderr); code != 0 || !strings.Contains(out.String(), "maybe blocked") {
+		t.Errorf("startMonitoring ends with %d\n%s%s", code, &out, &stderr)
 	}
 }
 

@@ -45,11 +45,11 @@ import (
 
 // command is one of mqadmin's.
 type command struct {
-	name  string
-	about string
-	flags flags
-	run   func(*call) error
-	alias string
+	name    string
+	summary string
+	flags   flags
+	run     func(*invocation) error
+	alias   string
 }
 
 // commands are in the order of the help.
@@ -92,7 +92,7 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 	if help {
 		args = args[1:]
 	}
-	cmd := find(args[0])
+	cmd := findCommand(args[0])
 	if cmd == nil {
 		return usagef("there is no command %s; `mqadmin help` lists them", args[0])
 	}
@@ -104,7 +104,7 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 	if err != nil {
 		return fmt.Errorf("%w; `mqadmin help %s` lists the flags", err, cmd.name)
 	}
-	c, err := newCall(ctx, given, out, errOut)
+	c, err := newInvocation(ctx, given, out, errOut)
 	if err != nil {
 		return err
 	}
@@ -112,8 +112,8 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 	return cmd.run(c)
 }
 
-// find ignores the case of names, as Java's tool does.
-func find(name string) *command {
+// findCommand ignores the case of names, as Java's tool does.
+func findCommand(name string) *command {
 	for i := range commands {
 		if c := &commands[i]; strings.EqualFold(c.name, name) || c.alias != "" && strings.EqualFold(c.alias, name) {
 			return c
@@ -125,7 +125,7 @@ func find(name string) *command {
 func printCommands(out io.Writer) {
 	fmt.Fprintln(out, "mqadmin inspects and changes RocketMQ clusters. Its commands:")
 	for _, c := range commands {
-		fmt.Fprintf(out, "   %-35s %s\n", c.name, c.about)
+		fmt.Fprintf(out, "   %-35s %s\n", c.name, c.summary)
 	}
 	fmt.Fprintln(out, "\n`mqadmin help COMMAND` shows the flags of a command.")
 }

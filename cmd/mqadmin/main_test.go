@@ -28,7 +28,7 @@ import (
 const asTool = "RMQBENCH_TEST_AS_MQADMIN"
 
 func TestMain(m *testing.M) {
-	askTimeout = time.Minute // a broker may stall on a busy machine
+	requestTimeout = time.Minute // a broker may stall on a busy machine
 	if os.Getenv(asTool) != "" {
 		main()
 	}
@@ -62,9 +62,9 @@ func transcript(t *testing.T, names string, places []string, steps []step) {
 // execute runs a command and returns what it wrote anywhere.
 func execute(t *testing.T, line string) (string, int) {
 	t.Helper()
-	var out, complaints bytes.Buffer
-	code := run(t.Context(), strings.Fields(line), &out, &complaints)
-	return out.String() + complaints.String(), code
+	var out, stderr bytes.Buffer
+	code := run(t.Context(), strings.Fields(line), &out, &stderr)
+	return out.String() + stderr.String(), code
 }
 
 // await repeats a command until it prints what it has to: brokers take a moment to count
@@ -214,13 +214,13 @@ func answering(t *testing.T, answers map[protocol.RequestCode]any) string {
 	t.Helper()
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
-	for code, answer := range answers {
+	for code, result := range answers {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
-			if header, ok := answer.(protocol.Header); ok {
+			if header, ok := result.(protocol.Header); ok {
 				resp.Header = header
 			} else {
-				resp.Body = protocol.Marshal(answer)
+				resp.Body = protocol.Marshal(result)
 			}
 			r.Reply(resp)
 		})
@@ -277,11 +277,11 @@ func TestOneBrokerDown(t *testing.T) {
 // A name server that does not answer is asked once, and not before each question.
 func TestOneNameServerDown(t *testing.T) {
 	t.Parallel()
-	var asked atomic.Int32
+	var request atomic.Int32
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
 	s.HandleRest(func(r *remoting.Request) {
-		asked.Add(1)
+		request.Add(1)
 		r.Ignore()
 		r.Conn.Close()
 	})
@@ -294,8 +294,8 @@ func TestOneNameServerDown(t *testing.T) {
 		protocol.CodeGetRouteInfoByTopic:           &protocol.TopicRouteData{},
 	})
 	out, code := execute(t, "topicList -c -n "+down.String()+";"+up)
-	if code != 0 || !regexp.MustCompile(`\n {22}Orders +\n {22}Returns +\n$`).MatchString(out) || asked.Load() != 1 {
-		t.Errorf("it asks %d times, ends with %d and prints\n%s", asked.Load(), code, out)
+	if code != 0 || !regexp.MustCompile(`\n {22}Orders +\n {22}Returns +\n$`).MatchString(out) || request.Load() != 1 {
+		t.Errorf("it asks %d times, ends with %d and prints\n%s", request.Load(), code, out)
 	}
 }
 
@@ -305,10 +305,10 @@ func TestRepeat(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	var out bytes.Buffer
-	complaints := untilWritten{word: "\n", done: stop}
-	code := run(ctx, strings.Fields("haStatus -b 127.0.0.1:1 -i 1"), &out, &complaints)
-	if code != 0 || !strings.HasPrefix(complaints.String(), "mqadmin: asking 127.0.0.1:1: ") {
-		t.Errorf("ends with %d\n%s%s", code, &out, &complaints)
+	stderr := untilWritten{word: "\n", done: stop}
+	code := run(ctx, strings.Fields("haStatus -b 127.0.0.1:1 -i 1"), &out, &stderr)
+	if code != 0 || !strings.HasPrefix(stderr.String(), "mqadmin: asking 127.0.0.1:1: ") {
+		t.Errorf("ends with %d\n%s%s", code, &out, &stderr)
 	}
 }
 
@@ -317,12 +317,12 @@ func TestFlags(t *testing.T) {
 	t.Parallel()
 	sample := flags{
 		{"t", "topic", "", required},
-		{"b", "brokerAddr", "", either},
-		{"c", "clusterName", "", either},
+		{"b", "brokerAddr", "", oneOf},
+		{"c", "clusterName", "", oneOf},
 		{"a", "attributes", "", 0},
-		{"i", "index", "", number},
-		{"o", "order", "", yesNo},
-		{"l", "list", "", toggle},
+		{"i", "index", "", int64Value},
+		{"o", "order", "", boolValue},
+		{"l", "list", "", noValue},
 		{"bn", "brokerName", "", 0},
 		{"s", "unit", "", 0},
 		{"cf", "checkFrom", "", 0},
@@ -330,24 +330,24 @@ func TestFlags(t *testing.T) {
 	}
 	for _, c := range []struct {
 		line  string
-		want  given
+		want  options
 		wrong string
 	}{
-		{"-t x -b y", given{"t": "x", "b": "y"}, ""},
-		{"-tx -b=y", given{"t": "x", "b": "y"}, ""},
-		{"--topic x --brokerAddr=y", given{"t": "x", "b": "y"}, ""},
-		{"-topic x -clusterName=y", given{"t": "x", "c": "y"}, ""},
-		{"--top x -clu y", given{"t": "x", "c": "y"}, ""},
-		{"--t x -c y", given{"t": "x", "c": "y"}, ""},
-		{"-t x -c y -bn z", given{"t": "x", "c": "y", "bn": "z"}, ""},
-		{"-t x -c y -l -o TRUE", given{"t": "x", "c": "y", "l": "", "o": "TRUE"}, ""},
-		{"-t x -c y -i -1", given{"t": "x", "c": "y", "i": "-1"}, ""},
-		{"-t x -c y -i=-1", given{"t": "x", "c": "y", "i": "-1"}, ""},
-		{"-t x -c y -a +k=v,-m", given{"t": "x", "c": "y", "a": "+k=v,-m"}, ""},
-		{"-t x -c y -a -message.type", given{"t": "x", "c": "y", "a": "-message.type"}, ""},
-		{"-t x -c y -n h:1;h:2", given{"t": "x", "c": "y", "n": "h:1;h:2"}, ""},
-		{"-t x -c y -l z w -t u", given{"t": "x", "c": "y", "l": ""}, ""},
-		{"- -t x -- -c y", given{"t": "x", "c": "y"}, ""},
+		{"-t x -b y", options{"t": "x", "b": "y"}, ""},
+		{"-tx -b=y", options{"t": "x", "b": "y"}, ""},
+		{"--topic x --brokerAddr=y", options{"t": "x", "b": "y"}, ""},
+		{"-topic x -clusterName=y", options{"t": "x", "c": "y"}, ""},
+		{"--top x -clu y", options{"t": "x", "c": "y"}, ""},
+		{"--t x -c y", options{"t": "x", "c": "y"}, ""},
+		{"-t x -c y -bn z", options{"t": "x", "c": "y", "bn": "z"}, ""},
+		{"-t x -c y -l -o TRUE", options{"t": "x", "c": "y", "l": "", "o": "TRUE"}, ""},
+		{"-t x -c y -i -1", options{"t": "x", "c": "y", "i": "-1"}, ""},
+		{"-t x -c y -i=-1", options{"t": "x", "c": "y", "i": "-1"}, ""},
+		{"-t x -c y -a +k=v,-m", options{"t": "x", "c": "y", "a": "+k=v,-m"}, ""},
+		{"-t x -c y -a -message.type", options{"t": "x", "c": "y", "a": "-message.type"}, ""},
+		{"-t x -c y -n h:1;h:2", options{"t": "x", "c": "y", "n": "h:1;h:2"}, ""},
+		{"-t x -c y -l z w -t u", options{"t": "x", "c": "y", "l": ""}, ""},
+		{"- -t x -- -c y", options{"t": "x", "c": "y"}, ""},
 
 		{"-t x", nil, "give one of -b and -c"},
 		{"-t x -b y -c z", nil, "give one of -b and -c"},
@@ -379,8 +379,8 @@ func TestCommandTable(t *testing.T) {
 	t.Parallel()
 	names := map[string]bool{}
 	for _, c := range commands {
-		if c.name == "" || c.about == "" || c.run == nil {
-			t.Errorf("command %q is about %q, and runs: %t", c.name, c.about, c.run != nil)
+		if c.name == "" || c.summary == "" || c.run == nil {
+			t.Errorf("command %q is about %q, and runs: %t", c.name, c.summary, c.run != nil)
 		}
 		for _, name := range []string{c.name, c.alias} {
 			if names[strings.ToLower(name)] && name != "" {
@@ -389,9 +389,9 @@ func TestCommandTable(t *testing.T) {
 			names[strings.ToLower(name)] = true
 		}
 		taken := map[string]bool{}
-		for _, f := range slices.Concat(c.flags, common) {
-			if f.short == "" || f.about == "" {
-				t.Errorf("%s has a flag -%s --%s about %q", c.name, f.short, f.long, f.about)
+		for _, f := range slices.Concat(c.flags, commonFlags) {
+			if f.short == "" || f.usage == "" {
+				t.Errorf("%s has a flag -%s --%s about %q", c.name, f.short, f.long, f.usage)
 			}
 			for _, name := range []string{"-" + f.short, "--" + f.long} {
 				if taken[name] {
@@ -422,7 +422,7 @@ func TestDocumentedCommands(t *testing.T) {
 			}
 			for _, m := range regexp.MustCompile(`mqadmin ([a-z]\w+)([^\n#|;)]*)`).FindAllStringSubmatch(code, -1) {
 				found++
-				if c := find(m[1]); c == nil {
+				if c := findCommand(m[1]); c == nil {
 					t.Errorf("%s: there is no command %s", page, m[1])
 				} else if _, err := c.flags.parse(strings.Fields(m[2])); err != nil {
 					t.Errorf("%s: %s: %v", page, m[0], err)

@@ -33,13 +33,13 @@ func TestMessages(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	addr, folder := cluster.Brokers()[0].Addr, t.TempDir()
+	addr, dir := cluster.Brokers()[0].Addr, t.TempDir()
 	sent, code := execute(t, "sendMessage -t broker-a -p hello -k key-1 -c red -m true -n "+cluster.NameServer())
 	row := regexp.MustCompile(`^#Broker Name {22}#QID  #Send Result {12}#MsgId\nbroker-a {26}0     SEND_OK {17}([0-9A-F]{32})\n$`).FindStringSubmatch(sent)
 	if row == nil {
 		t.Fatalf("sendMessage ends with %d\n%s", code, sent)
 	}
-	places := []string{"UNIQUE", row[1], "BROKER", addr, "FOLDER", folder}
+	places := []string{"UNIQUE", row[1], "BROKER", addr, "FOLDER", dir}
 	t.Cleanup(func() { _ = os.Remove("/tmp/rocketmq/msgbodys/" + row[1]) })
 	transcript(t, cluster.NameServer(), places, []step{{"sendMessage -t " + protocol.TopicTrace + " -k UNIQUE -p " + consumedTrace, 0, `SEND_OK`}})
 	await(t, "queryMsgTraceById -i "+row[1]+" -n "+cluster.NameServer(), "Sub ") // the index has all that is sent
@@ -48,7 +48,7 @@ func TestMessages(t *testing.T) {
 	transcript(t, cluster.NameServer(), places, laterSteps)
 	eager(t, addr)
 	transcript(t, cluster.NameServer(), places, eagerSteps)
-	if text, err := os.ReadFile(filepath.Join(folder, "metadata.json")); err != nil || !strings.Contains(string(text), "\n\t\t\"shelf\":{\n") {
+	if text, err := os.ReadFile(filepath.Join(dir, "metadata.json")); err != nil || !strings.Contains(string(text), "\n\t\t\"shelf\":{\n") {
 		t.Errorf("exportMetadata wrote\n%s (%v)", text, err)
 	}
 }
@@ -129,13 +129,13 @@ func eager(t *testing.T, addr string) {
 	t.Helper()
 	member := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(member.Close)
-	for code, answer := range map[protocol.RequestCode]any{
+	for code, result := range map[protocol.RequestCode]any{
 		protocol.CodeGetConsumerRunningInfo: &protocol.ConsumerRunningInfo{Properties: map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY"}},
 		protocol.CodeConsumeMessageDirectly: &protocol.ConsumeDirectlyResult{AutoCommit: true, ConsumeResult: "CR_SUCCESS"},
 	} {
 		member.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
-			resp.Body = protocol.Marshal(answer)
+			resp.Body = protocol.Marshal(result)
 			r.Reply(resp)
 		})
 	}
@@ -164,14 +164,14 @@ func TestTagsUntil(t *testing.T) {
 		{"sendMessage -t broker-a -p x -c red", 0, "SEND_OK"},
 	})
 	await(t, "topicStatus -t broker-a -n "+cluster.NameServer(), `(?m)^broker-a +0 +0 +3 `)
-	c, err := newCall(t.Context(), given{}, bufio.NewWriter(io.Discard), io.Discard)
+	c, err := newInvocation(t.Context(), options{}, bufio.NewWriter(io.Discard), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.client.Close()
 	var got []int64
 	q := queue{protocol.MessageQueue{Topic: "broker-a", BrokerName: "broker-a"}, cluster.Brokers()[0].Addr}
-	err = c.walk(q, toolsGroup, "red", 0, 2, func(p *pulled) {
+	err = c.pullRange(q, toolsGroup, "red", 0, 2, func(p *pullResult) {
 		for i := range p.messages {
 			got = append(got, p.messages[i].QueueOffset)
 		}
@@ -193,12 +193,12 @@ func TestNoProgress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := newCall(t.Context(), given{}, bufio.NewWriter(io.Discard), io.Discard)
+	c, err := newInvocation(t.Context(), options{}, bufio.NewWriter(io.Discard), io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.client.Close()
-	err = c.walk(queue{addr: addr.String()}, toolsGroup, "*", 1, 5, func(*pulled) {})
+	err = c.pullRange(queue{addr: addr.String()}, toolsGroup, "*", 1, 5, func(*pullResult) {})
 	if err == nil || !strings.Contains(err.Error(), "does not go on after offset 1") {
 		t.Error(err)
 	}
@@ -238,7 +238,7 @@ func TestInflate(t *testing.T) {
 		{"cut short", protocol.SysFlagCompressionLZ4, byJava[:len(byJava)-5], ""},
 	} {
 		m := protocol.Message{Body: c.body, SysFlag: protocol.SysFlagCompressed | c.kind}
-		inflate(&m)
+		decompressBody(&m)
 		want, flag := c.want, c.kind
 		if want == "" { // stays as it is
 			want, flag = string(c.body), c.kind|protocol.SysFlagCompressed

@@ -10,13 +10,13 @@ import (
 	"rmqbench/refbroker/admin"
 )
 
-// withMillis is the form in which Java's tool writes most times; the others are time.DateTime.
-const withMillis = "2006-01-02 15:04:05,000"
+// dateTimeMillis is the form in which Java's tool writes most times; the others are time.DateTime.
+const dateTimeMillis = "2006-01-02 15:04:05,000"
 
-// set has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
+// updateSetting has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
 // setting that it does not have, and Java's of a value that it cannot read.
-func (c *call) set(addr string, kind admin.NodeKind) error {
-	key, value := c.given["k"], c.given["v"]
+func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
+	key, value := c.options["k"], c.options["v"]
 	if err := c.node(addr).UpdateConfig(c.ctx, kind, key, value); err != nil {
 		return err
 	}
@@ -32,8 +32,8 @@ func (c *call) set(addr string, kind admin.NodeKind) error {
 }
 
 // printConfigs prints the settings of several nodes, each below its address.
-func (c *call) printConfigs(addrs []string, kind admin.NodeKind) error {
-	return each(addrs, func(addr string) error {
+func (c *invocation) printConfigs(addrs []string, kind admin.NodeKind) error {
+	return forEach(addrs, func(addr string) error {
 		all, err := c.node(addr).Config(c.ctx, kind)
 		if err == nil {
 			c.printf("============%s============\n", addr)
@@ -43,16 +43,16 @@ func (c *call) printConfigs(addrs []string, kind admin.NodeKind) error {
 	})
 }
 
-func (c *call) printSettings(all map[string]string) {
+func (c *invocation) printSettings(all map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		c.printf("%-50s=  %s\n", key, all[key])
 	}
 }
 
-// pretty lays the JSON of protocol.Marshal or MarshalUnquoted out as Java's tool does:
+// indentJSON lays the JSON of protocol.Marshal or MarshalUnquoted out as Java's tool does:
 // each member has a line, unless its key is a number, and each item of a list. What Java
 // holds as a set, by the names of the members, stays on one line.
-func pretty(text []byte, sets ...string) string {
+func indentJSON(text []byte, sets ...string) string {
 	var out, around []byte // around: the brackets that are open, ( for a set
 	line := func() {
 		out = append(out, '\n')
@@ -70,7 +70,7 @@ func pretty(text []byte, sets ...string) string {
 	for i := 0; i < len(text); i++ {
 		switch b := text[i]; b {
 		case '"':
-			end := endOfText(text, i)
+			end := endOfString(text, i)
 			out = append(out, text[i:end]...)
 			i = end - 1
 		case '{', '[':
@@ -103,8 +103,8 @@ func pretty(text []byte, sets ...string) string {
 	return string(out)
 }
 
-// endOfText returns where the text in quotes ends that begins at i.
-func endOfText(text []byte, i int) int {
+// endOfString returns where the text in quotes ends that begins at i.
+func endOfString(text []byte, i int) int {
 	for i++; text[i] != '"'; i++ {
 		if text[i] == '\\' {
 			i++
@@ -113,16 +113,16 @@ func endOfText(text []byte, i int) int {
 	return i + 1
 }
 
-// inBrackets writes a list as Java does.
-func inBrackets(list []string) string {
+// formatList writes a list as Java does.
+func formatList(list []string) string {
 	if list == nil {
 		return "null"
 	}
 	return fmt.Sprintf("[%s]", strings.Join(list, ", "))
 }
 
-// tableText is Java's text of a map, sorted.
-func tableText(table map[string]string) string {
+// formatMap is Java's text of a map, sorted.
+func formatMap(table map[string]string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(table)) {
 		all = append(all, key+"="+table[key])

@@ -12,21 +12,21 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-var askedWay = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or the topic whose messages it has", 0}
+var lmqClusterFlag = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or the topic whose messages it has", 0}
 
 // errBroadcast says that the members of a group keep their offsets themselves.
 var errBroadcast = errors.New("every member of the group gets all messages, and keeps its offsets itself")
 
-// progress returns the offsets of a group in its queues of one topic, or of all topics
+// consumeStats returns the offsets of a group in its queues of one topic, or of all topics
 // if topic is "", as far as brokers answer. If there are none, the error says why.
-func (c *call) progress(group, topic string) (*protocol.ConsumeStats, error) {
+func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, error) {
 	all := &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 	addrs, err := c.offsetBrokers(group, topic)
 	if err != nil {
 		return all, err
 	}
-	err = each(addrs, func(addr string) error {
-		part, err := c.progressAt(addr, group, topic)
+	err = forEach(addrs, func(addr string) error {
+		part, err := c.consumeStatsAt(addr, group, topic)
 		maps.Copy(all.OffsetTable, part.OffsetTable)
 		all.ConsumeTPS += part.ConsumeTPS
 		return err
@@ -34,7 +34,7 @@ func (c *call) progress(group, topic string) (*protocol.ConsumeStats, error) {
 	if err = errors.Join(err, c.toLogical(all.OffsetTable)); err != nil || len(all.OffsetTable) > 0 {
 		return all, err
 	}
-	members, err := c.members(group)
+	members, err := c.consumerConnections(group)
 	if err == nil && members.MessageModel == "BROADCASTING" {
 		err = errBroadcast
 	}
@@ -47,30 +47,30 @@ func (c *call) progress(group, topic string) (*protocol.ConsumeStats, error) {
 // offsetBrokers returns the brokers that may have offsets of a group, one address for each broker name.
 // topic may be "". Remoting clients create the group's retry topic on each broker that they use. Consumers
 // behind a gRPC proxy do not, so without that topic all brokers are asked.
-func (c *call) offsetBrokers(group, topic string) ([]string, error) {
+func (c *invocation) offsetBrokers(group, topic string) ([]string, error) {
 	if topic != "" {
-		return c.homes(c.wayTo(topic))
+		return c.brokersOfTopic(c.routeTopic(topic))
 	}
-	addrs, err := c.homes(protocol.PrefixRetry + group)
+	addrs, err := c.brokersOfTopic(protocol.PrefixRetry + group)
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return addrs, err
 	}
-	return c.allBrokerNames()
+	return c.addrPerBrokerName()
 }
 
-// progressAt asks one broker, which may take its time: it looks at a message of each queue.
-func (c *call) progressAt(addr, group, topic string) (protocol.ConsumeStats, error) {
-	return c.slowNode(addr, 3*askTimeout).ConsumeStats(c.ctx, group, topic)
+// consumeStatsAt asks one broker, which may take its time: it looks at a message of each queue.
+func (c *invocation) consumeStatsAt(addr, group, topic string) (protocol.ConsumeStats, error) {
+	return c.slowNode(addr, 3*requestTimeout).ConsumeStats(c.ctx, group, topic)
 }
 
-// inOrder returns the queues of a table as Java sorts them.
-func inOrder[V any](table map[protocol.MessageQueue]V) []protocol.MessageQueue {
+// sortedQueues returns the queues of a table as Java sorts them.
+func sortedQueues[V any](table map[protocol.MessageQueue]V) []protocol.MessageQueue {
 	return slices.SortedFunc(maps.Keys(table), protocol.MessageQueue.Compare)
 }
 
-// behind returns the number of messages that a group has not consumed yet, and how many
+// totalLag returns the number of messages that a group has not consumed yet, and how many
 // of them its members are working on.
-func behind(all *protocol.ConsumeStats) (diff, inflight int64) {
+func totalLag(all *protocol.ConsumeStats) (diff, inflight int64) {
 	for _, o := range all.OffsetTable {
 		diff += o.BrokerOffset - o.ConsumerOffset
 		inflight += o.PullOffset - o.ConsumerOffset
@@ -78,26 +78,26 @@ func behind(all *protocol.ConsumeStats) (diff, inflight int64) {
 	return diff, inflight
 }
 
-func consumerProgress(c *call) error {
-	group, one := c.given["g"]
+func consumerProgress(c *invocation) error {
+	group, one := c.options["g"]
 	if !one {
 		return progressOfAll(c)
 	}
-	all, err := c.progress(group, c.given["t"])
+	all, err := c.consumeStats(group, c.options["t"])
 	if err != nil && len(all.OffsetTable) == 0 {
 		return err
 	}
 	owner := func(string) string { return "" } // the column of -s
 	var owners map[protocol.MessageQueue]string
-	if c.yes("s", false) {
+	if c.bool("s", false) {
 		owner = func(text string) string { return fmt.Sprintf("%-20s ", text) }
 		var unknown error
-		owners, unknown = c.owners(group)
+		owners, unknown = c.queueOwners(group)
 		err = errors.Join(err, unknown)
 	}
 	c.printf("%-64s  %-32s  %-4s  %-20s  %-20s  %s%-20s %-20s%s\n",
 		"#Topic", "#Broker Name", "#QID", "#Broker Offset", "#Consumer Offset", owner("#Client IP"), "#Diff", "#Inflight", "#LastTime")
-	for _, q := range inOrder(all.OffsetTable) {
+	for _, q := range sortedQueues(all.OffsetTable) {
 		o, last := all.OffsetTable[q], "N/A"
 		if o.LastTimestamp != 0 {
 			last = time.UnixMilli(o.LastTimestamp).Format(time.DateTime)
@@ -105,21 +105,21 @@ func consumerProgress(c *call) error {
 		c.printf("%-64.64s  %-32.32s  %-4d  %-20d  %-20d  %s%-20d %-20d %s\n", q.Topic, q.BrokerName, q.QueueID,
 			o.BrokerOffset, o.ConsumerOffset, owner(cmp.Or(owners[q], "N/A")), o.BrokerOffset-o.ConsumerOffset, o.PullOffset-o.ConsumerOffset, last)
 	}
-	diff, inflight := behind(all)
+	diff, inflight := totalLag(all)
 	c.printf("\nConsume TPS: %.2f\nConsume Diff Total: %d\nConsume Inflight Total: %d\n", all.ConsumeTPS, diff, inflight)
 	return err
 }
 
-// owners returns the address of the member that has each queue of a group. Nobody
+// queueOwners returns the address of the member that has each queue of a group. Nobody
 // has one while the group is offline.
-func (c *call) owners(group string) (map[protocol.MessageQueue]string, error) {
+func (c *invocation) queueOwners(group string) (map[protocol.MessageQueue]string, error) {
 	owners := map[protocol.MessageQueue]string{}
-	members, err := c.members(group)
+	members, err := c.consumerConnections(group)
 	if err != nil {
-		return owners, unlessNothing(err)
+		return owners, ignoreAbsent(err)
 	}
-	return owners, each(members.ConnectionSet, func(m protocol.Connection) error {
-		info, err := c.memberInfo(group, m.ClientID, false)
+	return owners, forEach(members.ConnectionSet, func(m protocol.Connection) error {
+		info, err := c.runningInfo(group, m.ClientID, false)
 		for q := range info.MQTable {
 			owners[q], _, _ = strings.Cut(m.ClientID, "@")
 		}
@@ -127,18 +127,18 @@ func (c *call) owners(group string) (map[protocol.MessageQueue]string, error) {
 	})
 }
 
-// unlessNothing returns err, or nil if err only says that there is nothing to report
+// ignoreAbsent returns err, or nil if err only says that there is nothing to report
 // about a group.
-func unlessNothing(err error) error {
+func ignoreAbsent(err error) error {
 	if errors.Is(err, errBroadcast) || protocol.IsResponseError(err, protocol.RespConsumerNotOnline, protocol.RespTopicNotExist) {
 		return nil
 	}
 	return err
 }
 
-// groups returns the consumer groups that have a retry topic. One that pops may
+// groupsWithRetryTopic returns the consumer groups that have a retry topic. One that pops may
 // have several of them, and is there as often.
-func (c *call) groups() ([]string, error) {
+func (c *invocation) groupsWithRetryTopic() ([]string, error) {
 	topics, err := c.topics()
 	var all []string
 	for _, topic := range topics {
@@ -152,11 +152,11 @@ func (c *call) groups() ([]string, error) {
 
 // groupsWithOffsets returns the users' consumer groups that have committed offsets at any broker. Unlike
 // the retry topics, this also finds groups that consume through gRPC.
-func (c *call) groupsWithOffsets() ([]string, error) {
-	addrs, err := c.allBrokerNames()
+func (c *invocation) groupsWithOffsets() ([]string, error) {
+	addrs, err := c.addrPerBrokerName()
 	found := map[string]bool{}
-	err = errors.Join(err, each(addrs, func(addr string) error {
-		offsets, err := c.slowNode(addr, 3*askTimeout).ConsumerOffsets(c.ctx)
+	err = errors.Join(err, forEach(addrs, func(addr string) error {
+		offsets, err := c.slowNode(addr, 3*requestTimeout).ConsumerOffsets(c.ctx)
 		if err != nil {
 			return err
 		}
@@ -173,24 +173,24 @@ func (c *call) groupsWithOffsets() ([]string, error) {
 }
 
 // progressOfAll prints a line for each group: first those with a retry topic, which are all that Java's tool shows.
-func progressOfAll(c *call) error {
-	groups, err := c.groups()
+func progressOfAll(c *invocation) error {
+	groups, err := c.groupsWithRetryTopic()
 	if err != nil {
 		return err
 	}
 	c.printf("%-64s  %-6s  %-24s %-5s  %-14s  %-7s  %s\n", "#Group", "#Count", "#Version", "#Type", "#Model", "#TPS", "#Diff Total")
-	err = each(groups, func(group string) error { return c.printGroupSummary(group, "OFFLINE") })
+	err = forEach(groups, func(group string) error { return c.printGroupSummary(group, "OFFLINE") })
 	others, unlisted := c.groupsWithOffsets()
 	others = slices.DeleteFunc(others, func(group string) bool { return slices.Contains(groups, group) })
 	// Without a retry topic the members cannot be located, so the group may well be online.
-	return errors.Join(err, unlisted, each(others, func(group string) error { return c.printGroupSummary(group, "UNKNOWN") }))
+	return errors.Join(err, unlisted, forEach(others, func(group string) error { return c.printGroupSummary(group, "UNKNOWN") }))
 }
 
 // printGroupSummary prints the members and the total lag of a group. version is shown if no member is found.
-func (c *call) printGroupSummary(group, version string) error {
-	all, noProgress := c.progress(group, "")
-	diff, _ := behind(all)
-	members, noMembers := c.members(group)
+func (c *invocation) printGroupSummary(group, version string) error {
+	all, noProgress := c.consumeStats(group, "")
+	diff, _ := totalLag(all)
+	members, noMembers := c.consumerConnections(group)
 	kind, model := "", ""
 	if len(members.ConnectionSet) > 0 {
 		oldest := slices.MinFunc(members.ConnectionSet, func(a, b protocol.Connection) int { return cmp.Compare(a.Version, b.Version) })
@@ -204,50 +204,50 @@ func (c *call) printGroupSummary(group, version string) error {
 	}
 	c.printf("%-64.64s  %-6d  %-24s %-5s  %-14s  %-7d  %d\n",
 		group, len(members.ConnectionSet), version, kind, model, int64(all.ConsumeTPS), diff)
-	return errors.Join(unlessNothing(noProgress), unlessNothing(noMembers))
+	return errors.Join(ignoreAbsent(noProgress), ignoreAbsent(noMembers))
 }
 
-func statsAll(c *call) error {
+func statsAll(c *invocation) error {
 	topics, err := c.topics()
 	if err != nil {
 		return err
 	}
-	if c.has("t") && !slices.Contains(topics, c.given["t"]) {
-		return fmt.Errorf("the name servers know no topic %s", c.given["t"])
+	if c.has("t") && !slices.Contains(topics, c.options["t"]) {
+		return fmt.Errorf("the name servers know no topic %s", c.options["t"])
 	}
 	c.printf("%-64s  %-64s %12s %11s %11s %14s %14s\n",
 		"#Topic", "#Consumer Group", "#Accumulation", "#InTPS", "#OutTPS", "#InMsg24Hour", "#OutMsg24Hour")
-	return each(topics, func(topic string) error {
-		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.or("t", topic) != topic {
+	return forEach(topics, func(topic string) error {
+		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.valueOr("t", topic) != topic {
 			return nil
 		}
-		return c.topicTraffic(topic)
+		return c.printTopicTraffic(topic)
 	})
 }
 
-// topicTraffic writes a line for each group that consumes a topic, or one if none does.
-func (c *call) topicTraffic(topic string) error {
-	addrs, err := c.homes(topic)
+// printTopicTraffic writes a line for each group that consumes a topic, or one if none does.
+func (c *invocation) printTopicTraffic(topic string) error {
+	addrs, err := c.brokersOfTopic(topic)
 	if err != nil {
-		return unlessNothing(err)
+		return ignoreAbsent(err)
 	}
 	groups, err := c.consumersOf(topic)
 	if err != nil {
 		return err
 	}
-	in, err := c.traffic(addrs, "TOPIC_PUT_NUMS", topic)
+	in, err := c.sumTraffic(addrs, "TOPIC_PUT_NUMS", topic)
 	if len(groups) == 0 && (!c.has("a") || in.today > 0) {
 		c.printf("%-64.64s  %-64s %12d %11.2f %11s %14d %14s\n", topic, "", 0, in.perSecond, "", in.today, "NO_CONSUMER")
 	}
-	return errors.Join(err, each(groups, func(group string) error {
-		out, err := c.traffic(addrs, "GROUP_GET_NUMS", topic+"@"+group)
-		all, noProgress := c.progress(group, topic)
-		diff, _ := behind(all)
+	return errors.Join(err, forEach(groups, func(group string) error {
+		out, err := c.sumTraffic(addrs, "GROUP_GET_NUMS", topic+"@"+group)
+		all, noProgress := c.consumeStats(group, topic)
+		diff, _ := totalLag(all)
 		if !c.has("a") || in.today > 0 || out.today > 0 {
 			c.printf("%-64.64s  %-64.64s %12d %11.2f %11.2f %14d %14d\n",
 				topic, group, max(0, diff), in.perSecond, out.perSecond, in.today, out.today)
 		}
-		return errors.Join(err, unlessNothing(noProgress))
+		return errors.Join(err, ignoreAbsent(noProgress))
 	}))
 }
 
@@ -257,9 +257,9 @@ type traffic struct {
 	today     int64   // in the last 24 hours, or since brokers began to count
 }
 
-// traffic adds up a statistic of brokers. Where no message has passed there is none.
-func (c *call) traffic(addrs []string, name, key string) (sum traffic, err error) {
-	err = each(addrs, func(addr string) error {
+// sumTraffic adds up a statistic of brokers. Where no message has passed there is none.
+func (c *invocation) sumTraffic(addrs []string, name, key string) (sum traffic, err error) {
+	err = forEach(addrs, func(addr string) error {
 		data, err := c.node(addr).Stats(c.ctx, name, key)
 		if protocol.IsResponseError(err, protocol.RespSystemError) {
 			return nil
@@ -274,47 +274,47 @@ func (c *call) traffic(addrs []string, name, key string) (sum traffic, err error
 }
 
 // startMonitoring writes to standard output what Java's tool writes into its log.
-func startMonitoring(c *call) error {
-	told := map[protocol.MessageQueue]int64{}
-	return c.every(60, func() error {
-		groups, err := c.groups()
+func startMonitoring(c *invocation) error {
+	readOffsets := map[protocol.MessageQueue]int64{}
+	return c.runEvery(60, func() error {
+		groups, err := c.groupsWithRetryTopic()
 		if err != nil {
 			return err
 		}
-		c.report("=========================================beginRound")
-		err = errors.Join(each(groups, c.watch), c.reportMoved(told))
-		c.report("=========================================endRound")
+		c.logMonitor("=========================================beginRound")
+		err = errors.Join(forEach(groups, c.monitorGroup), c.reportOffsetMoved(readOffsets))
+		c.logMonitor("=========================================endRound")
 		return err
 	})
 }
 
-func (c *call) report(format string, args ...any) {
+func (c *invocation) logMonitor(format string, args ...any) {
 	c.printf("%s [MONITOR] %s\n", time.Now().Format(time.DateTime), fmt.Sprintf(format, args...))
 }
 
-// watch reports how far an online group is, and what is wrong with its members.
-func (c *call) watch(group string) error {
-	members, err := c.members(group)
+// monitorGroup reports how far an online group is, and what is wrong with its members.
+func (c *invocation) monitorGroup(group string) error {
+	members, err := c.consumerConnections(group)
 	if err != nil {
-		return unlessNothing(err)
+		return ignoreAbsent(err)
 	}
 	infos := map[string]*protocol.ConsumerRunningInfo{}
-	silent := each(members.ConnectionSet, func(m protocol.Connection) error {
-		info, err := c.memberInfo(group, m.ClientID, false)
+	unreachable := forEach(members.ConnectionSet, func(m protocol.Connection) error {
+		info, err := c.runningInfo(group, m.ClientID, false)
 		if err == nil {
 			infos[m.ClientID] = info
 		}
 		return err
 	})
-	all, err := c.progress(group, "")
-	err = errors.Join(silent, unlessNothing(err), c.reportProgress(group, all))
+	all, err := c.consumeStats(group, "")
+	err = errors.Join(unreachable, ignoreAbsent(err), c.reportProgress(group, all))
 	if len(infos) > 0 && !sameSubscriptions(infos) {
-		c.report(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, Subscription different", group)
+		c.logMonitor(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, Subscription different", group)
 	}
 	for _, m := range members.ConnectionSet {
 		if info := infos[m.ClientID]; info != nil {
-			for line := range strings.Lines(stuck(m.ClientID, info)) {
-				c.report(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, ClientId: %s, %s", group, m.ClientID, strings.TrimSpace(line))
+			for line := range strings.Lines(formatStalledQueues(m.ClientID, info)) {
+				c.logMonitor(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, ClientId: %s, %s", group, m.ClientID, strings.TrimSpace(line))
 			}
 		}
 	}
@@ -323,49 +323,49 @@ func (c *call) watch(group string) error {
 
 // reportProgress writes a line for each topic: the backlog of all queues and of the
 // fullest one, and how much older the last consumed message is than the newest.
-func (c *call) reportProgress(group string, all *protocol.ConsumeStats) error {
-	queues := inOrder(all.OffsetTable)
+func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) error {
+	queues := sortedQueues(all.OffsetTable)
 	var failed error
 	for len(queues) > 0 {
 		topic := queues[0].Topic
-		addrs, err := c.homes(topic)
-		newest, _, silent := c.extents(addrs, topic)
-		failed = errors.Join(failed, unlessNothing(err), unlessNothing(silent))
-		var total, most, late int64
+		addrs, err := c.brokersOfTopic(topic)
+		newest, _, unreachable := c.queueRanges(addrs, topic)
+		failed = errors.Join(failed, ignoreAbsent(err), ignoreAbsent(unreachable))
+		var total, limit, late int64
 		for len(queues) > 0 && queues[0].Topic == topic {
 			q := queues[0]
 			o := all.OffsetTable[q]
 			queues = queues[1:]
 			total += max(0, o.BrokerOffset-o.ConsumerOffset)
-			most = max(most, o.BrokerOffset-o.ConsumerOffset)
+			limit = max(limit, o.BrokerOffset-o.ConsumerOffset)
 			if o.LastTimestamp > 0 {
 				late = max(late, newest[q].LastUpdateTimestamp-o.LastTimestamp)
 			}
 		}
-		c.report("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]",
-			group, topic, total, most, late)
+		c.logMonitor("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]",
+			group, topic, total, limit, late)
 	}
 	return failed
 }
 
-// reportMoved reports groups that asked for deleted messages. Java's brokers record
+// reportOffsetMoved reports groups that asked for deleted messages. Java's brokers record
 // that in a topic; told says how far each of its queues was read.
-func (c *call) reportMoved(told map[protocol.MessageQueue]int64) error {
-	queues, err := c.queues(wanted{topic: protocol.TopicOffsetMoved, perm: protocol.PermRead})
+func (c *invocation) reportOffsetMoved(readOffsets map[protocol.MessageQueue]int64) error {
+	queues, err := c.queues(queueFilter{topic: protocol.TopicOffsetMoved, perm: protocol.PermRead})
 	if err != nil {
-		return unlessNothing(err)
+		return ignoreAbsent(err)
 	}
-	return each(queues, func(q queue) error {
-		_, to, err := c.span(q, "", "")
-		from, known := told[q.MessageQueue]
+	return forEach(queues, func(q queue) error {
+		_, to, err := c.offsetRange(q, "", "")
+		from, known := readOffsets[q.MessageQueue]
 		if err != nil {
 			return err
 		}
-		told[q.MessageQueue] = to
+		readOffsets[q.MessageQueue] = to
 		if !known {
 			return nil
 		}
-		return c.walk(q, toolsGroup, "*", from, to, func(p *pulled) {
+		return c.pullRange(q, toolsGroup, "*", from, to, func(p *pullResult) {
 			for i := range p.messages {
 				c.reportEvent(&p.messages[i])
 			}
@@ -373,7 +373,7 @@ func (c *call) reportMoved(told map[protocol.MessageQueue]int64) error {
 	})
 }
 
-func (c *call) reportEvent(m *message) {
+func (c *invocation) reportEvent(m *message) {
 	var moved struct {
 		ConsumerGroup string                `json:"consumerGroup"`
 		MessageQueue  protocol.MessageQueue `json:"messageQueue"`
@@ -381,9 +381,9 @@ func (c *call) reportEvent(m *message) {
 		OffsetNew     int64                 `json:"offsetNew"`
 	}
 	if err := protocol.Unmarshal(m.Body, &moved); err != nil {
-		c.report("reportDeleteMsgsEvent: %v", err)
+		c.logMonitor("reportDeleteMsgsEvent: %v", err)
 		return
 	}
-	c.report("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
+	c.logMonitor("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
 		moved.ConsumerGroup, queue{MessageQueue: moved.MessageQueue}, moved.OffsetRequest, moved.OffsetNew, m.StoreTimestamp)
 }

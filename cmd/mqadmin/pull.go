@@ -14,17 +14,17 @@ import (
 // toolsGroup is a consumer group that every broker has.
 const toolsGroup = "TOOLS_CONSUMER"
 
-// span returns the offsets between which the messages of a queue are: all of them,
+// offsetRange returns the offsets between which the messages of a queue are: all of them,
 // or those between the times of two flags.
-func (c *call) span(q queue, since, until string) (from, to int64, err error) {
+func (c *invocation) offsetRange(q queue, since, until string) (from, to int64, err error) {
 	if c.has(since) {
-		from, err = c.offsetAt(q.addr, q.Topic, q.QueueID, c.moment(since))
+		from, err = c.offsetAt(q.addr, q.Topic, q.QueueID, c.timestamp(since))
 	} else {
 		from, err = clampOffset(c.node(q.addr).MinOffset(c.ctx, &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID}))
 	}
-	end := int64(toTheEnd)
+	end := int64(endOfQueue)
 	if c.has(until) {
-		end = c.moment(until)
+		end = c.timestamp(until)
 	}
 	if err == nil {
 		to, err = c.offsetAt(q.addr, q.Topic, q.QueueID, end)
@@ -32,8 +32,8 @@ func (c *call) span(q queue, since, until string) (from, to int64, err error) {
 	return from, to, err
 }
 
-// pulled is the answer to a pull.
-type pulled struct {
+// pullResult is the answer to a pull.
+type pullResult struct {
 	status   string // what Java calls it
 	next     int64  // offset to go on with
 	messages []message
@@ -47,14 +47,14 @@ var pullStatuses = map[protocol.ResponseCode]string{
 	protocol.RespPullOffsetMoved:      "OFFSET_ILLEGAL",
 }
 
-func (p *pulled) ends() bool { return p.status == "NO_NEW_MSG" || p.status == "OFFSET_ILLEGAL" }
+func (p *pullResult) atEnd() bool { return p.status == "NO_NEW_MSG" || p.status == "OFFSET_ILLEGAL" }
 
 // pull asks for messages from an offset on. Brokers filter by the hash of tags, so it
 // leaves out messages whose tag only has the same hash as a wanted one.
-func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, error) {
+func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pullResult, error) {
 	const batch = 32
 	resp, err := c.invoke(c.ctx, q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: offset, MaxMsgNums: int32(min(batch, most)),
+		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: offset, MaxMsgNums: int32(min(batch, limit)),
 		SysFlag: protocol.PullSubscription, Subscription: tags, ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}}, pullStatuses)
 	if err != nil {
@@ -64,11 +64,11 @@ func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, e
 	if err := head.Decode(resp.Fields); err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.addr, err)
 	}
-	p := &pulled{status: pullStatuses[resp.Status], next: head.NextBeginOffset}
+	p := &pullResult{status: pullStatuses[resp.Status], next: head.NextBeginOffset}
 	if resp.Status != protocol.RespSuccess {
 		return p, nil
 	}
-	all, err := messages(resp.Body)
+	all, err := decodeMessages(resp.Body)
 	for i := range all {
 		m := &all[i]
 		m.broker, m.QueueID = q.BrokerName, q.QueueID
@@ -76,18 +76,18 @@ func (c *call) pull(q queue, group, tags string, offset, most int64) (*pulled, e
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMinOffset, fmt.Sprint(head.MinOffset))
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMaxOffset, fmt.Sprint(head.MaxOffset))
 	}
-	p.messages = slices.DeleteFunc(all, func(m message) bool { return !tagged(&m, tags) })
+	p.messages = slices.DeleteFunc(all, func(m message) bool { return !matchesTags(&m, tags) })
 	return p, err
 }
 
-// tagged reports whether a message has one of the tags: TagA || TagB, or * for any.
-func tagged(m *message, tags string) bool {
+// matchesTags reports whether a message has one of the tags: TagA || TagB, or * for any.
+func matchesTags(m *message, tags string) bool {
 	return tags == "*" || slices.Contains(protocol.SplitTags(tags), m.property(protocol.PropTags))
 }
 
-// walk pulls the messages between two offsets of a queue. It shows each answer before
+// pullRange pulls the messages between two offsets of a queue. It shows each answer before
 // it asks for the next. If only some tags are wanted, brokers look for them beyond the end too.
-func (c *call) walk(q queue, group, tags string, from, to int64, show func(*pulled)) error {
+func (c *invocation) pullRange(q queue, group, tags string, from, to int64, show func(*pullResult)) error {
 	for at := from; at < to; {
 		p, err := c.pull(q, group, tags, at, to-at)
 		if err != nil {
@@ -97,7 +97,7 @@ func (c *call) walk(q queue, group, tags string, from, to int64, show func(*pull
 			p.messages = slices.DeleteFunc(p.messages, func(m message) bool { return m.QueueOffset >= to })
 		}
 		show(p)
-		if err := c.out.Flush(); err != nil || p.ends() {
+		if err := c.out.Flush(); err != nil || p.atEnd() {
 			return err
 		}
 		if p.next <= at { // as a slave answers whose master has just died
@@ -109,7 +109,7 @@ func (c *call) walk(q queue, group, tags string, from, to int64, show func(*pull
 }
 
 // printMessages prints a line for each message, without its text if text is nil.
-func (c *call) printMessages(all []message, text func(body []byte) string) {
+func (c *invocation) printMessages(all []message, text func(body []byte) string) {
 	for i := range all {
 		body := "NOT PRINT BODY"
 		if text != nil {
@@ -119,21 +119,21 @@ func (c *call) printMessages(all []message, text func(body []byte) string) {
 	}
 }
 
-// bodies returns what makes text of bodies if -d is true, as it is by default if def is.
-func (c *call) bodies(def bool) (func(body []byte) string, error) {
-	text, err := charset(c.or("c", "UTF-8"))
-	if !c.yes("d", def) {
+// bodyDecoder returns what makes text of bodies if -d is true, as it is by default if def is.
+func (c *invocation) bodyDecoder(def bool) (func(body []byte) string, error) {
+	text, err := charsetDecoder(c.valueOr("c", "UTF-8"))
+	if !c.bool("d", def) {
 		text = nil
 	}
 	return text, err
 }
 
-func printMsg(c *call) error {
-	text, err := c.bodies(true)
+func printMsg(c *invocation) error {
+	text, err := c.bodyDecoder(true)
 	if err != nil {
 		return err
 	}
-	queues, err := c.queues(wanted{topic: c.given["t"], way: c.given["l"], perm: protocol.PermRead})
+	queues, err := c.queues(queueFilter{topic: c.options["t"], routeTopic: c.options["l"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
@@ -147,13 +147,13 @@ func printMsg(c *call) error {
 	return failed
 }
 
-func (c *call) printQueue(q queue, text func(body []byte) string) error {
-	from, to, err := c.span(q, "b", "e")
+func (c *invocation) printQueue(q queue, text func(body []byte) string) error {
+	from, to, err := c.offsetRange(q, "b", "e")
 	if err != nil {
 		return err
 	}
 	c.printf("minOffset=%d, maxOffset=%d, %s\n", from, to, q)
-	err = c.walk(q, toolsGroup, c.or("s", "*"), from, to, func(p *pulled) {
+	err = c.pullRange(q, toolsGroup, c.valueOr("s", "*"), from, to, func(p *pullResult) {
 		c.printMessages(p.messages, text)
 		c.printEnd(q, p)
 	})
@@ -162,31 +162,31 @@ func (c *call) printQueue(q queue, text func(body []byte) string) error {
 }
 
 // printEnd says why an answer has no messages.
-func (c *call) printEnd(q queue, p *pulled) {
+func (c *invocation) printEnd(q queue, p *pullResult) {
 	switch {
-	case p.ends():
+	case p.atEnd():
 		c.printf("%s print msg finished. status=%s, offset=%d\n", q, p.status, p.next)
 	case p.status != "FOUND":
 		c.printf("%s no matched msg. status=%s, offset=%d\n", q, p.status, p.next)
 	}
 }
 
-func printMsgByQueue(c *call) error {
-	text, err := c.bodies(false)
+func printMsgByQueue(c *invocation) error {
+	text, err := c.bodyDecoder(false)
 	if err != nil {
 		return err
 	}
-	queues, err := c.queues(wanted{topic: c.given["t"], broker: c.given["a"], id: c.given["i"], perm: protocol.PermRead})
+	queues, err := c.queues(queueFilter{topic: c.options["t"], broker: c.options["a"], id: c.options["i"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
-	from, to, err := c.span(queues[0], "b", "e")
+	from, to, err := c.offsetRange(queues[0], "b", "e")
 	if err != nil {
 		return err
 	}
 	counts := map[string]int{}
-	err = c.walk(queues[0], toolsGroup, c.or("s", "*"), from, to, func(p *pulled) {
-		if c.yes("p", false) {
+	err = c.pullRange(queues[0], toolsGroup, c.valueOr("s", "*"), from, to, func(p *pullResult) {
+		if c.bool("p", false) {
 			c.printMessages(p.messages, text)
 		}
 		for i := range p.messages {
@@ -195,7 +195,7 @@ func printMsgByQueue(c *call) error {
 			}
 		}
 	})
-	if c.yes("f", false) {
+	if c.bool("f", false) {
 		for _, tag := range slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 			return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b))
 		}) {
@@ -205,8 +205,8 @@ func printMsgByQueue(c *call) error {
 	return err
 }
 
-func consumeMessage(c *call) error {
-	left := c.number("c", 128)
+func consumeMessage(c *invocation) error {
+	left := c.int64("c", 128)
 	switch {
 	case left <= 0:
 		return usagef("-c %d: want a positive number", left)
@@ -215,7 +215,7 @@ func consumeMessage(c *call) error {
 	case c.has("o") && !c.has("i"):
 		return usagef("-o needs -i, the queue")
 	}
-	queues, err := c.queues(wanted{topic: c.given["t"], broker: c.given["b"], id: c.given["i"], perm: protocol.PermRead})
+	queues, err := c.queues(queueFilter{topic: c.options["t"], broker: c.options["b"], id: c.options["i"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
@@ -224,24 +224,24 @@ func consumeMessage(c *call) error {
 		if left <= 0 || c.ctx.Err() != nil {
 			break
 		}
-		took, err := c.consume(q, left)
+		took, err := c.consumeQueue(q, left)
 		left -= took
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-// consume prints the messages of a queue, the oldest first, and returns how many it took of those that are left to take.
-func (c *call) consume(q queue, left int64) (took int64, err error) {
-	from, to, err := c.span(q, "s", "e")
+// consumeQueue prints the messages of a queue, the oldest first, and returns how many it took of those that are left to take.
+func (c *invocation) consumeQueue(q queue, left int64) (took int64, err error) {
+	from, to, err := c.offsetRange(q, "s", "e")
 	if err != nil {
 		return 0, err
 	}
-	if at := c.number("o", 0); at > to {
+	if at := c.int64("o", 0); at > to {
 		c.printf("%s no matched msg, offset=%d\n", q, at)
 		return 0, nil
 	}
-	from = max(from, c.number("o", 0))
+	from = max(from, c.int64("o", 0))
 	took = max(0, min(left, to-from))
 	end := from + took
 	switch {
@@ -252,11 +252,11 @@ func (c *call) consume(q queue, left int64) (took int64, err error) {
 	case !c.has("e"):
 		end++ // one pull more finds the end, and says so
 	}
-	text, err := charset("UTF-8")
+	text, err := charsetDecoder("UTF-8")
 	if err != nil {
 		return 0, err
 	}
-	return took, c.walk(q, c.or("g", toolsGroup), "*", from, end, func(p *pulled) {
+	return took, c.pullRange(q, c.valueOr("g", toolsGroup), "*", from, end, func(p *pullResult) {
 		if p.status == "FOUND" {
 			c.printf("Consume ok\n")
 		}

@@ -24,11 +24,11 @@ type message struct {
 	broker string // name of the one that it was pulled from
 }
 
-// messages reads the records of an answer. Those that were stored as one record are told apart.
-func messages(body []byte) ([]message, error) {
+// decodeMessages reads the records of an answer. Those that were stored as one record are told apart.
+func decodeMessages(body []byte) ([]message, error) {
 	var all []message
 	err := protocol.DecodeMessages(body, func(m *protocol.Message) error {
-		inflate(m)
+		decompressBody(m)
 		one := message{Message: *m}
 		if !m.IsInnerBatch() {
 			all = append(all, one)
@@ -44,21 +44,21 @@ func messages(body []byte) ([]message, error) {
 	return all, err
 }
 
-// maxBody is how large a body may become when it is unpacked.
-const maxBody = 64 << 20
+// maxBodySize is how large a body may become when it is unpacked.
+const maxBodySize = 64 << 20
 
-// inflate unpacks a body that its producer compressed. One that cannot be
+// decompressBody unpacks a body that its producer compressed. One that cannot be
 // unpacked stays as it is, and its system flag goes on to say so.
-func inflate(m *protocol.Message) {
+func decompressBody(m *protocol.Message) {
 	if m.SysFlag&protocol.SysFlagCompressed == 0 {
 		return
 	}
-	if body, err := unpack(m.SysFlag&protocol.SysFlagCompressionMask, m.Body); err == nil && len(body) < maxBody {
+	if body, err := decompress(m.SysFlag&protocol.SysFlagCompressionMask, m.Body); err == nil && len(body) < maxBodySize {
 		m.Body, m.SysFlag = body, m.SysFlag&^protocol.SysFlagCompressed
 	}
 }
 
-func unpack(kind int32, body []byte) ([]byte, error) {
+func decompress(kind int32, body []byte) ([]byte, error) {
 	var from io.Reader
 	var err error
 	switch kind {
@@ -72,7 +72,7 @@ func unpack(kind int32, body []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.LimitReader(from, maxBody))
+	return io.ReadAll(io.LimitReader(from, maxBodySize))
 }
 
 // property returns the value of a property, null as Java writes it where there is none.
@@ -83,24 +83,24 @@ func (m *message) property(name string) string {
 	return "null"
 }
 
-// brokerID is the id that the broker gave the message.
-func (m *message) brokerID() string { return protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset) }
+// offsetMsgID is the id that the broker gave the message.
+func (m *message) offsetMsgID() string { return protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset) }
 
 // id is what clients call the message: the producer's id, if it gave one.
 func (m *message) id() string {
 	if id, ok := protocol.Property(m.Properties, protocol.PropUniqKey); ok {
 		return id
 	}
-	return m.brokerID()
+	return m.offsetMsgID()
 }
 
-func (m *message) propertiesText() string {
+func (m *message) formatProperties() string {
 	all := map[string]string{}
 	protocol.EachProperty(m.Properties, func(name, value string) bool {
 		all[name] = value
 		return true
 	})
-	return tableText(all)
+	return formatMap(all)
 }
 
 // String writes all of the message as Java's clients do.
@@ -113,12 +113,12 @@ func (m *message) String() string {
 		"storeTimestamp=%d, storeHost=/%s, msgId=%s, commitLogOffset=%d, bodyCRC=%d, reconsumeTimes=%d, preparedTransactionOffset=%d, "+
 		"toString()=Message{topic='%s', flag=%d, properties=%s, body=%s, transactionId='%s'}]",
 		m.broker, m.QueueID, m.StoreSize, m.QueueOffset, m.SysFlag, m.BornTimestamp, m.BornHost,
-		m.StoreTimestamp, m.StoreHost, m.brokerID(), m.PhysicalOffset, m.BodyCRC, m.ReconsumeTimes, m.PreparedTransactionOffset,
-		m.Topic, m.Flag, m.propertiesText(), signed(m.Body), transaction)
+		m.StoreTimestamp, m.StoreHost, m.offsetMsgID(), m.PhysicalOffset, m.BodyCRC, m.ReconsumeTimes, m.PreparedTransactionOffset,
+		m.Topic, m.Flag, m.formatProperties(), formatBytes(m.Body), transaction)
 }
 
-// signed writes bytes as Java does, whose bytes have a sign, and where no bytes are null.
-func signed(body []byte) string {
+// formatBytes writes bytes as Java does, whose bytes have a sign, and where no bytes are null.
+func formatBytes(body []byte) string {
 	if body == nil {
 		return "null"
 	}
@@ -133,8 +133,8 @@ func signed(body []byte) string {
 }
 
 // dumpCompactionLog prints messages without their bodies, as Java's tool does.
-func dumpCompactionLog(c *call) error {
-	text, err := os.ReadFile(c.given["f"])
+func dumpCompactionLog(c *invocation) error {
+	text, err := os.ReadFile(c.options["f"])
 	if err != nil {
 		return err
 	}
@@ -150,8 +150,8 @@ func dumpCompactionLog(c *call) error {
 	}
 }
 
-// charset returns what makes text of bodies in a character set, nothing without a name.
-func charset(name string) (func(body []byte) string, error) {
+// charsetDecoder returns what makes text of bodies in a character set, nothing without a name.
+func charsetDecoder(name string) (func(body []byte) string, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -168,21 +168,21 @@ func charset(name string) (func(body []byte) string, error) {
 	}, nil
 }
 
-const attribute = "%-20s %v\n"
+const attributeRow = "%-20s %v\n"
 
-// show prints a message, its body too if text is not nil, and which groups have consumed it.
-func (c *call) show(m *message, text func(body []byte) string) error {
-	c.printf(attribute, "OffsetID:", m.brokerID())
-	err := c.describe(m, "")
+// showMessage prints a message, its body too if text is not nil, and which groups have consumed it.
+func (c *invocation) showMessage(m *message, text func(body []byte) string) error {
+	c.printf(attributeRow, "OffsetID:", m.offsetMsgID())
+	err := c.printAttributes(m, "")
 	if text != nil {
-		c.printf(attribute, "Message Body:", text(m.Body))
+		c.printf(attributeRow, "Message Body:", text(m.Body))
 	}
 	return errors.Join(err, c.printTracks(m, "\n"))
 }
 
-// describe prints what a message has, one line each, and leaves the body in a file.
-func (c *call) describe(m *message, suffix string) error {
-	path, err := keepBody(m, suffix)
+// printAttributes prints what a message has, one line each, and leaves the body in a file.
+func (c *invocation) printAttributes(m *message, suffix string) error {
+	path, err := saveBody(m, suffix)
 	for _, line := range []struct {
 		name  string
 		value any
@@ -194,30 +194,30 @@ func (c *call) describe(m *message, suffix string) error {
 		{"Queue Offset:", m.QueueOffset},
 		{"CommitLog Offset:", m.PhysicalOffset},
 		{"Reconsume Times:", m.ReconsumeTimes},
-		{"Born Timestamp:", time.UnixMilli(m.BornTimestamp).Format(withMillis)},
-		{"Store Timestamp:", time.UnixMilli(m.StoreTimestamp).Format(withMillis)},
+		{"Born Timestamp:", time.UnixMilli(m.BornTimestamp).Format(dateTimeMillis)},
+		{"Store Timestamp:", time.UnixMilli(m.StoreTimestamp).Format(dateTimeMillis)},
 		{"Born Host:", m.BornHost},
 		{"Store Host:", m.StoreHost},
 		{"System Flag:", m.SysFlag},
-		{"Properties:", m.propertiesText()},
+		{"Properties:", m.formatProperties()},
 		{"Message Body Path:", path},
 	} {
-		c.printf(attribute, line.name, line.value)
+		c.printf(attributeRow, line.name, line.value)
 	}
 	return err
 }
 
-// keepBody writes a body to where Java's tool does.
-func keepBody(m *message, suffix string) (path string, err error) {
-	const folder = "/tmp/rocketmq/msgbodys"
+// saveBody writes a body to where Java's tool does.
+func saveBody(m *message, suffix string) (path string, err error) {
+	const dir = "/tmp/rocketmq/msgbodys"
 	name := m.id() + suffix
 	if filepath.Base(name) != name { // producers write what they like
-		name = m.brokerID() + suffix
+		name = m.offsetMsgID() + suffix
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("keeping the body: %w", err)
 	}
-	path = filepath.Join(folder, name)
+	path = filepath.Join(dir, name)
 	if err := os.WriteFile(path, m.Body, 0o644); err != nil {
 		return "", fmt.Errorf("keeping the body: %w", err)
 	}

@@ -22,17 +22,17 @@ func (q queue) String() string {
 	return fmt.Sprintf("MessageQueue [topic=%s, brokerName=%s, queueId=%d]", q.Topic, q.BrokerName, q.QueueID)
 }
 
-// wanted says which queues of a topic are looked for.
-type wanted struct {
+// queueFilter says which queues of a topic are looked for.
+type queueFilter struct {
 	topic      string
-	way        string // topic whose route counts, if it is not this one
+	routeTopic string // topic whose route counts, if it is not this one
 	broker, id string // "": all of them
 	perm       int32  // protocol.PermRead, also from a slave while there is no master, or PermWrite
 }
 
 // queues returns the queues that are wanted, at least one, by broker and number.
-func (c *call) queues(w wanted) ([]queue, error) {
-	route, err := c.namesrv().Route(c.ctx, cmp.Or(w.way, w.topic))
+func (c *invocation) queues(w queueFilter) ([]queue, error) {
+	route, err := c.namesrv().Route(c.ctx, cmp.Or(w.routeTopic, w.topic))
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (c *call) queues(w wanted) ([]queue, error) {
 	for _, b := range route.BrokerDatas {
 		addrs[b.BrokerName] = b.BrokerAddrs[0]
 		if w.perm == protocol.PermRead {
-			addrs[b.BrokerName] = addrOf(b)
+			addrs[b.BrokerName] = preferredAddr(b)
 		}
 	}
 	var all []queue
@@ -67,30 +67,30 @@ func (c *call) queues(w wanted) ([]queue, error) {
 	return all, nil
 }
 
-// newQueues is how many queues a broker makes of a topic that a message asks for.
-const newQueues = 4
+// autoCreateQueueNums is how many queues a broker makes of a topic that a message asks for.
+const autoCreateQueueNums = 4
 
-// outlets returns the queues that take messages, of those that are wanted. Of a topic
+// writableQueues returns the queues that take messages, of those that are wanted. Of a topic
 // that does not exist they are those that brokers make when it gets its first message.
-func (c *call) outlets(w wanted) ([]queue, error) {
+func (c *invocation) writableQueues(w queueFilter) ([]queue, error) {
 	w.perm = protocol.PermWrite
 	all, err := c.queues(w)
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return all, err
 	}
-	w.way = protocol.TopicAutoCreate
+	w.routeTopic = protocol.TopicAutoCreate
 	all, _ = c.queues(w) // nothing if brokers make no topics
-	all = slices.DeleteFunc(all, func(q queue) bool { return q.QueueID >= newQueues })
+	all = slices.DeleteFunc(all, func(q queue) bool { return q.QueueID >= autoCreateQueueNums })
 	if len(all) == 0 {
 		return nil, err
 	}
 	return all, nil
 }
 
-// everywhere returns the brokers of -b or -c, or all brokers without these flags.
-func (c *call) everywhere() ([]string, error) {
+// targetOrAllBrokers returns the brokers of -b or -c, or all brokers without these flags.
+func (c *invocation) targetOrAllBrokers() ([]string, error) {
 	if c.has("b") || c.has("c") {
-		return c.chosen(true)
+		return c.targetBrokers(true)
 	}
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	var addrs []string
@@ -103,8 +103,8 @@ func (c *call) everywhere() ([]string, error) {
 	return addrs, err
 }
 
-// named returns the brokers of a name.
-func (c *call) named(name string) ([]replica, error) {
+// replicasNamed returns the brokers of a name.
+func (c *invocation) replicasNamed(name string) ([]replica, error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	all := replicasOf(&info, name)
 	if err == nil && len(all) == 0 {
@@ -114,9 +114,9 @@ func (c *call) named(name string) ([]replica, error) {
 }
 
 // brokerOf returns the broker of -b, or the first master that has a topic.
-func (c *call) brokerOf(topic string) (string, error) {
+func (c *invocation) brokerOf(topic string) (string, error) {
 	if c.has("b") {
-		return c.given["b"], nil
+		return c.options["b"], nil
 	}
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil {
@@ -151,7 +151,7 @@ func replicasOf(info *protocol.ClusterInfo, names ...string) []replica {
 }
 
 // replicas returns the brokers of a cluster as replicasOf does.
-func (c *call) replicas(cluster string) ([]replica, error) {
+func (c *invocation) replicas(cluster string) ([]replica, error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return nil, err
@@ -163,25 +163,25 @@ func (c *call) replicas(cluster string) ([]replica, error) {
 	return replicasOf(&info, names...), nil
 }
 
-// forChosen calls f for each broker that chosen returns, even if some calls fail.
-func (c *call) forChosen(slaves bool, f func(addr string) error) error {
-	addrs, err := c.chosen(slaves)
-	return errors.Join(err, each(addrs, f))
+// forTargets calls f for each broker that chosen returns, even if some calls fail.
+func (c *invocation) forTargets(slaves bool, f func(addr string) error) error {
+	addrs, err := c.targetBrokers(slaves)
+	return errors.Join(err, forEach(addrs, f))
 }
 
 // masters returns the masters of the cluster of -c.
-func (c *call) masters() ([]replica, error) {
-	all, err := c.replicas(c.given["c"])
+func (c *invocation) masters() ([]replica, error) {
+	all, err := c.replicas(c.options["c"])
 	return slices.DeleteFunc(all, func(r replica) bool { return r.id != 0 }), err
 }
 
-// chosen returns the addresses for -b and -c: that broker, or all brokers of that
+// targetBrokers returns the addresses for -b and -c: that broker, or all brokers of that
 // cluster. If slaves is false, it returns only the masters.
-func (c *call) chosen(slaves bool) ([]string, error) {
+func (c *invocation) targetBrokers(slaves bool) ([]string, error) {
 	if c.has("b") {
-		return []string{c.given["b"]}, nil
+		return []string{c.options["b"]}, nil
 	}
-	all, err := c.replicas(c.given["c"])
+	all, err := c.replicas(c.options["c"])
 	var addrs []string
 	for _, r := range all {
 		if slaves || r.id == 0 {
@@ -189,14 +189,14 @@ func (c *call) chosen(slaves bool) ([]string, error) {
 		}
 	}
 	if err == nil && len(addrs) == 0 {
-		err = fmt.Errorf("cluster %s has no master", c.given["c"])
+		err = fmt.Errorf("cluster %s has no master", c.options["c"])
 	}
 	return addrs, err
 }
 
-// homes returns the brokers to ask about a topic: one address for each broker name that
+// brokersOfTopic returns the brokers to ask about a topic: one address for each broker name that
 // has it.
-func (c *call) homes(topic string) ([]string, error) {
+func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
@@ -208,7 +208,7 @@ func (c *call) homes(topic string) ([]string, error) {
 	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
 	var addrs []string
 	for _, b := range route.BrokerDatas {
-		if addr := addrOf(b); addr != "" {
+		if addr := preferredAddr(b); addr != "" {
 			addrs = append(addrs, addr)
 		}
 	}
@@ -218,34 +218,34 @@ func (c *call) homes(topic string) ([]string, error) {
 	return addrs, nil
 }
 
-// firstAnswer asks the brokers of a topic one after the other until one answers:
+// queryFirstBroker asks the brokers of a topic one after the other until one answers:
 // clients need not be connected to all of them.
-func firstAnswer[T any](c *call, topic string, ask func(addr string) (T, error)) (answer T, err error) {
-	addrs, err := c.homes(topic)
+func queryFirstBroker[T any](c *invocation, topic string, query func(addr string) (T, error)) (result T, err error) {
+	addrs, err := c.brokersOfTopic(topic)
 	if err != nil {
-		return answer, err
+		return result, err
 	}
 	for _, addr := range addrs {
-		if answer, err = ask(addr); err == nil {
+		if result, err = query(addr); err == nil {
 			break
 		}
 	}
-	return answer, err
+	return result, err
 }
 
-// wayTo returns the topic whose route leads to a topic: a light queue has none of its own.
-func (c *call) wayTo(topic string) string {
+// routeTopic returns the topic whose route leads to a topic: a light queue has none of its own.
+func (c *invocation) routeTopic(topic string) string {
 	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.PrefixSystemTopic+"wheel_timer" {
-		return c.or("c", topic)
+		return c.valueOr("c", topic)
 	}
 	return topic
 }
 
-// allBrokerNames returns one address for each broker name that the name servers know.
-func (c *call) allBrokerNames() (addrs []string, _ error) {
+// addrPerBrokerName returns one address for each broker name that the name servers know.
+func (c *invocation) addrPerBrokerName() (addrs []string, _ error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
-		if addr := addrOf(info.BrokerAddrTable[name]); addr != "" {
+		if addr := preferredAddr(info.BrokerAddrTable[name]); addr != "" {
 			addrs = append(addrs, addr)
 		}
 	}
@@ -259,9 +259,9 @@ func masterOf(info *protocol.ClusterInfo, name string) (string, error) {
 	return "", fmt.Errorf("the name servers know no master of %s", name)
 }
 
-// addrOf returns where a broker can be asked: its master, or the first of its
+// preferredAddr returns where a broker can be asked: its master, or the first of its
 // slaves; "" if it has none.
-func addrOf(b protocol.BrokerData) string {
+func preferredAddr(b protocol.BrokerData) string {
 	if len(b.BrokerAddrs) == 0 {
 		return ""
 	}

@@ -12,8 +12,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// sent is what became of a message that its broker has taken.
-type sent struct {
+// sendResult is what became of a message that its broker has taken.
+type sendResult struct {
 	protocol.SendMessageResponseHeader
 	to     queue
 	status string // SEND_OK, or what the broker did not wait for long enough
@@ -21,7 +21,7 @@ type sent struct {
 }
 
 // String writes it as Java's clients do.
-func (s *sent) String() string {
+func (s *sendResult) String() string {
 	return fmt.Sprintf("SendResult [sendStatus=%s, msgId=%s, offsetMsgId=%s, messageQueue=%s, queueOffset=%d, recallHandle=%s]",
 		s.status, s.id, s.MsgID, s.to, s.QueueOffset, cmp.Or(s.RecallHandle, "null"))
 }
@@ -42,17 +42,17 @@ func newMessage(properties, body []byte) *message {
 }
 
 // send sends a new message, once.
-func (c *call) send(to queue, group string, properties, body []byte) (*sent, error) {
-	return c.sendAsIs(to, group, newMessage(properties, body))
+func (c *invocation) send(to queue, group string, properties, body []byte) (*sendResult, error) {
+	return c.sendExisting(to, group, newMessage(properties, body))
 }
 
 // sendToAny sends a message to one of the queues. If its broker does not take it, up to two others
 // are asked, as Java's producers do.
-func (c *call) sendToAny(queues []queue, group string, m *message) (*sent, error) {
+func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendResult, error) {
 	var failed error
 	for range 3 {
 		to := queues[rand.IntN(len(queues))]
-		s, err := c.sendAsIs(to, group, m)
+		s, err := c.sendExisting(to, group, m)
 		if err == nil {
 			return s, nil
 		}
@@ -65,38 +65,38 @@ func (c *call) sendToAny(queues []queue, group string, m *message) (*sent, error
 	return nil, failed
 }
 
-// sendAsIs sends a message with all that it has, its id included.
-func (c *call) sendAsIs(to queue, group string, m *message) (*sent, error) {
+// sendExisting sends a message with all that it has, its id included.
+func (c *invocation) sendExisting(to queue, group string, m *message) (*sendResult, error) {
 	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: newQueues, QueueID: to.QueueID,
+		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums, QueueID: to.QueueID,
 		SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
 		Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,
 	}}, sendStatuses)
 	if err != nil {
 		return nil, err
 	}
-	s := sent{to: to, id: m.id(), status: sendStatuses[resp.Status]}
+	s := sendResult{to: to, id: m.id(), status: sendStatuses[resp.Status]}
 	return &s, s.Decode(resp.Fields)
 }
 
-// filler returns a body of as many bytes as -s says.
-func (c *call) filler() ([]byte, error) {
-	size := c.number("s", 128)
-	if size < 1 || size > maxBody {
-		return nil, usagef("-s %d: want 1 to %d bytes", size, maxBody)
+// fillerBody returns a body of as many bytes as -s says.
+func (c *invocation) fillerBody() ([]byte, error) {
+	size := c.int64("s", 128)
+	if size < 1 || size > maxBodySize {
+		return nil, usagef("-s %d: want 1 to %d bytes", size, maxBodySize)
 	}
 	return bytes.Repeat([]byte("a"), int(size)), nil
 }
 
-// sender returns a function that sends messages to the queues of a broker's own topic in turn.
-func (c *call) sender(broker, group string) (send func() (*sent, error), err error) {
-	body, err := c.filler()
+// brokerSender returns a function that sends messages to the queues of a broker's own topic in turn.
+func (c *invocation) brokerSender(broker, group string) (send func() (*sendResult, error), err error) {
+	body, err := c.fillerBody()
 	if err != nil {
 		return nil, err
 	}
-	queues, err := c.queues(wanted{topic: broker, perm: protocol.PermWrite})
+	queues, err := c.queues(queueFilter{topic: broker, perm: protocol.PermWrite})
 	next := 0
-	return func() (*sent, error) {
+	return func() (*sendResult, error) {
 		next++
 		return c.send(queues[next%len(queues)], group, nil, body)
 	}, err
@@ -107,43 +107,43 @@ const producerGroup = "TOOLS_PRODUCER"
 // sendRow is a line about a message that was sent.
 const sendRow = "%-32v  %-4v  %-20v    %v\n"
 
-func sendMessage(c *call) error {
+func sendMessage(c *invocation) error {
 	if c.has("i") && !c.has("b") {
 		return usagef("-i needs -b, the broker that has the queue")
 	}
-	queues, err := c.outlets(wanted{topic: c.given["t"], broker: c.given["b"], id: c.given["i"]})
+	queues, err := c.writableQueues(queueFilter{topic: c.options["t"], broker: c.options["b"], id: c.options["i"]})
 	if err != nil {
 		return err
 	}
 	var properties []byte
-	for _, p := range [][2]string{{protocol.PropKeys, c.given["k"]}, {protocol.PropTags, c.given["c"]}} {
+	for _, p := range [][2]string{{protocol.PropKeys, c.options["k"]}, {protocol.PropTags, c.options["c"]}} {
 		if p[1] != "" {
 			properties = protocol.AppendProperty(properties, p[0], p[1])
 		}
 	}
 	begin := time.Now()
-	s, err := c.sendToAny(queues, producerGroup, newMessage(properties, []byte(c.given["p"])))
+	s, err := c.sendToAny(queues, producerGroup, newMessage(properties, []byte(c.options["p"])))
 	if err != nil {
 		return err
 	}
 	c.printf(sendRow, "#Broker Name", "#QID", "#Send Result", "#MsgId")
 	c.printf(sendRow, s.to.BrokerName, s.QueueID, s.status, s.id)
-	if c.yes("m", false) {
-		return c.leaveTrace(s, begin)
+	if c.bool("m", false) {
+		return c.sendTrace(s, begin)
 	}
 	return nil
 }
 
-func checkMsgSendRT(c *call) error {
-	body, err := c.filler()
+func checkMsgSendRT(c *invocation) error {
+	body, err := c.fillerBody()
 	if err != nil {
 		return err
 	}
-	queues, err := c.outlets(wanted{topic: c.given["t"]})
+	queues, err := c.writableQueues(queueFilter{topic: c.options["t"]})
 	if err != nil {
 		return err
 	}
-	amount := c.number("a", 100)
+	amount := c.int64("a", 100)
 	c.printf(sendRow, "#Broker Name", "#QID", "#Send Result", "#RT")
 	var sum time.Duration
 	var failed error

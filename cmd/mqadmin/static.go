@@ -16,22 +16,22 @@ import (
 
 // staticFlags are those of commands that change a static topic.
 var staticFlags = flags{
-	ofTopic,
-	{"b", "brokers", "names of brokers, with commas between them", either},
-	{"c", "clusters", "all brokers of these clusters, with commas between them", either},
+	topicFlag,
+	{"b", "brokers", "names of brokers, with commas between them", oneOf},
+	{"c", "clusters", "all brokers of these clusters, with commas between them", oneOf},
 	{"mf", "mapFile", "carry out the plan in this file, which the command has written before", 0},
-	{"fr", "forceReplace", "true: brokers give up what they know of the topic, even if it is newer", yesNo},
+	{"fr", "forceReplace", "true: brokers give up what they know of the topic, even if it is newer", boolValue},
 }
 
-func updateStaticTopic(c *call) error {
+func updateStaticTopic(c *invocation) error {
 	return c.changeStatic(func(b statictopic.Brokers, targets []string) (*statictopic.Plan, error) {
-		return b.Grow(c.given["t"], c.int32("qn", 0), targets, time.Now().UnixMilli())
+		return b.Grow(c.options["t"], c.int32("qn", 0), targets, time.Now().UnixMilli())
 	})
 }
 
-func remappingStaticTopic(c *call) error {
+func remappingStaticTopic(c *invocation) error {
 	return c.changeStatic(func(b statictopic.Brokers, targets []string) (*statictopic.Plan, error) {
-		return b.Move(c.given["t"], targets, time.Now().UnixMilli())
+		return b.Move(c.options["t"], targets, time.Now().UnixMilli())
 	})
 }
 
@@ -39,15 +39,15 @@ func remappingStaticTopic(c *call) error {
 type planner func(b statictopic.Brokers, targets []string) (*statictopic.Plan, error)
 
 // changeStatic plans a change of a static topic, or takes the plan from a file, and carries it out.
-func (c *call) changeStatic(plan planner) error {
+func (c *invocation) changeStatic(plan planner) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return err
 	}
 	var p *statictopic.Plan
-	file := c.given["mf"]
+	file := c.options["mf"]
 	if c.has("mf") {
-		p, err = readPlan(file, c.given["t"])
+		p, err = readPlan(file, c.options["t"])
 	} else {
 		p, file, err = c.planStatic(&info, plan)
 	}
@@ -59,7 +59,7 @@ func (c *call) changeStatic(plan planner) error {
 			p.Include(members...)
 		}
 	}
-	if err := c.carryOut(&info, p); err != nil {
+	if err := c.applyPlan(&info, p); err != nil {
 		return fmt.Errorf("%w; when that is mended, -mf %s -fr true carries out the whole plan again", err, file)
 	}
 	return nil
@@ -67,9 +67,9 @@ func (c *call) changeStatic(plan planner) error {
 
 // planStatic makes a plan. It writes what the brokers know, and the plan, to files as Java's tool
 // does, and returns the name of the second one.
-func (c *call) planStatic(info *protocol.ClusterInfo, plan planner) (p *statictopic.Plan, file string, err error) {
-	topic := c.given["t"]
-	targets, err := c.targets(info)
+func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *statictopic.Plan, file string, err error) {
+	topic := c.options["t"]
+	targets, err := c.staticTargets(info)
 	if err != nil {
 		return nil, "", err
 	}
@@ -88,16 +88,16 @@ func (c *call) planStatic(info *protocol.ClusterInfo, plan planner) (p *staticto
 	if p, err = plan(now, targets); err != nil {
 		return nil, "", err
 	}
-	if _, err := c.keepPlan("old", "before", before.Epoch, old); err != nil {
+	if _, err := c.savePlan("old", "before", before.Epoch, old); err != nil {
 		return nil, "", err
 	}
-	file, err = c.keepPlan("new", "after", p.Epoch, protocol.Marshal(p))
+	file, err = c.savePlan("new", "after", p.Epoch, protocol.Marshal(p))
 	return p, file, err
 }
 
-// keepPlan writes a plan for the topic of -t to a file, and says where that is.
-func (c *call) keepPlan(which, suffix string, epoch int64, text []byte) (path string, err error) {
-	path = filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d.%s", c.given["t"], epoch, suffix))
+// savePlan writes a plan for the topic of -t to a file, and says where that is.
+func (c *invocation) savePlan(which, suffix string, epoch int64, text []byte) (path string, err error) {
+	path = filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d.%s", c.options["t"], epoch, suffix))
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		return "", fmt.Errorf("keeping the %s mapping: %w", which, err)
 	}
@@ -128,10 +128,10 @@ func readPlan(path, topic string) (*statictopic.Plan, error) {
 	return p, nil
 }
 
-// targets returns the names of the brokers that -b or -c names. All have a master.
-func (c *call) targets(info *protocol.ClusterInfo) ([]string, error) {
-	names := split(c.given["b"], ", ")
-	for _, cluster := range split(c.given["c"], ", ") {
+// staticTargets returns the names of the brokers that -b or -c names. All have a master.
+func (c *invocation) staticTargets(info *protocol.ClusterInfo) ([]string, error) {
+	names := split(c.options["b"], ", ")
+	for _, cluster := range split(c.options["c"], ", ") {
 		names = append(names, info.ClusterAddrTable[cluster]...)
 	}
 	if len(names) == 0 {
@@ -146,10 +146,10 @@ func (c *call) targets(info *protocol.ClusterInfo) ([]string, error) {
 }
 
 // mappings asks brokers what they know of a static topic. Those that do not have it are left out.
-func (c *call) mappings(topic string, brokers []protocol.BrokerData) (statictopic.Brokers, error) {
+func (c *invocation) mappings(topic string, brokers []protocol.BrokerData) (statictopic.Brokers, error) {
 	known := statictopic.Brokers{}
-	return known, each(brokers, func(b protocol.BrokerData) error {
-		t, err := c.node(addrOf(b)).TopicMapping(c.ctx, topic)
+	return known, forEach(brokers, func(b protocol.BrokerData) error {
+		t, err := c.node(preferredAddr(b)).TopicMapping(c.ctx, topic)
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil
 		}
@@ -158,10 +158,10 @@ func (c *call) mappings(topic string, brokers []protocol.BrokerData) (statictopi
 	})
 }
 
-// carryOut tells the brokers a plan. Queues that move get their new leaders first, which take
+// applyPlan tells the brokers a plan. Queues that move get their new leaders first, which take
 // messages at once; then the old ones refuse them. Only now it can be decided where the new
 // parts begin, and consumers go on with them.
-func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
+func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 	var others []string
 	masters := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(p.Brokers)) {
@@ -174,7 +174,7 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 			others = append(others, name)
 		}
 	}
-	tell := func(names []string) error {
+	putMappings := func(names []string) error {
 		for _, name := range names {
 			if err := c.putStaticTopic(masters[name], p.Brokers[name]); err != nil {
 				return err
@@ -182,7 +182,7 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 		}
 		return nil
 	}
-	if err := tell(slices.Concat(p.In, p.Out)); err != nil {
+	if err := putMappings(slices.Concat(p.In, p.Out)); err != nil {
 		return err
 	}
 	err := p.Place(func(part *statictopic.Part) (int64, error) {
@@ -192,21 +192,21 @@ func (c *call) carryOut(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 	if err != nil {
 		return err
 	}
-	return tell(slices.Concat(p.In, others))
+	return putMappings(slices.Concat(p.In, others))
 }
 
 // putStaticTopic tells one broker what it has to know of a static topic.
-func (c *call) putStaticTopic(addr string, t *protocol.TopicConfigAndMapping) error {
+func (c *invocation) putStaticTopic(addr string, t *protocol.TopicConfigAndMapping) error {
 	h := topicHeader(&t.TopicConfig, "")
-	h.TopicFilterType, h.Force = t.TopicFilterType, protocol.Some(c.yes("fr", false))
+	h.TopicFilterType, h.Force = t.TopicFilterType, protocol.Some(c.bool("fr", false))
 	return c.exec(c.node(addr), protocol.NewRequest(protocol.CodeUpdateAndCreateStaticTopic, h).WithJSON(t.MappingDetail))
 }
 
 // histories returns the histories of a static topic's queues, or nil if the topic is not static.
-func (c *call) histories(topic string) ([]statictopic.History, error) {
+func (c *invocation) histories(topic string) ([]statictopic.History, error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if err != nil || len(route.TopicQueueMappingByBroker) == 0 {
-		return nil, unlessNothing(err)
+		return nil, ignoreAbsent(err)
 	}
 	brokers, err := c.mappings(topic, route.BrokerDatas)
 	if err != nil {
@@ -216,7 +216,7 @@ func (c *call) histories(topic string) ([]statictopic.History, error) {
 }
 
 // addLogical adds the offsets of a static topic's logical queues to those of its parts.
-func (c *call) addLogical(topic string, offsets map[protocol.MessageQueue]protocol.TopicOffset) error {
+func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]protocol.TopicOffset) error {
 	queues, err := c.histories(topic)
 	for id, h := range queues {
 		first, last := h.At(0), h.At(math.MaxInt64)
@@ -233,12 +233,12 @@ func queueOf(topic string, p *statictopic.Part) protocol.MessageQueue {
 }
 
 // toLogical replaces a group's offsets in the parts of static topics by those in logical queues.
-func (c *call) toLogical(offsets map[protocol.MessageQueue]protocol.OffsetWrapper) error {
+func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.OffsetWrapper) error {
 	topics := map[string]bool{}
 	for q := range offsets {
 		topics[q.Topic] = true
 	}
-	return each(slices.Sorted(maps.Keys(topics)), func(topic string) error {
+	return forEach(slices.Sorted(maps.Keys(topics)), func(topic string) error {
 		queues, err := c.histories(topic)
 		logical := map[protocol.MessageQueue]protocol.OffsetWrapper{}
 		for id, h := range queues {

@@ -13,61 +13,61 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-var ofTopic = flag{"t", "topic", "name of the topic", required}
+var topicFlag = flag{"t", "topic", "name of the topic", required}
 
 var topicCommands = []command{
-	{name: "updateTopic", about: "create a topic, or change it: what is not given becomes the default", flags: slices.Concat(oneOrMasters, flags{
-		ofTopic,
+	{name: "updateTopic", summary: "create a topic, or change it: what is not given becomes the default", flags: slices.Concat(brokerOrMastersFlags, flags{
+		topicFlag,
 		{"a", "attributes", "changes such as +message.type=FIFO,-reserve.time", 0},
-		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", count},
-		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", count},
-		{"p", "perm", "what clients may do: 2 write, 4 read, 6 both; default: 6", number},
-		{"o", "order", "true: record at the name servers that its messages are ordered", yesNo},
-		{"u", "unit", "true: it belongs to a unit", yesNo},
-		{"s", "hasUnitSub", "true: units subscribe to it", yesNo},
+		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", int32Value},
+		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", int32Value},
+		{"p", "perm", "what clients may do: 2 write, 4 read, 6 both; default: 6", int64Value},
+		{"o", "order", "true: record at the name servers that its messages are ordered", boolValue},
+		{"u", "unit", "true: it belongs to a unit", boolValue},
+		{"s", "hasUnitSub", "true: units subscribe to it", boolValue},
 	}), run: updateTopic},
-	{name: "updateTopicList", about: "create or change the topics of a file", flags: slices.Concat(oneOrMasters, flags{
+	{name: "updateTopicList", summary: "create or change the topics of a file", flags: slices.Concat(brokerOrMastersFlags, flags{
 		{"f", "filename", "the file: a JSON list of topics, with the names of exportMetadata", required},
 	}), run: updateTopicList},
-	{name: "deleteTopic", about: "delete a topic of a cluster with its messages", flags: flags{
-		ofTopic, {"c", "clusterName", "the cluster", required},
+	{name: "deleteTopic", summary: "delete a topic of a cluster with its messages", flags: flags{
+		topicFlag, {"c", "clusterName", "the cluster", required},
 	}, run: deleteTopic},
-	{name: "updateTopicPerm", about: "change what clients may do with a topic", flags: slices.Concat(oneOrCluster, flags{
-		ofTopic, {"p", "perm", "2 write, 4 read, 6 both", required | number},
+	{name: "updateTopicPerm", summary: "change what clients may do with a topic", flags: slices.Concat(brokerOrClusterFlags, flags{
+		topicFlag, {"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
 	}), run: updateTopicPerm},
-	{name: "topicRoute", about: "show which brokers have a topic", flags: flags{
-		ofTopic, {"l", "list", "as a table", toggle},
+	{name: "topicRoute", summary: "show which brokers have a topic", flags: flags{
+		topicFlag, {"l", "list", "as a table", noValue},
 	}, run: topicRoute},
-	{name: "topicStatus", about: "show the minimum and maximum offsets of the queues of a topic", flags: flags{
-		ofTopic, {"c", "cluster", "ask the brokers of this cluster, or of this topic, whatever the route says", 0},
+	{name: "topicStatus", summary: "show the minimum and maximum offsets of the queues of a topic", flags: flags{
+		topicFlag, {"c", "cluster", "ask the brokers of this cluster, or of this topic, whatever the route says", 0},
 	}, run: topicStatus},
-	{name: "topicClusterList", about: "show which clusters have a topic", flags: flags{ofTopic}, run: topicClusterList},
-	{name: "topicList", about: "list all topics", flags: flags{
-		{"c", "clusterModel", "with cluster and consumer groups", toggle},
+	{name: "topicClusterList", summary: "show which clusters have a topic", flags: flags{topicFlag}, run: topicClusterList},
+	{name: "topicList", summary: "list all topics", flags: flags{
+		{"c", "clusterModel", "with cluster and consumer groups", noValue},
 	}, run: topicList},
-	{name: "updateOrderConf", about: "record at the name servers on which queues a topic is ordered", flags: flags{
-		ofTopic,
+	{name: "updateOrderConf", summary: "record at the name servers on which queues a topic is ordered", flags: flags{
+		topicFlag,
 		{"v", "orderConf", "queues of each broker: broker-a:8;broker-b:8", 0},
 		{"m", "method", "put, get or delete", required},
 	}, run: updateOrderConf},
-	{name: "allocateMQ", about: "show which queues the members of a group would have", flags: flags{
-		ofTopic, {"i", "ipList", "the members, with commas between them", required},
+	{name: "allocateMQ", summary: "show which queues the members of a group would have", flags: flags{
+		topicFlag, {"i", "ipList", "the members, with commas between them", required},
 	}, run: allocateQueues},
-	{name: "updateStaticTopic", about: "create a static topic, whose number of queues stays when brokers are added; or give it more queues",
-		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "how many queues it is to have, on all brokers together", required | count}}), run: updateStaticTopic},
-	{name: "remappingStaticTopic", about: "move queues of a static topic, so that these brokers have all, and about as many each",
+	{name: "updateStaticTopic", summary: "create a static topic, whose number of queues stays when brokers are added; or give it more queues",
+		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "how many queues it is to have, on all brokers together", required | int32Value}}), run: updateStaticTopic},
+	{name: "remappingStaticTopic", summary: "move queues of a static topic, so that these brokers have all, and about as many each",
 		flags: staticFlags, run: remappingStaticTopic},
 }
 
 const routeRow = "%-45v %-32v %-50v %-10v %-11v %-5v\n"
 
-func topicRoute(c *call) error {
-	route, err := c.namesrv().Route(c.ctx, c.given["t"])
+func topicRoute(c *invocation) error {
+	route, err := c.namesrv().Route(c.ctx, c.options["t"])
 	if err != nil {
 		return err
 	}
 	if !c.has("l") {
-		c.printf("%s\n", pretty(protocol.MarshalUnquoted(&route)))
+		c.printf("%s\n", indentJSON(protocol.MarshalUnquoted(&route)))
 		return nil
 	}
 	queues := map[string]protocol.QueueData{}
@@ -80,15 +80,15 @@ func topicRoute(c *call) error {
 	for _, b := range route.BrokerDatas {
 		q := queues[b.BrokerName]
 		reads, writes = reads+q.ReadQueueNums, writes+q.WriteQueueNums
-		c.printf(routeRow, b.Cluster, b.BrokerName, addrsText(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
+		c.printf(routeRow, b.Cluster, b.BrokerName, formatAddrs(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
 	}
 	c.printf("%s\n", strings.Repeat("-", 158))
 	c.printf(routeRow, "Total:", len(queues), "", reads, writes, "")
 	return nil
 }
 
-// addrsText is Java's text of a map of addresses.
-func addrsText(addrs map[int64]string) string {
+// formatAddrs is Java's text of a map of addresses.
+func formatAddrs(addrs map[int64]string) string {
 	var all []string
 	for _, id := range slices.Sorted(maps.Keys(addrs)) {
 		all = append(all, fmt.Sprintf("%d=%s", id, addrs[id]))
@@ -96,13 +96,13 @@ func addrsText(addrs map[int64]string) string {
 	return "{" + strings.Join(all, ", ") + "}"
 }
 
-func topicStatus(c *call) error {
-	topic := c.given["t"]
-	addrs, err := c.homes(c.or("c", topic))
+func topicStatus(c *invocation) error {
+	topic := c.options["t"]
+	addrs, err := c.brokersOfTopic(c.valueOr("c", topic))
 	if err != nil {
 		return err
 	}
-	queues, perSecond, err := c.extents(addrs, topic)
+	queues, perSecond, err := c.queueRanges(addrs, topic)
 	if !c.has("c") {
 		err = errors.Join(err, c.addLogical(topic, queues))
 	}
@@ -114,10 +114,10 @@ func topicStatus(c *call) error {
 		return fmt.Errorf("no broker has a queue of topic %s", topic)
 	}
 	c.printf("%-32s  %-4s  %-20s  %-20s    %s\n", "#Broker Name", "#QID", "#Min Offset", "#Max Offset", "#Last Updated")
-	for _, q := range inOrder(queues) {
+	for _, q := range sortedQueues(queues) {
 		offsets, updated := queues[q], ""
 		if offsets.LastUpdateTimestamp > 0 {
-			updated = time.UnixMilli(offsets.LastUpdateTimestamp).Format(withMillis)
+			updated = time.UnixMilli(offsets.LastUpdateTimestamp).Format(dateTimeMillis)
 		}
 		c.printf("%-32.32s  %-4d  %-20d  %-20d    %s\n", q.BrokerName, q.QueueID, offsets.MinOffset, offsets.MaxOffset, updated)
 	}
@@ -125,11 +125,11 @@ func topicStatus(c *call) error {
 	return err
 }
 
-// extents returns where the queues of a topic begin and end, and how many messages it gets a
+// queueRanges returns where the queues of a topic begin and end, and how many messages it gets a
 // second, as far as these brokers answer.
-func (c *call) extents(addrs []string, topic string) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
+func (c *invocation) queueRanges(addrs []string, topic string) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
 	queues = map[protocol.MessageQueue]protocol.TopicOffset{}
-	err = each(addrs, func(addr string) error {
+	err = forEach(addrs, func(addr string) error {
 		part, err := c.node(addr).TopicStats(c.ctx, topic)
 		maps.Copy(queues, part.OffsetTable)
 		if part.TopicPutTPS != nil {
@@ -150,8 +150,8 @@ func clustersWith(route *protocol.TopicRouteData) []string {
 	return slices.Compact(all)
 }
 
-func topicClusterList(c *call) error {
-	route, err := c.namesrv().Route(c.ctx, c.given["t"])
+func topicClusterList(c *invocation) error {
+	route, err := c.namesrv().Route(c.ctx, c.options["t"])
 	for _, cluster := range clustersWith(&route) {
 		c.printf("%s\n", cluster)
 	}
@@ -159,20 +159,20 @@ func topicClusterList(c *call) error {
 }
 
 // topics returns the topics that the name servers know, sorted.
-func (c *call) topics() ([]string, error) {
+func (c *invocation) topics() ([]string, error) {
 	topics, err := c.namesrv().Topics(c.ctx)
 	slices.Sort(topics)
 	return topics, err
 }
 
 // consumersOf returns the groups that consume a topic, as one of its brokers knows them, sorted.
-func (c *call) consumersOf(topic string) ([]string, error) {
-	groups, err := firstAnswer(c, topic, func(addr string) ([]string, error) { return c.node(addr).GroupsOfTopic(c.ctx, topic) })
+func (c *invocation) consumersOf(topic string) ([]string, error) {
+	groups, err := queryFirstBroker(c, topic, func(addr string) ([]string, error) { return c.node(addr).GroupsOfTopic(c.ctx, topic) })
 	slices.Sort(groups)
 	return groups, err
 }
 
-func topicList(c *call) error {
+func topicList(c *invocation) error {
 	topics, err := c.topics()
 	if err != nil {
 		return err
@@ -184,11 +184,11 @@ func topicList(c *call) error {
 		return nil
 	}
 	c.printf("%-20s  %-48s  %-48s\n", "#Cluster Name", "#Topic", "#Consumer Group")
-	return each(topics, func(topic string) error {
+	return forEach(topics, func(topic string) error {
 		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) {
 			return nil
 		}
-		cluster, groups, err := c.usersOf(topic)
+		cluster, groups, err := c.clusterAndGroups(topic)
 		for _, group := range groups {
 			c.printf("%-20.20s  %-64.64s  %-64.64s\n", cluster, topic, group)
 		}
@@ -196,9 +196,9 @@ func topicList(c *call) error {
 	})
 }
 
-// usersOf returns the cluster of a topic, the first of several, and the groups that consume
+// clusterAndGroups returns the cluster of a topic, the first of several, and the groups that consume
 // it, one without a name if there are none.
-func (c *call) usersOf(topic string) (cluster string, groups []string, err error) {
+func (c *invocation) clusterAndGroups(topic string) (cluster string, groups []string, err error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if clusters := clustersWith(&route); len(clusters) > 0 {
 		cluster = clusters[0]
@@ -207,16 +207,16 @@ func (c *call) usersOf(topic string) (cluster string, groups []string, err error
 	if len(groups) == 0 {
 		groups = []string{""}
 	}
-	return cluster, groups, unlessNothing(err) // the topic may have gone with its brokers
+	return cluster, groups, ignoreAbsent(err) // the topic may have gone with its brokers
 }
 
-func allocateQueues(c *call) error {
-	queues, err := c.queues(wanted{topic: c.given["t"], perm: protocol.PermRead})
+func allocateQueues(c *invocation) error {
+	queues, err := c.queues(queueFilter{topic: c.options["t"], perm: protocol.PermRead})
 	if err != nil {
 		return err
 	}
 	shares := map[string][]protocol.MessageQueue{}
-	members := strings.Split(c.given["i"], ",")
+	members := strings.Split(c.options["i"], ",")
 	size, more := len(queues)/len(members), len(queues)%len(members)
 	for i, member := range members {
 		share := size
@@ -243,8 +243,8 @@ func topicHeader(t *protocol.TopicConfig, changes string) *protocol.CreateTopicR
 
 // Bits of a topic's SysFlag.
 const (
-	inUnit      = 1
-	unitsListen = 2
+	topicFlagUnit    = 1
+	topicFlagUnitSub = 2
 )
 
 // formatTopic is Java's TopicConfig.toString.
@@ -255,13 +255,13 @@ func formatTopic(t *protocol.CreateTopicRequestHeader) string {
 			perm[i] = "RWX"[i]
 		}
 	}
-	changes, _ := attributes(t.Attributes.Value) // looked at before
+	changes, _ := parseAttributes(t.Attributes.Value) // looked at before
 	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
-		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.TopicSysFlag, t.Order, tableText(changes))
+		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.TopicSysFlag, t.Order, formatMap(changes))
 }
 
-// attributes reads changes of attributes: +key=value,-key.
-func attributes(changes string) (map[string]string, error) {
+// parseAttributes reads changes of attributes: +key=value,-key.
+func parseAttributes(changes string) (map[string]string, error) {
 	all := map[string]string{}
 	for _, change := range split(changes, ",") {
 		key, value, set := strings.Cut(change, "=")
@@ -273,47 +273,47 @@ func attributes(changes string) (map[string]string, error) {
 	return all, nil
 }
 
-// perm returns what clients may do according to -p.
-func (c *call) perm() (int32, error) {
-	perm := c.number("p", 6)
+// permFlag returns what clients may do according to -p.
+func (c *invocation) permFlag() (int32, error) {
+	perm := c.int64("p", 6)
 	if perm < 0 || perm >= int64(protocol.PermPriority) { // brokers would take it
 		return 0, usagef("permission %d is none: want 2 (write), 4 (read) or 6 (both)", perm)
 	}
 	return int32(perm), nil
 }
 
-func updateTopic(c *call) error {
-	perm, err := c.perm()
+func updateTopic(c *invocation) error {
+	perm, err := c.permFlag()
 	if err != nil {
 		return err
 	}
 	t := topicHeader(&protocol.TopicConfig{
-		TopicName: c.given["t"], ReadQueueNums: c.int32("r", 8), WriteQueueNums: c.int32("w", 8), Perm: perm, Order: c.yes("o", false),
-	}, c.given["a"])
-	if c.yes("u", false) {
-		t.TopicSysFlag |= inUnit
+		TopicName: c.options["t"], ReadQueueNums: c.int32("r", 8), WriteQueueNums: c.int32("w", 8), Perm: perm, Order: c.bool("o", false),
+	}, c.options["a"])
+	if c.bool("u", false) {
+		t.TopicSysFlag |= topicFlagUnit
 	}
-	if c.yes("s", false) {
-		t.TopicSysFlag |= unitsListen
+	if c.bool("s", false) {
+		t.TopicSysFlag |= topicFlagUnitSub
 	}
-	if _, err := attributes(t.Attributes.Value); err != nil {
+	if _, err := parseAttributes(t.Attributes.Value); err != nil {
 		return err
 	}
-	err = c.forChosen(false, func(addr string) error {
+	err = c.forTargets(false, func(addr string) error {
 		err := c.node(addr).CreateTopic(c.ctx, t)
 		if err == nil && t.Order && c.has("b") {
-			err = c.orderOnBroker(addr, t)
+			err = c.putBrokerOrderConf(addr, t)
 		}
 		return c.confirm(err, "create topic to %s success.\n", addr)
 	})
 	if err == nil && t.Order && c.has("c") {
-		err = c.orderOnCluster(t)
+		err = c.putClusterOrderConf(t)
 	}
 	return c.confirm(err, "%s\n", formatTopic(t))
 }
 
-// fromFile reads a JSON list that is not empty.
-func fromFile[T any](path string) (list []T, err error) {
+// readJSONList reads a JSON list that is not empty.
+func readJSONList[T any](path string) (list []T, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("reading the list: %w", err)
@@ -327,56 +327,56 @@ func fromFile[T any](path string) (list []T, err error) {
 	return list, nil
 }
 
-func updateTopicList(c *call) error {
-	list, err := fromFile[protocol.TopicConfig](c.given["f"])
+func updateTopicList(c *invocation) error {
+	list, err := readJSONList[protocol.TopicConfig](c.options["f"])
 	if err != nil {
 		return err
 	}
-	return c.tell(false, "submit batch of topic config to %s success, please check the result later.\n",
+	return c.sendToTargets(false, "submit batch of topic config to %s success, please check the result later.\n",
 		protocol.NewRequest(protocol.CodeUpdateAndCreateTopicList, nil).WithJSON(&protocol.TopicConfigList{TopicConfigList: list}))
 }
 
-func deleteTopic(c *call) error {
-	topic := c.given["t"]
+func deleteTopic(c *invocation) error {
+	topic := c.options["t"]
 	if c.lacksTopic(topic) {
-		return fmt.Errorf("cluster %s has no topic %s; `mqadmin topicList` shows the topics", c.given["c"], topic)
+		return fmt.Errorf("cluster %s has no topic %s; `mqadmin topicList` shows the topics", c.options["c"], topic)
 	}
 	err := c.removeTopic(topic)
-	return c.confirm(err, "delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.given["c"], topic)
+	return c.confirm(err, "delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.options["c"], topic)
 }
 
 // lacksTopic reports whether it is certain that neither the name servers nor the masters have a topic in the
 // cluster -c. Nodes report success for deleting a topic that they do not have.
-func (c *call) lacksTopic(topic string) bool {
-	masters, err := c.chosen(false)
+func (c *invocation) lacksTopic(topic string) bool {
+	masters, err := c.targetBrokers(false)
 	mayHave := func(addr string) bool {
 		_, err := c.node(addr).TopicConfig(c.ctx, topic)
 		return !protocol.IsResponseError(err, protocol.RespTopicNotExist)
 	}
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
-		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.given["c"])
+		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.options["c"])
 	}
-	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.names, mayRoute)
+	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.nameServers, mayRoute)
 }
 
 // removeTopic deletes a topic on the masters of the cluster -c, then at the name servers.
-func (c *call) removeTopic(topic string) error {
-	if err := c.forChosen(false, func(addr string) error { return c.node(addr).DeleteTopic(c.ctx, topic) }); err != nil {
+func (c *invocation) removeTopic(topic string) error {
+	if err := c.forTargets(false, func(addr string) error { return c.node(addr).DeleteTopic(c.ctx, topic) }); err != nil {
 		return err
 	}
-	return c.eachName(func(addr string) error { return c.node(addr).DeleteRoute(c.ctx, topic, c.given["c"]) })
+	return c.forNameServers(func(addr string) error { return c.node(addr).DeleteRoute(c.ctx, topic, c.options["c"]) })
 }
 
 // updateTopicPerm changes the masters that have the topic, and nothing else about it.
 // Java's tool gives all of them the queues of the first, and forgets that it is in order.
-func updateTopicPerm(c *call) error {
-	topic := c.given["t"]
-	perm, err := c.perm()
+func updateTopicPerm(c *invocation) error {
+	topic := c.options["t"]
+	perm, err := c.permFlag()
 	if err != nil {
 		return err
 	}
-	masters, err := c.chosen(false)
+	masters, err := c.targetBrokers(false)
 	if err != nil {
 		return err
 	}
@@ -390,7 +390,7 @@ func updateTopicPerm(c *call) error {
 	if len(masters) == 0 {
 		return fmt.Errorf("no master there has topic %s; `mqadmin topicRoute` shows which have", topic)
 	}
-	return each(masters, func(addr string) error {
+	return forEach(masters, func(addr string) error {
 		old, err := c.node(addr).TopicConfig(c.ctx, topic)
 		if err != nil {
 			return err
@@ -412,32 +412,32 @@ func updateTopicPerm(c *call) error {
 	})
 }
 
-// orderTopics is the namespace of the name servers in which topics in order have their
+// orderTopicNamespace is the namespace of the name servers in which topics in order have their
 // queues: broker-a:8;broker-b:8.
-const orderTopics = "ORDER_TOPIC_CONFIG"
+const orderTopicNamespace = "ORDER_TOPIC_CONFIG"
 
-func updateOrderConf(c *call) error {
-	topic := c.given["t"]
-	switch c.given["m"] {
+func updateOrderConf(c *invocation) error {
+	topic := c.options["t"]
+	switch c.options["m"] {
 	case "get":
-		queues, err := c.namesrv().KV(c.ctx, orderTopics, topic)
+		queues, err := c.namesrv().KV(c.ctx, orderTopicNamespace, topic)
 		return c.confirm(err, "get orderConf success. topic=[%s], orderConf=[%s] \n", topic, queues)
 	case "put":
-		queues, ok := c.given["v"]
+		queues, ok := c.options["v"]
 		if !ok {
 			return usagef("-v is missing: queues of each broker, such as broker-a:8;broker-b:8")
 		}
-		err := c.putKV(orderTopics, topic, queues)
+		err := c.putKV(orderTopicNamespace, topic, queues)
 		return c.confirm(err, "update orderConf success. topic=[%s], orderConf=[%s]\n", topic, queues)
 	case "delete":
-		err := c.removeKV(orderTopics, topic)
+		err := c.removeKV(orderTopicNamespace, topic)
 		return c.confirm(err, "delete orderConf success. topic=[%s]\n", topic)
 	}
-	return usagef("-m %s: want put, get or delete", c.given["m"])
+	return usagef("-m %s: want put, get or delete", c.options["m"])
 }
 
-// orderOnBroker notes the queues that a topic has on one broker, beside those on others.
-func (c *call) orderOnBroker(addr string, t *protocol.CreateTopicRequestHeader) error {
+// putBrokerOrderConf notes the queues that a topic has on one broker, beside those on others.
+func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequestHeader) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return err
@@ -453,7 +453,7 @@ func (c *call) orderOnBroker(addr string, t *protocol.CreateTopicRequestHeader) 
 	if name == "" {
 		return fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", addr)
 	}
-	before, err := c.namesrv().KV(c.ctx, orderTopics, t.Topic)
+	before, err := c.namesrv().KV(c.ctx, orderTopicNamespace, t.Topic)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return err
 	}
@@ -461,19 +461,19 @@ func (c *call) orderOnBroker(addr string, t *protocol.CreateTopicRequestHeader) 
 	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool { return one == "" || strings.HasPrefix(one, name+":") })
 	all = append(all, queues)
 	slices.Sort(all)
-	return c.confirm(c.putKV(orderTopics, t.Topic, strings.Join(all, ";")), "set broker orderConf. isOrder=true, orderConf=[%s]\n", queues)
+	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")), "set broker orderConf. isOrder=true, orderConf=[%s]\n", queues)
 }
 
-// orderOnCluster notes that a topic has the same queues on all brokers of a cluster.
-func (c *call) orderOnCluster(t *protocol.CreateTopicRequestHeader) error {
+// putClusterOrderConf notes that a topic has the same queues on all brokers of a cluster.
+func (c *invocation) putClusterOrderConf(t *protocol.CreateTopicRequestHeader) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
 		return err
 	}
 	var all []string
-	for _, name := range slices.Sorted(slices.Values(info.ClusterAddrTable[c.given["c"]])) {
+	for _, name := range slices.Sorted(slices.Values(info.ClusterAddrTable[c.options["c"]])) {
 		all = append(all, fmt.Sprintf("%s:%d", name, t.WriteQueueNums))
 	}
 	queues := strings.Join(all, ";")
-	return c.confirm(c.putKV(orderTopics, t.Topic, queues), "set cluster orderConf. isOrder=true, orderConf=[%s]\n", queues)
+	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, queues), "set cluster orderConf. isOrder=true, orderConf=[%s]\n", queues)
 }

@@ -15,8 +15,8 @@ import (
 // Clients leave traces as messages whose body has a line for each event, which ends
 // with 0x02; 0x01 is between its parts. The first part is the kind of the event.
 const (
-	tracePart = "\x01"
-	traceEnd  = "\x02"
+	traceFieldSeparator = "\x01"
+	traceEnd            = "\x02"
 )
 
 // traceKind says where the parts of an event are in its line.
@@ -27,18 +27,18 @@ var traceKinds = map[string]traceKind{
 	"SubAfter": {id: 2, time: 7, group: 8, cost: 3, success: 4},
 }
 
-// event is one that befell a message.
-type event struct {
+// traceEvent is one that befell a message.
+type traceEvent struct {
 	kind, group, host string
 	time, cost        int64 // ms since 1970, ms
 	success           bool
 }
 
-// events returns what a message with traces tells of the message with an id.
-func events(m *message, id string) []event {
-	var all []event
+// parseTraceEvents returns what a message with traces tells of the message with an id.
+func parseTraceEvents(m *message, id string) []traceEvent {
+	var all []traceEvent
 	for line := range strings.SplitSeq(string(m.Body), traceEnd) {
-		parts := strings.Split(line, tracePart)
+		parts := strings.Split(line, traceFieldSeparator)
 		at, ok := traceKinds[parts[0]]
 		if !ok {
 			continue
@@ -57,21 +57,21 @@ func events(m *message, id string) []event {
 		}
 		when, _ := strconv.ParseInt(part(at.time), 10, 64) // some clients leave it out
 		cost, _ := strconv.ParseInt(part(at.cost), 10, 64)
-		all = append(all, event{parts[0], part(at.group), m.BornHost.Addr().String(), when, cost, part(at.success) == "true"})
+		all = append(all, traceEvent{parts[0], part(at.group), m.BornHost.Addr().String(), when, cost, part(at.success) == "true"})
 	}
 	return all
 }
 
-func queryMsgTrace(c *call) error {
-	id := c.given["i"]
-	found, err := c.search(&search{
-		topic: c.or("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.number("b", 0), end: c.number("e", math.MaxInt64),
+func queryMsgTrace(c *invocation) error {
+	id := c.options["i"]
+	found, err := c.queryByKey(&keyQuery{
+		topic: c.valueOr("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.int64("b", 0), end: c.int64("e", math.MaxInt64),
 	})
-	groups := map[string][]event{}
+	groups := map[string][]traceEvent{}
 	for i := range found {
-		for _, e := range events(&found[i], id) {
+		for _, e := range parseTraceEvents(&found[i], id) {
 			if e.kind == "Pub" {
-				c.printEvents("Pub", "Producer", "Send", []event{e})
+				c.printEvents("Pub", "Producer", "Send", []traceEvent{e})
 			} else {
 				groups[e.group] = append(groups[e.group], e)
 			}
@@ -83,7 +83,7 @@ func queryMsgTrace(c *call) error {
 	return err
 }
 
-func (c *call) printEvents(kind, who, what string, all []event) {
+func (c *invocation) printEvents(kind, who, what string, all []traceEvent) {
 	const row = "%-10s %-20s %-20s %-20s %-10s %-10s\n"
 	c.printf(row, "#Type", "#"+who+"Group", "#ClientHost", "#"+what+"Time", "#CostTimes", "#Status")
 	for _, e := range all {
@@ -96,19 +96,19 @@ func (c *call) printEvents(kind, who, what string, all []event) {
 	c.printf("\n")
 }
 
-// leaveTrace leaves the trace of a message that sendMessage sent at begin, unless its broker wants none.
-func (c *call) leaveTrace(s *sent, begin time.Time) error {
+// sendTrace leaves the trace of a message that sendMessage sent at begin, unless its broker wants none.
+func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	if !s.TraceOn {
 		return nil
 	}
 	const normal = "0" // kind of message
 	line := strings.Join([]string{
-		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.given["c"], c.given["k"], s.to.addr,
-		strconv.Itoa(len(c.given["p"])), strconv.FormatInt(time.Since(begin).Milliseconds(), 10), normal, s.MsgID, "true",
-	}, tracePart) + traceEnd
-	queues, err := c.outlets(wanted{topic: protocol.TopicTrace})
+		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.options["c"], c.options["k"], s.to.addr,
+		strconv.Itoa(len(c.options["p"])), strconv.FormatInt(time.Since(begin).Milliseconds(), 10), normal, s.MsgID, "true",
+	}, traceFieldSeparator) + traceEnd
+	queues, err := c.writableQueues(queueFilter{topic: protocol.TopicTrace})
 	if err == nil {
-		keys := protocol.Trim(s.id + " " + c.given["k"])
+		keys := protocol.Trim(s.id + " " + c.options["k"])
 		_, err = c.send(queues[0], producerGroup, protocol.AppendProperty(nil, protocol.PropKeys, keys), []byte(line))
 	}
 	if err != nil {

@@ -26,31 +26,31 @@ func (a Access) Client() *remoting.Client {
 // How brokers refuse unknown users, and users without permission. Brokers from 5.3 on
 // answer with NO_PERMISSION, older ones with the text of an exception (aclEnable).
 var (
-	toStrangers = regexp.MustCompile(`(?i)username cannot be null|^User:.* (is not found|not found|is disabled)|check signature failed|authentication failed` +
+	unauthenticatedRemark = regexp.MustCompile(`(?i)username cannot be null|^User:.* (is not found|not found|is disabled)|check signature failed|authentication failed` +
 		`|No accessKey is configured|No acl config for|No PlainAccessResource for`)
-	toUsers = regexp.MustCompile(`has no permission to access|No (default )?permission for|Need admin permission`)
+	forbiddenRemark = regexp.MustCompile(`has no permission to access|No (default )?permission for|Need admin permission`)
 )
 
-// refused is a refusal of which errors.Is tells whether access control is the reason.
-type refused struct{ *protocol.ResponseError }
+// accessError is a refusal of which errors.Is tells whether access control is the reason.
+type accessError struct{ *protocol.ResponseError }
 
-// refusal returns nil for an answer with success, and the error for any other.
-func refusal(resp *protocol.Command) error {
+// responseError returns nil for an answer with success, and the error for any other.
+func responseError(resp *protocol.Command) error {
 	if resp.Status == protocol.RespSuccess {
 		return nil
 	}
-	return refused{&protocol.ResponseError{Code: resp.Status, Remark: strings.Clone(resp.Remark)}}
+	return accessError{&protocol.ResponseError{Code: resp.Status, Remark: strings.Clone(resp.Remark)}}
 }
 
-func (e refused) Unwrap() error { return e.ResponseError }
+func (e accessError) Unwrap() error { return e.ResponseError }
 
 // Is makes errors.Is work with driver.ErrUnauthenticated and driver.ErrForbidden.
-func (e refused) Is(target error) bool {
+func (e accessError) Is(target error) bool {
 	if e.Code != protocol.RespNoPermission && e.Code != protocol.RespSystemError {
 		return false
 	}
-	return target == driver.ErrUnauthenticated && toStrangers.MatchString(e.Remark) ||
-		target == driver.ErrForbidden && toUsers.MatchString(e.Remark)
+	return target == driver.ErrUnauthenticated && unauthenticatedRemark.MatchString(e.Remark) ||
+		target == driver.ErrForbidden && forbiddenRemark.MatchString(e.Remark)
 }
 
 // Invoke sends one request on a connection of its own, so it is meant for occasional requests. It

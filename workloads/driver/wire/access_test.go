@@ -57,7 +57,7 @@ func TestAccess(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = d.Close() })
-	p, done := newProducer(t, d, patience)
+	p, done := newProducer(t, d, testTimeout)
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("1"), Queue: -1})
 	g := p.(driver.BufferedProducer)
 	g.Enqueue(&driver.Message{Topic: "orders", Key: "k", Body: []byte("2"), Queue: -1})
@@ -106,7 +106,7 @@ func TestRefusals(t *testing.T) {
 		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {
 		for _, target := range []error{driver.ErrUnauthenticated, driver.ErrForbidden} {
-			if err := refusal(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
+			if err := responseError(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
 				t.Errorf("%v is %q: %v", err, target, errors.Is(err, target))
 			}
 		}

@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	routePoll    = 20 * time.Millisecond
-	routePatient = 10 * time.Second // how long a new topic may take to be known everywhere
-	stepAdmin    = 5 * time.Second
+	routePoll         = 20 * time.Millisecond
+	routeAwaitTimeout = 10 * time.Second // how long a new topic may take to be known everywhere
+	adminTimeout      = 5 * time.Second
 )
 
 // Admin creates and deletes topics and groups, and asks for the state of a cluster.
 type Admin struct {
-	names  *nameServers
-	client *remoting.Client
+	nameServers *nameServers
+	client      *remoting.Client
 
-	mu    sync.Mutex
-	whole map[string][]string // the brokers that had queues of a topic, by topic
+	mu           sync.Mutex
+	knownBrokers map[string][]string // the brokers that had queues of a topic, by topic
 }
 
 var _ interface {
@@ -49,12 +49,12 @@ func NewAdmin(opts Options) (*Admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Admin{names: names, client: opts.client(0), whole: map[string][]string{}}, nil
+	return &Admin{nameServers: names, client: opts.client(0), knownBrokers: map[string][]string{}}, nil
 }
 
 // Close ends all connections.
 func (a *Admin) Close() error {
-	a.names.client.Close()
+	a.nameServers.client.Close()
 	a.client.Close()
 	return nil
 }
@@ -62,14 +62,14 @@ func (a *Admin) Close() error {
 // CreateTopic creates a topic with so many queues on every master, and waits until the name
 // server has the route to all of them.
 func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exists bool, err error) {
-	_, err = a.names.route(ctx, topic)
+	_, err = a.nameServers.route(ctx, topic)
 	if err == nil {
 		return true, nil
 	}
 	if !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return false, err
 	}
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return false, fmt.Errorf("creating topic %s: %w", topic, err)
 	}
@@ -87,12 +87,12 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exis
 
 // awaitRoute returns when the route of topic has queues on all masters.
 func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string]string) error {
-	ctx, cancel := context.WithTimeout(ctx, routePatient)
+	ctx, cancel := context.WithTimeout(ctx, routeAwaitTimeout)
 	defer cancel()
 	tick := time.NewTicker(routePoll)
 	defer tick.Stop()
 	for {
-		r, err := a.names.route(ctx, topic)
+		r, err := a.nameServers.route(ctx, topic)
 		if err == nil && coversAll(r, masters) {
 			return nil
 		}
@@ -121,8 +121,8 @@ func coversAll(r *route, masters map[string]string) bool {
 
 // DeleteTopic removes a topic from every master and name server.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
-	failed := a.onMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
-	for _, addr := range a.names.addrs {
+	failed := a.forMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
+	for _, addr := range a.nameServers.addrs {
 		failed = errors.Join(failed, a.node(addr).DeleteRoute(ctx, topic, ""))
 	}
 	if failed != nil {
@@ -131,9 +131,9 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// onMasters sends cmd to every master, even if some refuse.
-func (a *Admin) onMasters(ctx context.Context, f func(admin.Client) error) error {
-	masters, err := a.names.masters(ctx)
+// forMasters sends cmd to every master, even if some refuse.
+func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) error {
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (a *Admin) onMasters(ctx context.Context, f func(admin.Client) error) error
 // node returns a client for one node that limits the time of each request.
 func (a *Admin) node(addr string) admin.Client {
 	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
-		ctx, cancel := context.WithTimeout(ctx, stepAdmin)
+		ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 		defer cancel()
 		return invoke(ctx, a.client, addr, cmd)
 	})
@@ -159,7 +159,7 @@ func (a *Admin) node(addr string) admin.Client {
 // alive, even the error that Java's broker sends in its first seconds. Ping fails if a
 // master does not answer, or if access control does not know this client.
 func (a *Admin) Ping(ctx context.Context) error {
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return fmt.Errorf("the cluster does not answer: %w", err)
 	}
@@ -179,11 +179,11 @@ func (a *Admin) Ping(ctx context.Context) error {
 	return nil
 }
 
-// wholeRoute returns the route of a topic. It returns an error if a broker that had
+// completeRoute returns the route of a topic. It returns an error if a broker that had
 // queues of the topic has no master now: its messages are not lost, but can be neither
 // counted nor read.
-func (a *Admin) wholeRoute(ctx context.Context, topic string) (*route, error) {
-	r, err := a.names.route(ctx, topic)
+func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error) {
+	r, err := a.nameServers.route(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -198,12 +198,12 @@ func (a *Admin) wholeRoute(ctx context.Context, topic string) (*route, error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, b := range a.whole[topic] {
+	for _, b := range a.knownBrokers[topic] {
 		if !slices.Contains(now, b) {
 			return nil, fmt.Errorf("broker %s has no master now, and had queues of topic %s", b, topic)
 		}
 	}
-	a.whole[topic] = now
+	a.knownBrokers[topic] = now
 	return r, nil
 }
 
@@ -211,7 +211,7 @@ func (a *Admin) wholeRoute(ctx context.Context, topic string) (*route, error) {
 // read. They would seem lost, because no group has a lag in queues that it cannot see.
 func (r *route) checkReadable(topic string) error {
 	for _, w := range r.writable {
-		if !slices.ContainsFunc(r.readable, func(q target) bool { return q.BrokerName == w.BrokerName }) {
+		if !slices.ContainsFunc(r.readable, func(q routedQueue) bool { return q.BrokerName == w.BrokerName }) {
 			return fmt.Errorf("broker %s does not allow topic %s to be read: check brokerPermission and the topic's perm", w.BrokerName, topic)
 		}
 	}
@@ -223,7 +223,7 @@ func (r *route) checkReadable(topic string) error {
 // means RocketMQ's default, 16.
 func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
 	group := g.Name
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return false, fmt.Errorf("creating group %s: %w", group, err)
 	}
@@ -257,7 +257,7 @@ func groupConfig(g *driver.GroupConfig) protocol.SubscriptionGroupConfig {
 // DeleteGroup removes a consumer group with its offsets, its retry topic and
 // its dead letters.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
-	if err := a.onMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
+	if err := a.forMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
 		return fmt.Errorf("deleting group %s: %w", group, err)
 	}
 	return errors.Join(a.DeleteTopic(ctx, protocol.PrefixRetry+group), a.DeleteTopic(ctx, protocol.PrefixDLQ+group))
@@ -265,7 +265,7 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 
 // Lag returns how many messages of topic the group has not yet committed, over all masters.
 func (a *Admin) Lag(ctx context.Context, group, topic string) (int64, error) {
-	r, err := a.wholeRoute(ctx, topic)
+	r, err := a.completeRoute(ctx, topic)
 	if err != nil {
 		return 0, err
 	}
@@ -291,7 +291,7 @@ func (a *Admin) Lag(ctx context.Context, group, topic string) (int64, error) {
 // Slaves asks every master how far its slaves are behind, as mqadmin haStatus
 // does. A master that does not answer is left out, with an error.
 func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("replication of the cluster: %w", err)
 	}
@@ -321,17 +321,17 @@ const (
 
 // Clocks compares the clock of each master, by name, with this machine's.
 func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("clocks of the cluster: %w", err)
 	}
 	names := slices.Sorted(maps.Keys(masters))
 	all, errs := make([]driver.Clock, len(names)), make([]error, len(names))
-	var asked sync.WaitGroup
+	var requested sync.WaitGroup
 	for i, name := range names {
-		asked.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })
+		requested.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })
 	}
-	asked.Wait()
+	requested.Wait()
 	unknown := func(c driver.Clock) bool { return c.Uncertain == 0 }
 	return slices.DeleteFunc(all, unknown), errors.Join(errs...)
 }
@@ -341,7 +341,7 @@ func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
 // round trip. The result may be wrong by half of that round trip and one millisecond.
 func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err error) {
 	id := clientID("clock-" + protocol.NewUniqKey())
-	defer a.forget(ctx, addr, id)
+	defer a.unregisterClockClient(ctx, addr, id)
 	for range clockTries {
 		ahead, uncertain, err := a.clockOnce(ctx, addr, id)
 		if err != nil {
@@ -355,12 +355,12 @@ func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err 
 }
 
 func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertain time.Duration, err error) {
-	body := producerBeat(id, clockGroup)
-	asked := time.Now()
+	body := producerHeartbeat(id, clockGroup)
+	requested := time.Now()
 	if _, err = a.node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
 		return 0, 0, err
 	}
-	trip := time.Since(asked)
+	trip := time.Since(requested)
 	table, err := a.node(addr).Producers(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -368,17 +368,17 @@ func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertai
 	for _, p := range table.Data[clockGroup] {
 		if p.ClientID == id {
 			then := time.UnixMilli(p.LastUpdateTimestamp).Add(clockStep / 2)
-			return then.Sub(asked.Add(trip / 2)), (trip + clockStep) / 2, nil
+			return then.Sub(requested.Add(trip / 2)), (trip + clockStep) / 2, nil
 		}
 	}
 	return 0, 0, errNoTime
 }
 
-// forget unregisters the producer that clock used.
-func (a *Admin) forget(ctx context.Context, addr, id string) {
+// unregisterClockClient unregisters the producer that clock used.
+func (a *Admin) unregisterClockClient(ctx context.Context, addr, id string) {
 	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
 		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
 	if err != nil {
-		a.names.log.Debug("leaving a broker whose clock was read", "broker", addr, "error", err)
+		a.nameServers.log.Debug("leaving a broker whose clock was read", "broker", addr, "error", err)
 	}
 }

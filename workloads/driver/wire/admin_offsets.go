@@ -20,13 +20,13 @@ func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.
 }
 
 func (a *Admin) positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
-	r, err := a.names.route(ctx, topic)
+	r, err := a.nameServers.route(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
 	out := map[driver.Queue]driver.Position{}
-	err = a.eachQueue(ctx, r, func(q target, e protocol.TopicOffset) error {
-		at, err := a.committed(ctx, q, group)
+	err = a.eachQueue(ctx, r, func(q routedQueue, e protocol.TopicOffset) error {
+		at, err := a.committedOffset(ctx, q, group)
 		out[queueOf(q.MessageQueue)] = driver.Position{Min: e.MinOffset, Max: e.MaxOffset, Committed: at}
 		return err
 	})
@@ -38,7 +38,7 @@ func queueOf(q protocol.MessageQueue) driver.Queue {
 }
 
 // eachQueue calls f with the offset range of each readable queue of a route, and stops at the first error.
-func (a *Admin) eachQueue(ctx context.Context, r *route, f func(target, protocol.TopicOffset) error) (err error) {
+func (a *Admin) eachQueue(ctx context.Context, r *route, f func(routedQueue, protocol.TopicOffset) error) (err error) {
 	stats := map[string]protocol.TopicStatsTable{} // by address
 	for _, q := range r.readable {
 		if _, known := stats[q.Addr]; !known {
@@ -53,8 +53,8 @@ func (a *Admin) eachQueue(ctx context.Context, r *route, f func(target, protocol
 	return nil
 }
 
-// committed returns the group's offset in q, -1 if it has none.
-func (a *Admin) committed(ctx context.Context, q target, group string) (int64, error) {
+// committedOffset returns the group's offset in q, -1 if it has none.
+func (a *Admin) committedOffset(ctx context.Context, q routedQueue, group string) (int64, error) {
 	at, err := a.node(q.Addr).CommittedOffset(ctx, group, q.MessageQueue)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
@@ -76,7 +76,7 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 }
 
 func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place, online bool) (map[driver.Queue]int64, error) {
-	r, err := a.names.route(ctx, topic)
+	r, err := a.nameServers.route(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -85,12 +85,12 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 		return out, a.resetByTime(ctx, r.readable, group, to.At, out)
 	}
 	if online {
-		if err := a.needServerReset(ctx, r.readable); err != nil {
+		if err := a.checkServerSideReset(ctx, r.readable); err != nil {
 			return nil, err
 		}
 	}
 	for _, q := range r.readable {
-		at, err := a.resolve(ctx, q, to)
+		at, err := a.resolveOffset(ctx, q, to)
 		if err == nil && online {
 			err = a.resetQueue(ctx, q, group, at)
 		} else if err == nil {
@@ -105,13 +105,13 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 }
 
 // resetByTime asks every broker to find the offsets for a time, in all queues at once.
-func (a *Admin) resetByTime(ctx context.Context, queues []target, group string, at time.Time, out map[driver.Queue]int64) error {
-	asked := map[string]bool{}
+func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group string, at time.Time, out map[driver.Queue]int64) error {
+	requested := map[string]bool{}
 	for _, q := range queues {
-		if asked[q.Addr] {
+		if requested[q.Addr] {
 			continue
 		}
-		asked[q.Addr] = true
+		requested[q.Addr] = true
 		table, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
 			Topic: q.Topic, Group: group, Timestamp: storeTime(at), IsForce: true,
 		})
@@ -129,10 +129,10 @@ func (a *Admin) resetByTime(ctx context.Context, queues []target, group string, 
 // negative, because that would mean the end of the queue.
 func storeTime(at time.Time) int64 { return max(0, at.UnixMilli()) }
 
-// needServerReset checks that the brokers can set a queue to an offset while members
+// checkServerSideReset checks that the brokers can set a queue to an offset while members
 // run. Brokers that leave the reset to the clients only accept a time, and would read
 // the request as the beginning of 1970.
-func (a *Admin) needServerReset(ctx context.Context, queues []target) error {
+func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) error {
 	for i, q := range queues {
 		if i > 0 && q.Addr == queues[i-1].Addr {
 			continue // this broker was checked with the previous queue
@@ -149,8 +149,8 @@ func (a *Admin) needServerReset(ctx context.Context, queues []target) error {
 	return nil
 }
 
-// resolve returns the offset in q that a place stands for.
-func (a *Admin) resolve(ctx context.Context, q target, to driver.Place) (int64, error) {
+// resolveOffset returns the offset in q that a place stands for.
+func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Place) (int64, error) {
 	if !to.At.IsZero() {
 		return a.node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
 			Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, Timestamp: storeTime(to.At),
@@ -164,7 +164,7 @@ func (a *Admin) resolve(ctx context.Context, q target, to driver.Place) (int64, 
 	return max(begin, min(to.Offset, end)), err
 }
 
-func (a *Admin) resetQueue(ctx context.Context, q target, group string, offset int64) error {
+func (a *Admin) resetQueue(ctx context.Context, q routedQueue, group string, offset int64) error {
 	_, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
 		Topic: q.Topic, Group: group, IsForce: true, QueueID: protocol.Some(q.QueueID), Offset: protocol.Some(offset),
 	})
@@ -174,12 +174,12 @@ func (a *Admin) resetQueue(ctx context.Context, q target, group string, offset i
 // setCommitted commits an offset and checks the result. While a reset waits for the
 // group's next pull, a broker accepts commits but ignores them; it is then asked for
 // another reset.
-func (a *Admin) setCommitted(ctx context.Context, q target, group string, offset int64) error {
+func (a *Admin) setCommitted(ctx context.Context, q routedQueue, group string, offset int64) error {
 	_, err := a.node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, offset))
 	if err != nil {
 		return err
 	}
-	at, err := a.committed(ctx, q, group)
+	at, err := a.committedOffset(ctx, q, group)
 	if err == nil && at != offset {
 		err = a.resetQueue(ctx, q, group, offset)
 	}

@@ -11,11 +11,11 @@ import (
 
 var _ driver.Prober = (*Admin)(nil)
 
-const scoutGroup = "rmqbench_scout"
+const probeGroup = "rmqbench_scout"
 
 // Master asks for the route of topic, as a producer does.
 func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error) {
-	r, err := a.names.route(ctx, topic)
+	r, err := a.nameServers.route(ctx, topic)
 	if protocol.IsResponseError(err, protocol.RespTopicNotExist) { // no broker has it any more
 		return "", nil
 	}
@@ -67,14 +67,14 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	}
 	defer conn.Close()
 	header := protocol.SendMessageRequestHeader{
-		ProducerGroup: scoutGroup, Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
+		ProducerGroup: probeGroup, Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
 		BornTimestamp: time.Now().UnixMilli(), BrokerName: broker, Properties: string(appendProperties(nil, "", "")),
 	}
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("rmqbench: is anybody there?")})
 	if err != nil {
 		return fmt.Errorf("sending to %s: %w", addr, err)
 	}
-	if err := refusal(resp); err != nil {
+	if err := responseError(resp); err != nil {
 		return fmt.Errorf("sending to %s: %w", addr, err)
 	}
 	return nil

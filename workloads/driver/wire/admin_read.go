@@ -17,7 +17,7 @@ const toolsGroup = "TOOLS_CONSUMER"
 // broker. Topic is the topic that the message was sent to. Broker, Queue and Offset are
 // its place in the dead letter queue.
 func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Received)) error {
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return fmt.Errorf("dead letters of group %s: %w", group, err)
 	}
@@ -28,8 +28,8 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 		}
 		for q, extent := range stats.OffsetTable {
 			if err == nil {
-				err = a.readQueue(ctx, target{q, addr}, extent, func(r *driver.Received) {
-					r.Topic = poppedFrom(r.Topic, group)
+				err = a.readQueue(ctx, routedQueue{q, addr}, extent, func(r *driver.Received) {
+					r.Topic = originalTopic(r.Topic, group)
 					f(r)
 				})
 			}
@@ -41,9 +41,9 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 	return nil
 }
 
-// poppedFrom returns the original topic for the name of a group's pop retry topic. It
+// originalTopic returns the original topic for the name of a group's pop retry topic. It
 // returns any other name unchanged.
-func poppedFrom(topic, group string) string {
+func originalTopic(topic, group string) string {
 	rest, ok := strings.CutPrefix(topic, protocol.PrefixRetry+group)
 	if ok && len(rest) > 1 && (rest[0] == '_' || rest[0] == '+') {
 		return rest[1:]
@@ -52,7 +52,7 @@ func poppedFrom(topic, group string) string {
 }
 
 // readQueue calls f for the messages of a queue, up to the end that the broker gave.
-func (a *Admin) readQueue(ctx context.Context, q target, extent protocol.TopicOffset, f func(*driver.Received)) error {
+func (a *Admin) readQueue(ctx context.Context, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received)) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		resp, err := a.pull(ctx, q, at)
 		if err != nil {
@@ -68,7 +68,7 @@ func (a *Admin) readQueue(ctx context.Context, q target, extent protocol.TopicOf
 		var r driver.Received
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if m.QueueOffset < extent.MaxOffset {
-				receive(&r, m, q.BrokerName)
+				fillReceived(&r, m, q.BrokerName)
 				f(&r)
 			}
 			return nil
@@ -83,24 +83,24 @@ func (a *Admin) readQueue(ctx context.Context, q target, extent protocol.TopicOf
 
 // pull sends one pull request that does not wait for messages. An answer without
 // messages that says where to go on is not an error.
-func (a *Admin) pull(ctx context.Context, q target, at int64) (*protocol.Command, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepAdmin)
+func (a *Admin) pull(ctx context.Context, q routedQueue, at int64) (*protocol.Command, error) {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: pullBatch,
+		ConsumerGroup: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: defaultPullBatch,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}})
 	if err != nil {
 		return nil, fmt.Errorf("pulling from %s: %w", q.Addr, err)
 	}
-	if !pulled(resp.Status) {
-		return nil, fmt.Errorf("pulling from %s: %w", q.Addr, refusal(resp))
+	if !isPullResult(resp.Status) {
+		return nil, fmt.Errorf("pulling from %s: %w", q.Addr, responseError(resp))
 	}
 	return resp, nil
 }
 
-// pulled reports whether the answer to a pull says where to go on.
-func pulled(code protocol.ResponseCode) bool {
+// isPullResult reports whether the answer to a pull says where to go on.
+func isPullResult(code protocol.ResponseCode) bool {
 	switch code {
 	case protocol.RespSuccess, protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved:
 		return true
@@ -110,11 +110,11 @@ func pulled(code protocol.ResponseCode) bool {
 
 // Stored returns when the message at an offset of a queue was stored.
 func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset int64) (at time.Time, found bool, err error) {
-	masters, err := a.names.masters(ctx)
+	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
 		return at, false, fmt.Errorf("message %d of topic %s: %w", offset, topic, err)
 	}
-	from := target{protocol.MessageQueue{Topic: topic, BrokerName: q.Broker, QueueID: q.ID}, masters[q.Broker]}
+	from := routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: q.Broker, QueueID: q.ID}, masters[q.Broker]}
 	resp, err := a.pull(ctx, from, offset)
 	if err != nil {
 		return at, false, fmt.Errorf("message %d of topic %s: %w", offset, topic, err)
@@ -131,9 +131,9 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 // Messages reads topic from its masters. It ends with the last message that was there
 // when it began.
 func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
-	r, err := a.wholeRoute(ctx, topic)
+	r, err := a.completeRoute(ctx, topic)
 	if err == nil {
-		err = a.eachQueue(ctx, r, func(q target, extent protocol.TopicOffset) error { return a.readQueue(ctx, q, extent, f) })
+		err = a.eachQueue(ctx, r, func(q routedQueue, extent protocol.TopicOffset) error { return a.readQueue(ctx, q, extent, f) })
 	}
 	if err != nil {
 		return fmt.Errorf("messages of topic %s: %w", topic, err)

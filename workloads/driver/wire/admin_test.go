@@ -24,7 +24,7 @@ func TestMasterAway(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = a.Close() })
 	ignore := func(*driver.Received) {}
-	if _, err := a.wholeRoute(t.Context(), "orders"); err != nil {
+	if _, err := a.completeRoute(t.Context(), "orders"); err != nil {
 		t.Fatal(err)
 	}
 	f.override(func(r *remoting.Request) bool { // another broker is left, and the slave of this one

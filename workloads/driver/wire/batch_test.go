@@ -31,7 +31,7 @@ func TestSendBatch(t *testing.T) {
 		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{StoreHost: fakeHost, QueueOffset: 7}})
 		return true
 	})
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	p.Send(&driver.Message{Topic: "orders", Batch: []driver.Item{{Body: []byte("a")}, {Body: []byte("b")}}, Queue: -1})
 	if o := await(t, done); o.r.Outcome != driver.Acked || o.r.Offset != 7 {
 		t.Errorf("result %+v", o.r)

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	rebalanceEvery = 20 * time.Second
-	rebalanceRetry = 100 * time.Millisecond // after a failed rebalance
-	commitEvery    = time.Second
-	stepTimeout    = 3 * time.Second // of one step of the upkeep
-	maxReconsume   = 16
-	assembly       = 10 * time.Second // how long a member waits for the others that start with it
-	invisibleTime  = time.Minute
+	rebalanceInterval = 20 * time.Second
+	rebalanceRetry    = 100 * time.Millisecond // after a failed rebalance
+	commitInterval    = time.Second
+	requestTimeout    = 3 * time.Second // of one step of the upkeep
+	maxReconsume      = 16
+	assemblyTimeout   = 10 * time.Second // how long a member waits for the others that start with it
+	invisibleTime     = time.Minute
 )
 
 // consumer is one member of a group. Its upkeep (heartbeats, routes,
@@ -30,44 +30,44 @@ const (
 //
 // Lock order: consumer.mu, then puller.mu.
 type consumer struct {
-	cfg    driver.ConsumerConfig
-	names  *nameServers
-	client *remoting.Client
-	id     string
-	began  time.Time
-	way    way
-	tags   []string // nil: everything
-	topics []string // the topic and, where failed messages go there, the group's retry topic
-	born   int64    // version of the subscriptions, ms since 1970
-	signs  bool     // the requests
+	cfg           driver.ConsumerConfig
+	nameServers   *nameServers
+	client        *remoting.Client
+	id            string
+	started       time.Time
+	strategy      consumeStrategy
+	tags          []string // nil: everything
+	topics        []string // the topic and, where failed messages go there, the group's retry topic
+	subVersion    int64    // version of the subscriptions, ms since 1970
+	signsRequests bool     // the requests
 
-	ready chan struct{}
-	stop  chan struct{}
-	kick  chan struct{} // asks for a rebalance, with new routes
-	beat  chan struct{} // asks for a heartbeat
-	work  chan item
+	ready         chan struct{}
+	stop          chan struct{}
+	needRebalance chan struct{} // asks for a rebalance, with new routes
+	needHeartbeat chan struct{} // asks for a heartbeat
+	work          chan workItem
 
-	routes  map[string]*route // by topic; only for the upkeep
-	met     met               // only for the upkeep
-	keeper  sync.WaitGroup    // upkeep
-	loops   sync.WaitGroup    // pullers and poppers
-	leaving sync.WaitGroup    // pullers that give their queue away
-	workers sync.WaitGroup
+	routes      map[string]*route // by topic; only for the upkeep
+	seenBrokers brokerLastSeen    // only for the upkeep
+	maintainer  sync.WaitGroup    // upkeep
+	loops       sync.WaitGroup    // pullers and poppers
+	releases    sync.WaitGroup    // pullers that give their queue away
+	workers     sync.WaitGroup
 
-	mu        sync.Mutex
-	owned     map[protocol.MessageQueue]*puller
-	departing map[protocol.MessageQueue]bool  // queues that are being given away
-	poppers   map[string]*popper              // by broker
-	memory    map[protocol.MessageQueue]int64 // broadcasting: the offsets of queues that went away
-	balanced  bool                            // a rebalance has succeeded
-	isReady   bool
-	closed    bool
+	mu           sync.Mutex
+	owned        map[protocol.MessageQueue]*puller
+	releasing    map[protocol.MessageQueue]bool  // queues that are being given away
+	poppers      map[string]*popper              // by broker
+	localOffsets map[protocol.MessageQueue]int64 // broadcasting: the offsets of queues that went away
+	balanced     bool                            // a rebalance has succeeded
+	isReady      bool
+	closed       bool
 }
 
 // NewConsumer joins the group. It returns before queues are assigned: see Ready.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := d.newConsumer(cfg)
-	r, err := d.names.route(ctx, cfg.Topic)
+	r, err := d.nameServers.route(ctx, cfg.Topic)
 	if err == nil {
 		err = r.checkReadable(cfg.Topic)
 	}
@@ -76,24 +76,24 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		err = c.checkExpression(ctx)
 	}
 	if err == nil {
-		err = c.refused(c.tell(ctx, c.membership())) // the upkeep tells the others again
+		err = c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // the upkeep tells the others again
 	}
 	if err != nil {
 		c.client.Close()
-		d.names.failed(driver.OpSubscribe, err) // during the load the engine only tries again
+		d.nameServers.reportError(driver.OpSubscribe, err) // during the load the engine only tries again
 		return nil, fmt.Errorf("consumer %s: %w", cfg.Instance, err)
 	}
 	for range cap(c.work) {
-		c.workers.Go(c.handleAll)
+		c.workers.Go(c.runWorker)
 	}
-	c.names.watchers.add(cfg.Topic, c.kick)
-	c.keeper.Go(c.upkeep)
+	c.nameServers.watchers.add(cfg.Topic, c.needRebalance)
+	c.maintainer.Go(c.maintain)
 	return c, nil
 }
 
 func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	if cfg.PullBatch <= 0 {
-		cfg.PullBatch = pullBatch
+		cfg.PullBatch = defaultPullBatch
 	}
 	if cfg.MaxReconsume <= 0 {
 		cfg.MaxReconsume = maxReconsume
@@ -102,11 +102,11 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		cfg.Invisible = invisibleTime
 	}
 	c := &consumer{
-		cfg: cfg, names: d.names, id: clientID(cfg.Instance), way: wayOf(&cfg), tags: parseTags(cfg.Tags), signs: d.opts.Access.Credentials != nil,
-		topics: []string{cfg.Topic}, born: time.Now().UnixMilli(), began: time.Now(),
-		ready: make(chan struct{}), stop: make(chan struct{}), kick: make(chan struct{}, 1), beat: make(chan struct{}, 1),
-		work: make(chan item, max(1, cfg.Threads)), routes: map[string]*route{}, met: met{},
-		owned: map[protocol.MessageQueue]*puller{}, departing: map[protocol.MessageQueue]bool{}, poppers: map[string]*popper{}, memory: map[protocol.MessageQueue]int64{},
+		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg), tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil,
+		topics: []string{cfg.Topic}, subVersion: time.Now().UnixMilli(), started: time.Now(),
+		ready: make(chan struct{}), stop: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
+		work: make(chan workItem, max(1, cfg.Threads)), routes: map[string]*route{}, seenBrokers: brokerLastSeen{},
+		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{}, poppers: map[string]*popper{}, localOffsets: map[protocol.MessageQueue]int64{},
 	}
 	encoding := protocol.Binary
 	if cfg.Mode == driver.Pop {
@@ -115,9 +115,9 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	if cfg.Mode != driver.Pop && !cfg.Broadcast {
 		c.topics = append(c.topics, protocol.PrefixRetry+cfg.Group)
 	}
-	c.client = d.opts.clientIn(encoding, 0)
-	c.client.Handle(protocol.CodeNotifyConsumerIDsChanged, c.notified, remoting.Inline())
-	c.client.Handle(protocol.CodeResetConsumerClientOffset, c.told, remoting.Inline())
+	c.client = d.opts.clientWithEncoding(encoding, 0)
+	c.client.Handle(protocol.CodeNotifyConsumerIDsChanged, c.onConsumersChanged, remoting.Inline())
+	c.client.Handle(protocol.CodeResetConsumerClientOffset, c.onResetOffset, remoting.Inline())
 	return c
 }
 
@@ -137,7 +137,7 @@ func (c *consumer) checkReady() {
 		}
 	}
 	for _, p := range c.poppers {
-		if !p.asked {
+		if !p.started {
 			return
 		}
 	}
@@ -145,21 +145,21 @@ func (c *consumer) checkReady() {
 	close(c.ready)
 }
 
-// notified handles a broker's message that the group has changed.
-func (c *consumer) notified(r *remoting.Request) {
+// onConsumersChanged handles a broker's message that the group has changed.
+func (c *consumer) onConsumersChanged(r *remoting.Request) {
 	var h protocol.NotifyConsumerIDsChangedRequestHeader
 	if h.Decode(r.Fields) == nil && h.ConsumerGroup == c.cfg.Group {
-		signal(c.kick)
+		signal(c.needRebalance)
 	}
 	r.Reply(r.Response())
 }
 
-// told handles a broker's message that the group goes on from other offsets.
-func (c *consumer) told(r *remoting.Request) {
+// onResetOffset handles a broker's message that the group goes on from other offsets.
+func (c *consumer) onResetOffset(r *remoting.Request) {
 	defer r.Ignore()
 	var body protocol.ResetOffsetBody
 	if err := protocol.Unmarshal(r.Body, &body); err != nil {
-		c.names.log.Warn("a broker resets offsets", "remote", r.Conn.Remote(), "error", err)
+		c.nameServers.log.Warn("a broker resets offsets", "remote", r.Conn.Remote(), "error", err)
 		return
 	}
 	var h protocol.ResetOffsetRequestHeader
@@ -184,9 +184,9 @@ func signal(c chan struct{}) {
 	}
 }
 
-func (c *consumer) upkeep() {
-	beat, balance := newTicker(heartbeatEvery, c.cfg.Stagger), newTicker(rebalanceEvery, c.cfg.Stagger)
-	commit, lock := newTicker(commitEvery, c.cfg.Stagger), newTicker(lockEvery, c.cfg.Stagger)
+func (c *consumer) maintain() {
+	beat, balance := newTicker(heartbeatInterval, c.cfg.Stagger), newTicker(rebalanceInterval, c.cfg.Stagger)
+	commit, lock := newTicker(commitInterval, c.cfg.Stagger), newTicker(lockInterval, c.cfg.Stagger)
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
 	for _, t := range []interface{ Stop() }{beat, balance, commit, lock} {
 		defer t.Stop()
@@ -204,32 +204,32 @@ func (c *consumer) upkeep() {
 			}
 			continue
 		case <-beat.C:
-			c.step(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
+			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
 			continue
-		case <-c.beat:
-			c.step(driver.OpMembership, c.heartbeat) //nolint:errcheck // the puller asks again
+		case <-c.needHeartbeat:
+			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // the puller asks again
 			continue
 		case <-lock.C:
 		case <-relock.C:
-		case <-c.kick:
-			rebalanced = c.step(driver.OpMembership, c.rebalance)
+		case <-c.needRebalance:
+			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		case <-retry.C:
-			rebalanced = c.step(driver.OpMembership, c.rebalance)
+			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		case <-balance.C:
-			rebalanced = c.step(driver.OpMembership, c.rebalance)
+			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		}
 		if rebalanced != nil {
 			retry.Reset(rebalanceRetry)
 		}
-		if c.way.locks && c.step(driver.OpLock, c.lockAll) != nil {
+		if c.strategy.locks && c.runStep(driver.OpLock, c.lockAll) != nil {
 			relock.Reset(rebalanceRetry)
 		}
 	}
 }
 
-// step does one step of the upkeep, and reports what went wrong.
-func (c *consumer) step(op driver.Op, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+// runStep does one step of the upkeep, and reports what went wrong.
+func (c *consumer) runStep(op driver.Op, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	stopped := make(chan struct{})
 	defer close(stopped)
@@ -242,7 +242,7 @@ func (c *consumer) step(op driver.Op, f func(context.Context) error) error {
 	}()
 	err := f(ctx)
 	if err != nil && ctx.Err() == nil {
-		c.names.failed(op, err)
+		c.nameServers.reportError(op, err)
 	}
 	return err
 }
@@ -264,7 +264,7 @@ func (c *consumer) Close(ctx context.Context) error {
 	c.closed = true
 	c.mu.Unlock()
 	close(c.stop)
-	c.names.watchers.remove(c.cfg.Topic, c.kick)
+	c.nameServers.watchers.remove(c.cfg.Topic, c.needRebalance)
 	finished := make(chan struct{})
 	go func() { c.workers.Wait(); close(finished) }()
 	var err error
@@ -273,8 +273,8 @@ func (c *consumer) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		err = fmt.Errorf("consumer %s: handlers still at work: %w", c.cfg.Instance, ctx.Err())
 	}
-	c.keeper.Wait() // it notices at once
-	c.leaving.Wait()
+	c.maintainer.Wait() // it notices at once
+	c.releases.Wait()
 	err = errors.Join(err, c.leave(ctx))
 	c.client.Close()
 	c.loops.Wait()
@@ -291,19 +291,19 @@ func (c *consumer) leave(ctx context.Context) error {
 	}
 	c.unlock(ctx, owned)
 	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}
-	for _, err := range c.tell(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {
-		c.names.log.Debug("leaving a group", "group", c.cfg.Group, "error", err)
+	for _, err := range c.sendToBrokers(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {
+		c.nameServers.log.Debug("leaving a group", "group", c.cfg.Group, "error", err)
 	}
 	return failed
 }
 
 // invokeAsync sends a request without waiting for the response, and reports a failure as one of op.
 func (c *consumer) invokeAsync(op driver.Op, addr string, cmd *protocol.Command) {
-	err := c.client.GoTimeout(addr, cmd, stepTimeout, func(resp *protocol.Command, err error) {
+	err := c.client.GoTimeout(addr, cmd, requestTimeout, func(resp *protocol.Command, err error) {
 		if err == nil {
-			err = refusal(resp)
+			err = responseError(resp)
 		}
-		c.names.failed(op, err)
+		c.nameServers.reportError(op, err)
 	})
-	c.names.failed(op, err)
+	c.nameServers.reportError(op, err)
 }

@@ -87,9 +87,9 @@ func TestConsumeFromTheFirst(t *testing.T) {
 	fill(f, 500, "KEYS\x01k9\x02TAGS\x01paid\x02")
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
-	until(t, "all received", func() bool { return b.total() == 500 })
+	waitFor(t, "all received", func() bool { return b.total() == 500 })
 	fill(f, 1, "")
-	until(t, "a waiting pull is woken", func() bool { return b.total() == 501 })
+	waitFor(t, "a waiting pull is woken", func() bool { return b.total() == 501 })
 	if b.last.Broker != "broker-a" || b.last.Offset != 225 || b.last.Attempt > 0 || time.Since(b.last.Stored) > time.Minute {
 		t.Errorf("last received %+v", b.last)
 	}
@@ -105,7 +105,7 @@ func TestConsumeFromTheFirst(t *testing.T) {
 	// The next one goes on where this one ended.
 	fill(f, 4, "")
 	c = join(t, open(t, f), b, "two", "*")
-	until(t, "the rest received", func() bool { return b.total() == 505 })
+	waitFor(t, "the rest received", func() bool { return b.total() == 505 })
 	closeWithin(t, c)
 }
 
@@ -116,18 +116,18 @@ func TestMembersShareTheQueues(t *testing.T) {
 	d, b := open(t, f), &inbox{got: map[string]int{}}
 	one := join(t, d, b, "one", "*")
 	two := join(t, d, b, "two", "*")
-	until(t, "both own two queues", func() bool {
+	waitFor(t, "both own two queues", func() bool {
 		return owns(one) == 2 && owns(two) == 2
 	})
 	fill(f, 400, "")
-	until(t, "all received", func() bool { return b.total() == 400 })
+	waitFor(t, "all received", func() bool { return b.total() == 400 })
 	if b.member("one") != 200 || b.member("two") != 200 {
 		t.Errorf("one got %d, two got %d", b.member("one"), b.member("two"))
 	}
 	closeWithin(t, two) // the broker tells the other at once
-	until(t, "the survivor owns all", func() bool { return owns(one) == 4 })
+	waitFor(t, "the survivor owns all", func() bool { return owns(one) == 4 })
 	fill(f, 400, "")
-	until(t, "all received", func() bool { return b.total() == 800 })
+	waitFor(t, "all received", func() bool { return b.total() == 800 })
 	closeWithin(t, one)
 }
 
@@ -147,14 +147,14 @@ func TestMembersStartTogether(t *testing.T) {
 		return c
 	}
 	one := start("one")
-	until(t, "it has asked for the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
-	if n := owns(one); n > 0 && time.Since(one.(*consumer).began) < assembly {
+	waitFor(t, "it has asked for the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
+	if n := owns(one); n > 0 && time.Since(one.(*consumer).started) < assemblyTimeout {
 		t.Errorf("alone it owns %d queues", n)
 	}
 	two := start("two")
 	await(t, one.Ready())
 	await(t, two.Ready())
-	until(t, "both own two queues", func() bool { return owns(one) == 2 && owns(two) == 2 })
+	waitFor(t, "both own two queues", func() bool { return owns(one) == 2 && owns(two) == 2 })
 	closeWithin(t, two)
 	closeWithin(t, one)
 }
@@ -167,7 +167,7 @@ func TestQueueIsLetGoAtOnce(t *testing.T) {
 	f.addTopic("orders", 4)
 	c := join(t, open(t, f), &inbox{got: map[string]int{}}, "one", "*").(*consumer)
 	had := c.pullers()
-	c.own(nil, nil)
+	c.updateAssignment(nil, nil)
 	for _, p := range had {
 		if !p.stopped() {
 			t.Errorf("%v goes on", p.q)
@@ -194,7 +194,9 @@ func TestTagsAreCheckedAgain(t *testing.T) {
 	fill(f, 5, "TAGS\x01BB\x02")
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "BB || other")
-	until(t, "all looked at", func() bool { return c.(*consumer).pullers()[0].processed() >= 15 || f.offset("cg", "orders", 0) == 15 })
+	waitFor(t, "all looked at", func() bool {
+		return c.(*consumer).pullers()[0].processedOffset() >= 15 || f.offset("cg", "orders", 0) == 15
+	})
 	if b.total() != 5 || b.last.Tag != "BB" {
 		t.Errorf("received %d, last %+v", b.total(), b.last)
 	}
@@ -215,12 +217,12 @@ func TestFailedMessagesComeAgain(t *testing.T) {
 		return nil
 	}}
 	c := join(t, open(t, f), b, "one", "*")
-	until(t, "the retry topic is read", func() bool { return len(c.(*consumer).pullers()) == 3 })
+	waitFor(t, "the retry topic is read", func() bool { return len(c.(*consumer).pullers()) == 3 })
 	begun := time.Now()
 	fill(f, 100, "")
-	until(t, "all received", func() bool { return b.member("one") == 100 })
+	waitFor(t, "all received", func() bool { return b.member("one") == 100 })
 	// A request that times out on a stalled machine is repeated.
-	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 || (n > 10 || b.total() > 100) && time.Since(begun) < stepTimeout {
+	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 || (n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout {
 		t.Errorf("%d sent back, want 10", n)
 	}
 	closeWithin(t, c)
@@ -251,8 +253,8 @@ func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 	await(t, c.Ready())
 	fill(f, 20, "")
 	await(t, reached)
-	until(t, "the other worker did the rest", func() bool { return b.total() == 19 })
-	until(t, "a commit", func() bool { return f.offset("cg", "orders", 0) == 7 })
+	waitFor(t, "the other worker did the rest", func() bool { return b.total() == 19 })
+	waitFor(t, "a commit", func() bool { return f.offset("cg", "orders", 0) == 7 })
 	close(release)
 	closeWithin(t, c)
 	if got := f.offset("cg", "orders", 0); got != 20 {
@@ -269,7 +271,7 @@ func TestRestartOfTheBroker(t *testing.T) {
 	b := &inbox{got: map[string]int{}}
 	c := join(t, open(t, f), b, "one", "*")
 	fill(f, 10, "")
-	until(t, "the first ten", func() bool { return b.total() == 10 })
+	waitFor(t, "the first ten", func() bool { return b.total() == 10 })
 	f.mu.Lock()
 	clear(f.groups)
 	f.waiting = nil
@@ -278,8 +280,8 @@ func TestRestartOfTheBroker(t *testing.T) {
 		conn.Close()
 	}
 	fill(f, 10, "")
-	until(t, "the next ten", func() bool { return b.total() >= 20 })
-	until(t, "membership again", func() bool {
+	waitFor(t, "the next ten", func() bool { return b.total() >= 20 })
+	waitFor(t, "membership again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
@@ -291,8 +293,8 @@ func TestRestartOfTheBroker(t *testing.T) {
 // for a while, and then another broker is master. The consumer goes on there at once.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	old, heir := newFakeCluster(t), newFakeCluster(t)
-	for _, f := range []*fakeCluster{old, heir} {
+	old, successor := newFakeCluster(t), newFakeCluster(t)
+	for _, f := range []*fakeCluster{old, successor} {
 		f.addTopic("orders", 1)
 	}
 	var masters atomic.Pointer[map[string]string]
@@ -311,15 +313,15 @@ func TestFailover(t *testing.T) {
 	d, b := open(t, old), &inbox{got: map[string]int{}}
 	c := join(t, d, b, "one", "*")
 	fill(old, 3, "")
-	until(t, "what the first master had", func() bool { return b.total() == 3 })
-	fill(heir, 5, "") // it has a copy of the first three
-	for _, now := range []map[string]string{nil, {"broker-a": heir.addr}} {
+	waitFor(t, "what the first master had", func() bool { return b.total() == 3 })
+	fill(successor, 5, "") // it has a copy of the first three
+	for _, now := range []map[string]string{nil, {"broker-a": successor.addr}} {
 		masters.Store(&now)
-		if _, err := d.names.route(t.Context(), "orders"); err != nil { // as a producer does whose send failed
+		if _, err := d.nameServers.route(t.Context(), "orders"); err != nil { // as a producer does whose send failed
 			t.Fatal(err)
 		}
 	}
-	until(t, "what the other master has", func() bool { return b.total() == 5 })
+	waitFor(t, "what the other master has", func() bool { return b.total() == 5 })
 	closeWithin(t, c)
 }
 
@@ -345,11 +347,11 @@ func TestNewMasterHasLess(t *testing.T) {
 		<-release
 		return s.take(r)
 	}})
-	until(t, "the queue goes on from another offset", func() bool {
-		return slices.ContainsFunc(c.pullers(), func(p *puller) bool { return p.before != nil })
+	waitFor(t, "the queue goes on from another offset", func() bool {
+		return slices.ContainsFunc(c.pullers(), func(p *puller) bool { return p.predecessor != nil })
 	})
 	free()
-	until(t, "all are committed", func() bool { return f.offset("cg", "orders", 0) == 20 })
+	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 0) == 20 })
 	got := s.all() // the first message may have been at work
 	if want := numbers(0, 20); !slices.Equal(got[max(0, len(got)-20):], want) {
 		t.Errorf("handled %q, want %q at the end", got, want)
@@ -373,7 +375,7 @@ func TestSilentBroker(t *testing.T) {
 		return true
 	})
 	silent.override(func(r *remoting.Request) bool { r.Ignore(); return true })
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, err := open(t, f).NewConsumer(ctx, driver.ConsumerConfig{Group: "cg", Instance: "one", Topic: "orders", SQL: "a > 1"})
 	if err != nil {
@@ -396,7 +398,7 @@ func TestMembersOfAllBrokers(t *testing.T) {
 	defer c.client.Close()
 	var got []string
 	var err error
-	until(t, "both are known", func() bool { // a busy broker may answer later than it is waited for
+	waitFor(t, "both are known", func() bool { // a busy broker may answer later than it is waited for
 		got, err = c.members(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
 		return len(got) > 1
 	})
@@ -420,7 +422,7 @@ func TestHangingNameServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer names.client.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if r, err := names.route(ctx, "orders"); err != nil || len(r.readable) != 2 {
 		t.Fatalf("%v, route %+v", err, r)
@@ -428,7 +430,7 @@ func TestHangingNameServer(t *testing.T) {
 	if first := names.addrs[names.next.Load()]; first != alive.addr {
 		t.Errorf("the next request goes to %s first, want %s", first, alive.addr)
 	}
-	until(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
+	waitFor(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
 	if n := hangs.count(protocol.CodeGetRouteInfoByTopic); n != 1 {
 		t.Errorf("the one that hangs was asked %d times", n)
 	}
@@ -436,7 +438,7 @@ func TestHangingNameServer(t *testing.T) {
 
 func TestAllocate(t *testing.T) {
 	t.Parallel()
-	queues := targets("t", "b", "a", 8)
+	queues := routedQueues("t", "b", "a", 8)
 	for _, c := range []struct {
 		members []string
 		want    [][]int32
@@ -448,7 +450,7 @@ func TestAllocate(t *testing.T) {
 	} {
 		for i, me := range c.members {
 			var got []int32
-			for _, q := range allocate(queues, c.members, me) {
+			for _, q := range allocateAveragely(queues, c.members, me) {
 				got = append(got, q.QueueID)
 			}
 			if d := cmp.Diff(c.want[i], got); d != "" {
@@ -456,7 +458,7 @@ func TestAllocate(t *testing.T) {
 			}
 		}
 	}
-	if got := allocate(queues, []string{"a"}, "stranger"); got != nil {
+	if got := allocateAveragely(queues, []string{"a"}, "stranger"); got != nil {
 		t.Errorf("a stranger gets %v", got)
 	}
 }

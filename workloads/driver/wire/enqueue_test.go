@@ -19,7 +19,7 @@ func TestGather(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	topic := f.addTopic("orders", 2)
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	g := p.(driver.BufferedProducer)
 	m := &driver.Message{Topic: "orders", Key: "k", Queue: 1, Called: time.UnixMilli(77)}
 	for i := range 3 {
@@ -48,7 +48,7 @@ func TestGatherWithoutBroker(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	g := p.(driver.BufferedProducer)
 	for range 3 {
 		g.Enqueue(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
@@ -76,8 +76,8 @@ func TestMessageChangesHands(t *testing.T) {
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	d := open(t, f)
-	one, fromOne := newProducer(t, d, patience)
-	other, fromOther := newProducer(t, d, patience)
+	one, fromOne := newProducer(t, d, testTimeout)
+	other, fromOther := newProducer(t, d, testTimeout)
 	m := &driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1}
 	for range 3 {
 		one.Send(m)
@@ -103,7 +103,7 @@ func TestMessageChangesHands(t *testing.T) {
 func TestFlight(t *testing.T) {
 	t.Parallel()
 	for range 2000 {
-		f := flight{idle: make(chan struct{})}
+		f := inFlight{idle: make(chan struct{})}
 		var wg sync.WaitGroup
 		for range 3 {
 			wg.Go(func() {

@@ -111,9 +111,9 @@ func (f *fakeCluster) offset(group, topic string, queue int) int64 {
 func (f *fakeCluster) serve(r *remoting.Request) {
 	f.mu.Lock()
 	f.seen[r.Code]++
-	answer := f.answer
+	response := f.answer
 	f.mu.Unlock()
-	if answer != nil && answer(r) {
+	if response != nil && response(r) {
 		return
 	}
 	f.mu.Lock()

@@ -50,7 +50,7 @@ func (i *Inspector) Brokers(ctx context.Context, nameServers []string, cluster s
 		if err != nil {
 			continue
 		}
-		brokers, _ := BrokersOf(&info, cluster)
+		brokers, _ := brokersOfCluster(&info, cluster)
 		for name, b := range brokers {
 			all[name] = b.BrokerAddrs
 		}

@@ -14,16 +14,16 @@ import (
 // A broker keeps a lock for one minute after the last request for it. A member relies
 // on it for half of that time, and renews it every 20 s.
 const (
-	lockEvery = 20 * time.Second
-	lockTrust = 30 * time.Second
-	lockLife  = time.Minute
+	lockInterval = 20 * time.Second
+	lockValidity = 30 * time.Second
+	lockTTL      = time.Minute
 )
 
 // lockAll locks all owned queues at their brokers, and renews existing locks. It
 // returns an error if some could not be locked because another member still has them.
 func (c *consumer) lockAll(ctx context.Context) error {
 	byAddr := byBroker(c.pullers())
-	return errors.Join(atOnce(ctx, stepTimeout, maps.Keys(byAddr), func(ctx context.Context, addr string) error {
+	return errors.Join(fanOut(ctx, requestTimeout, maps.Keys(byAddr), func(ctx context.Context, addr string) error {
 		return c.lockAt(ctx, addr, byAddr[addr])
 	})...)
 }
@@ -39,7 +39,7 @@ func byBroker(pullers []*puller) map[string][]*puller {
 }
 
 func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) error {
-	asked := time.Now()
+	requested := time.Now()
 	resp, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeLockBatchMQ, Body: c.lockBody(pullers)})
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) e
 	}
 	missing := 0
 	for _, p := range pullers {
-		if !p.lockHeld(slices.Contains(result.LockOKMQSet, p.q), asked) {
+		if !p.recordLock(slices.Contains(result.LockOKMQSet, p.q), requested) {
 			missing++
 		}
 	}
@@ -68,37 +68,37 @@ func (c *consumer) lockBody(pullers []*puller) []byte {
 	return protocol.Marshal(&body)
 }
 
-// lockHeld records the result of a request for the lock of p, and reports whether p
+// recordLock records the result of a request for the lock of p, and reports whether p
 // still has its queue. If another member may have had the lock meanwhile, the queue is
 // lost: it is taken again, from where the group is by then.
-func (p *puller) lockHeld(held bool, asked time.Time) bool {
+func (p *puller) recordLock(held bool, requested time.Time) bool {
 	before := p.lockedAt.Load()
-	if before != 0 && (!held || asked.UnixNano()-before > int64(lockLife)) {
-		p.c.lose(p)
+	if before != 0 && (!held || requested.UnixNano()-before > int64(lockTTL)) {
+		p.c.dropQueue(p)
 		return false
 	}
 	if held {
-		p.lockedAt.Store(asked.UnixNano())
+		p.lockedAt.Store(requested.UnixNano())
 		signal(p.locked)
 	}
 	return held
 }
 
-// lose stops the puller of a queue that another member may have.
-func (c *consumer) lose(p *puller) {
+// dropQueue stops the puller of a queue that another member may have.
+func (c *consumer) dropQueue(p *puller) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.owned[p.q] == p {
 		delete(c.owned, p.q)
 		p.halt()
-		signal(c.kick)
+		signal(c.needRebalance)
 	}
 }
 
 // awaitLock waits until the queue is locked, if it needs a lock. It returns false if
 // the puller has been stopped.
 func (p *puller) awaitLock() bool {
-	for p.c.way.locks && time.Now().UnixNano()-p.lockedAt.Load() > int64(lockTrust) {
+	for p.c.strategy.locks && time.Now().UnixNano()-p.lockedAt.Load() > int64(lockValidity) {
 		select {
 		case <-p.locked:
 		case <-p.stop:
@@ -112,14 +112,14 @@ func (p *puller) awaitLock() bool {
 
 // unlock releases the locks of queues. If that fails, the locks expire within a minute.
 func (c *consumer) unlock(ctx context.Context, pullers []*puller) {
-	if !c.way.locks {
+	if !c.strategy.locks {
 		return
 	}
 	byAddr := byBroker(pullers)
-	for _, err := range atOnce(ctx, othersWait, maps.Keys(byAddr), func(ctx context.Context, addr string) error {
+	for _, err := range fanOut(ctx, stragglerTimeout, maps.Keys(byAddr), func(ctx context.Context, addr string) error {
 		_, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: c.lockBody(byAddr[addr])})
 		return err
 	}) {
-		c.names.log.Debug("unlocking queues", "group", c.cfg.Group, "error", err)
+		c.nameServers.log.Debug("unlocking queues", "group", c.cfg.Group, "error", err)
 	}
 }

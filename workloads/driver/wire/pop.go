@@ -11,9 +11,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// popAgain has the delays before a failed pop message is tried again, the same as in
+// popRetryDelays has the delays before a failed pop message is tried again, the same as in
 // RocketMQ's client.
-var popAgain = [...]time.Duration{
+var popRetryDelays = [...]time.Duration{
 	10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
 	6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute,
 	30 * time.Minute, time.Hour, 2 * time.Hour,
@@ -23,27 +23,27 @@ var popAgain = [...]time.Duration{
 // is outstanding, or its messages are being passed to the workers. Messages that are
 // not acknowledged come again by themselves.
 type popper struct {
-	c      *consumer
-	broker string
-	addr   atomic.Pointer[string]
-	moved  chan struct{} // the broker has another master
-	stop   chan struct{}
-	asked  bool // guarded by consumer.mu
+	c       *consumer
+	broker  string
+	addr    atomic.Pointer[string]
+	moved   chan struct{} // the broker has another master
+	stop    chan struct{}
+	started bool // guarded by consumer.mu
 }
 
-// popped is a pop and its answer.
-type popped struct {
-	p        *popper
-	addr     string        // the broker that was asked
-	answered chan struct{} // closed when the rest is there
-	err      error
-	msgs     []protocol.Message
-	info     []protocol.PopInfo // of each message
-	expires  time.Time          // from then on other members get the messages
+// popBatch is a pop and its answer.
+type popBatch struct {
+	p       *popper
+	addr    string        // the broker that was asked
+	done    chan struct{} // closed when the rest is there
+	err     error
+	msgs    []protocol.Message
+	info    []protocol.PopInfo // of each message
+	expires time.Time          // from then on other members get the messages
 }
 
-// popFrom runs one popper for each broker of the queues.
-func (c *consumer) popFrom(queues []target) {
+// updatePoppers runs one popper for each broker of the queues.
+func (c *consumer) updatePoppers(queues []routedQueue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -75,16 +75,16 @@ func (c *consumer) popFrom(queues []target) {
 
 // run pops until the broker goes away or the consumer is closed.
 func (p *popper) run() {
-	for b := p.request(); ; {
+	for b := p.sendPop(); ; {
 		select {
-		case <-b.answered:
+		case <-b.done:
 			if !p.deliver(b) {
 				return
 			}
-			b = p.request()
+			b = p.sendPop()
 		case <-p.moved:
 			if b.addr != *p.addr.Load() { // the old master may be frozen: do not wait for its answer
-				b = p.request()
+				b = p.sendPop()
 			}
 		case <-p.stop:
 			return
@@ -94,15 +94,15 @@ func (p *popper) run() {
 	}
 }
 
-// request sends a pop.
-func (p *popper) request() *popped {
+// sendPop sends a pop.
+func (p *popper) sendPop() *popBatch {
 	kind, text := p.c.expression()
 	mode := int32(protocol.PopFromMin)
 	if p.c.cfg.FromLast {
 		mode = protocol.PopFromMax
 	}
 	born := int64(0)
-	if p.c.signs { // with access control, Java's broker does not accept 0 as "now"
+	if p.c.signsRequests { // with access control, Java's broker does not accept 0 as "now"
 		born = time.Now().UnixMilli()
 	}
 	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageRequestHeader{
@@ -110,35 +110,35 @@ func (p *popper) request() *popped {
 		InvisibleTime: p.c.cfg.Invisible.Milliseconds(), PollTime: pullSuspend.Milliseconds(), BornTime: born, InitMode: mode,
 		ExpressionType: kind, Expression: text, BrokerName: p.broker,
 	}}
-	b := &popped{p: p, addr: *p.addr.Load(), answered: make(chan struct{})}
+	b := &popBatch{p: p, addr: *p.addr.Load(), done: make(chan struct{})}
 	if err := p.c.client.GoTimeout(b.addr, &cmd, pullTimeout, b.complete); err != nil {
 		b.complete(nil, err)
 		return b
 	}
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
-	p.asked = true
+	p.started = true
 	p.c.checkReady()
 	return b
 }
 
 // complete copies the answer, in the reader of the connection. The invisible time
 // counts from now, because the pop may have waited for messages.
-func (b *popped) complete(resp *protocol.Command, err error) {
+func (b *popBatch) complete(resp *protocol.Command, err error) {
 	b.expires = time.Now().Add(b.p.c.cfg.Invisible)
 	if b.err = err; err == nil {
 		b.err = b.read(resp)
 	}
-	close(b.answered)
+	close(b.done)
 }
 
-func (b *popped) read(resp *protocol.Command) error {
+func (b *popBatch) read(resp *protocol.Command) error {
 	switch resp.Status {
 	case protocol.RespSuccess:
 	case protocol.RespPollingTimeout, protocol.RespPullNotFound:
 		return nil
 	default:
-		return refusal(resp)
+		return responseError(resp)
 	}
 	var header protocol.PopMessageResponseHeader
 	if err := header.Decode(resp.Fields); err != nil {
@@ -157,13 +157,13 @@ func (b *popped) read(resp *protocol.Command) error {
 
 // deliver passes the messages to the workers. It returns false if the popper has been
 // stopped.
-func (p *popper) deliver(b *popped) bool {
+func (p *popper) deliver(b *popBatch) bool {
 	if b.err != nil {
-		return p.failed(b.err)
+		return p.handleFailure(b.err)
 	}
 	for i := range b.msgs {
 		select {
-		case p.c.work <- item{b, i}:
+		case p.c.work <- workItem{b, i}:
 		case <-p.stop:
 			return false
 		case <-p.c.stop:
@@ -173,12 +173,12 @@ func (p *popper) deliver(b *popped) bool {
 	return true
 }
 
-// failed does what is needed after a failed pop, and waits a little.
-func (p *popper) failed(err error) bool {
-	p.c.names.failed(driver.OpPop, err)
-	signal(p.c.beat)
+// handleFailure does what is needed after a failed pop, and waits a little.
+func (p *popper) handleFailure(err error) bool {
+	p.c.nameServers.reportError(driver.OpPop, err)
+	signal(p.c.needHeartbeat)
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
-		signal(p.c.kick)
+		signal(p.c.needRebalance)
 	}
 	t := time.NewTimer(pullBackoff)
 	defer t.Stop()
@@ -194,13 +194,13 @@ func (p *popper) failed(err error) bool {
 // begin reports whether a message may still be handled. Like RocketMQ's client, it
 // refuses messages whose invisible time ended while they waited for a worker: they come
 // again, here or at another member.
-func (b *popped) begin() bool { return time.Now().Before(b.expires) }
+func (b *popBatch) begin() bool { return time.Now().Before(b.expires) }
 
 // fill converts message i. Whether it comes from a retry topic is taken from the answer
 // to the pop, because the broker may have changed the topic in the message.
-func (b *popped) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
+func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
-	receive(r, m, b.p.broker)
+	fillReceived(r, m, b.p.broker)
 	r.Topic, r.Retry = b.p.c.cfg.Topic, b.info[i].Retry != protocol.PopNormal
 	return m, *b.p.addr.Load()
 }
@@ -208,24 +208,24 @@ func (b *popped) fill(i int, r *driver.Received) (m *protocol.Message, addr stri
 // end acknowledges a message, or makes a failed one come again after a while. The
 // broker does not limit the attempts, so after the last one the message is sent to the
 // dead letter queue here.
-func (b *popped) end(i int, failed error) {
+func (b *popBatch) end(i int, failed error) {
 	p, m, info := b.p, &b.msgs[i], &b.info[i]
 	cfg := &p.c.cfg
 	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {
-		wait := popAgain[min(int(m.ReconsumeTimes), len(popAgain)-1)]
-		p.tell(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(cfg.Topic, cfg.Group, wait))
+		wait := popRetryDelays[min(int(m.ReconsumeTimes), len(popRetryDelays)-1)]
+		p.reportResult(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(cfg.Topic, cfg.Group, wait))
 		return
 	}
 	if failed != nil {
 		if err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(cfg.Topic, cfg.Group), -1); err != nil {
-			p.c.names.failed(driver.OpSendBack, err)
+			p.c.nameServers.reportError(driver.OpSendBack, err)
 			return // it is redelivered when its invisible time is over
 		}
 	}
-	p.tell(protocol.CodeAckMessage, info.AckHeader(cfg.Topic, cfg.Group))
+	p.reportResult(protocol.CodeAckMessage, info.AckHeader(cfg.Topic, cfg.Group))
 }
 
-// tell reports the result of a message without waiting. If the request is lost, the message is redelivered.
-func (p *popper) tell(code protocol.RequestCode, header protocol.Header) {
+// reportResult reports the result of a message without waiting. If the request is lost, the message is redelivered.
+func (p *popper) reportResult(code protocol.RequestCode, header protocol.Header) {
 	p.c.invokeAsync(driver.OpAck, *p.addr.Load(), protocol.NewRequest(code, header))
 }

@@ -15,11 +15,11 @@ import (
 // pop outstanding. While there is no master, it keeps looking for one.
 func TestPopFailover(t *testing.T) {
 	t.Parallel()
-	old, heir := newFakeCluster(t), newFakeCluster(t)
+	old, successor := newFakeCluster(t), newFakeCluster(t)
 	old.addTopic("orders", 1)
 	var masters atomic.Pointer[map[string]string]
 	masters.Store(&map[string]string{"broker-a": old.addr})
-	for _, f := range []*fakeCluster{old, heir} {
+	for _, f := range []*fakeCluster{old, successor} {
 		f.override(func(r *remoting.Request) bool {
 			switch r.Code {
 			case protocol.CodeGetRouteInfoByTopic:
@@ -35,16 +35,16 @@ func TestPopFailover(t *testing.T) {
 	begun := time.Now()
 	c := joinAs(t, old, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})
 	await(t, c.Ready())
-	masters.Store(&map[string]string{"broker-a": heir.addr})
-	signal(c.kick)
-	until(t, "the next master is asked", func() bool { return heir.count(protocol.CodePopMessage) > 0 })
+	masters.Store(&map[string]string{"broker-a": successor.addr})
+	signal(c.needRebalance)
+	waitFor(t, "the next master is asked", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
 	if took := time.Since(begun); took >= pullTimeout {
 		t.Errorf("the next master was asked after %s, when the first pop had ended", took)
 	}
 	masters.Store(&map[string]string{})
-	signal(c.kick)
-	asked := old.count(protocol.CodeGetRouteInfoByTopic)
-	until(t, "the route is asked for again and again", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > asked+5 })
+	signal(c.needRebalance)
+	requested := old.count(protocol.CodeGetRouteInfoByTopic)
+	waitFor(t, "the route is asked for again and again", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 }
 
 // TestPoppedMessagesExpire: a message that waited too long for a worker belongs to
@@ -52,7 +52,7 @@ func TestPopFailover(t *testing.T) {
 func TestPoppedMessagesExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &popped{p: &popper{c: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, answered: make(chan struct{})}
+		b := &popBatch{p: &popper{c: &consumer{cfg: driver.ConsumerConfig{Invisible: time.Second}}}, done: make(chan struct{})}
 		time.Sleep(pullSuspend)
 		b.complete(&protocol.Command{Status: protocol.RespPullNotFound}, nil)
 		for _, want := range []bool{true, false} {

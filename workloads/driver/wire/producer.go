@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	defaultTimeout   = 3 * time.Second
-	heartbeatEvery   = 30 * time.Second
-	routeEvery       = 30 * time.Second
-	routeRetry       = 100 * time.Millisecond // between look-ups after failures
-	routeTimeout     = 3 * time.Second
-	defaultQueueNums = 4
+	defaultTimeout    = 3 * time.Second
+	heartbeatInterval = 30 * time.Second
+	routeInterval     = 30 * time.Second
+	routeRetry        = 100 * time.Millisecond // between look-ups after failures
+	routeTimeout      = 3 * time.Second
+	defaultQueueNums  = 4
 )
 
 // producer sends over one connection per broker.
 type producer struct {
-	cfg    driver.ProducerConfig
-	names  *nameServers
-	client *remoting.Client
-	id     string
+	cfg         driver.ProducerConfig
+	nameServers *nameServers
+	client      *remoting.Client
+	id          string
 
-	requests requests  // requests that wait for their replies
-	gathered []*master // masters with sends that wait for Flush; only for the goroutine that calls it
+	requests pendingRequests // requests that wait for their replies
+	buffered []*master       // masters with sends that wait for Flush; only for the goroutine that calls it
 
-	outlets atomic.Pointer[outlets]
-	met     met           // only for maintain
-	stale   chan struct{} // asks for a new route
-	unknown chan struct{} // asks for a heartbeat
-	stop    chan struct{}
-	gone    chan struct{} // closed when Close stops waiting
-	loops   sync.WaitGroup
-	flight  flight
+	queues        atomic.Pointer[writeQueues]
+	seenBrokers   brokerLastSeen // only for maintain
+	needRoute     chan struct{}  // asks for a new route
+	needHeartbeat chan struct{}  // asks for a heartbeat
+	stop          chan struct{}
+	closed        chan struct{} // closed when Close stops waiting
+	loops         sync.WaitGroup
+	inFlight      inFlight
 }
 
 // NewProducer connects to every broker of the topic.
@@ -46,7 +46,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = defaultTimeout
 	}
-	r, err := d.names.route(ctx, cfg.Topic)
+	r, err := d.nameServers.route(ctx, cfg.Topic)
 	if err != nil {
 		return nil, fmt.Errorf("producer %s: %w", cfg.Instance, err)
 	}
@@ -54,19 +54,19 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		return nil, fmt.Errorf("producer %s: topic %s has no queue that can be written", cfg.Instance, cfg.Topic)
 	}
 	p := &producer{
-		cfg: cfg, names: d.names, client: d.opts.client(max(cfg.MaxInFlight+16, 64)), id: clientID(cfg.Instance),
-		stale: make(chan struct{}, 1), unknown: make(chan struct{}, 1), stop: make(chan struct{}), gone: make(chan struct{}),
-		flight: flight{idle: make(chan struct{})}, met: met{},
+		cfg: cfg, nameServers: d.nameServers, client: d.opts.client(max(cfg.MaxInFlight+16, 64)), id: clientID(cfg.Instance),
+		needRoute: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{}),
+		inFlight: inFlight{idle: make(chan struct{})}, seenBrokers: brokerLastSeen{},
 	}
-	p.use(r) //nolint:errcheck // nothing can be missing yet
-	p.client.Handle(protocol.CodeCheckTransactionState, p.check, remoting.Inline())
-	p.client.Handle(protocol.CodePushReplyMessageToClient, p.replied, remoting.Inline())
+	p.applyRoute(r) //nolint:errcheck // nothing can be missing yet
+	p.client.Handle(protocol.CodeCheckTransactionState, p.onCheckTransaction, remoting.Inline())
+	p.client.Handle(protocol.CodePushReplyMessageToClient, p.onReply, remoting.Inline())
 	if err := p.heartbeat(ctx); err != nil {
 		p.client.Close()
 		return nil, fmt.Errorf("producer %s: %w", cfg.Instance, err)
 	}
-	p.loops.Go(p.maintain)
-	p.loops.Go(p.appear)
+	p.loops.Go(p.routeLoop)
+	p.loops.Go(p.heartbeatLoop)
 	if cfg.Request {
 		p.loops.Go(p.sweepRequests)
 	}
@@ -79,13 +79,13 @@ func (p *producer) Copies() {}
 // Send sends m to the broker of the next queue.
 func (p *producer) Send(m *driver.Message) { p.send(m, false) }
 
-func (p *producer) send(m *driver.Message, gather bool) {
+func (p *producer) send(m *driver.Message, buffer bool) {
 	c := p.callOf(m)
-	queues := p.outlets.Load().queues
-	n, open := p.flight.begin()
+	queues := p.queues.Load().queues
+	n, open := p.inFlight.begin()
 	if !open || len(queues) == 0 {
-		c.end(driver.Result{Outcome: driver.Unsent, Remark: "no queue of the topic can be written", Offset: -1})
-		p.askRoute()
+		c.finish(driver.Result{Outcome: driver.Unsent, Remark: "no queue of the topic can be written", Offset: -1})
+		p.requestRoute()
 		return
 	}
 	n += int64(p.cfg.Stagger * float64(len(queues)))
@@ -93,33 +93,33 @@ func (p *producer) send(m *driver.Message, gather bool) {
 		n = int64(m.Queue)
 	}
 	c.to = queues[n%int64(len(queues))]
-	if err := p.leave(c, gather); err != nil {
+	if err := p.transmit(c, buffer); err != nil {
 		p.requests.drop(c)
-		c.end(driver.Result{Outcome: driver.Unsent, Remark: err.Error(), Broker: c.to.name, Queue: c.to.queue, Offset: -1})
-		p.askRoute()
+		c.finish(driver.Result{Outcome: driver.Unsent, Remark: err.Error(), Broker: c.to.name, Queue: c.to.queue, Offset: -1})
+		p.requestRoute()
 	}
 }
 
-// leave sends the request of a call. After an error nothing was sent.
-func (p *producer) leave(c *call, gather bool) error {
-	f := forms.Get().(*form)
-	defer forms.Put(f)
+// transmit sends the request of a call. After an error nothing was sent.
+func (p *producer) transmit(c *sendCall, buffer bool) error {
+	f := requestBuffers.Get().(*requestBuffer)
+	defer requestBuffers.Put(f)
 	err := f.fill(c)
 	switch {
 	case err != nil:
 		return err
-	case gather:
-		return p.gather(c, &f.command)
+	case buffer:
+		return p.buffer(c, &f.command)
 	}
 	return p.client.GoTimeout(c.to.addr, &f.command, p.cfg.Timeout, c.done)
 }
 
-// askRoute asks for a new route without waiting for it.
-func (p *producer) askRoute() { signal(p.stale) }
+// requestRoute asks for a new route without waiting for it.
+func (p *producer) requestRoute() { signal(p.needRoute) }
 
-// maintain keeps the route up to date.
-func (p *producer) maintain() {
-	look := newTicker(routeEvery, p.cfg.Stagger)
+// routeLoop keeps the route up to date.
+func (p *producer) routeLoop() {
+	look := newTicker(routeInterval, p.cfg.Stagger)
 	defer look.Stop()
 	retry := time.NewTimer(0)
 	defer retry.Stop()
@@ -128,11 +128,11 @@ func (p *producer) maintain() {
 		case <-p.stop:
 			return
 		case <-look.C:
-			p.quietly(p.lookUp) //nolint:errcheck // logged; the next one follows
-		case <-p.stale:
-			p.quietly(p.lookUp) //nolint:errcheck // logged; sends ask again
+			p.runStep(p.refreshRoute) //nolint:errcheck // logged; the next one follows
+		case <-p.needRoute:
+			p.runStep(p.refreshRoute) //nolint:errcheck // logged; sends ask again
 			if p.cfg.Transaction || p.cfg.Request {
-				signal(p.unknown)
+				signal(p.needHeartbeat)
 			}
 			retry.Reset(routeRetry)
 			select {
@@ -144,62 +144,62 @@ func (p *producer) maintain() {
 	}
 }
 
-// quietly calls f, and reports an error.
-func (p *producer) quietly(f func(context.Context) error) error {
+// runStep calls f, and reports an error.
+func (p *producer) runStep(f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), routeTimeout)
 	defer cancel()
 	err := f(ctx)
-	if err != nil && !p.flight.closing.Load() {
-		p.names.failed(driver.OpMembership, err)
+	if err != nil && !p.inFlight.closing.Load() {
+		p.nameServers.reportError(driver.OpMembership, err)
 	}
 	return err
 }
 
-// appear sends heartbeats: now and then, and after a failure until they succeed. A restarted
+// heartbeatLoop sends heartbeats: now and then, and after a failure until they succeed. A restarted
 // broker does not know this producer any more: it would neither ask it about transactions nor
 // pass replies to it. A master that stands still takes a heartbeat for seconds without an
 // answer, and must not delay the look for its successor.
-func (p *producer) appear() {
-	beat := newTicker(heartbeatEvery, p.cfg.Stagger)
+func (p *producer) heartbeatLoop() {
+	beat := newTicker(heartbeatInterval, p.cfg.Stagger)
 	defer beat.Stop()
 	for {
 		select {
 		case <-p.stop:
 			return
 		case <-beat.C:
-		case <-p.unknown:
+		case <-p.needHeartbeat:
 		}
-		if p.quietly(p.heartbeat) != nil {
-			p.askRoute()
+		if p.runStep(p.heartbeat) != nil {
+			p.requestRoute()
 		}
 	}
 }
 
-func (p *producer) lookUp(ctx context.Context) error {
-	r, err := p.names.route(ctx, p.cfg.Topic)
+func (p *producer) refreshRoute(ctx context.Context) error {
+	r, err := p.nameServers.route(ctx, p.cfg.Topic)
 	if err == nil {
-		err = p.use(r)
+		err = p.applyRoute(r)
 	}
 	return err
 }
 
-// use makes the producer send by a new route. If a broker has no master, it returns an
+// applyRoute makes the producer send by a new route. If a broker has no master, it returns an
 // error, so that the route is soon looked up again. Nothing else would cause that,
 // because sends to the other brokers succeed.
-func (p *producer) use(r *route) error {
-	p.outlets.Store(p.newOutlets(r))
-	if len(p.met.missing(r.writable, time.Now())) > 0 {
-		p.askRoute()
-		return errAbsent
+func (p *producer) applyRoute(r *route) error {
+	p.queues.Store(p.newWriteQueues(r))
+	if len(p.seenBrokers.missing(r.writable, time.Now())) > 0 {
+		p.requestRoute()
+		return errNoMaster
 	}
 	return nil
 }
 
 // heartbeat tells every master of the topic that this producer exists.
 func (p *producer) heartbeat(ctx context.Context) error {
-	body := producerBeat(p.id, p.cfg.Group)
+	body := producerHeartbeat(p.id, p.cfg.Group)
 	var first error
-	for _, m := range p.outlets.Load().masters {
+	for _, m := range p.queues.Load().masters {
 		_, err := invoke(ctx, p.client, m.addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body})
 		if err != nil && first == nil {
 			first = fmt.Errorf("heartbeat: %w", err)
@@ -208,8 +208,8 @@ func (p *producer) heartbeat(ctx context.Context) error {
 	return first
 }
 
-// producerBeat returns the heartbeat of a producer of the group.
-func producerBeat(id, group string) []byte {
+// producerHeartbeat returns the heartbeat of a producer of the group.
+func producerHeartbeat(id, group string) []byte {
 	return protocol.Marshal(&protocol.HeartbeatData{
 		ClientID: id, ProducerDataSet: []protocol.ProducerData{{GroupName: group}}, ConsumerDataSet: []protocol.ConsumerData{},
 	})
@@ -217,17 +217,17 @@ func producerBeat(id, group string) []byte {
 
 // Close waits for outstanding answers, at most until ctx ends.
 func (p *producer) Close(ctx context.Context) error {
-	if !p.flight.close() {
+	if !p.inFlight.close() {
 		return nil
 	}
 	close(p.stop)
 	var err error
 	select {
-	case <-p.flight.idle:
+	case <-p.inFlight.idle:
 	case <-ctx.Done():
-		err = fmt.Errorf("producer %s: %d sends without an answer: %w", p.cfg.Instance, p.flight.count(), ctx.Err())
+		err = fmt.Errorf("producer %s: %d sends without an answer: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
 	}
-	close(p.gone)
+	close(p.closed)
 	p.client.Close()
 	p.loops.Wait()
 	p.requests.abandon()
@@ -236,27 +236,27 @@ func (p *producer) Close(ctx context.Context) error {
 
 // master is a broker that a producer sends to.
 type master struct {
-	name, addr string
-	one, batch *protocol.SendTemplate
-	gathered   *remoting.Batch // sends that wait for Flush; only for the goroutine that calls it
-	gathers    bool            // it is in producer.gathered; only for the same goroutine
+	name, addr    string
+	single, batch *protocol.SendTemplate
+	buffered      *remoting.Batch // sends that wait for Flush; only for the goroutine that calls it
+	hasBuffered   bool            // it is in producer.gathered; only for the same goroutine
 }
 
-// outlet is one writable queue of a master.
-type outlet struct {
+// writeQueue is one writable queue of a master.
+type writeQueue struct {
 	*master
 	queue int32
 }
 
-// outlets are the queues among which a producer distributes its sends.
-type outlets struct {
+// writeQueues are the queues among which a producer distributes its sends.
+type writeQueues struct {
 	topic   string
-	queues  []outlet
+	queues  []writeQueue
 	masters []*master
 }
 
-func (p *producer) newOutlets(r *route) *outlets {
-	o := &outlets{topic: p.cfg.Topic}
+func (p *producer) newWriteQueues(r *route) *writeQueues {
+	o := &writeQueues{topic: p.cfg.Topic}
 	byAddr := map[string]*master{}
 	for i := range r.writable {
 		q := &r.writable[i]
@@ -266,20 +266,20 @@ func (p *producer) newOutlets(r *route) *outlets {
 			byAddr[q.Addr] = m
 			o.masters = append(o.masters, m)
 		}
-		o.queues = append(o.queues, outlet{m, q.QueueID})
+		o.queues = append(o.queues, writeQueue{m, q.QueueID})
 	}
 	return o
 }
 
-func (p *producer) newMaster(q *target) *master {
+func (p *producer) newMaster(q *routedQueue) *master {
 	h := protocol.SendMessageRequestHeader{
 		ProducerGroup: p.cfg.Group, Topic: q.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: defaultQueueNums,
 		BrokerName: q.BrokerName,
 	}
-	m := &master{name: q.BrokerName, addr: q.Addr, one: protocol.NewSendTemplate(h)}
+	m := &master{name: q.BrokerName, addr: q.Addr, single: protocol.NewSendTemplate(h)}
 	h.Batch = true
 	m.batch = protocol.NewSendTemplate(h)
-	m.gathered = p.client.Batch(q.Addr, p.cfg.Timeout)
+	m.buffered = p.client.Batch(q.Addr, p.cfg.Timeout)
 	return m
 }
 
@@ -288,26 +288,26 @@ func (p *producer) Enqueue(m *driver.Message) { p.send(m, true) }
 
 // Flush sends the gathered messages, with one write for each broker.
 func (p *producer) Flush() {
-	for _, m := range p.gathered {
-		m.gathers = false
-		m.gathered.Release()
+	for _, m := range p.buffered {
+		m.hasBuffered = false
+		m.buffered.Release()
 	}
-	p.gathered = p.gathered[:0]
+	p.buffered = p.buffered[:0]
 }
 
-// gather adds a call to those that wait for Flush. It is called by the goroutine that
+// buffer adds a call to those that wait for Flush. It is called by the goroutine that
 // calls Flush.
-func (p *producer) gather(c *call, cmd *protocol.Command) error {
-	if m := c.to.master; !m.gathers {
-		m.gathers = true
-		p.gathered = append(p.gathered, m)
+func (p *producer) buffer(c *sendCall, cmd *protocol.Command) error {
+	if m := c.to.master; !m.hasBuffered {
+		m.hasBuffered = true
+		p.buffered = append(p.buffered, m)
 	}
-	return c.to.gathered.Go(cmd, c.done)
+	return c.to.buffered.Go(cmd, c.done)
 }
 
-// flight counts a producer's sends in flight. Sends and answers are counted in separate
+// inFlight counts a producer's sends in flight. Sends and answers are counted in separate
 // cache lines, because they are mostly handled by different processors.
-type flight struct {
+type inFlight struct {
 	closing atomic.Bool
 	idle    chan struct{} // closed when closing and nothing is in flight
 	once    sync.Once
@@ -320,28 +320,28 @@ type flight struct {
 
 // begin counts a send. It returns how many there were before, and whether the producer
 // is open. The caller has to call end in either case.
-func (f *flight) begin() (before int64, open bool) {
+func (f *inFlight) begin() (before int64, open bool) {
 	before = f.begun.Add(1) - 1
 	return before, !f.closing.Load()
 }
 
-func (f *flight) end() {
+func (f *inFlight) end() {
 	f.ended.Add(1)
 	if f.closing.Load() {
-		f.look()
+		f.signalIfIdle()
 	}
 }
 
 // close closes the producer for new sends. It returns false if it was closed already.
-func (f *flight) close() bool {
+func (f *inFlight) close() bool {
 	if f.closing.Swap(true) {
 		return false
 	}
-	f.look()
+	f.signalIfIdle()
 	return true
 }
 
-func (f *flight) look() {
+func (f *inFlight) signalIfIdle() {
 	if f.count() == 0 {
 		f.once.Do(func() { close(f.idle) })
 	}
@@ -349,7 +349,7 @@ func (f *flight) look() {
 
 // count returns how many sends are in flight. The number may be too high, because the
 // ended ones are read first. So 0 means that at some moment there were none.
-func (f *flight) count() int64 {
+func (f *inFlight) count() int64 {
 	ended := f.ended.Load()
 	return f.begun.Load() - ended
 }

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	pullBatch   = 32 // what a broker gives at most by default
-	pullSuspend = 15 * time.Second
-	pullTimeout = 30 * time.Second      // brokers look at waiting pulls every 5 s only
-	pullBackoff = 20 * time.Millisecond // short, because a late consumer would look like a slow broker
+	defaultPullBatch = 32 // what a broker gives at most by default
+	pullSuspend      = 15 * time.Second
+	pullTimeout      = 30 * time.Second      // brokers look at waiting pulls every 5 s only
+	pullBackoff      = 20 * time.Millisecond // short, because a late consumer would look like a slow broker
 )
 
 // errNotMoved is the error for an answer that would make the puller repeat the same
@@ -27,38 +27,38 @@ var errNotMoved = errors.New("the broker says that the offset has moved to where
 // puller reads one queue. While the messages of one pull are handled, the next pull is
 // outstanding.
 type puller struct {
-	c        *consumer
-	q        protocol.MessageQueue
-	addr     atomic.Pointer[string]
-	stop     chan struct{}
-	halted   sync.Once
-	located  bool          // guarded by consumer.mu
-	before   *puller       // the puller that had the queue until its offset was reset, or nil
-	turn     chan bool     // if messages are handled one at a time: the current one is done
-	emptied  chan struct{} // the window became empty
-	locked   chan struct{} // the lock was taken or renewed
-	lockedAt atomic.Int64  // when the lock was last requested, nanoseconds since 1970
+	c             *consumer
+	q             protocol.MessageQueue
+	addr          atomic.Pointer[string]
+	stop          chan struct{}
+	halted        sync.Once
+	located       bool          // guarded by consumer.mu
+	predecessor   *puller       // the puller that had the queue until its offset was reset, or nil
+	orderlyResult chan bool     // if messages are handled one at a time: the current one is done
+	emptied       chan struct{} // the window became empty
+	locked        chan struct{} // the lock was taken or renewed
+	lockedAt      atomic.Int64  // when the lock was last requested, nanoseconds since 1970
 
-	moved   chan struct{} // another master has the queue
-	next    int64         // where the next pull begins; only for run
-	asked   *batch        // the outstanding pull; only for run
-	header  protocol.PullMessageRequestHeader
-	answers chan *batch
+	moved     chan struct{} // another master has the queue
+	next      int64         // where the next pull begins; only for run
+	pending   *pullBatch    // the outstanding pull; only for run
+	header    protocol.PullMessageRequestHeader
+	responses chan *pullBatch
 
 	previous atomic.Int64 // offset of the last message fetched, -1 none; restart reads it
 	frontier int64        // one past the highest offset fetched, or where the puller began; only for run
 
-	mu       sync.Mutex
-	window   []*batch // batches that were passed to workers and are not finished, in order
-	spare    []*batch
-	position int64         // all messages below this offset were processed
-	sent     int64         // position last committed, -1 never
-	answered chan struct{} // closed once the current commit is answered; nil: there is none
-	active   int           // running handlers
+	mu            sync.Mutex
+	window        []*pullBatch // batches that were passed to workers and are not finished, in order
+	spare         []*pullBatch
+	position      int64         // all messages below this offset were processed
+	lastCommitted int64         // position last committed, -1 never
+	commitDone    chan struct{} // closed once the current commit is answered; nil: there is none
+	active        int           // running handlers
 }
 
-// batch is one answer to a pull.
-type batch struct {
+// pullBatch is one answer to a pull.
+type pullBatch struct {
 	p        *puller
 	code     protocol.ResponseCode
 	err      error
@@ -70,13 +70,13 @@ type batch struct {
 	left     int
 	response protocol.PullMessageResponseHeader
 	done     remoting.Callback
-	state    atomic.Int32 // pullAsked, pullAnswered or pullVoid
+	state    atomic.Int32 // pullPending, pullCompleted or pullAbandoned
 }
 
-func newPuller(c *consumer, t target) *puller {
+func newPuller(c *consumer, t routedQueue) *puller {
 	p := &puller{
-		c: c, q: t.MessageQueue, stop: make(chan struct{}), answers: make(chan *batch, 1), turn: make(chan bool, 1),
-		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1), sent: -1,
+		c: c, q: t.MessageQueue, stop: make(chan struct{}), responses: make(chan *pullBatch, 1), orderlyResult: make(chan bool, 1),
+		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1), lastCommitted: -1,
 	}
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)
@@ -119,39 +119,39 @@ func (p *puller) pause(d time.Duration) bool {
 
 // run pulls until the queue goes away or the consumer is closed.
 func (p *puller) run() {
-	if !p.awaitLock() || !p.locate() || !p.succeed() {
+	if !p.awaitLock() || !p.locate() || !p.awaitPredecessor() {
 		return
 	}
 	p.frontier = p.next
-	for p.request(); ; {
-		b, ok := p.answer()
+	for p.sendPull(); ; {
+		b, ok := p.awaitResponse()
 		if !ok {
 			return
 		}
 		if wait := p.accept(b); wait > 0 && !p.pause(wait) {
 			return
 		}
-		if p.c.way.ahead {
-			p.request() // the next pull is outstanding while b is handled
+		if p.c.strategy.prefetch {
+			p.sendPull() // the next pull is outstanding while b is handled
 		}
-		if !p.c.way.deliver(p, b) {
+		if !p.c.strategy.deliver(p, b) {
 			return
 		}
-		if !p.c.way.ahead {
-			p.request()
+		if !p.c.strategy.prefetch {
+			p.sendPull()
 		}
 	}
 }
 
-// answer waits for the answer to the outstanding pull. ok is false if the puller has
+// awaitResponse waits for the answer to the outstanding pull. ok is false if the puller has
 // been stopped.
-func (p *puller) answer() (b *batch, ok bool) {
+func (p *puller) awaitResponse() (b *pullBatch, ok bool) {
 	for {
 		select {
-		case b = <-p.answers:
+		case b = <-p.responses:
 			return b, true
 		case <-p.moved:
-			p.again()
+			p.resendPull()
 		case <-p.stop:
 			return nil, false
 		case <-p.c.stop:
@@ -164,13 +164,13 @@ func (p *puller) answer() (b *batch, ok bool) {
 // there is none, at the first message or after the last one.
 func (p *puller) locate() bool {
 	for !p.isLocated() {
-		offset, err := p.askCommitted()
+		offset, err := p.fetchStartOffset()
 		if err == nil {
-			p.begins(offset)
+			p.setStartOffset(offset)
 			return true
 		}
-		p.c.names.failed(driver.OpQueryOffset, err)
-		signal(p.c.kick)
+		p.c.nameServers.reportError(driver.OpQueryOffset, err)
+		signal(p.c.needRebalance)
 		if !p.pause(pullBackoff) {
 			return false
 		}
@@ -184,7 +184,7 @@ func (p *puller) isLocated() bool {
 	return p.located
 }
 
-func (p *puller) begins(offset int64) {
+func (p *puller) setStartOffset(offset int64) {
 	p.next = offset
 	p.mu.Lock()
 	p.position = offset
@@ -195,12 +195,12 @@ func (p *puller) begins(offset int64) {
 	p.c.checkReady()
 }
 
-func (p *puller) askCommitted() (int64, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+func (p *puller) fetchStartOffset() (int64, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	q := target{p.q, *p.addr.Load()}
+	q := routedQueue{p.q, *p.addr.Load()}
 	if p.c.cfg.Broadcast {
-		if at, ok := p.c.remembered(p.q); ok {
+		if at, ok := p.c.localOffset(p.q); ok {
 			return at, nil
 		}
 	} else {
@@ -217,20 +217,20 @@ func (p *puller) askCommitted() (int64, error) {
 	return 0, nil
 }
 
-func (c *consumer) remembered(q protocol.MessageQueue) (int64, bool) {
+func (c *consumer) localOffset(q protocol.MessageQueue) (int64, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok := c.memory[q]
+	at, ok := c.localOffsets[q]
 	return at, ok
 }
 
-// succeed waits for the current message of the previous puller, if messages are handled
+// awaitPredecessor waits for the current message of the previous puller, if messages are handled
 // one at a time. It returns false if the puller has been stopped.
-func (p *puller) succeed() bool {
-	if p.before == nil || !p.c.way.turns {
+func (p *puller) awaitPredecessor() bool {
+	if p.predecessor == nil || !p.c.strategy.sequential {
 		return true
 	}
-	for p.before.busy() {
+	for p.predecessor.busy() {
 		if !p.pause(time.Millisecond) {
 			return false
 		}
@@ -238,11 +238,11 @@ func (p *puller) succeed() bool {
 	return true
 }
 
-// request sends the next pull. p.answers always gets an answer, even if it is an error.
-func (p *puller) request() {
-	b := p.take()
-	b.state.Store(pullAsked)
-	p.asked = b
+// sendPull sends the next pull. p.answers always gets an answer, even if it is an error.
+func (p *puller) sendPull() {
+	b := p.newBatch()
+	b.state.Store(pullPending)
+	p.pending = b
 	p.header.QueueOffset, p.header.SysFlag = p.next, protocol.PullSuspend
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &p.header}
 	if err := p.c.client.GoTimeout(*p.addr.Load(), &cmd, pullTimeout, b.done); err != nil {
@@ -250,7 +250,7 @@ func (p *puller) request() {
 	}
 }
 
-func (p *puller) take() *batch {
+func (p *puller) newBatch() *pullBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n := len(p.spare); n > 0 {
@@ -258,14 +258,14 @@ func (p *puller) take() *batch {
 		p.spare = p.spare[:n-1]
 		return b
 	}
-	b := &batch{p: p}
+	b := &pullBatch{p: p}
 	b.done = b.complete
 	return b
 }
 
 // complete copies the answer, in the reader of the connection.
-func (b *batch) complete(resp *protocol.Command, err error) {
-	if !b.state.CompareAndSwap(pullAsked, pullAnswered) {
+func (b *pullBatch) complete(resp *protocol.Command, err error) {
+	if !b.state.CompareAndSwap(pullPending, pullCompleted) {
 		return
 	}
 	b.err, b.code, b.buf, b.msgs, b.finished, b.left = err, 0, b.buf[:0], b.msgs[:0], b.finished[:0], 0
@@ -275,27 +275,27 @@ func (b *batch) complete(resp *protocol.Command, err error) {
 	}
 	if b.err == nil && b.code == protocol.RespPullOffsetMoved {
 		if b.next != b.p.header.QueueOffset {
-			b.p.c.restart(b.p, b.p.resumption(b.next))
+			b.p.c.restart(b.p, b.p.resumeOffset(b.next))
 			return
 		}
 		b.err = errNotMoved
 	}
-	b.p.answers <- b // never blocks: only one pull is outstanding
+	b.p.responses <- b // never blocks: only one pull is outstanding
 }
 
-// resumption returns where to go on when the broker says that the offset has moved to
+// resumeOffset returns where to go on when the broker says that the offset has moved to
 // next. The log of a new master may end below offsets that the old one delivered.
 // Messages that still wait for a worker are then pulled again.
-func (p *puller) resumption(next int64) int64 {
+func (p *puller) resumeOffset(next int64) int64 {
 	if next > p.header.QueueOffset {
 		return next
 	}
-	return min(next, p.processed())
+	return min(next, p.processedOffset())
 }
 
-func (b *batch) read(resp *protocol.Command) {
-	if !pulled(resp.Status) {
-		b.err = refusal(resp)
+func (b *pullBatch) read(resp *protocol.Command) {
+	if !isPullResult(resp.Status) {
+		b.err = responseError(resp)
 		return
 	}
 	if b.err = b.response.Decode(resp.Fields); b.err != nil {
@@ -319,9 +319,9 @@ func (b *batch) read(resp *protocol.Command) {
 }
 
 // accept advances after an answer, and returns how long to wait before the next pull.
-func (p *puller) accept(b *batch) (wait time.Duration) {
+func (p *puller) accept(b *pullBatch) (wait time.Duration) {
 	if b.err != nil {
-		p.failed(b.err)
+		p.handleFailure(b.err)
 		b.msgs, b.next = b.msgs[:0], p.next
 		return pullBackoff
 	}
@@ -331,7 +331,7 @@ func (p *puller) accept(b *batch) (wait time.Duration) {
 }
 
 // recordFetches records the order of the messages of b, the response to a pull from p.next.
-func (p *puller) recordFetches(b *batch) {
+func (p *puller) recordFetches(b *pullBatch) {
 	b.fetches = b.fetches[:0]
 	previous := p.previous.Load()
 	for i := range b.msgs {
@@ -344,39 +344,39 @@ func (p *puller) recordFetches(b *batch) {
 	p.previous.Store(previous)
 }
 
-// failed does what is needed after a failed pull.
-func (p *puller) failed(err error) {
+// handleFailure does what is needed after a failed pull.
+func (p *puller) handleFailure(err error) {
 	if p.stopped() {
 		return
 	}
 	if protocol.IsResponseError(err) {
-		signal(p.c.beat) // after a restart the broker does not know this member
+		signal(p.c.needHeartbeat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
-		signal(p.c.beat)
-		signal(p.c.kick)
+		signal(p.c.needHeartbeat)
+		signal(p.c.needRebalance)
 	}
-	p.c.names.failed(driver.OpPull, err)
+	p.c.nameServers.reportError(driver.OpPull, err)
 }
 
 // States of a pull.
 const (
-	pullAsked int32 = iota
-	pullAnswered
-	pullVoid // another master has the queue: this answer is ignored
+	pullPending int32 = iota
+	pullCompleted
+	pullAbandoned // another master has the queue: this answer is ignored
 )
 
-// move makes the puller read the queue from another master. Its current pull may hang
+// setMaster makes the puller read the queue from another master. Its current pull may hang
 // for as long as the old master is frozen.
-func (p *puller) move(addr string) {
+func (p *puller) setMaster(addr string) {
 	if *p.addr.Swap(&addr) != addr {
 		signal(p.moved)
 	}
 }
 
-// again sends the pull to the new master, unless the old one has answered. Only run
+// resendPull sends the pull to the new master, unless the old one has answered. Only run
 // calls it.
-func (p *puller) again() {
-	if p.asked.state.CompareAndSwap(pullAsked, pullVoid) {
-		p.request()
+func (p *puller) resendPull() {
+	if p.pending.state.CompareAndSwap(pullPending, pullAbandoned) {
+		p.sendPull()
 	}
 }

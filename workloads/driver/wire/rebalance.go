@@ -37,7 +37,7 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 	for i, topic := range c.topics {
 		out[i] = protocol.SubscriptionData{
 			Topic: topic, SubString: "*", TagsSet: []string{}, CodeSet: []int32{},
-			SubVersion: c.born, ExpressionType: protocol.ExpressionTag,
+			SubVersion: c.subVersion, ExpressionType: protocol.ExpressionTag,
 		}
 	}
 	own := &out[0]
@@ -49,9 +49,9 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 	return out
 }
 
-// tell sends a request to every broker of the topics, and returns the errors.
-func (c *consumer) tell(ctx context.Context, cmd *protocol.Command) (failed []error) {
-	return atOnce(ctx, othersWait, slices.Values(c.brokers()), func(ctx context.Context, addr string) error {
+// sendToBrokers sends a request to every broker of the topics, and returns the errors.
+func (c *consumer) sendToBrokers(ctx context.Context, cmd *protocol.Command) (failed []error) {
+	return fanOut(ctx, stragglerTimeout, slices.Values(c.brokers()), func(ctx context.Context, addr string) error {
 		_, err := invoke(ctx, c.client, addr, cmd)
 		return err
 	})
@@ -66,15 +66,15 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 	body := protocol.Marshal(&protocol.CheckClientBody{
 		ClientID: c.id, Group: c.cfg.Group, SubscriptionData: &c.subscriptions()[0],
 	})
-	if err := c.refused(c.tell(ctx, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: body})); err != nil {
+	if err := c.fatalError(c.sendToBrokers(ctx, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: body})); err != nil {
 		return fmt.Errorf("SQL expression %q: %w", c.cfg.SQL, err)
 	}
 	return nil
 }
 
-// refused returns an error if a broker refused the request, or if none answered. A
+// fatalError returns an error if a broker refused the request, or if none answered. A
 // single broker that does not answer, perhaps only a slave, is no reason to fail.
-func (c *consumer) refused(failed []error) error {
+func (c *consumer) fatalError(failed []error) error {
 	err := errors.Join(failed...)
 	if protocol.IsResponseError(err) || len(failed) == len(c.brokers()) {
 		return err
@@ -84,11 +84,11 @@ func (c *consumer) refused(failed []error) error {
 
 // heartbeat makes this client a member of the group at every broker of its topics.
 func (c *consumer) heartbeat(ctx context.Context) error {
-	return errors.Join(c.tell(ctx, c.membership())...)
+	return errors.Join(c.sendToBrokers(ctx, c.heartbeatRequest())...)
 }
 
-// membership returns the heartbeat of a member.
-func (c *consumer) membership() *protocol.Command {
+// heartbeatRequest returns the heartbeat of a member.
+func (c *consumer) heartbeatRequest() *protocol.Command {
 	data := protocol.ConsumerData{
 		GroupName: c.cfg.Group, ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
 		ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET", SubscriptionDataSet: c.subscriptions(),
@@ -123,7 +123,7 @@ func (c *consumer) brokers() []string {
 // cannot learn who the other members are, it keeps the queues that it has.
 func (c *consumer) rebalance(ctx context.Context) error {
 	for _, topic := range c.topics {
-		r, err := c.names.route(ctx, topic)
+		r, err := c.nameServers.route(ctx, topic)
 		switch {
 		case err == nil:
 			c.routes[topic] = r
@@ -132,40 +132,40 @@ func (c *consumer) rebalance(ctx context.Context) error {
 		} // the retry topic appears after the first heartbeat, or never: until then it has no queues
 	}
 	queues := c.routes[c.topics[0]].readable
-	gone := c.met.missing(queues, time.Now())
+	missing := c.seenBrokers.missing(queues, time.Now())
 	if c.cfg.Mode == driver.Pop {
-		c.popFrom(queues)
+		c.updatePoppers(queues)
 	} else {
-		mine, err := c.share(ctx)
+		mine, err := c.allocateQueues(ctx)
 		if err != nil {
 			return err
 		}
-		c.own(mine, gone)
+		c.updateAssignment(mine, missing)
 	}
-	if len(gone) > 0 {
-		return errAbsent
+	if len(missing) > 0 {
+		return errNoMaster
 	}
 	return nil
 }
 
-// share returns this member's queues. With broadcasting these are all queues.
-func (c *consumer) share(ctx context.Context) (map[protocol.MessageQueue]target, error) {
+// allocateQueues returns this member's queues. With broadcasting these are all queues.
+func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueue]routedQueue, error) {
 	var members []string
 	if !c.cfg.Broadcast {
 		var err error
 		if members, err = c.members(ctx, c.routes[c.topics[0]].brokers); err != nil {
-			signal(c.beat) // a new master does not know the group's members yet
+			signal(c.needHeartbeat) // a new master does not know the group's members yet
 			return nil, err
 		}
 		if !slices.Contains(members, c.id) {
-			signal(c.beat)
+			signal(c.needHeartbeat)
 			return nil, fmt.Errorf("group %s does not know %s yet", c.cfg.Group, c.id)
 		}
 		if !c.assembled(len(members)) {
 			return nil, fmt.Errorf("group %s has %d of the %d members that start together", c.cfg.Group, len(members), c.cfg.Together)
 		}
 	}
-	mine := map[protocol.MessageQueue]target{}
+	mine := map[protocol.MessageQueue]routedQueue{}
 	for _, topic := range c.topics {
 		r := c.routes[topic]
 		if r == nil {
@@ -173,7 +173,7 @@ func (c *consumer) share(ctx context.Context) (map[protocol.MessageQueue]target,
 		}
 		queues := r.readable
 		if !c.cfg.Broadcast {
-			queues = allocate(queues, members, c.id)
+			queues = allocateAveragely(queues, members, c.id)
 		}
 		for _, q := range queues {
 			mine[q.MessageQueue] = q
@@ -189,16 +189,16 @@ func (c *consumer) share(ctx context.Context) (map[protocol.MessageQueue]target,
 func (c *consumer) assembled(members int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.balanced || members >= c.cfg.Together || time.Since(c.began) > assembly
+	return c.balanced || members >= c.cfg.Together || time.Since(c.started) > assemblyTimeout
 }
 
-// othersWait is how long to wait for the other brokers once one has answered.
-const othersWait = time.Second
+// stragglerTimeout is how long to wait for the other brokers once one has answered.
+const stragglerTimeout = time.Second
 
-// atOnce calls f for all addresses at the same time, so that a frozen broker does not
+// fanOut calls f for all addresses at the same time, so that a frozen broker does not
 // delay the others, and returns the errors. left is the time that the others have once
 // one has succeeded.
-func atOnce(ctx context.Context, left time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error) (failed []error) {
+func fanOut(ctx context.Context, left time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error) (failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var mu sync.Mutex
@@ -225,7 +225,7 @@ func atOnce(ctx context.Context, left time.Duration, addrs iter.Seq[string], f f
 func (c *consumer) members(ctx context.Context, brokers []string) ([]string, error) {
 	var mu sync.Mutex
 	var ids []string
-	failed := atOnce(ctx, othersWait, slices.Values(brokers), func(ctx context.Context, addr string) error {
+	failed := fanOut(ctx, stragglerTimeout, slices.Values(brokers), func(ctx context.Context, addr string) error {
 		at, err := nodeAt(c.client, addr).ConsumerIDs(ctx, c.cfg.Group)
 		mu.Lock()
 		defer mu.Unlock()
@@ -239,10 +239,10 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	return slices.Compact(ids), nil
 }
 
-// allocate is RocketMQ's AllocateMessageQueueAveragely. Queues and members are sorted.
+// allocateAveragely is RocketMQ's AllocateMessageQueueAveragely. Queues and members are sorted.
 // Each member gets queues that follow each other, and the first members get one more if
 // needed.
-func allocate(queues []target, members []string, me string) []target {
+func allocateAveragely(queues []routedQueue, members []string, me string) []routedQueue {
 	index := slices.Index(members, me)
 	if index < 0 || len(queues) == 0 {
 		return nil
@@ -255,10 +255,10 @@ func allocate(queues []target, members []string, me string) []target {
 	return queues[from : from+share]
 }
 
-// own starts pullers for new queues and stops those of queues that this member has
+// updateAssignment starts pullers for new queues and stops those of queues that this member has
 // lost. If a queue comes back while it is still being given away, its new puller starts
 // after that. Queues of brokers without a master are kept for now.
-func (c *consumer) own(mine map[protocol.MessageQueue]target, gone map[string]bool) {
+func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, missing map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -266,19 +266,19 @@ func (c *consumer) own(mine map[protocol.MessageQueue]target, gone map[string]bo
 	}
 	for q, p := range c.owned {
 		if t, ok := mine[q]; ok {
-			p.move(t.Addr)
+			p.setMaster(t.Addr)
 			continue
 		}
-		if gone[q.BrokerName] {
+		if missing[q.BrokerName] {
 			continue
 		}
 		delete(c.owned, q)
-		c.departing[q] = true
+		c.releasing[q] = true
 		p.halt() // at once: another member may have begun with the queue
-		c.leaving.Go(p.abandon)
+		c.releases.Go(p.release)
 	}
 	for q, t := range mine {
-		if c.owned[q] == nil && !c.departing[q] {
+		if c.owned[q] == nil && !c.releasing[q] {
 			c.start(newPuller(c, t))
 		}
 	}
@@ -301,13 +301,13 @@ func (c *consumer) restart(p *puller, offset int64) {
 		return
 	}
 	level := slog.LevelDebug
-	if offset > p.processed() {
+	if offset > p.processedOffset() {
 		level = slog.LevelInfo // messages are skipped
 	}
-	c.names.log.Log(context.Background(), level, "a queue goes on from another offset",
+	c.nameServers.log.Log(context.Background(), level, "a queue goes on from another offset",
 		"topic", p.q.Topic, "queue", p.q.QueueID, "offset", offset)
-	next := newPuller(c, target{p.q, *p.addr.Load()})
-	next.before, next.next, next.position, next.located = p, offset, offset, true
+	next := newPuller(c, routedQueue{p.q, *p.addr.Load()})
+	next.predecessor, next.next, next.position, next.located = p, offset, offset, true
 	next.lockedAt.Store(p.lockedAt.Load())
 	next.previous.Store(p.previous.Load())
 	p.halt()
@@ -315,7 +315,7 @@ func (c *consumer) restart(p *puller, offset int64) {
 	c.checkReady()
 }
 
-// matches compares the text of a tag: the broker only compares hashes.
-func (c *consumer) matches(topic, tag string) bool {
+// matchesTag compares the text of a tag: the broker only compares hashes.
+func (c *consumer) matchesTag(topic, tag string) bool {
 	return c.tags == nil || c.cfg.SQL != "" || topic != c.topics[0] || slices.Contains(c.tags, tag)
 }

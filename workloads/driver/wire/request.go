@@ -13,17 +13,17 @@ import (
 // requestTick is how late the timeout of a request may be noticed.
 const requestTick = 10 * time.Millisecond
 
-// requests has a producer's requests that wait for their replies, by correlation id.
+// pendingRequests has a producer's requests that wait for their replies, by correlation id.
 // The broker sends the reply as a separate command, perhaps before it answers the send.
-type requests struct {
+type pendingRequests struct {
 	mu      sync.Mutex
-	waiting map[string]*request
+	waiting map[string]*pendingRequest
 }
 
-// request is one request that waits for its reply. The goroutine that removes it from
+// pendingRequest is one request that waits for its reply. The goroutine that removes it from
 // the map ends its call.
-type request struct {
-	c        *call
+type pendingRequest struct {
+	c        *sendCall
 	deadline time.Time
 	stored   bool // the broker has answered the send, with res
 	replied  bool
@@ -32,37 +32,37 @@ type request struct {
 
 // add makes the call a request. It appends the properties that RocketMQ's client sets
 // for one.
-func (q *requests) add(c *call, b []byte) []byte {
-	c.request = protocol.NewUniqKey()
+func (q *pendingRequests) add(c *sendCall, b []byte) []byte {
+	c.correlationID = protocol.NewUniqKey()
 	q.mu.Lock()
 	if q.waiting == nil {
-		q.waiting = map[string]*request{}
+		q.waiting = map[string]*pendingRequest{}
 	}
-	q.waiting[c.request] = &request{c: c, deadline: time.Now().Add(c.p.cfg.Timeout)}
+	q.waiting[c.correlationID] = &pendingRequest{c: c, deadline: time.Now().Add(c.p.cfg.Timeout)}
 	q.mu.Unlock()
 	b = appendUniqKey(b)
-	b = protocol.AppendProperty(b, protocol.PropCorrelationID, c.request)
+	b = protocol.AppendProperty(b, protocol.PropCorrelationID, c.correlationID)
 	b = protocol.AppendProperty(b, protocol.PropReplyToClient, c.p.id)
 	return appendNumber(b, protocol.PropTTL, c.p.cfg.Timeout.Milliseconds())
 }
 
 // drop forgets a call that was not sent.
-func (q *requests) drop(c *call) {
-	if c.request != "" {
+func (q *pendingRequests) drop(c *sendCall) {
+	if c.correlationID != "" {
 		q.mu.Lock()
-		delete(q.waiting, c.request)
+		delete(q.waiting, c.correlationID)
 		q.mu.Unlock()
 	}
 }
 
-// answered handles the answer to the send. If the message was not stored as asked, this
+// onSendResult handles the answer to the send. If the message was not stored as asked, this
 // ends the request, unless the reply is there already.
-func (q *requests) answered(c *call, res driver.Result) {
+func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	q.mu.Lock()
-	r := q.waiting[c.request]
+	r := q.waiting[c.correlationID]
 	over := r.replied || res.Outcome != driver.Acked
 	if over {
-		delete(q.waiting, c.request)
+		delete(q.waiting, c.correlationID)
 	}
 	if r.replied {
 		res.Outcome = driver.Acked
@@ -70,12 +70,12 @@ func (q *requests) answered(c *call, res driver.Result) {
 	r.stored, r.res = true, res
 	q.mu.Unlock()
 	if over {
-		c.end(res)
+		c.finish(res)
 	}
 }
 
-// replied handles a reply that a broker passes on.
-func (p *producer) replied(r *remoting.Request) {
+// onReply handles a reply that a broker passes on.
+func (p *producer) onReply(r *remoting.Request) {
 	var h protocol.ReplyMessageRequestHeader
 	_ = h.Decode(r.Fields) // only the properties are needed
 	id, _ := protocol.Property(h.Properties, protocol.PropCorrelationID)
@@ -86,7 +86,7 @@ func (p *producer) replied(r *remoting.Request) {
 
 // reply ends the request with this id, or records that its reply is there. A reply
 // without a request came too late, and is ignored.
-func (q *requests) reply(id string) {
+func (q *pendingRequests) reply(id string) {
 	q.mu.Lock()
 	r := q.waiting[id]
 	over := r != nil && r.stored
@@ -97,7 +97,7 @@ func (q *requests) reply(id string) {
 	}
 	q.mu.Unlock()
 	if over {
-		r.c.end(r.res)
+		r.c.finish(r.res)
 	}
 }
 
@@ -109,29 +109,29 @@ func (p *producer) sweepRequests() {
 		select {
 		case now := <-tick.C:
 			p.requests.expire(now)
-		case <-p.gone:
+		case <-p.closed:
 			return
 		}
 	}
 }
 
-func (q *requests) expire(now time.Time) {
-	for _, r := range q.take(func(r *request) bool { return r.stored && !now.Before(r.deadline) }) {
+func (q *pendingRequests) expire(now time.Time) {
+	for _, r := range q.removeIf(func(r *pendingRequest) bool { return r.stored && !now.Before(r.deadline) }) {
 		r.res.Outcome, r.res.Remark = driver.NoReply, "the message was stored; nobody replied in time"
-		r.c.end(r.res)
+		r.c.finish(r.res)
 	}
 }
 
 // abandon ends the remaining requests when the connections are closed.
-func (q *requests) abandon() {
-	for _, r := range q.take(func(*request) bool { return true }) {
+func (q *pendingRequests) abandon() {
+	for _, r := range q.removeIf(func(*pendingRequest) bool { return true }) {
 		r.res.Outcome, r.res.Remark = driver.Broken, "closed before the reply came"
-		r.c.end(r.res)
+		r.c.finish(r.res)
 	}
 }
 
-// take removes and returns the requests for which f is true.
-func (q *requests) take(f func(*request) bool) (out []*request) {
+// removeIf removes and returns the requests for which f is true.
+func (q *pendingRequests) removeIf(f func(*pendingRequest) bool) (out []*pendingRequest) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for id, r := range q.waiting {

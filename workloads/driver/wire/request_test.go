@@ -35,7 +35,7 @@ func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fa
 
 // pushReply passes a reply on as a broker does, and waits for the producer's word.
 func pushReply(t *testing.T, conn *remoting.Conn, id string) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	resp, err := conn.Invoke(ctx, &protocol.Command{
 		Code:   protocol.CodePushReplyMessageToClient,
@@ -79,7 +79,7 @@ func TestRequests(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			f := requestCluster(t, func(r *remoting.Request, id string) { c.take(t, r, id) })
-			wait := patience
+			wait := testTimeout
 			if c.want.Outcome == driver.NoReply {
 				wait = 500 * time.Millisecond // the reply never comes
 			}
@@ -87,7 +87,7 @@ func TestRequests(t *testing.T) {
 				p, done := newRequester(t, f, wait)
 				p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
 				got := await(t, done).r
-				if got.Outcome == driver.Timeout && wait < patience {
+				if got.Outcome == driver.Timeout && wait < testTimeout {
 					continue // the machine stalled, and even the response to the send was late
 				}
 				if got != c.want {

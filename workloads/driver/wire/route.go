@@ -21,8 +21,8 @@ import (
 
 const masterID = 0
 
-// target is one queue with the master that holds it.
-type target struct {
+// routedQueue is one queue with the master that holds it.
+type routedQueue struct {
 	protocol.MessageQueue
 	Addr string
 }
@@ -30,8 +30,8 @@ type target struct {
 // route has what a client needs from the route of a topic: the writable and the
 // readable queues, in RocketMQ's order, and the addresses of all brokers.
 type route struct {
-	writable []target
-	readable []target
+	writable []routedQueue
+	readable []routedQueue
 	brokers  []string // masters and slaves
 	masters  []string // masters with a writable queue
 }
@@ -51,10 +51,10 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 			continue
 		}
 		if q.Perm&protocol.PermWrite != 0 {
-			r.writable = append(r.writable, targets(topic, q.BrokerName, addr, q.WriteQueueNums)...)
+			r.writable = append(r.writable, routedQueues(topic, q.BrokerName, addr, q.WriteQueueNums)...)
 		}
 		if q.Perm&protocol.PermRead != 0 {
-			r.readable = append(r.readable, targets(topic, q.BrokerName, addr, q.ReadQueueNums)...)
+			r.readable = append(r.readable, routedQueues(topic, q.BrokerName, addr, q.ReadQueueNums)...)
 		}
 	}
 	for _, q := range r.writable {
@@ -64,69 +64,69 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 	r.masters = slices.Compact(r.masters)
 	slices.Sort(r.brokers)
 	r.brokers = slices.Compact(r.brokers)
-	slices.SortFunc(r.writable, compareTargets)
-	slices.SortFunc(r.readable, compareTargets)
+	slices.SortFunc(r.writable, compareQueues)
+	slices.SortFunc(r.readable, compareQueues)
 	return r
 }
 
 // maxQueues bounds the number of queues that a route may have.
 const maxQueues = 1 << 16
 
-func targets(topic, broker, addr string, n int32) []target {
-	var out []target
+func routedQueues(topic, broker, addr string, n int32) []routedQueue {
+	var out []routedQueue
 	for q := range min(n, maxQueues) {
-		out = append(out, target{protocol.MessageQueue{Topic: topic, BrokerName: broker, QueueID: q}, addr})
+		out = append(out, routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: broker, QueueID: q}, addr})
 	}
 	return out
 }
 
-func compareTargets(a, b target) int { return a.Compare(b.MessageQueue) }
+func compareQueues(a, b routedQueue) int { return a.Compare(b.MessageQueue) }
 
 // How clients follow when the masters of their topic change. RocketMQ's clients ask for
 // routes every half minute, which takes up most of the time of a failover. This driver
 // notices a change at once, so that it measures only the time that the brokers need.
 
-// absentFor is how long a client looks for the new master of a broker. After that it
+// masterAbsenceLimit is how long a client looks for the new master of a broker. After that it
 // regards the broker as removed.
-const absentFor = time.Minute
+const masterAbsenceLimit = time.Minute
 
-// errAbsent says that some queues of a topic have no master at the moment.
-var errAbsent = errors.New("a broker of the topic has no master")
+// errNoMaster says that some queues of a topic have no master at the moment.
+var errNoMaster = errors.New("a broker of the topic has no master")
 
-// watchers tells all clients of a driver when the masters of a topic have changed, as
+// routeWatchers tells all clients of a driver when the masters of a topic have changed, as
 // soon as one of them has learned it from the route.
-type watchers struct {
-	mu      sync.Mutex
-	masters map[string]string            // by topic
-	told    map[string][]chan<- struct{} // by topic
+type routeWatchers struct {
+	mu       sync.Mutex
+	masters  map[string]string            // by topic
+	channels map[string][]chan<- struct{} // by topic
 }
 
-func (w *watchers) add(topic string, c chan<- struct{}) {
+func (w *routeWatchers) add(topic string, c chan<- struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.told == nil {
-		w.told, w.masters = map[string][]chan<- struct{}{}, map[string]string{}
+	if w.channels == nil {
+		w.channels, w.masters = map[string][]chan<- struct{}{}, map[string]string{}
 	}
-	w.told[topic] = append(w.told[topic], c)
+	w.channels[topic] = append(w.channels[topic], c)
 }
 
-func (w *watchers) remove(topic string, c chan<- struct{}) {
+func (w *routeWatchers) remove(topic string, c chan<- struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.told[topic] = slices.DeleteFunc(w.told[topic], func(other chan<- struct{}) bool { return other == c })
+	w.channels[topic] = slices.DeleteFunc(w.channels[topic], func(other chan<- struct{}) bool { return other == c })
 }
 
-// see compares the masters in a route with those before, and tells the watchers of a
+// observe compares the masters in a route with those before, and tells the watchers of a
 // change.
-func (w *watchers) see(topic string, r *route) {
+func (w *routeWatchers) observe(topic string, r *route) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := strings.Join(r.masters, ";")
-	if len(w.told[topic]) == 0 || w.masters[topic] == now {
+	if len(w.channels[topic]) == 0 || w.masters[topic] == now {
 		return
 	}
 	w.masters[topic] = now
-	for _, c := range w.told[topic] {
+	for _, c := range w.channels[topic] {
 		select {
 		case c <- struct{}{}:
 		default:
@@ -134,43 +134,43 @@ func (w *watchers) see(topic string, r *route) {
 	}
 }
 
-// met has the brokers of a topic, and when each last had a master.
-type met map[string]time.Time
+// brokerLastSeen has the brokers of a topic, and when each last had a master.
+type brokerLastSeen map[string]time.Time
 
 // missing returns the brokers that recently had queues of the topic and have none now,
 // because their master is gone. While there are any, the client soon asks for the route
 // again.
-func (m met) missing(queues []target, now time.Time) map[string]bool {
+func (m brokerLastSeen) missing(queues []routedQueue, now time.Time) map[string]bool {
 	for i := range queues {
 		m[queues[i].BrokerName] = now
 	}
-	gone := map[string]bool{}
+	missing := map[string]bool{}
 	for name, last := range m {
-		if now.Sub(last) > absentFor {
+		if now.Sub(last) > masterAbsenceLimit {
 			delete(m, name)
 		} else if last != now {
-			gone[name] = true
+			missing[name] = true
 		}
 	}
-	return gone
+	return missing
 }
 
 var _ driver.Consumer = (*consumer)(nil)
 
 // header returns the request header that names q.
-func (q target) header() *protocol.TopicQueueRequestHeader {
+func (q routedQueue) header() *protocol.TopicQueueRequestHeader {
 	return &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName}
 }
 
 // nameServers asks the name servers, one after the other until one answers.
 type nameServers struct {
-	addrs  []string
-	client *remoting.Client
-	log    *slog.Logger
-	next   atomic.Uint32
-	within string // name of the cluster; "" for the only one
+	addrs   []string
+	client  *remoting.Client
+	log     *slog.Logger
+	next    atomic.Uint32
+	cluster string // name of the cluster; "" for the only one
 
-	watchers watchers
+	watchers routeWatchers
 	report   atomic.Pointer[func(driver.ClientError)] // nil: errors are only logged
 }
 
@@ -186,16 +186,16 @@ func newNameServers(opts *Options) (*nameServers, error) {
 	if opts.Log == nil {
 		opts.Log = slog.Default()
 	}
-	return &nameServers{addrs: opts.NameServers, client: opts.client(0), log: opts.Log, within: opts.Cluster}, nil
+	return &nameServers{addrs: opts.NameServers, client: opts.client(0), log: opts.Log, cluster: opts.Cluster}, nil
 }
 
-// ask sends a request to one name server after the other, until one answers. A refusal
+// invoke sends a request to one name server after the other, until one answers. A refusal
 // is an answer as well. A name server that does not answer is asked last from then on.
-func (n *nameServers) ask(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
+func (n *nameServers) invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 	var failed error
 	for left := len(n.addrs); left > 0 && (failed == nil || ctx.Err() == nil); left-- {
 		k := n.next.Load()
-		resp, err := n.askOne(ctx, n.addrs[k], left, cmd)
+		resp, err := n.invokeOne(ctx, n.addrs[k], left, cmd)
 		if err == nil || protocol.IsResponseError(err) {
 			return resp, err
 		}
@@ -205,11 +205,11 @@ func (n *nameServers) ask(ctx context.Context, cmd *protocol.Command) (*protocol
 	return nil, failed
 }
 
-// askOne asks one name server. It may take its share of the remaining time, so that the
+// invokeOne asks one name server. It may take its share of the remaining time, so that the
 // others can be asked as well.
-func (n *nameServers) askOne(ctx context.Context, addr string, left int, cmd *protocol.Command) (*protocol.Command, error) {
+func (n *nameServers) invokeOne(ctx context.Context, addr string, left int, cmd *protocol.Command) (*protocol.Command, error) {
 	if left > 1 {
-		limit := stepTimeout
+		limit := requestTimeout
 		if end, ok := ctx.Deadline(); ok {
 			limit = min(limit, time.Until(end)/time.Duration(left))
 		}
@@ -222,19 +222,19 @@ func (n *nameServers) askOne(ctx context.Context, addr string, left int, cmd *pr
 
 // route asks for the route of a topic.
 func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
-	data, err := admin.New(n.ask).Route(ctx, topic)
+	data, err := admin.New(n.invoke).Route(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
 	}
 	r := newRoute(topic, &data)
-	n.watchers.see(topic, r)
+	n.watchers.observe(topic, r)
 	return r, nil
 }
 
-// BrokersOf returns the brokers of a cluster by name. With cluster "" it takes the only
+// brokersOfCluster returns the brokers of a cluster by name. With cluster "" it takes the only
 // cluster, and returns an error if there are several. It also returns an error if there
 // are clusters, but none with this name.
-func BrokersOf(info *protocol.ClusterInfo, cluster string) (map[string]protocol.BrokerData, error) {
+func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]protocol.BrokerData, error) {
 	found := map[string]map[string]protocol.BrokerData{}
 	for name, b := range info.BrokerAddrTable {
 		if found[b.Cluster] == nil {
@@ -258,11 +258,11 @@ func BrokersOf(info *protocol.ClusterInfo, cluster string) (map[string]protocol.
 
 // masters returns the addresses of all masters of the cluster by broker name.
 func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
-	info, err := admin.New(n.ask).ClusterInfo(ctx)
+	info, err := admin.New(n.invoke).ClusterInfo(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("brokers of the cluster: %w", err)
 	}
-	brokers, err := BrokersOf(&info, n.within)
+	brokers, err := brokersOfCluster(&info, n.cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -14,22 +14,22 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-// call is one send in flight. It is kept with its message, so that sending allocates
+// sendCall is one send in flight. It is kept with its message, so that sending allocates
 // nothing. It is small, because it is written by the processor that sends and read by
 // the one that gets the answer.
-type call struct {
-	p       *producer
-	m       *driver.Message
-	to      outlet
-	done    remoting.Callback
-	request string // correlation id, "" for none
+type sendCall struct {
+	p             *producer
+	m             *driver.Message
+	to            writeQueue
+	done          remoting.Callback
+	correlationID string // correlation id, "" for none
 }
 
 // callOf returns the call of m, or makes one.
-func (p *producer) callOf(m *driver.Message) *call {
-	c, ok := m.Driver.(*call)
+func (p *producer) callOf(m *driver.Message) *sendCall {
+	c, ok := m.Driver.(*sendCall)
 	if !ok || c.m != m { // it belongs to another driver, or m is a copy
-		c = &call{m: m}
+		c = &sendCall{m: m}
 		c.done = c.complete
 		m.Driver = c
 	}
@@ -39,23 +39,23 @@ func (p *producer) callOf(m *driver.Message) *call {
 
 // complete receives the answer, in the reader of the connection. For a half message or
 // a request more follows.
-func (c *call) complete(resp *protocol.Command, err error) {
-	var answer protocol.SendMessageResponseHeader
-	res := c.result(resp, &answer, err)
+func (c *sendCall) complete(resp *protocol.Command, err error) {
+	var response protocol.SendMessageResponseHeader
+	res := c.result(resp, &response, err)
 	switch {
 	case c.m.Transaction != driver.TxNone && len(c.m.Batch) == 0:
-		c.settle(res, &answer)
-	case c.request != "":
-		c.p.requests.answered(c, res)
+		c.endTransaction(res, &response)
+	case c.correlationID != "":
+		c.p.requests.onSendResult(c, res)
 	default:
-		c.end(res)
+		c.finish(res)
 	}
 }
 
-func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageResponseHeader, err error) driver.Result {
+func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessageResponseHeader, err error) driver.Result {
 	res := driver.Result{Broker: c.to.name, Queue: c.to.queue, Offset: -1}
 	if err != nil {
-		c.p.askRoute()
+		c.p.requestRoute()
 		res.Outcome, res.Remark = outcomeOf(err), err.Error()
 		return res
 	}
@@ -65,14 +65,14 @@ func (c *call) result(resp *protocol.Command, answer *protocol.SendMessageRespon
 	}
 	switch res.Outcome {
 	case driver.Acked, driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
-		if err := answer.Decode(resp.Fields); err == nil {
-			res.Queue, res.Offset = answer.QueueID, answer.QueueOffset
+		if err := response.Decode(resp.Fields); err == nil {
+			res.Queue, res.Offset = response.QueueID, response.QueueOffset
 			if c.m.DelayLevel > 0 || !c.m.DeliverAt.IsZero() {
 				res.Offset = -1 // the answer has its offset in the queue of delayed messages
 			}
 		}
 	case driver.Rejected, driver.Busy: // a master that has become a slave says that it is busy
-		c.p.askRoute()
+		c.p.requestRoute()
 	}
 	return res
 }
@@ -87,32 +87,32 @@ func outcomeOf(err error) driver.Outcome {
 	return driver.Broken
 }
 
-// end returns the message, with its call, to the engine.
-func (c *call) end(r driver.Result) {
+// finish returns the message, with its call, to the engine.
+func (c *sendCall) finish(r driver.Result) {
 	p := c.p
-	c.request = ""
+	c.correlationID = ""
 	p.cfg.Done(c.m, r)
-	p.flight.end()
+	p.inFlight.end()
 }
 
-// form has the buffers in which a send request is built. It is reused for many sends,
+// requestBuffer has the buffers in which a send request is built. It is reused for many sends,
 // so that it stays in the processor's cache.
-type form struct {
+type requestBuffer struct {
 	command protocol.Command
 	header  protocol.TemplateSend
 	props   []byte
 	batch   []byte
 }
 
-var forms = sync.Pool{New: func() any { return new(form) }}
+var requestBuffers = sync.Pool{New: func() any { return new(requestBuffer) }}
 
-// waits are the properties of a message that has none of its own.
-const waits = protocol.PropWait + "\x01true\x02"
+// defaultProperties are the properties of a message that has none of its own.
+const defaultProperties = protocol.PropWait + "\x01true\x02"
 
 // fill builds the request of a call. It is valid until the form is filled again.
-func (f *form) fill(c *call) error {
+func (f *requestBuffer) fill(c *sendCall) error {
 	m := c.m
-	f.header = protocol.TemplateSend{SendTemplate: c.to.one, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(), Properties: waits}
+	f.header = protocol.TemplateSend{SendTemplate: c.to.single, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(), Properties: defaultProperties}
 	f.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &f.header, Body: m.Body}
 	if len(m.Batch) > 0 {
 		return f.fillBatch(c)
@@ -127,7 +127,7 @@ func (f *form) fill(c *call) error {
 }
 
 // properties returns the properties of a message; nil if there are only waits.
-func (f *form) properties(c *call) []byte {
+func (f *requestBuffer) properties(c *sendCall) []byte {
 	m := c.m
 	plain := m.Key == "" && m.Tag == "" && len(m.Properties) == 0 && m.DelayLevel <= 0
 	if plain && m.DeliverAt.IsZero() && m.Transaction == driver.TxNone && !m.Request {
@@ -151,7 +151,7 @@ func (f *form) properties(c *call) []byte {
 }
 
 // fillBatch encodes a batch in the broker's format.
-func (f *form) fillBatch(c *call) error {
+func (f *requestBuffer) fillBatch(c *sendCall) error {
 	f.batch = f.batch[:0]
 	for i := range c.m.Batch {
 		item := &c.m.Batch[i]

@@ -10,59 +10,59 @@ import (
 )
 
 const (
-	sendBackTries = 3
-	sendBackPause = time.Second
-	againPause    = 5 * time.Second // for a message that could not be sent back
-	turnPause     = time.Second     // RocketMQ's suspendCurrentQueueTimeMillis
+	sendBackTries     = 3
+	sendBackPause     = time.Second
+	localRetryDelay   = 5 * time.Second // for a message that could not be sent back
+	orderlyRetryDelay = time.Second     // RocketMQ's suspendCurrentQueueTimeMillis
 )
 
-// way says how the messages of a queue are handled. It depends on the mode.
-type way struct {
+// consumeStrategy says how the messages of a queue are handled. It depends on the mode.
+type consumeStrategy struct {
 	// deliver passes a batch to the workers. It returns false if the puller has been
 	// stopped.
-	deliver func(*puller, *batch) bool
-	// failed is called when a handler failed. It returns false if the message has to be
+	deliver func(*puller, *pullBatch) bool
+	// onFailure is called when a handler failed. It returns false if the message has to be
 	// handled again.
-	failed func(*puller, *protocol.Message) bool
-	ahead  bool // the next pull is sent while messages are still being handled
-	turns  bool // one message of a queue at a time
-	locks  bool // a queue is locked at its broker
+	onFailure  func(*puller, *protocol.Message) bool
+	prefetch   bool // the next pull is sent while messages are still being handled
+	sequential bool // one message of a queue at a time
+	locks      bool // a queue is locked at its broker
 }
 
-func wayOf(cfg *driver.ConsumerConfig) way {
-	w := way{deliver: (*puller).spread, failed: (*puller).sendBack, ahead: true}
+func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
+	w := consumeStrategy{deliver: (*puller).deliverConcurrently, onFailure: (*puller).sendBack, prefetch: true}
 	switch cfg.Mode {
 	case driver.Orderly:
-		w = way{deliver: (*puller).inTurn, failed: stays, ahead: true, turns: true, locks: !cfg.Broadcast}
+		w = consumeStrategy{deliver: (*puller).deliverInOrder, onFailure: retryLocally, prefetch: true, sequential: true, locks: !cfg.Broadcast}
 	case driver.Pull:
-		w.deliver, w.ahead = (*puller).wholly, false
+		w.deliver, w.prefetch = (*puller).deliverAndCommit, false
 	}
-	if cfg.Broadcast && !w.turns {
-		w.failed = passes
+	if cfg.Broadcast && !w.sequential {
+		w.onFailure = skipMessage
 	}
 	return w
 }
 
-// stays makes a failed message be handled again, passes gives it up.
-func stays(*puller, *protocol.Message) bool  { return false }
-func passes(*puller, *protocol.Message) bool { return true }
+// retryLocally makes a failed message be handled again, passes gives it up.
+func retryLocally(*puller, *protocol.Message) bool { return false }
+func skipMessage(*puller, *protocol.Message) bool  { return true }
 
-// source is where workers get messages: an answer to a pull or a pop.
-type source interface {
+// messageSource is where workers get messages: an answer to a pull or a pop.
+type messageSource interface {
 	begin() bool // a worker may start on a message
 	// fill fills r from message i, and returns the message and the address of its broker.
 	fill(i int, r *driver.Received) (m *protocol.Message, addr string)
 	end(i int, failed error) // the worker is done with message i
 }
 
-// item is one message for a worker.
-type item struct {
-	from source
+// workItem is one message for a worker.
+type workItem struct {
+	from messageSource
 	i    int
 }
 
-// handleAll is a worker: it calls the handler for one message after the other.
-func (c *consumer) handleAll() {
+// runWorker is a worker: it calls the handler for one message after the other.
+func (c *consumer) runWorker() {
 	var r driver.Received
 	for {
 		select {
@@ -76,9 +76,9 @@ func (c *consumer) handleAll() {
 	}
 }
 
-func (c *consumer) handle(it item, r *driver.Received) error {
+func (c *consumer) handle(it workItem, r *driver.Received) error {
 	m, addr := it.from.fill(it.i, r)
-	if !c.matches(m.Topic, r.Tag) {
+	if !c.matchesTag(m.Topic, r.Tag) {
 		return nil
 	}
 	err := c.cfg.Handle(r)
@@ -88,11 +88,11 @@ func (c *consumer) handle(it item, r *driver.Received) error {
 	return err
 }
 
-// hand passes message i of a batch to a worker. It returns false if the puller has been
+// dispatch passes message i of a batch to a worker. It returns false if the puller has been
 // stopped.
-func (p *puller) hand(b *batch, i int) bool {
+func (p *puller) dispatch(b *pullBatch, i int) bool {
 	select {
-	case p.c.work <- item{b, i}:
+	case p.c.work <- workItem{b, i}:
 		return true
 	case <-p.stop:
 	case <-p.c.stop:
@@ -100,20 +100,20 @@ func (p *puller) hand(b *batch, i int) bool {
 	return false
 }
 
-// spread passes all messages to workers, as fast as these take them.
-func (p *puller) spread(b *batch) bool {
-	for i := range p.enter(b) { // b is reused as soon as the last one is finished
-		if !p.hand(b, i) {
+// deliverConcurrently passes all messages to workers, as fast as these take them.
+func (p *puller) deliverConcurrently(b *pullBatch) bool {
+	for i := range p.addToWindow(b) { // b is reused as soon as the last one is finished
+		if !p.dispatch(b, i) {
 			return false
 		}
 	}
 	return true
 }
 
-// wholly passes all messages to workers, waits until all are done, and commits, like an
+// deliverAndCommit passes all messages to workers, waits until all are done, and commits, like an
 // application that pulls by itself.
-func (p *puller) wholly(b *batch) bool {
-	if !p.spread(b) {
+func (p *puller) deliverAndCommit(b *pullBatch) bool {
+	if !p.deliverConcurrently(b) {
 		return false
 	}
 	for !p.empty() {
@@ -129,11 +129,11 @@ func (p *puller) wholly(b *batch) bool {
 	return true
 }
 
-// inTurn passes one message at a time to a worker, and waits until it is done.
-func (p *puller) inTurn(b *batch) bool {
-	for i := range p.enter(b) {
-		for !p.takeTurn(b, i) && !p.giveUp(b, i) {
-			if !p.pause(turnPause) {
+// deliverInOrder passes one message at a time to a worker, and waits until it is done.
+func (p *puller) deliverInOrder(b *pullBatch) bool {
+	for i := range p.addToWindow(b) {
+		for !p.handleOnce(b, i) && !p.deadLetterIfExhausted(b, i) {
+			if !p.pause(orderlyRetryDelay) {
 				return false
 			}
 		}
@@ -141,13 +141,13 @@ func (p *puller) inTurn(b *batch) bool {
 	return !p.stopped()
 }
 
-// takeTurn waits until message i was handled once, and reports whether it is done.
-func (p *puller) takeTurn(b *batch, i int) bool {
-	if !p.awaitLock() || !p.hand(b, i) {
+// handleOnce waits until message i was handled once, and reports whether it is done.
+func (p *puller) handleOnce(b *pullBatch, i int) bool {
+	if !p.awaitLock() || !p.dispatch(b, i) {
 		return false
 	}
 	select {
-	case done := <-p.turn:
+	case done := <-p.orderlyResult:
 		return done
 	case <-p.stop:
 	case <-p.c.stop:
@@ -155,16 +155,16 @@ func (p *puller) takeTurn(b *batch, i int) bool {
 	return false
 }
 
-// giveUp is called when a message failed. It reports whether that was the last attempt:
+// deadLetterIfExhausted is called when a message failed. It reports whether that was the last attempt:
 // then the message is sent to the retry topic, and the broker moves it to the dead
 // letter queue.
-func (p *puller) giveUp(b *batch, i int) bool {
+func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 	m := &b.msgs[i]
 	if p.stopped() {
 		return false
 	}
 	if m.ReconsumeTimes >= int32(p.c.cfg.MaxReconsume) && !p.c.cfg.Broadcast && p.sendToRetry(m) {
-		p.settled(b, i)
+		p.markDone(b, i)
 		return true
 	}
 	m.ReconsumeTimes++
@@ -178,7 +178,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 		if err == nil {
 			return true
 		}
-		p.c.names.failed(driver.OpSendBack, err)
+		p.c.nameServers.reportError(driver.OpSendBack, err)
 		if !p.pause(sendBackPause) {
 			break
 		}
@@ -190,7 +190,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 // Level 0 means that the delay depends on the number of attempts, -1 that the message
 // becomes a dead letter.
 func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic string, level int32) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err := invoke(ctx, c.client, addr, protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
 		Offset: m.PhysicalOffset, Group: c.cfg.Group, DelayLevel: level, OriginMsgID: protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
@@ -210,7 +210,7 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 		props = protocol.SetProperty(props, protocol.PropRetryTopic, m.Topic)
 	}
 	b := appendNumber([]byte(props), protocol.PropDelay, int64(3+m.ReconsumeTimes))
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err := invoke(ctx, p.c.client, *p.addr.Load(), &protocol.Command{
 		Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
@@ -220,14 +220,14 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 			BrokerName: p.q.BrokerName,
 		},
 	})
-	p.c.names.failed(driver.OpSendBack, err)
+	p.c.nameServers.reportError(driver.OpSendBack, err)
 	return err == nil
 }
 
-// receive fills r from the message m of a broker. Strings and body share the memory of
+// fillReceived fills r from the message m of a broker. Strings and body share the memory of
 // m. Messages in a retry topic or a dead letter queue have their original topic in a
 // property.
-func receive(r *driver.Received, m *protocol.Message, broker string) {
+func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 	*r = driver.Received{
 		Topic: m.Topic, Broker: broker, Queue: m.QueueID, Offset: m.QueueOffset,
 		Stored: time.UnixMilli(m.StoreTimestamp), Body: m.Body,

@@ -61,7 +61,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	f.setLock("orders|0", "other")
 	fill(f, 10, "")
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
-	until(t, "the lock was asked for again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
+	waitFor(t, "the lock was asked for again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
 	select {
 	case <-c.Ready():
 		t.Error("ready without the lock")
@@ -72,7 +72,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	}
 	f.setLock("orders|0", "")
 	await(t, c.Ready())
-	until(t, "all handled", func() bool { return len(s.all()) == 10 })
+	waitFor(t, "all handled", func() bool { return len(s.all()) == 10 })
 	closeWithin(t, c)
 	if got := s.all(); !slices.Equal(got, numbers(0, 10)) {
 		t.Errorf("handled %q", got)
@@ -101,10 +101,10 @@ func TestLocksOfAllBrokers(t *testing.T) {
 			}
 			return false
 		})
-		q := target{protocol.MessageQueue{Topic: "orders", BrokerName: f.addr}, f.addr}
+		q := routedQueue{protocol.MessageQueue{Topic: "orders", BrokerName: f.addr}, f.addr}
 		c.owned[q.MessageQueue] = newPuller(c, q)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := c.lockAll(ctx); err != nil {
 		t.Error(err)
@@ -120,16 +120,16 @@ func TestLostLock(t *testing.T) {
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
 	await(t, c.Ready())
 	fill(f, 5, "")
-	until(t, "the first five", func() bool { return len(s.all()) == 5 })
-	until(t, "their commit, which would overwrite the other member's", func() bool { return f.offset("cg", "orders", 0) == 5 })
+	waitFor(t, "the first five", func() bool { return len(s.all()) == 5 })
+	waitFor(t, "their commit, which would overwrite the other member's", func() bool { return f.offset("cg", "orders", 0) == 5 })
 	f.setLock("orders|0", "other")
-	until(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
+	waitFor(t, "a lost lock is an error", func() bool { return c.lockAll(t.Context()) != nil })
 	f.mu.Lock()
 	f.offsets["cg|orders|0"] = 8 // the other did some
 	f.mu.Unlock()
 	fill(f, 5, "")
 	f.setLock("orders|0", "")
-	until(t, "the rest", func() bool { return len(s.all()) >= 7 })
+	waitFor(t, "the rest", func() bool { return len(s.all()) >= 7 })
 	if got := s.all(); !slices.Equal(got[5:], []string{"m3", "m4"}) {
 		t.Errorf("handled %q", got)
 	}
@@ -159,18 +159,18 @@ func TestQueueComesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the queue is being given away", func() bool { return owns(one) == 1 })
+	waitFor(t, "the queue is being given away", func() bool { return owns(one) == 1 })
 	closeWithin(t, two)
-	until(t, "the group is alone again", func() bool {
+	waitFor(t, "the group is alone again", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.groups["cg"]) == 1
 	})
-	asked := f.count(protocol.CodeLockBatchMQ) // a rebalance ends with the locks
-	signal(one.kick)
-	until(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > asked })
+	requested := f.count(protocol.CodeLockBatchMQ) // a rebalance ends with the locks
+	signal(one.needRebalance)
+	waitFor(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > requested })
 	close(release)
-	until(t, "all are handled", func() bool { return len(s.all()) >= 10 })
+	waitFor(t, "all are handled", func() bool { return len(s.all()) >= 10 })
 	var odd []string
 	for _, body := range s.all() {
 		if body[1]%2 == 1 {
@@ -180,7 +180,7 @@ func TestQueueComesBack(t *testing.T) {
 	if want := []string{"m1", "m3", "m5", "m7", "m9"}; !slices.Equal(odd, want) || len(s.all()) != 10 || len(other.all()) != 0 {
 		t.Errorf("queue 1 was handled as %q, all as %q, by the other %q", odd, s.all(), other.all())
 	}
-	until(t, "all are committed", func() bool { return f.offset("cg", "orders", 1) == 5 })
+	waitFor(t, "all are committed", func() bool { return f.offset("cg", "orders", 1) == 5 })
 }
 
 // TestResetByTheBroker: a queue goes on from the new offset at once, and messages that
@@ -208,9 +208,9 @@ func TestResetByTheBroker(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		until(t, "the new offset is committed", func() bool { return f.offset("cg", "orders", 0) == 6 })
+		waitFor(t, "the new offset is committed", func() bool { return f.offset("cg", "orders", 0) == 6 })
 		close(release)
-		until(t, "the rest came again", func() bool { return len(s.all()) == 24 })
+		waitFor(t, "the rest came again", func() bool { return len(s.all()) == 24 })
 		closeWithin(t, c)
 		if got, want := s.all(), append(numbers(0, 10), numbers(6, 20)...); !slices.Equal(got, want) {
 			t.Errorf("mode %d handled %q, want %q", mode, got, want)
@@ -257,7 +257,7 @@ func TestSendBackFails(t *testing.T) {
 	if second := await(t, attempts); second != 1 {
 		t.Errorf("second attempt is called %d", second)
 	}
-	until(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
+	waitFor(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
 }
 
 func TestFromLast(t *testing.T) {
@@ -268,7 +268,7 @@ func TestFromLast(t *testing.T) {
 	c := joinAs(t, f, driver.ConsumerConfig{FromLast: true, Threads: 1, Handle: s.take})
 	await(t, c.Ready())
 	fill(f, 1, "")
-	until(t, "the new one", func() bool { return len(s.all()) > 0 })
+	waitFor(t, "the new one", func() bool { return len(s.all()) > 0 })
 	closeWithin(t, c)
 	if at := f.offset("cg", "orders", 0); at != 8 || len(s.all()) != 1 {
 		t.Errorf("committed %d, handled %q", at, s.all())

@@ -28,7 +28,7 @@ func TestFirstQueueIsStaggered(t *testing.T) {
 	f.addTopic("orders", 4)
 	queues := make(chan int32, 1)
 	p, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{
-		Group: "shop", Instance: "second", Topic: "orders", MaxInFlight: 1, Timeout: patience, Stagger: 0.6,
+		Group: "shop", Instance: "second", Topic: "orders", MaxInFlight: 1, Timeout: testTimeout, Stagger: 0.6,
 		Done: func(_ *driver.Message, r driver.Result) { queues <- r.Queue },
 	})
 	if err != nil {

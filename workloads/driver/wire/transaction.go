@@ -41,9 +41,9 @@ func appendTransaction(b []byte, group string, check driver.TxAction) []byte {
 	return b
 }
 
-// settle commits or rolls back once the broker has the half message. Like RocketMQ's
+// endTransaction commits or rolls back once the broker has the half message. Like RocketMQ's
 // client, it rolls back if the half message was not stored as safely as asked.
-func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponseHeader) {
+func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMessageResponseHeader) {
 	action := c.m.Transaction
 	switch res.Outcome {
 	case driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
@@ -55,35 +55,35 @@ func (c *call) settle(res driver.Result, answer *protocol.SendMessageResponseHea
 	half := res.Offset
 	res.Offset = -1 // the offset of the final message is not known yet
 	if actions[action].flag == 0 {
-		c.end(res)
+		c.finish(res)
 		return
 	}
-	_, logOffset, err := protocol.ParseOffsetMsgID(answer.MsgID)
+	_, logOffset, err := protocol.ParseOffsetMsgID(response.MsgID)
 	if err != nil {
-		c.end(untold(res, fmt.Errorf("the broker's answer to a half message: %w", err)))
+		c.finish(unresolvedResult(res, fmt.Errorf("the broker's answer to a half message: %w", err)))
 		return
 	}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
 		Topic: c.p.cfg.Topic, ProducerGroup: c.p.cfg.Group, TranStateTableOffset: half, CommitLogOffset: logOffset,
-		CommitOrRollback: actions[action].flag, MsgID: answer.TransactionID, TransactionID: answer.TransactionID, BrokerName: c.to.name,
+		CommitOrRollback: actions[action].flag, MsgID: response.TransactionID, TransactionID: response.TransactionID, BrokerName: c.to.name,
 	})
 	err = c.p.client.GoTimeout(c.to.addr, cmd, c.p.cfg.Timeout, func(resp *protocol.Command, err error) {
 		if err == nil {
-			err = refusal(resp)
+			err = responseError(resp)
 		}
 		if err != nil {
-			res = untold(res, fmt.Errorf("ending the transaction: %w", err))
+			res = unresolvedResult(res, fmt.Errorf("ending the transaction: %w", err))
 		}
-		c.end(res)
+		c.finish(res)
 	})
 	if err != nil {
-		c.end(untold(res, fmt.Errorf("ending the transaction: %w", err)))
+		c.finish(unresolvedResult(res, fmt.Errorf("ending the transaction: %w", err)))
 	}
 }
 
-// untold is the result of a half message whose commit or rollback did not reach the
+// unresolvedResult is the result of a half message whose commit or rollback did not reach the
 // broker or was refused. What becomes of it is decided when the broker asks.
-func untold(res driver.Result, err error) driver.Result {
+func unresolvedResult(res driver.Result, err error) driver.Result {
 	res.Remark = err.Error()
 	if res.Outcome == driver.Acked {
 		if res.Outcome = outcomeOf(err); !res.Outcome.Unknown() {
@@ -93,13 +93,13 @@ func untold(res driver.Result, err error) driver.Result {
 	return res
 }
 
-// check answers the broker's question about a half message. The answer is in the
+// onCheckTransaction answers the broker's question about a half message. The answer is in the
 // message itself. If it is TxUnknown, check does not answer.
-func (p *producer) check(r *remoting.Request) {
+func (p *producer) onCheckTransaction(r *remoting.Request) {
 	defer r.Ignore()
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(r.Body, &m); err != nil {
-		p.names.failed(driver.OpEndTransaction, err)
+		p.nameServers.reportError(driver.OpEndTransaction, err)
 		return
 	}
 	group, _ := protocol.Property(m.Properties, protocol.PropProducerGroup)
@@ -117,5 +117,5 @@ func (p *producer) check(r *remoting.Request) {
 			CommitOrRollback: actions[action].flag, FromTransactionCheck: true, MsgID: id, TransactionID: h.TransactionID, BrokerName: h.BrokerName,
 		}))
 	}
-	p.names.failed(driver.OpEndTransaction, err)
+	p.nameServers.reportError(driver.OpEndTransaction, err)
 }

@@ -67,7 +67,7 @@ func TestTransactionOutcomes(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			f, ends := halfCluster(t, c.code, c.end)
-			p, done := newProducer(t, open(t, f), patience)
+			p, done := newProducer(t, open(t, f), testTimeout)
 			p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Transaction: c.action, Check: driver.TxCommit})
 			if o := await(t, done); o.r.Outcome != c.want || o.r.Offset != -1 {
 				t.Errorf("result %+v, want %v", o.r, c.want)
@@ -89,14 +89,14 @@ func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
 	f, ends := halfCluster(t, 0, 0)
 	conns := make(chan *remoting.Conn, 1)
-	answer := f.answer
+	response := f.answer
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeHeartBeat {
 			conns <- r.Conn
 		}
-		return answer(r)
+		return response(r)
 	})
-	newProducer(t, open(t, f), patience)
+	newProducer(t, open(t, f), testTimeout)
 	conn := await(t, conns)
 	for _, check := range []struct{ group, action string }{{"other", "commit"}, {"pg", "unknown"}, {"pg", ""}, {"pg", "rollback"}, {"pg", "commit"}} {
 		props := "PGROUP\x01" + check.group + "\x02UNIQ_KEY\x01" + strings.Repeat("A", 32) + "\x02" + checkProperty + "\x01" + check.action + "\x02"
@@ -126,7 +126,7 @@ func TestReappear(t *testing.T) {
 	f.addTopic("orders", 1)
 	done := make(chan outcome, 1)
 	p, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{
-		Group: "pg", Instance: "p", Topic: "orders", Timeout: patience, Transaction: true,
+		Group: "pg", Instance: "p", Topic: "orders", Timeout: testTimeout, Transaction: true,
 		Done: func(m *driver.Message, r driver.Result) { done <- outcome{m, r} },
 	})
 	if err != nil {
@@ -154,7 +154,7 @@ func TestReappear(t *testing.T) {
 	if o := await(t, done); o.r.Outcome != driver.Broken {
 		t.Errorf("result %+v", o.r)
 	}
-	until(t, "the broker knows the producer", func() bool {
+	waitFor(t, "the broker knows the producer", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return f.producer["pg"]
@@ -189,11 +189,11 @@ func TestHeartbeatDelaysNoRoute(t *testing.T) {
 		return true
 	})
 	own := p.(*producer)
-	own.askRoute()
+	own.requestRoute()
 	await(t, held)
 	elected.Store(true)
-	own.askRoute()
-	until(t, "the producer knows the new master", func() bool { return own.outlets.Load().masters[0].addr == next.addr })
+	own.requestRoute()
+	waitFor(t, "the producer knows the new master", func() bool { return own.queues.Load().masters[0].addr == next.addr })
 	if conn, err := own.client.Conn(frozen.addr); err != nil || conn.InFlight() == 0 {
 		t.Errorf("%v, it waited for the answer to the heartbeat first", err)
 	}

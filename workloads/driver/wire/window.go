@@ -9,8 +9,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// abandonWait is how long a member that loses a queue waits for running handlers.
-const abandonWait = time.Second
+// releaseTimeout is how long a member that loses a queue waits for running handlers.
+const releaseTimeout = time.Second
 
 // A pause fills the window with many small batches. Only a few are kept for reuse,
 // because each grows to the largest answer that it ever had.
@@ -19,8 +19,8 @@ const (
 	maxSpareSize = 1 << 20
 )
 
-// enter puts a batch into the window, and returns how many messages it has.
-func (p *puller) enter(b *batch) int {
+// addToWindow puts a batch into the window, and returns how many messages it has.
+func (p *puller) addToWindow(b *pullBatch) int {
 	n := len(b.msgs)
 	b.left = n
 	for range b.msgs {
@@ -48,15 +48,15 @@ func (p *puller) advance() {
 	}
 }
 
-// processed returns the offset below which all messages were processed.
-func (p *puller) processed() int64 {
+// processedOffset returns the offset below which all messages were processed.
+func (p *puller) processedOffset() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.done()
+	return p.processedOffsetLocked()
 }
 
-// done is like processed, for callers that hold p.mu.
-func (p *puller) done() int64 {
+// processedOffsetLocked is like processed, for callers that hold p.mu.
+func (p *puller) processedOffsetLocked() int64 {
 	if len(p.window) == 0 {
 		return p.position
 	}
@@ -83,7 +83,7 @@ func (p *puller) busy() bool {
 
 // begin reports whether a worker may start on a message. awaitIdle uses the same lock,
 // so no handler starts once a lost queue was found idle.
-func (b *batch) begin() bool {
+func (b *pullBatch) begin() bool {
 	p := b.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,42 +94,42 @@ func (b *batch) begin() bool {
 	return true
 }
 
-func (b *batch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
+func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
-	receive(r, m, b.p.q.BrokerName)
+	fillReceived(r, m, b.p.q.BrokerName)
 	r.Fetch = b.fetches[i]
 	return m, *b.p.addr.Load()
 }
 
 // end records the result of message i. If its handler failed and the message could not
 // be sent back, it is handled again, as in RocketMQ's client.
-func (b *batch) end(i int, failed error) {
+func (b *pullBatch) end(i int, failed error) {
 	p := b.p
-	done := failed == nil || p.c.way.failed(p, &b.msgs[i])
-	if !done && !p.c.way.turns {
+	done := failed == nil || p.c.strategy.onFailure(p, &b.msgs[i])
+	if !done && !p.c.strategy.sequential {
 		b.msgs[i].ReconsumeTimes++
-		time.AfterFunc(againPause, func() { p.hand(b, i) })
+		time.AfterFunc(localRetryDelay, func() { p.dispatch(b, i) })
 	}
 	p.mu.Lock()
 	p.active-- // under the same lock: once the queue is idle, a commit includes this message
 	if done {
-		p.settle(b, i)
+		p.markDoneLocked(b, i)
 	}
 	p.mu.Unlock()
-	if p.c.way.turns {
-		p.turn <- done
+	if p.c.strategy.sequential {
+		p.orderlyResult <- done
 	}
 }
 
-// settled records that message i is done.
-func (p *puller) settled(b *batch, i int) {
+// markDone records that message i is done.
+func (p *puller) markDone(b *pullBatch, i int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.settle(b, i)
+	p.markDoneLocked(b, i)
 }
 
-// settle is like settled, for callers that hold p.mu.
-func (p *puller) settle(b *batch, i int) {
+// markDoneLocked is like settled, for callers that hold p.mu.
+func (p *puller) markDoneLocked(b *pullBatch, i int) {
 	b.finished[i] = true
 	b.left--
 	p.advance()
@@ -139,46 +139,46 @@ func (p *puller) settle(b *batch, i int) {
 // broker may handle two commits in the wrong order, and the last one counts. So a queue
 // has only one commit outstanding, and pulls do not commit.
 func (p *puller) commit() {
-	at, answered := p.committing()
-	if answered == nil {
+	at, done := p.beginCommit()
+	if done == nil {
 		return
 	}
 	cmd := commitCommand(p.c.cfg.Group, p.q, at)
-	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, stepTimeout, func(resp *protocol.Command, err error) {
+	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, requestTimeout, func(resp *protocol.Command, err error) {
 		if err == nil {
-			err = refusal(resp)
+			err = responseError(resp)
 		}
-		p.c.names.failed(driver.OpCommit, err)
-		p.committed(at, err == nil, answered)
+		p.c.nameServers.reportError(driver.OpCommit, err)
+		p.endCommit(at, err == nil, done)
 	})
 	if err != nil {
-		p.c.names.failed(driver.OpCommit, err)
-		p.committed(at, false, answered)
+		p.c.nameServers.reportError(driver.OpCommit, err)
+		p.endCommit(at, false, done)
 	}
 }
 
-// committing begins a commit if there is something new and no other commit is
+// beginCommit begins a commit if there is something new and no other commit is
 // outstanding. It returns the channel that committed closes, or nil.
-func (p *puller) committing() (at int64, answered chan struct{}) {
+func (p *puller) beginCommit() (at int64, done chan struct{}) {
 	located := p.isLocated()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if at = p.done(); !located || p.answered != nil || at == p.sent || p.c.cfg.Broadcast {
+	if at = p.processedOffsetLocked(); !located || p.commitDone != nil || at == p.lastCommitted || p.c.cfg.Broadcast {
 		return 0, nil
 	}
-	p.answered = make(chan struct{})
-	return at, p.answered
+	p.commitDone = make(chan struct{})
+	return at, p.commitDone
 }
 
-// committed ends a commit.
-func (p *puller) committed(at int64, ok bool, answered chan struct{}) {
+// endCommit ends a commit.
+func (p *puller) endCommit(at int64, ok bool, done chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ok {
-		p.sent = at
+		p.lastCommitted = at
 	}
-	p.answered = nil
-	close(answered)
+	p.commitDone = nil
+	close(done)
 }
 
 // commitNow commits and waits until the broker has it.
@@ -188,7 +188,7 @@ func (p *puller) commitNow(ctx context.Context) error {
 	}
 	err := p.awaitCommit(ctx)
 	if err == nil {
-		_, err = invoke(ctx, p.c.client, *p.addr.Load(), commitCommand(p.c.cfg.Group, p.q, p.processed()))
+		_, err = invoke(ctx, p.c.client, *p.addr.Load(), commitCommand(p.c.cfg.Group, p.q, p.processedOffset()))
 	}
 	if err != nil {
 		return fmt.Errorf("committing the offset of %s queue %d: %w", p.q.Topic, p.q.QueueID, err)
@@ -199,34 +199,34 @@ func (p *puller) commitNow(ctx context.Context) error {
 // awaitCommit waits for the answer to the outstanding commit.
 func (p *puller) awaitCommit(ctx context.Context) error {
 	p.mu.Lock()
-	answered := p.answered
+	done := p.commitDone
 	p.mu.Unlock()
-	if answered == nil {
+	if done == nil {
 		return nil
 	}
 	select {
-	case <-answered:
+	case <-done:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("the commit before is not answered: %w", ctx.Err())
 	}
 }
 
-// abandon gives the queue to another member. It waits for running handlers and then
+// release gives the queue to another member. It waits for running handlers and then
 // commits, so that the other member begins after their messages. An orderly queue is
 // not given away before that.
-func (p *puller) abandon() {
+func (p *puller) release() {
 	p.halt()
 	p.awaitIdle()
-	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	p.c.names.failed(driver.OpCommit, p.commitNow(ctx))
+	p.c.nameServers.reportError(driver.OpCommit, p.commitNow(ctx))
 	p.c.unlock(ctx, []*puller{p})
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
-	p.c.memory[p.q] = p.processed()
-	delete(p.c.departing, p.q)
-	signal(p.c.kick) // the queue may belong to this member again
+	p.c.localOffsets[p.q] = p.processedOffset()
+	delete(p.c.releasing, p.q)
+	signal(p.c.needRebalance) // the queue may belong to this member again
 }
 
 // awaitIdle waits for running handlers. The time is bounded unless the queue is
@@ -234,14 +234,14 @@ func (p *puller) abandon() {
 func (p *puller) awaitIdle() {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	limit := time.Now().Add(abandonWait)
+	limit := time.Now().Add(releaseTimeout)
 	for stop := p.c.stop; p.busy(); {
 		select {
 		case <-stop:
-			stop, limit = nil, time.Now().Add(abandonWait)
+			stop, limit = nil, time.Now().Add(releaseTimeout)
 		case <-tick.C:
 		}
-		if time.Now().After(limit) && (stop == nil || !p.c.way.turns) {
+		if time.Now().After(limit) && (stop == nil || !p.c.strategy.sequential) {
 			return
 		}
 	}

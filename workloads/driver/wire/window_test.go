@@ -36,12 +36,12 @@ func TestCommitsDoNotOvertake(t *testing.T) {
 	c := join(t, open(t, f), b, "one", "*")
 	await(t, first)
 	fill(f, 1, "")
-	until(t, "both received", func() bool { return b.total() == 2 })
+	waitFor(t, "both received", func() bool { return b.total() == 2 })
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	err := c.Close(ctx)
 	alone := err != nil && strings.Contains(err.Error(), "commit before is not answered") && commits.Load() == 1
-	if !alone && time.Since(begun) < stepTimeout { // later the first one has been given up, and the next may leave
+	if !alone && time.Since(begun) < requestTimeout { // later the first one has been given up, and the next may leave
 		t.Errorf("closed with %v after %d commits, want none after the one that is not answered", err, commits.Load())
 	}
 }
@@ -50,12 +50,12 @@ func TestCommitsDoNotOvertake(t *testing.T) {
 // messages that they have processed.
 func TestIdleMeansProcessed(t *testing.T) {
 	t.Parallel()
-	c := &consumer{cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, stop: make(chan struct{}), way: way{ahead: true}}
+	c := &consumer{cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, stop: make(chan struct{}), strategy: consumeStrategy{prefetch: true}}
 	for round := range int64(3000) {
-		p := newPuller(c, target{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
-		b := &batch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}
+		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
+		b := &pullBatch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}
 		b.msgs[0].QueueOffset = round
-		p.enter(b)
+		p.addToWindow(b)
 		if !b.begin() {
 			t.Fatal("the handler may not begin")
 		}
@@ -63,7 +63,7 @@ func TestIdleMeansProcessed(t *testing.T) {
 		wg.Go(func() { b.end(0, nil) })
 		for p.busy() {
 		}
-		if at := p.processed(); at != b.next {
+		if at := p.processedOffset(); at != b.next {
 			t.Fatalf("idle with everything before %d processed, want %d", at, b.next)
 		}
 		wg.Wait()

@@ -44,8 +44,8 @@ const Name = "wire"
 type Driver struct {
 	rocketmq.Protocol
 
-	opts  Options
-	names *nameServers
+	opts        Options
+	nameServers *nameServers
 }
 
 var _ driver.Driver = (*Driver)(nil)
@@ -59,21 +59,21 @@ func New(opts Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Driver{opts: opts, names: names}, nil
+	return &Driver{opts: opts, nameServers: names}, nil
 }
 
 // Close ends the connections to the name servers. It does not close producers and
 // consumers.
 func (d *Driver) Close() error {
-	d.names.client.Close()
+	d.nameServers.client.Close()
 	return nil
 }
 
 // ReportErrors implements driver.ErrorReporter.
-func (d *Driver) ReportErrors(report func(driver.ClientError)) { d.names.report.Store(&report) }
+func (d *Driver) ReportErrors(report func(driver.ClientError)) { d.nameServers.report.Store(&report) }
 
-// failed logs and reports the error of a request that no caller waits for. It ignores nil.
-func (n *nameServers) failed(op driver.Op, err error) {
+// reportError logs and reports the error of a request that no caller waits for. It ignores nil.
+func (n *nameServers) reportError(op driver.Op, err error) {
 	if err == nil {
 		return
 	}
@@ -88,10 +88,10 @@ func (n *nameServers) failed(op driver.Op, err error) {
 }
 
 func (o *Options) client(inFlight int) *remoting.Client {
-	return o.clientIn(protocol.Binary, inFlight)
+	return o.clientWithEncoding(protocol.Binary, inFlight)
 }
 
-func (o *Options) clientIn(e protocol.Encoding, inFlight int) *remoting.Client {
+func (o *Options) clientWithEncoding(e protocol.Encoding, inFlight int) *remoting.Client {
 	return remoting.NewClient(remoting.ClientOptions{
 		Log: o.Log, DialTimeout: o.DialTimeout, Encoding: e, MaxInFlight: inFlight,
 		Credentials: o.Access.Credentials, TLS: o.Access.TLS,
@@ -104,7 +104,7 @@ func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", addr, err)
 	}
-	if err := refusal(resp); err != nil {
+	if err := responseError(resp); err != nil {
 		return nil, fmt.Errorf("%s answered: %w", addr, err)
 	}
 	return resp, nil

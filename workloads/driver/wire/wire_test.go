@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
 // outcome is a send that is over.
 type outcome struct {
@@ -64,7 +64,7 @@ func newProducer(t *testing.T, d *Driver, timeout time.Duration) (driver.Produce
 
 func closeWithin(t *testing.T, c interface{ Close(context.Context) error }) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := c.Close(ctx); err != nil {
 		t.Errorf("close: %v", err)
@@ -76,16 +76,16 @@ func await[T any](t *testing.T, c <-chan T) T {
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nothing came")
 		panic("not reached")
 	}
 }
 
-// until waits for a condition that another goroutine brings about.
-func until(t *testing.T, what string, f func() bool) {
+// waitFor waits for a condition that another goroutine brings about.
+func waitFor(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !f(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("never: %s", what)
 		}
@@ -96,7 +96,7 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	topic := f.addTopic("orders", 4)
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	for i := range 8 {
 		p.Send(&driver.Message{Topic: "orders", Tag: "paid", Key: "k1", Body: []byte(fmt.Sprint(i)), Queue: -1, Called: time.UnixMilli(77)})
 	}
@@ -144,7 +144,7 @@ func TestOutcomes(t *testing.T) {
 			t.Parallel()
 			f := newFakeCluster(t)
 			f.addTopic("orders", 1)
-			wait := patience
+			wait := testTimeout
 			if c.want.Outcome == driver.Timeout {
 				wait = time.Second // the response never comes
 			}
@@ -162,7 +162,7 @@ func TestOutcomes(t *testing.T) {
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("result (-want +got):\n%s", d)
 			}
-			until(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
+			waitFor(t, "the broker has the send", func() bool { return f.count(protocol.CodeSendMessageV2) > 0 })
 			if n := f.count(protocol.CodeSendMessageV2); n != 1 {
 				t.Errorf("%d requests for one send", n)
 			}
@@ -188,7 +188,7 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 	f, g := newFakeCluster(t), newFakeCluster(t)
 	f.addTopic("orders", 1)
 	g.addTopic("orders", 1)
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	moved := sync.OnceFunc(func() {
 		f.mu.Lock()
 		f.addr = g.addr // what the name server says from now on
@@ -206,7 +206,7 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 	if o := await(t, done); o.r.Outcome != driver.Broken {
 		t.Errorf("result %+v", o.r)
 	}
-	until(t, "the new route is used", func() bool {
+	waitFor(t, "the new route is used", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("y"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Acked
 	})
@@ -219,10 +219,10 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 func TestRefusalLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[protocol.ResponseCode]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
-		p := &producer{stale: make(chan struct{}, 1)}
-		c := &call{p: p, m: &driver.Message{}, to: outlet{master: &master{}}}
+		p := &producer{needRoute: make(chan struct{}, 1)}
+		c := &sendCall{p: p, m: &driver.Message{}, to: writeQueue{master: &master{}}}
 		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponseHeader{}, nil)
-		if asks := len(p.stale); asks != want {
+		if asks := len(p.needRoute); asks != want {
 			t.Errorf("after code %d the producer asks %d times for a route", code, asks)
 		}
 	}
@@ -245,13 +245,13 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 		}
 		return false
 	})
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	masters.Store(&map[string]string{"broker-a": f.addr})
-	p.(*producer).askRoute() // as a send does that failed
-	asked := f.count(protocol.CodeGetRouteInfoByTopic)
-	until(t, "the route is asked for again and again", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > asked+5 })
+	p.(*producer).requestRoute() // as a send does that failed
+	requested := f.count(protocol.CodeGetRouteInfoByTopic)
+	waitFor(t, "the route is asked for again and again", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 	masters.Store(&both)
-	until(t, "the broker is used again", func() bool {
+	waitFor(t, "the broker is used again", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Broker == "broker-b"
 	})
@@ -261,11 +261,11 @@ func TestUnsentWhenNobodyListens(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
-	p, done := newProducer(t, open(t, f), patience)
+	p, done := newProducer(t, open(t, f), testTimeout)
 	if err := f.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the send fails before anything leaves", func() bool {
+	waitFor(t, "the send fails before anything leaves", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 		return await(t, done).r.Outcome == driver.Unsent
 	})
@@ -323,7 +323,7 @@ func newPipeline(t testing.TB, window int, change func(*driver.Message)) *pipeli
 	f.addTopic("orders", 4)
 	l := &pipeline{free: make(chan *driver.Message, window)}
 	p, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{
-		Group: "pg", Instance: "p", Topic: "orders", MaxInFlight: window, Timeout: patience,
+		Group: "pg", Instance: "p", Topic: "orders", MaxInFlight: window, Timeout: testTimeout,
 		Done: func(m *driver.Message, r driver.Result) {
 			if r.Outcome != driver.Acked {
 				t.Errorf("result %+v", r)
