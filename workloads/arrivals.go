@@ -13,15 +13,15 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 		return nil
 	}
 	path := o.sub("arrivals")
-	if n.kind == scalarNode {
+	if n.Kind == scalarNode {
 		rate := d.rate(n, path, "arrivals")
 		return d.only(n, path, Arrivals{Process: Constant, Rate: []RatePoint{{PerSecond: rate}}})
 	}
-	if n.kind == mapNode && !d.byProducer(n) {
+	if n.Kind == mapNode && !d.byProducer(n) {
 		return d.only(n, path, d.demand(n, path, "`arrivals`", length))
 	}
-	if n.kind == listNode {
-		d.report(n.at, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
+	if n.Kind == listNode {
+		d.report(n.At, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
 		for _, name := range d.producerNames() {
 			d.used[name] = true
 		}
@@ -40,7 +40,7 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 		}
 		d.used[name] = true
 		a := Arrivals{Process: Constant}
-		if n.kind == scalarNode {
+		if n.Kind == scalarNode {
 			a.Rate = []RatePoint{{PerSecond: d.rate(n, path+"."+name, name)}}
 		} else {
 			a = d.demand(n, path+"."+name, "arrivals of "+quoted(name), length)
@@ -54,17 +54,17 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 // byProducer reports whether the keys of `arrivals` are names of producer groups, and not
 // keys of the language.
 func (d *decoder) byProducer(n *node) bool {
-	for _, e := range n.entries {
-		if _, there := d.producer[e.key]; there {
+	for _, e := range n.Entries {
+		if _, there := d.producer[e.Key]; there {
 			return true
 		}
 	}
-	for _, e := range n.entries {
-		if nearest(e.key, keysOf("demand")) != "" {
+	for _, e := range n.Entries {
+		if nearest(e.Key, keysOf("demand")) != "" {
 			return false
 		}
 	}
-	return len(n.entries) > 0 && !slices.ContainsFunc(n.entries, func(e entry) bool { return e.value.kind != mapNode })
+	return len(n.Entries) > 0 && !slices.ContainsFunc(n.Entries, func(e entry) bool { return e.Value.Kind != mapNode })
 }
 
 func (d *decoder) producerNames() []string {
@@ -87,7 +87,7 @@ func (d *decoder) only(n *node, path string, a Arrivals) []Arrivals {
 		d.used[name] = true // it is not known which; assume that each is used
 	}
 	if len(names) > 1 {
-		d.report(n.at, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
+		d.report(n.At, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
 			fmt.Sprintf("write one rate for each, for example `arrivals: {%s: 500/s, %s: 500/s}`", names[0], names[1]))
 	}
 	return nil
@@ -145,7 +145,7 @@ func (d *decoder) form(o *object, form string, n *node, a *Arrivals, length time
 func (d *decoder) rate(n *node, path, key string) float64 {
 	v := d.quantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
 	if v > maxRate {
-		d.report(n.at, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
+		d.report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
 	}
 	return v
 }
@@ -163,18 +163,18 @@ func (d *decoder) ramp(n *node, path string, length time.Duration) []RatePoint {
 
 // steps gives each rate an equal part of the phase.
 func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint {
-	if n.kind != listNode || len(n.items) == 0 {
-		d.report(n.at, path, fmt.Sprintf("`steps` must be a list of rates, found %s", shown(n)), "for example `steps: [500/s, 1000/s, 2000/s]`")
+	if n.Kind != listNode || len(n.Items) == 0 {
+		d.report(n.At, path, fmt.Sprintf("`steps` must be a list of rates, found %s", shown(n)), "for example `steps: [500/s, 1000/s, 2000/s]`")
 		return nil
 	}
-	if len(n.items) > maxPoints {
-		d.report(n.at, path, fmt.Sprintf("more than %d steps", maxPoints), "")
+	if len(n.Items) > maxPoints {
+		d.report(n.At, path, fmt.Sprintf("more than %d steps", maxPoints), "")
 		return nil
 	}
 	var points []RatePoint
-	for i, item := range n.items {
+	for i, item := range n.Items {
 		r := d.rate(item, fmt.Sprintf("%s.%d", path, i), "steps")
-		from := time.Duration(float64(length) * float64(i) / float64(len(n.items)))
+		from := time.Duration(float64(length) * float64(i) / float64(len(n.Items)))
 		if i > 0 {
 			points = append(points, RatePoint{At: from, PerSecond: points[len(points)-1].PerSecond})
 		}
@@ -186,12 +186,12 @@ func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint 
 // points reads a list of {at, rate}: straight lines between them.
 func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`"
-	if n.kind != listNode || len(n.items) == 0 || len(n.items) > maxPoints {
-		d.report(n.at, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", shown(n)), hint)
+	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
+		d.report(n.At, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", shown(n)), hint)
 		return nil
 	}
 	var points []RatePoint
-	for i, item := range n.items {
+	for i, item := range n.Items {
 		o := d.object(item, fmt.Sprintf("%s.%d", path, i), "a point", "point")
 		at, rate := o.required("at", hint), o.required("rate", hint)
 		if at == nil || rate == nil {
@@ -199,10 +199,10 @@ func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint
 		}
 		p := RatePoint{At: d.inPhase(o, "at"), PerSecond: d.rate(rate, o.sub("rate"), "rate")}
 		if length > 0 && p.At > length {
-			d.report(at.at, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quoted(at.text), d.unscaled(length)), "")
+			d.report(at.At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quoted(at.Text), d.unscaled(length)), "")
 		}
 		if len(points) > 0 && p.At < points[len(points)-1].At {
-			d.report(at.at, o.sub("at"), fmt.Sprintf("%s is before the point above it", quoted(at.text)), "write the points in the order of their times")
+			d.report(at.At, o.sub("at"), fmt.Sprintf("%s is before the point above it", quoted(at.Text)), "write the points in the order of their times")
 		}
 		points = append(points, p)
 	}

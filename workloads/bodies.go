@@ -23,10 +23,10 @@ func (d *decoder) dist(o *object, key string, m measure, def Dist, least, most f
 	switch {
 	case n == nil:
 		return def
-	case n.kind == scalarNode:
+	case n.Kind == scalarNode:
 		return Dist{Kind: DistFixed, A: d.quantity(n, o.sub(key), key, m, def.A, least, most)}
-	case n.kind != mapNode:
-		d.report(n.at, o.sub(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quoted(key), m.name, shown(n)), distHint(m))
+	case n.Kind != mapNode:
+		d.report(n.At, o.sub(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quoted(key), m.name, shown(n)), distHint(m))
 		return def
 	}
 	kind := d.distKind(n, o.sub(key), key, m)
@@ -36,7 +36,7 @@ func (d *decoder) dist(o *object, key string, m measure, def Dist, least, most f
 	f := d.object(n, o.sub(key), fmt.Sprintf("%s (%s)", quoted(key), kind), kind+"Distribution")
 	need := func(name string, def float64) float64 {
 		f.required(name, fmt.Sprintf("a %s distribution needs it, for example %s", kind, m.example))
-		if n := f.fields[name]; n == nil || n.kind == nullNode {
+		if n := f.fields[name]; n == nil || n.Kind == nullNode {
 			return def
 		}
 		return f.quantity(name, m, def, least, most)
@@ -72,25 +72,25 @@ func (d *decoder) measured(f *object, m measure, least, most float64) []Weighted
 	var all []Weighted
 	path, sum := f.sub("values"), 0.
 	switch {
-	case n.kind == scalarNode || len(n.entries)+len(n.items) == 0:
-		d.report(n.at, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", shown(n)), hint)
+	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
+		d.report(n.At, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", shown(n)), hint)
 		return nil
-	case len(n.entries)+len(n.items) > maxThings:
-		d.report(n.at, path, fmt.Sprintf("more than %d values", maxThings), "")
+	case len(n.Entries)+len(n.Items) > maxThings:
+		d.report(n.At, path, fmt.Sprintf("more than %d values", maxThings), "")
 		return nil
 	}
-	for _, item := range n.items {
+	for _, item := range n.Items {
 		all = append(all, Weighted{d.quantity(item, path, "values", m, least, least, most), 1})
 	}
-	for _, e := range n.entries {
-		value := d.quantity(&node{kind: scalarNode, at: e.at, text: e.key}, path, "values", m, least, least, most)
+	for _, e := range n.Entries {
+		value := d.quantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, least, least, most)
 		all = append(all, Weighted{value, d.weight(e, path, "value")})
 	}
 	for _, w := range all {
 		sum += w.Weight
 	}
 	if sum == 0 {
-		d.report(n.at, path, "no value has a share", "give at least one a weight above 0")
+		d.report(n.At, path, "no value has a share", "give at least one a weight above 0")
 	}
 	return all
 }
@@ -106,24 +106,24 @@ type tell struct{ key, kind string }
 
 // distKind reads `distribution` from n, before the other keys have been checked.
 func (d *decoder) distKind(n *node, path, key string, m measure) string {
-	for _, e := range n.entries {
-		if e.key != "distribution" && nearest(e.key, []string{"distribution"}) == "" {
+	for _, e := range n.Entries {
+		if e.Key != "distribution" && nearest(e.Key, []string{"distribution"}) == "" {
 			continue
 		}
-		if e.value.kind == scalarNode && slices.Contains(distNames(), e.value.text) {
-			return e.value.text
+		if e.Value.Kind == scalarNode && slices.Contains(distNames(), e.Value.Text) {
+			return e.Value.Text
 		}
-		at := e.value.at
-		d.report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", shown(e.value)), didYouMean(e.value.text, distNames()))
+		at := e.Value.At
+		d.report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", shown(e.Value)), didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
 	for _, t := range telling {
-		if n.index(t.key) >= 0 {
+		if n.Index(t.key) >= 0 {
 			return t.kind
 		}
 	}
 	if !d.torn {
-		d.report(n.at, path+".distribution", fmt.Sprintf("%s has no `distribution`", quoted(key)), distHint(m))
+		d.report(n.At, path+".distribution", fmt.Sprintf("%s has no `distribution`", quoted(key)), distHint(m))
 	}
 	return ""
 }
@@ -144,7 +144,7 @@ func (d *decoder) inOrder(f *object, low, high string, a, b float64) {
 	at := f.at
 	for _, key := range []string{low, high} {
 		if n := f.fields[key]; n != nil {
-			at = n.at
+			at = n.At
 		}
 	}
 	d.report(at, f.sub(high), fmt.Sprintf("%s is greater than %s", quoted(low), quoted(high)), "samples lie between the two")
@@ -158,11 +158,11 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 	if n == nil {
 		return def, nil
 	}
-	if n.kind == scalarNode {
+	if n.Kind == scalarNode {
 		return o.word(key, def, names...), nil
 	}
-	if n.kind != mapNode {
-		d.report(n.at, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), shown(n)), oneOf(names))
+	if n.Kind != mapNode {
+		d.report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), shown(n)), oneOf(names))
 		return def, nil
 	}
 	ending := strings.ToUpper(key[:1]) + key[1:]
@@ -170,8 +170,8 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 	for _, kind := range names {
 		all = append(all, keysOf(kind+ending)...)
 	}
-	if k := n.get("kind"); k != nil && slices.Contains(names, k.text) {
-		all = keysOf(k.text + ending)
+	if k := n.Get("kind"); k != nil && slices.Contains(names, k.Text) {
+		all = keysOf(k.Text + ending)
 	}
 	all = slices.Clone(all)
 	slices.Sort(all)
@@ -208,7 +208,7 @@ func (d *decoder) content(o *object, keys Keys) Content {
 func (d *decoder) fileContent(o, f *object, c *Content) {
 	const hint = "for example `content: {kind: file, path: payload.bin}`"
 	if f == nil {
-		d.report(o.fields["content"].at, o.sub("content"), "`file` needs a `path`", hint)
+		d.report(o.fields["content"].At, o.sub("content"), "`file` needs a `path`", hint)
 		return
 	}
 	if f.required("path", hint) == nil {
@@ -216,7 +216,7 @@ func (d *decoder) fileContent(o, f *object, c *Content) {
 	}
 	if _, n := f.text("path"); n != nil {
 		c.Data = d.data(n, f.sub("path"))
-		c.Path = n.text // as it is in the merged text
+		c.Path = n.Text // as it is in the merged text
 	}
 }
 
@@ -238,31 +238,31 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 	before := len(d.errs.List)
 	for _, field := range anyField.FindAllString(text, -1) {
 		if !slices.Contains(theFields, field) {
-			d.report(n.at, path, fmt.Sprintf("the template has no placeholder %s", quoted(field)), oneOf(theFields))
+			d.report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quoted(field)), oneOf(theFields))
 		}
 	}
 	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.torn {
-		d.report(n.at, path, fmt.Sprintf("the template uses %s, and the group has no keys", quoted(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
+		d.report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quoted(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
 	}
 	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.torn {
-		d.report(n.at, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quoted(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
+		d.report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quoted(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
 	}
 	if len(d.errs.List) > before {
 		return false
 	}
 	filled := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step").Replace(strings.TrimSpace(text))
 	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
-		d.report(n.at, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
+		d.report(n.At, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
 		return false
 	}
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(filled), &members); err != nil || members == nil {
-		d.report(n.at, path, fmt.Sprintf("the template is not JSON: %v", err), "for example '"+defaultTemplate+"'")
+		d.report(n.At, path, fmt.Sprintf("the template is not JSON: %v", err), "for example '"+defaultTemplate+"'")
 		return false
 	}
 	for _, name := range []string{"id", "pad"} {
 		if _, taken := members[name]; taken {
-			d.report(n.at, path, fmt.Sprintf("the template cannot have a member %s", quoted(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
+			d.report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quoted(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
 		}
 	}
 	return len(d.errs.List) == before

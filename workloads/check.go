@@ -27,10 +27,10 @@ func (d *decoder) checkWhole(root *node) {
 // checkUnused reports topics without a producer, and producer groups without arrivals.
 func (d *decoder) checkUnused(root *node) {
 	d.checkTopics(root)
-	if producers := root.get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.wrongIn("phases") {
-		for _, e := range producers.entries {
-			if !d.used[e.key] {
-				d.report(e.at, "producers."+e.key, fmt.Sprintf("producer group %s has no arrivals in any phase", quoted(e.key)),
+	if producers := root.Get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.wrongIn("phases") {
+		for _, e := range producers.Entries {
+			if !d.used[e.Key] {
+				d.report(e.At, "producers."+e.Key, fmt.Sprintf("producer group %s has no arrivals in any phase", quoted(e.Key)),
 					"write `arrivals` in a phase, or leave out the group")
 			}
 		}
@@ -38,14 +38,14 @@ func (d *decoder) checkUnused(root *node) {
 }
 
 func (d *decoder) checkTopics(root *node) {
-	topics := root.get("topics")
+	topics := root.Get("topics")
 	if topics == nil || d.wrongIn("producers") || d.wrongIn("consumers") {
 		return
 	}
-	for _, e := range topics.entries {
-		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.key })
-		if !d.wrote[e.key] && !read {
-			d.report(e.at, "topics."+e.key, fmt.Sprintf("topic %s is not used", quoted(e.key)), "write its name as the `topic` of a producer group, or leave it out")
+	for _, e := range topics.Entries {
+		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
+		if !d.wrote[e.Key] && !read {
+			d.report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quoted(e.Key)), "write its name as the `topic` of a producer group, or leave it out")
 		}
 	}
 }
@@ -72,9 +72,9 @@ func (d *decoder) checkLoad(root *node) {
 			}
 		}
 	}
-	at := root.at
-	if i := root.index("phases"); i >= 0 {
-		at = root.entries[i].at
+	at := root.At
+	if i := root.Index("phases"); i >= 0 {
+		at = root.Entries[i].At
 	}
 	switch {
 	case total > MaxMessages:
@@ -125,12 +125,12 @@ func (d *decoder) everJoins(group string) bool {
 
 // placeOf returns the place of a name in a section; if it is not there, that of the file.
 func placeOf(root *node, section, name string) span {
-	if s := root.get(section); s != nil {
-		if i := s.index(name); i >= 0 {
-			return s.entries[i].at
+	if s := root.Get(section); s != nil {
+		if i := s.Index(name); i >= 0 {
+			return s.Entries[i].At
 		}
 	}
-	return root.at
+	return root.At
 }
 
 // features are things that a figure may need, and that a plan may not have.

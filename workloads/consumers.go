@@ -72,16 +72,16 @@ func (d *decoder) fail(o *object) Fail {
 	if n == nil {
 		return Fail{}
 	}
-	if n.kind == scalarNode {
+	if n.Kind == scalarNode {
 		return Fail{Share: d.quantity(n, o.sub("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
 	f := d.object(n, o.sub("fail"), "`fail`", "failForm")
 	f.required("share", "for example `fail: {share: 1%, attempts: 2}`")
 	out := Fail{Attempts: 1}
-	if v := f.fields["share"]; v != nil && v.kind != nullNode {
+	if v := f.fields["share"]; v != nil && v.Kind != nullNode {
 		out.Share = f.quantity("share", shares, 0, 0, 1)
 	}
-	if v := f.value("attempts"); v != nil && v.text == "always" {
+	if v := f.value("attempts"); v != nil && v.Text == "always" {
 		out.Attempts = -1
 	} else if v != nil {
 		out.Attempts = f.integer("attempts", 1, 1, 1000)
@@ -101,14 +101,14 @@ func (d *decoder) every(o *object, key string) Every {
 	f.required("for", hint)
 	e := Every{Period: f.span("every", time.Millisecond, maxPhase), For: f.span("for", time.Millisecond, maxPhase)}
 	if e.Period > 0 && e.For >= e.Period {
-		d.report(f.fields["for"].at, f.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quoted(f.fields["for"].text), e.Period), hint)
+		d.report(f.fields["for"].At, f.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quoted(f.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
 
 // span reads a duration whose presence required has checked; 0 if it is missing.
 func (o *object) span(key string, least, most time.Duration) time.Duration {
-	if n := o.fields[key]; n == nil || n.kind == nullNode {
+	if n := o.fields[key]; n == nil || n.Kind == nullNode {
 		return 0
 	}
 	return o.duration(key, 0, least, most)
@@ -130,7 +130,7 @@ func (d *decoder) consumedTopic(o *object) string {
 		n := o.fields["topic"]
 		at := o.at
 		if n != nil {
-			at = n.at
+			at = n.At
 		}
 		d.report(at, o.sub("topic"), fmt.Sprintf("no producer group writes to topic %s", quoted(topic)), "read a topic that is written, or add a producer group for it")
 	}
@@ -149,10 +149,10 @@ func (d *decoder) sql(o *object) string {
 	case text == "":
 		o.refuse("sql", "`sql` is empty", "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case message != "":
-		d.report(n.at, o.sub("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		d.report(n.At, o.sub("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case d.checkSQL != nil:
 		if err := d.checkSQL(text); err != nil {
-			d.report(n.at, o.sub("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
+			d.report(n.At, o.sub("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
 		}
 	}
 	return text
@@ -200,7 +200,7 @@ func (d *decoder) subscription(o *object) string {
 		names = append(names, name)
 		topic := ""
 		if t := o.fields["topic"]; t != nil {
-			topic = t.text
+			topic = t.Text
 		} else if len(d.topics) == 1 {
 			topic = d.topics[0]
 		}
@@ -209,21 +209,21 @@ func (d *decoder) subscription(o *object) string {
 			d.report(at, o.sub("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quoted(topic), quoted(name)), tagHint(name, sent))
 		}
 	}
-	switch n.kind {
+	switch n.Kind {
 	case scalarNode:
-		for _, name := range strings.Split(n.text, "||") {
-			check(TrimTag(name), n.at)
+		for _, name := range strings.Split(n.Text, "||") {
+			check(TrimTag(name), n.At)
 		}
 	case listNode:
-		for _, item := range n.items {
-			if item.kind != scalarNode {
-				d.report(item.at, o.sub("tags"), fmt.Sprintf("a tag must be a single value, found %s", shown(item)), "for example `[created, paid]`")
+		for _, item := range n.Items {
+			if item.Kind != scalarNode {
+				d.report(item.At, o.sub("tags"), fmt.Sprintf("a tag must be a single value, found %s", shown(item)), "for example `[created, paid]`")
 				continue
 			}
-			check(item.text, item.at)
+			check(item.Text, item.At)
 		}
 	case mapNode:
-		d.report(n.at, o.sub("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
+		d.report(n.At, o.sub("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
 	}
 	if len(names) == 0 || slices.Contains(names, "*") {
 		return "*"

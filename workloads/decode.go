@@ -48,12 +48,12 @@ func (d *decoder) report(at span, path, message, suggestion string) {
 	if d.muted[at] {
 		return
 	}
-	e := &Error{File: d.files[at.file].name, Line: at.line, Column: at.column, Width: at.width, Path: path,
-		Message: printable(unmasked(message)), Suggestion: printable(unmasked(suggestion)), order: at.file, from: at.file}
-	if at.set > 0 {
-		e.Line, e.Set, e.File, e.order = 0, d.sets[at.set-1], d.errs.File, maxChain+1+at.set
+	e := &Error{File: d.files[at.File].name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
+		Message: printable(unmasked(message)), Suggestion: printable(unmasked(suggestion)), order: at.File, from: at.File}
+	if at.Set > 0 {
+		e.Line, e.Set, e.File, e.order = 0, d.sets[at.Set-1], d.errs.File, maxChain+1+at.Set
 	} else {
-		e.Column -= d.files[at.file].shift[at.line]
+		e.Column -= d.files[at.File].shift[at.Line]
 	}
 	d.errs.List = append(d.errs.List, e)
 }
@@ -90,22 +90,22 @@ func (d *decoder) object(n *node, path, what, name string) *object {
 }
 
 func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object {
-	o := &object{d: d, path: path, what: what, at: n.at, fields: map[string]*node{}, places: map[string]span{}}
-	if n.kind == nullNode {
+	o := &object{d: d, path: path, what: what, at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	if n.Kind == nullNode {
 		return o
 	}
-	if n.kind != mapNode {
+	if n.Kind != mapNode {
 		o.doubt = true
-		d.report(n.at, path, fmt.Sprintf("%s must be a mapping, found %s", what, shown(n)), "its keys are "+strings.Join(backquoted(allowed), ", "))
+		d.report(n.At, path, fmt.Sprintf("%s must be a mapping, found %s", what, shown(n)), "its keys are "+strings.Join(backquoted(allowed), ", "))
 		return o
 	}
-	for _, e := range n.entries {
-		key := e.key
+	for _, e := range n.Entries {
+		key := e.Key
 		if !slices.Contains(allowed, key) {
 			key = o.unknown(e, n, allowed)
 		}
 		if key != "" && o.fields[key] == nil {
-			o.fields[key], o.places[key] = e.value, e.at
+			o.fields[key], o.places[key] = e.Value, e.At
 		}
 	}
 	return o
@@ -114,9 +114,9 @@ func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object
 // unknown reports a key that the language does not have, and returns the one that was
 // meant.
 func (o *object) unknown(e entry, n *node, allowed []string) string {
-	meant := nearest(e.key, allowed)
-	o.d.report(e.at, o.sub(e.key), fmt.Sprintf("unknown key %s in %s", quoted(e.key), o.what), didYouMeanKey(o.path, e.key, allowed))
-	if meant == "" || n.index(meant) >= 0 {
+	meant := nearest(e.Key, allowed)
+	o.d.report(e.At, o.sub(e.Key), fmt.Sprintf("unknown key %s in %s", quoted(e.Key), o.what), didYouMeanKey(o.path, e.Key, allowed))
+	if meant == "" || n.Index(meant) >= 0 {
 		return ""
 	}
 	return meant
@@ -136,7 +136,7 @@ func (o *object) has(key string) bool { return o.fields[key] != nil }
 // mistake.
 func (o *object) value(key string) *node {
 	n := o.fields[key]
-	if n == nil || n.kind != nullNode {
+	if n == nil || n.Kind != nullNode {
 		return n
 	}
 	if !o.d.torn {
@@ -159,24 +159,24 @@ func (o *object) required(key, hint string) *node {
 // named calls f for each entry of a mapping whose keys are names.
 func (o *object) named(key, noun string, f func(name string, at span, n *node)) {
 	n := o.fields[key]
-	if n == nil || n.kind == nullNode {
+	if n == nil || n.Kind == nullNode {
 		return
 	}
-	if n.kind != mapNode {
-		o.d.report(n.at, o.sub(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quoted(key), noun, shown(n)),
+	if n.Kind != mapNode {
+		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quoted(key), noun, shown(n)),
 			"write each as `name:` with its keys below, indented")
 		return
 	}
-	if len(n.entries) > maxThings {
-		o.d.report(n.at, o.sub(key), fmt.Sprintf("more than %d %s", maxThings, noun), "")
+	if len(n.Entries) > maxThings {
+		o.d.report(n.At, o.sub(key), fmt.Sprintf("more than %d %s", maxThings, noun), "")
 		return
 	}
-	for _, e := range n.entries {
-		value := *e.value
-		if value.kind == mapNode || value.kind == nullNode {
-			value.at = e.at
+	for _, e := range n.Entries {
+		value := *e.Value
+		if value.Kind == mapNode || value.Kind == nullNode {
+			value.At = e.At
 		}
-		f(e.key, e.at, &value)
+		f(e.Key, e.At, &value)
 	}
 }
 
@@ -189,11 +189,11 @@ func (o *object) text(key string) (string, *node) {
 	if n == nil {
 		return "", nil
 	}
-	if n.kind != scalarNode {
-		o.d.report(n.at, o.sub(key), fmt.Sprintf("%s must be %s, found %s", quoted(key), scalarNode, shown(n)), "")
+	if n.Kind != scalarNode {
+		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be %s, found %s", quoted(key), scalarNode, shown(n)), "")
 		return "", nil
 	}
-	return n.text, n
+	return n.Text, n
 }
 
 // word returns the scalar under key when it is one of among, else def.
@@ -203,7 +203,7 @@ func (o *object) word(key, def string, among ...string) string {
 		return def
 	}
 	if !slices.Contains(among, s) {
-		o.d.report(n.at, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), quoted(s)), didYouMean(s, among))
+		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), quoted(s)), didYouMean(s, among))
 		return def
 	}
 	return s
@@ -224,18 +224,18 @@ func (o *object) quantity(key string, m measure, def, least, most float64) float
 
 // quantity reads a scalar as a quantity between least and most.
 func (d *decoder) quantity(n *node, path, key string, m measure, def, least, most float64) float64 {
-	if n.kind != scalarNode {
-		d.report(n.at, path, fmt.Sprintf("%s must be %s, found %s", quoted(key), m.name, shown(n)), "for example "+m.example)
+	if n.Kind != scalarNode {
+		d.report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quoted(key), m.name, shown(n)), "for example "+m.example)
 		return def
 	}
 	called := m
 	if m.name == numbers.name {
 		called.name = quoted(key)
 	}
-	v, err := called.parse(n.text)
+	v, err := called.parse(n.Text)
 	if err != nil {
 		q := err.(*quantityError)
-		d.report(n.at, path, q.message, q.hint)
+		d.report(n.At, path, q.message, q.hint)
 		return def
 	}
 	if v < least || v > most {
@@ -243,7 +243,7 @@ func (d *decoder) quantity(n *node, path, key string, m measure, def, least, mos
 		if v > most {
 			side, bound = "most", most
 		}
-		d.report(n.at, path, fmt.Sprintf("%s must be at %s %s, found %s", quoted(key), side, m.format(bound), quoted(n.text)), "")
+		d.report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quoted(key), side, m.format(bound), quoted(n.Text)), "")
 		return def
 	}
 	return v
@@ -272,7 +272,7 @@ func (o *object) integer(key string, def, least, most int) int {
 	v := o.quantity(key, numbers, float64(def), float64(least), float64(most))
 	if v != math.Trunc(v) {
 		n := o.fields[key]
-		o.d.report(n.at, o.sub(key), fmt.Sprintf("%s must be a whole number, found %s", quoted(key), quoted(n.text)), fmt.Sprintf("did you mean `%.0f`?", v))
+		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be a whole number, found %s", quoted(key), quoted(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
 		return def
 	}
 	return int(v)
@@ -306,13 +306,13 @@ func (o *object) refuse(key, message, hint string) {
 
 // shown describes the value at n, for "found …" in a message.
 func shown(n *node) string {
-	if n.kind == scalarNode {
-		return quoted(n.text)
+	if n.Kind == scalarNode {
+		return quoted(n.Text)
 	}
-	if n.kind == listNode && len(n.items) == 0 {
+	if n.Kind == listNode && len(n.Items) == 0 {
 		return "an empty list"
 	}
-	return n.kind.String()
+	return n.Kind.String()
 }
 
 func backquoted(words []string) []string {

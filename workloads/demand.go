@@ -12,7 +12,7 @@ import (
 // has such a figure, but not if p has too few messages for it: the caller may make p longer.
 func (p *Plan) ParseThreshold(text string) (Threshold, error) {
 	d := &decoder{plan: p, files: []*source{{}}}
-	t, ok := d.threshold(&node{kind: scalarNode, text: text}, "", "")
+	t, ok := d.threshold(&node{Kind: scalarNode, Text: text}, "", "")
 	if ok {
 		if message, hint := d.never(t); message != "" {
 			d.report(span{}, "", message, hint)

@@ -18,15 +18,15 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 		return
 	}
 	const hint = "for example `events: [{at: 5s, members: {fulfilment: 4}}]`"
-	if n.kind != listNode {
-		d.report(n.at, o.sub("events"), fmt.Sprintf("`events` must be a list, found %s", shown(n)), hint)
+	if n.Kind != listNode {
+		d.report(n.At, o.sub("events"), fmt.Sprintf("`events` must be a list, found %s", shown(n)), hint)
 		return
 	}
-	if len(n.items) > maxThings {
-		d.report(n.at, o.sub("events"), fmt.Sprintf("more than %d events", maxThings), "")
+	if len(n.Items) > maxThings {
+		d.report(n.At, o.sub("events"), fmt.Sprintf("more than %d events", maxThings), "")
 		return
 	}
-	for i, item := range n.items {
+	for i, item := range n.Items {
 		p.Events = append(p.Events, d.event(item, fmt.Sprintf("%s.%d", o.sub("events"), i), p)...)
 	}
 	slices.SortStableFunc(p.Events, func(a, b Event) int { return int(min(max(a.At-b.At, -1), 1)) })
@@ -78,23 +78,23 @@ func (d *decoder) deed(o *object, action string, p *Phase) (e Event, ok bool) {
 // membersOf reads `{fulfilment: 4}`; nil without a group.
 func (d *decoder) membersOf(n *node, path string) map[string]int {
 	const hint = "for example `members: {fulfilment: 4}`"
-	if n.kind != mapNode || len(n.entries) == 0 {
-		d.report(n.at, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", shown(n)), hint)
+	if n.Kind != mapNode || len(n.Entries) == 0 {
+		d.report(n.At, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", shown(n)), hint)
 		return nil
 	}
-	o := &object{d: d, path: path, what: "`members`", at: n.at, fields: map[string]*node{}, places: map[string]span{}}
+	o := &object{d: d, path: path, what: "`members`", at: n.At, fields: map[string]*node{}, places: map[string]span{}}
 	all := map[string]int{}
-	for _, e := range n.entries {
-		group := d.consumerAt(e.key, e.at, o.sub(e.key))
+	for _, e := range n.Entries {
+		group := d.consumerAt(e.Key, e.At, o.sub(e.Key))
 		if group == nil {
 			continue
 		}
-		o.fields[e.key], o.places[e.key] = e.value, e.at
+		o.fields[e.Key], o.places[e.Key] = e.Value, e.At
 		if group.Broadcast {
-			o.refuse(e.key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quoted(e.key)), "set `members` only in the group itself")
+			o.refuse(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quoted(e.Key)), "set `members` only in the group itself")
 			continue
 		}
-		all[e.key] = o.integer(e.key, 1, 0, maxInstances)
+		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)
 	}
 	if len(all) == 0 {
 		return nil
@@ -135,7 +135,7 @@ func (d *decoder) group(o *object, hint string) *Consumer {
 	if n == nil {
 		return nil
 	}
-	return d.consumerAt(name, n.at, o.sub("group"))
+	return d.consumerAt(name, n.At, o.sub("group"))
 }
 
 func (d *decoder) rewind(n *node, path string, p *Phase) *Rewind {
@@ -180,7 +180,7 @@ func (d *decoder) phaseBefore(o *object, p *Phase) string {
 		begun = append(begun, q.Name)
 	}
 	if !slices.Contains(begun, name) && !d.torn {
-		d.report(n.at, o.sub("phase"), fmt.Sprintf("no phase %s has begun then", quoted(name)), didYouMean(name, begun))
+		d.report(n.At, o.sub("phase"), fmt.Sprintf("no phase %s has begun then", quoted(name)), didYouMean(name, begun))
 	}
 	return name
 }

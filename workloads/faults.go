@@ -64,7 +64,7 @@ func (d *decoder) target(o *object, key string) string {
 	}
 	target := strings.Join(strings.Fields(text), " ")
 	if !faults.IsTarget(target) {
-		d.report(n.at, o.sub(key), fmt.Sprintf("%s is neither the name of a node nor a role", quoted(text)), targetHint)
+		d.report(n.At, o.sub(key), fmt.Sprintf("%s is neither the name of a node nor a role", quoted(text)), targetHint)
 		return ""
 	}
 	return target

@@ -36,7 +36,7 @@ func (d *decoder) readPhases(o *object) {
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
-	if n := o.fields["phases"]; !d.torn && (n.kind == nullNode || n.kind == mapNode && len(n.entries) == 0) {
+	if n := o.fields["phases"]; !d.torn && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
 		d.report(o.places["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 	}
 	d.checkOrder()

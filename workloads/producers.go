@@ -19,9 +19,9 @@ func (d *decoder) readProducers(o *object) {
 		d.producer[name] = at
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
-	if n := o.fields["producers"]; n == nil || n.kind == nullNode || n.kind == mapNode && len(n.entries) == 0 {
+	if n := o.fields["producers"]; n == nil || n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0 {
 		d.producer[defaultProducer] = o.at
-		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{at: o.at})}
+		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
 
@@ -115,7 +115,7 @@ func (d *decoder) delay(o *object) Delay {
 	}
 	const least = 1e3 // one millisecond
 	most := float64(maxTimer) / 1e3
-	if n.kind == scalarNode {
+	if n.Kind == scalarNode {
 		return Delay{Share: 1, After: Dist{Kind: DistFixed, A: d.quantity(n, o.sub("delay"), "delay", times, least, least, most)}}
 	}
 	f := d.object(n, o.sub("delay"), "`delay`", "delayForm")
@@ -137,7 +137,7 @@ func (d *decoder) transaction(o *object) Transaction {
 	if n == nil {
 		return Transaction{}
 	}
-	if n.kind == scalarNode {
+	if n.Kind == scalarNode {
 		if o.flag("transaction", false) {
 			return Transaction{Commit: 1}
 		}
@@ -195,26 +195,26 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 		}
 		tags = append(tags, Tag{Name: name, Weight: weight})
 	}
-	switch n.kind {
+	switch n.Kind {
 	case scalarNode:
-		add(n.text, n.at, 1)
+		add(n.Text, n.At, 1)
 	case listNode:
-		if len(n.items) > maxThings {
+		if len(n.Items) > maxThings {
 			break // reported below
 		}
-		for _, item := range n.items {
-			if item.kind != scalarNode {
-				d.report(item.at, path, fmt.Sprintf("a %s must be a single value, found %s", what, shown(item)), example)
+		for _, item := range n.Items {
+			if item.Kind != scalarNode {
+				d.report(item.At, path, fmt.Sprintf("a %s must be a single value, found %s", what, shown(item)), example)
 				continue
 			}
-			add(item.text, item.at, 1)
+			add(item.Text, item.At, 1)
 		}
 	case mapNode:
-		if len(n.entries) > maxThings {
+		if len(n.Entries) > maxThings {
 			break
 		}
-		for _, e := range n.entries {
-			add(e.key, e.at, d.weight(e, path, what))
+		for _, e := range n.Entries {
+			add(e.Key, e.At, d.weight(e, path, what))
 		}
 	}
 	d.checkWeights(tags, n, path, what)
@@ -222,11 +222,11 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 }
 
 func (d *decoder) weight(e entry, path, what string) float64 {
-	if e.value.kind == nullNode {
-		d.report(e.at, path+"."+e.key, fmt.Sprintf("%s %s has no weight", what, quoted(e.key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
+	if e.Value.Kind == nullNode {
+		d.report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quoted(e.Key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
 		return 1
 	}
-	return d.quantity(e.value, path+"."+e.key, e.key, shares, 1, 0, 1e6)
+	return d.quantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
 }
 
 func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
@@ -235,10 +235,10 @@ func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
 		sum += t.Weight
 	}
 	if len(tags) > 0 && sum == 0 {
-		d.report(n.at, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
+		d.report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
 	}
-	if max(len(n.items), len(n.entries)) > maxThings {
-		d.report(n.at, path, fmt.Sprintf("more than %d %ss", maxThings, what), "")
+	if max(len(n.Items), len(n.Entries)) > maxThings {
+		d.report(n.At, path, fmt.Sprintf("more than %d %ss", maxThings, what), "")
 	}
 }
 
@@ -261,33 +261,33 @@ func (d *decoder) properties(o *object) []Property {
 	if n == nil {
 		return nil
 	}
-	if n.kind != mapNode {
-		d.report(n.at, o.sub("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", shown(n)), "for example `properties: {region: [cn, us]}`")
+	if n.Kind != mapNode {
+		d.report(n.At, o.sub("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", shown(n)), "for example `properties: {region: [cn, us]}`")
 		return nil
 	}
-	if len(n.entries) > maxProperties {
-		d.report(n.at, o.sub("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
+	if len(n.Entries) > maxProperties {
+		d.report(n.At, o.sub("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
 		return nil
 	}
 	var all []Property
 	// Each property is read like a key of one object.
-	f := &object{d: d, path: o.sub("properties"), what: "`properties`", at: n.at, fields: map[string]*node{}, places: map[string]span{}}
-	for _, e := range n.entries {
-		f.fields[e.key], f.places[e.key] = e.value, e.at
-		if !propertyName.MatchString(e.key) {
-			d.report(e.at, f.sub(e.key), fmt.Sprintf("a property cannot be called %s", quoted(e.key)), "use letters, digits and `._-`, a letter first, at most 64")
-		} else if slices.Contains(ownProperties, e.key) {
-			d.report(e.at, f.sub(e.key), fmt.Sprintf("%s is a property of RocketMQ's own", quoted(e.key)), "choose another name")
+	f := &object{d: d, path: o.sub("properties"), what: "`properties`", at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	for _, e := range n.Entries {
+		f.fields[e.Key], f.places[e.Key] = e.Value, e.At
+		if !propertyName.MatchString(e.Key) {
+			d.report(e.At, f.sub(e.Key), fmt.Sprintf("a property cannot be called %s", quoted(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
+		} else if slices.Contains(ownProperties, e.Key) {
+			d.report(e.At, f.sub(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quoted(e.Key)), "choose another name")
 		}
-		if v := f.value(e.key); v != nil {
-			all = append(all, d.property(f, e.key, v))
+		if v := f.value(e.Key); v != nil {
+			all = append(all, d.property(f, e.Key, v))
 		}
 	}
 	return all
 }
 
 func (d *decoder) property(f *object, key string, v *node) Property {
-	if v.kind == mapNode && isDistribution(v) {
+	if v.Kind == mapNode && isDistribution(v) {
 		return Property{Name: key, Number: d.dist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
 	}
 	const most = 255
@@ -297,7 +297,7 @@ func (d *decoder) property(f *object, key string, v *node) Property {
 		}
 	})
 	if len(values) == 0 && len(d.errs.List) == 0 {
-		d.report(v.at, f.sub(key), fmt.Sprintf("property %s has no value", quoted(key)), "for example `[cn, us]`")
+		d.report(v.At, f.sub(key), fmt.Sprintf("property %s has no value", quoted(key)), "for example `[cn, us]`")
 	}
 	return Property{Name: key, Values: values}
 }
@@ -305,7 +305,7 @@ func (d *decoder) property(f *object, key string, v *node) Property {
 // isDistribution reports whether n is a distribution, and not a mapping from values to
 // shares.
 func isDistribution(n *node) bool {
-	return slices.ContainsFunc(n.entries, func(e entry) bool {
-		return nearest(e.key, []string{"distribution"}) != "" || slices.ContainsFunc(telling, func(t tell) bool { return t.key == e.key })
+	return slices.ContainsFunc(n.Entries, func(e entry) bool {
+		return nearest(e.Key, []string{"distribution"}) != "" || slices.ContainsFunc(telling, func(t tell) bool { return t.key == e.Key })
 	})
 }

@@ -27,7 +27,7 @@ func (d *decoder) timesOf(o *object, path string, p *Phase) []time.Duration {
 	draw := newDraw(d.plan.Seed, path)
 	next := d.scaled(draw.time(at))
 	if p.Duration > 0 && next > p.Duration {
-		d.report(o.fields["at"].at, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", shownTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
+		d.report(o.fields["at"].At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", shownTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
 		return nil
 	}
 	all := []time.Duration{next}
@@ -50,8 +50,8 @@ func (d *decoder) timesOf(o *object, path string, p *Phase) []time.Duration {
 // shownTime returns a time as it was written or, for a distribution, the time that was
 // drawn.
 func shownTime(n *node, drawn time.Duration) string {
-	if n.kind == scalarNode {
-		return quoted(n.text)
+	if n.Kind == scalarNode {
+		return quoted(n.Text)
 	}
 	return fmt.Sprintf("the time drawn, %s,", drawn)
 }
@@ -60,7 +60,7 @@ func shownTime(n *node, drawn time.Duration) string {
 func (d *decoder) drawn(o *object) bool {
 	return slices.ContainsFunc([]string{"at", "every"}, func(key string) bool {
 		n := o.fields[key]
-		return n != nil && n.kind == mapNode
+		return n != nil && n.Kind == mapNode
 	})
 }
 

@@ -68,14 +68,14 @@ var (
 // workload reads the whole tree into d.plan.
 func (d *decoder) workload(root *node) {
 	o := d.object(root, "", "the workload", "")
-	if root.kind != mapNode && root.kind != nullNode {
+	if root.Kind != mapNode && root.Kind != nullNode {
 		return
 	}
-	if n := o.fields["extends"]; n != nil && n.at.set > 0 {
+	if n := o.fields["extends"]; n != nil && n.At.Set > 0 {
 		d.report(o.places["extends"], "extends", "`extends` cannot be set", "write it into the file")
 	}
 	if name, n := o.text("name"); n != nil {
-		d.checkName(name, n.at, "name", "a workload's name", plainName)
+		d.checkName(name, n.At, "name", "a workload's name", plainName)
 		d.plan.Name = name
 	}
 	if text, n := o.text("description"); n != nil {
@@ -113,7 +113,7 @@ func (d *decoder) readTopics(o *object) {
 		d.plan.Topics = append(d.plan.Topics, Topic{Name: name, Queues: t.integer("queues", defaultQueues, 1, maxQueues)})
 		d.topics = append(d.topics, name)
 	})
-	if n := o.fields["topics"]; n != nil && n.kind != mapNode && n.kind != nullNode {
+	if n := o.fields["topics"]; n != nil && n.Kind != mapNode && n.Kind != nullNode {
 		d.topicsBroken = true
 	} else if len(d.topics) == 0 {
 		d.plan.Topics = []Topic{{Name: defaultTopic, Queues: defaultQueues}}
@@ -136,7 +136,7 @@ func (d *decoder) topicOf(o *object) string {
 			hint = fmt.Sprintf("declare it: `topics: {%s: {queues: %d}}`", printable(name), defaultQueues)
 		}
 		if !d.torn && !d.topicsBroken {
-			d.report(n.at, o.sub("topic"), fmt.Sprintf("there is no topic %s", quoted(name)), hint)
+			d.report(n.At, o.sub("topic"), fmt.Sprintf("there is no topic %s", quoted(name)), hint)
 		}
 		return ""
 	}
@@ -146,24 +146,24 @@ func (d *decoder) topicOf(o *object) string {
 // readBroker reads settings for brokers that the run starts.
 func (d *decoder) readBroker(o *object) {
 	n := o.fields["broker"]
-	if n == nil || n.kind == nullNode {
+	if n == nil || n.Kind == nullNode {
 		return
 	}
-	if n.kind != mapNode {
-		d.report(n.at, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", shown(n)), "for example `broker: {flushDiskType: SYNC_FLUSH}`")
+	if n.Kind != mapNode {
+		d.report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", shown(n)), "for example `broker: {flushDiskType: SYNC_FLUSH}`")
 		return
 	}
-	for _, e := range n.entries {
-		path := "broker." + e.key
+	for _, e := range n.Entries {
+		path := "broker." + e.Key
 		switch {
-		case !brokerKey.MatchString(e.key):
-			d.report(e.at, path, fmt.Sprintf("a setting of a broker cannot be called %s", quoted(e.key)), "use the key of Java's configuration, for example `flushDiskType`")
-		case e.value.kind != scalarNode:
-			d.report(e.at, path, fmt.Sprintf("%s must be a single value, found %s", quoted(e.key), shown(e.value)), "")
-		case strings.ContainsAny(e.value.text, "\n\r\x00"):
-			d.report(e.value.at, path, fmt.Sprintf("the value of %s must be one line", quoted(e.key)), "")
+		case !brokerKey.MatchString(e.Key):
+			d.report(e.At, path, fmt.Sprintf("a setting of a broker cannot be called %s", quoted(e.Key)), "use the key of Java's configuration, for example `flushDiskType`")
+		case e.Value.Kind != scalarNode:
+			d.report(e.At, path, fmt.Sprintf("%s must be a single value, found %s", quoted(e.Key), shown(e.Value)), "")
+		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
+			d.report(e.Value.At, path, fmt.Sprintf("the value of %s must be one line", quoted(e.Key)), "")
 		default:
-			d.setBroker(e.key, e.value.text)
+			d.setBroker(e.Key, e.Value.Text)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (d *decoder) apply(root *node) {
 	for i, set := range d.sets {
 		path, text, found := strings.Cut(set, "=")
 		width := utf8.RuneCountInString(set)
-		start := span{set: i + 1, column: len(setPrefix) + 1, width: max(width, 1)}
+		start := span{Set: i + 1, Column: len(setPrefix) + 1, Width: max(width, 1)}
 		if !found || strings.TrimSpace(path) == "" {
 			d.report(start, "", "expected `path=value`", "for example `--set phases.rush.arrivals.rate=5000/s` or `--set seed=7`")
 			continue
@@ -63,14 +63,14 @@ type setter struct {
 // variable turns `peak` into `vars.peak` if there is such a variable. It returns false
 // if the user meant a variable that does not exist.
 func (s *setter) variable(root *node) bool {
-	vars := root.get("vars")
+	vars := root.Get("vars")
 	name := s.parts[0]
-	if len(s.parts) > 1 || vars == nil || vars.kind != mapNode || slices.Contains(keysOf(""), name) {
+	if len(s.parts) > 1 || vars == nil || vars.Kind != mapNode || slices.Contains(keysOf(""), name) {
 		return true
 	}
 	var names []string
-	for _, e := range vars.entries {
-		names = append(names, e.key)
+	for _, e := range vars.Entries {
+		names = append(names, e.Key)
 	}
 	near := nearest(name, names)
 	switch {
@@ -89,7 +89,7 @@ func (s *setter) at(k int) span {
 	for _, p := range s.parts[min(s.lead, k):k] {
 		column += utf8.RuneCountInString(p) + 1
 	}
-	return span{set: s.set, column: column, width: max(utf8.RuneCountInString(s.parts[k]), 1)}
+	return span{Set: s.set, Column: column, Width: max(utf8.RuneCountInString(s.parts[k]), 1)}
 }
 
 func (s *setter) path(k int) string { return strings.Join(s.parts[:k+1], ".") }
@@ -97,13 +97,13 @@ func (s *setter) path(k int) string { return strings.Join(s.parts[:k+1], ".") }
 // descend goes from n into the k-th part of the path.
 func (s *setter) descend(n *node, k int) {
 	part := s.parts[k]
-	if n.kind == nullNode {
-		n.kind = mapNode
+	if n.Kind == nullNode {
+		n.Kind = mapNode
 		if k > 0 && part == "0" && !ownNames(s.parts[k-1]) {
-			n.kind = listNode
+			n.Kind = listNode
 		}
 	}
-	switch n.kind {
+	switch n.Kind {
 	case scalarNode:
 		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inDemand(k) {
 			s.d.report(s.at(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quoted(s.path(k-1)), quoted(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
@@ -131,47 +131,47 @@ func (s *setter) expand(n *node, k int) {
 		key = "rate"
 	}
 	old := *n
-	*n = node{kind: mapNode, at: old.at}
+	*n = node{Kind: mapNode, At: old.At}
 	if key == "value" {
-		n.entries = append(n.entries, entry{"distribution", old.at, &node{kind: scalarNode, at: old.at, text: string(DistFixed)}})
+		n.Entries = append(n.Entries, entry{"distribution", old.At, &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
 	}
-	n.entries = append(n.entries, entry{key, old.at, &old})
+	n.Entries = append(n.Entries, entry{key, old.At, &old})
 }
 
 // into sets or descends into the key of a mapping.
 func (s *setter) into(n *node, k int) {
 	part := s.parts[k]
-	if k == 1 && namedSections[s.parts[0]] != "" && n.index(part) < 0 && len(n.entries) > 0 {
+	if k == 1 && namedSections[s.parts[0]] != "" && n.Index(part) < 0 && len(n.Entries) > 0 {
 		var names []string
-		for _, e := range n.entries {
-			names = append(names, e.key)
+		for _, e := range n.Entries {
+			names = append(names, e.Key)
 		}
 		s.d.report(s.at(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quoted(part)), didYouMean(part, names))
 		return
 	}
 	if isForm(part) && s.inDemand(k) {
-		n.entries = slices.DeleteFunc(n.entries, func(e entry) bool { return excludes(part, e.key) })
+		n.Entries = slices.DeleteFunc(n.Entries, func(e entry) bool { return excludes(part, e.Key) })
 	}
-	i := n.index(part)
+	i := n.Index(part)
 	if i < 0 {
-		n.entries = append(n.entries, entry{part, s.at(k), &node{at: s.at(k)}})
-		i = len(n.entries) - 1
+		n.Entries = append(n.Entries, entry{part, s.at(k), &node{At: s.at(k)}})
+		i = len(n.Entries) - 1
 	}
-	s.step(n.entries[i].value, k)
+	s.step(n.Entries[i].Value, k)
 }
 
 // intoList sets or descends into an element of a list, or adds one at its end.
 func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
-	if err != nil || i < 0 || i > len(n.items) {
-		s.d.report(s.at(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quoted(s.path(k-1)), plural(len(n.items), "element"), quoted(s.parts[k])),
-			fmt.Sprintf("places count from 0; %d adds one", len(n.items)))
+	if err != nil || i < 0 || i > len(n.Items) {
+		s.d.report(s.at(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quoted(s.path(k-1)), plural(len(n.Items), "element"), quoted(s.parts[k])),
+			fmt.Sprintf("places count from 0; %d adds one", len(n.Items)))
 		return
 	}
-	if i == len(n.items) {
-		n.items = append(n.items, &node{at: s.at(k)})
+	if i == len(n.Items) {
+		n.Items = append(n.Items, &node{At: s.at(k)})
 	}
-	s.step(n.items[i], k)
+	s.step(n.Items[i], k)
 }
 
 func (s *setter) step(n *node, k int) {
@@ -191,13 +191,13 @@ func written(root *node) string {
 
 func (n *node) write(b *strings.Builder, indent string) {
 	switch {
-	case n.kind == mapNode && len(n.entries) > 0:
-		for _, e := range n.entries {
-			b.WriteString(indent + scalarText(e.key, false) + ":")
-			e.value.writeBelow(b, indent)
+	case n.Kind == mapNode && len(n.Entries) > 0:
+		for _, e := range n.Entries {
+			b.WriteString(indent + scalarText(e.Key, false) + ":")
+			e.Value.writeBelow(b, indent)
 		}
-	case n.kind == listNode && len(n.items) > 0:
-		for _, item := range n.items {
+	case n.Kind == listNode && len(n.Items) > 0:
+		for _, item := range n.Items {
 			b.WriteString(indent + "-")
 			item.writeBelow(b, indent)
 		}
@@ -206,13 +206,13 @@ func (n *node) write(b *strings.Builder, indent string) {
 
 func (n *node) writeBelow(b *strings.Builder, indent string) {
 	switch {
-	case n.kind == nullNode:
+	case n.Kind == nullNode:
 		b.WriteString("\n")
-	case n.kind == scalarNode:
-		b.WriteString(" " + scalarText(n.text, n.quoted) + "\n")
-	case n.kind == mapNode && len(n.entries) == 0:
+	case n.Kind == scalarNode:
+		b.WriteString(" " + scalarText(n.Text, n.Quoted) + "\n")
+	case n.Kind == mapNode && len(n.Entries) == 0:
 		b.WriteString(" {}\n")
-	case n.kind == listNode && len(n.items) == 0:
+	case n.Kind == listNode && len(n.Items) == 0:
 		b.WriteString(" []\n")
 	default:
 		b.WriteString("\n")

@@ -53,18 +53,18 @@ func (d *decoder) read(src *source, text []byte) *node {
 	plain := strings.ReplaceAll(string(text), "\r\n", "\n")
 	src.lines = strings.Split(plain, "\n")
 	root := d.readText(plain)
-	if root == nil || root.kind != mapNode {
+	if root == nil || root.Kind != mapNode {
 		return root
 	}
-	i := root.index("extends")
+	i := root.Index("extends")
 	if i < 0 {
 		return root
 	}
-	base := root.entries[i].value
-	if base.kind == nullNode {
-		base.at = root.entries[i].at
+	base := root.Entries[i].Value
+	if base.Kind == nullNode {
+		base.At = root.Entries[i].At
 	}
-	root.entries = slices.Delete(root.entries, i, i+1)
+	root.Entries = slices.Delete(root.Entries, i, i+1)
 	d.rewritten = true
 	return d.extend(src, root, base)
 }
@@ -72,24 +72,24 @@ func (d *decoder) read(src *source, text []byte) *node {
 // extend reads the file with this name, and merges root over it.
 func (d *decoder) extend(src *source, root, name *node) *node {
 	refuse := func(message, hint string) *node {
-		d.report(name.at, "extends", message, hint)
+		d.report(name.At, "extends", message, hint)
 		d.torn = true // things that seem to be missing may be there
 		return root
 	}
 	switch {
-	case name.kind == nullNode:
+	case name.Kind == nullNode:
 		return refuse("`extends` has no value", "write the name of a workload, or leave out the key")
-	case name.kind != scalarNode:
+	case name.Kind != scalarNode:
 		return refuse(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, shown(name)), "one file extends one other")
-	case strings.Contains(name.text, "${"):
+	case strings.Contains(name.Text, "${"):
 		return refuse("`extends` cannot use variables", "write the name out")
 	}
-	base, text, err := findBase(src, name.text)
+	base, text, err := findBase(src, name.Text)
 	if err != nil {
 		return refuse(err.Error(), "")
 	}
 	if base == nil {
-		return refuse(fmt.Sprintf("there is no workload %s to extend", quoted(name.text)), didYouMean(strings.TrimSuffix(path.Base(name.text), ".yaml"), libraryNames()))
+		return refuse(fmt.Sprintf("there is no workload %s to extend", quoted(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
 	}
 	for _, f := range d.files {
 		if f.id == base.id {
@@ -189,35 +189,35 @@ func libraryNames() []string {
 // merged merges over into under: mappings key by key, anything else as a whole. A key
 // without a value removes the one in under.
 func merged(under, over *node, key string) *node {
-	if under.kind != mapNode || over.kind != mapNode || !ownNames(key) && otherKind(under, over) {
+	if under.Kind != mapNode || over.Kind != mapNode || !ownNames(key) && otherKind(under, over) {
 		return over
 	}
-	out := &node{kind: mapNode, at: over.at, entries: slices.Clone(under.entries)}
-	if i := slices.IndexFunc(over.entries, func(e entry) bool { return isForm(e.key) }); key == "arrivals" && i >= 0 {
-		out.entries = slices.DeleteFunc(out.entries, func(e entry) bool { return over.index(e.key) < 0 && excludes(over.entries[i].key, e.key) })
+	out := &node{Kind: mapNode, At: over.At, Entries: slices.Clone(under.Entries)}
+	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isForm(e.Key) }); key == "arrivals" && i >= 0 {
+		out.Entries = slices.DeleteFunc(out.Entries, func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
 	}
 	next := -1 // where a new key goes; not known yet
-	for _, e := range over.entries {
-		i := out.index(e.key)
+	for _, e := range over.Entries {
+		i := out.Index(e.Key)
 		switch {
 		case i < 0:
 			if next < 0 {
 				next = lastPlace(out, key)
 			}
-			out.entries = slices.Insert(out.entries, next, e)
+			out.Entries = slices.Insert(out.Entries, next, e)
 			next++
-		case e.value.kind == nullNode:
-			out.entries = slices.Delete(out.entries, i, i+1)
+		case e.Value.Kind == nullNode:
+			out.Entries = slices.Delete(out.Entries, i, i+1)
 			next = i
 		default:
-			below := e.key
+			below := e.Key
 			switch {
-			case key == "arrivals" && !isForm(e.key):
+			case key == "arrivals" && !isForm(e.Key):
 				below = key // arrivals of one producer group
 			case ownNames(key):
 				below = "" // a name, even if it looks like a key of the language
 			}
-			out.entries[i] = entry{e.key, e.at, merged(out.entries[i].value, e.value, below)}
+			out.Entries[i] = entry{e.Key, e.At, merged(out.Entries[i].Value, e.Value, below)}
 			next = i + 1
 		}
 	}
@@ -228,7 +228,7 @@ func merged(under, over *node, key string) *node {
 // be merged.
 func otherKind(under, over *node) bool {
 	for _, key := range []string{"kind", "distribution"} {
-		if a, b := under.get(key), over.get(key); b != nil && (a == nil || a.text != b.text) {
+		if a, b := under.Get(key), over.Get(key); b != nil && (a == nil || a.Text != b.Text) {
 			return true
 		}
 	}
@@ -250,12 +250,12 @@ func ownNames(key string) bool {
 
 // lastPlace returns where a new key goes: to the end or, for a phase, before the drain.
 func lastPlace(n *node, key string) int {
-	last := len(n.entries) - 1
+	last := len(n.Entries) - 1
 	if key != "phases" || last < 0 {
 		return last + 1
 	}
-	e := n.entries[last]
-	if flag := e.value.get("drain"); flag != nil && flag.text == "true" || flag == nil && e.key == "drain" {
+	e := n.Entries[last]
+	if flag := e.Value.Get("drain"); flag != nil && flag.Text == "true" || flag == nil && e.Key == "drain" {
 		return last
 	}
 	return last + 1
@@ -267,18 +267,18 @@ const maxData = 64 << 20
 // beside finds the file that n names, relative to the workload file that n is in. It
 // changes the name so that it is also right in the merged text.
 func (d *decoder) beside(n *node) string {
-	if filepath.IsAbs(n.text) {
-		return n.text
+	if filepath.IsAbs(n.Text) {
+		return n.Text
 	}
 	home := d.files[0].dir
-	if n.at.set > 0 || n.at.file == 0 {
-		return filepath.Join(home, n.text)
+	if n.At.Set > 0 || n.At.File == 0 {
+		return filepath.Join(home, n.Text)
 	}
-	where := filepath.Join(d.files[n.at.file].dir, n.text)
+	where := filepath.Join(d.files[n.At.File].dir, n.Text)
 	if rel, err := filepath.Rel(home, where); err == nil {
-		n.text = rel
+		n.Text = rel
 	} else if abs, err := filepath.Abs(where); err == nil {
-		n.text = abs
+		n.Text = abs
 	}
 	return where
 }
@@ -297,24 +297,24 @@ func openRegular(name string) (*os.File, error) {
 
 // data reads the file from which bodies are taken.
 func (d *decoder) data(n *node, path string) []byte {
-	if n.text == "" || strings.ContainsRune(n.text, 0) {
-		d.report(n.at, path, "`path` is empty", "write the name of a file, relative to the workload")
+	if n.Text == "" || strings.ContainsRune(n.Text, 0) {
+		d.report(n.At, path, "`path` is empty", "write the name of a file, relative to the workload")
 		return nil
 	}
 	f, err := openRegular(d.beside(n))
 	if err != nil {
-		d.report(n.at, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.text), reason(err)), "the name is relative to the workload file")
+		d.report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.Text), reason(err)), "the name is relative to the workload file")
 		return nil
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxData+1))
 	switch {
 	case err != nil:
-		d.report(n.at, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.text), reason(err)), "")
+		d.report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.Text), reason(err)), "")
 	case len(data) > maxData:
-		d.report(n.at, path, fmt.Sprintf("%s has more than %d MiB", quoted(n.text), maxData>>20), "a part of it is enough")
+		d.report(n.At, path, fmt.Sprintf("%s has more than %d MiB", quoted(n.Text), maxData>>20), "a part of it is enough")
 	case len(data) == 0:
-		d.report(n.at, path, fmt.Sprintf("%s is empty", quoted(n.text)), "")
+		d.report(n.At, path, fmt.Sprintf("%s is empty", quoted(n.Text)), "")
 	default:
 		return data
 	}

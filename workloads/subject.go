@@ -23,8 +23,8 @@ type subject struct {
 func (s *subject) bad(part, message, hint string) bool {
 	at := s.d.within(s.n, 0, s.text)
 	if i := strings.Index("."+s.text+".", "."+part+"."); i >= 0 {
-		at.column += len([]rune(s.text[:i]))
-		at.width = len([]rune(part))
+		at.Column += len([]rune(s.text[:i]))
+		at.Width = len([]rune(part))
 	}
 	s.d.report(at, s.path, message, hint)
 	return false

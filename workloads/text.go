@@ -128,7 +128,7 @@ func (d *decoder) untabbed(lines []string) []string {
 		body := strings.TrimLeft(line, " \t")
 		head := line[:len(line)-len(body)]
 		if tab := strings.IndexByte(head, '\t'); tab >= 0 && strings.TrimSpace(body) != "" {
-			d.report(span{file: d.file, line: i + 1, column: tab + 1, width: 1}, "", "a tab indents this line", "YAML is indented with spaces")
+			d.report(span{File: d.file, Line: i + 1, Column: tab + 1, Width: 1}, "", "a tab indents this line", "YAML is indented with spaces")
 			d.torn = true
 			out[i] = strings.Repeat(" ", above) + body
 			d.current().shift[i+1] = above - len(head)
@@ -147,7 +147,7 @@ func (d *decoder) untabbed(lines []string) []string {
 // closed, at that bracket.
 func (d *decoder) syntaxError(err error, tokens token.Tokens, place func(span) span) {
 	var se *yaml.SyntaxError
-	at, message := span{line: 1, column: 1, width: 1}, err.Error()
+	at, message := span{Line: 1, Column: 1, Width: 1}, err.Error()
 	if errors.As(err, &se) {
 		message = se.Message
 		if se.Token != nil && se.Token.Position != nil {
@@ -161,8 +161,8 @@ func (d *decoder) syntaxError(err error, tokens token.Tokens, place func(span) s
 		return
 	}
 	lines := d.current().lines
-	if at.line <= len(lines) && at.line > 0 && tightColon.MatchString(lines[at.line-1]) {
-		d.tight(place(at), strings.TrimSpace(lines[at.line-1]))
+	if at.Line <= len(lines) && at.Line > 0 && tightColon.MatchString(lines[at.Line-1]) {
+		d.tight(place(at), strings.TrimSpace(lines[at.Line-1]))
 		return
 	}
 	d.report(place(at), "", "not valid YAML: "+printable(message), syntaxHint(message))
@@ -181,7 +181,7 @@ func (d *decoder) last() *Error { return d.errs.List[len(d.errs.List)-1] }
 func unclosed(tokens token.Tokens, at span) *token.Token {
 	var open []*token.Token
 	for _, tk := range tokens {
-		if p := tk.Position; p.Line > at.line || p.Line == at.line && p.Column > at.column {
+		if p := tk.Position; p.Line > at.Line || p.Line == at.Line && p.Column > at.Column {
 			break
 		}
 		switch tk.Type {
@@ -199,14 +199,14 @@ func unclosed(tokens token.Tokens, at span) *token.Token {
 
 // checkText refuses data that is not text. It reports at most one mistake.
 func (d *decoder) checkText(text []byte) bool {
-	start := span{file: d.file, line: 1, column: 1, width: 1}
+	start := span{File: d.file, Line: 1, Column: 1, Width: 1}
 	switch {
 	case len(text) > maxFileSize:
-		d.report(span{file: d.file}, "", fmt.Sprintf("the file has more than %d KiB", maxFileSize>>10), "a workload is a page of text; is this the right file?")
+		d.report(span{File: d.file}, "", fmt.Sprintf("the file has more than %d KiB", maxFileSize>>10), "a workload is a page of text; is this the right file?")
 	case len(bytes.TrimSpace(text)) == 0:
-		d.report(span{file: d.file}, "", "the file is empty", "a workload needs at least `phases:` with one phase")
+		d.report(span{File: d.file}, "", "the file is empty", "a workload needs at least `phases:` with one phase")
 	case bytes.IndexByte(text, 0) >= 0:
-		d.report(span{file: d.file}, "", "the file is not text", "a workload is a YAML file; is this the right one?")
+		d.report(span{File: d.file}, "", "the file is not text", "a workload is a YAML file; is this the right one?")
 	case !utf8.Valid(text):
 		d.report(d.invalidUTF8(text), "", "the file is not UTF-8", "save it as UTF-8")
 	case bytes.HasPrefix(text, []byte("\ufeff")):
@@ -218,15 +218,15 @@ func (d *decoder) checkText(text []byte) bool {
 }
 
 func (d *decoder) invalidUTF8(text []byte) span {
-	at := span{file: d.file, line: 1, column: 1, width: 1}
+	at := span{File: d.file, Line: 1, Column: 1, Width: 1}
 	for len(text) > 0 {
 		r, n := utf8.DecodeRune(text)
 		if r == utf8.RuneError && n == 1 {
 			break
 		}
-		at.column++
+		at.Column++
 		if r == '\n' {
-			at.line, at.column = at.line+1, 1
+			at.Line, at.Column = at.Line+1, 1
 		}
 		text = text[n:]
 	}

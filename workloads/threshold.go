@@ -60,29 +60,29 @@ func (d *decoder) readThresholds(o *object) {
 
 func (d *decoder) thresholds(a asked) {
 	n := a.list
-	if n.kind == nullNode {
+	if n.Kind == nullNode {
 		return
 	}
-	if n.kind != listNode {
-		d.report(n.at, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", shown(n)), "for example `- rush.send.p99 <= 50ms`")
+	if n.Kind != listNode {
+		d.report(n.At, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", shown(n)), "for example `- rush.send.p99 <= 50ms`")
 		return
 	}
-	if len(n.items)+len(d.plan.Thresholds) > maxThings {
-		d.report(n.at, a.path, fmt.Sprintf("more than %d thresholds", maxThings), "")
+	if len(n.Items)+len(d.plan.Thresholds) > maxThings {
+		d.report(n.At, a.path, fmt.Sprintf("more than %d thresholds", maxThings), "")
 		return
 	}
-	for i, item := range n.items {
+	for i, item := range n.Items {
 		path := fmt.Sprintf("%s.%d", a.path, i)
-		if item.kind != scalarNode {
-			d.report(item.at, path, fmt.Sprintf("a threshold must be a single line, found %s", shown(item)), "for example `- rush.send.p99 <= 50ms`")
+		if item.Kind != scalarNode {
+			d.report(item.At, path, fmt.Sprintf("a threshold must be a single line, found %s", shown(item)), "for example `- rush.send.p99 <= 50ms`")
 			continue
 		}
-		if item.broken {
+		if item.Broken {
 			continue // it uses an unknown variable
 		}
 		if t, ok := d.threshold(item, path, a.phase); ok {
 			d.plan.Thresholds = append(d.plan.Thresholds, t)
-			d.cues = append(d.cues, cue{item.at, path})
+			d.cues = append(d.cues, cue{item.At, path})
 		}
 	}
 }
@@ -90,10 +90,10 @@ func (d *decoder) thresholds(a asked) {
 // threshold reads one line, `[phase.][group.][operation.]metric <= value [per
 // window]` or `fault.gap <= time`. In a phase the line is about that phase.
 func (d *decoder) threshold(n *node, path, phase string) (Threshold, bool) {
-	t := Threshold{Text: strings.Join(strings.Fields(n.text), " "), Phase: phase}
-	m := thresholdForm.FindStringSubmatch(n.text)
+	t := Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
+	m := thresholdForm.FindStringSubmatch(n.Text)
 	if m == nil {
-		d.report(n.at, path, fmt.Sprintf("%s is not a threshold", quoted(n.text)), "for example `rush.send.p99 <= 50ms` or `lost == 0`")
+		d.report(n.At, path, fmt.Sprintf("%s is not a threshold", quoted(n.Text)), "for example `rush.send.p99 <= 50ms` or `lost == 0`")
 		return t, false
 	}
 	if t.Cmp = m[2]; !slices.Contains(comparisons, t.Cmp) {
@@ -126,9 +126,9 @@ func cutWindow(text string) (value, window string, found bool) {
 // window reads the length of the windows of t.
 func (d *decoder) window(n *node, path, text string, t *Threshold) bool {
 	refuse := func(message, hint string) bool {
-		at := n.at
+		at := n.At
 		if text != "" {
-			at = d.within(n, strings.LastIndex(n.text, text), text)
+			at = d.within(n, strings.LastIndex(n.Text, text), text)
 		}
 		d.report(at, path, message, hint)
 		return false
@@ -167,16 +167,16 @@ func (d *decoder) lengthOf(phase string) (length time.Duration) {
 
 // within returns the place of a part of a plain scalar on one line: the first one from a byte on.
 func (d *decoder) within(n *node, from int, part string) span {
-	at := n.at
-	i := strings.Index(n.text[from:], part)
-	if i < 0 || at.set == 0 && n.quoted && strings.ContainsAny(n.text, "\n\\") {
+	at := n.At
+	i := strings.Index(n.Text[from:], part)
+	if i < 0 || at.Set == 0 && n.Quoted && strings.ContainsAny(n.Text, "\n\\") {
 		return at
 	}
-	at.column += len([]rune(n.text[:from+i]))
-	if n.quoted {
-		at.column++
+	at.Column += len([]rune(n.Text[:from+i]))
+	if n.Quoted {
+		at.Column++
 	}
-	at.width = max(len([]rune(part)), 1)
+	at.Width = max(len([]rune(part)), 1)
 	return at
 }
 
@@ -194,9 +194,9 @@ func (d *decoder) limit(n *node, path, text string, t *Threshold) bool {
 	case t.Metric == "errorRate":
 		m, t.Unit = shares, "ratio"
 	}
-	at := n.at
+	at := n.At
 	if text != "" {
-		at = d.within(n, strings.Index(n.text, t.Cmp)+len(t.Cmp), text)
+		at = d.within(n, strings.Index(n.Text, t.Cmp)+len(t.Cmp), text)
 	}
 	v, err := m.parse(text)
 	if err != nil {
@@ -221,11 +221,11 @@ const MinInterval = 100 * time.Millisecond
 func (d *decoder) readLimits(o *object) {
 	d.plan.Limits = Limits{LatenessP99: defaultLateness, DropShare: defaultDropShare, Interval: defaultInterval}
 	n := o.fields["limits"]
-	if n == nil || n.kind == nullNode {
+	if n == nil || n.Kind == nullNode {
 		return
 	}
-	if n.kind == mapNode {
-		n.at = o.places["limits"]
+	if n.Kind == mapNode {
+		n.At = o.places["limits"]
 	}
 	l := d.object(n, "limits", "`limits`", "limits")
 	d.plan.Limits = Limits{

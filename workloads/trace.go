@@ -27,23 +27,23 @@ func (d *decoder) trace(n *node, path string, length time.Duration) []time.Durat
 		return nil
 	}
 	refuse := func(message, hint string) []time.Duration {
-		d.report(file.at, o.sub("file"), message, hint)
+		d.report(file.At, o.sub("file"), message, hint)
 		return nil
 	}
-	if file.text == "" || strings.ContainsRune(file.text, 0) {
+	if file.Text == "" || strings.ContainsRune(file.Text, 0) {
 		return refuse("`file` is empty", hint)
 	}
 	f, err := openRegular(d.beside(file))
 	if err != nil {
-		return refuse(fmt.Sprintf("%s cannot be read: %s", quoted(file.text), reason(err)), "the name is relative to the workload file")
+		return refuse(fmt.Sprintf("%s cannot be read: %s", quoted(file.Text), reason(err)), "the name is relative to the workload file")
 	}
 	defer f.Close()
 	times, err := readTrace(f, speed, length)
 	switch {
 	case err != nil:
-		return refuse(fmt.Sprintf("%s: %s", quoted(file.text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
+		return refuse(fmt.Sprintf("%s: %s", quoted(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
 	case len(times) == 0 && length > 0:
-		return refuse(fmt.Sprintf("%s has no arrivals within the phase", quoted(file.text)), "")
+		return refuse(fmt.Sprintf("%s has no arrivals within the phase", quoted(file.Text)), "")
 	}
 	return times
 }

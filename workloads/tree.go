@@ -33,34 +33,34 @@ func (k nodeKind) String() string {
 
 // span is a place in one of the files, or in a --set. set is 0 for a file, and
 // otherwise the number of the --set.
-type span struct{ set, file, line, column, width int }
+type span struct{ Set, File, Line, Column, Width int }
 
 // node is a YAML value. The language has no anchors, tags or types.
 type node struct {
-	kind    nodeKind
-	at      span
-	text    string // scalar: its text without quotes
-	quoted  bool   // it was in quotes, and has to be when it is written again
-	broken  bool   // a mistake in it has been reported
-	entries []entry
-	items   []*node
+	Kind    nodeKind
+	At      span
+	Text    string // scalar: its text without quotes
+	Quoted  bool   // it was in quotes, and has to be when it is written again
+	Broken  bool   // a mistake in it has been reported
+	Entries []entry
+	Items   []*node
 }
 
 type entry struct {
-	key   string
-	at    span
-	value *node
+	Key   string
+	At    span
+	Value *node
 }
 
-func (n *node) get(key string) *node {
-	if i := n.index(key); i >= 0 {
-		return n.entries[i].value
+func (n *node) Get(key string) *node {
+	if i := n.Index(key); i >= 0 {
+		return n.Entries[i].Value
 	}
 	return nil
 }
 
-func (n *node) index(key string) int {
-	return slices.IndexFunc(n.entries, func(e entry) bool { return e.key == key })
+func (n *node) Index(key string) int {
+	return slices.IndexFunc(n.Entries, func(e entry) bool { return e.Key == key })
 }
 
 // parseTree parses one YAML document. If text is the value of a --set, set and column
@@ -68,9 +68,9 @@ func (n *node) index(key string) int {
 // read.
 func (d *decoder) parseTree(text string, set, column int) *node {
 	place := func(at span) span {
-		at.set, at.file = set, d.file
+		at.Set, at.File = set, d.file
 		if set > 0 {
-			at.line, at.column = 0, at.column+column-1
+			at.Line, at.Column = 0, at.Column+column-1
 		}
 		return at
 	}
@@ -84,10 +84,10 @@ func (d *decoder) parseTree(text string, set, column int) *node {
 		return nil
 	}
 	if len(file.Docs) == 0 || file.Docs[0].Body == nil {
-		return &node{at: place(span{line: 1, column: 1, width: 1})}
+		return &node{At: place(span{Line: 1, Column: 1, Width: 1})}
 	}
 	b := treeBuilder{d: d, place: place}
-	return b.build(file.Docs[0].Body, place(span{line: 1, column: 1, width: 1}), 0)
+	return b.build(file.Docs[0].Body, place(span{Line: 1, Column: 1, Width: 1}), 0)
 }
 
 // parseTokens turns panics of the parser into errors, because a file may contain anything.
@@ -115,7 +115,7 @@ func tokenize(text string) (tokens token.Tokens, err error) {
 func (d *decoder) tokens(text string, place func(span) span) (token.Tokens, bool) {
 	tokens, err := tokenize(text)
 	if err != nil {
-		d.report(place(span{line: 1, column: 1, width: 1}), "", err.Error(), "")
+		d.report(place(span{Line: 1, Column: 1, Width: 1}), "", err.Error(), "")
 		return nil, false
 	}
 	before, started := len(d.errs.List), false
@@ -197,10 +197,10 @@ func severalLines(tk *token.Token, i int, tokens token.Tokens) (first string, mo
 func (d *decoder) runOn(first string, tk *token.Token, rest token.Tokens, at span) {
 	before, lines := "", d.current().lines
 	first = unmasked(first)
-	for l := min(tk.Position.Line, len(lines)); at.set == 0 && l > 0; l-- {
+	for l := min(tk.Position.Line, len(lines)); at.Set == 0 && l > 0; l-- {
 		if i := strings.Index(lines[l-1], first); i >= 0 {
 			before = lines[l-1][:i]
-			at = span{file: d.file, line: l, column: utf8.RuneCountInString(before) + 1, width: max(utf8.RuneCountInString(first), 1)}
+			at = span{File: d.file, Line: l, Column: utf8.RuneCountInString(before) + 1, Width: max(utf8.RuneCountInString(first), 1)}
 			break
 		}
 	}
@@ -229,7 +229,7 @@ func tokenSpan(tk *token.Token) span {
 	case token.SingleQuoteType, token.DoubleQuoteType:
 		width += 2
 	}
-	return span{line: tk.Position.Line, column: tk.Position.Column, width: max(width, 1)}
+	return span{Line: tk.Position.Line, Column: tk.Position.Column, Width: max(width, 1)}
 }
 
 // syntaxHint returns advice for the most common errors of the parser.
@@ -261,28 +261,28 @@ type treeBuilder struct {
 func (b treeBuilder) build(n ast.Node, at span, depth int) *node {
 	if depth > maxDepth {
 		b.d.report(at, "", "nested too deeply", "a workload needs no more than seven levels")
-		return &node{at: at}
+		return &node{At: at}
 	}
 	switch n := n.(type) {
 	case nil:
-		return &node{at: at}
+		return &node{At: at}
 	case *ast.NullNode:
-		return &node{at: at}
+		return &node{At: at}
 	case *ast.MappingNode:
 		return b.mapping(n.Values, b.mappingSpan(n, at), depth)
 	case *ast.MappingValueNode:
 		return b.mapping([]*ast.MappingValueNode{n}, at, depth)
 	case *ast.SequenceNode:
-		list := &node{kind: listNode, at: at}
+		list := &node{Kind: listNode, At: at}
 		if n.Start != nil && n.IsFlowStyle {
-			list.at = b.place(tokenSpan(n.Start))
+			list.At = b.place(tokenSpan(n.Start))
 		}
 		for _, v := range n.Values {
-			list.items = append(list.items, b.build(v, list.at, depth+1))
+			list.Items = append(list.Items, b.build(v, list.At, depth+1))
 		}
 		return list
 	case *ast.LiteralNode:
-		return &node{kind: scalarNode, at: b.place(tokenSpan(n.Start)), text: unmasked(n.Value.Value), quoted: true}
+		return &node{Kind: scalarNode, At: b.place(tokenSpan(n.Start)), Text: unmasked(n.Value.Value), Quoted: true}
 	}
 	return b.scalar(n, at)
 }
@@ -297,31 +297,31 @@ func (b treeBuilder) mappingSpan(n *ast.MappingNode, at span) span {
 func (b treeBuilder) scalar(n ast.Node, at span) *node {
 	tk := n.GetToken()
 	if tk == nil {
-		return &node{at: at}
+		return &node{At: at}
 	}
 	quoted := tk.Type == token.SingleQuoteType || tk.Type == token.DoubleQuoteType
 	if tk.Position != nil {
 		at = b.place(tokenSpan(tk))
 	}
-	return &node{kind: scalarNode, at: at, text: unmasked(tk.Value), quoted: quoted}
+	return &node{Kind: scalarNode, At: at, Text: unmasked(tk.Value), Quoted: quoted}
 }
 
 func (b treeBuilder) mapping(values []*ast.MappingValueNode, at span, depth int) *node {
-	m := &node{kind: mapNode, at: at}
+	m := &node{Kind: mapNode, At: at}
 	seen := map[string]int{}
 	for _, v := range values {
 		key := b.scalar(v.Key, at)
-		if key.kind != scalarNode {
-			b.d.report(key.at, "", "this key cannot be read", "write `key: value`")
+		if key.Kind != scalarNode {
+			b.d.report(key.At, "", "this key cannot be read", "write `key: value`")
 			continue
 		}
-		value := b.build(v.Value, key.at, depth+1)
-		if line, twice := seen[key.text]; twice {
-			b.d.report(key.at, key.text, fmt.Sprintf("%s is here twice", quoted(key.text)), firstUse(line))
+		value := b.build(v.Value, key.At, depth+1)
+		if line, twice := seen[key.Text]; twice {
+			b.d.report(key.At, key.Text, fmt.Sprintf("%s is here twice", quoted(key.Text)), firstUse(line))
 			continue
 		}
-		seen[key.text] = key.at.line
-		m.entries = append(m.entries, entry{key: key.text, at: key.at, value: value})
+		seen[key.Text] = key.At.Line
+		m.Entries = append(m.Entries, entry{Key: key.Text, At: key.At, Value: value})
 	}
 	return m
 }

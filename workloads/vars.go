@@ -45,18 +45,18 @@ func unmasked(text string) string {
 
 // variables replaces every `${name}` by its value, and removes `vars`.
 func (d *decoder) variables(root *node) {
-	if root.kind != mapNode {
+	if root.Kind != mapNode {
 		return
 	}
 	v := resolver{d: d, values: map[string]*node{}, used: map[string]bool{}}
-	if i := root.index("vars"); i >= 0 {
-		v.declare(root.entries[i].value)
-		root.entries = slices.Delete(root.entries, i, i+1)
+	if i := root.Index("vars"); i >= 0 {
+		v.declare(root.Entries[i].Value)
+		root.Entries = slices.Delete(root.Entries, i, i+1)
 		d.rewritten = true
 	}
 	v.walk(root, "")
 	for _, name := range v.names {
-		if at := v.at[name]; !v.used[name] && !v.values[name].broken && !d.torn && at.file == 0 {
+		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.torn && at.File == 0 {
 			d.report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quoted(name)), "write `${"+name+"}` where its value is to stand, or leave it out")
 		}
 	}
@@ -74,38 +74,38 @@ type resolver struct {
 
 func (v *resolver) declare(n *node) {
 	v.at = map[string]span{}
-	if n.kind != mapNode && n.kind != nullNode {
-		v.d.report(n.at, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", shown(n)), "for example `vars: {peak: 2000/s}`")
+	if n.Kind != mapNode && n.Kind != nullNode {
+		v.d.report(n.At, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", shown(n)), "for example `vars: {peak: 2000/s}`")
 		v.d.torn = true
 		return
 	}
-	for _, e := range n.entries {
-		path := "vars." + e.key
-		if !varName.MatchString(e.key) {
-			v.d.report(e.at, path, fmt.Sprintf("a variable cannot be called %s", quoted(e.key)), "use letters, digits, `-` and `_`, at most 64")
+	for _, e := range n.Entries {
+		path := "vars." + e.Key
+		if !varName.MatchString(e.Key) {
+			v.d.report(e.At, path, fmt.Sprintf("a variable cannot be called %s", quoted(e.Key)), "use letters, digits, `-` and `_`, at most 64")
 			continue
 		}
-		v.names = append(v.names, e.key)
-		v.at[e.key] = e.at
-		v.values[e.key] = e.value
-		if e.value.kind == scalarNode {
+		v.names = append(v.names, e.Key)
+		v.at[e.Key] = e.At
+		v.values[e.Key] = e.Value
+		if e.Value.Kind == scalarNode {
 			continue
 		}
-		v.d.report(e.at, path, fmt.Sprintf("variable %s must be a single value, found %s", quoted(e.key), shown(e.value)), "for example `peak: 2000/s`")
-		v.values[e.key] = &node{kind: scalarNode, at: e.at, broken: true}
+		v.d.report(e.At, path, fmt.Sprintf("variable %s must be a single value, found %s", quoted(e.Key), shown(e.Value)), "for example `peak: 2000/s`")
+		v.values[e.Key] = &node{Kind: scalarNode, At: e.At, Broken: true}
 	}
 }
 
 func (v *resolver) walk(n *node, path string) {
-	switch n.kind {
+	switch n.Kind {
 	case scalarNode:
 		v.fill(n, path)
 	case mapNode:
-		for _, e := range n.entries {
-			v.walk(e.value, strings.TrimPrefix(path+"."+e.key, "."))
+		for _, e := range n.Entries {
+			v.walk(e.Value, strings.TrimPrefix(path+"."+e.Key, "."))
 		}
 	case listNode:
-		for i, item := range n.items {
+		for i, item := range n.Items {
 			v.walk(item, fmt.Sprintf("%s.%d", path, i))
 		}
 	}
@@ -114,25 +114,25 @@ func (v *resolver) walk(n *node, path string) {
 // fill replaces the variables in n. If one cannot be resolved, fill reports that once,
 // and makes sure that n causes no more messages.
 func (v *resolver) fill(n *node, path string) {
-	if !strings.Contains(n.text, "${") {
+	if !strings.Contains(n.Text, "${") {
 		return
 	}
 	v.d.rewritten = true
-	rest := reference.ReplaceAllString(n.text, "")
+	rest := reference.ReplaceAllString(n.Text, "")
 	if strings.Contains(rest, "${") {
 		v.wrong(n, path, "`${` is not closed", "write `${name}` or `${name:-default}`")
 		return
 	}
-	text := reference.ReplaceAllStringFunc(n.text, func(ref string) string { return v.value(n, path, ref) })
+	text := reference.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
 	if len(text) > maxFileSize {
 		v.wrong(n, path, "the value is too long once its variables are written out", "")
 		return
 	}
-	n.text = text
+	n.Text = text
 }
 
 func (v *resolver) wrong(n *node, path, message, hint string) {
-	v.d.report(n.at, path, message, hint)
+	v.d.report(n.At, path, message, hint)
 	v.d.mute(n)
 }
 
@@ -159,10 +159,10 @@ func (v *resolver) value(n *node, path, ref string) string {
 	v.stack = append(v.stack, name)
 	v.fill(target, "vars."+name)
 	v.stack = v.stack[:len(v.stack)-1]
-	if target.broken {
+	if target.Broken {
 		v.d.mute(n)
 	}
-	return target.text
+	return target.Text
 }
 
 func (v *resolver) unknown(n *node, path, name string) {
@@ -182,9 +182,9 @@ func (v *resolver) unknown(n *node, path, name string) {
 
 // mute marks a value whose mistake has been reported, so that it causes no other message.
 func (d *decoder) mute(n *node) {
-	n.broken = true
+	n.Broken = true
 	if d.muted == nil {
 		d.muted = map[span]bool{}
 	}
-	d.muted[n.at] = true
+	d.muted[n.At] = true
 }
