@@ -21,7 +21,7 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 		return d.only(n, path, d.demand(n, path, "`arrivals`", length))
 	}
 	if n.Kind == listNode {
-		d.report(n.At, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
+		d.Report(n.At, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
 		for _, name := range d.producerNames() {
 			d.used[name] = true
 		}
@@ -31,7 +31,7 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 	o.named("arrivals", "rates", func(name string, at span, n *node) {
 		if _, there := d.producer[name]; !there {
 			if !d.torn {
-				d.report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quoted(name)), didYouMean(name, d.producerNames()))
+				d.Report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quote(name)), didYouMean(name, d.producerNames()))
 			}
 			if near := nearest(name, d.producerNames()); near != "" {
 				d.used[near] = true
@@ -43,7 +43,7 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 		if n.Kind == scalarNode {
 			a.Rate = []RatePoint{{PerSecond: d.rate(n, path+"."+name, name)}}
 		} else {
-			a = d.demand(n, path+"."+name, "arrivals of "+quoted(name), length)
+			a = d.demand(n, path+"."+name, "arrivals of "+quote(name), length)
 		}
 		a.Producer = name
 		all = append(all, a)
@@ -87,7 +87,7 @@ func (d *decoder) only(n *node, path string, a Arrivals) []Arrivals {
 		d.used[name] = true // it is not known which; assume that each is used
 	}
 	if len(names) > 1 {
-		d.report(n.At, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
+		d.Report(n.At, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
 			fmt.Sprintf("write one rate for each, for example `arrivals: {%s: 500/s, %s: 500/s}`", names[0], names[1]))
 	}
 	return nil
@@ -109,7 +109,7 @@ func (d *decoder) demand(n *node, path, what string, length time.Duration) Arriv
 	}
 	if process := map[string]Process{"trace": Trace, "closedLoop": Closed}[form]; process != "" {
 		if o.has("process") {
-			o.refuse("process", fmt.Sprintf("%s and `process` exclude each other", quoted(form)), "leave out `process`")
+			o.refuse("process", fmt.Sprintf("%s and `process` exclude each other", quote(form)), "leave out `process`")
 		}
 		a.Process = process
 		return a
@@ -145,7 +145,7 @@ func (d *decoder) form(o *object, form string, n *node, a *Arrivals, length time
 func (d *decoder) rate(n *node, path, key string) float64 {
 	v := d.quantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
 	if v > maxRate {
-		d.report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
+		d.Report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
 	}
 	return v
 }
@@ -164,11 +164,11 @@ func (d *decoder) ramp(n *node, path string, length time.Duration) []RatePoint {
 // steps gives each rate an equal part of the phase.
 func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint {
 	if n.Kind != listNode || len(n.Items) == 0 {
-		d.report(n.At, path, fmt.Sprintf("`steps` must be a list of rates, found %s", shown(n)), "for example `steps: [500/s, 1000/s, 2000/s]`")
+		d.Report(n.At, path, fmt.Sprintf("`steps` must be a list of rates, found %s", n.Describe()), "for example `steps: [500/s, 1000/s, 2000/s]`")
 		return nil
 	}
 	if len(n.Items) > maxPoints {
-		d.report(n.At, path, fmt.Sprintf("more than %d steps", maxPoints), "")
+		d.Report(n.At, path, fmt.Sprintf("more than %d steps", maxPoints), "")
 		return nil
 	}
 	var points []RatePoint
@@ -187,7 +187,7 @@ func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint 
 func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`"
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
-		d.report(n.At, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", shown(n)), hint)
+		d.Report(n.At, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", n.Describe()), hint)
 		return nil
 	}
 	var points []RatePoint
@@ -199,10 +199,10 @@ func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint
 		}
 		p := RatePoint{At: d.inPhase(o, "at"), PerSecond: d.rate(rate, o.sub("rate"), "rate")}
 		if length > 0 && p.At > length {
-			d.report(at.At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quoted(at.Text), d.unscaled(length)), "")
+			d.Report(at.At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), "")
 		}
 		if len(points) > 0 && p.At < points[len(points)-1].At {
-			d.report(at.At, o.sub("at"), fmt.Sprintf("%s is before the point above it", quoted(at.Text)), "write the points in the order of their times")
+			d.Report(at.At, o.sub("at"), fmt.Sprintf("%s is before the point above it", quote(at.Text)), "write the points in the order of their times")
 		}
 		points = append(points, p)
 	}

@@ -26,14 +26,14 @@ func (d *decoder) dist(o *object, key string, m measure, def Dist, least, most f
 	case n.Kind == scalarNode:
 		return Dist{Kind: DistFixed, A: d.quantity(n, o.sub(key), key, m, def.A, least, most)}
 	case n.Kind != mapNode:
-		d.report(n.At, o.sub(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quoted(key), m.name, shown(n)), distHint(m))
+		d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
 		return def
 	}
 	kind := d.distKind(n, o.sub(key), key, m)
 	if kind == "" {
 		return def
 	}
-	f := d.object(n, o.sub(key), fmt.Sprintf("%s (%s)", quoted(key), kind), kind+"Distribution")
+	f := d.object(n, o.sub(key), fmt.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
 	need := func(name string, def float64) float64 {
 		f.required(name, fmt.Sprintf("a %s distribution needs it, for example %s", kind, m.example))
 		if n := f.fields[name]; n == nil || n.Kind == nullNode {
@@ -73,10 +73,10 @@ func (d *decoder) measured(f *object, m measure, least, most float64) []Weighted
 	path, sum := f.sub("values"), 0.
 	switch {
 	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
-		d.report(n.At, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", shown(n)), hint)
+		d.Report(n.At, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", n.Describe()), hint)
 		return nil
 	case len(n.Entries)+len(n.Items) > maxThings:
-		d.report(n.At, path, fmt.Sprintf("more than %d values", maxThings), "")
+		d.Report(n.At, path, fmt.Sprintf("more than %d values", maxThings), "")
 		return nil
 	}
 	for _, item := range n.Items {
@@ -90,7 +90,7 @@ func (d *decoder) measured(f *object, m measure, least, most float64) []Weighted
 		sum += w.Weight
 	}
 	if sum == 0 {
-		d.report(n.At, path, "no value has a share", "give at least one a weight above 0")
+		d.Report(n.At, path, "no value has a share", "give at least one a weight above 0")
 	}
 	return all
 }
@@ -114,7 +114,7 @@ func (d *decoder) distKind(n *node, path, key string, m measure) string {
 			return e.Value.Text
 		}
 		at := e.Value.At
-		d.report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", shown(e.Value)), didYouMean(e.Value.Text, distNames()))
+		d.Report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()), didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
 	for _, t := range telling {
@@ -123,7 +123,7 @@ func (d *decoder) distKind(n *node, path, key string, m measure) string {
 		}
 	}
 	if !d.torn {
-		d.report(n.At, path+".distribution", fmt.Sprintf("%s has no `distribution`", quoted(key)), distHint(m))
+		d.Report(n.At, path+".distribution", fmt.Sprintf("%s has no `distribution`", quote(key)), distHint(m))
 	}
 	return ""
 }
@@ -147,7 +147,7 @@ func (d *decoder) inOrder(f *object, low, high string, a, b float64) {
 			at = n.At
 		}
 	}
-	d.report(at, f.sub(high), fmt.Sprintf("%s is greater than %s", quoted(low), quoted(high)), "samples lie between the two")
+	d.Report(at, f.sub(high), fmt.Sprintf("%s is greater than %s", quote(low), quote(high)), "samples lie between the two")
 }
 
 // kinded reads a value that is either the name of a kind or a mapping with `kind`. The
@@ -162,7 +162,7 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 		return o.word(key, def, names...), nil
 	}
 	if n.Kind != mapNode {
-		d.report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), shown(n)), oneOf(names))
+		d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
 		return def, nil
 	}
 	ending := strings.ToUpper(key[:1]) + key[1:]
@@ -175,7 +175,7 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 	}
 	all = slices.Clone(all)
 	slices.Sort(all)
-	f := d.objectOf(n, o.sub(key), quoted(key), slices.Compact(all))
+	f := d.objectOf(n, o.sub(key), quote(key), slices.Compact(all))
 	if f.required("kind", oneOf(names)) == nil {
 		return def, f
 	}
@@ -208,14 +208,14 @@ func (d *decoder) content(o *object, keys Keys) Content {
 func (d *decoder) fileContent(o, f *object, c *Content) {
 	const hint = "for example `content: {kind: file, path: payload.bin}`"
 	if f == nil {
-		d.report(o.fields["content"].At, o.sub("content"), "`file` needs a `path`", hint)
+		d.Report(o.fields["content"].At, o.sub("content"), "`file` needs a `path`", hint)
 		return
 	}
 	if f.required("path", hint) == nil {
 		return
 	}
 	if _, n := f.text("path"); n != nil {
-		c.Data = d.data(n, f.sub("path"))
+		c.Data = d.data(f, n)
 		c.Path = n.Text // as it is in the merged text
 	}
 }
@@ -235,35 +235,35 @@ var (
 
 // checkTemplate reports a template whose messages would not be JSON objects.
 func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bool {
-	before := len(d.errs.List)
+	before := d.ErrorCount()
 	for _, field := range anyField.FindAllString(text, -1) {
 		if !slices.Contains(theFields, field) {
-			d.report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quoted(field)), oneOf(theFields))
+			d.Report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quote(field)), oneOf(theFields))
 		}
 	}
 	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.torn {
-		d.report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quoted(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
+		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
 	}
 	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.torn {
-		d.report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quoted(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
+		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
 	}
-	if len(d.errs.List) > before {
+	if d.ErrorCount() > before {
 		return false
 	}
 	filled := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step").Replace(strings.TrimSpace(text))
 	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
-		d.report(n.At, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
+		d.Report(n.At, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
 		return false
 	}
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(filled), &members); err != nil || members == nil {
-		d.report(n.At, path, fmt.Sprintf("the template is not JSON: %v", err), "for example '"+defaultTemplate+"'")
+		d.Report(n.At, path, fmt.Sprintf("the template is not JSON: %v", err), "for example '"+defaultTemplate+"'")
 		return false
 	}
 	for _, name := range []string{"id", "pad"} {
 		if _, taken := members[name]; taken {
-			d.report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quoted(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
+			d.Report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quote(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
 		}
 	}
-	return len(d.errs.List) == before
+	return d.ErrorCount() == before
 }

@@ -14,7 +14,7 @@ func (d *decoder) checkWhole(root *node) {
 		return
 	}
 	d.checkUnused(root)
-	if len(d.errs.List) > 0 {
+	if d.ErrorCount() > 0 {
 		return
 	}
 	d.checkLoad(root)
@@ -27,10 +27,10 @@ func (d *decoder) checkWhole(root *node) {
 // checkUnused reports topics without a producer, and producer groups without arrivals.
 func (d *decoder) checkUnused(root *node) {
 	d.checkTopics(root)
-	if producers := root.Get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.wrongIn("phases") {
+	if producers := root.Get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.HasErrorIn("phases") {
 		for _, e := range producers.Entries {
 			if !d.used[e.Key] {
-				d.report(e.At, "producers."+e.Key, fmt.Sprintf("producer group %s has no arrivals in any phase", quoted(e.Key)),
+				d.Report(e.At, "producers."+e.Key, fmt.Sprintf("producer group %s has no arrivals in any phase", quote(e.Key)),
 					"write `arrivals` in a phase, or leave out the group")
 			}
 		}
@@ -39,20 +39,15 @@ func (d *decoder) checkUnused(root *node) {
 
 func (d *decoder) checkTopics(root *node) {
 	topics := root.Get("topics")
-	if topics == nil || d.wrongIn("producers") || d.wrongIn("consumers") {
+	if topics == nil || d.HasErrorIn("producers") || d.HasErrorIn("consumers") {
 		return
 	}
 	for _, e := range topics.Entries {
 		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
 		if !d.wrote[e.Key] && !read {
-			d.report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quoted(e.Key)), "write its name as the `topic` of a producer group, or leave it out")
+			d.Report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quote(e.Key)), "write its name as the `topic` of a producer group, or leave it out")
 		}
 	}
-}
-
-// wrongIn reports whether a mistake was found in a section.
-func (d *decoder) wrongIn(section string) bool {
-	return slices.ContainsFunc(d.errs.List, func(e *Error) bool { return e.Path == section || strings.HasPrefix(e.Path, section+".") })
 }
 
 // checkLoad reports a plan without any load, or with too many messages.
@@ -78,11 +73,11 @@ func (d *decoder) checkLoad(root *node) {
 	}
 	switch {
 	case total > MaxMessages:
-		d.report(at, "phases", fmt.Sprintf("the phases make %s messages; at most %s can be accounted for", formatCount(total), formatCount(MaxMessages)), "lower the rates or the durations, or set `intensity` or `scale`")
+		d.Report(at, "phases", fmt.Sprintf("the phases make %s messages; at most %s can be accounted for", formatCount(total), formatCount(MaxMessages)), "lower the rates or the durations, or set `intensity` or `scale`")
 	case measured < 1:
-		d.report(at, "phases", "there is nothing to measure: no message is sent outside the warm-up", "give a phase `arrivals`, for example `arrivals: 500/s`")
+		d.Report(at, "phases", "there is nothing to measure: no message is sent outside the warm-up", "give a phase `arrivals`, for example `arrivals: 500/s`")
 	case length > maxPhase:
-		d.report(at, "phases", fmt.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), "")
+		d.Report(at, "phases", fmt.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), "")
 	}
 }
 
@@ -90,14 +85,14 @@ func (d *decoder) checkLoad(root *node) {
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
 		if c.Members == 0 && !d.everJoins(c.Name) {
-			d.report(placeOf(root, "consumers", c.Name), "consumers."+c.Name, fmt.Sprintf("consumer group %s never has a member", quoted(c.Name)),
+			d.Report(placeOf(root, "consumers", c.Name), "consumers."+c.Name, fmt.Sprintf("consumer group %s never has a member", quote(c.Name)),
 				"give it `members`, or a phase with `members: {"+c.Name+": 1}`")
 		}
 	}
 	for _, p := range d.plan.Producers {
 		at, path := placeOf(root, "producers", p.Name), "producers."+p.Name
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }) {
-			d.report(at, path, fmt.Sprintf("no consumer group answers the requests of producer group %s", quoted(p.Name)), "give a consumer group of topic "+quoted(p.Topic)+" a `reply`, for example `reply: 128B`")
+			d.Report(at, path, fmt.Sprintf("no consumer group answers the requests of producer group %s", quote(p.Name)), "give a consumer group of topic "+quote(p.Topic)+" a `reply`, for example `reply: 128B`")
 		}
 		d.checkConcurrency(p, at, path)
 	}
@@ -108,7 +103,7 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 	for _, ph := range d.plan.Phases {
 		for _, a := range ph.Arrivals {
 			if a.Producer == p.Name && a.Concurrency > p.Count*p.MaxInFlight {
-				d.report(at, path, fmt.Sprintf("phase %s asks for %s senders, and producer group %s has %s in flight at most", quoted(ph.Name), formatCount(float64(a.Concurrency)), quoted(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
+				d.Report(at, path, fmt.Sprintf("phase %s asks for %s senders, and producer group %s has %s in flight at most", quote(ph.Name), formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
 					"raise `count` or `maxInFlight`, or lower `closedLoop`")
 				return
 			}
@@ -140,7 +135,7 @@ func (d *decoder) features() (f features) {
 	f.consumers = len(d.plan.Consumers) > 0
 	for _, p := range d.plan.Producers {
 		f.ordered = f.ordered || p.Ordered
-		f.delays = f.delays || p.Delay.Level > 0 || p.Delay.After.Kind != ""
+		f.delays = f.delays || p.Delay.enabled()
 		f.transactions = f.transactions || p.Transaction.Enabled()
 		f.requests = f.requests || p.Request
 	}
@@ -156,17 +151,17 @@ func (f features) lacks(t Threshold) (message, hint string) {
 	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived", "failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
 	switch {
 	case !f.consumers && needsReaders:
-		return fmt.Sprintf("%s needs a consumer group, and there is none", quoted(t.Text)), "add `consumers`, or leave out the threshold"
+		return fmt.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)), "add `consumers`, or leave out the threshold"
 	case !f.ordered && in("outOfOrder"):
 		return "`outOfOrder` is about keys whose messages are sent in order, and no producer group does that", "write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold"
 	case !f.delays && in("delivery", "early"):
-		return fmt.Sprintf("%s is about delayed messages, and no producer group has a `delay`", quoted(t.Text)), "write `delay: 5s` in a producer group, or leave out the threshold"
+		return fmt.Sprintf("%s is about delayed messages, and no producer group has a `delay`", quote(t.Text)), "write `delay: 5s` in a producer group, or leave out the threshold"
 	case !f.transactions && in("rolledBack", "visible"):
-		return fmt.Sprintf("%s is about transactions, and no producer group has any", quoted(t.Metric)), "write `transaction: {commit: 90%, rollback: 10%}` in a producer group, or leave out the threshold"
+		return fmt.Sprintf("%s is about transactions, and no producer group has any", quote(t.Metric)), "write `transaction: {commit: 90%, rollback: 10%}` in a producer group, or leave out the threshold"
 	case !f.requests && in("reply"):
 		return "`reply` is about requests, and no producer group sends any", "write `request: true` in a producer group, or leave out the threshold"
 	case !f.rewinds && in("replayed", "notReplayed"):
-		return fmt.Sprintf("%s is about rewinds, and no phase has one", quoted(t.Metric)), "add one to the `events` of a phase, or leave out the threshold"
+		return fmt.Sprintf("%s is about rewinds, and no phase has one", quote(t.Metric)), "add one to the `events` of a phase, or leave out the threshold"
 	}
 	return "", ""
 }
@@ -174,7 +169,7 @@ func (f features) lacks(t Threshold) (message, hint string) {
 // checkThreshold reports a threshold that could never be checked.
 func (d *decoder) checkThreshold(t Threshold, c cue) {
 	if message, hint := d.never(t); message != "" {
-		d.report(c.at, c.path, message, hint)
+		d.Report(c.at, c.path, message, hint)
 		return
 	}
 	if t.Op != "" {
@@ -189,7 +184,7 @@ func (d *decoder) never(t Threshold) (message, hint string) {
 	}
 	for _, p := range d.plan.Phases {
 		if p.Name == t.Phase && p.Warmup {
-			return fmt.Sprintf("%s is a warm-up: what it measures does not count", quoted(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
+			return fmt.Sprintf("%s is a warm-up: what it measures does not count", quote(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
 		}
 	}
 	if planned, _, known := d.samples(t); t.Op != "" && known && planned == 0 {
@@ -203,7 +198,7 @@ func (t Threshold) where() string {
 	if t.Phase == "" {
 		return "the workload"
 	}
-	return "phase " + quoted(t.Phase)
+	return "phase " + quote(t.Phase)
 }
 
 // checkSamples reports a percentile for which there will be too few messages.
@@ -214,12 +209,12 @@ func (d *decoder) checkSamples(t Threshold, c cue) {
 	case !known:
 	case planned < 1:
 		message, hint := d.silent(t)
-		d.report(c.at, c.path, message, hint)
+		d.Report(c.at, c.path, message, hint)
 	case t.Window > 0 && planned*t.Window.Seconds()/length.Seconds() < need:
-		d.report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quoted(t.Metric), formatCount(need), where, formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(need), where, formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
 			"ask for a lower percentile, a longer window, or plan more messages")
 	case planned < need:
-		d.report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quoted(t.Metric), formatCount(need), where, formatCount(planned)), "ask for a lower percentile, or plan more messages")
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(need), where, formatCount(planned)), "ask for a lower percentile, or plan more messages")
 	}
 }
 
@@ -228,15 +223,15 @@ func (d *decoder) silent(t Threshold) (message, hint string) {
 	of := Threshold{Op: t.Op, Metric: "count", Phase: t.Phase, Group: t.Group}
 	if all, _, _ := d.samples(of); all < 1 {
 		if t.Group != "" {
-			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quoted(t.Group), t.where(), quoted(t.Metric)), "name another phase or group"
+			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.where(), quote(t.Metric)), "name another phase or group"
 		}
-		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.where(), quoted(t.Metric)), oneOf(d.measuredPhases())
+		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.where(), quote(t.Metric)), oneOf(d.measuredPhases())
 	}
 	kind, op := "requests", "reply"
 	if t.Op == "receive" {
 		kind, op = "delayed messages", "delivery"
 	}
-	return fmt.Sprintf("%s would have no samples: it is about %s alone, whose times are those of %s", quoted(t.Op+"."+t.Metric), kind, quoted(op)), "ask for " + quoted(op+"."+t.Metric)
+	return fmt.Sprintf("%s would have no samples: it is about %s alone, whose times are those of %s", quote(t.Op+"."+t.Metric), kind, quote(op)), "ask for " + quote(op+"."+t.Metric)
 }
 
 // samples returns how many messages a threshold is about, and in which time they come.

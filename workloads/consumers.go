@@ -16,7 +16,7 @@ func (d *decoder) readConsumers(o *object) {
 }
 
 func (d *decoder) readConsumer(name, path string, n *node) Consumer {
-	o := d.object(n, path, "consumer group "+quoted(name), "consumer")
+	o := d.object(n, path, "consumer group "+quote(name), "consumer")
 	c := Consumer{
 		Name: name, Topic: d.consumedTopic(o),
 		Members:      o.integer("members", 1, 0, maxInstances),
@@ -62,7 +62,7 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	case c.Mode == Pull && o.has("fail"):
 		o.refuse("fail", "`mode: pull` and `fail` exclude each other: nothing sends a failed message back", "use `mode: push`, or leave out `fail`")
 	case o.has("reply") && c.Topic != "" && !d.replied[c.Topic] && !d.torn:
-		o.refuse("reply", fmt.Sprintf("no producer group of topic %s sends requests", quoted(c.Topic)), "write `request: true` in the producer group, or leave out `reply`")
+		o.refuse("reply", fmt.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)), "write `request: true` in the producer group, or leave out `reply`")
 	}
 }
 
@@ -96,12 +96,12 @@ func (d *decoder) every(o *object, key string) Every {
 		return Every{}
 	}
 	hint := fmt.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
-	f := d.object(n, o.sub(key), quoted(key), "every")
+	f := d.object(n, o.sub(key), quote(key), "every")
 	f.required("every", hint)
 	f.required("for", hint)
 	e := Every{Period: f.span("every", time.Millisecond, maxPhase), For: f.span("for", time.Millisecond, maxPhase)}
 	if e.Period > 0 && e.For >= e.Period {
-		d.report(f.fields["for"].At, f.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quoted(f.fields["for"].Text), e.Period), hint)
+		d.Report(f.fields["for"].At, f.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
@@ -132,7 +132,7 @@ func (d *decoder) consumedTopic(o *object) string {
 		if n != nil {
 			at = n.At
 		}
-		d.report(at, o.sub("topic"), fmt.Sprintf("no producer group writes to topic %s", quoted(topic)), "read a topic that is written, or add a producer group for it")
+		d.Report(at, o.sub("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)), "read a topic that is written, or add a producer group for it")
 	}
 	return topic
 }
@@ -149,10 +149,10 @@ func (d *decoder) sql(o *object) string {
 	case text == "":
 		o.refuse("sql", "`sql` is empty", "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case message != "":
-		d.report(n.At, o.sub("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		d.Report(n.At, o.sub("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case d.checkSQL != nil:
 		if err := d.checkSQL(text); err != nil {
-			d.report(n.At, o.sub("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
+			d.Report(n.At, o.sub("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
 		}
 	}
 	return text
@@ -206,7 +206,7 @@ func (d *decoder) subscription(o *object) string {
 		}
 		sent, known := d.tags[topic]
 		if name != "*" && known && !d.torn && !slices.Contains(sent, name) {
-			d.report(at, o.sub("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quoted(topic), quoted(name)), tagHint(name, sent))
+			d.Report(at, o.sub("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
 		}
 	}
 	switch n.Kind {
@@ -217,13 +217,13 @@ func (d *decoder) subscription(o *object) string {
 	case listNode:
 		for _, item := range n.Items {
 			if item.Kind != scalarNode {
-				d.report(item.At, o.sub("tags"), fmt.Sprintf("a tag must be a single value, found %s", shown(item)), "for example `[created, paid]`")
+				d.Report(item.At, o.sub("tags"), fmt.Sprintf("a tag must be a single value, found %s", item.Describe()), "for example `[created, paid]`")
 				continue
 			}
 			check(item.Text, item.At)
 		}
 	case mapNode:
-		d.report(n.At, o.sub("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
+		d.Report(n.At, o.sub("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
 	}
 	if len(names) == 0 || slices.Contains(names, "*") {
 		return "*"

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"rmqbench/profiles/strictyaml"
 )
 
 // curveLevels fill a character of a curve, from empty to full.
@@ -137,10 +139,7 @@ func (p *Plan) names(width int) string {
 		}
 		at := from
 		for _, r := range ph.Name {
-			room := 1
-			if wide(r) {
-				room = 2
-			}
+			room := max(strictyaml.Columns(r), 1)
 			if at+room > to || at+room > width {
 				break
 			}

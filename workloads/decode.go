@@ -7,20 +7,29 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"rmqbench/profiles/strictyaml"
 )
 
-// decoder turns the tree into a Plan and collects mistakes. It reports each wrong
-// value, and goes on with a harmless one in its place, so that one mistake gives one
-// message.
+// Short names for the parts of strictyaml that this package uses everywhere.
+type (
+	node  = strictyaml.Node
+	entry = strictyaml.Entry
+	span  = strictyaml.Span
+)
+
+const nullNode, scalarNode, mapNode, listNode = strictyaml.Null, strictyaml.Scalar, strictyaml.Mapping, strictyaml.List
+
+var quote, printable = strictyaml.Quote, strictyaml.Printable
+
+// decoder turns the YAML tree into a Plan and collects errors. It replaces each wrong value by a
+// harmless one and continues, so that one error yields one message.
 type decoder struct {
+	strictyaml.Reader
 	plan  *Plan
-	files []*source // the workload, and what it extends
-	file  int       // the one being read
-	sets  []string
-	errs  Errors
+	files []*source // the workload and the files that it extends, indexed by span.File
 
 	checkSQL func(expression string) error // nil: only brokers check expressions
-	muted    map[span]bool                 // values with a mistake that has been reported
 	// rewritten says that the text of the run is not that of one file, because of
 	// extends or variables.
 	rewritten bool
@@ -43,35 +52,6 @@ type decoder struct {
 	later        []asked         // thresholds of phases
 }
 
-// report adds a mistake.
-func (d *decoder) report(at span, path, message, suggestion string) {
-	if d.muted[at] {
-		return
-	}
-	e := &Error{File: d.files[at.File].name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
-		Message: printable(unmasked(message)), Suggestion: printable(unmasked(suggestion)), order: at.File, from: at.File}
-	if at.Set > 0 {
-		e.Line, e.Set, e.File, e.order = 0, d.sets[at.Set-1], d.errs.File, maxChain+1+at.Set
-	} else {
-		e.Column -= d.files[at.File].shift[at.Line]
-	}
-	d.errs.List = append(d.errs.List, e)
-}
-
-// found returns the mistakes in the order of the text, with their excerpts.
-func (d *decoder) found() *Errors {
-	all := d.errs.sorted()
-	for _, e := range all.List {
-		switch {
-		case e.Set != "":
-			e.Excerpt, e.caret = excerpt(setPrefix+e.Set, e.Column, e.Width)
-		case e.Line > 0 && e.Line <= len(d.files[e.from].lines):
-			e.Excerpt, e.caret = excerpt(d.files[e.from].lines[e.Line-1], e.Column, e.Width)
-		}
-	}
-	return all
-}
-
 // object is a mapping of the language with a fixed set of keys.
 type object struct {
 	d      *decoder
@@ -89,14 +69,19 @@ func (d *decoder) object(n *node, path, what, name string) *object {
 	return d.objectOf(n, path, what, keysOf(name))
 }
 
+// newObject returns an object without keys.
+func (d *decoder) newObject(n *node, path, what string) *object {
+	return &object{d: d, path: path, what: what, at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+}
+
 func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object {
-	o := &object{d: d, path: path, what: what, at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	o := d.newObject(n, path, what)
 	if n.Kind == nullNode {
 		return o
 	}
 	if n.Kind != mapNode {
 		o.doubt = true
-		d.report(n.At, path, fmt.Sprintf("%s must be a mapping, found %s", what, shown(n)), "its keys are "+strings.Join(backquoted(allowed), ", "))
+		d.Report(n.At, path, fmt.Sprintf("%s must be a mapping, found %s", what, n.Describe()), "its keys are "+strings.Join(quoteAll(allowed), ", "))
 		return o
 	}
 	for _, e := range n.Entries {
@@ -115,7 +100,7 @@ func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object
 // meant.
 func (o *object) unknown(e entry, n *node, allowed []string) string {
 	meant := nearest(e.Key, allowed)
-	o.d.report(e.At, o.sub(e.Key), fmt.Sprintf("unknown key %s in %s", quoted(e.Key), o.what), didYouMeanKey(o.path, e.Key, allowed))
+	o.d.Report(e.At, o.sub(e.Key), fmt.Sprintf("unknown key %s in %s", quote(e.Key), o.what), didYouMeanKey(o.path, e.Key, allowed))
 	if meant == "" || n.Index(meant) >= 0 {
 		return ""
 	}
@@ -140,7 +125,7 @@ func (o *object) value(key string) *node {
 		return n
 	}
 	if !o.d.torn {
-		o.d.report(o.places[key], o.sub(key), fmt.Sprintf("%s has no value", quoted(key)), "write one, or leave out the key")
+		o.d.Report(o.places[key], o.sub(key), fmt.Sprintf("%s has no value", quote(key)), "write one, or leave out the key")
 	}
 	return nil
 }
@@ -149,7 +134,7 @@ func (o *object) value(key string) *node {
 func (o *object) required(key, hint string) *node {
 	if !o.has(key) {
 		if !o.d.torn && !o.doubt {
-			o.d.report(o.at, o.sub(key), fmt.Sprintf("%s has no %s", o.what, quoted(key)), hint)
+			o.d.Report(o.at, o.sub(key), fmt.Sprintf("%s has no %s", o.what, quote(key)), hint)
 		}
 		return nil
 	}
@@ -163,12 +148,12 @@ func (o *object) named(key, noun string, f func(name string, at span, n *node)) 
 		return
 	}
 	if n.Kind != mapNode {
-		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quoted(key), noun, shown(n)),
+		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
 			"write each as `name:` with its keys below, indented")
 		return
 	}
 	if len(n.Entries) > maxThings {
-		o.d.report(n.At, o.sub(key), fmt.Sprintf("more than %d %s", maxThings, noun), "")
+		o.d.Report(n.At, o.sub(key), fmt.Sprintf("more than %d %s", maxThings, noun), "")
 		return
 	}
 	for _, e := range n.Entries {
@@ -190,7 +175,7 @@ func (o *object) text(key string) (string, *node) {
 		return "", nil
 	}
 	if n.Kind != scalarNode {
-		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be %s, found %s", quoted(key), scalarNode, shown(n)), "")
+		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be %s, found %s", quote(key), scalarNode, n.Describe()), "")
 		return "", nil
 	}
 	return n.Text, n
@@ -203,7 +188,7 @@ func (o *object) word(key, def string, among ...string) string {
 		return def
 	}
 	if !slices.Contains(among, s) {
-		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quoted(key), quoted(s)), didYouMean(s, among))
+		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quote(key), quote(s)), didYouMean(s, among))
 		return def
 	}
 	return s
@@ -225,17 +210,16 @@ func (o *object) quantity(key string, m measure, def, least, most float64) float
 // quantity reads a scalar as a quantity between least and most.
 func (d *decoder) quantity(n *node, path, key string, m measure, def, least, most float64) float64 {
 	if n.Kind != scalarNode {
-		d.report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quoted(key), m.name, shown(n)), "for example "+m.example)
+		d.Report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quote(key), m.name, n.Describe()), "for example "+m.example)
 		return def
 	}
 	called := m
 	if m.name == numbers.name {
-		called.name = quoted(key)
+		called.name = quote(key)
 	}
 	v, err := called.parse(n.Text)
 	if err != nil {
-		q := err.(*quantityError)
-		d.report(n.At, path, q.message, q.hint)
+		d.Report(n.At, path, err.message, err.hint)
 		return def
 	}
 	if v < least || v > most {
@@ -243,7 +227,7 @@ func (d *decoder) quantity(n *node, path, key string, m measure, def, least, mos
 		if v > most {
 			side, bound = "most", most
 		}
-		d.report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quoted(key), side, m.format(bound), quoted(n.Text)), "")
+		d.Report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quote(key), side, m.format(bound), quote(n.Text)), "")
 		return def
 	}
 	return v
@@ -272,7 +256,7 @@ func (o *object) integer(key string, def, least, most int) int {
 	v := o.quantity(key, numbers, float64(def), float64(least), float64(most))
 	if v != math.Trunc(v) {
 		n := o.fields[key]
-		o.d.report(n.At, o.sub(key), fmt.Sprintf("%s must be a whole number, found %s", quoted(key), quoted(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
+		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be a whole number, found %s", quote(key), quote(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
 		return def
 	}
 	return int(v)
@@ -291,7 +275,7 @@ func (o *object) only(keys ...string) string {
 		}
 	}
 	if len(found) > 1 {
-		o.d.report(o.places[found[1]], o.sub(found[1]), fmt.Sprintf("%s exclude each other", strings.Join(backquoted(found), " and ")), "keep one")
+		o.d.Report(o.places[found[1]], o.sub(found[1]), fmt.Sprintf("%s exclude each other", strings.Join(quoteAll(found), " and ")), "keep one")
 	}
 	if len(found) == 0 {
 		return ""
@@ -301,24 +285,12 @@ func (o *object) only(keys ...string) string {
 
 // refuse reports a key that is not allowed because of another one.
 func (o *object) refuse(key, message, hint string) {
-	o.d.report(o.places[key], o.sub(key), message, hint)
+	o.d.Report(o.places[key], o.sub(key), message, hint)
 }
 
-// shown describes the value at n, for "found …" in a message.
-func shown(n *node) string {
-	if n.Kind == scalarNode {
-		return quoted(n.Text)
+func quoteAll(words []string) (quoted []string) {
+	for _, w := range words {
+		quoted = append(quoted, "`"+w+"`")
 	}
-	if n.Kind == listNode && len(n.Items) == 0 {
-		return "an empty list"
-	}
-	return n.Kind.String()
-}
-
-func backquoted(words []string) []string {
-	all := make([]string, len(words))
-	for i, w := range words {
-		all[i] = "`" + w + "`"
-	}
-	return all
+	return quoted
 }

@@ -11,23 +11,15 @@ import (
 // around the comparison, as in a file. The error is one sentence. It is an error if p never
 // has such a figure, but not if p has too few messages for it: the caller may make p longer.
 func (p *Plan) ParseThreshold(text string) (Threshold, error) {
-	d := &decoder{plan: p, files: []*source{{}}}
+	d := &decoder{plan: p}
 	t, ok := d.threshold(&node{Kind: scalarNode, Text: text}, "", "")
-	if ok {
-		if message, hint := d.never(t); message != "" {
-			d.report(span{}, "", message, hint)
-			ok = false
-		}
+	if errs := d.Errors(); errs != nil {
+		return t, errorWithHint(errs.List[0].Message, errs.List[0].Suggestion)
+	} else if !ok {
+		return t, errors.New(quote(text) + " is not a threshold")
 	}
-	if !ok {
-		if len(d.errs.List) == 0 {
-			return t, errors.New(quoted(text) + " is not a threshold")
-		}
-		e := d.errs.List[0]
-		if e.Suggestion != "" {
-			return t, errors.New(e.Message + "; " + e.Suggestion)
-		}
-		return t, errors.New(e.Message)
+	if message, hint := d.never(t); message != "" {
+		return t, errorWithHint(message, hint)
 	}
 	m := thresholdForm.FindStringSubmatch(text)
 	t.Text = strings.Join([]string{m[1], t.Cmp, strings.Join(strings.Fields(m[3]), " ")}, " ")
@@ -51,11 +43,14 @@ func ParseTime(text string) (float64, error) {
 
 func parseFor(m measure, text string) (float64, error) {
 	v, err := m.parse(text)
-	var q *quantityError
-	if errors.As(err, &q) && q.hint != "" {
-		return 0, errors.New(q.message + "; " + q.hint)
+	if err != nil {
+		return 0, errorWithHint(err.message, err.hint)
 	}
-	return v, err
+	return v, nil
+}
+
+func errorWithHint(message, hint string) error {
+	return errors.New(strings.TrimSuffix(message+"; "+hint, "; "))
 }
 
 // ScalableRates returns the mean and the highest rate of a phase, per second, for the

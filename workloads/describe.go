@@ -50,7 +50,7 @@ func (g *Producer) traits() []string {
 		add(true, "property %s", q.describe())
 	}
 	add(g.Batch > 1, "batches of %d", g.Batch)
-	add(g.Delay.Level > 0 || g.Delay.After.Kind != "", "%s", g.Delay.describe())
+	add(g.Delay.enabled(), "%s", g.Delay.describe())
 	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
 	add(g.Request, "each asks for a reply")
 	return all

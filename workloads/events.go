@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,17 +20,17 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 	}
 	const hint = "for example `events: [{at: 5s, members: {fulfilment: 4}}]`"
 	if n.Kind != listNode {
-		d.report(n.At, o.sub("events"), fmt.Sprintf("`events` must be a list, found %s", shown(n)), hint)
+		d.Report(n.At, o.sub("events"), fmt.Sprintf("`events` must be a list, found %s", n.Describe()), hint)
 		return
 	}
 	if len(n.Items) > maxThings {
-		d.report(n.At, o.sub("events"), fmt.Sprintf("more than %d events", maxThings), "")
+		d.Report(n.At, o.sub("events"), fmt.Sprintf("more than %d events", maxThings), "")
 		return
 	}
 	for i, item := range n.Items {
 		p.Events = append(p.Events, d.event(item, fmt.Sprintf("%s.%d", o.sub("events"), i), p)...)
 	}
-	slices.SortStableFunc(p.Events, func(a, b Event) int { return int(min(max(a.At-b.At, -1), 1)) })
+	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 }
 
 // event reads one entry of the list, and returns an event for each time that it happens.
@@ -40,7 +41,7 @@ func (d *decoder) event(n *node, path string, p *Phase) []Event {
 	action := o.only(actions...)
 	if action == "" {
 		if !d.torn && !o.doubt {
-			d.report(o.at, path, "the event does nothing", oneOf(actions))
+			d.Report(o.at, path, "the event does nothing", oneOf(actions))
 		}
 		return nil
 	}
@@ -79,10 +80,10 @@ func (d *decoder) deed(o *object, action string, p *Phase) (e Event, ok bool) {
 func (d *decoder) membersOf(n *node, path string) map[string]int {
 	const hint = "for example `members: {fulfilment: 4}`"
 	if n.Kind != mapNode || len(n.Entries) == 0 {
-		d.report(n.At, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", shown(n)), hint)
+		d.Report(n.At, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", n.Describe()), hint)
 		return nil
 	}
-	o := &object{d: d, path: path, what: "`members`", at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	o := d.newObject(n, path, "`members`")
 	all := map[string]int{}
 	for _, e := range n.Entries {
 		group := d.consumerAt(e.Key, e.At, o.sub(e.Key))
@@ -91,7 +92,7 @@ func (d *decoder) membersOf(n *node, path string) map[string]int {
 		}
 		o.fields[e.Key], o.places[e.Key] = e.Value, e.At
 		if group.Broadcast {
-			o.refuse(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quoted(e.Key)), "set `members` only in the group itself")
+			o.refuse(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
 			continue
 		}
 		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)
@@ -114,7 +115,7 @@ func (d *decoder) consumerAt(name string, at span, path string) *Consumer {
 	if len(d.plan.Consumers) == 0 {
 		hint = "there is none at all; add `consumers`"
 	}
-	d.report(at, path, fmt.Sprintf("there is no consumer group %s", quoted(name)), hint)
+	d.Report(at, path, fmt.Sprintf("there is no consumer group %s", quote(name)), hint)
 	return nil
 }
 
@@ -144,13 +145,13 @@ func (d *decoder) rewind(n *node, path string, p *Phase) *Rewind {
 	group := d.group(o, hint)
 	place := o.only(without(keysOf("rewind"), "group")...)
 	if place == "" && !d.torn && !o.doubt {
-		d.report(o.at, path, "`rewind` says no place", "one of `to`, `offset`, `back` and `phase`; "+hint)
+		d.Report(o.at, path, "`rewind` says no place", "one of `to`, `offset`, `back` and `phase`; "+hint)
 	}
 	if group == nil || place == "" || o.value(place) == nil {
 		return nil
 	}
 	if group.Broadcast {
-		o.refuse("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves", quoted(group.Name)), "only a group that shares its messages can be rewound")
+		o.refuse("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves", quote(group.Name)), "only a group that shares its messages can be rewound")
 		return nil
 	}
 	r := &Rewind{Group: group.Name}
@@ -180,7 +181,7 @@ func (d *decoder) phaseBefore(o *object, p *Phase) string {
 		begun = append(begun, q.Name)
 	}
 	if !slices.Contains(begun, name) && !d.torn {
-		d.report(n.At, o.sub("phase"), fmt.Sprintf("no phase %s has begun then", quoted(name)), didYouMean(name, begun))
+		d.Report(n.At, o.sub("phase"), fmt.Sprintf("no phase %s has begun then", quote(name)), didYouMean(name, begun))
 	}
 	return name
 }

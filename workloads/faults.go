@@ -39,7 +39,7 @@ func (d *decoder) fault(n *node, path string) *faults.Fault {
 	f := &faults.Fault{Action: faults.Action(o.only(faultActions...))}
 	if f.Action == "" {
 		if !d.torn && !o.doubt {
-			d.report(o.at, path, "`fault` says nothing to do", faultHint)
+			d.Report(o.at, path, "`fault` says nothing to do", faultHint)
 		}
 		return nil
 	}
@@ -64,7 +64,7 @@ func (d *decoder) target(o *object, key string) string {
 	}
 	target := strings.Join(strings.Fields(text), " ")
 	if !faults.IsTarget(target) {
-		d.report(n.At, o.sub(key), fmt.Sprintf("%s is neither the name of a node nor a role", quoted(text)), targetHint)
+		d.Report(n.At, o.sub(key), fmt.Sprintf("%s is neither the name of a node nor a role", quote(text)), targetHint)
 		return ""
 	}
 	return target
@@ -74,7 +74,7 @@ func (d *decoder) target(o *object, key string) string {
 func (d *decoder) link(o *object, f *faults.Fault) {
 	for _, key := range []string{"from", "way"} {
 		if o.has(key) && f.Action.Kind() != faults.Link {
-			o.refuse(key, fmt.Sprintf("%s is about the network, and `%s` is not", quoted(key), f.Action), "it goes with `partition`, `delay` and `loss`")
+			o.refuse(key, fmt.Sprintf("%s is about the network, and `%s` is not", quote(key), f.Action), "it goes with `partition`, `delay` and `loss`")
 			return
 		}
 	}

@@ -15,7 +15,7 @@ func (d *decoder) keys(o *object) Keys {
 	if f != nil {
 		if prefix, n := f.text("prefix"); n != nil {
 			if !keyPrefix.MatchString(prefix) {
-				d.report(n.At, f.sub("prefix"), fmt.Sprintf("a key cannot begin with %s", quoted(prefix)), "use letters, digits and `._:/-`, at most 64")
+				d.Report(n.At, f.sub("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
 			}
 			k.Prefix = prefix
 		}
@@ -42,7 +42,7 @@ func (d *decoder) keys(o *object) Keys {
 func (d *decoder) flow(o, f *object, k *Keys) {
 	const hint = "for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`"
 	if f == nil {
-		d.report(o.fields["keys"].At, o.sub("keys"), "`flow` needs `steps`", hint)
+		d.Report(o.fields["keys"].At, o.sub("keys"), "`flow` needs `steps`", hint)
 		return
 	}
 	k.Open = f.integer("open", defaultOpen, 1, maxKeys)
@@ -51,17 +51,17 @@ func (d *decoder) flow(o, f *object, k *Keys) {
 		return
 	}
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxThings {
-		d.report(n.At, f.sub("steps"), fmt.Sprintf("`steps` must be a list of names, found %s", shown(n)), hint)
+		d.Report(n.At, f.sub("steps"), fmt.Sprintf("`steps` must be a list of names, found %s", n.Describe()), hint)
 		return
 	}
 	for _, item := range n.Items {
 		switch {
 		case item.Kind != scalarNode:
-			d.report(item.At, f.sub("steps"), fmt.Sprintf("a step must be a single value, found %s", shown(item)), hint)
+			d.Report(item.At, f.sub("steps"), fmt.Sprintf("a step must be a single value, found %s", item.Describe()), hint)
 		case !tagName.MatchString(item.Text):
-			d.report(item.At, f.sub("steps"), fmt.Sprintf("a step cannot be %s", quoted(item.Text)), "it is the tag of its messages: use letters, digits and `._-`, at most 64")
+			d.Report(item.At, f.sub("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)), "it is the tag of its messages: use letters, digits and `._-`, at most 64")
 		case slices.Contains(k.Steps, item.Text):
-			d.report(item.At, f.sub("steps"), fmt.Sprintf("step %s is here twice", quoted(item.Text)), "give it another name")
+			d.Report(item.At, f.sub("steps"), fmt.Sprintf("step %s is here twice", quote(item.Text)), "give it another name")
 		}
 		k.Steps = append(k.Steps, item.Text)
 	}

@@ -10,6 +10,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"rmqbench/profiles/strictyaml"
 )
 
 //go:embed *.yaml
@@ -22,19 +24,11 @@ type Entry struct {
 }
 
 // Library lists the workloads that are part of the binary, by name.
-func Library() []Entry {
-	files, err := library.ReadDir(".")
-	if err != nil {
-		return nil // cannot happen: the folder is embedded
-	}
-	var all []Entry
-	for _, f := range files {
-		text, err := library.ReadFile(f.Name())
-		if err != nil {
-			continue
-		}
-		e := Entry{Name: f.Name()}
-		if p, err := load(librarySource(f.Name(), f.Name(), ""), text, Options{}); err == nil {
+func Library() (all []Entry) {
+	for _, name := range libraryNames() {
+		e := Entry{Name: name + ".yaml"}
+		text, _ := library.ReadFile(e.Name)
+		if p, err := load(librarySource(e.Name, e.Name, ""), text, Options{}); err == nil {
 			e.Description = p.Description
 		}
 		all = append(all, e)
@@ -51,12 +45,8 @@ type NotFoundError struct {
 // Error lists the workloads that exist.
 func (e *NotFoundError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "there is no workload %s: no such file here, and the library has none of that name", quoted(e.Name))
-	var names []string
-	for _, one := range e.Library {
-		names = append(names, strings.TrimSuffix(one.Name, ".yaml"))
-	}
-	if near := nearest(strings.TrimSuffix(path.Base(e.Name), ".yaml"), names); near != "" {
+	fmt.Fprintf(&b, "there is no workload %s: no such file here, and the library has none of that name", quote(e.Name))
+	if near := nearest(strings.TrimSuffix(path.Base(e.Name), ".yaml"), libraryNames()); near != "" {
 		fmt.Fprintf(&b, "; did you mean `%s.yaml`?", near)
 	}
 	b.WriteString("\nThe library has:")
@@ -87,7 +77,7 @@ func find(name, dir string) (*source, []byte, error) {
 		return librarySource(name, entry, dir), text, err
 	}
 	if info, err := os.Stat(where); name != "" && err == nil && info.IsDir() {
-		return nil, nil, fmt.Errorf("%s is a folder: name the file of a workload in it", quoted(name))
+		return nil, nil, fmt.Errorf("%s is a folder: name the file of a workload in it", quote(name))
 	}
 	return nil, nil, &NotFoundError{Name: name, Library: Library()}
 }
@@ -107,7 +97,7 @@ func readFile(name string) ([]byte, error) {
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		return nil, fmt.Errorf("%s: %w", name, errFolder)
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	text, err := io.ReadAll(io.LimitReader(f, strictyaml.MaxFileSize+1))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}

@@ -37,6 +37,15 @@ import (
 	"encoding/hex"
 	"path/filepath"
 	"strings"
+
+	"rmqbench/profiles/strictyaml"
+)
+
+type (
+	// Errors is the error for a workload with errors in its files or in Options.Set.
+	Errors = strictyaml.Errors
+	// Error is one of Errors.
+	Error = strictyaml.Error
 )
 
 // Options change how a workload is loaded.
@@ -70,23 +79,23 @@ func Parse(file string, text []byte, set []string) (*Plan, error) {
 }
 
 func load(src *source, text []byte, opt Options) (*Plan, error) {
-	set := opt.Set
-	d := &decoder{sets: set, checkSQL: opt.CheckSQL, plan: &Plan{File: src.name, Set: set, Name: baseName(src.name)}}
-	d.errs.File = src.name
+	d := &decoder{
+		Reader:   strictyaml.Reader{Noun: "workload", Minimum: "`phases:` with one phase", Sets: opt.Set},
+		checkSQL: opt.CheckSQL, plan: &Plan{File: src.name, Set: opt.Set, Name: baseName(src.name)},
+	}
 	root := d.read(src, text)
-	d.file = 0
 	if root != nil {
 		d.apply(root)
 		d.variables(root)
 		d.workload(root)
 		d.checkWhole(root)
 	}
-	if len(d.errs.List) > 0 {
-		return nil, d.found()
+	if errs := d.Errors(); errs != nil {
+		return nil, errs
 	}
 	d.plan.Text = string(text)
-	if len(set) > 0 || d.rewritten {
-		d.plan.Text = written(root)
+	if len(opt.Set) > 0 || d.rewritten {
+		d.plan.Text = root.YAML()
 	}
 	sum := sha256.Sum256([]byte(d.plan.Text))
 	d.plan.SHA256, d.plan.FilesSHA256 = hex.EncodeToString(sum[:]), d.plan.hashFiles()

@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/profiles/strictyaml"
 )
 
 var update = flag.Bool("update", false, "write what is said now into testdata")
@@ -70,7 +72,7 @@ func said(t *testing.T, name string, p *Plan, err error) string {
 		return ""
 	}
 	for _, e := range all.List {
-		if e.Message == "" || e.Line > 0 && e.Excerpt != "" && !strings.Contains(e.caret, "^") {
+		if e.Message == "" || e.Line > 0 && e.Excerpt != "" && !strings.Contains(e.Error(), "^") {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}
@@ -115,7 +117,7 @@ func checkFive(t *testing.T, err error) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("mistakes (-want +got):\n%s", diff)
 	}
-	if !strings.HasSuffix(err.Error(), "\n5 mistakes in sale.yaml; nothing was started.") {
+	if !strings.HasSuffix(err.Error(), "\n5 errors in sale.yaml; nothing was started.") {
 		t.Errorf("the end of %s", err)
 	}
 }
@@ -176,18 +178,18 @@ func hostile() map[string]string {
 		"not UTF-8":            "phases:\n  r\xe9sum\xe9: {}\n",
 		"UTF-16":               "\xff\xfep\x00h\x00",
 		"byte order mark":      "\ufeff" + tiny,
-		"too long":             "# " + strings.Repeat("x", maxFileSize) + "\n" + tiny,
+		"too long":             "# " + strings.Repeat("x", strictyaml.MaxFileSize) + "\n" + tiny,
 		"alias bomb":           bomb + tiny,
-		"deep flow":            "phases: " + strings.Repeat("[", maxFileSize/2),
-		"deep flow mappings":   "phases: " + strings.Repeat("{a: ", maxFileSize/8),
-		"deep dashes":          "phases:\n  " + strings.Repeat("- ", maxFileSize/4),
-		"deep colons":          strings.Repeat("a: ", maxFileSize/4),
-		"deep question marks":  strings.Repeat("? ", maxFileSize/4),
+		"deep flow":            "phases: " + strings.Repeat("[", strictyaml.MaxFileSize/2),
+		"deep flow mappings":   "phases: " + strings.Repeat("{a: ", strictyaml.MaxFileSize/8),
+		"deep dashes":          "phases:\n  " + strings.Repeat("- ", strictyaml.MaxFileSize/4),
+		"deep colons":          strings.Repeat("a: ", strictyaml.MaxFileSize/4),
+		"deep question marks":  strings.Repeat("? ", strictyaml.MaxFileSize/4),
 		"deep indentation":     deep,
-		"deep tags":            strings.Repeat("!!map ", maxFileSize/8),
-		"closing only":         strings.Repeat("]", maxFileSize/2),
-		"quotes only":          strings.Repeat("'", maxFileSize/2+1),
-		"colons only":          strings.Repeat(":\n", maxFileSize/4),
+		"deep tags":            strings.Repeat("!!map ", strictyaml.MaxFileSize/8),
+		"closing only":         strings.Repeat("]", strictyaml.MaxFileSize/2),
+		"quotes only":          strings.Repeat("'", strictyaml.MaxFileSize/2+1),
+		"colons only":          strings.Repeat(":\n", strictyaml.MaxFileSize/4),
 		"huge number":          "seed: 1" + strings.Repeat("0", 5000) + "\n" + tiny,
 		"huge exponent":        "scale: 1e999999999\n" + tiny,
 		"huge duration":        "phases: {rush: {duration: 99999999999999999999h, arrivals: 1/s}}\n",

@@ -43,7 +43,7 @@ func (p *Plan) Needs() []Need {
 		}
 	}
 	for _, g := range p.Producers {
-		who := "producer group " + quoted(g.Name)
+		who := "producer group " + quote(g.Name)
 		add(g.Batch > 1, Batches, who)
 		add(g.Delay.Level > 0, DelayLevels, who)
 		add(g.Delay.After.Kind != "", Timers, who)
@@ -51,7 +51,7 @@ func (p *Plan) Needs() []Need {
 		add(g.Request, Requests, who)
 	}
 	for _, c := range p.Consumers {
-		who := "consumer group " + quoted(c.Name)
+		who := "consumer group " + quote(c.Name)
 		add(c.Mode == Orderly, OrderlyMode, who)
 		add(c.Broadcast, Broadcasts, who)
 		add(c.Mode == Pull, PullMode, who)
@@ -60,9 +60,9 @@ func (p *Plan) Needs() []Need {
 	}
 	for _, ph := range p.Phases {
 		for _, e := range ph.Events {
-			add(e.Rewind != nil, Rewinds, "phase "+quoted(ph.Name))
+			add(e.Rewind != nil, Rewinds, "phase "+quote(ph.Name))
 			if e.Fault != nil {
-				add(true, featureOf(e.Fault), "phase "+quoted(ph.Name))
+				add(true, featureOf(e.Fault), "phase "+quote(ph.Name))
 			}
 		}
 	}

@@ -31,25 +31,25 @@ func (d *decoder) readPhases(o *object) {
 		path := "phases." + name
 		d.checkName(name, at, path, "a phase's name", phaseName)
 		if name == "send" || name == "receive" {
-			d.report(at, path, fmt.Sprintf("a phase cannot be called %s", quoted(name)), "the word has a meaning in thresholds; choose another")
+			d.Report(at, path, fmt.Sprintf("a phase cannot be called %s", quote(name)), "the word has a meaning in thresholds; choose another")
 		}
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
 	if n := o.fields["phases"]; !d.torn && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
-		d.report(o.places["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
+		d.Report(o.places["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 	}
 	d.checkOrder()
 	d.addDrain()
 }
 
 func (d *decoder) readPhase(name, path string, n *node) Phase {
-	o := d.object(n, path, "phase "+quoted(name), "phase")
+	o := d.object(n, path, "phase "+quote(name), "phase")
 	p := Phase{Name: name}
 	p.Warmup = o.flag("warmup", name == "warm-up" || name == "warmup")
 	p.Drain = o.flag("drain", name == "drain")
 	if p.Warmup && p.Drain {
-		d.report(o.at, path, "a phase cannot be `warmup` and `drain`", "leave one out")
+		d.Report(o.at, path, "a phase cannot be `warmup` and `drain`", "leave one out")
 		p.Warmup, p.Drain = false, false
 		return p
 	}
@@ -65,7 +65,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	d.readEvents(o, &p)
 	d.phaseThresholds(o, name)
 	if p.Drain && o.has("arrivals") {
-		d.report(o.places["arrivals"], o.sub("arrivals"), "a drain phase has no arrivals", "it waits until the consumers have caught up; leave out `arrivals`")
+		d.Report(o.places["arrivals"], o.sub("arrivals"), "a drain phase has no arrivals", "it waits until the consumers have caught up; leave out `arrivals`")
 		return p
 	}
 	p.Arrivals = d.arrivals(o, p.Duration)
@@ -78,10 +78,10 @@ func (d *decoder) checkOrder() {
 	for i, p := range d.plan.Phases {
 		at, path := d.phaseAt[p.Name], "phases."+p.Name
 		if p.Warmup && measured {
-			d.report(at, path, fmt.Sprintf("warm-up phase %s comes after a measured phase", quoted(p.Name)), "move it to the beginning, or write `warmup: false`")
+			d.Report(at, path, fmt.Sprintf("warm-up phase %s comes after a measured phase", quote(p.Name)), "move it to the beginning, or write `warmup: false`")
 		}
 		if p.Drain && i < len(d.plan.Phases)-1 {
-			d.report(at, path, fmt.Sprintf("drain phase %s is not the last phase", quoted(p.Name)), "move it to the end; for a pause in the middle, write a phase without `arrivals`")
+			d.Report(at, path, fmt.Sprintf("drain phase %s is not the last phase", quote(p.Name)), "move it to the end; for a pause in the middle, write a phase without `arrivals`")
 		}
 		measured = measured || !p.Warmup && !p.Drain
 	}

@@ -67,6 +67,8 @@ type Delay struct {
 	Share float64 // share of the messages that are delayed, 0…1
 }
 
+func (d Delay) enabled() bool { return d.Level > 0 || d.After.Kind != "" }
+
 // Transaction says how the transactions of a producer end. The shares add up to 1. If
 // all are zero, there are no transactions.
 type Transaction struct {

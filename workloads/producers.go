@@ -14,7 +14,7 @@ func (d *decoder) readProducers(o *object) {
 		path := "producers." + name
 		d.checkName(name, at, path, "a producer group's name", plainName)
 		if slices.Contains(keysOf("demand"), name) {
-			d.report(at, path, fmt.Sprintf("a producer group cannot be called %s", quoted(name)), "the word has a meaning in `arrivals`; choose another")
+			d.Report(at, path, fmt.Sprintf("a producer group cannot be called %s", quote(name)), "the word has a meaning in `arrivals`; choose another")
 		}
 		d.producer[name] = at
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
@@ -26,7 +26,7 @@ func (d *decoder) readProducers(o *object) {
 }
 
 func (d *decoder) readProducer(name, path string, n *node) Producer {
-	o := d.object(n, path, "producer group "+quoted(name), "producer")
+	o := d.object(n, path, "producer group "+quote(name), "producer")
 	p := Producer{
 		Name: name, Topic: d.topicOf(o),
 		Count:       o.integer("count", 1, 1, maxInstances),
@@ -75,12 +75,12 @@ func (p *Producer) sent() []Tag {
 
 // checkTogether reports features that RocketMQ cannot combine.
 func (d *decoder) checkTogether(o *object, p *Producer) {
-	if p.Ordered && p.Keys.Kind == KeyNone && !d.torn && !o.doubt && !d.wrongIn(o.sub("keys")) {
+	if p.Ordered && p.Keys.Kind == KeyNone && !d.torn && !o.doubt && !d.HasErrorIn(o.sub("keys")) {
 		o.refuse("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys", "write `keys`, for example `keys: uniform`")
 	}
 	set := map[string]bool{
 		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
-		"delay": p.Delay.Level > 0 || p.Delay.After.Kind != "",
+		"delay": p.Delay.enabled(),
 	}
 	for _, c := range []struct{ key, with, why string }{
 		{"batch", "delay", "messages of a batch cannot be delayed"},
@@ -94,7 +94,7 @@ func (d *decoder) checkTogether(o *object, p *Producer) {
 		{"ordered", "delay", "delayed messages do not keep their order"},
 	} {
 		if set[c.key] && set[c.with] {
-			o.refuse(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quoted(c.key), quoted(c.with), c.why), "keep one, or make two producer groups")
+			o.refuse(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why), "keep one, or make two producer groups")
 			return
 		}
 	}
@@ -148,8 +148,8 @@ func (d *decoder) transaction(o *object) Transaction {
 	t := Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
-		if !d.torn && !f.doubt && !d.wrongIn(f.path) {
-			d.report(f.at, f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
+		if !d.torn && !f.doubt && !d.HasErrorIn(f.path) {
+			d.Report(f.at, f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
 		}
 		return Transaction{}
 	}
@@ -162,8 +162,8 @@ func (d *decoder) transaction(o *object) Transaction {
 	} else if c != nil {
 		g := d.object(c, f.sub("check"), "`check`", "check")
 		commit, rollback := weight(g, "commit"), weight(g, "rollback")
-		if commit+rollback == 0 && !d.torn && !g.doubt && !d.wrongIn(g.path) {
-			d.report(g.at, g.path, "no answer of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
+		if commit+rollback == 0 && !d.torn && !g.doubt && !d.HasErrorIn(g.path) {
+			d.Report(g.at, g.path, "no answer of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
 		} else if commit+rollback > 0 {
 			t.CheckCommit = commit / (commit + rollback)
 		}
@@ -179,7 +179,7 @@ func (d *decoder) producerTags(o *object) []Tag {
 	}
 	return d.weighted(n, o.sub("tags"), "tag", "for example `[created, paid]`", func(name string, at span) {
 		if !tagName.MatchString(name) {
-			d.report(at, o.sub("tags"), fmt.Sprintf("a tag cannot be %s", quoted(name)), "use letters, digits and `._-`, at most 64")
+			d.Report(at, o.sub("tags"), fmt.Sprintf("a tag cannot be %s", quote(name)), "use letters, digits and `._-`, at most 64")
 		}
 	})
 }
@@ -191,7 +191,7 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 	add := func(name string, at span, weight float64) {
 		check(name, at)
 		if slices.ContainsFunc(tags, func(t Tag) bool { return t.Name == name }) {
-			d.report(at, path, fmt.Sprintf("%s %s is here twice", what, quoted(name)), "leave one out")
+			d.Report(at, path, fmt.Sprintf("%s %s is here twice", what, quote(name)), "leave one out")
 		}
 		tags = append(tags, Tag{Name: name, Weight: weight})
 	}
@@ -204,7 +204,7 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 		}
 		for _, item := range n.Items {
 			if item.Kind != scalarNode {
-				d.report(item.At, path, fmt.Sprintf("a %s must be a single value, found %s", what, shown(item)), example)
+				d.Report(item.At, path, fmt.Sprintf("a %s must be a single value, found %s", what, item.Describe()), example)
 				continue
 			}
 			add(item.Text, item.At, 1)
@@ -223,7 +223,7 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 
 func (d *decoder) weight(e entry, path, what string) float64 {
 	if e.Value.Kind == nullNode {
-		d.report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quoted(e.Key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
+		d.Report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quote(e.Key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
 		return 1
 	}
 	return d.quantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
@@ -235,10 +235,10 @@ func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
 		sum += t.Weight
 	}
 	if len(tags) > 0 && sum == 0 {
-		d.report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
+		d.Report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
 	}
 	if max(len(n.Items), len(n.Entries)) > maxThings {
-		d.report(n.At, path, fmt.Sprintf("more than %d %ss", maxThings, what), "")
+		d.Report(n.At, path, fmt.Sprintf("more than %d %ss", maxThings, what), "")
 	}
 }
 
@@ -262,22 +262,22 @@ func (d *decoder) properties(o *object) []Property {
 		return nil
 	}
 	if n.Kind != mapNode {
-		d.report(n.At, o.sub("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", shown(n)), "for example `properties: {region: [cn, us]}`")
+		d.Report(n.At, o.sub("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()), "for example `properties: {region: [cn, us]}`")
 		return nil
 	}
 	if len(n.Entries) > maxProperties {
-		d.report(n.At, o.sub("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
+		d.Report(n.At, o.sub("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
 		return nil
 	}
 	var all []Property
 	// Each property is read like a key of one object.
-	f := &object{d: d, path: o.sub("properties"), what: "`properties`", at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	f := d.newObject(n, o.sub("properties"), "`properties`")
 	for _, e := range n.Entries {
 		f.fields[e.Key], f.places[e.Key] = e.Value, e.At
 		if !propertyName.MatchString(e.Key) {
-			d.report(e.At, f.sub(e.Key), fmt.Sprintf("a property cannot be called %s", quoted(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
+			d.Report(e.At, f.sub(e.Key), fmt.Sprintf("a property cannot be called %s", quote(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
 		} else if slices.Contains(ownProperties, e.Key) {
-			d.report(e.At, f.sub(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quoted(e.Key)), "choose another name")
+			d.Report(e.At, f.sub(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quote(e.Key)), "choose another name")
 		}
 		if v := f.value(e.Key); v != nil {
 			all = append(all, d.property(f, e.Key, v))
@@ -293,11 +293,11 @@ func (d *decoder) property(f *object, key string, v *node) Property {
 	const most = 255
 	values := d.weighted(v, f.sub(key), "value", "for example `[cn, us]`", func(value string, at span) {
 		if value == "" || len(value) > most || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-			d.report(at, f.sub(key), fmt.Sprintf("a property cannot have the value %s", quoted(value)), fmt.Sprintf("use one line of text, at most %d bytes", most))
+			d.Report(at, f.sub(key), fmt.Sprintf("a property cannot have the value %s", quote(value)), fmt.Sprintf("use one line of text, at most %d bytes", most))
 		}
 	})
-	if len(values) == 0 && len(d.errs.List) == 0 {
-		d.report(v.At, f.sub(key), fmt.Sprintf("property %s has no value", quoted(key)), "for example `[cn, us]`")
+	if len(values) == 0 && d.ErrorCount() == 0 {
+		d.Report(v.At, f.sub(key), fmt.Sprintf("property %s has no value", quote(key)), "for example `[cn, us]`")
 	}
 	return Property{Name: key, Values: values}
 }

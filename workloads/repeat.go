@@ -27,7 +27,7 @@ func (d *decoder) timesOf(o *object, path string, p *Phase) []time.Duration {
 	draw := newDraw(d.plan.Seed, path)
 	next := d.scaled(draw.time(at))
 	if p.Duration > 0 && next > p.Duration {
-		d.report(o.fields["at"].At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", shownTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
+		d.Report(o.fields["at"].At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", shownTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
 		return nil
 	}
 	all := []time.Duration{next}
@@ -51,7 +51,7 @@ func (d *decoder) timesOf(o *object, path string, p *Phase) []time.Duration {
 // drawn.
 func shownTime(n *node, drawn time.Duration) string {
 	if n.Kind == scalarNode {
-		return quoted(n.Text)
+		return quote(n.Text)
 	}
 	return fmt.Sprintf("the time drawn, %s,", drawn)
 }

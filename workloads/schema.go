@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -44,43 +43,23 @@ func readSchema(dec *json.Decoder) (*schemaNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch tk {
-	case json.Delim('{'):
-		return readMembers(dec)
-	case json.Delim('['):
-		n := &schemaNode{}
-		for dec.More() {
-			item, err := readSchema(dec)
-			if err != nil {
-				return nil, err
-			}
-			n.items = append(n.items, item)
-		}
-		_, err := dec.Token()
-		return n, err
+	if _, nested := tk.(json.Delim); !nested {
+		return &schemaNode{value: tk}, nil
 	}
-	return &schemaNode{value: tk}, nil
-}
-
-func readMembers(dec *json.Decoder) (*schemaNode, error) {
 	n := &schemaNode{members: map[string]*schemaNode{}}
 	for dec.More() {
-		tk, err := dec.Token()
+		child, err := readSchema(dec)
+		if err == nil && tk == json.Delim('{') { // child is a key
+			n.keys = append(n.keys, child.text())
+			n.members[child.text()], err = readSchema(dec)
+		} else {
+			n.items = append(n.items, child)
+		}
 		if err != nil {
 			return nil, err
 		}
-		key, ok := tk.(string)
-		if !ok {
-			return nil, io.ErrUnexpectedEOF
-		}
-		value, err := readSchema(dec)
-		if err != nil {
-			return nil, err
-		}
-		n.keys = append(n.keys, key)
-		n.members[key] = value
 	}
-	_, err := dec.Token()
+	_, err = dec.Token()
 	return n, err
 }
 

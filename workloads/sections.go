@@ -72,7 +72,7 @@ func (d *decoder) workload(root *node) {
 		return
 	}
 	if n := o.fields["extends"]; n != nil && n.At.Set > 0 {
-		d.report(o.places["extends"], "extends", "`extends` cannot be set", "write it into the file")
+		d.Report(o.places["extends"], "extends", "`extends` cannot be set", "write it into the file")
 	}
 	if name, n := o.text("name"); n != nil {
 		d.checkName(name, n.At, "name", "a workload's name", plainName)
@@ -99,9 +99,9 @@ func (d *decoder) workload(root *node) {
 func (d *decoder) checkName(name string, at span, path, what string, form *regexp.Regexp) {
 	// The length is not in the expressions: the letters of all languages, 64 times, take 3 MB.
 	if utf8.RuneCountInString(name) > maxName || !form.MatchString(name) {
-		d.report(at, path, fmt.Sprintf("%s cannot be %s", what, quoted(name)), "use letters, digits, `-` and `_`, at most 64")
+		d.Report(at, path, fmt.Sprintf("%s cannot be %s", what, quote(name)), "use letters, digits, `-` and `_`, at most 64")
 	} else if form == plainName && systemish.MatchString(name) {
-		d.report(at, path, fmt.Sprintf("%s is a name of RocketMQ's own", quoted(name)), "choose another")
+		d.Report(at, path, fmt.Sprintf("%s is a name of RocketMQ's own", quote(name)), "choose another")
 	}
 }
 
@@ -109,7 +109,7 @@ func (d *decoder) readTopics(o *object) {
 	o.named("topics", "topics", func(name string, at span, n *node) {
 		path := "topics." + name
 		d.checkName(name, at, path, "a topic's name", plainName)
-		t := d.object(n, path, "topic "+quoted(name), "topic")
+		t := d.object(n, path, "topic "+quote(name), "topic")
 		d.plan.Topics = append(d.plan.Topics, Topic{Name: name, Queues: t.integer("queues", defaultQueues, 1, maxQueues)})
 		d.topics = append(d.topics, name)
 	})
@@ -136,7 +136,7 @@ func (d *decoder) topicOf(o *object) string {
 			hint = fmt.Sprintf("declare it: `topics: {%s: {queues: %d}}`", printable(name), defaultQueues)
 		}
 		if !d.torn && !d.topicsBroken {
-			d.report(n.At, o.sub("topic"), fmt.Sprintf("there is no topic %s", quoted(name)), hint)
+			d.Report(n.At, o.sub("topic"), fmt.Sprintf("there is no topic %s", quote(name)), hint)
 		}
 		return ""
 	}
@@ -150,18 +150,18 @@ func (d *decoder) readBroker(o *object) {
 		return
 	}
 	if n.Kind != mapNode {
-		d.report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", shown(n)), "for example `broker: {flushDiskType: SYNC_FLUSH}`")
+		d.Report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", n.Describe()), "for example `broker: {flushDiskType: SYNC_FLUSH}`")
 		return
 	}
 	for _, e := range n.Entries {
 		path := "broker." + e.Key
 		switch {
 		case !brokerKey.MatchString(e.Key):
-			d.report(e.At, path, fmt.Sprintf("a setting of a broker cannot be called %s", quoted(e.Key)), "use the key of Java's configuration, for example `flushDiskType`")
+			d.Report(e.At, path, fmt.Sprintf("a setting of a broker cannot be called %s", quote(e.Key)), "use the key of Java's configuration, for example `flushDiskType`")
 		case e.Value.Kind != scalarNode:
-			d.report(e.At, path, fmt.Sprintf("%s must be a single value, found %s", quoted(e.Key), shown(e.Value)), "")
+			d.Report(e.At, path, fmt.Sprintf("%s must be a single value, found %s", quote(e.Key), e.Value.Describe()), "")
 		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
-			d.report(e.Value.At, path, fmt.Sprintf("the value of %s must be one line", quoted(e.Key)), "")
+			d.Report(e.Value.At, path, fmt.Sprintf("the value of %s must be one line", quote(e.Key)), "")
 		default:
 			d.setBroker(e.Key, e.Value.Text)
 		}

@@ -2,14 +2,13 @@ package workloads
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
-)
 
-const setPrefix = "--set "
+	"rmqbench/profiles/strictyaml"
+)
 
 // shorthands are values that may be written as a scalar instead of a mapping. Each has
 // the key for which the scalar is the value.
@@ -24,23 +23,23 @@ var namedSections = map[string]string{"topics": "topic", "producers": "producer 
 
 // apply changes the tree by every --set. It reports those whose path does not exist.
 func (d *decoder) apply(root *node) {
-	for i, set := range d.sets {
+	for i, set := range d.Sets {
 		path, text, found := strings.Cut(set, "=")
 		width := utf8.RuneCountInString(set)
-		start := span{Set: i + 1, Column: len(setPrefix) + 1, Width: max(width, 1)}
+		start := span{Set: i + 1, Column: len(strictyaml.SetPrefix) + 1, Width: max(width, 1)}
 		if !found || strings.TrimSpace(path) == "" {
-			d.report(start, "", "expected `path=value`", "for example `--set phases.rush.arrivals.rate=5000/s` or `--set seed=7`")
+			d.Report(start, "", "expected `path=value`", "for example `--set phases.rush.arrivals.rate=5000/s` or `--set seed=7`")
 			continue
 		}
 		if strings.TrimSpace(text) == "" {
-			d.report(start, path, "no value after the `=`", "for example `--set "+printable(path)+"=…`")
+			d.Report(start, path, "no value after the `=`", "for example `--set "+printable(path)+"=…`")
 			continue
 		}
 		if strings.ContainsAny(text, "\n\r\x00") || !utf8.ValidString(set) || len(set) > 4096 {
-			d.report(start, path, "the value must be one line of text", "")
+			d.Report(start, path, "the value must be one line of text", "")
 			continue
 		}
-		value := d.parseTree(text, i+1, len(setPrefix)+utf8.RuneCountInString(path)+2)
+		value := d.ParseSet(i)
 		if value == nil {
 			continue
 		}
@@ -68,16 +67,13 @@ func (s *setter) variable(root *node) bool {
 	if len(s.parts) > 1 || vars == nil || vars.Kind != mapNode || slices.Contains(keysOf(""), name) {
 		return true
 	}
-	var names []string
-	for _, e := range vars.Entries {
-		names = append(names, e.Key)
-	}
+	names := vars.Keys()
 	near := nearest(name, names)
 	switch {
 	case slices.Contains(names, name):
 		s.parts, s.lead = []string{"vars", name}, 1
 	case near != "" && nearest(name, keysOf("")) == "":
-		s.d.report(s.at(0), name, fmt.Sprintf("there is no variable %s", quoted(name)), "did you mean `"+near+"`?")
+		s.d.Report(s.at(0), name, fmt.Sprintf("there is no variable %s", quote(name)), "did you mean `"+near+"`?")
 		return false
 	}
 	return true
@@ -85,7 +81,7 @@ func (s *setter) variable(root *node) bool {
 
 // at returns the place of the k-th part of the path.
 func (s *setter) at(k int) span {
-	column := len(setPrefix) + 1
+	column := len(strictyaml.SetPrefix) + 1
 	for _, p := range s.parts[min(s.lead, k):k] {
 		column += utf8.RuneCountInString(p) + 1
 	}
@@ -106,7 +102,7 @@ func (s *setter) descend(n *node, k int) {
 	switch n.Kind {
 	case scalarNode:
 		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inDemand(k) {
-			s.d.report(s.at(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quoted(s.path(k-1)), quoted(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
+			s.d.Report(s.at(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
 			return
 		}
 		s.expand(n, k)
@@ -133,20 +129,16 @@ func (s *setter) expand(n *node, k int) {
 	old := *n
 	*n = node{Kind: mapNode, At: old.At}
 	if key == "value" {
-		n.Entries = append(n.Entries, entry{"distribution", old.At, &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
+		n.Entries = append(n.Entries, entry{Key: "distribution", At: old.At, Value: &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
 	}
-	n.Entries = append(n.Entries, entry{key, old.At, &old})
+	n.Entries = append(n.Entries, entry{Key: key, At: old.At, Value: &old})
 }
 
 // into sets or descends into the key of a mapping.
 func (s *setter) into(n *node, k int) {
 	part := s.parts[k]
 	if k == 1 && namedSections[s.parts[0]] != "" && n.Index(part) < 0 && len(n.Entries) > 0 {
-		var names []string
-		for _, e := range n.Entries {
-			names = append(names, e.Key)
-		}
-		s.d.report(s.at(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quoted(part)), didYouMean(part, names))
+		s.d.Report(s.at(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)), didYouMean(part, n.Keys()))
 		return
 	}
 	if isForm(part) && s.inDemand(k) {
@@ -154,7 +146,7 @@ func (s *setter) into(n *node, k int) {
 	}
 	i := n.Index(part)
 	if i < 0 {
-		n.Entries = append(n.Entries, entry{part, s.at(k), &node{At: s.at(k)}})
+		n.Entries = append(n.Entries, entry{Key: part, At: s.at(k), Value: &node{At: s.at(k)}})
 		i = len(n.Entries) - 1
 	}
 	s.step(n.Entries[i].Value, k)
@@ -164,7 +156,7 @@ func (s *setter) into(n *node, k int) {
 func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
 	if err != nil || i < 0 || i > len(n.Items) {
-		s.d.report(s.at(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quoted(s.path(k-1)), plural(len(n.Items), "element"), quoted(s.parts[k])),
+		s.d.Report(s.at(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quote(s.path(k-1)), plural(len(n.Items), "element"), quote(s.parts[k])),
 			fmt.Sprintf("places count from 0; %d adds one", len(n.Items)))
 		return
 	}
@@ -180,53 +172,4 @@ func (s *setter) step(n *node, k int) {
 		return
 	}
 	s.descend(n, k+1)
-}
-
-// written returns the tree as YAML: the workload that is really run, after --set.
-func written(root *node) string {
-	var b strings.Builder
-	root.write(&b, "")
-	return b.String()
-}
-
-func (n *node) write(b *strings.Builder, indent string) {
-	switch {
-	case n.Kind == mapNode && len(n.Entries) > 0:
-		for _, e := range n.Entries {
-			b.WriteString(indent + scalarText(e.Key, false) + ":")
-			e.Value.writeBelow(b, indent)
-		}
-	case n.Kind == listNode && len(n.Items) > 0:
-		for _, item := range n.Items {
-			b.WriteString(indent + "-")
-			item.writeBelow(b, indent)
-		}
-	}
-}
-
-func (n *node) writeBelow(b *strings.Builder, indent string) {
-	switch {
-	case n.Kind == nullNode:
-		b.WriteString("\n")
-	case n.Kind == scalarNode:
-		b.WriteString(" " + scalarText(n.Text, n.Quoted) + "\n")
-	case n.Kind == mapNode && len(n.Entries) == 0:
-		b.WriteString(" {}\n")
-	case n.Kind == listNode && len(n.Items) == 0:
-		b.WriteString(" []\n")
-	default:
-		b.WriteString("\n")
-		n.write(b, indent+"  ")
-	}
-}
-
-// misread are texts that YAML takes for something else, whatever they are made of.
-var misread = regexp.MustCompile(`^([-?]( |$)|---|\.\.\.|<<$|(~|null|Null|NULL)$)|:( |$)`)
-
-// scalarText returns a scalar as YAML, in quotes if it would be misread without them.
-func scalarText(s string, quoted bool) string {
-	if !quoted && s != "" && !strings.ContainsAny(s, "\n\t\"'#&*!|>{}[]%@`\\,") && !misread.MatchString(s) && strings.TrimSpace(s) == s {
-		return s
-	}
-	return strconv.Quote(s)
 }

@@ -23,10 +23,10 @@ func (d *decoder) bursts(n *node, path string, length time.Duration) []RatePoint
 	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, maxPhase))
 	switch {
 	case width >= period:
-		d.report(lasts.At, o.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quoted(lasts.Text), d.unscaled(period)), hint)
+		d.Report(lasts.At, o.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(lasts.Text), d.unscaled(period)), hint)
 		return nil
 	case length/period > maxPieces/4:
-		d.report(every.At, o.sub("every"), fmt.Sprintf("the phase has more than %s bursts", formatCount(maxPieces/4)), "make the period longer, or the phase shorter")
+		d.Report(every.At, o.sub("every"), fmt.Sprintf("the phase has more than %s bursts", formatCount(maxPieces/4)), "make the period longer, or the phase shorter")
 		return nil
 	}
 	var points []RatePoint
@@ -77,9 +77,9 @@ func (d *decoder) sine(n *node, path string, length time.Duration) []RatePoint {
 	w.peak = o.duration("peakAt", defaultPeak, 0, hoursPerDay).Hours() / 24 * w.day
 	switch {
 	case w.low > w.high:
-		d.report(high.At, o.sub("high"), "`low` is greater than `high`", hint)
+		d.Report(high.At, o.sub("high"), "`low` is greater than `high`", hint)
 	case length.Seconds()/w.day*piecesPerDay > maxPieces:
-		d.report(o.fields["day"].At, o.sub("day"), fmt.Sprintf("the phase has more than %s days", formatCount(maxPieces/piecesPerDay)), "make the day longer, or the phase shorter")
+		d.Report(o.fields["day"].At, o.sub("day"), fmt.Sprintf("the phase has more than %s days", formatCount(maxPieces/piecesPerDay)), "make the day longer, or the phase shorter")
 	default:
 		return w.points(length)
 	}
@@ -111,7 +111,7 @@ func (d *decoder) closedLoop(n *node, path string, a *Arrivals) {
 	if n.Kind == scalarNode {
 		v := d.quantity(n, path, "closedLoop", numbers, 1, 1, most)
 		if v != math.Trunc(v) {
-			d.report(n.At, path, fmt.Sprintf("`closedLoop` must be a whole number, found %s", quoted(n.Text)), hint)
+			d.Report(n.At, path, fmt.Sprintf("`closedLoop` must be a whole number, found %s", quote(n.Text)), hint)
 		}
 		a.Concurrency = int(v)
 		return

@@ -21,8 +21,6 @@ type source struct {
 	id    string // identifies the file, whatever its path
 	dir   string // the folder for relative names
 	entry string // its name in the library, or ""
-	lines []string
-	shift map[int]int // line → how many characters it was moved to the right before parsing
 }
 
 func fileSource(name, where string) *source {
@@ -37,22 +35,12 @@ func librarySource(name, entry, dir string) *source {
 	return &source{name: name, id: "library:" + entry, dir: dir, entry: entry}
 }
 
-// current is the file that is being read.
-func (d *decoder) current() *source { return d.files[d.file] }
-
 // read parses a file and the files that it extends. It returns nil if the file could
 // not be read at all.
 func (d *decoder) read(src *source, text []byte) *node {
-	src.shift = map[int]int{}
 	d.files = append(d.files, src)
-	d.file = len(d.files) - 1
-	if !d.checkText(text) {
-		return nil
-	}
-	// Windows line ends would count twice.
-	plain := strings.ReplaceAll(string(text), "\r\n", "\n")
-	src.lines = strings.Split(plain, "\n")
-	root := d.readText(plain)
+	root := d.ParseFile(src.name, text)
+	d.torn = d.torn || d.ErrorCount() > 0
 	if root == nil || root.Kind != mapNode {
 		return root
 	}
@@ -72,7 +60,7 @@ func (d *decoder) read(src *source, text []byte) *node {
 // extend reads the file with this name, and merges root over it.
 func (d *decoder) extend(src *source, root, name *node) *node {
 	refuse := func(message, hint string) *node {
-		d.report(name.At, "extends", message, hint)
+		d.Report(name.At, "extends", message, hint)
 		d.torn = true // things that seem to be missing may be there
 		return root
 	}
@@ -80,7 +68,7 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 	case name.Kind == nullNode:
 		return refuse("`extends` has no value", "write the name of a workload, or leave out the key")
 	case name.Kind != scalarNode:
-		return refuse(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, shown(name)), "one file extends one other")
+		return refuse(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, name.Describe()), "one file extends one other")
 	case strings.Contains(name.Text, "${"):
 		return refuse("`extends` cannot use variables", "write the name out")
 	}
@@ -89,7 +77,7 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 		return refuse(err.Error(), "")
 	}
 	if base == nil {
-		return refuse(fmt.Sprintf("there is no workload %s to extend", quoted(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
+		return refuse(fmt.Sprintf("there is no workload %s to extend", quote(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
 	}
 	for _, f := range d.files {
 		if f.id == base.id {
@@ -101,7 +89,6 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 	}
 	under := d.read(base, text)
 	if under == nil {
-		d.torn = true
 		return root
 	}
 	return merged(under, root, "")
@@ -111,11 +98,11 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 func circle(chain []*source, again *source) string {
 	i := slices.IndexFunc(chain, func(s *source) bool { return s.id == again.id })
 	if i == len(chain)-1 {
-		return fmt.Sprintf("%s extends itself", quoted(again.name))
+		return fmt.Sprintf("%s extends itself", quote(again.name))
 	}
 	var names []string
 	for _, s := range append(slices.Clone(chain[i:]), again) {
-		names = append(names, quoted(s.name))
+		names = append(names, quote(s.name))
 	}
 	return "the files extend one another in a circle: " + strings.Join(names, " → ")
 }
@@ -125,16 +112,12 @@ func circle(chain []*source, again *source) string {
 // is meant. findBase returns nil if there is neither.
 func findBase(src *source, name string) (*source, []byte, error) {
 	if src.entry == "" {
-		where := name
+		where, label := name, name
 		if !filepath.IsAbs(name) {
-			where = filepath.Join(src.dir, name)
-		}
-		shown := name
-		if !filepath.IsAbs(name) {
-			shown = filepath.Join(filepath.Dir(src.name), name)
+			where, label = filepath.Join(src.dir, name), filepath.Join(filepath.Dir(src.name), name)
 		}
 		for _, end := range []string{"", ".yaml"} {
-			base := fileSource(shown+end, where+end)
+			base := fileSource(label+end, where+end)
 			if base.id == src.id && inLibrary(name) != "" {
 				continue
 			}
@@ -143,7 +126,7 @@ func findBase(src *source, name string) (*source, []byte, error) {
 				return base, text, nil
 			}
 			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errFolder) {
-				return nil, nil, fmt.Errorf("%s cannot be read: %s", quoted(name), reason(err))
+				return nil, nil, fmt.Errorf("%s cannot be read: %s", quote(name), reason(err))
 			}
 		}
 	}
@@ -157,7 +140,7 @@ func findBase(src *source, name string) (*source, []byte, error) {
 // readBase is like readFile, for a file that another file names. It must be a regular file.
 func readBase(name string) ([]byte, error) {
 	if info, err := os.Stat(name); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a regular file")
+		return nil, errNotRegular
 	}
 	return readFile(name)
 }
@@ -165,23 +148,18 @@ func readBase(name string) ([]byte, error) {
 // inLibrary returns the file name of the library's entry that name means, or "".
 func inLibrary(name string) string {
 	base := path.Base(filepath.ToSlash(name))
-	for _, candidate := range []string{base, strings.TrimSuffix(base, ".yml") + ".yaml"} {
-		if f, err := library.Open(candidate); err == nil && strings.HasSuffix(candidate, ".yaml") {
-			_ = f.Close()
-			return candidate
+	for _, name := range libraryNames() {
+		if base == name || base == name+".yaml" || base == name+".yml" {
+			return name + ".yaml"
 		}
 	}
 	return ""
 }
 
 func libraryNames() []string {
-	files, err := library.ReadDir(".")
-	if err != nil {
-		return nil
-	}
-	var names []string
-	for _, f := range files {
-		names = append(names, strings.TrimSuffix(f.Name(), ".yaml"))
+	names, _ := fs.Glob(library, "*.yaml")
+	for i := range names {
+		names[i] = strings.TrimSuffix(names[i], ".yaml")
 	}
 	return names
 }
@@ -217,7 +195,7 @@ func merged(under, over *node, key string) *node {
 			case ownNames(key):
 				below = "" // a name, even if it looks like a key of the language
 			}
-			out.Entries[i] = entry{e.Key, e.At, merged(out.Entries[i].Value, e.Value, below)}
+			out.Entries[i] = entry{Key: e.Key, At: e.At, Value: merged(out.Entries[i].Value, e.Value, below)}
 			next = i + 1
 		}
 	}
@@ -283,38 +261,44 @@ func (d *decoder) beside(n *node) string {
 	return where
 }
 
-// openRegular opens a regular file.
-func openRegular(name string) (*os.File, error) {
-	info, err := os.Stat(name)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a regular file")
-	}
-	return os.Open(name)
-}
-
-// data reads the file from which bodies are taken.
-func (d *decoder) data(n *node, path string) []byte {
+// openData opens the regular file that n names under the key of o. It returns nil after an error.
+func (d *decoder) openData(o *object, key string, n *node, hint string) *os.File {
 	if n.Text == "" || strings.ContainsRune(n.Text, 0) {
-		d.report(n.At, path, "`path` is empty", "write the name of a file, relative to the workload")
+		d.Report(n.At, o.sub(key), quote(key)+" is empty", hint)
 		return nil
 	}
-	f, err := openRegular(d.beside(n))
+	name := d.beside(n)
+	info, err := os.Stat(name)
+	var f *os.File
+	if err == nil && !info.Mode().IsRegular() {
+		err = errNotRegular
+	} else if err == nil {
+		f, err = os.Open(name)
+	}
 	if err != nil {
-		d.report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.Text), reason(err)), "the name is relative to the workload file")
+		d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be read: %s", quote(n.Text), reason(err)),
+			"the name is relative to the workload file")
+	}
+	return f
+}
+
+var errNotRegular = errors.New("it is not a regular file")
+
+// data reads the file from which bodies are taken.
+func (d *decoder) data(o *object, n *node) []byte {
+	f := d.openData(o, "path", n, "write the name of a file, relative to the workload")
+	if f == nil {
 		return nil
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxData+1))
-	switch {
+	switch path := o.sub("path"); {
 	case err != nil:
-		d.report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quoted(n.Text), reason(err)), "")
+		d.Report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quote(n.Text), reason(err)), "")
 	case len(data) > maxData:
-		d.report(n.At, path, fmt.Sprintf("%s has more than %d MiB", quoted(n.Text), maxData>>20), "a part of it is enough")
+		d.Report(n.At, path, fmt.Sprintf("%s has more than %d MiB", quote(n.Text), maxData>>20), "a part of it is enough")
 	case len(data) == 0:
-		d.report(n.At, path, fmt.Sprintf("%s is empty", quoted(n.Text)), "")
+		d.Report(n.At, path, fmt.Sprintf("%s is empty", quote(n.Text)), "")
 	default:
 		return data
 	}
@@ -323,8 +307,7 @@ func (d *decoder) data(n *node, path string) []byte {
 
 // reason returns the text of an error without the path, which the message has already.
 func reason(err error) string {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err.Error()
 	}
 	return err.Error()

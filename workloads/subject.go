@@ -26,7 +26,7 @@ func (s *subject) bad(part, message, hint string) bool {
 		at.Column += len([]rune(s.text[:i]))
 		at.Width = len([]rune(part))
 	}
-	s.d.report(at, s.path, message, hint)
+	s.d.Report(at, s.path, message, hint)
 	return false
 }
 
@@ -46,7 +46,7 @@ func (s *subject) split() bool {
 	}
 	rest := s.operation(before)
 	if s.inPhase && len(rest) > 0 && rest[0] == s.t.Phase {
-		return s.bad(rest[0], fmt.Sprintf("the threshold stands in phase %s already", quoted(rest[0])), "leave out `"+rest[0]+".`")
+		return s.bad(rest[0], fmt.Sprintf("the threshold stands in phase %s already", quote(rest[0])), "leave out `"+rest[0]+".`")
 	}
 	most := 2
 	if s.inPhase {
@@ -54,7 +54,7 @@ func (s *subject) split() bool {
 	}
 	switch {
 	case len(rest) > most:
-		return s.bad(s.text, fmt.Sprintf("%s has too many parts", quoted(s.text)), "a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`")
+		return s.bad(s.text, fmt.Sprintf("%s has too many parts", quote(s.text)), "a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`")
 	case len(rest) == 2:
 		s.t.Phase, s.t.Group = rest[0], rest[1]
 	case len(rest) == 1 && (s.inPhase || s.isGroup(rest[0]) && !s.d.isPhase(rest[0])):
@@ -72,18 +72,18 @@ func (s *subject) gap(before []string) bool {
 	example := "`" + append([]string{string(faults.Kill)}, before...)[len(before)] + "." + t.Metric + " <= 5s`"
 	switch {
 	case !slices.Contains(gapMetrics, t.Metric):
-		return s.bad(t.Metric, "a fault has no "+quoted(t.Metric), didYouMean(t.Metric, gapMetrics))
+		return s.bad(t.Metric, "a fault has no "+quote(t.Metric), didYouMean(t.Metric, gapMetrics))
 	case len(before) == 0:
-		return s.bad(t.Metric, fmt.Sprintf("%s of which kind of fault?", quoted(t.Metric)), "for example "+example)
+		return s.bad(t.Metric, fmt.Sprintf("%s of which kind of fault?", quote(t.Metric)), "for example "+example)
 	case len(before) > 1 || s.inPhase:
 		return s.bad(s.text, "the gaps of faults are judged over the whole run", "write "+example+" in the `thresholds` of the workload")
 	case t.Cmp != "<" && t.Cmp != "<=":
 		return s.bad(s.text, "a gap can only have an upper limit", "write "+example)
-	case d.torn || d.wrongIn("phases"):
+	case d.torn || d.HasErrorIn("phases"):
 		return false
 	}
 	if !slices.ContainsFunc(d.plan.Faults(), func(f *faults.Fault) bool { return string(f.Action) == before[0] }) {
-		return s.bad(before[0], fmt.Sprintf("%s is about a fault %s, and no phase has one", quoted(s.text), quoted(before[0])), "add one to the `events` of a phase, or leave out the threshold")
+		return s.bad(before[0], fmt.Sprintf("%s is about a fault %s, and no phase has one", quote(s.text), quote(before[0])), "add one to the `events` of a phase, or leave out the threshold")
 	}
 	t.Fault = before[0]
 	return true
@@ -135,11 +135,11 @@ func (s *subject) check() bool {
 			if nearest(t.Phase, among) == "" {
 				among = d.measuredPhases()
 			}
-			return s.bad(t.Phase, fmt.Sprintf("there is no phase %s", quoted(t.Phase)), didYouMean(t.Phase, among))
+			return s.bad(t.Phase, fmt.Sprintf("there is no phase %s", quote(t.Phase)), didYouMean(t.Phase, among))
 		}
 	}
 	if t.Op != "" && !slices.Contains(ops, t.Op) {
-		return s.bad(t.Op, fmt.Sprintf("%s is not an operation", quoted(t.Op)), didYouMean(t.Op, ops))
+		return s.bad(t.Op, fmt.Sprintf("%s is not an operation", quote(t.Op)), didYouMean(t.Op, ops))
 	}
 	return s.checkMetric() && s.checkGroup()
 }
@@ -149,24 +149,24 @@ func (s *subject) checkMetric() bool {
 	lead := strings.TrimSuffix(s.text, t.Metric)
 	switch known := slices.Contains(opMetrics, t.Metric); {
 	case slices.Contains(phaseMetrics, t.Metric) && t.Op != "":
-		return s.bad(t.Op, fmt.Sprintf("%s belongs to a phase, not to an operation", quoted(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
+		return s.bad(t.Op, fmt.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Phase == "":
-		return s.bad(t.Metric, fmt.Sprintf("%s of which phase?", quoted(t.Metric)), fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
+		return s.bad(t.Metric, fmt.Sprintf("%s of which phase?", quote(t.Metric)), fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Group != "":
-		return s.bad(t.Group, fmt.Sprintf("%s is about all consumer groups together", quoted(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
+		return s.bad(t.Group, fmt.Sprintf("%s is about all consumer groups together", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
 	case slices.Contains(ledgerMetrics, t.Metric) && (t.Phase != "" || t.Op != ""):
 		if t.Group != "" && slices.Contains(groupMetrics, t.Metric) {
-			return s.bad(t.Metric, fmt.Sprintf("%s is counted over the whole run", quoted(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
+			return s.bad(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
 		}
-		return s.bad(t.Metric, fmt.Sprintf("%s is counted over the whole run", quoted(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
+		return s.bad(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	case known && t.Op == "":
-		return s.bad(t.Metric, fmt.Sprintf("%s of which operation?", quoted(t.Metric)), fmt.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
+		return s.bad(t.Metric, fmt.Sprintf("%s of which operation?", quote(t.Metric)), fmt.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
 	case !known && !s.ledger():
 		among := opMetrics
 		if t.Op == "" {
 			among = slices.Concat(ledgerMetrics, phaseMetrics, opMetrics)
 		}
-		return s.bad(t.Metric, fmt.Sprintf("there is no metric %s", quoted(t.Metric)), didYouMean(t.Metric, among))
+		return s.bad(t.Metric, fmt.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, among))
 	}
 	return true
 }
@@ -179,7 +179,7 @@ func (s *subject) checkGroup() bool {
 		return true
 	}
 	if t.Op == "" && !slices.Contains(groupMetrics, t.Metric) {
-		return s.bad(t.Group, fmt.Sprintf("%s is not counted by group", quoted(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
+		return s.bad(t.Group, fmt.Sprintf("%s is not counted by group", quote(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	}
 	if slices.Contains(s.groups(), t.Group) {
 		return true
@@ -195,9 +195,9 @@ func (s *subject) checkGroup() bool {
 		if s.sends() {
 			side = "producer group"
 		}
-		return s.bad(t.Group, fmt.Sprintf("%s is about a %s, and %s is none", quoted(what), side, quoted(t.Group)), didYouMean(t.Group, s.groups()))
+		return s.bad(t.Group, fmt.Sprintf("%s is about a %s, and %s is none", quote(what), side, quote(t.Group)), didYouMean(t.Group, s.groups()))
 	}
-	return s.bad(t.Group, fmt.Sprintf("there is no group %s", quoted(t.Group)), didYouMean(t.Group, s.groups()))
+	return s.bad(t.Group, fmt.Sprintf("there is no group %s", quote(t.Group)), didYouMean(t.Group, s.groups()))
 }
 
 // sends reports whether the threshold is about the producers' side.

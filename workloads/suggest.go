@@ -1,12 +1,13 @@
 package workloads
 
 import (
-	"slices"
 	"strings"
+
+	"rmqbench/profiles/strictyaml"
 )
 
 // synonyms are words that people write instead of the keys of the language.
-var synonyms = map[string][]string{
+var synonyms = strictyaml.Synonyms{
 	"rate": {"tps", "qps", "throughput", "mps"}, "duration": {"time", "for", "length", "seconds", "period", "testDurationMinutes", "warmupDurationMinutes"},
 	"size": {"bytes", "messageSize", "recordSize", "body", "payload"}, "count": {"instances", "number", "connections", "clients", "workers", "producersPerTopic"},
 	"members": {"instances", "count", "consumers", "consumerPerSubscription"}, "threads": {"concurrency", "parallelism"},
@@ -22,70 +23,7 @@ var synonyms = map[string][]string{
 	"phases": {"stages", "steps"}, "thresholds": {"asserts", "checks", "slo"},
 }
 
-// nearest returns the word in among that the user most likely meant by got, or "".
-func nearest(got string, among []string) string {
-	g := folded(got)
-	best, at := "", len(g)/3+2
-	for _, word := range among {
-		w := folded(word)
-		if w == g || slices.ContainsFunc(synonyms[word], func(s string) bool { return folded(s) == g }) {
-			return word
-		}
-		d := distance(g, w)
-		for _, s := range synonyms[word] {
-			if len(s) > 4 && distance(g, folded(s)) == 1 {
-				d = min(d, 1)
-			}
-		}
-		if d < at && d <= max(1, len(w)/3) {
-			best, at = word, d
-		}
-	}
-	if best != "" || len(g) < 3 {
-		return best
-	}
-	for _, word := range among {
-		if strings.HasPrefix(folded(word), g) {
-			return word
-		}
-	}
-	return ""
-}
-
-// folded removes differences that do not matter, such as capitals, so that such words
-// count as equal.
-func folded(s string) string {
-	if len(s) > 64 {
-		s = s[:64]
-	}
-	return joints.Replace(strings.ToLower(s))
-}
-
-var joints = strings.NewReplacer("-", "", "_", "", " ", "")
-
-// distance is the optimal string alignment distance: insertions, deletions,
-// replacements and swaps of neighbours.
-func distance(a, b string) int {
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			change := 1
-			if a[i-1] == b[j-1] {
-				change = 0
-			}
-			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+change)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, last, row = last, row, before
-	}
-	return last[len(b)]
-}
+func nearest(got string, among []string) string { return synonyms.Nearest(got, among) }
 
 // didYouMean returns a suggestion for got, or the list of allowed words.
 func didYouMean(got string, among []string) string {

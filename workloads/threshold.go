@@ -64,17 +64,17 @@ func (d *decoder) thresholds(a asked) {
 		return
 	}
 	if n.Kind != listNode {
-		d.report(n.At, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", shown(n)), "for example `- rush.send.p99 <= 50ms`")
+		d.Report(n.At, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", n.Describe()), "for example `- rush.send.p99 <= 50ms`")
 		return
 	}
 	if len(n.Items)+len(d.plan.Thresholds) > maxThings {
-		d.report(n.At, a.path, fmt.Sprintf("more than %d thresholds", maxThings), "")
+		d.Report(n.At, a.path, fmt.Sprintf("more than %d thresholds", maxThings), "")
 		return
 	}
 	for i, item := range n.Items {
 		path := fmt.Sprintf("%s.%d", a.path, i)
 		if item.Kind != scalarNode {
-			d.report(item.At, path, fmt.Sprintf("a threshold must be a single line, found %s", shown(item)), "for example `- rush.send.p99 <= 50ms`")
+			d.Report(item.At, path, fmt.Sprintf("a threshold must be a single line, found %s", item.Describe()), "for example `- rush.send.p99 <= 50ms`")
 			continue
 		}
 		if item.Broken {
@@ -93,12 +93,12 @@ func (d *decoder) threshold(n *node, path, phase string) (Threshold, bool) {
 	t := Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
 	m := thresholdForm.FindStringSubmatch(n.Text)
 	if m == nil {
-		d.report(n.At, path, fmt.Sprintf("%s is not a threshold", quoted(n.Text)), "for example `rush.send.p99 <= 50ms` or `lost == 0`")
+		d.Report(n.At, path, fmt.Sprintf("%s is not a threshold", quote(n.Text)), "for example `rush.send.p99 <= 50ms` or `lost == 0`")
 		return t, false
 	}
 	if t.Cmp = m[2]; !slices.Contains(comparisons, t.Cmp) {
 		right := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
-		d.report(d.within(n, 0, m[2]), path, fmt.Sprintf("%s is not a comparison", quoted(t.Cmp)), "did you mean `"+right+"`?")
+		d.Report(d.within(n, 0, m[2]), path, fmt.Sprintf("%s is not a comparison", quote(t.Cmp)), "did you mean `"+right+"`?")
 		return t, false
 	}
 	if phase != "" {
@@ -130,27 +130,26 @@ func (d *decoder) window(n *node, path, text string, t *Threshold) bool {
 		if text != "" {
 			at = d.within(n, strings.LastIndex(n.Text, text), text)
 		}
-		d.report(at, path, message, hint)
+		d.Report(at, path, message, hint)
 		return false
 	}
 	if t.Op == "" {
-		return refuse(fmt.Sprintf("%s is not counted by windows", quoted(t.Metric)), "leave out `per`")
+		return refuse(fmt.Sprintf("%s is not counted by windows", quote(t.Metric)), "leave out `per`")
 	}
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
 		return refuse("what is missing in a window may still be on its way", "leave out `per`")
 	}
 	micros, err := times.parse(text)
 	if err != nil {
-		q := err.(*quantityError)
-		return refuse(q.message, q.hint)
+		return refuse(err.message, err.hint)
 	}
 	every := d.plan.Limits.Interval
 	t.Window = asDuration(min(micros, 1e15))
 	switch {
 	case t.Window < every || t.Window%every != 0:
-		return refuse(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quoted(text), every), "results are kept by `limits.interval`; use a multiple of it")
+		return refuse(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every), "results are kept by `limits.interval`; use a multiple of it")
 	case t.Window > d.lengthOf(t.Phase) && !d.torn:
-		return refuse(fmt.Sprintf("a window of %s is longer than what it is about", quoted(text)), "use a shorter one, or leave out `per`")
+		return refuse(fmt.Sprintf("a window of %s is longer than what it is about", quote(text)), "use a shorter one, or leave out `per`")
 	}
 	return true
 }
@@ -200,12 +199,11 @@ func (d *decoder) limit(n *node, path, text string, t *Threshold) bool {
 	}
 	v, err := m.parse(text)
 	if err != nil {
-		q := err.(*quantityError)
-		d.report(at, path, q.message, q.hint)
+		d.Report(at, path, err.message, err.hint)
 		return false
 	}
 	if t.Unit == "" && v != math.Trunc(v) {
-		d.report(at, path, fmt.Sprintf("%s is a count, %s is not whole", quoted(t.Metric), quoted(text)), "")
+		d.Report(at, path, fmt.Sprintf("%s is a count, %s is not whole", quote(t.Metric), quote(text)), "")
 		return false
 	}
 	if t.Unit != "/s" { // 0.7% is to be 0.007, not a hair less: 7 of 1,000 keep that limit

@@ -27,23 +27,20 @@ func (d *decoder) trace(n *node, path string, length time.Duration) []time.Durat
 		return nil
 	}
 	refuse := func(message, hint string) []time.Duration {
-		d.report(file.At, o.sub("file"), message, hint)
+		d.Report(file.At, o.sub("file"), message, hint)
 		return nil
 	}
-	if file.Text == "" || strings.ContainsRune(file.Text, 0) {
-		return refuse("`file` is empty", hint)
-	}
-	f, err := openRegular(d.beside(file))
-	if err != nil {
-		return refuse(fmt.Sprintf("%s cannot be read: %s", quoted(file.Text), reason(err)), "the name is relative to the workload file")
+	f := d.openData(o, "file", file, hint)
+	if f == nil {
+		return nil
 	}
 	defer f.Close()
 	times, err := readTrace(f, speed, length)
 	switch {
 	case err != nil:
-		return refuse(fmt.Sprintf("%s: %s", quoted(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
+		return refuse(fmt.Sprintf("%s: %s", quote(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
 	case len(times) == 0 && length > 0:
-		return refuse(fmt.Sprintf("%s has no arrivals within the phase", quoted(file.Text)), "")
+		return refuse(fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
 	}
 	return times
 }
@@ -65,7 +62,7 @@ func newClock(first string) (*clock, error) {
 	v, err := strconv.ParseFloat(first, 64)
 	switch {
 	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
-		return nil, fmt.Errorf("%s is not a time", quoted(first))
+		return nil, fmt.Errorf("%s is not a time", quote(first))
 	case v >= 1e11: // as Unix seconds this would be after the year 5138
 		return &clock{unit: 1e-3, zero: v}, nil
 	case v >= 1e8: // as seconds from any start this would be more than three years
@@ -88,13 +85,13 @@ func (c *clock) seconds(text string) (float64, error) {
 	if c.stamps {
 		t, ok := parseStamp(text)
 		if !ok {
-			return 0, fmt.Errorf("%s is not a time like those above it", quoted(text))
+			return 0, fmt.Errorf("%s is not a time like those above it", quote(text))
 		}
 		return t.Sub(c.start).Seconds(), nil
 	}
 	v, err := strconv.ParseFloat(text, 64)
 	if err != nil || math.IsNaN(v) || math.IsInf(v, 0) {
-		return 0, fmt.Errorf("%s is not a time like those above it", quoted(text))
+		return 0, fmt.Errorf("%s is not a time like those above it", quote(text))
 	}
 	// Subtract before multiplying: the difference is small and exact.
 	return (v - c.zero) * c.unit, nil
@@ -161,7 +158,7 @@ func (l *traceLines) next(text string) (at float64, count int, err error) {
 		at, err = l.clock.seconds(columns[0])
 	}
 	if err == nil && at < l.last {
-		err = fmt.Errorf("%s is before the line above it", quoted(columns[0]))
+		err = fmt.Errorf("%s is before the line above it", quote(columns[0]))
 	}
 	if err != nil {
 		return 0, 0, err
@@ -178,7 +175,7 @@ func countOf(columns []string) (int, error) {
 	}
 	n, err := strconv.Atoi(columns[1])
 	if err != nil || n < 0 || n > maxTrace {
-		return 0, fmt.Errorf("%s is not a number of messages", quoted(columns[1]))
+		return 0, fmt.Errorf("%s is not a number of messages", quote(columns[1]))
 	}
 	return n, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,10 +63,8 @@ var (
 // quantityError says that a text is not a quantity, and what to write instead.
 type quantityError struct{ message, hint string }
 
-func (e *quantityError) Error() string { return e.message }
-
 // parse parses text, "1.5KiB", and returns the value in the unit with factor 1.
-func (m measure) parse(text string) (float64, error) {
+func (m measure) parse(text string) (float64, *quantityError) {
 	rest := strings.TrimSpace(text)
 	if rest == "" {
 		return 0, &quantityError{"expected " + m.name, "for example " + m.example}
@@ -78,11 +77,11 @@ func (m measure) parse(text string) (float64, error) {
 			return 0, m.mismatch(text)
 		}
 		if value < 0 {
-			return 0, &quantityError{fmt.Sprintf("%s cannot be negative: %s", m.name, quoted(text)), "for example " + m.example}
+			return 0, &quantityError{fmt.Sprintf("%s cannot be negative: %s", m.name, quote(text)), "for example " + m.example}
 		}
-		factor, err := m.factor(text, number, name, value)
-		if err != nil {
-			return 0, err
+		factor, unitErr := m.factor(text, number, name, value)
+		if unitErr != nil {
+			return 0, unitErr
 		}
 		if seen && !m.chain {
 			return 0, m.mismatch(text)
@@ -95,48 +94,30 @@ func (m measure) parse(text string) (float64, error) {
 		total, rest, seen = total+value, strings.TrimSpace(tail), true
 	}
 	if math.IsInf(total, 0) || math.IsNaN(total) {
-		return 0, &quantityError{fmt.Sprintf("%s is beyond all bounds", quoted(text)), "for example " + m.example}
+		return 0, &quantityError{fmt.Sprintf("%s is beyond all bounds", quote(text)), "for example " + m.example}
 	}
 	return total, nil
 }
 
-func (m measure) mismatch(text string) error {
+func (m measure) mismatch(text string) *quantityError {
 	what := m.name
 	if strings.HasPrefix(what, "`") {
 		what = "a number for " + what
 	}
-	return &quantityError{fmt.Sprintf("expected %s, found %s", what, quoted(text)), "for example " + m.example}
+	return &quantityError{fmt.Sprintf("expected %s, found %s", what, quote(text)), "for example " + m.example}
 }
 
 // splitQuantity splits s into a number, its unit and the rest.
 func splitQuantity(s string) (number, unit, rest string) {
-	i := 0
-	for i < len(s) && (s[i] >= '0' && s[i] <= '9' || s[i] == '.' || s[i] == '_' || i == 0 && (s[i] == '-' || s[i] == '+')) {
-		i++
-	}
-	if i+1 < len(s) && (s[i] == 'e' || s[i] == 'E') && i > 0 {
-		j := i + 1
-		if s[j] == '-' || s[j] == '+' {
-			j++
-		}
-		k := j
-		for k < len(s) && s[k] >= '0' && s[k] <= '9' {
-			k++
-		}
-		if k > j {
-			i = k
-		}
-	}
-	j := i
-	for j < len(s) && (s[j] < '0' || s[j] > '9') && s[j] != '.' && s[j] != '-' {
-		j++
-	}
-	return s[:i], strings.TrimSpace(s[i:j]), s[j:]
+	m := quantityPattern.FindStringSubmatch(s)
+	return m[1], strings.TrimSpace(m[2]), s[len(m[0]):]
 }
+
+var quantityPattern = regexp.MustCompile(`^((?:[-+0-9._][0-9._]*(?:[eE][-+]?[0-9]+)?)?)([^-0-9.]*)`)
 
 // factor returns the factor of a unit. For an unknown unit, the error says which one
 // was meant.
-func (m measure) factor(text, number, name string, value float64) (float64, error) {
+func (m measure) factor(text, number, name string, value float64) (float64, *quantityError) {
 	if i := slices.IndexFunc(m.units, func(u unit) bool { return u.name == name }); i >= 0 {
 		return m.units[i].factor, nil
 	}
@@ -144,7 +125,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, erro
 		return 1, nil
 	}
 	if name == "" {
-		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quoted(text)), "did you mean `" + number + m.plain + "`?"}
+		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quote(text)), "did you mean `" + number + m.plain + "`?"}
 	}
 	var names []string
 	for _, u := range m.units {
@@ -152,16 +133,16 @@ func (m measure) factor(text, number, name string, value float64) (float64, erro
 			if u.name == "" {
 				break
 			}
-			return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quoted(name), m.name), "did you mean `" + number + u.name + "`?"}
+			return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quote(name), m.name), "did you mean `" + number + u.name + "`?"}
 		}
 		if u.name != "" {
 			names = append(names, u.name)
 		}
 	}
 	if len(names) == 0 {
-		return 0, &quantityError{fmt.Sprintf("%s is a number without a unit, found %s", m.name, quoted(text)), "did you mean `" + number + "`?"}
+		return 0, &quantityError{fmt.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)), "did you mean `" + number + "`?"}
 	}
-	return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quoted(name), m.name), oneOf(names)}
+	return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quote(name), m.name), oneOf(names)}
 }
 
 // asDuration turns microseconds into a Duration.
@@ -208,4 +189,11 @@ func formatMicros(us float64) string {
 		d = d.Round(time.Millisecond)
 	}
 	return d.String()
+}
+
+func plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

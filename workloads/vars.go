@@ -5,43 +5,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"rmqbench/profiles/strictyaml"
 )
 
 var (
-	maskable  = regexp.MustCompile(`\$\{[^{}"'\n]*\}`) // never beyond the quotes in which it begins
 	reference = regexp.MustCompile(`\$\{([^{}\n]*)\}`)
 	variable  = regexp.MustCompile(`^\s*([A-Za-z][A-Za-z0-9_-]{0,63})\s*(?::-(.*))?$`)
 	varName   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,63}$`)
 )
-
-// The braces of `${peak}` have a meaning in YAML. While YAML is parsed, they are
-// replaced by other characters, one for one, so that columns do not change.
-const masks = "${}:,[]#"
-
-const firstMask = '\uE5A0'
-
-func masked(text string) string {
-	return maskable.ReplaceAllStringFunc(text, func(s string) string {
-		return strings.Map(func(r rune) rune {
-			if i := strings.IndexRune(masks, r); i >= 0 {
-				return firstMask + rune(i)
-			}
-			return r
-		}, s)
-	})
-}
-
-func unmasked(text string) string {
-	if !strings.ContainsRune(text, '\uE5A0') {
-		return text
-	}
-	return strings.Map(func(r rune) rune {
-		if i := int(r - firstMask); i >= 0 && i < len(masks) {
-			return rune(masks[i])
-		}
-		return r
-	}, text)
-}
 
 // variables replaces every `${name}` by its value, and removes `vars`.
 func (d *decoder) variables(root *node) {
@@ -57,7 +29,7 @@ func (d *decoder) variables(root *node) {
 	v.walk(root, "")
 	for _, name := range v.names {
 		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.torn && at.File == 0 {
-			d.report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quoted(name)), "write `${"+name+"}` where its value is to stand, or leave it out")
+			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)), "write `${"+name+"}` where its value is to stand, or leave it out")
 		}
 	}
 }
@@ -75,14 +47,14 @@ type resolver struct {
 func (v *resolver) declare(n *node) {
 	v.at = map[string]span{}
 	if n.Kind != mapNode && n.Kind != nullNode {
-		v.d.report(n.At, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", shown(n)), "for example `vars: {peak: 2000/s}`")
+		v.d.Report(n.At, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", n.Describe()), "for example `vars: {peak: 2000/s}`")
 		v.d.torn = true
 		return
 	}
 	for _, e := range n.Entries {
 		path := "vars." + e.Key
 		if !varName.MatchString(e.Key) {
-			v.d.report(e.At, path, fmt.Sprintf("a variable cannot be called %s", quoted(e.Key)), "use letters, digits, `-` and `_`, at most 64")
+			v.d.Report(e.At, path, fmt.Sprintf("a variable cannot be called %s", quote(e.Key)), "use letters, digits, `-` and `_`, at most 64")
 			continue
 		}
 		v.names = append(v.names, e.Key)
@@ -91,7 +63,7 @@ func (v *resolver) declare(n *node) {
 		if e.Value.Kind == scalarNode {
 			continue
 		}
-		v.d.report(e.At, path, fmt.Sprintf("variable %s must be a single value, found %s", quoted(e.Key), shown(e.Value)), "for example `peak: 2000/s`")
+		v.d.Report(e.At, path, fmt.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()), "for example `peak: 2000/s`")
 		v.values[e.Key] = &node{Kind: scalarNode, At: e.At, Broken: true}
 	}
 }
@@ -124,7 +96,7 @@ func (v *resolver) fill(n *node, path string) {
 		return
 	}
 	text := reference.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
-	if len(text) > maxFileSize {
+	if len(text) > strictyaml.MaxFileSize {
 		v.wrong(n, path, "the value is too long once its variables are written out", "")
 		return
 	}
@@ -132,15 +104,15 @@ func (v *resolver) fill(n *node, path string) {
 }
 
 func (v *resolver) wrong(n *node, path, message, hint string) {
-	v.d.report(n.At, path, message, hint)
-	v.d.mute(n)
+	v.d.Report(n.At, path, message, hint)
+	v.d.Mute(n)
 }
 
 // value returns the value of one variable.
 func (v *resolver) value(n *node, path, ref string) string {
 	m := variable.FindStringSubmatch(ref[2 : len(ref)-1])
 	if m == nil {
-		v.wrong(n, path, fmt.Sprintf("%s is not a variable", quoted(ref)), "write `${name}` or `${name:-default}`")
+		v.wrong(n, path, fmt.Sprintf("%s is not a variable", quote(ref)), "write `${name}` or `${name:-default}`")
 		return ""
 	}
 	name := m[1]
@@ -153,14 +125,14 @@ func (v *resolver) value(n *node, path, ref string) string {
 		v.unknown(n, path, name)
 		return ""
 	case slices.Contains(v.stack, name):
-		v.wrong(n, path, fmt.Sprintf("variable %s is made of itself", quoted(name)), "give it a value of its own")
+		v.wrong(n, path, fmt.Sprintf("variable %s is made of itself", quote(name)), "give it a value of its own")
 		return ""
 	}
 	v.stack = append(v.stack, name)
 	v.fill(target, "vars."+name)
 	v.stack = v.stack[:len(v.stack)-1]
 	if target.Broken {
-		v.d.mute(n)
+		v.d.Mute(n)
 	}
 	return target.Text
 }
@@ -174,17 +146,8 @@ func (v *resolver) unknown(n *node, path, name string) {
 		hint = "declare it: `vars: {" + name + ": …}`, or give a default: `${" + name + ":-…}`"
 	}
 	if v.d.torn {
-		v.d.mute(n)
+		v.d.Mute(n)
 		return
 	}
-	v.wrong(n, path, fmt.Sprintf("there is no variable %s", quoted(name)), hint)
-}
-
-// mute marks a value whose mistake has been reported, so that it causes no other message.
-func (d *decoder) mute(n *node) {
-	n.Broken = true
-	if d.muted == nil {
-		d.muted = map[span]bool{}
-	}
-	d.muted[n.At] = true
+	v.wrong(n, path, fmt.Sprintf("there is no variable %s", quote(name)), hint)
 }

@@ -100,12 +100,12 @@ func (r *Reader) Errors() *Errors {
 	}
 	list := slices.SortedStableFunc(slices.Values(r.errs), compare)
 	list = slices.CompactFunc(list, func(a, b *Error) bool { return compare(a, b) == 0 && a.Message == b.Message })
-	all := &Errors{File: r.files[0].name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
+	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
 	for _, e := range all.List {
-		if lines := r.files[e.at.File].lines; e.at.Set > 0 {
+		if e.at.Set > 0 {
 			e.Set = r.Sets[e.at.Set-1]
 			e.Excerpt, e.caret = excerpt(SetPrefix+e.Set, e.Column, e.Width)
-		} else if e.Line > 0 && e.Line <= len(lines) {
+		} else if lines := r.file(e.at.File).lines; e.Line > 0 && e.Line <= len(lines) {
 			e.Excerpt, e.caret = excerpt(lines[e.Line-1], e.Column, e.Width)
 		}
 	}
@@ -127,10 +127,10 @@ func excerpt(line string, column, width int) (text, carets string) {
 		runes, tail = runes[:excerptWidth], "…"
 	}
 	for _, r := range runes[:from] {
-		carets += [...]string{"", " ", "\u3000"}[columns(r)]
+		carets += [...]string{"", " ", "\u3000"}[Columns(r)]
 	}
 	for _, r := range runes[from:min(from+max(width, 1), len(runes))] {
-		carets += strings.Repeat("^", columns(r))
+		carets += strings.Repeat("^", Columns(r))
 	}
 	if from == len(runes) {
 		carets += "^"
@@ -138,8 +138,8 @@ func excerpt(line string, column, width int) (text, carets string) {
 	return head + Printable(string(runes)) + tail, carets
 }
 
-// columns returns the number of columns that r takes on a terminal.
-func columns(r rune) int {
+// Columns returns the number of columns that r takes on a terminal.
+func Columns(r rune) int {
 	switch kind := width.LookupRune(r).Kind(); {
 	case unicode.Is(unicode.Mn, r):
 		return 0

@@ -9,6 +9,7 @@ package strictyaml
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -44,12 +45,20 @@ type file struct {
 	lines []string
 }
 
+// file returns the zero value for a node that was not parsed from a file.
+func (r *Reader) file(index int) file {
+	if index >= len(r.files) {
+		return file{}
+	}
+	return r.files[index]
+}
+
 // Report records an error. path names the value, as in "phases.rush.duration". It and suggestion may
 // be empty.
 func (r *Reader) Report(at Span, path, message, suggestion string) {
 	if !r.muted[at] {
 		r.errs = append(r.errs, &Error{
-			File: r.files[at.File].name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
+			File: r.file(at.File).name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
 			Message: Printable(unmask(message)), Suggestion: Printable(unmask(suggestion)), at: at,
 		})
 	}
@@ -66,6 +75,11 @@ func (r *Reader) Mute(n *Node) {
 
 // ErrorCount returns the number of errors that were reported so far.
 func (r *Reader) ErrorCount() int { return len(r.errs) }
+
+// HasErrorIn reports whether an error was reported at a path or below it.
+func (r *Reader) HasErrorIn(path string) bool {
+	return slices.ContainsFunc(r.errs, func(e *Error) bool { return e.Path == path || strings.HasPrefix(e.Path, path+".") })
+}
 
 // ParseFile parses a file. name is its name in messages. After a syntax error it returns nil.
 func (r *Reader) ParseFile(name string, data []byte) *Node {
@@ -88,7 +102,6 @@ func (r *Reader) ParseFile(name string, data []byte) *Node {
 }
 
 // ParseSet parses the part of Sets[index] after the first "=". After a syntax error it returns nil.
-// ParseFile must have been called before.
 func (r *Reader) ParseSet(index int) *Node {
 	path, value, _ := strings.Cut(r.Sets[index], "=")
 	origin := Span{Set: index + 1, Column: utf8.RuneCountInString(SetPrefix + path + "=")}
