@@ -6,44 +6,44 @@ import (
 	"time"
 )
 
-// arrivals reads a rate, one demand, or one demand for each producer group.
-func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
+// readArrivals reads a rate, one demand, or one demand for each producer group.
+func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	n := o.value("arrivals")
 	if n == nil {
 		return nil
 	}
-	path := o.sub("arrivals")
+	path := o.pathTo("arrivals")
 	if n.Kind == scalarNode {
-		rate := d.rate(n, path, "arrivals")
-		return d.only(n, path, Arrivals{Process: Constant, Rate: []RatePoint{{PerSecond: rate}}})
+		rate := d.readRate(n, path, "arrivals")
+		return d.assignToSoleProducer(n, path, Arrivals{Process: Constant, Rate: []RatePoint{{PerSecond: rate}}})
 	}
-	if n.Kind == mapNode && !d.byProducer(n) {
-		return d.only(n, path, d.demand(n, path, "`arrivals`", length))
+	if n.Kind == mapNode && !d.isKeyedByProducer(n) {
+		return d.assignToSoleProducer(n, path, d.readArrivalSpec(n, path, "`arrivals`", length))
 	}
 	if n.Kind == listNode {
 		d.Report(n.At, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
 		for _, name := range d.producerNames() {
-			d.used[name] = true
+			d.hasArrivals[name] = true
 		}
 		return nil
 	}
 	var all []Arrivals
-	o.named("arrivals", "rates", func(name string, at span, n *node) {
-		if _, there := d.producer[name]; !there {
-			if !d.torn {
+	o.eachNamed("arrivals", "rates", func(name string, at span, n *node) {
+		if _, found := d.producerAt[name]; !found {
+			if !d.incomplete {
 				d.Report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quote(name)), didYouMean(name, d.producerNames()))
 			}
 			if near := nearest(name, d.producerNames()); near != "" {
-				d.used[near] = true
+				d.hasArrivals[near] = true
 			}
 			return
 		}
-		d.used[name] = true
+		d.hasArrivals[name] = true
 		a := Arrivals{Process: Constant}
 		if n.Kind == scalarNode {
-			a.Rate = []RatePoint{{PerSecond: d.rate(n, path+"."+name, name)}}
+			a.Rate = []RatePoint{{PerSecond: d.readRate(n, path+"."+name, name)}}
 		} else {
-			a = d.demand(n, path+"."+name, "arrivals of "+quote(name), length)
+			a = d.readArrivalSpec(n, path+"."+name, "arrivals of "+quote(name), length)
 		}
 		a.Producer = name
 		all = append(all, a)
@@ -51,11 +51,11 @@ func (d *decoder) arrivals(o *object, length time.Duration) []Arrivals {
 	return all
 }
 
-// byProducer reports whether the keys of `arrivals` are names of producer groups, and not
+// isKeyedByProducer reports whether the keys of `arrivals` are names of producer groups, and not
 // keys of the language.
-func (d *decoder) byProducer(n *node) bool {
+func (d *decoder) isKeyedByProducer(n *node) bool {
 	for _, e := range n.Entries {
-		if _, there := d.producer[e.Key]; there {
+		if _, found := d.producerAt[e.Key]; found {
 			return true
 		}
 	}
@@ -75,16 +75,16 @@ func (d *decoder) producerNames() []string {
 	return names
 }
 
-// only returns a demand on the only producer group.
-func (d *decoder) only(n *node, path string, a Arrivals) []Arrivals {
+// assignToSoleProducer returns a demand on the only producer group.
+func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
 	names := d.producerNames()
 	if len(names) == 1 {
-		d.used[names[0]] = true
+		d.hasArrivals[names[0]] = true
 		a.Producer = names[0]
 		return []Arrivals{a}
 	}
 	for _, name := range names {
-		d.used[name] = true // it is not known which; assume that each is used
+		d.hasArrivals[name] = true // it is not known which; assume that each is used
 	}
 	if len(names) > 1 {
 		d.Report(n.At, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
@@ -93,23 +93,23 @@ func (d *decoder) only(n *node, path string, a Arrivals) []Arrivals {
 	return nil
 }
 
-// rateForms are the ways of writing `arrivals`. Exactly one of them is needed.
-func rateForms() []string { return without(keysOf("demand"), "process") }
+// arrivalForms are the ways of writing `arrivals`. Exactly one of them is needed.
+func arrivalForms() []string { return without(keysOf("demand"), "process") }
 
-// demand reads the arrivals in one of their forms, and the process.
-func (d *decoder) demand(n *node, path, what string, length time.Duration) Arrivals {
+// readArrivalSpec reads the arrivals in one of their forms, and the process.
+func (d *decoder) readArrivalSpec(n *node, path, what string, length time.Duration) Arrivals {
 	o := d.object(n, path, what, "demand")
 	a := Arrivals{Process: Process(o.word("process", string(Constant), choices("demand", "process")...))}
-	form := o.only(rateForms()...)
+	form := o.exclusiveKey(arrivalForms()...)
 	if form == "" {
 		o.required("rate", "for example `rate: 500/s`, or `ramp: {from: 100/s, to: 2000/s}`")
 	}
 	if v := o.value(form); v != nil {
-		d.form(o, form, v, &a, length)
+		d.readArrivalForm(o, form, v, &a, length)
 	}
 	if process := map[string]Process{"trace": Trace, "closedLoop": Closed}[form]; process != "" {
 		if o.has("process") {
-			o.refuse("process", fmt.Sprintf("%s and `process` exclude each other", quote(form)), "leave out `process`")
+			o.reject("process", fmt.Sprintf("%s and `process` exclude each other", quote(form)), "leave out `process`")
 		}
 		a.Process = process
 		return a
@@ -120,49 +120,49 @@ func (d *decoder) demand(n *node, path, what string, length time.Duration) Arriv
 	return a
 }
 
-func (d *decoder) form(o *object, form string, n *node, a *Arrivals, length time.Duration) {
-	path := o.sub(form)
+func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, length time.Duration) {
+	path := o.pathTo(form)
 	switch form {
 	case "rate":
-		a.Rate = []RatePoint{{PerSecond: d.rate(n, path, form)}}
+		a.Rate = []RatePoint{{PerSecond: d.readRate(n, path, form)}}
 	case "ramp":
-		a.Rate = d.ramp(n, path, length)
+		a.Rate = d.readRamp(n, path, length)
 	case "steps":
-		a.Rate = d.steps(n, path, length)
+		a.Rate = d.readSteps(n, path, length)
 	case "points":
-		a.Rate = d.points(n, path, length)
+		a.Rate = d.readPoints(n, path, length)
 	case "bursts":
-		a.Rate = d.bursts(n, path, length)
+		a.Rate = d.readBursts(n, path, length)
 	case "sine":
-		a.Rate = d.sine(n, path, length)
+		a.Rate = d.readSine(n, path, length)
 	case "trace":
-		a.Times = d.trace(n, path, length)
+		a.Times = d.readTraceSpec(n, path, length)
 	case "closedLoop":
-		d.closedLoop(n, path, a)
+		d.readClosedLoop(n, path, a)
 	}
 }
 
-func (d *decoder) rate(n *node, path, key string) float64 {
-	v := d.quantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
+func (d *decoder) readRate(n *node, path, key string) float64 {
+	v := d.readQuantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
 	if v > maxRate {
 		d.Report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
 	}
 	return v
 }
 
-func (d *decoder) ramp(n *node, path string, length time.Duration) []RatePoint {
+func (d *decoder) readRamp(n *node, path string, length time.Duration) []RatePoint {
 	o := d.object(n, path, "`ramp`", "ramp")
 	var ends [2]float64
 	for i, key := range []string{"from", "to"} {
 		if v := o.required(key, "for example `ramp: {from: 100/s, to: 2000/s}`"); v != nil {
-			ends[i] = d.rate(v, o.sub(key), key)
+			ends[i] = d.readRate(v, o.pathTo(key), key)
 		}
 	}
 	return []RatePoint{{At: 0, PerSecond: ends[0]}, {At: length, PerSecond: ends[1]}}
 }
 
-// steps gives each rate an equal part of the phase.
-func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint {
+// readSteps gives each rate an equal part of the phase.
+func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePoint {
 	if n.Kind != listNode || len(n.Items) == 0 {
 		d.Report(n.At, path, fmt.Sprintf("`steps` must be a list of rates, found %s", n.Describe()), "for example `steps: [500/s, 1000/s, 2000/s]`")
 		return nil
@@ -173,7 +173,7 @@ func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint 
 	}
 	var points []RatePoint
 	for i, item := range n.Items {
-		r := d.rate(item, fmt.Sprintf("%s.%d", path, i), "steps")
+		r := d.readRate(item, fmt.Sprintf("%s.%d", path, i), "steps")
 		from := time.Duration(float64(length) * float64(i) / float64(len(n.Items)))
 		if i > 0 {
 			points = append(points, RatePoint{At: from, PerSecond: points[len(points)-1].PerSecond})
@@ -183,8 +183,8 @@ func (d *decoder) steps(n *node, path string, length time.Duration) []RatePoint 
 	return points
 }
 
-// points reads a list of {at, rate}: straight lines between them.
-func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint {
+// readPoints reads a list of {at, rate}: straight lines between them.
+func (d *decoder) readPoints(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`"
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
 		d.Report(n.At, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", n.Describe()), hint)
@@ -197,20 +197,20 @@ func (d *decoder) points(n *node, path string, length time.Duration) []RatePoint
 		if at == nil || rate == nil {
 			continue
 		}
-		p := RatePoint{At: d.inPhase(o, "at"), PerSecond: d.rate(rate, o.sub("rate"), "rate")}
+		p := RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
 		if length > 0 && p.At > length {
-			d.Report(at.At, o.sub("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), "")
+			d.Report(at.At, o.pathTo("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), "")
 		}
 		if len(points) > 0 && p.At < points[len(points)-1].At {
-			d.Report(at.At, o.sub("at"), fmt.Sprintf("%s is before the point above it", quote(at.Text)), "write the points in the order of their times")
+			d.Report(at.At, o.pathTo("at"), fmt.Sprintf("%s is before the point above it", quote(at.Text)), "write the points in the order of their times")
 		}
 		points = append(points, p)
 	}
 	return points
 }
 
-// inPhase reads a time within the phase. `scale` changes it together with the phase.
-func (d *decoder) inPhase(o *object, key string) time.Duration {
+// readPhaseTime reads a time within the phase. `scale` changes it together with the phase.
+func (d *decoder) readPhaseTime(o *object, key string) time.Duration {
 	return d.scaled(o.duration(key, 0, 0, maxPhase))
 }
 

@@ -12,79 +12,79 @@ import (
 func distNames() []string {
 	var all []string
 	for _, form := range definition("distribution").at("anyOf").items {
-		all = append(all, referred(form).at("properties", "distribution", "const").text())
+		all = append(all, resolveRef(form).at("properties", "distribution", "const").text())
 	}
 	return all
 }
 
-// dist reads a distribution of a measure between least and most.
-func (d *decoder) dist(o *object, key string, m measure, def Dist, least, most float64) Dist {
+// readDist reads a distribution of a measure between least and most.
+func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, maximum float64) Dist {
 	n := o.value(key)
 	switch {
 	case n == nil:
 		return def
 	case n.Kind == scalarNode:
-		return Dist{Kind: DistFixed, A: d.quantity(n, o.sub(key), key, m, def.A, least, most)}
+		return Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo(key), key, m, def.A, minimum, maximum)}
 	case n.Kind != mapNode:
-		d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
+		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
 		return def
 	}
-	kind := d.distKind(n, o.sub(key), key, m)
+	kind := d.readDistKind(n, o.pathTo(key), key, m)
 	if kind == "" {
 		return def
 	}
-	f := d.object(n, o.sub(key), fmt.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
-	need := func(name string, def float64) float64 {
+	f := d.object(n, o.pathTo(key), fmt.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
+	required := func(name string, def float64) float64 {
 		f.required(name, fmt.Sprintf("a %s distribution needs it, for example %s", kind, m.example))
 		if n := f.fields[name]; n == nil || n.Kind == nullNode {
 			return def
 		}
-		return f.quantity(name, m, def, least, most)
+		return f.quantity(name, m, def, minimum, maximum)
 	}
 	out := Dist{Kind: DistKind(kind)}
 	switch out.Kind {
 	case DistFixed:
-		out.A = need("value", def.A)
+		out.A = required("value", def.A)
 	case DistUniform:
-		out.A, out.B = need("from", least), need("to", most)
-		d.inOrder(f, "from", "to", out.A, out.B)
+		out.A, out.B = required("from", minimum), required("to", maximum)
+		d.checkOrdered(f, "from", "to", out.A, out.B)
 	case DistExponential:
-		out.A = need("mean", def.A)
-		d.cut(f, m, &out, "mean", least, most)
+		out.A = required("mean", def.A)
+		d.readBounds(f, m, &out, "mean", minimum, maximum)
 	case DistLogNormal:
-		out.A = need("median", def.A)
+		out.A = required("median", def.A)
 		out.B = f.quantity("sigma", numbers, defaultSigma, 0, 5)
-		d.cut(f, m, &out, "median", least, most)
+		d.readBounds(f, m, &out, "median", minimum, maximum)
 	case DistEmpirical:
-		out.Values = d.measured(f, m, least, most)
+		out.Values = d.readEmpirical(f, m, minimum, maximum)
 	}
 	return out
 }
 
-// measured reads the values of an empirical distribution: a share for each value, or a list
+// readEmpirical reads the values of an empirical distribution: a share for each value, or a list
 // of values with equal shares.
-func (d *decoder) measured(f *object, m measure, least, most float64) []Weighted {
+func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) []Weighted {
 	hint := "for example `values: {" + strings.Trim(strings.Split(m.example, " ")[0], "`,") + ": 30%, …}`"
 	n := f.required("values", hint)
 	if n == nil {
 		return nil
 	}
 	var all []Weighted
-	path, sum := f.sub("values"), 0.
+	path, sum := f.pathTo("values"), 0.
 	switch {
 	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
 		d.Report(n.At, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", n.Describe()), hint)
 		return nil
-	case len(n.Entries)+len(n.Items) > maxThings:
-		d.Report(n.At, path, fmt.Sprintf("more than %d values", maxThings), "")
+	case len(n.Entries)+len(n.Items) > maxEntries:
+		d.Report(n.At, path, fmt.Sprintf("more than %d values", maxEntries), "")
 		return nil
 	}
 	for _, item := range n.Items {
-		all = append(all, Weighted{d.quantity(item, path, "values", m, least, least, most), 1})
+		all = append(all, Weighted{d.readQuantity(item, path, "values", m, minimum, minimum, maximum), 1})
 	}
 	for _, e := range n.Entries {
-		value := d.quantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, least, least, most)
-		all = append(all, Weighted{value, d.weight(e, path, "value")})
+		value := d.readQuantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, minimum, minimum, maximum)
+		all = append(all, Weighted{value, d.readWeight(e, path, "value")})
 	}
 	for _, w := range all {
 		sum += w.Weight
@@ -99,13 +99,13 @@ func distHint(m measure) string {
 	return "for example " + m.example + ", or `{distribution: lognormal, median: …, sigma: 0.5, max: …}`"
 }
 
-// telling has keys that show which distribution is meant if `distribution` is missing.
-var telling = []tell{{"median", "lognormal"}, {"sigma", "lognormal"}, {"mean", "exponential"}, {"from", "uniform"}, {"to", "uniform"}, {"value", "fixed"}, {"values", "empirical"}}
+// distributionKeys has keys that show which distribution is meant if `distribution` is missing.
+var distributionKeys = []distributionKey{{"median", "lognormal"}, {"sigma", "lognormal"}, {"mean", "exponential"}, {"from", "uniform"}, {"to", "uniform"}, {"value", "fixed"}, {"values", "empirical"}}
 
-type tell struct{ key, kind string }
+type distributionKey struct{ key, kind string }
 
-// distKind reads `distribution` from n, before the other keys have been checked.
-func (d *decoder) distKind(n *node, path, key string, m measure) string {
+// readDistKind reads `distribution` from n, before the other keys have been checked.
+func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 	for _, e := range n.Entries {
 		if e.Key != "distribution" && nearest(e.Key, []string{"distribution"}) == "" {
 			continue
@@ -117,27 +117,27 @@ func (d *decoder) distKind(n *node, path, key string, m measure) string {
 		d.Report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()), didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
-	for _, t := range telling {
+	for _, t := range distributionKeys {
 		if n.Index(t.key) >= 0 {
 			return t.kind
 		}
 	}
-	if !d.torn {
+	if !d.incomplete {
 		d.Report(n.At, path+".distribution", fmt.Sprintf("%s has no `distribution`", quote(key)), distHint(m))
 	}
 	return ""
 }
 
-// cut reads min and max, the bounds of all samples. The middle has to lie between them.
-func (d *decoder) cut(f *object, m measure, out *Dist, middle string, least, most float64) {
-	out.Min = f.quantity("min", m, least, least, most)
-	out.Max = f.quantity("max", m, most, least, most)
-	d.inOrder(f, "min", middle, out.Min, out.A)
-	d.inOrder(f, middle, "max", out.A, out.Max)
+// readBounds reads min and max, the bounds of all samples. The middle has to lie between them.
+func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, minimum, maximum float64) {
+	out.Min = f.quantity("min", m, minimum, minimum, maximum)
+	out.Max = f.quantity("max", m, maximum, minimum, maximum)
+	d.checkOrdered(f, "min", middle, out.Min, out.A)
+	d.checkOrdered(f, middle, "max", out.A, out.Max)
 }
 
-// inOrder reports a mistake if the value of low is greater than that of high.
-func (d *decoder) inOrder(f *object, low, high string, a, b float64) {
+// checkOrdered reports a mistake if the value of low is greater than that of high.
+func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 	if a <= b {
 		return
 	}
@@ -147,12 +147,12 @@ func (d *decoder) inOrder(f *object, low, high string, a, b float64) {
 			at = n.At
 		}
 	}
-	d.Report(at, f.sub(high), fmt.Sprintf("%s is greater than %s", quote(low), quote(high)), "samples lie between the two")
+	d.Report(at, f.pathTo(high), fmt.Sprintf("%s is greater than %s", quote(low), quote(high)), "samples lie between the two")
 }
 
-// kinded reads a value that is either the name of a kind or a mapping with `kind`. The
+// readVariant reads a value that is either the name of a kind or a mapping with `kind`. The
 // schema has a definition for each kind.
-func (d *decoder) kinded(o *object, key, def string) (string, *object) {
+func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	names := kinds(key)
 	n := o.value(key)
 	if n == nil {
@@ -162,7 +162,7 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 		return o.word(key, def, names...), nil
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
+		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
 		return def, nil
 	}
 	ending := strings.ToUpper(key[:1]) + key[1:]
@@ -175,15 +175,15 @@ func (d *decoder) kinded(o *object, key, def string) (string, *object) {
 	}
 	all = slices.Clone(all)
 	slices.Sort(all)
-	f := d.objectOf(n, o.sub(key), quote(key), slices.Compact(all))
+	f := d.objectOf(n, o.pathTo(key), quote(key), slices.Compact(all))
 	if f.required("kind", oneOf(names)) == nil {
 		return def, f
 	}
 	return f.word("kind", def, names...), f
 }
 
-func (d *decoder) content(o *object, keys Keys) Content {
-	kind, f := d.kinded(o, "content", "random")
+func (d *decoder) readContent(o *object, keys Keys) Content {
+	kind, f := d.readVariant(o, "content", "random")
 	c := Content{Kind: ContentKind(kind)}
 	switch c.Kind {
 	case ContentCompressible:
@@ -194,28 +194,28 @@ func (d *decoder) content(o *object, keys Keys) Content {
 	case ContentJSON:
 		c.Template = defaultTemplate
 		if f != nil && f.has("template") {
-			if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.sub("template")) {
+			if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.pathTo("template")) {
 				c.Template = strings.TrimSpace(text)
 			}
 		}
 	case ContentFile:
-		d.fileContent(o, f, &c)
+		d.readFileContent(o, f, &c)
 	}
 	return c
 }
 
-// fileContent reads the file that bodies are cut from.
-func (d *decoder) fileContent(o, f *object, c *Content) {
+// readFileContent reads the file that bodies are cut from.
+func (d *decoder) readFileContent(o, f *object, c *Content) {
 	const hint = "for example `content: {kind: file, path: payload.bin}`"
 	if f == nil {
-		d.Report(o.fields["content"].At, o.sub("content"), "`file` needs a `path`", hint)
+		d.Report(o.fields["content"].At, o.pathTo("content"), "`file` needs a `path`", hint)
 		return
 	}
 	if f.required("path", hint) == nil {
 		return
 	}
 	if _, n := f.text("path"); n != nil {
-		c.Data = d.data(f, n)
+		c.Data = d.readContentFile(f, n)
 		c.Path = n.Text // as it is in the merged text
 	}
 }
@@ -229,22 +229,22 @@ const (
 )
 
 var (
-	anyField  = regexp.MustCompile(`\{\{[^{}]*\}\}`)
-	theFields = []string{FieldKey, FieldSequence, FieldProducer, FieldStep}
+	placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
+	placeholders       = []string{FieldKey, FieldSequence, FieldProducer, FieldStep}
 )
 
 // checkTemplate reports a template whose messages would not be JSON objects.
 func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bool {
 	before := d.ErrorCount()
-	for _, field := range anyField.FindAllString(text, -1) {
-		if !slices.Contains(theFields, field) {
-			d.Report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quote(field)), oneOf(theFields))
+	for _, field := range placeholderPattern.FindAllString(text, -1) {
+		if !slices.Contains(placeholders, field) {
+			d.Report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quote(field)), oneOf(placeholders))
 		}
 	}
-	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.torn {
+	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.incomplete {
 		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
 	}
-	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.torn {
+	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.incomplete {
 		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
 	}
 	if d.ErrorCount() > before {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// checkWhole reports mistakes that only show in the plan as a whole. It skips sections with
+// checkPlan reports mistakes that only show in the plan as a whole. It skips sections with
 // mistakes that were reported already.
-func (d *decoder) checkWhole(root *node) {
-	if d.torn {
+func (d *decoder) checkPlan(root *node) {
+	if d.incomplete {
 		return
 	}
 	d.checkUnused(root)
@@ -20,7 +20,7 @@ func (d *decoder) checkWhole(root *node) {
 	d.checkLoad(root)
 	d.checkGroups(root)
 	for i, t := range d.plan.Thresholds {
-		d.checkThreshold(t, d.cues[i])
+		d.checkThreshold(t, d.thresholdAt[i])
 	}
 }
 
@@ -29,7 +29,7 @@ func (d *decoder) checkUnused(root *node) {
 	d.checkTopics(root)
 	if producers := root.Get("producers"); producers != nil && len(d.plan.Phases) > 0 && !d.HasErrorIn("phases") {
 		for _, e := range producers.Entries {
-			if !d.used[e.Key] {
+			if !d.hasArrivals[e.Key] {
 				d.Report(e.At, "producers."+e.Key, fmt.Sprintf("producer group %s has no arrivals in any phase", quote(e.Key)),
 					"write `arrivals` in a phase, or leave out the group")
 			}
@@ -44,7 +44,7 @@ func (d *decoder) checkTopics(root *node) {
 	}
 	for _, e := range topics.Entries {
 		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
-		if !d.wrote[e.Key] && !read {
+		if !d.hasProducer[e.Key] && !read {
 			d.Report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quote(e.Key)), "write its name as the `topic` of a producer group, or leave it out")
 		}
 	}
@@ -85,12 +85,12 @@ func (d *decoder) checkLoad(root *node) {
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
 		if c.Members == 0 && !d.everJoins(c.Name) {
-			d.Report(placeOf(root, "consumers", c.Name), "consumers."+c.Name, fmt.Sprintf("consumer group %s never has a member", quote(c.Name)),
+			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name, fmt.Sprintf("consumer group %s never has a member", quote(c.Name)),
 				"give it `members`, or a phase with `members: {"+c.Name+": 1}`")
 		}
 	}
 	for _, p := range d.plan.Producers {
-		at, path := placeOf(root, "producers", p.Name), "producers."+p.Name
+		at, path := spanOf(root, "producers", p.Name), "producers."+p.Name
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }) {
 			d.Report(at, path, fmt.Sprintf("no consumer group answers the requests of producer group %s", quote(p.Name)), "give a consumer group of topic "+quote(p.Topic)+" a `reply`, for example `reply: 128B`")
 		}
@@ -118,8 +118,8 @@ func (d *decoder) everJoins(group string) bool {
 	})
 }
 
-// placeOf returns the place of a name in a section; if it is not there, that of the file.
-func placeOf(root *node, section, name string) span {
+// spanOf returns the place of a name in a section; if it is not there, that of the file.
+func spanOf(root *node, section, name string) span {
 	if s := root.Get(section); s != nil {
 		if i := s.Index(name); i >= 0 {
 			return s.Entries[i].At
@@ -128,10 +128,10 @@ func placeOf(root *node, section, name string) span {
 	return root.At
 }
 
-// features are things that a figure may need, and that a plan may not have.
-type features struct{ consumers, ordered, delays, transactions, requests, rewinds bool }
+// planFeatures are things that a figure may need, and that a plan may not have.
+type planFeatures struct{ consumers, ordered, delays, transactions, requests, rewinds bool }
 
-func (d *decoder) features() (f features) {
+func (d *decoder) features() (f planFeatures) {
 	f.consumers = len(d.plan.Consumers) > 0
 	for _, p := range d.plan.Producers {
 		f.ordered = f.ordered || p.Ordered
@@ -145,8 +145,8 @@ func (d *decoder) features() (f features) {
 	return f
 }
 
-// lacks says why the plan can never have the figure that t is about.
-func (f features) lacks(t Threshold) (message, hint string) {
+// explainMissing says why the plan can never have the figure that t is about.
+func (f planFeatures) explainMissing(t Threshold) (message, hint string) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
 	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived", "failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
 	switch {
@@ -167,8 +167,8 @@ func (f features) lacks(t Threshold) (message, hint string) {
 }
 
 // checkThreshold reports a threshold that could never be checked.
-func (d *decoder) checkThreshold(t Threshold, c cue) {
-	if message, hint := d.never(t); message != "" {
+func (d *decoder) checkThreshold(t Threshold, c position) {
+	if message, hint := d.explainUnmeasurable(t); message != "" {
 		d.Report(c.at, c.path, message, hint)
 		return
 	}
@@ -177,9 +177,9 @@ func (d *decoder) checkThreshold(t Threshold, c cue) {
 	}
 }
 
-// never says why the plan could not check t even if its phases were longer.
-func (d *decoder) never(t Threshold) (message, hint string) {
-	if message, hint = d.features().lacks(t); message != "" {
+// explainUnmeasurable says why the plan could not check t even if its phases were longer.
+func (d *decoder) explainUnmeasurable(t Threshold) (message, hint string) {
+	if message, hint = d.features().explainMissing(t); message != "" {
 		return message, hint
 	}
 	for _, p := range d.plan.Phases {
@@ -187,14 +187,14 @@ func (d *decoder) never(t Threshold) (message, hint string) {
 			return fmt.Sprintf("%s is a warm-up: what it measures does not count", quote(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
 		}
 	}
-	if planned, _, known := d.samples(t); t.Op != "" && known && planned == 0 {
-		return d.silent(t)
+	if planned, _, known := d.plannedSamples(t); t.Op != "" && known && planned == 0 {
+		return d.explainNoSamples(t)
 	}
 	return "", ""
 }
 
-// where names what t is about.
-func (t Threshold) where() string {
+// describeScope names what t is about.
+func (t Threshold) describeScope() string {
 	if t.Phase == "" {
 		return "the workload"
 	}
@@ -202,30 +202,30 @@ func (t Threshold) where() string {
 }
 
 // checkSamples reports a percentile for which there will be too few messages.
-func (d *decoder) checkSamples(t Threshold, c cue) {
-	planned, length, known := d.samples(t)
-	where, need := t.where(), samplesFor[t.Metric]
+func (d *decoder) checkSamples(t Threshold, c position) {
+	planned, length, known := d.plannedSamples(t)
+	where, required := t.describeScope(), minSamples[t.Metric]
 	switch {
 	case !known:
 	case planned < 1:
-		message, hint := d.silent(t)
+		message, hint := d.explainNoSamples(t)
 		d.Report(c.at, c.path, message, hint)
-	case t.Window > 0 && planned*t.Window.Seconds()/length.Seconds() < need:
-		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(need), where, formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
+	case t.Window > 0 && planned*t.Window.Seconds()/length.Seconds() < required:
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(required), where, formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
 			"ask for a lower percentile, a longer window, or plan more messages")
-	case planned < need:
-		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(need), where, formatCount(planned)), "ask for a lower percentile, or plan more messages")
+	case planned < required:
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(required), where, formatCount(planned)), "ask for a lower percentile, or plan more messages")
 	}
 }
 
-// silent says why there are no samples.
-func (d *decoder) silent(t Threshold) (message, hint string) {
+// explainNoSamples says why there are no samples.
+func (d *decoder) explainNoSamples(t Threshold) (message, hint string) {
 	of := Threshold{Op: t.Op, Metric: "count", Phase: t.Phase, Group: t.Group}
-	if all, _, _ := d.samples(of); all < 1 {
+	if all, _, _ := d.plannedSamples(of); all < 1 {
 		if t.Group != "" {
-			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.where(), quote(t.Metric)), "name another phase or group"
+			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.describeScope(), quote(t.Metric)), "name another phase or group"
 		}
-		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.where(), quote(t.Metric)), oneOf(d.measuredPhases())
+		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)), oneOf(d.measuredPhases())
 	}
 	kind, op := "requests", "reply"
 	if t.Op == "receive" {
@@ -234,9 +234,9 @@ func (d *decoder) silent(t Threshold) (message, hint string) {
 	return fmt.Sprintf("%s would have no samples: it is about %s alone, whose times are those of %s", quote(t.Op+"."+t.Metric), kind, quote(op)), "ask for " + quote(op+"."+t.Metric)
 }
 
-// samples returns how many messages a threshold is about, and in which time they come.
+// plannedSamples returns how many messages a threshold is about, and in which time they come.
 // known is false if a closed loop decides the number.
-func (d *decoder) samples(t Threshold) (planned float64, length time.Duration, known bool) {
+func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Duration, known bool) {
 	known = true
 	drains := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Name == t.Phase && p.Drain })
 	if t.Metric == "rate" && (t.Op == "receive" || t.Op == "delivery") && !drains {
@@ -269,11 +269,11 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 	case t.Op == "reply" && !p.Request:
 		return 0
 	case t.Op == "delivery":
-		return d.received(t.Group, &p) * p.Delay.Share
+		return d.receivedShare(t.Group, &p) * p.Delay.Share
 	case t.Op == "receive" && slices.Contains(timeMetrics, t.Metric): // times of delayed messages belong to delivery
-		return d.received(t.Group, &p) * (1 - p.Delay.Share)
+		return d.receivedShare(t.Group, &p) * (1 - p.Delay.Share)
 	case t.Op == "receive":
-		return d.received(t.Group, &p)
+		return d.receivedShare(t.Group, &p)
 	case t.Group != "" && t.Group != producer:
 		return 0
 	case t.Op == "send" && p.Request && slices.Contains(timeMetrics, t.Metric): // times of requests belong to reply
@@ -282,9 +282,9 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 	return 1
 }
 
-// received returns the share of a producer group's messages that a consumer group receives,
+// receivedShare returns the share of a producer group's messages that a consumer group receives,
 // because of its tags.
-func (d *decoder) received(group string, p *Producer) float64 {
+func (d *decoder) receivedShare(group string, p *Producer) float64 {
 	i := slices.Index(d.consumerNames(), group)
 	if i < 0 {
 		return 1
@@ -296,15 +296,15 @@ func (d *decoder) received(group string, p *Producer) float64 {
 	if c.Tags == "*" || c.Tags == "" {
 		return 1
 	}
-	all, asked := 0., 0.
-	for _, tag := range p.sent() {
+	all, wanted := 0., 0.
+	for _, tag := range p.effectiveTags() {
 		all += tag.Weight
 		if slices.Contains(strings.Split(c.Tags, " || "), tag.Name) {
-			asked += tag.Weight
+			wanted += tag.Weight
 		}
 	}
 	if all == 0 {
 		return 0
 	}
-	return asked / all
+	return wanted / all
 }

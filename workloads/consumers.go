@@ -8,7 +8,7 @@ import (
 )
 
 func (d *decoder) readConsumers(o *object) {
-	o.named("consumers", "consumer groups", func(name string, at span, n *node) {
+	o.eachNamed("consumers", "consumer groups", func(name string, at span, n *node) {
 		path := "consumers." + name
 		d.checkName(name, at, path, "a consumer group's name", plainName)
 		d.plan.Consumers = append(d.plan.Consumers, d.readConsumer(name, path, n))
@@ -18,22 +18,22 @@ func (d *decoder) readConsumers(o *object) {
 func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 	o := d.object(n, path, "consumer group "+quote(name), "consumer")
 	c := Consumer{
-		Name: name, Topic: d.consumedTopic(o),
+		Name: name, Topic: d.readConsumedTopic(o),
 		Members:      o.integer("members", 1, 0, maxInstances),
 		Mode:         Mode(o.word("mode", string(Push), choices("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),
-		Tags:         d.subscription(o),
-		SQL:          d.sql(o),
+		Tags:         d.readSubscription(o),
+		SQL:          d.readSQL(o),
 		FromLast:     o.word("from", "first", choices("consumer", "from")...) == "last",
-		Processing:   d.dist(o, "processing", times, Dist{Kind: DistFixed}, 0, float64(maxProcessing)/1e3),
+		Processing:   d.readDist(o, "processing", times, Dist{Kind: DistFixed}, 0, float64(maxProcessing)/1e3),
 		Threads:      o.integer("threads", defaultThreads, 1, maxThreads),
 		PullBatch:    o.integer("pullBatch", defaultPullBatch, 1, maxPullBatch),
-		Fail:         d.fail(o),
+		Fail:         d.readFail(o),
 		MaxReconsume: o.integer("maxReconsume", defaultReconsume, 1, 1000),
-		Pause:        d.every(o, "pause"),
-		Slow:         d.slow(o),
-		Churn:        d.every(o, "churn"),
-		Reply:        d.dist(o, "reply", sizes, Dist{}, 0, maxReplyBytes),
+		Pause:        d.readEvery(o, "pause"),
+		Slow:         d.readSlow(o),
+		Churn:        d.readEvery(o, "churn"),
+		Reply:        d.readDist(o, "reply", sizes, Dist{}, 0, maxReplyBytes),
 	}
 	if c.SQL != "" {
 		c.Tags = ""
@@ -50,32 +50,32 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	const either = "leave one out"
 	switch {
 	case o.has("sql") && o.has("tags"):
-		o.refuse("sql", "`tags` and `sql` exclude each other", "ask for `TAGS` in the expression, or keep `tags` alone")
+		o.reject("sql", "`tags` and `sql` exclude each other", "ask for `TAGS` in the expression, or keep `tags` alone")
 	case o.has("invisible") && c.Mode != Pop:
-		o.refuse("invisible", "`invisible` belongs to `mode: pop`", "write `mode: pop`, or leave it out")
+		o.reject("invisible", "`invisible` belongs to `mode: pop`", "write `mode: pop`, or leave it out")
 	case c.Broadcast && c.Mode == Pop:
-		o.refuse("broadcast", "`mode: pop` and `broadcast` exclude each other: the broker hands a message to one member", either)
+		o.reject("broadcast", "`mode: pop` and `broadcast` exclude each other: the broker hands a message to one member", either)
 	case c.Broadcast && o.has("fail"):
-		o.refuse("fail", "`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again", either)
+		o.reject("fail", "`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again", either)
 	case c.Broadcast && o.has("churn"):
-		o.refuse("churn", "`broadcast` and `churn` exclude each other: a member of a broadcast group keeps its offsets itself, so it is not known what it misses while it is away", either)
+		o.reject("churn", "`broadcast` and `churn` exclude each other: a member of a broadcast group keeps its offsets itself, so it is not known what it misses while it is away", either)
 	case c.Mode == Pull && o.has("fail"):
-		o.refuse("fail", "`mode: pull` and `fail` exclude each other: nothing sends a failed message back", "use `mode: push`, or leave out `fail`")
-	case o.has("reply") && c.Topic != "" && !d.replied[c.Topic] && !d.torn:
-		o.refuse("reply", fmt.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)), "write `request: true` in the producer group, or leave out `reply`")
+		o.reject("fail", "`mode: pull` and `fail` exclude each other: nothing sends a failed message back", "use `mode: push`, or leave out `fail`")
+	case o.has("reply") && c.Topic != "" && !d.hasRequests[c.Topic] && !d.incomplete:
+		o.reject("reply", fmt.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)), "write `request: true` in the producer group, or leave out `reply`")
 	}
 }
 
-// fail reads `1%` or `{share: 10%, attempts: 2}`.
-func (d *decoder) fail(o *object) Fail {
+// readFail reads `1%` or `{share: 10%, attempts: 2}`.
+func (d *decoder) readFail(o *object) Fail {
 	n := o.value("fail")
 	if n == nil {
 		return Fail{}
 	}
 	if n.Kind == scalarNode {
-		return Fail{Share: d.quantity(n, o.sub("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
+		return Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
-	f := d.object(n, o.sub("fail"), "`fail`", "failForm")
+	f := d.object(n, o.pathTo("fail"), "`fail`", "failForm")
 	f.required("share", "for example `fail: {share: 1%, attempts: 2}`")
 	out := Fail{Attempts: 1}
 	if v := f.fields["share"]; v != nil && v.Kind != nullNode {
@@ -89,77 +89,77 @@ func (d *decoder) fail(o *object) Fail {
 	return out
 }
 
-// every reads `{every: 10s, for: 2s}`.
-func (d *decoder) every(o *object, key string) Every {
+// readEvery reads `{every: 10s, for: 2s}`.
+func (d *decoder) readEvery(o *object, key string) Every {
 	n := o.value(key)
 	if n == nil {
 		return Every{}
 	}
 	hint := fmt.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
-	f := d.object(n, o.sub(key), quote(key), "every")
+	f := d.object(n, o.pathTo(key), quote(key), "every")
 	f.required("every", hint)
 	f.required("for", hint)
-	e := Every{Period: f.span("every", time.Millisecond, maxPhase), For: f.span("for", time.Millisecond, maxPhase)}
+	e := Every{Period: f.requiredDuration("every", time.Millisecond, maxPhase), For: f.requiredDuration("for", time.Millisecond, maxPhase)}
 	if e.Period > 0 && e.For >= e.Period {
-		d.Report(f.fields["for"].At, f.sub("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
+		d.Report(f.fields["for"].At, f.pathTo("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
 
-// span reads a duration whose presence required has checked; 0 if it is missing.
-func (o *object) span(key string, least, most time.Duration) time.Duration {
+// requiredDuration reads a duration whose presence required has checked; 0 if it is missing.
+func (o *object) requiredDuration(key string, minimum, maximum time.Duration) time.Duration {
 	if n := o.fields[key]; n == nil || n.Kind == nullNode {
 		return 0
 	}
-	return o.duration(key, 0, least, most)
+	return o.duration(key, 0, minimum, maximum)
 }
 
-func (d *decoder) slow(o *object) Slow {
+func (d *decoder) readSlow(o *object) Slow {
 	n := o.value("slow")
 	if n == nil {
 		return Slow{}
 	}
-	f := d.object(n, o.sub("slow"), "`slow`", "slow")
+	f := d.object(n, o.pathTo("slow"), "`slow`", "slow")
 	return Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
 }
 
-// consumedTopic is topicOf for a consumer group: the topic must have a producer.
-func (d *decoder) consumedTopic(o *object) string {
-	topic := d.topicOf(o)
-	if topic != "" && !d.wrote[topic] && !d.torn && !d.wrote[""] {
+// readConsumedTopic is readGroupTopic for a consumer group: the topic must have a producer.
+func (d *decoder) readConsumedTopic(o *object) string {
+	topic := d.readGroupTopic(o)
+	if topic != "" && !d.hasProducer[topic] && !d.incomplete && !d.hasProducer[""] {
 		n := o.fields["topic"]
 		at := o.at
 		if n != nil {
 			at = n.At
 		}
-		d.Report(at, o.sub("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)), "read a topic that is written, or add a producer group for it")
+		d.Report(at, o.pathTo("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)), "read a topic that is written, or add a producer group for it")
 	}
 	return topic
 }
 
-// sql reads an SQL92 expression over properties. It checks the expression now, because
+// readSQL reads an SQL92 expression over properties. It checks the expression now, because
 // a broker would only refuse it during the run, and the group would receive nothing.
-func (d *decoder) sql(o *object) string {
+func (d *decoder) readSQL(o *object) string {
 	text, n := o.text("sql")
 	if n == nil {
 		return ""
 	}
 	text = strings.TrimSpace(text)
-	switch message := unbalanced(text); {
+	switch message := findUnbalanced(text); {
 	case text == "":
-		o.refuse("sql", "`sql` is empty", "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		o.reject("sql", "`sql` is empty", "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case message != "":
-		d.Report(n.At, o.sub("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		d.Report(n.At, o.pathTo("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case d.checkSQL != nil:
 		if err := d.checkSQL(text); err != nil {
-			d.Report(n.At, o.sub("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
+			d.Report(n.At, o.pathTo("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
 		}
 	}
 	return text
 }
 
-// unbalanced says which quote or bracket of an expression has no partner, or "".
-func unbalanced(text string) string {
+// findUnbalanced says which quote or bracket of an expression has no partner, or "".
+func findUnbalanced(text string) string {
 	depth, inQuotes := 0, false
 	for _, r := range text {
 		switch {
@@ -188,9 +188,9 @@ func unbalanced(text string) string {
 // Java's String.trim does. Other Unicode spaces are part of the tag.
 func TrimTag(tag string) string { return strings.TrimFunc(tag, func(r rune) bool { return r <= ' ' }) }
 
-// subscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
+// readSubscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
 // expression. Producers must send each of these tags.
-func (d *decoder) subscription(o *object) string {
+func (d *decoder) readSubscription(o *object) string {
 	n := o.value("tags")
 	if n == nil {
 		return "*"
@@ -201,12 +201,12 @@ func (d *decoder) subscription(o *object) string {
 		topic := ""
 		if t := o.fields["topic"]; t != nil {
 			topic = t.Text
-		} else if len(d.topics) == 1 {
-			topic = d.topics[0]
+		} else if len(d.topicNames) == 1 {
+			topic = d.topicNames[0]
 		}
-		sent, known := d.tags[topic]
-		if name != "*" && known && !d.torn && !slices.Contains(sent, name) {
-			d.Report(at, o.sub("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
+		sent, known := d.sentTags[topic]
+		if name != "*" && known && !d.incomplete && !slices.Contains(sent, name) {
+			d.Report(at, o.pathTo("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
 		}
 	}
 	switch n.Kind {
@@ -217,13 +217,13 @@ func (d *decoder) subscription(o *object) string {
 	case listNode:
 		for _, item := range n.Items {
 			if item.Kind != scalarNode {
-				d.Report(item.At, o.sub("tags"), fmt.Sprintf("a tag must be a single value, found %s", item.Describe()), "for example `[created, paid]`")
+				d.Report(item.At, o.pathTo("tags"), fmt.Sprintf("a tag must be a single value, found %s", item.Describe()), "for example `[created, paid]`")
 				continue
 			}
 			check(item.Text, item.At)
 		}
 	case mapNode:
-		d.Report(n.At, o.sub("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
+		d.Report(n.At, o.pathTo("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
 	}
 	if len(names) == 0 || slices.Contains(names, "*") {
 		return "*"

@@ -20,7 +20,7 @@ var curveLevels = []rune(" ▁▂▃▄▅▆▇█")
 // the last line says so.
 func (p *Plan) Curve(width, height int) string {
 	width, height = min(max(width, 20), 500), min(max(height, 2), 100)
-	mean, high := p.columns(width)
+	mean, high := p.columnRates(width)
 	top := 0.
 	for _, v := range high {
 		top = max(top, v)
@@ -43,9 +43,9 @@ func (p *Plan) Curve(width, height int) string {
 	}
 	fmt.Fprintf(&b, "%*s ┼%s\n", gutter, "0", strings.Repeat("─", width))
 	margin := strings.Repeat(" ", gutter+2)
-	b.WriteString(strings.TrimRight(margin+p.names(width), " ") + "\n")
-	b.WriteString(strings.TrimRight(margin+p.hours(width), " ") + "\n")
-	if loops := p.loops(); loops != "" {
+	b.WriteString(strings.TrimRight(margin+p.phaseAxis(width), " ") + "\n")
+	b.WriteString(strings.TrimRight(margin+p.timeAxis(width), " ") + "\n")
+	if loops := p.closedLoopNote(); loops != "" {
 		b.WriteString(margin + loops + "\n")
 	}
 	return b.String()
@@ -68,8 +68,8 @@ func curveCell(mean, high, top float64, row, height int) rune {
 	return curveLevels[level]
 }
 
-// columns returns the mean and the highest rate in each of width equal parts of the run.
-func (p *Plan) columns(width int) (mean, high []float64) {
+// columnRates returns the mean and the highest rate in each of width equal parts of the run.
+func (p *Plan) columnRates(width int) (mean, high []float64) {
 	mean, high = make([]float64, width), make([]float64, width)
 	total := p.Duration()
 	part := func(i int) time.Duration { return time.Duration(float64(total) * float64(i) / float64(width)) }
@@ -82,22 +82,22 @@ func (p *Plan) columns(width int) (mean, high []float64) {
 			if lo >= hi {
 				continue
 			}
-			most := 0.
+			maximum := 0.
 			for _, a := range ph.Arrivals {
 				n := a.Planned(hi) - a.Planned(lo)
 				mean[i] += n / (to - from).Seconds()
-				most += max(a.highest(lo, hi), n/(hi-lo).Seconds())
+				maximum += max(a.maxRateBetween(lo, hi), n/(hi-lo).Seconds())
 			}
-			high[i] = max(high[i], most)
+			high[i] = max(high[i], maximum)
 		}
 		high[i] = max(high[i], mean[i])
 	}
 	return mean, high
 }
 
-// highest returns the highest rate between two times of the phase; 0 for a trace.
-func (a Arrivals) highest(from, to time.Duration) float64 {
-	most := 0.
+// maxRateBetween returns the highest rate between two times of the phase; 0 for a trace.
+func (a Arrivals) maxRateBetween(from, to time.Duration) float64 {
+	maximum := 0.
 	for i, p := range a.Rate {
 		end, after := to, p.PerSecond
 		if i+1 < len(a.Rate) {
@@ -117,14 +117,14 @@ func (a Arrivals) highest(from, to time.Duration) float64 {
 			return p.PerSecond + (after-p.PerSecond)*float64(t-p.At)/float64(end-p.At)
 		}
 		if lo, hi := max(begin, from), min(end, to); lo < hi {
-			most = max(most, at(lo), at(hi))
+			maximum = max(maximum, at(lo), at(hi))
 		}
 	}
-	return most
+	return maximum
 }
 
-// names returns the line with the names of the phases, each at the column of its start.
-func (p *Plan) names(width int) string {
+// phaseAxis returns the line with the names of the phases, each at the column of its start.
+func (p *Plan) phaseAxis(width int) string {
 	line := []rune(strings.Repeat(" ", width))
 	start := time.Duration(0)
 	for _, ph := range p.Phases {
@@ -157,8 +157,8 @@ func (p *Plan) column(t time.Duration, width int) int {
 	return int(math.Round(float64(t) / float64(max(p.Duration(), 1)) * float64(width)))
 }
 
-// hours returns the time axis, with its start, middle and end.
-func (p *Plan) hours(width int) string {
+// timeAxis returns the time axis, with its start, middle and end.
+func (p *Plan) timeAxis(width int) string {
 	total := p.Duration()
 	line := []rune(strings.Repeat(" ", width))
 	put := func(text string, at int) {
@@ -178,8 +178,8 @@ func (p *Plan) hours(width int) string {
 	return string(line)
 }
 
-// loops lists the phases with closed loops, whose rate is not known.
-func (p *Plan) loops() string {
+// closedLoopNote lists the phases with closed loops, whose rate is not known.
+func (p *Plan) closedLoopNote() string {
 	var names []string
 	for _, ph := range p.Phases {
 		for _, a := range ph.Arrivals {

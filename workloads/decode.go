@@ -33,34 +33,34 @@ type decoder struct {
 	// rewritten says that the text of the run is not that of one file, because of
 	// extends or variables.
 	rewritten bool
-	// torn says that part of the text could not be read: things that seem to be missing
+	// incomplete says that part of the text could not be read: things that seem to be missing
 	// may be there.
-	torn bool
+	incomplete bool
 
-	scale        float64 // for lengths and times in the current phase
-	intensity    float64
-	stretch      float64             // scale for all phases but warm-ups
-	topicsBroken bool                // topics could not be read at all
-	topics       []string            // declared names, including those of broken sections
-	tags         map[string][]string // topic → tags that producers set; nil value: some set none
-	phaseAt      map[string]span
-	producer     map[string]span
-	used         map[string]bool // producers with arrivals
-	wrote        map[string]bool // topics with a producer
-	replied      map[string]bool // topics with a producer of requests
-	cues         []cue           // where each threshold stands
-	later        []asked         // thresholds of phases
+	scale               float64 // for lengths and times in the current phase
+	intensity           float64
+	globalScale         float64             // scale for all phases but warm-ups
+	topicsBroken        bool                // topics could not be read at all
+	topicNames          []string            // declared names, including those of broken sections
+	sentTags            map[string][]string // topic → tags that producers set; nil value: some set none
+	phaseAt             map[string]span
+	producerAt          map[string]span
+	hasArrivals         map[string]bool // producers with arrivals
+	hasProducer         map[string]bool // topics with a producer
+	hasRequests         map[string]bool // topics with a producer of requests
+	thresholdAt         []position      // where each threshold stands
+	phaseThresholdLists []thresholdList // thresholds of phases
 }
 
 // object is a mapping of the language with a fixed set of keys.
 type object struct {
-	d      *decoder
-	path   string // "phases.rush"
-	what   string // "phase `rush`"
-	at     span
-	fields map[string]*node
-	places map[string]span
-	doubt  bool // an unknown key was found in it: that may be the key that seems to be missing
+	d         *decoder
+	path      string // "phases.rush"
+	label     string // "phase `rush`"
+	at        span
+	fields    map[string]*node
+	keySpans  map[string]span
+	malformed bool // an unknown key was found in it: that may be the key that seems to be missing
 }
 
 // object checks that n is a mapping, and that the schema has all of its keys. A
@@ -71,7 +71,7 @@ func (d *decoder) object(n *node, path, what, name string) *object {
 
 // newObject returns an object without keys.
 func (d *decoder) newObject(n *node, path, what string) *object {
-	return &object{d: d, path: path, what: what, at: n.At, fields: map[string]*node{}, places: map[string]span{}}
+	return &object{d: d, path: path, label: what, at: n.At, fields: map[string]*node{}, keySpans: map[string]span{}}
 }
 
 func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object {
@@ -80,34 +80,34 @@ func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object
 		return o
 	}
 	if n.Kind != mapNode {
-		o.doubt = true
+		o.malformed = true
 		d.Report(n.At, path, fmt.Sprintf("%s must be a mapping, found %s", what, n.Describe()), "its keys are "+strings.Join(quoteAll(allowed), ", "))
 		return o
 	}
 	for _, e := range n.Entries {
 		key := e.Key
 		if !slices.Contains(allowed, key) {
-			key = o.unknown(e, n, allowed)
+			key = o.reportUnknownKey(e, n, allowed)
 		}
 		if key != "" && o.fields[key] == nil {
-			o.fields[key], o.places[key] = e.Value, e.At
+			o.fields[key], o.keySpans[key] = e.Value, e.At
 		}
 	}
 	return o
 }
 
-// unknown reports a key that the language does not have, and returns the one that was
+// reportUnknownKey reports a key that the language does not have, and returns the one that was
 // meant.
-func (o *object) unknown(e entry, n *node, allowed []string) string {
+func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 	meant := nearest(e.Key, allowed)
-	o.d.Report(e.At, o.sub(e.Key), fmt.Sprintf("unknown key %s in %s", quote(e.Key), o.what), didYouMeanKey(o.path, e.Key, allowed))
+	o.d.Report(e.At, o.pathTo(e.Key), fmt.Sprintf("unknown key %s in %s", quote(e.Key), o.label), didYouMeanKey(o.path, e.Key, allowed))
 	if meant == "" || n.Index(meant) >= 0 {
 		return ""
 	}
 	return meant
 }
 
-func (o *object) sub(key string) string {
+func (o *object) pathTo(key string) string {
 	if o.path == "" {
 		return key
 	}
@@ -124,8 +124,8 @@ func (o *object) value(key string) *node {
 	if n == nil || n.Kind != nullNode {
 		return n
 	}
-	if !o.d.torn {
-		o.d.Report(o.places[key], o.sub(key), fmt.Sprintf("%s has no value", quote(key)), "write one, or leave out the key")
+	if !o.d.incomplete {
+		o.d.Report(o.keySpans[key], o.pathTo(key), fmt.Sprintf("%s has no value", quote(key)), "write one, or leave out the key")
 	}
 	return nil
 }
@@ -133,27 +133,27 @@ func (o *object) value(key string) *node {
 // required is like value, but a missing key is a mistake.
 func (o *object) required(key, hint string) *node {
 	if !o.has(key) {
-		if !o.d.torn && !o.doubt {
-			o.d.Report(o.at, o.sub(key), fmt.Sprintf("%s has no %s", o.what, quote(key)), hint)
+		if !o.d.incomplete && !o.malformed {
+			o.d.Report(o.at, o.pathTo(key), fmt.Sprintf("%s has no %s", o.label, quote(key)), hint)
 		}
 		return nil
 	}
 	return o.value(key)
 }
 
-// named calls f for each entry of a mapping whose keys are names.
-func (o *object) named(key, noun string, f func(name string, at span, n *node)) {
+// eachNamed calls f for each entry of a mapping whose keys are names.
+func (o *object) eachNamed(key, noun string, f func(name string, at span, n *node)) {
 	n := o.fields[key]
 	if n == nil || n.Kind == nullNode {
 		return
 	}
 	if n.Kind != mapNode {
-		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be a mapping from names to %s, found %s", quote(key), noun, n.Describe()),
 			"write each as `name:` with its keys below, indented")
 		return
 	}
-	if len(n.Entries) > maxThings {
-		o.d.Report(n.At, o.sub(key), fmt.Sprintf("more than %d %s", maxThings, noun), "")
+	if len(n.Entries) > maxEntries {
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("more than %d %s", maxEntries, noun), "")
 		return
 	}
 	for _, e := range n.Entries {
@@ -165,8 +165,8 @@ func (o *object) named(key, noun string, f func(name string, at span, n *node)) 
 	}
 }
 
-// maxThings bounds the number of phases, of topics, of groups, of tags and of thresholds.
-const maxThings = 200
+// maxEntries bounds the number of phases, of topics, of groups, of tags and of thresholds.
+const maxEntries = 200
 
 // text returns the scalar under key.
 func (o *object) text(key string) (string, *node) {
@@ -175,20 +175,20 @@ func (o *object) text(key string) (string, *node) {
 		return "", nil
 	}
 	if n.Kind != scalarNode {
-		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be %s, found %s", quote(key), scalarNode, n.Describe()), "")
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be %s, found %s", quote(key), scalarNode, n.Describe()), "")
 		return "", nil
 	}
 	return n.Text, n
 }
 
 // word returns the scalar under key when it is one of among, else def.
-func (o *object) word(key, def string, among ...string) string {
+func (o *object) word(key, def string, candidates ...string) string {
 	s, n := o.text(key)
 	if n == nil {
 		return def
 	}
-	if !slices.Contains(among, s) {
-		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be %s", quote(key), quote(s)), didYouMean(s, among))
+	if !slices.Contains(candidates, s) {
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s cannot be %s", quote(key), quote(s)), didYouMean(s, candidates))
 		return def
 	}
 	return s
@@ -200,15 +200,15 @@ func (o *object) flag(key string, def bool) bool {
 }
 
 // quantity returns the quantity under key, def if it is missing or wrong.
-func (o *object) quantity(key string, m measure, def, least, most float64) float64 {
+func (o *object) quantity(key string, m measure, def, minimum, maximum float64) float64 {
 	if n := o.value(key); n != nil {
-		return o.d.quantity(n, o.sub(key), key, m, def, least, most)
+		return o.d.readQuantity(n, o.pathTo(key), key, m, def, minimum, maximum)
 	}
 	return def
 }
 
-// quantity reads a scalar as a quantity between least and most.
-func (d *decoder) quantity(n *node, path, key string, m measure, def, least, most float64) float64 {
+// readQuantity reads a scalar as a quantity between least and most.
+func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimum, maximum float64) float64 {
 	if n.Kind != scalarNode {
 		d.Report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quote(key), m.name, n.Describe()), "for example "+m.example)
 		return def
@@ -222,10 +222,10 @@ func (d *decoder) quantity(n *node, path, key string, m measure, def, least, mos
 		d.Report(n.At, path, err.message, err.hint)
 		return def
 	}
-	if v < least || v > most {
-		side, bound := "least", least
-		if v > most {
-			side, bound = "most", most
+	if v < minimum || v > maximum {
+		side, bound := "least", minimum
+		if v > maximum {
+			side, bound = "most", maximum
 		}
 		d.Report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quote(key), side, m.format(bound), quote(n.Text)), "")
 		return def
@@ -252,22 +252,22 @@ func (m measure) format(v float64) string {
 }
 
 // integer is quantity for whole numbers without a unit.
-func (o *object) integer(key string, def, least, most int) int {
-	v := o.quantity(key, numbers, float64(def), float64(least), float64(most))
+func (o *object) integer(key string, def, minimum, maximum int) int {
+	v := o.quantity(key, numbers, float64(def), float64(minimum), float64(maximum))
 	if v != math.Trunc(v) {
 		n := o.fields[key]
-		o.d.Report(n.At, o.sub(key), fmt.Sprintf("%s must be a whole number, found %s", quote(key), quote(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be a whole number, found %s", quote(key), quote(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
 		return def
 	}
 	return int(v)
 }
 
-func (o *object) duration(key string, def, least, most time.Duration) time.Duration {
-	return asDuration(o.quantity(key, times, micros(def), micros(least), micros(most)))
+func (o *object) duration(key string, def, minimum, maximum time.Duration) time.Duration {
+	return asDuration(o.quantity(key, times, micros(def), micros(minimum), micros(maximum)))
 }
 
-// only returns which of the keys was written, "" if none was. More than one is a mistake.
-func (o *object) only(keys ...string) string {
+// exclusiveKey returns which of the keys was written, "" if none was. More than one is a mistake.
+func (o *object) exclusiveKey(keys ...string) string {
 	var found []string
 	for _, key := range keys {
 		if o.has(key) {
@@ -275,7 +275,7 @@ func (o *object) only(keys ...string) string {
 		}
 	}
 	if len(found) > 1 {
-		o.d.Report(o.places[found[1]], o.sub(found[1]), fmt.Sprintf("%s exclude each other", strings.Join(quoteAll(found), " and ")), "keep one")
+		o.d.Report(o.keySpans[found[1]], o.pathTo(found[1]), fmt.Sprintf("%s exclude each other", strings.Join(quoteAll(found), " and ")), "keep one")
 	}
 	if len(found) == 0 {
 		return ""
@@ -283,9 +283,9 @@ func (o *object) only(keys ...string) string {
 	return found[0]
 }
 
-// refuse reports a key that is not allowed because of another one.
-func (o *object) refuse(key, message, hint string) {
-	o.d.Report(o.places[key], o.sub(key), message, hint)
+// reject reports a key that is not allowed because of another one.
+func (o *object) reject(key, message, hint string) {
+	o.d.Report(o.keySpans[key], o.pathTo(key), message, hint)
 }
 
 func quoteAll(words []string) (quoted []string) {

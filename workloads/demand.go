@@ -12,36 +12,36 @@ import (
 // has such a figure, but not if p has too few messages for it: the caller may make p longer.
 func (p *Plan) ParseThreshold(text string) (Threshold, error) {
 	d := &decoder{plan: p}
-	t, ok := d.threshold(&node{Kind: scalarNode, Text: text}, "", "")
+	t, ok := d.readThreshold(&node{Kind: scalarNode, Text: text}, "", "")
 	if errs := d.Errors(); errs != nil {
 		return t, errorWithHint(errs.List[0].Message, errs.List[0].Suggestion)
 	} else if !ok {
 		return t, errors.New(quote(text) + " is not a threshold")
 	}
-	if message, hint := d.never(t); message != "" {
+	if message, hint := d.explainUnmeasurable(t); message != "" {
 		return t, errorWithHint(message, hint)
 	}
-	m := thresholdForm.FindStringSubmatch(text)
+	m := thresholdPattern.FindStringSubmatch(text)
 	t.Text = strings.Join([]string{m[1], t.Cmp, strings.Join(strings.Fields(m[3]), " ")}, " ")
 	return t, nil
 }
 
 // ParseRate parses a rate, "200k/s", and returns messages per second.
-func ParseRate(text string) (float64, error) { return parseFor(rates, text) }
+func ParseRate(text string) (float64, error) { return parseQuantity(rates, text) }
 
 // ParseShare parses a share, "5%", and returns it as part of one.
-func ParseShare(text string) (float64, error) { return parseFor(shares, text) }
+func ParseShare(text string) (float64, error) { return parseQuantity(shares, text) }
 
 // ParseTime parses a time that may be long, "30m" or "3d", and returns seconds.
 func ParseTime(text string) (float64, error) {
 	long := times
 	long.units = append(slices.Clip(long.units), unit{"d", 86400e6, []string{"day", "days"}})
 	long.example = "`30m`, `72h` or `3d`"
-	micros, err := parseFor(long, text)
+	micros, err := parseQuantity(long, text)
 	return micros / 1e6, err
 }
 
-func parseFor(m measure, text string) (float64, error) {
+func parseQuantity(m measure, text string) (float64, error) {
 	v, err := m.parse(text)
 	if err != nil {
 		return 0, errorWithHint(err.message, err.hint)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// groups describes settings, producer groups and consumer groups, one per line.
-func (p *Plan) groups(b *strings.Builder) {
+// writeGroups describes settings, producer groups and consumer groups, one per line.
+func (p *Plan) writeGroups(b *strings.Builder) {
 	if len(p.Broker) > 0 {
 		var all []string
 		for _, key := range slices.Sorted(maps.Keys(p.Broker)) {
@@ -32,8 +32,8 @@ func (p *Plan) groups(b *strings.Builder) {
 // traits describes the messages of a group.
 func (g *Producer) traits() []string {
 	all := []string{g.Size.describe(formatSize) + " of " + g.Content.describe()}
-	add := func(there bool, format string, args ...any) {
-		if there {
+	add := func(found bool, format string, args ...any) {
+		if found {
 			all = append(all, fmt.Sprintf(format, args...))
 		}
 	}
@@ -79,7 +79,7 @@ func (d Delay) describe() string {
 		text = "delayed by " + d.After.describe(formatMicros)
 	}
 	if d.Share < 1 {
-		text = percent(d.Share) + " of them " + text
+		text = formatPercent(d.Share) + " of them " + text
 	}
 	return text
 }
@@ -91,17 +91,17 @@ func (t Transaction) describe() string {
 		what  string
 	}{{t.Commit, "committed"}, {t.Rollback, "rolled back"}, {t.Unknown, "left open"}} {
 		if o.share > 0 {
-			all = append(all, percent(o.share)+" "+o.what)
+			all = append(all, formatPercent(o.share)+" "+o.what)
 		}
 	}
 	text := "in transactions: " + strings.Join(all, ", ")
 	if t.Unknown > 0 {
-		text += fmt.Sprintf(" (%s of these committed when asked)", percent(t.CheckCommit))
+		text += fmt.Sprintf(" (%s of these committed when asked)", formatPercent(t.CheckCommit))
 	}
 	return text
 }
 
-func percent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }
+func formatPercent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }
 
 // traits describes how a group consumes. It leaves out defaults.
 func (c *Consumer) traits() []string {
@@ -110,8 +110,8 @@ func (c *Consumer) traits() []string {
 		all[0] = "messages where " + printable(c.SQL)
 	}
 	all = append(all, "processing "+c.Processing.describe(formatMicros))
-	add := func(there bool, format string, args ...any) {
-		if there {
+	add := func(found bool, format string, args ...any) {
+		if found {
 			all = append(all, fmt.Sprintf(format, args...))
 		}
 	}
@@ -121,7 +121,7 @@ func (c *Consumer) traits() []string {
 	add(c.FromLast, "from the last message on")
 	add(c.PullBatch != defaultPullBatch, "%d at a time", c.PullBatch)
 	add(c.Fail.Share > 0, "%s", c.Fail.describe())
-	add(c.MaxReconsume != defaultReconsume, "dead after %s", retries(c.MaxReconsume))
+	add(c.MaxReconsume != defaultReconsume, "dead after %s", formatRetries(c.MaxReconsume))
 	add(c.Pause.Period > 0, "all pause for %s every %s", c.Pause.For, c.Pause.Period)
 	add(c.Slow.Members > 0, "%s %g times as slow", plural(c.Slow.Members, "member"), c.Slow.Factor)
 	add(c.Churn.Period > 0, "one member away for %s every %s", c.Churn.For, c.Churn.Period)
@@ -132,15 +132,15 @@ func (c *Consumer) traits() []string {
 func (f Fail) describe() string {
 	switch f.Attempts {
 	case -1:
-		return "fails " + percent(f.Share) + " for good"
+		return "fails " + formatPercent(f.Share) + " for good"
 	case 1:
-		return "fails " + percent(f.Share) + " once"
+		return "fails " + formatPercent(f.Share) + " once"
 	}
-	return fmt.Sprintf("fails %s, %d times each", percent(f.Share), f.Attempts)
+	return fmt.Sprintf("fails %s, %d times each", formatPercent(f.Share), f.Attempts)
 }
 
-// happenings lists the events of the phases.
-func (p *Plan) happenings(b *strings.Builder) {
+// writeEvents lists the events of the phases.
+func (p *Plan) writeEvents(b *strings.Builder) {
 	before := b.Len()
 	for _, ph := range p.Phases {
 		for _, e := range ph.Events {
@@ -162,7 +162,7 @@ func (p *Plan) happenings(b *strings.Builder) {
 func (e Event) describe() string {
 	switch {
 	case e.Rewind != nil:
-		return "consumer group " + e.Rewind.Group + " is set " + e.Rewind.place()
+		return "consumer group " + e.Rewind.Group + " is set " + e.Rewind.describeTarget()
 	case e.Pause != nil:
 		return fmt.Sprintf("consumer group %s pauses for %s", e.Pause.Group, e.Pause.For)
 	case e.Fault != nil:
@@ -175,7 +175,7 @@ func (e Event) describe() string {
 	return strings.Join(all, ", ")
 }
 
-func (r *Rewind) place() string {
+func (r *Rewind) describeTarget() string {
 	switch {
 	case r.First:
 		return "to the first message"
@@ -189,7 +189,7 @@ func (r *Rewind) place() string {
 	return "to where it was " + r.Back.String() + " before"
 }
 
-func retries(n int) string {
+func formatRetries(n int) string {
 	if n == 1 {
 		return "1 retry"
 	}

@@ -66,7 +66,7 @@ func TestDocumentation(t *testing.T) {
 		}
 	}
 	text, _, _ := strings.Cut(raw, "## Reference")
-	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), opMetrics, ledgerMetrics, phaseMetrics, ops, comparisons, theFields, faultActions)
+	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), opMetrics, ledgerMetrics, phaseMetrics, ops, comparisons, placeholders, faultActions)
 	for _, gap := range gapMetrics { // ordinary words: they have to be there as names
 		words = append(words, "`"+gap+"`")
 	}
@@ -86,7 +86,7 @@ func TestDocumentation(t *testing.T) {
 // objects lists the definitions of the schema that have keys.
 func objects() []string {
 	var all []string
-	for _, name := range theSchema().at("$defs").keys {
+	for _, name := range schemaRoot().at("$defs").keys {
 		if len(keysOf(name)) > 0 {
 			all = append(all, name)
 		}
@@ -139,7 +139,7 @@ func referenceTables() string {
 		b.WriteString("\n")
 	}
 	b.WriteString("### Values in the reference\n\n| | |\n|---|---|\n")
-	for _, name := range theSchema().at("$defs").keys {
+	for _, name := range schemaRoot().at("$defs").keys {
 		if def := definition(name); len(keysOf(name)) == 0 && def.at("description") != nil {
 			fmt.Fprintf(&b, "| %s | %s |\n", def.at("title").text(), cell(def.at("description").text()))
 		}
@@ -183,8 +183,8 @@ func valueOf(p *schemaNode) string {
 			}
 		}
 		return strings.Join(all, " or ")
-	case len(words(p)) > 0:
-		return "`" + strings.Join(words(p), "`, `") + "`"
+	case len(allowedWords(p)) > 0:
+		return "`" + strings.Join(allowedWords(p), "`, `") + "`"
 	case p.at("additionalProperties", "$ref") != nil:
 		return "name: " + valueOf(p.at("additionalProperties"))
 	case p.at("items") != nil:
@@ -201,8 +201,8 @@ func formsOf(def *schemaNode) string {
 	var links []string
 	if forms := def.at("anyOf"); forms != nil {
 		for _, f := range forms.items {
-			if f.at("$ref") != nil && len(referred(f).at("properties").keysOrNone()) > 0 {
-				title := referred(f).at("title").text()
+			if f.at("$ref") != nil && len(resolveRef(f).at("properties").keysOrNone()) > 0 {
+				title := resolveRef(f).at("title").text()
 				links = append(links, "["+title+"]("+anchor(title)+")")
 			}
 		}

@@ -10,7 +10,7 @@ import (
 // readEvents reads `members` at the start of a phase and the list `events`.
 func (d *decoder) readEvents(o *object, p *Phase) {
 	if n := o.value("members"); n != nil {
-		if m := d.membersOf(n, o.sub("members")); m != nil {
+		if m := d.readMembers(n, o.pathTo("members")); m != nil {
 			p.Events = append(p.Events, Event{Members: m})
 		}
 	}
@@ -20,64 +20,64 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 	}
 	const hint = "for example `events: [{at: 5s, members: {fulfilment: 4}}]`"
 	if n.Kind != listNode {
-		d.Report(n.At, o.sub("events"), fmt.Sprintf("`events` must be a list, found %s", n.Describe()), hint)
+		d.Report(n.At, o.pathTo("events"), fmt.Sprintf("`events` must be a list, found %s", n.Describe()), hint)
 		return
 	}
-	if len(n.Items) > maxThings {
-		d.Report(n.At, o.sub("events"), fmt.Sprintf("more than %d events", maxThings), "")
+	if len(n.Items) > maxEntries {
+		d.Report(n.At, o.pathTo("events"), fmt.Sprintf("more than %d events", maxEntries), "")
 		return
 	}
 	for i, item := range n.Items {
-		p.Events = append(p.Events, d.event(item, fmt.Sprintf("%s.%d", o.sub("events"), i), p)...)
+		p.Events = append(p.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), p)...)
 	}
 	slices.SortStableFunc(p.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 }
 
-// event reads one entry of the list, and returns an event for each time that it happens.
-func (d *decoder) event(n *node, path string, p *Phase) []Event {
+// readEvent reads one entry of the list, and returns an event for each time that it happens.
+func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 	o := d.object(n, path, "an event", "event")
 	actions := without(keysOf("event"), "at", "every", "times")
-	times := d.timesOf(o, path, p)
-	action := o.only(actions...)
+	times := d.readEventTimes(o, path, p)
+	action := o.exclusiveKey(actions...)
 	if action == "" {
-		if !d.torn && !o.doubt {
+		if !d.incomplete && !o.malformed {
 			d.Report(o.at, path, "the event does nothing", oneOf(actions))
 		}
 		return nil
 	}
-	e, ok := d.deed(o, action, p)
+	e, ok := d.readAction(o, action, p)
 	if !ok {
 		return nil
 	}
 	all := make([]Event, len(times))
 	for i := range times {
 		all[i] = e
-		all[i].At, all[i].Drawn = times[i], d.drawn(o)
+		all[i].At, all[i].Drawn = times[i], d.hasRandomTime(o)
 	}
 	return all
 }
 
-// deed reads the action of an event.
-func (d *decoder) deed(o *object, action string, p *Phase) (e Event, ok bool) {
+// readAction reads the action of an event.
+func (d *decoder) readAction(o *object, action string, p *Phase) (e Event, ok bool) {
 	v := o.value(action)
 	if v == nil {
 		return e, false
 	}
-	switch path := o.sub(action); action {
+	switch path := o.pathTo(action); action {
 	case "members":
-		e.Members = d.membersOf(v, path)
+		e.Members = d.readMembers(v, path)
 	case "rewind":
-		e.Rewind = d.rewind(v, path, p)
+		e.Rewind = d.readRewind(v, path, p)
 	case "pause":
-		e.Pause = d.pause(v, path)
+		e.Pause = d.readPause(v, path)
 	case "fault":
-		e.Fault = d.fault(v, path)
+		e.Fault = d.readFault(v, path)
 	}
 	return e, e.Members != nil || e.Rewind != nil || e.Pause != nil || e.Fault != nil
 }
 
-// membersOf reads `{fulfilment: 4}`; nil without a group.
-func (d *decoder) membersOf(n *node, path string) map[string]int {
+// readMembers reads `{fulfilment: 4}`; nil without a group.
+func (d *decoder) readMembers(n *node, path string) map[string]int {
 	const hint = "for example `members: {fulfilment: 4}`"
 	if n.Kind != mapNode || len(n.Entries) == 0 {
 		d.Report(n.At, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", n.Describe()), hint)
@@ -86,13 +86,13 @@ func (d *decoder) membersOf(n *node, path string) map[string]int {
 	o := d.newObject(n, path, "`members`")
 	all := map[string]int{}
 	for _, e := range n.Entries {
-		group := d.consumerAt(e.Key, e.At, o.sub(e.Key))
+		group := d.findConsumer(e.Key, e.At, o.pathTo(e.Key))
 		if group == nil {
 			continue
 		}
-		o.fields[e.Key], o.places[e.Key] = e.Value, e.At
+		o.fields[e.Key], o.keySpans[e.Key] = e.Value, e.At
 		if group.Broadcast {
-			o.refuse(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
+			o.reject(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
 			continue
 		}
 		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)
@@ -103,12 +103,12 @@ func (d *decoder) membersOf(n *node, path string) map[string]int {
 	return all
 }
 
-// consumerAt finds a consumer group. It reports a mistake if there is none of that name.
-func (d *decoder) consumerAt(name string, at span, path string) *Consumer {
+// findConsumer finds a consumer group. It reports a mistake if there is none of that name.
+func (d *decoder) findConsumer(name string, at span, path string) *Consumer {
 	if i := slices.IndexFunc(d.plan.Consumers, func(c Consumer) bool { return c.Name == name }); i >= 0 {
 		return &d.plan.Consumers[i]
 	}
-	if d.torn {
+	if d.incomplete {
 		return nil
 	}
 	hint := didYouMean(name, d.consumerNames())
@@ -127,8 +127,8 @@ func (d *decoder) consumerNames() []string {
 	return names
 }
 
-// group reads the consumer group of an event.
-func (d *decoder) group(o *object, hint string) *Consumer {
+// readEventGroup reads the consumer group of an event.
+func (d *decoder) readEventGroup(o *object, hint string) *Consumer {
 	if o.required("group", hint) == nil {
 		return nil
 	}
@@ -136,26 +136,26 @@ func (d *decoder) group(o *object, hint string) *Consumer {
 	if n == nil {
 		return nil
 	}
-	return d.consumerAt(name, n.At, o.sub("group"))
+	return d.findConsumer(name, n.At, o.pathTo("group"))
 }
 
-func (d *decoder) rewind(n *node, path string, p *Phase) *Rewind {
+func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	const hint = "for example `rewind: {group: analytics, to: first}` or `rewind: {group: analytics, back: 30s}`"
 	o := d.object(n, path, "`rewind`", "rewind")
-	group := d.group(o, hint)
-	place := o.only(without(keysOf("rewind"), "group")...)
-	if place == "" && !d.torn && !o.doubt {
+	group := d.readEventGroup(o, hint)
+	position := o.exclusiveKey(without(keysOf("rewind"), "group")...)
+	if position == "" && !d.incomplete && !o.malformed {
 		d.Report(o.at, path, "`rewind` says no place", "one of `to`, `offset`, `back` and `phase`; "+hint)
 	}
-	if group == nil || place == "" || o.value(place) == nil {
+	if group == nil || position == "" || o.value(position) == nil {
 		return nil
 	}
 	if group.Broadcast {
-		o.refuse("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves", quote(group.Name)), "only a group that shares its messages can be rewound")
+		o.reject("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves", quote(group.Name)), "only a group that shares its messages can be rewound")
 		return nil
 	}
 	r := &Rewind{Group: group.Name}
-	switch place {
+	switch position {
 	case "to":
 		to := o.word("to", "first", choices("rewind", "to")...)
 		r.First, r.Last = to == "first", to == "last"
@@ -165,13 +165,13 @@ func (d *decoder) rewind(n *node, path string, p *Phase) *Rewind {
 	case "back":
 		r.Back = d.scaled(o.duration("back", time.Second, time.Millisecond, maxPhase))
 	case "phase":
-		r.Phase = d.phaseBefore(o, p)
+		r.Phase = d.readStartedPhase(o, p)
 	}
 	return r
 }
 
-// phaseBefore reads the name of a phase that has begun.
-func (d *decoder) phaseBefore(o *object, p *Phase) string {
+// readStartedPhase reads the name of a phase that has begun.
+func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 	name, n := o.text("phase")
 	if n == nil {
 		return ""
@@ -180,17 +180,17 @@ func (d *decoder) phaseBefore(o *object, p *Phase) string {
 	for _, q := range d.plan.Phases {
 		begun = append(begun, q.Name)
 	}
-	if !slices.Contains(begun, name) && !d.torn {
-		d.Report(n.At, o.sub("phase"), fmt.Sprintf("no phase %s has begun then", quote(name)), didYouMean(name, begun))
+	if !slices.Contains(begun, name) && !d.incomplete {
+		d.Report(n.At, o.pathTo("phase"), fmt.Sprintf("no phase %s has begun then", quote(name)), didYouMean(name, begun))
 	}
 	return name
 }
 
-func (d *decoder) pause(n *node, path string) *Pause {
+func (d *decoder) readPause(n *node, path string) *Pause {
 	const hint = "for example `pause: {group: fulfilment, for: 5s}`"
 	o := d.object(n, path, "`pause`", "pauseEvent")
-	group, lasts := d.group(o, hint), o.required("for", hint)
-	if group == nil || lasts == nil {
+	group, duration := d.readEventGroup(o, hint), o.required("for", hint)
+	if group == nil || duration == nil {
 		return nil
 	}
 	return &Pause{Group: group.Name, For: o.duration("for", time.Second, time.Millisecond, maxPhase)}

@@ -76,8 +76,8 @@ thresholds: [duplicated == 0]
 	if names := phaseNames(top); names != "calm between rush drain" {
 		t.Errorf("phases are %s", names)
 	}
-	calm := top.Phases[0].Arrivals[0]
-	if calm.Process != Poisson || len(calm.Rate) != 2 || top.Phases[2].Duration != 6*time.Second || top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
+	base := top.Phases[0].Arrivals[0]
+	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second || top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
 		t.Errorf("phases are %+v", top.Phases)
 	}
 	if len(top.Thresholds) != 1 || top.Description != "base" || top.Name != "top" || strings.Contains(top.Text, "extends") {

@@ -34,16 +34,16 @@ func featureOf(f *faults.Fault) Feature {
 	return Feature(f.Action)
 }
 
-func (d *decoder) fault(n *node, path string) *faults.Fault {
+func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	o := d.object(n, path, "`fault`", "fault")
-	f := &faults.Fault{Action: faults.Action(o.only(faultActions...))}
+	f := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
 	if f.Action == "" {
-		if !d.torn && !o.doubt {
+		if !d.incomplete && !o.malformed {
 			d.Report(o.at, path, "`fault` says nothing to do", faultHint)
 		}
 		return nil
 	}
-	f.Target = d.target(o, string(f.Action))
+	f.Target = d.readFaultTarget(o, string(f.Action))
 	if f.Target == "" {
 		return nil
 	}
@@ -51,34 +51,34 @@ func (d *decoder) fault(n *node, path string) *faults.Fault {
 		return nil
 	}
 	f.For = o.duration("for", 0, 0, maxPhase)
-	d.link(o, f)
-	d.strength(o, f)
+	d.readLink(o, f)
+	d.readSeverity(o, f)
 	return f
 }
 
-// target reads the name or the role of a node; "" if it is neither.
-func (d *decoder) target(o *object, key string) string {
+// readFaultTarget reads the name or the role of a node; "" if it is neither.
+func (d *decoder) readFaultTarget(o *object, key string) string {
 	text, n := o.text(key)
 	if n == nil {
 		return ""
 	}
 	target := strings.Join(strings.Fields(text), " ")
 	if !faults.IsTarget(target) {
-		d.Report(n.At, o.sub(key), fmt.Sprintf("%s is neither the name of a node nor a role", quote(text)), targetHint)
+		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s is neither the name of a node nor a role", quote(text)), targetHint)
 		return ""
 	}
 	return target
 }
 
-// link reads which connections of a node a fault concerns.
-func (d *decoder) link(o *object, f *faults.Fault) {
+// readLink reads which connections of a node a fault concerns.
+func (d *decoder) readLink(o *object, f *faults.Fault) {
 	for _, key := range []string{"from", "way"} {
 		if o.has(key) && f.Action.Kind() != faults.Link {
-			o.refuse(key, fmt.Sprintf("%s is about the network, and `%s` is not", quote(key), f.Action), "it goes with `partition`, `delay` and `loss`")
+			o.reject(key, fmt.Sprintf("%s is about the network, and `%s` is not", quote(key), f.Action), "it goes with `partition`, `delay` and `loss`")
 			return
 		}
 	}
-	if peer := d.target(o, "from"); peer != "" {
+	if peer := d.readFaultTarget(o, "from"); peer != "" {
 		f.Peers = []string{peer}
 	}
 	if way := o.word("way", "both", choices("fault", "way")...); way != "both" {
@@ -86,18 +86,18 @@ func (d *decoder) link(o *object, f *faults.Fault) {
 	}
 }
 
-// strength reads `by` and `share`.
-func (d *decoder) strength(o *object, f *faults.Fault) {
+// readSeverity reads `by` and `share`.
+func (d *decoder) readSeverity(o *object, f *faults.Fault) {
 	slow := f.Action == faults.Delay || f.Action == faults.SlowDisk
 	switch {
 	case o.has("by") && !slow:
-		o.refuse("by", fmt.Sprintf("`by` has no meaning for `%s`", f.Action), "it goes with `delay` and `slowDisk`")
+		o.reject("by", fmt.Sprintf("`by` has no meaning for `%s`", f.Action), "it goes with `delay` and `slowDisk`")
 	case slow && o.required("by", fmt.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
 		f.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
 	}
 	switch {
 	case o.has("share") && f.Action != faults.Loss:
-		o.refuse("share", fmt.Sprintf("`share` has no meaning for `%s`", f.Action), "it goes with `loss`")
+		o.reject("share", fmt.Sprintf("`share` has no meaning for `%s`", f.Action), "it goes with `loss`")
 	case f.Action == faults.Loss && o.required("share", "for example `fault: {loss: broker-a, share: 5%, for: 10s}`") != nil:
 		f.Share = o.quantity("share", shares, 0, 0, 1)
 	}
@@ -123,7 +123,7 @@ func describeFault(f *faults.Fault) string {
 	case faults.Delay:
 		return fmt.Sprintf("the network %s is slower by %s for %s", link, f.By, f.For)
 	case faults.Loss:
-		return fmt.Sprintf("the network %s loses %s of the packets for %s", link, percent(f.Share), f.For)
+		return fmt.Sprintf("the network %s loses %s of the packets for %s", link, formatPercent(f.Share), f.For)
 	case faults.FullDisk:
 		return fmt.Sprintf("the disk of %s is full for %s", f.Target, f.For)
 	case faults.SlowDisk:

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-func (d *decoder) keys(o *object) Keys {
-	kind, f := d.kinded(o, "keys", "none")
+func (d *decoder) readKeys(o *object) Keys {
+	kind, f := d.readVariant(o, "keys", "none")
 	k := Keys{Kind: KeyKind(kind)}
 	if k.Kind == KeyNone {
 		return k
@@ -15,7 +15,7 @@ func (d *decoder) keys(o *object) Keys {
 	if f != nil {
 		if prefix, n := f.text("prefix"); n != nil {
 			if !keyPrefix.MatchString(prefix) {
-				d.Report(n.At, f.sub("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
+				d.Report(n.At, f.pathTo("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
 			}
 			k.Prefix = prefix
 		}
@@ -27,7 +27,7 @@ func (d *decoder) keys(o *object) Keys {
 			k.Count = f.integer("count", defaultKeys, 1, maxKeys)
 		}
 	case KeyFlow:
-		d.flow(o, f, &k)
+		d.readFlow(o, f, &k)
 	}
 	if k.Kind == KeyZipf {
 		k.S = defaultExponent
@@ -38,11 +38,11 @@ func (d *decoder) keys(o *object) Keys {
 	return k
 }
 
-// flow reads the steps of a key's life.
-func (d *decoder) flow(o, f *object, k *Keys) {
+// readFlow reads the steps of a key's life.
+func (d *decoder) readFlow(o, f *object, k *Keys) {
 	const hint = "for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`"
 	if f == nil {
-		d.Report(o.fields["keys"].At, o.sub("keys"), "`flow` needs `steps`", hint)
+		d.Report(o.fields["keys"].At, o.pathTo("keys"), "`flow` needs `steps`", hint)
 		return
 	}
 	k.Open = f.integer("open", defaultOpen, 1, maxKeys)
@@ -50,18 +50,18 @@ func (d *decoder) flow(o, f *object, k *Keys) {
 	if n == nil {
 		return
 	}
-	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxThings {
-		d.Report(n.At, f.sub("steps"), fmt.Sprintf("`steps` must be a list of names, found %s", n.Describe()), hint)
+	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxEntries {
+		d.Report(n.At, f.pathTo("steps"), fmt.Sprintf("`steps` must be a list of names, found %s", n.Describe()), hint)
 		return
 	}
 	for _, item := range n.Items {
 		switch {
 		case item.Kind != scalarNode:
-			d.Report(item.At, f.sub("steps"), fmt.Sprintf("a step must be a single value, found %s", item.Describe()), hint)
+			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step must be a single value, found %s", item.Describe()), hint)
 		case !tagName.MatchString(item.Text):
-			d.Report(item.At, f.sub("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)), "it is the tag of its messages: use letters, digits and `._-`, at most 64")
+			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)), "it is the tag of its messages: use letters, digits and `._-`, at most 64")
 		case slices.Contains(k.Steps, item.Text):
-			d.Report(item.At, f.sub("steps"), fmt.Sprintf("step %s is here twice", quote(item.Text)), "give it another name")
+			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("step %s is here twice", quote(item.Text)), "give it another name")
 		}
 		k.Steps = append(k.Steps, item.Text)
 	}

@@ -154,19 +154,19 @@ func TestTheRest(t *testing.T) {
 		{At: 36 * s, Rewind: &Rewind{Group: "sql", Back: 6 * s}},
 		{At: 38 * s, Rewind: &Rewind{Group: "sql", Phase: "warm-up"}},
 	}
-	calm := got.Phases[1]
-	if diff := cmp.Diff(events, calm.Events); diff != "" {
+	base := got.Phases[1]
+	if diff := cmp.Diff(events, base.Events); diff != "" {
 		t.Errorf("events (-want +got):\n%s", diff)
 	}
-	if got.Phases[0].Duration != s || calm.Duration != 40*s || got.Phases[2].Duration != 20*s || calm.Arrivals[1].Rate[1].At != 40*s {
+	if got.Phases[0].Duration != s || base.Duration != 40*s || got.Phases[2].Duration != 20*s || base.Arrivals[1].Rate[1].At != 40*s {
 		t.Errorf("scale gives %+v", got.Phases)
 	}
 	bursts := []RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
-	if diff := cmp.Diff(bursts, calm.Arrivals[0].Rate[:5]); diff != "" || calm.Arrivals[0].Planned(40*s) != 5*(70+200) {
-		t.Errorf("bursts plan %g (-want +got):\n%s", calm.Arrivals[0].Planned(40*s), diff)
+	if diff := cmp.Diff(bursts, base.Arrivals[0].Rate[:5]); diff != "" || base.Arrivals[0].Planned(40*s) != 5*(70+200) {
+		t.Errorf("bursts plan %g (-want +got):\n%s", base.Arrivals[0].Planned(40*s), diff)
 	}
 	loop := Arrivals{Producer: "asker", Process: Closed, Concurrency: 8, Think: Dist{Kind: DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3}}
-	if diff := cmp.Diff(loop, calm.Arrivals[7]); diff != "" {
+	if diff := cmp.Diff(loop, base.Arrivals[7]); diff != "" {
 		t.Errorf("closed loop (-want +got):\n%s", diff)
 	}
 	thresholds := []Threshold{

@@ -56,9 +56,9 @@ func (e *NotFoundError) Error() string {
 	return b.String()
 }
 
-// find returns the text of a workload and its place. That is the file of that name or,
+// findWorkload returns the text of a workload and its place. That is the file of that name or,
 // if there is none, the entry in the library.
-func find(name, dir string) (*source, []byte, error) {
+func findWorkload(name, dir string) (*source, []byte, error) {
 	where := name
 	if dir != "" && !filepath.IsAbs(name) {
 		where = filepath.Join(dir, name)
@@ -68,11 +68,11 @@ func find(name, dir string) (*source, []byte, error) {
 		if err == nil {
 			return fileSource(name, candidate), text, nil
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errFolder) {
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errIsDirectory) {
 			return nil, nil, fmt.Errorf("reading workload: %w", err)
 		}
 	}
-	if entry := inLibrary(name); entry != "" {
+	if entry := libraryFile(name); entry != "" {
 		text, err := library.ReadFile(entry)
 		return librarySource(name, entry, dir), text, err
 	}
@@ -82,7 +82,7 @@ func find(name, dir string) (*source, []byte, error) {
 	return nil, nil, &NotFoundError{Name: name, Library: Library()}
 }
 
-var errFolder = errors.New("is a folder")
+var errIsDirectory = errors.New("is a folder")
 
 // readFile reads a file, up to one byte more than a workload may have.
 func readFile(name string) ([]byte, error) {
@@ -95,7 +95,7 @@ func readFile(name string) ([]byte, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return nil, fmt.Errorf("%s: %w", name, errFolder)
+		return nil, fmt.Errorf("%s: %w", name, errIsDirectory)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, strictyaml.MaxFileSize+1))
 	if err != nil {

@@ -64,7 +64,7 @@ type Options struct {
 // If there are mistakes in the file or in Set, the error is an *Errors with all of
 // them. Other errors mean that the file could not be found or opened.
 func Load(name string, opt Options) (*Plan, error) {
-	src, text, err := find(name, opt.Dir)
+	src, text, err := findWorkload(name, opt.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -83,12 +83,12 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 		Reader:   strictyaml.Reader{Noun: "workload", Minimum: "`phases:` with one phase", Sets: opt.Set},
 		checkSQL: opt.CheckSQL, plan: &Plan{File: src.name, Set: opt.Set, Name: baseName(src.name)},
 	}
-	root := d.read(src, text)
+	root := d.readSource(src, text)
 	if root != nil {
-		d.apply(root)
-		d.variables(root)
-		d.workload(root)
-		d.checkWhole(root)
+		d.applySets(root)
+		d.substituteVariables(root)
+		d.readWorkload(root)
+		d.checkPlan(root)
 	}
 	if errs := d.Errors(); errs != nil {
 		return nil, errs

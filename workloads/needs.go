@@ -34,11 +34,11 @@ type Need struct {
 // Needs lists the features that the plan needs, each once, in the order of the file.
 func (p *Plan) Needs() []Need {
 	var all []Need
-	add := func(asked bool, f Feature, who string) {
+	add := func(wanted bool, f Feature, who string) {
 		for _, n := range all {
-			asked = asked && n.Feature != f
+			wanted = wanted && n.Feature != f
 		}
-		if asked {
+		if wanted {
 			all = append(all, Need{f, who})
 		}
 	}

@@ -10,7 +10,7 @@ const (
 	maxPhase     = 7 * 24 * time.Hour
 	maxRate      = 10e6
 	maxPoints    = 10_000  // points in the file
-	maxPieces    = 100_000 // straight lines that an arrival rate is turned into
+	maxSegments  = 100_000 // straight lines that an arrival rate is turned into
 	defaultDrain = 30 * time.Second
 
 	// MaxMessages bounds the messages of a plan, because the ledger accounts for each
@@ -19,7 +19,7 @@ const (
 )
 
 func (d *decoder) readPhases(o *object) {
-	d.used, d.phaseAt = map[string]bool{}, map[string]span{}
+	d.hasArrivals, d.phaseAt = map[string]bool{}, map[string]span{}
 	if !o.has("phases") {
 		if o.has("extends") {
 			return // it could not be read; that was reported already
@@ -27,7 +27,7 @@ func (d *decoder) readPhases(o *object) {
 		o.required("phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 		return
 	}
-	o.named("phases", "phases", func(name string, at span, n *node) {
+	o.eachNamed("phases", "phases", func(name string, at span, n *node) {
 		path := "phases." + name
 		d.checkName(name, at, path, "a phase's name", phaseName)
 		if name == "send" || name == "receive" {
@@ -36,10 +36,10 @@ func (d *decoder) readPhases(o *object) {
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
-	if n := o.fields["phases"]; !d.torn && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
-		d.Report(o.places["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
+	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
+		d.Report(o.keySpans["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 	}
-	d.checkOrder()
+	d.checkPhaseOrder()
 	d.addDrain()
 }
 
@@ -53,7 +53,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		p.Warmup, p.Drain = false, false
 		return p
 	}
-	d.scale = d.stretch
+	d.scale = d.globalScale
 	if p.Warmup {
 		d.scale = 1
 	}
@@ -63,17 +63,17 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, maxPhase)), time.Millisecond)
 	}
 	d.readEvents(o, &p)
-	d.phaseThresholds(o, name)
+	d.deferThresholds(o, name)
 	if p.Drain && o.has("arrivals") {
-		d.Report(o.places["arrivals"], o.sub("arrivals"), "a drain phase has no arrivals", "it waits until the consumers have caught up; leave out `arrivals`")
+		d.Report(o.keySpans["arrivals"], o.pathTo("arrivals"), "a drain phase has no arrivals", "it waits until the consumers have caught up; leave out `arrivals`")
 		return p
 	}
-	p.Arrivals = d.arrivals(o, p.Duration)
+	p.Arrivals = d.readArrivals(o, p.Duration)
 	return p
 }
 
-// checkOrder reports warm-ups that do not come first and drains that do not come last.
-func (d *decoder) checkOrder() {
+// checkPhaseOrder reports warm-ups that do not come first and drains that do not come last.
+func (d *decoder) checkPhaseOrder() {
 	measured := false
 	for i, p := range d.plan.Phases {
 		at, path := d.phaseAt[p.Name], "phases."+p.Name
@@ -99,7 +99,7 @@ func (d *decoder) addDrain() {
 	if _, taken := d.phaseAt[name]; taken {
 		name = "final-drain"
 	}
-	d.scale = d.stretch
+	d.scale = d.globalScale
 	d.plan.Phases = append(d.plan.Phases, Phase{Name: name, Duration: d.drainTime(defaultDrain), Drain: true})
 }
 

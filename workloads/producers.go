@@ -9,18 +9,18 @@ import (
 )
 
 func (d *decoder) readProducers(o *object) {
-	d.tags, d.producer, d.wrote, d.replied = map[string][]string{}, map[string]span{}, map[string]bool{}, map[string]bool{}
-	o.named("producers", "producer groups", func(name string, at span, n *node) {
+	d.sentTags, d.producerAt, d.hasProducer, d.hasRequests = map[string][]string{}, map[string]span{}, map[string]bool{}, map[string]bool{}
+	o.eachNamed("producers", "producer groups", func(name string, at span, n *node) {
 		path := "producers." + name
 		d.checkName(name, at, path, "a producer group's name", plainName)
 		if slices.Contains(keysOf("demand"), name) {
 			d.Report(at, path, fmt.Sprintf("a producer group cannot be called %s", quote(name)), "the word has a meaning in `arrivals`; choose another")
 		}
-		d.producer[name] = at
+		d.producerAt[name] = at
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
 	if n := o.fields["producers"]; n == nil || n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0 {
-		d.producer[defaultProducer] = o.at
+		d.producerAt[defaultProducer] = o.at
 		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
@@ -28,41 +28,41 @@ func (d *decoder) readProducers(o *object) {
 func (d *decoder) readProducer(name, path string, n *node) Producer {
 	o := d.object(n, path, "producer group "+quote(name), "producer")
 	p := Producer{
-		Name: name, Topic: d.topicOf(o),
+		Name: name, Topic: d.readGroupTopic(o),
 		Count:       o.integer("count", 1, 1, maxInstances),
 		MaxInFlight: o.integer("maxInFlight", defaultInFlight, 1, maxInFlight),
 		Timeout:     o.duration("timeout", defaultTimeout, time.Millisecond, maxTimeout),
-		Size:        d.dist(o, "size", sizes, Dist{Kind: DistFixed, A: defaultSize}, MinSize, MaxSize),
-		Keys:        d.keys(o),
-		Tags:        d.producerTags(o),
-		Properties:  d.properties(o),
+		Size:        d.readDist(o, "size", sizes, Dist{Kind: DistFixed, A: defaultSize}, MinSize, MaxSize),
+		Keys:        d.readKeys(o),
+		Tags:        d.readProducerTags(o),
+		Properties:  d.readProperties(o),
 		Batch:       o.integer("batch", 1, 1, maxBatch),
 		Ordered:     o.flag("ordered", false),
-		Delay:       d.delay(o),
-		Transaction: d.transaction(o),
+		Delay:       d.readDelay(o),
+		Transaction: d.readTransaction(o),
 		Request:     o.flag("request", false),
 	}
-	p.Content = d.content(o, p.Keys)
-	d.checkTogether(o, &p)
+	p.Content = d.readContent(o, p.Keys)
+	d.checkCompatible(o, &p)
 	d.checkBatch(o, &p)
-	d.wrote[p.Topic] = true
-	d.replied[p.Topic] = d.replied[p.Topic] || p.Request
-	d.sendsTags(&p)
+	d.hasProducer[p.Topic] = true
+	d.hasRequests[p.Topic] = d.hasRequests[p.Topic] || p.Request
+	d.recordTags(&p)
 	return p
 }
 
-// sendsTags records which tags a group sends to its topic.
-func (d *decoder) sendsTags(p *Producer) {
-	if _, seen := d.tags[p.Topic]; !seen {
-		d.tags[p.Topic] = []string{}
+// recordTags records which tags a group sends to its topic.
+func (d *decoder) recordTags(p *Producer) {
+	if _, seen := d.sentTags[p.Topic]; !seen {
+		d.sentTags[p.Topic] = []string{}
 	}
-	for _, t := range p.sent() {
-		d.tags[p.Topic] = append(d.tags[p.Topic], t.Name)
+	for _, t := range p.effectiveTags() {
+		d.sentTags[p.Topic] = append(d.sentTags[p.Topic], t.Name)
 	}
 }
 
-// sent returns the tags of a group's messages: `tags`, or else the steps of its keys.
-func (p *Producer) sent() []Tag {
+// effectiveTags returns the tags of a group's messages: `tags`, or else the steps of its keys.
+func (p *Producer) effectiveTags() []Tag {
 	if len(p.Tags) > 0 {
 		return p.Tags
 	}
@@ -73,10 +73,10 @@ func (p *Producer) sent() []Tag {
 	return tags
 }
 
-// checkTogether reports features that RocketMQ cannot combine.
-func (d *decoder) checkTogether(o *object, p *Producer) {
-	if p.Ordered && p.Keys.Kind == KeyNone && !d.torn && !o.doubt && !d.HasErrorIn(o.sub("keys")) {
-		o.refuse("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys", "write `keys`, for example `keys: uniform`")
+// checkCompatible reports features that RocketMQ cannot combine.
+func (d *decoder) checkCompatible(o *object, p *Producer) {
+	if p.Ordered && p.Keys.Kind == KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) {
+		o.reject("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys", "write `keys`, for example `keys: uniform`")
 	}
 	set := map[string]bool{
 		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
@@ -94,7 +94,7 @@ func (d *decoder) checkTogether(o *object, p *Producer) {
 		{"ordered", "delay", "delayed messages do not keep their order"},
 	} {
 		if set[c.key] && set[c.with] {
-			o.refuse(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why), "keep one, or make two producer groups")
+			o.reject(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why), "keep one, or make two producer groups")
 			return
 		}
 	}
@@ -103,36 +103,36 @@ func (d *decoder) checkTogether(o *object, p *Producer) {
 // checkBatch reports batches that are too large for a broker.
 func (d *decoder) checkBatch(o *object, p *Producer) {
 	if bytes := float64(p.Batch) * p.Size.Mean(); p.Batch > 1 && bytes > MaxSize {
-		o.refuse("batch", fmt.Sprintf("a batch of %d messages has about %s; a broker takes %s", p.Batch, formatSize(bytes), formatSize(MaxSize)), "make the batch or the messages smaller")
+		o.reject("batch", fmt.Sprintf("a batch of %d messages has about %s; a broker takes %s", p.Batch, formatSize(bytes), formatSize(MaxSize)), "make the batch or the messages smaller")
 	}
 }
 
-// delay reads `5s`, `{level: 3}` or `{after: DIST, share: 20%}`.
-func (d *decoder) delay(o *object) Delay {
+// readDelay reads `5s`, `{level: 3}` or `{after: DIST, share: 20%}`.
+func (d *decoder) readDelay(o *object) Delay {
 	n := o.value("delay")
 	if n == nil {
 		return Delay{}
 	}
-	const least = 1e3 // one millisecond
-	most := float64(maxTimer) / 1e3
+	const minimum = 1e3 // one millisecond
+	maximum := float64(maxTimer) / 1e3
 	if n.Kind == scalarNode {
-		return Delay{Share: 1, After: Dist{Kind: DistFixed, A: d.quantity(n, o.sub("delay"), "delay", times, least, least, most)}}
+		return Delay{Share: 1, After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
 	}
-	f := d.object(n, o.sub("delay"), "`delay`", "delayForm")
+	f := d.object(n, o.pathTo("delay"), "`delay`", "delayForm")
 	out := Delay{Share: f.quantity("share", shares, 1, 0, 1)}
-	switch f.only("level", "after") {
+	switch f.exclusiveKey("level", "after") {
 	case "level":
 		out.Level = f.integer("level", 1, 1, maxLevel)
 	case "after":
-		out.After = d.dist(f, "after", times, Dist{Kind: DistFixed, A: least}, least, most)
+		out.After = d.readDist(f, "after", times, Dist{Kind: DistFixed, A: minimum}, minimum, maximum)
 	default:
 		f.required("after", "for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%}`")
 	}
 	return out
 }
 
-// transaction reads `true` or the shares of the outcomes.
-func (d *decoder) transaction(o *object) Transaction {
+// readTransaction reads `true` or the shares of the outcomes.
+func (d *decoder) readTransaction(o *object) Transaction {
 	n := o.value("transaction")
 	if n == nil {
 		return Transaction{}
@@ -143,12 +143,12 @@ func (d *decoder) transaction(o *object) Transaction {
 		}
 		return Transaction{}
 	}
-	f := d.object(n, o.sub("transaction"), "`transaction`", "transactionForm")
+	f := d.object(n, o.pathTo("transaction"), "`transaction`", "transactionForm")
 	weight := func(f *object, key string) float64 { return f.quantity(key, shares, 0, 0, 1e6) }
 	t := Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
-		if !d.torn && !f.doubt && !d.HasErrorIn(f.path) {
+		if !d.incomplete && !f.malformed && !d.HasErrorIn(f.path) {
 			d.Report(f.at, f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
 		}
 		return Transaction{}
@@ -158,11 +158,11 @@ func (d *decoder) transaction(o *object) Transaction {
 		t.CheckCommit = 1
 	}
 	if c := f.value("check"); c != nil && t.Unknown == 0 {
-		f.refuse("check", "`check` is asked about `unknown` messages, and there are none", "give `unknown` a share, or leave out `check`")
+		f.reject("check", "`check` is asked about `unknown` messages, and there are none", "give `unknown` a share, or leave out `check`")
 	} else if c != nil {
-		g := d.object(c, f.sub("check"), "`check`", "check")
+		g := d.object(c, f.pathTo("check"), "`check`", "check")
 		commit, rollback := weight(g, "commit"), weight(g, "rollback")
-		if commit+rollback == 0 && !d.torn && !g.doubt && !d.HasErrorIn(g.path) {
+		if commit+rollback == 0 && !d.incomplete && !g.malformed && !d.HasErrorIn(g.path) {
 			d.Report(g.at, g.path, "no answer of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
 		} else if commit+rollback > 0 {
 			t.CheckCommit = commit / (commit + rollback)
@@ -171,22 +171,22 @@ func (d *decoder) transaction(o *object) Transaction {
 	return t
 }
 
-// producerTags reads `created`, `[created, paid]` or `{created: 70%, paid: 30%}`.
-func (d *decoder) producerTags(o *object) []Tag {
+// readProducerTags reads `created`, `[created, paid]` or `{created: 70%, paid: 30%}`.
+func (d *decoder) readProducerTags(o *object) []Tag {
 	n := o.value("tags")
 	if n == nil {
 		return nil
 	}
-	return d.weighted(n, o.sub("tags"), "tag", "for example `[created, paid]`", func(name string, at span) {
+	return d.readWeighted(n, o.pathTo("tags"), "tag", "for example `[created, paid]`", func(name string, at span) {
 		if !tagName.MatchString(name) {
-			d.Report(at, o.sub("tags"), fmt.Sprintf("a tag cannot be %s", quote(name)), "use letters, digits and `._-`, at most 64")
+			d.Report(at, o.pathTo("tags"), fmt.Sprintf("a tag cannot be %s", quote(name)), "use letters, digits and `._-`, at most 64")
 		}
 	})
 }
 
-// weighted reads one word, a list of words with equal shares, or a share for each word.
+// readWeighted reads one word, a list of words with equal shares, or a share for each word.
 // what says in messages what such a word is.
-func (d *decoder) weighted(n *node, path, what, example string, check func(name string, at span)) []Tag {
+func (d *decoder) readWeighted(n *node, path, what, example string, check func(name string, at span)) []Tag {
 	var tags []Tag
 	add := func(name string, at span, weight float64) {
 		check(name, at)
@@ -199,7 +199,7 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 	case scalarNode:
 		add(n.Text, n.At, 1)
 	case listNode:
-		if len(n.Items) > maxThings {
+		if len(n.Items) > maxEntries {
 			break // reported below
 		}
 		for _, item := range n.Items {
@@ -210,23 +210,23 @@ func (d *decoder) weighted(n *node, path, what, example string, check func(name 
 			add(item.Text, item.At, 1)
 		}
 	case mapNode:
-		if len(n.Entries) > maxThings {
+		if len(n.Entries) > maxEntries {
 			break
 		}
 		for _, e := range n.Entries {
-			add(e.Key, e.At, d.weight(e, path, what))
+			add(e.Key, e.At, d.readWeight(e, path, what))
 		}
 	}
 	d.checkWeights(tags, n, path, what)
 	return tags
 }
 
-func (d *decoder) weight(e entry, path, what string) float64 {
+func (d *decoder) readWeight(e entry, path, what string) float64 {
 	if e.Value.Kind == nullNode {
 		d.Report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quote(e.Key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
 		return 1
 	}
-	return d.quantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
+	return d.readQuantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
 }
 
 func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
@@ -237,15 +237,15 @@ func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
 	if len(tags) > 0 && sum == 0 {
 		d.Report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
 	}
-	if max(len(n.Items), len(n.Entries)) > maxThings {
-		d.Report(n.At, path, fmt.Sprintf("more than %d %ss", maxThings, what), "")
+	if max(len(n.Items), len(n.Entries)) > maxEntries {
+		d.Report(n.At, path, fmt.Sprintf("more than %d %ss", maxEntries, what), "")
 	}
 }
 
 var propertyName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,63}$`)
 
-// ownProperties are the names of properties that RocketMQ uses itself.
-var ownProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
+// systemProperties are the names of properties that RocketMQ uses itself.
+var systemProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
 	ORIGIN_MESSAGE_ID TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG RECONSUME_TIME MSG_REGION TRACE_ON UNIQ_KEY EXTEND_UNIQ_INFO
 	MAX_RECONSUME_TIMES CONSUME_START_TIME INNER_NUM INNER_BASE INNER_MULTI_DISPATCH INNER_MULTI_QUEUE_OFFSET DUP_INFO
 	CHECK_IMMUNITY_TIME_IN_SECONDS TRANSACTION_PREPARED_QUEUE_OFFSET __transactionId__ TRANSACTION_CHECK_TIMES INSTANCE_ID
@@ -255,49 +255,49 @@ var ownProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC 
 
 const maxProperties = 32
 
-// properties reads the user properties of a group's messages.
-func (d *decoder) properties(o *object) []Property {
+// readProperties reads the user properties of a group's messages.
+func (d *decoder) readProperties(o *object) []Property {
 	n := o.value("properties")
 	if n == nil {
 		return nil
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, o.sub("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()), "for example `properties: {region: [cn, us]}`")
+		d.Report(n.At, o.pathTo("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()), "for example `properties: {region: [cn, us]}`")
 		return nil
 	}
 	if len(n.Entries) > maxProperties {
-		d.Report(n.At, o.sub("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
+		d.Report(n.At, o.pathTo("properties"), fmt.Sprintf("more than %d properties", maxProperties), "")
 		return nil
 	}
 	var all []Property
 	// Each property is read like a key of one object.
-	f := d.newObject(n, o.sub("properties"), "`properties`")
+	f := d.newObject(n, o.pathTo("properties"), "`properties`")
 	for _, e := range n.Entries {
-		f.fields[e.Key], f.places[e.Key] = e.Value, e.At
+		f.fields[e.Key], f.keySpans[e.Key] = e.Value, e.At
 		if !propertyName.MatchString(e.Key) {
-			d.Report(e.At, f.sub(e.Key), fmt.Sprintf("a property cannot be called %s", quote(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
-		} else if slices.Contains(ownProperties, e.Key) {
-			d.Report(e.At, f.sub(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quote(e.Key)), "choose another name")
+			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("a property cannot be called %s", quote(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
+		} else if slices.Contains(systemProperties, e.Key) {
+			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quote(e.Key)), "choose another name")
 		}
 		if v := f.value(e.Key); v != nil {
-			all = append(all, d.property(f, e.Key, v))
+			all = append(all, d.readProperty(f, e.Key, v))
 		}
 	}
 	return all
 }
 
-func (d *decoder) property(f *object, key string, v *node) Property {
+func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	if v.Kind == mapNode && isDistribution(v) {
-		return Property{Name: key, Number: d.dist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
+		return Property{Name: key, Number: d.readDist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
 	}
-	const most = 255
-	values := d.weighted(v, f.sub(key), "value", "for example `[cn, us]`", func(value string, at span) {
-		if value == "" || len(value) > most || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-			d.Report(at, f.sub(key), fmt.Sprintf("a property cannot have the value %s", quote(value)), fmt.Sprintf("use one line of text, at most %d bytes", most))
+	const maximum = 255
+	values := d.readWeighted(v, f.pathTo(key), "value", "for example `[cn, us]`", func(value string, at span) {
+		if value == "" || len(value) > maximum || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+			d.Report(at, f.pathTo(key), fmt.Sprintf("a property cannot have the value %s", quote(value)), fmt.Sprintf("use one line of text, at most %d bytes", maximum))
 		}
 	})
 	if len(values) == 0 && d.ErrorCount() == 0 {
-		d.Report(v.At, f.sub(key), fmt.Sprintf("property %s has no value", quote(key)), "for example `[cn, us]`")
+		d.Report(v.At, f.pathTo(key), fmt.Sprintf("property %s has no value", quote(key)), "for example `[cn, us]`")
 	}
 	return Property{Name: key, Values: values}
 }
@@ -306,6 +306,6 @@ func (d *decoder) property(f *object, key string, v *node) Property {
 // shares.
 func isDistribution(n *node) bool {
 	return slices.ContainsFunc(n.Entries, func(e entry) bool {
-		return nearest(e.Key, []string{"distribution"}) != "" || slices.ContainsFunc(telling, func(t tell) bool { return t.key == e.Key })
+		return nearest(e.Key, []string{"distribution"}) != "" || slices.ContainsFunc(distributionKeys, func(t distributionKey) bool { return t.key == e.Key })
 	})
 }

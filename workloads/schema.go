@@ -26,8 +26,8 @@ type schemaNode struct {
 	items   []*schemaNode
 }
 
-// theSchema is Schema, read once.
-var theSchema = sync.OnceValue(func() *schemaNode {
+// schemaRoot is Schema, read once.
+var schemaRoot = sync.OnceValue(func() *schemaNode {
 	dec := json.NewDecoder(bytes.NewReader(Schema))
 	dec.UseNumber()
 	root, err := readSchema(dec)
@@ -86,9 +86,9 @@ func (n *schemaNode) text() string {
 // definition returns the definition with this name. "" stands for the whole file.
 func definition(name string) *schemaNode {
 	if name == "" {
-		return theSchema()
+		return schemaRoot()
 	}
-	return theSchema().at("$defs", name)
+	return schemaRoot().at("$defs", name)
 }
 
 // keysOf lists the keys of an object, in the order of the schema.
@@ -101,21 +101,21 @@ func keysOf(name string) []string {
 }
 
 // choices lists the words that are allowed as the value of a key.
-func choices(name, key string) []string { return words(definition(name).at("properties", key)) }
+func choices(name, key string) []string { return allowedWords(definition(name).at("properties", key)) }
 
 // kinds lists the values of `kind` in the forms of a definition.
 func kinds(name string) []string {
 	var all []string
 	for _, form := range definition(name).at("anyOf").items {
-		if kind := referred(form).at("properties", "kind", "const"); kind != nil {
+		if kind := resolveRef(form).at("properties", "kind", "const"); kind != nil {
 			all = append(all, kind.text())
 		}
 	}
 	return all
 }
 
-// words returns the constants that a schema allows, including those of its alternatives.
-func words(n *schemaNode) []string {
+// allowedWords returns the constants that a schema allows, including those of its alternatives.
+func allowedWords(n *schemaNode) []string {
 	if n == nil {
 		return nil
 	}
@@ -130,14 +130,14 @@ func words(n *schemaNode) []string {
 	}
 	if forms := n.at("anyOf"); forms != nil {
 		for _, f := range forms.items {
-			all = append(all, words(f)...)
+			all = append(all, allowedWords(f)...)
 		}
 	}
 	return all
 }
 
-// referred follows a $ref within the schema.
-func referred(n *schemaNode) *schemaNode {
+// resolveRef follows a $ref within the schema.
+func resolveRef(n *schemaNode) *schemaNode {
 	if name, ok := strings.CutPrefix(n.at("$ref").text(), "#/$defs/"); ok {
 		return definition(name)
 	}

@@ -57,22 +57,22 @@ const (
 )
 
 var (
-	plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
-	phaseName = regexp.MustCompile(`^[\pL\pN][\pL\pN_-]*$`)
-	tagName   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
-	keyPrefix = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,64}$`)
-	brokerKey = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.]{0,127}$`)
-	systemish = regexp.MustCompile(`(?i)^(TBW102|SCHEDULE_TOPIC_XXXX|BenchmarkTest|SELF_TEST_TOPIC|OFFSET_MOVED_EVENT|DefaultCluster|DefaultHeartBeatSyncerTopic|TRANS_CHECK_MAX_TIME_TOPIC|RMQ_SYS_.*|rmq_sys_.*|CID_.*|DEFAULT_CONSUMER|DEFAULT_PRODUCER|TOOLS_CONSUMER|FILTERSRV_CONSUMER|SELF_TEST_C_GROUP|SELF_TEST_P_GROUP|CLIENT_INNER_PRODUCER)$`)
+	plainName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
+	phaseName  = regexp.MustCompile(`^[\pL\pN][\pL\pN_-]*$`)
+	tagName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+	keyPrefix  = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,64}$`)
+	brokerKey  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.]{0,127}$`)
+	systemName = regexp.MustCompile(`(?i)^(TBW102|SCHEDULE_TOPIC_XXXX|BenchmarkTest|SELF_TEST_TOPIC|OFFSET_MOVED_EVENT|DefaultCluster|DefaultHeartBeatSyncerTopic|TRANS_CHECK_MAX_TIME_TOPIC|RMQ_SYS_.*|rmq_sys_.*|CID_.*|DEFAULT_CONSUMER|DEFAULT_PRODUCER|TOOLS_CONSUMER|FILTERSRV_CONSUMER|SELF_TEST_C_GROUP|SELF_TEST_P_GROUP|CLIENT_INNER_PRODUCER)$`)
 )
 
-// workload reads the whole tree into d.plan.
-func (d *decoder) workload(root *node) {
+// readWorkload reads the whole tree into d.plan.
+func (d *decoder) readWorkload(root *node) {
 	o := d.object(root, "", "the workload", "")
 	if root.Kind != mapNode && root.Kind != nullNode {
 		return
 	}
 	if n := o.fields["extends"]; n != nil && n.At.Set > 0 {
-		d.Report(o.places["extends"], "extends", "`extends` cannot be set", "write it into the file")
+		d.Report(o.keySpans["extends"], "extends", "`extends` cannot be set", "write it into the file")
 	}
 	if name, n := o.text("name"); n != nil {
 		d.checkName(name, n.At, "name", "a workload's name", plainName)
@@ -82,14 +82,14 @@ func (d *decoder) workload(root *node) {
 		d.plan.Description = printable(strings.Join(strings.Fields(text), " "))
 	}
 	d.plan.Seed = uint64(o.integer("seed", defaultSeed, 0, 1<<53))
-	d.stretch = o.quantity("scale", numbers, 1, 1e-6, 1e6)
+	d.globalScale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
 	d.intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
-	d.plan.Scale, d.plan.Intensity = d.stretch, d.intensity
+	d.plan.Scale, d.plan.Intensity = d.globalScale, d.intensity
 	d.readBroker(o)
 	d.readTopics(o)
 	d.readProducers(o)
 	d.readConsumers(o)
-	d.offerFilters()
+	d.enableSQLFilters()
 	d.readPhases(o)
 	d.readLimits(o)
 	d.readThresholds(o)
@@ -100,43 +100,43 @@ func (d *decoder) checkName(name string, at span, path, what string, form *regex
 	// The length is not in the expressions: the letters of all languages, 64 times, take 3 MB.
 	if utf8.RuneCountInString(name) > maxName || !form.MatchString(name) {
 		d.Report(at, path, fmt.Sprintf("%s cannot be %s", what, quote(name)), "use letters, digits, `-` and `_`, at most 64")
-	} else if form == plainName && systemish.MatchString(name) {
+	} else if form == plainName && systemName.MatchString(name) {
 		d.Report(at, path, fmt.Sprintf("%s is a name of RocketMQ's own", quote(name)), "choose another")
 	}
 }
 
 func (d *decoder) readTopics(o *object) {
-	o.named("topics", "topics", func(name string, at span, n *node) {
+	o.eachNamed("topics", "topics", func(name string, at span, n *node) {
 		path := "topics." + name
 		d.checkName(name, at, path, "a topic's name", plainName)
 		t := d.object(n, path, "topic "+quote(name), "topic")
 		d.plan.Topics = append(d.plan.Topics, Topic{Name: name, Queues: t.integer("queues", defaultQueues, 1, maxQueues)})
-		d.topics = append(d.topics, name)
+		d.topicNames = append(d.topicNames, name)
 	})
 	if n := o.fields["topics"]; n != nil && n.Kind != mapNode && n.Kind != nullNode {
 		d.topicsBroken = true
-	} else if len(d.topics) == 0 {
+	} else if len(d.topicNames) == 0 {
 		d.plan.Topics = []Topic{{Name: defaultTopic, Queues: defaultQueues}}
-		d.topics = []string{defaultTopic}
+		d.topicNames = []string{defaultTopic}
 	}
 }
 
-// topicOf reads the topic of a group. If there is only one topic, it is the default.
-func (d *decoder) topicOf(o *object) string {
-	if !o.has("topic") && len(d.topics) == 1 {
-		return d.topics[0]
+// readGroupTopic reads the topic of a group. If there is only one topic, it is the default.
+func (d *decoder) readGroupTopic(o *object) string {
+	if !o.has("topic") && len(d.topicNames) == 1 {
+		return d.topicNames[0]
 	}
-	if d.topicsBroken && !o.has("topic") || o.required("topic", "there are several topics; "+oneOf(d.topics)) == nil {
+	if d.topicsBroken && !o.has("topic") || o.required("topic", "there are several topics; "+oneOf(d.topicNames)) == nil {
 		return ""
 	}
 	name, n := o.text("topic")
-	if n != nil && !slices.Contains(d.topics, name) {
-		hint := didYouMean(name, d.topics)
-		if nearest(name, d.topics) == "" {
+	if n != nil && !slices.Contains(d.topicNames, name) {
+		hint := didYouMean(name, d.topicNames)
+		if nearest(name, d.topicNames) == "" {
 			hint = fmt.Sprintf("declare it: `topics: {%s: {queues: %d}}`", printable(name), defaultQueues)
 		}
-		if !d.torn && !d.topicsBroken {
-			d.Report(n.At, o.sub("topic"), fmt.Sprintf("there is no topic %s", quote(name)), hint)
+		if !d.incomplete && !d.topicsBroken {
+			d.Report(n.At, o.pathTo("topic"), fmt.Sprintf("there is no topic %s", quote(name)), hint)
 		}
 		return ""
 	}
@@ -175,8 +175,8 @@ func (d *decoder) setBroker(key, value string) {
 	d.plan.Broker[key] = value
 }
 
-// offerFilters enables SQL filters in brokers that the run starts: they are off by default.
-func (d *decoder) offerFilters() {
+// enableSQLFilters enables SQL filters in brokers that the run starts: they are off by default.
+func (d *decoder) enableSQLFilters() {
 	const key = "enablePropertyFilter"
 	for _, c := range d.plan.Consumers {
 		if _, set := d.plan.Broker[key]; c.SQL != "" && !set {

@@ -21,8 +21,8 @@ var shorthands = map[string]string{
 // their entries, but not add new ones.
 var namedSections = map[string]string{"topics": "topic", "producers": "producer group", "consumers": "consumer group", "phases": "phase"}
 
-// apply changes the tree by every --set. It reports those whose path does not exist.
-func (d *decoder) apply(root *node) {
+// applySets changes the tree by every --set. It reports those whose path does not exist.
+func (d *decoder) applySets(root *node) {
 	for i, set := range d.Sets {
 		path, text, found := strings.Cut(set, "=")
 		width := utf8.RuneCountInString(set)
@@ -44,7 +44,7 @@ func (d *decoder) apply(root *node) {
 			continue
 		}
 		s := setter{d: d, set: i + 1, value: value, parts: strings.Split(strings.TrimSpace(path), ".")}
-		if s.variable(root) {
+		if s.resolveVariable(root) {
 			s.descend(root, 0)
 		}
 	}
@@ -52,16 +52,16 @@ func (d *decoder) apply(root *node) {
 
 // setter walks one path.
 type setter struct {
-	d     *decoder
-	set   int
-	value *node
-	parts []string
-	lead  int // number of parts that were added in front of the path
+	d             *decoder
+	set           int
+	value         *node
+	parts         []string
+	implicitParts int // number of parts that were added in front of the path
 }
 
-// variable turns `peak` into `vars.peak` if there is such a variable. It returns false
+// resolveVariable turns `peak` into `vars.peak` if there is such a variable. It returns false
 // if the user meant a variable that does not exist.
-func (s *setter) variable(root *node) bool {
+func (s *setter) resolveVariable(root *node) bool {
 	vars := root.Get("vars")
 	name := s.parts[0]
 	if len(s.parts) > 1 || vars == nil || vars.Kind != mapNode || slices.Contains(keysOf(""), name) {
@@ -71,18 +71,18 @@ func (s *setter) variable(root *node) bool {
 	near := nearest(name, names)
 	switch {
 	case slices.Contains(names, name):
-		s.parts, s.lead = []string{"vars", name}, 1
+		s.parts, s.implicitParts = []string{"vars", name}, 1
 	case near != "" && nearest(name, keysOf("")) == "":
-		s.d.Report(s.at(0), name, fmt.Sprintf("there is no variable %s", quote(name)), "did you mean `"+near+"`?")
+		s.d.Report(s.partSpan(0), name, fmt.Sprintf("there is no variable %s", quote(name)), "did you mean `"+near+"`?")
 		return false
 	}
 	return true
 }
 
-// at returns the place of the k-th part of the path.
-func (s *setter) at(k int) span {
+// partSpan returns the place of the k-th part of the path.
+func (s *setter) partSpan(k int) span {
 	column := len(strictyaml.SetPrefix) + 1
-	for _, p := range s.parts[min(s.lead, k):k] {
+	for _, p := range s.parts[min(s.implicitParts, k):k] {
 		column += utf8.RuneCountInString(p) + 1
 	}
 	return span{Set: s.set, Column: column, Width: max(utf8.RuneCountInString(s.parts[k]), 1)}
@@ -95,33 +95,33 @@ func (s *setter) descend(n *node, k int) {
 	part := s.parts[k]
 	if n.Kind == nullNode {
 		n.Kind = mapNode
-		if k > 0 && part == "0" && !ownNames(s.parts[k-1]) {
+		if k > 0 && part == "0" && !hasUserKeys(s.parts[k-1]) {
 			n.Kind = listNode
 		}
 	}
 	switch n.Kind {
 	case scalarNode:
-		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inDemand(k) {
-			s.d.Report(s.at(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
+		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inArrivals(k) {
+			s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
 			return
 		}
-		s.expand(n, k)
-		s.into(n, k)
+		s.expandShorthand(n, k)
+		s.intoMapping(n, k)
 	case listNode:
 		s.intoList(n, k)
 	default:
-		s.into(n, k)
+		s.intoMapping(n, k)
 	}
 }
 
-// inDemand reports whether part k is directly below `arrivals`, or below a producer
+// inArrivals reports whether part k is directly below `arrivals`, or below a producer
 // group there.
-func (s *setter) inDemand(k int) bool {
-	return k > 0 && s.parts[k-1] == "arrivals" || k > 1 && s.parts[k-2] == "arrivals" && !isForm(s.parts[k-1])
+func (s *setter) inArrivals(k int) bool {
+	return k > 0 && s.parts[k-1] == "arrivals" || k > 1 && s.parts[k-2] == "arrivals" && !isArrivalForm(s.parts[k-1])
 }
 
-// expand turns a shorthand into the mapping it stands for.
-func (s *setter) expand(n *node, k int) {
+// expandShorthand turns a shorthand into the mapping it stands for.
+func (s *setter) expandShorthand(n *node, k int) {
 	key := shorthands[s.parts[k-1]]
 	if key == "" {
 		key = "rate"
@@ -134,19 +134,19 @@ func (s *setter) expand(n *node, k int) {
 	n.Entries = append(n.Entries, entry{Key: key, At: old.At, Value: &old})
 }
 
-// into sets or descends into the key of a mapping.
-func (s *setter) into(n *node, k int) {
+// intoMapping sets or descends into the key of a mapping.
+func (s *setter) intoMapping(n *node, k int) {
 	part := s.parts[k]
 	if k == 1 && namedSections[s.parts[0]] != "" && n.Index(part) < 0 && len(n.Entries) > 0 {
-		s.d.Report(s.at(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)), didYouMean(part, n.Keys()))
+		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)), didYouMean(part, n.Keys()))
 		return
 	}
-	if isForm(part) && s.inDemand(k) {
+	if isArrivalForm(part) && s.inArrivals(k) {
 		n.Entries = slices.DeleteFunc(n.Entries, func(e entry) bool { return excludes(part, e.Key) })
 	}
 	i := n.Index(part)
 	if i < 0 {
-		n.Entries = append(n.Entries, entry{Key: part, At: s.at(k), Value: &node{At: s.at(k)}})
+		n.Entries = append(n.Entries, entry{Key: part, At: s.partSpan(k), Value: &node{At: s.partSpan(k)}})
 		i = len(n.Entries) - 1
 	}
 	s.step(n.Entries[i].Value, k)
@@ -156,12 +156,12 @@ func (s *setter) into(n *node, k int) {
 func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
 	if err != nil || i < 0 || i > len(n.Items) {
-		s.d.Report(s.at(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quote(s.path(k-1)), plural(len(n.Items), "element"), quote(s.parts[k])),
+		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quote(s.path(k-1)), plural(len(n.Items), "element"), quote(s.parts[k])),
 			fmt.Sprintf("places count from 0; %d adds one", len(n.Items)))
 		return
 	}
 	if i == len(n.Items) {
-		n.Items = append(n.Items, &node{At: s.at(k)})
+		n.Items = append(n.Items, &node{At: s.partSpan(k)})
 	}
 	s.step(n.Items[i], k)
 }

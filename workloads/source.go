@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// maxChain is how many files may extend one another.
-const maxChain = 8
+// maxExtendsDepth is how many files may extend one another.
+const maxExtendsDepth = 8
 
 // source is one file of a workload: the workload itself, or a file that it extends.
 type source struct {
@@ -35,12 +35,12 @@ func librarySource(name, entry, dir string) *source {
 	return &source{name: name, id: "library:" + entry, dir: dir, entry: entry}
 }
 
-// read parses a file and the files that it extends. It returns nil if the file could
+// readSource parses a file and the files that it extends. It returns nil if the file could
 // not be read at all.
-func (d *decoder) read(src *source, text []byte) *node {
+func (d *decoder) readSource(src *source, text []byte) *node {
 	d.files = append(d.files, src)
 	root := d.ParseFile(src.name, text)
-	d.torn = d.torn || d.ErrorCount() > 0
+	d.incomplete = d.incomplete || d.ErrorCount() > 0
 	if root == nil || root.Kind != mapNode {
 		return root
 	}
@@ -59,43 +59,43 @@ func (d *decoder) read(src *source, text []byte) *node {
 
 // extend reads the file with this name, and merges root over it.
 func (d *decoder) extend(src *source, root, name *node) *node {
-	refuse := func(message, hint string) *node {
+	reject := func(message, hint string) *node {
 		d.Report(name.At, "extends", message, hint)
-		d.torn = true // things that seem to be missing may be there
+		d.incomplete = true // things that seem to be missing may be there
 		return root
 	}
 	switch {
 	case name.Kind == nullNode:
-		return refuse("`extends` has no value", "write the name of a workload, or leave out the key")
+		return reject("`extends` has no value", "write the name of a workload, or leave out the key")
 	case name.Kind != scalarNode:
-		return refuse(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, name.Describe()), "one file extends one other")
+		return reject(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, name.Describe()), "one file extends one other")
 	case strings.Contains(name.Text, "${"):
-		return refuse("`extends` cannot use variables", "write the name out")
+		return reject("`extends` cannot use variables", "write the name out")
 	}
 	base, text, err := findBase(src, name.Text)
 	if err != nil {
-		return refuse(err.Error(), "")
+		return reject(err.Error(), "")
 	}
 	if base == nil {
-		return refuse(fmt.Sprintf("there is no workload %s to extend", quote(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
+		return reject(fmt.Sprintf("there is no workload %s to extend", quote(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
 	}
 	for _, f := range d.files {
 		if f.id == base.id {
-			return refuse(circle(d.files, base), "one of them must stand alone")
+			return reject(describeCycle(d.files, base), "one of them must stand alone")
 		}
 	}
-	if len(d.files) >= maxChain {
-		return refuse(fmt.Sprintf("more than %d files extend one another", maxChain), "put some of them together")
+	if len(d.files) >= maxExtendsDepth {
+		return reject(fmt.Sprintf("more than %d files extend one another", maxExtendsDepth), "put some of them together")
 	}
-	under := d.read(base, text)
+	under := d.readSource(base, text)
 	if under == nil {
 		return root
 	}
-	return merged(under, root, "")
+	return mergeNodes(under, root, "")
 }
 
-// circle describes how files extend each other in a circle.
-func circle(chain []*source, again *source) string {
+// describeCycle describes how files extend each other in a circle.
+func describeCycle(chain []*source, again *source) string {
 	i := slices.IndexFunc(chain, func(s *source) bool { return s.id == again.id })
 	if i == len(chain)-1 {
 		return fmt.Sprintf("%s extends itself", quote(again.name))
@@ -118,19 +118,19 @@ func findBase(src *source, name string) (*source, []byte, error) {
 		}
 		for _, end := range []string{"", ".yaml"} {
 			base := fileSource(label+end, where+end)
-			if base.id == src.id && inLibrary(name) != "" {
+			if base.id == src.id && libraryFile(name) != "" {
 				continue
 			}
 			text, err := readBase(where + end)
 			if err == nil {
 				return base, text, nil
 			}
-			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errFolder) {
-				return nil, nil, fmt.Errorf("%s cannot be read: %s", quote(name), reason(err))
+			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errIsDirectory) {
+				return nil, nil, fmt.Errorf("%s cannot be read: %s", quote(name), errorWithoutPath(err))
 			}
 		}
 	}
-	if entry := inLibrary(name); entry != "" {
+	if entry := libraryFile(name); entry != "" {
 		text, err := library.ReadFile(entry)
 		return librarySource(entry+" of the library", entry, src.dir), text, err
 	}
@@ -145,8 +145,8 @@ func readBase(name string) ([]byte, error) {
 	return readFile(name)
 }
 
-// inLibrary returns the file name of the library's entry that name means, or "".
-func inLibrary(name string) string {
+// libraryFile returns the file name of the library's entry that name means, or "".
+func libraryFile(name string) string {
 	base := path.Base(filepath.ToSlash(name))
 	for _, name := range libraryNames() {
 		if base == name || base == name+".yaml" || base == name+".yml" {
@@ -164,14 +164,14 @@ func libraryNames() []string {
 	return names
 }
 
-// merged merges over into under: mappings key by key, anything else as a whole. A key
+// mergeNodes merges over into under: mappings key by key, anything else as a whole. A key
 // without a value removes the one in under.
-func merged(under, over *node, key string) *node {
-	if under.Kind != mapNode || over.Kind != mapNode || !ownNames(key) && otherKind(under, over) {
+func mergeNodes(under, over *node, key string) *node {
+	if under.Kind != mapNode || over.Kind != mapNode || !hasUserKeys(key) && differInKind(under, over) {
 		return over
 	}
 	out := &node{Kind: mapNode, At: over.At, Entries: slices.Clone(under.Entries)}
-	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isForm(e.Key) }); key == "arrivals" && i >= 0 {
+	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isArrivalForm(e.Key) }); key == "arrivals" && i >= 0 {
 		out.Entries = slices.DeleteFunc(out.Entries, func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
 	}
 	next := -1 // where a new key goes; not known yet
@@ -180,7 +180,7 @@ func merged(under, over *node, key string) *node {
 		switch {
 		case i < 0:
 			if next < 0 {
-				next = lastPlace(out, key)
+				next = insertionIndex(out, key)
 			}
 			out.Entries = slices.Insert(out.Entries, next, e)
 			next++
@@ -190,21 +190,21 @@ func merged(under, over *node, key string) *node {
 		default:
 			below := e.Key
 			switch {
-			case key == "arrivals" && !isForm(e.Key):
+			case key == "arrivals" && !isArrivalForm(e.Key):
 				below = key // arrivals of one producer group
-			case ownNames(key):
+			case hasUserKeys(key):
 				below = "" // a name, even if it looks like a key of the language
 			}
-			out.Entries[i] = entry{Key: e.Key, At: e.At, Value: merged(out.Entries[i].Value, e.Value, below)}
+			out.Entries[i] = entry{Key: e.Key, At: e.At, Value: mergeNodes(out.Entries[i].Value, e.Value, below)}
 			next = i + 1
 		}
 	}
 	return out
 }
 
-// otherKind reports whether two mappings are of different kinds, so that they must not
+// differInKind reports whether two mappings are of different kinds, so that they must not
 // be merged.
-func otherKind(under, over *node) bool {
+func differInKind(under, over *node) bool {
 	for _, key := range []string{"kind", "distribution"} {
 		if a, b := under.Get(key), over.Get(key); b != nil && (a == nil || a.Text != b.Text) {
 			return true
@@ -213,21 +213,21 @@ func otherKind(under, over *node) bool {
 	return false
 }
 
-func isForm(key string) bool { return slices.Contains(rateForms(), key) }
+func isArrivalForm(key string) bool { return slices.Contains(arrivalForms(), key) }
 
 // excludes reports whether a form of `arrivals` cannot be combined with another key.
 func excludes(form, key string) bool {
-	return key != form && isForm(key) || key == "process" && (form == "trace" || form == "closedLoop")
+	return key != form && isArrivalForm(key) || key == "process" && (form == "trace" || form == "closedLoop")
 }
 
-// ownNames reports whether the keys below key can be any word, because they are names
+// hasUserKeys reports whether the keys below key can be any word, because they are names
 // of the user or settings of the broker.
-func ownNames(key string) bool {
+func hasUserKeys(key string) bool {
 	return namedSections[key] != "" || slices.Contains([]string{"vars", "broker", "arrivals", "members", "properties", "tags", "values"}, key)
 }
 
-// lastPlace returns where a new key goes: to the end or, for a phase, before the drain.
-func lastPlace(n *node, key string) int {
+// insertionIndex returns where a new key goes: to the end or, for a phase, before the drain.
+func insertionIndex(n *node, key string) int {
 	last := len(n.Entries) - 1
 	if key != "phases" || last < 0 {
 		return last + 1
@@ -239,12 +239,12 @@ func lastPlace(n *node, key string) int {
 	return last + 1
 }
 
-// maxData is the largest size of a file with content.
-const maxData = 64 << 20
+// maxContentSize is the largest size of a file with content.
+const maxContentSize = 64 << 20
 
-// beside finds the file that n names, relative to the workload file that n is in. It
+// resolvePath finds the file that n names, relative to the workload file that n is in. It
 // changes the name so that it is also right in the merged text.
-func (d *decoder) beside(n *node) string {
+func (d *decoder) resolvePath(n *node) string {
 	if filepath.IsAbs(n.Text) {
 		return n.Text
 	}
@@ -264,10 +264,10 @@ func (d *decoder) beside(n *node) string {
 // openData opens the regular file that n names under the key of o. It returns nil after an error.
 func (d *decoder) openData(o *object, key string, n *node, hint string) *os.File {
 	if n.Text == "" || strings.ContainsRune(n.Text, 0) {
-		d.Report(n.At, o.sub(key), quote(key)+" is empty", hint)
+		d.Report(n.At, o.pathTo(key), quote(key)+" is empty", hint)
 		return nil
 	}
-	name := d.beside(n)
+	name := d.resolvePath(n)
 	info, err := os.Stat(name)
 	var f *os.File
 	if err == nil && !info.Mode().IsRegular() {
@@ -276,7 +276,7 @@ func (d *decoder) openData(o *object, key string, n *node, hint string) *os.File
 		f, err = os.Open(name)
 	}
 	if err != nil {
-		d.Report(n.At, o.sub(key), fmt.Sprintf("%s cannot be read: %s", quote(n.Text), reason(err)),
+		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s cannot be read: %s", quote(n.Text), errorWithoutPath(err)),
 			"the name is relative to the workload file")
 	}
 	return f
@@ -284,19 +284,19 @@ func (d *decoder) openData(o *object, key string, n *node, hint string) *os.File
 
 var errNotRegular = errors.New("it is not a regular file")
 
-// data reads the file from which bodies are taken.
-func (d *decoder) data(o *object, n *node) []byte {
+// readContentFile reads the file from which bodies are taken.
+func (d *decoder) readContentFile(o *object, n *node) []byte {
 	f := d.openData(o, "path", n, "write the name of a file, relative to the workload")
 	if f == nil {
 		return nil
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxData+1))
-	switch path := o.sub("path"); {
+	data, err := io.ReadAll(io.LimitReader(f, maxContentSize+1))
+	switch path := o.pathTo("path"); {
 	case err != nil:
-		d.Report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quote(n.Text), reason(err)), "")
-	case len(data) > maxData:
-		d.Report(n.At, path, fmt.Sprintf("%s has more than %d MiB", quote(n.Text), maxData>>20), "a part of it is enough")
+		d.Report(n.At, path, fmt.Sprintf("%s cannot be read: %s", quote(n.Text), errorWithoutPath(err)), "")
+	case len(data) > maxContentSize:
+		d.Report(n.At, path, fmt.Sprintf("%s has more than %d MiB", quote(n.Text), maxContentSize>>20), "a part of it is enough")
 	case len(data) == 0:
 		d.Report(n.At, path, fmt.Sprintf("%s is empty", quote(n.Text)), "")
 	default:
@@ -305,8 +305,8 @@ func (d *decoder) data(o *object, n *node) []byte {
 	return nil
 }
 
-// reason returns the text of an error without the path, which the message has already.
-func reason(err error) string {
+// errorWithoutPath returns the text of an error without the path, which the message has already.
+func errorWithoutPath(err error) string {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err.Error()
 	}

@@ -23,44 +23,44 @@ var synonyms = strictyaml.Synonyms{
 	"phases": {"stages", "steps"}, "thresholds": {"asserts", "checks", "slo"},
 }
 
-func nearest(got string, among []string) string { return synonyms.Nearest(got, among) }
+func nearest(got string, candidates []string) string { return synonyms.Nearest(got, candidates) }
 
 // didYouMean returns a suggestion for got, or the list of allowed words.
-func didYouMean(got string, among []string) string {
-	if word := nearest(got, among); word != "" {
+func didYouMean(got string, candidates []string) string {
+	if word := nearest(got, candidates); word != "" {
 		return "did you mean `" + word + "`?"
 	}
-	return oneOf(among)
+	return oneOf(candidates)
 }
 
-// parts are the objects of the language that have most of its keys, with their places.
-var parts = []struct{ name, path string }{
+// nestedObjects are the objects of the language that have most of its keys, with their places.
+var nestedObjects = []struct{ name, path string }{
 	{"producer", "producers.NAME."}, {"consumer", "consumers.NAME."}, {"topic", "topics.NAME."}, {"phase", "phases.NAME."}, {"demand", "phases.NAME.arrivals."},
 }
 
 // didYouMeanKey is didYouMean for a key in the object at path. At the top of the file it may
 // belong further down.
-func didYouMeanKey(path, got string, among []string) string {
-	if path == "" && nearest(got, among) == "" {
-		for _, p := range parts {
+func didYouMeanKey(path, got string, candidates []string) string {
+	if path == "" && nearest(got, candidates) == "" {
+		for _, p := range nestedObjects {
 			if word := nearest(got, keysOf(p.name)); word != "" {
 				return "did you mean `" + p.path + word + "`?"
 			}
 		}
 	}
-	return didYouMean(got, among)
+	return didYouMean(got, candidates)
 }
 
 // oneOf returns the list of allowed words.
-func oneOf(among []string) string {
-	const most = 16
+func oneOf(candidates []string) string {
+	const maximum = 16
 	switch {
-	case len(among) == 0:
+	case len(candidates) == 0:
 		return ""
-	case len(among) == 1:
-		return "only `" + among[0] + "` is possible here"
-	case len(among) > most:
-		return "possible: `" + strings.Join(among[:most], "`, `") + "`, …"
+	case len(candidates) == 1:
+		return "only `" + candidates[0] + "` is possible here"
+	case len(candidates) > maximum:
+		return "possible: `" + strings.Join(candidates[:maximum], "`, `") + "`, …"
 	}
-	return "possible: `" + strings.Join(among, "`, `") + "`"
+	return "possible: `" + strings.Join(candidates, "`, `") + "`"
 }

@@ -83,10 +83,10 @@ func (p *Plan) Summary() string {
 		fmt.Fprintf(&b, ": %s", p.Description)
 	}
 	b.WriteString("\n\n")
-	messages, bytes, peak := p.phaseTable(&b)
+	messages, bytes, peak := p.writePhaseTable(&b)
 	b.WriteString("\n")
-	p.happenings(&b)
-	p.groups(&b)
+	p.writeEvents(&b)
+	p.writeGroups(&b)
 	if len(p.Thresholds) > 0 {
 		b.WriteString("thresholds\n")
 		for _, t := range p.Thresholds {
@@ -101,8 +101,8 @@ func (p *Plan) Summary() string {
 	return b.String()
 }
 
-// phaseTable writes one line for each phase, and returns the totals.
-func (p *Plan) phaseTable(b *strings.Builder) (messages, bytes, peak float64) {
+// writePhaseTable writes one line for each phase, and returns the totals.
+func (p *Plan) writePhaseTable(b *strings.Builder) (messages, bytes, peak float64) {
 	size := map[string]float64{}
 	for _, producer := range p.Producers {
 		size[producer.Name] = producer.Size.Mean()
@@ -121,20 +121,20 @@ func (p *Plan) phaseTable(b *strings.Builder) (messages, bytes, peak float64) {
 		}
 		messages += n
 		peak = max(peak, at)
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.length(), phase.counted(n), phase.note(demands))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n), phase.describeArrivals(demands))
 	}
 	_ = w.Flush() // cannot fail: it writes to memory
 	return messages, bytes, peak
 }
 
-func (ph Phase) length() string {
+func (ph Phase) formatDuration() string {
 	if ph.Drain {
 		return "≤ " + ph.Duration.String()
 	}
 	return ph.Duration.String()
 }
 
-func (ph Phase) note(demands []string) string {
+func (ph Phase) describeArrivals(demands []string) string {
 	switch {
 	case ph.Drain:
 		return "none: waits until consumers have caught up and faults are over"
@@ -146,17 +146,17 @@ func (ph Phase) note(demands []string) string {
 	return strings.Join(demands, ", ")
 }
 
-// closed reports whether the phase has a closed loop, so that answers decide how many
+// hasClosedLoop reports whether the phase has a closed loop, so that answers decide how many
 // messages it has.
-func (ph Phase) closed() bool {
+func (ph Phase) hasClosedLoop() bool {
 	return slices.ContainsFunc(ph.Arrivals, func(a Arrivals) bool { return a.Process == Closed })
 }
 
-// counted returns the number of messages of a phase as text. The number for closed
+// formatMessageCount returns the number of messages of a phase as text. The number for closed
 // loops is not known.
-func (ph Phase) counted(n float64) string {
+func (ph Phase) formatMessageCount(n float64) string {
 	switch {
-	case !ph.closed():
+	case !ph.hasClosedLoop():
 		return formatCount(n)
 	case n == 0:
 		return "unknown"
@@ -166,7 +166,7 @@ func (ph Phase) counted(n float64) string {
 
 // loopsToo returns the part about closed loops of the sentence with the number of messages.
 func (p *Plan) loopsToo() string {
-	if slices.ContainsFunc(p.Phases, Phase.closed) {
+	if slices.ContainsFunc(p.Phases, Phase.hasClosedLoop) {
 		return " and those of the closed loops"
 	}
 	return ""
@@ -199,8 +199,8 @@ func (a Arrivals) describe(name bool, length time.Duration) string {
 	return b.String()
 }
 
-// fewRates is how many rates are listed at most.
-const fewRates = 6
+// maxListedRates is how many rates are listed at most.
+const maxListedRates = 6
 
 // few reports whether the rates can be listed.
 func (a Arrivals) few() bool {
@@ -211,7 +211,7 @@ func (a Arrivals) few() bool {
 		}
 		last = r.PerSecond
 	}
-	return changes <= fewRates
+	return changes <= maxListedRates
 }
 
 func (a Arrivals) rates(b *strings.Builder) {
@@ -229,11 +229,11 @@ func (a Arrivals) rates(b *strings.Builder) {
 }
 
 func (a Arrivals) least() float64 {
-	least := math.Inf(1)
+	minimum := math.Inf(1)
 	for _, r := range a.Rate {
-		least = min(least, r.PerSecond)
+		minimum = min(minimum, r.PerSecond)
 	}
-	return least
+	return minimum
 }
 
 // arrow returns the sign between a point and the previous one, for a step or a ramp.
@@ -253,11 +253,11 @@ func (d Dist) describe(format func(float64) string) string {
 	case DistLogNormal:
 		return fmt.Sprintf("log-normal, median %s, sigma %g", format(d.A), d.B)
 	case DistEmpirical:
-		least, most := math.Inf(1), 0.
+		minimum, maximum := math.Inf(1), 0.
 		for _, v := range d.Values {
-			least, most = min(least, v.Value), max(most, v.Value)
+			minimum, maximum = min(minimum, v.Value), max(maximum, v.Value)
 		}
-		return fmt.Sprintf("%s from %s to %s", plural(len(d.Values), "measured value"), format(least), format(most))
+		return fmt.Sprintf("%s from %s to %s", plural(len(d.Values), "measured value"), format(minimum), format(maximum))
 	}
 	return format(d.A)
 }

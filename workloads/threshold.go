@@ -24,41 +24,41 @@ var (
 	comparisons  = []string{"<=", "<", ">=", ">", "==", "!="}
 )
 
-// samplesFor is how many messages a percentile needs to be meaningful.
-var samplesFor = map[string]float64{"p99": 100, "p99.9": 1_000, "p99.99": 10_000}
+// minSamples is how many messages a percentile needs to be meaningful.
+var minSamples = map[string]float64{"p99": 100, "p99.9": 1_000, "p99.99": 10_000}
 
-var thresholdForm = regexp.MustCompile(`^\s*([^\s<>=!]+)\s*(<=|>=|==|!=|<|>|=<|=>|=|!)\s*(.*?)\s*$`)
+var thresholdPattern = regexp.MustCompile(`^\s*([^\s<>=!]+)\s*(<=|>=|==|!=|<|>|=<|=>|=|!)\s*(.*?)\s*$`)
 
-// cue is the place of a threshold in the text.
-type cue struct {
+// position is the place of a threshold in the text.
+type position struct {
 	at   span
 	path string
 }
 
-// asked is a list of thresholds in a phase.
-type asked struct {
+// thresholdList is a list of thresholds in a phase.
+type thresholdList struct {
 	list        *node
 	path, phase string
 }
 
-// phaseThresholds keeps the thresholds of a phase until all groups and phases that they
+// deferThresholds keeps the thresholds of a phase until all groups and phases that they
 // can name are known.
-func (d *decoder) phaseThresholds(o *object, phase string) {
+func (d *decoder) deferThresholds(o *object, phase string) {
 	if n := o.fields["thresholds"]; n != nil {
-		d.later = append(d.later, asked{n, o.sub("thresholds"), phase})
+		d.phaseThresholdLists = append(d.phaseThresholdLists, thresholdList{n, o.pathTo("thresholds"), phase})
 	}
 }
 
 func (d *decoder) readThresholds(o *object) {
 	if n := o.fields["thresholds"]; n != nil {
-		d.thresholds(asked{list: n, path: "thresholds"})
+		d.readThresholdList(thresholdList{list: n, path: "thresholds"})
 	}
-	for _, a := range d.later {
-		d.thresholds(a)
+	for _, a := range d.phaseThresholdLists {
+		d.readThresholdList(a)
 	}
 }
 
-func (d *decoder) thresholds(a asked) {
+func (d *decoder) readThresholdList(a thresholdList) {
 	n := a.list
 	if n.Kind == nullNode {
 		return
@@ -67,8 +67,8 @@ func (d *decoder) thresholds(a asked) {
 		d.Report(n.At, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", n.Describe()), "for example `- rush.send.p99 <= 50ms`")
 		return
 	}
-	if len(n.Items)+len(d.plan.Thresholds) > maxThings {
-		d.Report(n.At, a.path, fmt.Sprintf("more than %d thresholds", maxThings), "")
+	if len(n.Items)+len(d.plan.Thresholds) > maxEntries {
+		d.Report(n.At, a.path, fmt.Sprintf("more than %d thresholds", maxEntries), "")
 		return
 	}
 	for i, item := range n.Items {
@@ -80,35 +80,35 @@ func (d *decoder) thresholds(a asked) {
 		if item.Broken {
 			continue // it uses an unknown variable
 		}
-		if t, ok := d.threshold(item, path, a.phase); ok {
+		if t, ok := d.readThreshold(item, path, a.phase); ok {
 			d.plan.Thresholds = append(d.plan.Thresholds, t)
-			d.cues = append(d.cues, cue{item.At, path})
+			d.thresholdAt = append(d.thresholdAt, position{item.At, path})
 		}
 	}
 }
 
-// threshold reads one line, `[phase.][group.][operation.]metric <= value [per
+// readThreshold reads one line, `[phase.][group.][cutOperation.]metric <= value [per
 // window]` or `fault.gap <= time`. In a phase the line is about that phase.
-func (d *decoder) threshold(n *node, path, phase string) (Threshold, bool) {
+func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
 	t := Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
-	m := thresholdForm.FindStringSubmatch(n.Text)
+	m := thresholdPattern.FindStringSubmatch(n.Text)
 	if m == nil {
 		d.Report(n.At, path, fmt.Sprintf("%s is not a threshold", quote(n.Text)), "for example `rush.send.p99 <= 50ms` or `lost == 0`")
 		return t, false
 	}
 	if t.Cmp = m[2]; !slices.Contains(comparisons, t.Cmp) {
 		right := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
-		d.Report(d.within(n, 0, m[2]), path, fmt.Sprintf("%s is not a comparison", quote(t.Cmp)), "did you mean `"+right+"`?")
+		d.Report(d.subSpan(n, 0, m[2]), path, fmt.Sprintf("%s is not a comparison", quote(t.Cmp)), "did you mean `"+right+"`?")
 		return t, false
 	}
 	if phase != "" {
 		t.Text = phase + "." + t.Text
 	}
 	value, window, windowed := cutWindow(m[3])
-	s := subject{d: d, n: n, path: path, text: m[1], t: &t, inPhase: phase != ""}
-	ok := s.split() && s.check() && d.limit(n, path, value, &t)
+	s := subject{d: d, n: n, path: path, text: m[1], t: &t, inPhaseSection: phase != ""}
+	ok := s.split() && s.check() && d.readLimitValue(n, path, value, &t)
 	if ok && windowed {
-		ok = d.window(n, path, window, &t)
+		ok = d.readWindow(n, path, window, &t)
 	}
 	return t, ok
 }
@@ -123,39 +123,39 @@ func cutWindow(text string) (value, window string, found bool) {
 	return text, "", false
 }
 
-// window reads the length of the windows of t.
-func (d *decoder) window(n *node, path, text string, t *Threshold) bool {
-	refuse := func(message, hint string) bool {
+// readWindow reads the length of the windows of t.
+func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
+	reject := func(message, hint string) bool {
 		at := n.At
 		if text != "" {
-			at = d.within(n, strings.LastIndex(n.Text, text), text)
+			at = d.subSpan(n, strings.LastIndex(n.Text, text), text)
 		}
 		d.Report(at, path, message, hint)
 		return false
 	}
 	if t.Op == "" {
-		return refuse(fmt.Sprintf("%s is not counted by windows", quote(t.Metric)), "leave out `per`")
+		return reject(fmt.Sprintf("%s is not counted by windows", quote(t.Metric)), "leave out `per`")
 	}
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
-		return refuse("what is missing in a window may still be on its way", "leave out `per`")
+		return reject("what is missing in a window may still be on its way", "leave out `per`")
 	}
 	micros, err := times.parse(text)
 	if err != nil {
-		return refuse(err.message, err.hint)
+		return reject(err.message, err.hint)
 	}
 	every := d.plan.Limits.Interval
 	t.Window = asDuration(min(micros, 1e15))
 	switch {
 	case t.Window < every || t.Window%every != 0:
-		return refuse(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every), "results are kept by `limits.interval`; use a multiple of it")
-	case t.Window > d.lengthOf(t.Phase) && !d.torn:
-		return refuse(fmt.Sprintf("a window of %s is longer than what it is about", quote(text)), "use a shorter one, or leave out `per`")
+		return reject(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every), "results are kept by `limits.interval`; use a multiple of it")
+	case t.Window > d.durationOf(t.Phase) && !d.incomplete:
+		return reject(fmt.Sprintf("a window of %s is longer than what it is about", quote(text)), "use a shorter one, or leave out `per`")
 	}
 	return true
 }
 
-// lengthOf returns the length of a phase or, with "", of all phases that count.
-func (d *decoder) lengthOf(phase string) (length time.Duration) {
+// durationOf returns the length of a phase or, with "", of all phases that count.
+func (d *decoder) durationOf(phase string) (length time.Duration) {
 	for _, p := range d.plan.Phases {
 		if p.Name == phase || phase == "" && !p.Warmup {
 			length += p.Duration
@@ -164,8 +164,8 @@ func (d *decoder) lengthOf(phase string) (length time.Duration) {
 	return length
 }
 
-// within returns the place of a part of a plain scalar on one line: the first one from a byte on.
-func (d *decoder) within(n *node, from int, part string) span {
+// subSpan returns the place of a part of a plain scalar on one line: the first one from a byte on.
+func (d *decoder) subSpan(n *node, from int, part string) span {
 	at := n.At
 	i := strings.Index(n.Text[from:], part)
 	if i < 0 || at.Set == 0 && n.Quoted && strings.ContainsAny(n.Text, "\n\\") {
@@ -179,13 +179,13 @@ func (d *decoder) within(n *node, from int, part string) span {
 	return at
 }
 
-// limit reads the value on the right, in a unit that fits the metric.
-func (d *decoder) limit(n *node, path, text string, t *Threshold) bool {
+// readLimitValue reads the value on the right, in a unit that fits the metric.
+func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool {
 	m := numbers
 	switch {
 	case slices.Contains(timeMetrics, t.Metric):
 		m, t.Unit = times, "us"
-		m.plain = "ms"
+		m.defaultUnit = "ms"
 	case t.Metric == "catchUp", t.Fault != "":
 		m, t.Unit = times, "us"
 	case t.Metric == "rate", t.Metric == "drainRate":
@@ -195,7 +195,7 @@ func (d *decoder) limit(n *node, path, text string, t *Threshold) bool {
 	}
 	at := n.At
 	if text != "" {
-		at = d.within(n, strings.Index(n.Text, t.Cmp)+len(t.Cmp), text)
+		at = d.subSpan(n, strings.Index(n.Text, t.Cmp)+len(t.Cmp), text)
 	}
 	v, err := m.parse(text)
 	if err != nil {
@@ -223,7 +223,7 @@ func (d *decoder) readLimits(o *object) {
 		return
 	}
 	if n.Kind == mapNode {
-		n.At = o.places["limits"]
+		n.At = o.keySpans["limits"]
 	}
 	l := d.object(n, "limits", "`limits`", "limits")
 	d.plan.Limits = Limits{

@@ -14,8 +14,8 @@ import (
 // maxTrace is the largest number of arrivals from a trace in one phase.
 const maxTrace = 5_000_000
 
-// trace reads the arrivals of the phase from a recorded trace.
-func (d *decoder) trace(n *node, path string, length time.Duration) []time.Duration {
+// readTraceSpec reads the arrivals of the phase from a recorded trace.
+func (d *decoder) readTraceSpec(n *node, path string, length time.Duration) []time.Duration {
 	const hint = "for example `trace: {file: arrivals.csv, speed: 10}`"
 	o := d.object(n, path, "`trace`", "trace")
 	speed := o.quantity("speed", numbers, 1, 1e-6, 1e6)
@@ -26,8 +26,8 @@ func (d *decoder) trace(n *node, path string, length time.Duration) []time.Durat
 	if file == nil {
 		return nil
 	}
-	refuse := func(message, hint string) []time.Duration {
-		d.Report(file.At, o.sub("file"), message, hint)
+	reject := func(message, hint string) []time.Duration {
+		d.Report(file.At, o.pathTo("file"), message, hint)
 		return nil
 	}
 	f := d.openData(o, "file", file, hint)
@@ -38,41 +38,41 @@ func (d *decoder) trace(n *node, path string, length time.Duration) []time.Durat
 	times, err := readTrace(f, speed, length)
 	switch {
 	case err != nil:
-		return refuse(fmt.Sprintf("%s: %s", quote(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
+		return reject(fmt.Sprintf("%s: %s", quote(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
 	case len(times) == 0 && length > 0:
-		return refuse(fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
+		return reject(fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
 	}
 	return times
 }
 
-// clock converts the first column of a trace to seconds from its start. The first line
+// traceClock converts the first column of a trace to seconds from its start. The first line
 // decides the format: RFC 3339, Unix milliseconds, Unix seconds, or seconds from any
 // start.
-type clock struct {
-	stamps bool
-	unit   float64 // seconds
-	zero   float64 // seconds, for numbers
-	start  time.Time
+type traceClock struct {
+	rfc3339 bool
+	unit    float64 // seconds
+	zero    float64 // seconds, for numbers
+	start   time.Time
 }
 
-func newClock(first string) (*clock, error) {
-	if t, ok := parseStamp(first); ok {
-		return &clock{stamps: true, start: t}, nil
+func newTraceClock(first string) (*traceClock, error) {
+	if t, ok := parseTimestamp(first); ok {
+		return &traceClock{rfc3339: true, start: t}, nil
 	}
 	v, err := strconv.ParseFloat(first, 64)
 	switch {
 	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
 		return nil, fmt.Errorf("%s is not a time", quote(first))
 	case v >= 1e11: // as Unix seconds this would be after the year 5138
-		return &clock{unit: 1e-3, zero: v}, nil
+		return &traceClock{unit: 1e-3, zero: v}, nil
 	case v >= 1e8: // as seconds from any start this would be more than three years
-		return &clock{unit: 1, zero: v}, nil
+		return &traceClock{unit: 1, zero: v}, nil
 	}
-	return &clock{unit: 1}, nil
+	return &traceClock{unit: 1}, nil
 }
 
-// parseStamp parses a time in RFC 3339. The T may be a space.
-func parseStamp(text string) (time.Time, bool) {
+// parseTimestamp parses a time in RFC 3339. The T may be a space.
+func parseTimestamp(text string) (time.Time, bool) {
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02 15:04:05.999999999Z07:00"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t, true
@@ -81,9 +81,9 @@ func parseStamp(text string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-func (c *clock) seconds(text string) (float64, error) {
-	if c.stamps {
-		t, ok := parseStamp(text)
+func (c *traceClock) seconds(text string) (float64, error) {
+	if c.rfc3339 {
+		t, ok := parseTimestamp(text)
 		if !ok {
 			return 0, fmt.Errorf("%s is not a time like those above it", quote(text))
 		}
@@ -103,7 +103,7 @@ func readTrace(r io.Reader, speed float64, length time.Duration) ([]time.Duratio
 	const widest = 4096
 	scan := bufio.NewScanner(r)
 	scan.Buffer(make([]byte, widest), widest)
-	var lines traceLines
+	var lines traceParser
 	var times []time.Duration
 	for line := 1; scan.Scan(); line++ {
 		at, count, err := lines.next(scan.Text())
@@ -127,16 +127,16 @@ func readTrace(r io.Reader, speed float64, length time.Duration) ([]time.Duratio
 	return times, nil
 }
 
-// traceLines reads the lines of a trace, one after the other.
-type traceLines struct {
-	clock  *clock // nil before the first time
-	last   float64
-	headed bool
+// traceParser reads the lines of a trace, one after the other.
+type traceParser struct {
+	clock     *traceClock // nil before the first time
+	last      float64
+	sawHeader bool
 }
 
 // next returns when the messages of a line arrive, in seconds, and how many they are.
 // That is 0 for a line without an arrival.
-func (l *traceLines) next(text string) (at float64, count int, err error) {
+func (l *traceParser) next(text string) (at float64, count int, err error) {
 	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	if text == "" || strings.HasPrefix(text, "#") {
 		return l.last, 0, nil
@@ -149,8 +149,8 @@ func (l *traceLines) next(text string) (at float64, count int, err error) {
 		return 0, 0, errors.New("there is no time")
 	}
 	if l.clock == nil {
-		if l.clock, err = newClock(columns[0]); err != nil && !l.headed {
-			l.headed = true
+		if l.clock, err = newTraceClock(columns[0]); err != nil && !l.sawHeader {
+			l.sawHeader = true
 			return 0, 0, nil
 		}
 	}
@@ -164,12 +164,12 @@ func (l *traceLines) next(text string) (at float64, count int, err error) {
 		return 0, 0, err
 	}
 	l.last = at
-	count, err = countOf(columns)
+	count, err = parseCount(columns)
 	return at, count, err
 }
 
-// countOf returns the second column: how many messages arrive at once.
-func countOf(columns []string) (int, error) {
+// parseCount returns the second column: how many messages arrive at once.
+func parseCount(columns []string) (int, error) {
 	if len(columns) < 2 || columns[1] == "" {
 		return 1, nil
 	}

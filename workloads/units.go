@@ -17,21 +17,21 @@ type measure struct {
 	name    string
 	example string
 	units   []unit
-	// plain is the unit to suggest if there is none; "" means that none is needed.
-	plain string
-	// chain allows "1m30s".
-	chain bool
+	// defaultUnit is the unit to suggest if there is none; "" means that none is needed.
+	defaultUnit string
+	// compound allows "1m30s".
+	compound bool
 }
 
 type unit struct {
-	name   string
-	factor float64  // below 0: values are divided by -factor, so that 70% is exactly 0.7
-	also   []string // common misspellings, for suggestions; they are not accepted
+	name         string
+	factor       float64  // below 0: values are divided by -factor, so that 70% is exactly 0.7
+	misspellings []string // common misspellings, for suggestions; they are not accepted
 }
 
 // The measures of the language: bytes, microseconds, per second, shares of one.
 var (
-	sizes = measure{name: "a size", example: "`1KiB` or `200B`", plain: "B", units: []unit{
+	sizes = measure{name: "a size", example: "`1KiB` or `200B`", defaultUnit: "B", units: []unit{
 		{"B", 1, []string{"b", "byte", "bytes"}},
 		{"KiB", 1 << 10, []string{"k", "kib", "ki"}},
 		{"MiB", 1 << 20, []string{"m", "mib", "mi"}},
@@ -39,7 +39,7 @@ var (
 		{"KB", 1e3, []string{"kb"}},
 		{"MB", 1e6, []string{"mb"}},
 	}}
-	times = measure{name: "a time", example: "`5s`, `200us` or `1m30s`", plain: "s", chain: true, units: []unit{
+	times = measure{name: "a time", example: "`5s`, `200us` or `1m30s`", defaultUnit: "s", compound: true, units: []unit{
 		{"ns", -1e3, []string{"nanos", "nanoseconds"}},
 		{"us", 1, []string{"µs", "μs", "usec", "micros", "microseconds"}},
 		{"ms", 1e3, []string{"msec", "millis", "milliseconds"}},
@@ -47,7 +47,7 @@ var (
 		{"m", 60e6, []string{"min", "mins", "minute", "minutes"}},
 		{"h", 3600e6, []string{"hr", "hour", "hours"}},
 	}}
-	rates = measure{name: "a rate", example: "`2000/s`", plain: "/s", units: []unit{
+	rates = measure{name: "a rate", example: "`2000/s`", defaultUnit: "/s", units: []unit{
 		{"/s", 1, []string{"/sec", "/second", "ps", "tps", "qps", "msg/s", "msgs/s", "messages/s", "mps", "ops", "s", "hz"}},
 		{"/m", -60, []string{"/min", "/minute", "rpm"}},
 		{"/h", -3600, []string{"/hour"}},
@@ -83,7 +83,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 		if unitErr != nil {
 			return 0, unitErr
 		}
-		if seen && !m.chain {
+		if seen && !m.compound {
 			return 0, m.mismatch(text)
 		}
 		if factor < 0 {
@@ -125,11 +125,11 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 		return 1, nil
 	}
 	if name == "" {
-		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quote(text)), "did you mean `" + number + m.plain + "`?"}
+		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quote(text)), "did you mean `" + number + m.defaultUnit + "`?"}
 	}
 	var names []string
 	for _, u := range m.units {
-		if strings.EqualFold(u.name, name) || slices.Contains(u.also, strings.ToLower(name)) || slices.Contains(u.also, name) {
+		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) || slices.Contains(u.misspellings, name) {
 			if u.name == "" {
 				break
 			}

@@ -10,13 +10,13 @@ import (
 )
 
 var (
-	reference = regexp.MustCompile(`\$\{([^{}\n]*)\}`)
-	variable  = regexp.MustCompile(`^\s*([A-Za-z][A-Za-z0-9_-]{0,63})\s*(?::-(.*))?$`)
-	varName   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,63}$`)
+	referencePattern = regexp.MustCompile(`\$\{([^{}\n]*)\}`)
+	variablePattern  = regexp.MustCompile(`^\s*([A-Za-z][A-Za-z0-9_-]{0,63})\s*(?::-(.*))?$`)
+	varName          = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,63}$`)
 )
 
-// variables replaces every `${name}` by its value, and removes `vars`.
-func (d *decoder) variables(root *node) {
+// substituteVariables replaces every `${name}` by its value, and removes `vars`.
+func (d *decoder) substituteVariables(root *node) {
 	if root.Kind != mapNode {
 		return
 	}
@@ -28,7 +28,7 @@ func (d *decoder) variables(root *node) {
 	}
 	v.walk(root, "")
 	for _, name := range v.names {
-		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.torn && at.File == 0 {
+		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {
 			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)), "write `${"+name+"}` where its value is to stand, or leave it out")
 		}
 	}
@@ -48,7 +48,7 @@ func (v *resolver) declare(n *node) {
 	v.at = map[string]span{}
 	if n.Kind != mapNode && n.Kind != nullNode {
 		v.d.Report(n.At, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", n.Describe()), "for example `vars: {peak: 2000/s}`")
-		v.d.torn = true
+		v.d.incomplete = true
 		return
 	}
 	for _, e := range n.Entries {
@@ -71,7 +71,7 @@ func (v *resolver) declare(n *node) {
 func (v *resolver) walk(n *node, path string) {
 	switch n.Kind {
 	case scalarNode:
-		v.fill(n, path)
+		v.substitute(n, path)
 	case mapNode:
 		for _, e := range n.Entries {
 			v.walk(e.Value, strings.TrimPrefix(path+"."+e.Key, "."))
@@ -83,36 +83,36 @@ func (v *resolver) walk(n *node, path string) {
 	}
 }
 
-// fill replaces the variables in n. If one cannot be resolved, fill reports that once,
+// substitute replaces the variables in n. If one cannot be resolved, fill reports that once,
 // and makes sure that n causes no more messages.
-func (v *resolver) fill(n *node, path string) {
+func (v *resolver) substitute(n *node, path string) {
 	if !strings.Contains(n.Text, "${") {
 		return
 	}
 	v.d.rewritten = true
-	rest := reference.ReplaceAllString(n.Text, "")
+	rest := referencePattern.ReplaceAllString(n.Text, "")
 	if strings.Contains(rest, "${") {
-		v.wrong(n, path, "`${` is not closed", "write `${name}` or `${name:-default}`")
+		v.fail(n, path, "`${` is not closed", "write `${name}` or `${name:-default}`")
 		return
 	}
-	text := reference.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
+	text := referencePattern.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
 	if len(text) > strictyaml.MaxFileSize {
-		v.wrong(n, path, "the value is too long once its variables are written out", "")
+		v.fail(n, path, "the value is too long once its variables are written out", "")
 		return
 	}
 	n.Text = text
 }
 
-func (v *resolver) wrong(n *node, path, message, hint string) {
+func (v *resolver) fail(n *node, path, message, hint string) {
 	v.d.Report(n.At, path, message, hint)
 	v.d.Mute(n)
 }
 
 // value returns the value of one variable.
 func (v *resolver) value(n *node, path, ref string) string {
-	m := variable.FindStringSubmatch(ref[2 : len(ref)-1])
+	m := variablePattern.FindStringSubmatch(ref[2 : len(ref)-1])
 	if m == nil {
-		v.wrong(n, path, fmt.Sprintf("%s is not a variable", quote(ref)), "write `${name}` or `${name:-default}`")
+		v.fail(n, path, fmt.Sprintf("%s is not a variable", quote(ref)), "write `${name}` or `${name:-default}`")
 		return ""
 	}
 	name := m[1]
@@ -122,14 +122,14 @@ func (v *resolver) value(n *node, path, ref string) string {
 	case target == nil && strings.Contains(ref, ":-"):
 		return m[2]
 	case target == nil:
-		v.unknown(n, path, name)
+		v.reportUnknown(n, path, name)
 		return ""
 	case slices.Contains(v.stack, name):
-		v.wrong(n, path, fmt.Sprintf("variable %s is made of itself", quote(name)), "give it a value of its own")
+		v.fail(n, path, fmt.Sprintf("variable %s is made of itself", quote(name)), "give it a value of its own")
 		return ""
 	}
 	v.stack = append(v.stack, name)
-	v.fill(target, "vars."+name)
+	v.substitute(target, "vars."+name)
 	v.stack = v.stack[:len(v.stack)-1]
 	if target.Broken {
 		v.d.Mute(n)
@@ -137,7 +137,7 @@ func (v *resolver) value(n *node, path, ref string) string {
 	return target.Text
 }
 
-func (v *resolver) unknown(n *node, path, name string) {
+func (v *resolver) reportUnknown(n *node, path, name string) {
 	if near := nearest(name, v.names); near != "" {
 		v.used[near] = true
 	}
@@ -145,9 +145,9 @@ func (v *resolver) unknown(n *node, path, name string) {
 	if len(v.names) == 0 || nearest(name, v.names) == "" {
 		hint = "declare it: `vars: {" + name + ": …}`, or give a default: `${" + name + ":-…}`"
 	}
-	if v.d.torn {
+	if v.d.incomplete {
 		v.d.Mute(n)
 		return
 	}
-	v.wrong(n, path, fmt.Sprintf("there is no variable %s", quote(name)), hint)
+	v.fail(n, path, fmt.Sprintf("there is no variable %s", quote(name)), hint)
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// warmRate is the highest rate at which WarmUp begins, in messages a second. Nodes whose
+// maxInitialWarmUpRate is the highest rate at which WarmUp begins, in messages a second. Nodes whose
 // code is not compiled yet need most of two processors for it, and so do their compilers.
-const warmRate = 2000.
+const maxInitialWarmUpRate = 2000.
 
 // WarmUp returns the loads that nodes get before a run of p, one after the other, so that they
 // have done before all that the run asks for. Each has a single phase, in which the producer
@@ -17,18 +17,18 @@ const warmRate = 2000.
 func (p *Plan) WarmUp(length time.Duration) []*Plan {
 	full := p.warmUp(length)
 	mean, _ := full.Phases[0].ScalableRates()
-	if mean <= warmRate {
+	if mean <= maxInitialWarmUpRate {
 		return []*Plan{full}
 	}
 	slow := p.warmUp(length)
-	slow.Phases[0].multiply(warmRate / mean)
+	slow.Phases[0].scaleRates(maxInitialWarmUpRate / mean)
 	return []*Plan{slow, full}
 }
 
 func (p *Plan) warmUp(length time.Duration) *Plan {
 	warm := *p
 	warm.Thresholds = nil
-	warm.Phases = []Phase{{Name: "warm-up", Duration: length, Warmup: true, Arrivals: p.busiest()}}
+	warm.Phases = []Phase{{Name: "warm-up", Duration: length, Warmup: true, Arrivals: p.busiestArrivals()}}
 	warm.Consumers = slices.Clone(p.Consumers)
 	for i := range warm.Consumers {
 		c := &warm.Consumers[i]
@@ -38,9 +38,9 @@ func (p *Plan) warmUp(length time.Duration) *Plan {
 	return &warm
 }
 
-// busiest returns the arrivals of each producer group at the mean rate of its busiest
+// busiestArrivals returns the arrivals of each producer group at the mean rate of its busiest
 // phase. A group that has only closed loops keeps the first one.
-func (p *Plan) busiest() []Arrivals {
+func (p *Plan) busiestArrivals() []Arrivals {
 	var all []Arrivals
 	for _, ph := range p.Phases {
 		for _, a := range ph.Arrivals {
@@ -59,8 +59,8 @@ func (p *Plan) busiest() []Arrivals {
 	return all
 }
 
-// multiply changes all rates of the phase.
-func (ph *Phase) multiply(factor float64) {
+// scaleRates changes all rates of the phase.
+func (ph *Phase) scaleRates(factor float64) {
 	for _, a := range ph.Arrivals {
 		for k := range a.Rate {
 			a.Rate[k].PerSecond *= factor
