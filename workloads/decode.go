@@ -233,24 +233,6 @@ func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimu
 	return v
 }
 
-// format writes a bound of a measure for people.
-func (m measure) format(v float64) string {
-	switch m.name {
-	case sizes.name:
-		return formatSize(v)
-	case times.name:
-		return formatMicros(v)
-	case rates.name:
-		return formatRate(v)
-	case shares.name:
-		return fmt.Sprintf("%g%%", v*100)
-	}
-	if v == math.Trunc(v) {
-		return formatCount(v)
-	}
-	return fmt.Sprintf("%g", v)
-}
-
 // integer is quantity for whole numbers without a unit.
 func (o *object) integer(key string, def, minimum, maximum int) int {
 	v := o.quantity(key, numbers, float64(def), float64(minimum), float64(maximum))

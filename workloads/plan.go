@@ -316,3 +316,12 @@ type Limits struct {
 	DropShare   float64       // share of dropped arrivals above which the run is invalid
 	Interval    time.Duration // time between points of the timeline and of the histogram logs
 }
+
+// Duration returns how long the phases take, a drain phase at its longest.
+func (p *Plan) Duration() time.Duration {
+	var total time.Duration
+	for _, phase := range p.Phases {
+		total += phase.Duration
+	}
+	return total
+}

@@ -197,3 +197,52 @@ func plural(n int, noun string) string {
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }
+
+// format writes a bound of a measure for people.
+func (m measure) format(v float64) string {
+	switch m.name {
+	case sizes.name:
+		return formatSize(v)
+	case times.name:
+		return formatMicros(v)
+	case rates.name:
+		return formatRate(v)
+	case shares.name:
+		return fmt.Sprintf("%g%%", v*100)
+	}
+	if v == math.Trunc(v) {
+		return formatCount(v)
+	}
+	return fmt.Sprintf("%g", v)
+}
+
+func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+
+func formatPercent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }
+
+// ParseRate parses a rate, "200k/s", and returns messages per second.
+func ParseRate(text string) (float64, error) { return parseQuantity(rates, text) }
+
+// ParseShare parses a share, "5%", and returns it as part of one.
+func ParseShare(text string) (float64, error) { return parseQuantity(shares, text) }
+
+// ParseTime parses a time that may be long, "30m" or "3d", and returns seconds.
+func ParseTime(text string) (float64, error) {
+	long := times
+	long.units = append(slices.Clip(long.units), unit{"d", 86400e6, []string{"day", "days"}})
+	long.example = "`30m`, `72h` or `3d`"
+	micros, err := parseQuantity(long, text)
+	return micros / 1e6, err
+}
+
+func parseQuantity(m measure, text string) (float64, error) {
+	v, err := m.parse(text)
+	if err != nil {
+		return 0, errorWithHint(err.message, err.hint)
+	}
+	return v, nil
+}
+
+func errorWithHint(message, hint string) error {
+	return errors.New(strings.TrimSuffix(message+"; "+hint, "; "))
+}

@@ -17,7 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "write what is said now into testdata")
 
-const transcript = "testdata/mistakes.txt"
+const transcript = "testdata/errors.txt"
 
 // TestMistakes replays the transcript: a workload, its --set flags, and what is
 // said about them, word for word.

@@ -1,11 +1,14 @@
 package workloads
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
-	"regexp"
+	"hash/fnv"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 )
 
 // distNames are the distributions, as `distribution` names them.
@@ -150,120 +153,124 @@ func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 	d.Report(at, f.pathTo(high), fmt.Sprintf("%s is greater than %s", quote(low), quote(high)), "samples lie between the two")
 }
 
-// readVariant reads a value that is either the name of a kind or a mapping with `kind`. The
-// schema has a definition for each kind.
-func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
-	names := kinds(key)
-	n := o.value(key)
-	if n == nil {
-		return def, nil
-	}
-	if n.Kind == scalarNode {
-		return o.word(key, def, names...), nil
-	}
-	if n.Kind != mapNode {
-		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
-		return def, nil
-	}
-	ending := strings.ToUpper(key[:1]) + key[1:]
-	var all []string
-	for _, kind := range names {
-		all = append(all, keysOf(kind+ending)...)
-	}
-	if k := n.Get("kind"); k != nil && slices.Contains(names, k.Text) {
-		all = keysOf(k.Text + ending)
-	}
-	all = slices.Clone(all)
-	slices.Sort(all)
-	f := d.objectOf(n, o.pathTo(key), quote(key), slices.Compact(all))
-	if f.required("kind", oneOf(names)) == nil {
-		return def, f
-	}
-	return f.word("kind", def, names...), f
+// timeSampler draws times for one event.
+type timeSampler struct{ *rand.Rand }
+
+func newTimeSampler(seed uint64, path string) timeSampler {
+	h := fnv.New64a()
+	h.Write([]byte(path))
+	return timeSampler{rand.New(rand.NewPCG(seed, h.Sum64()))}
 }
 
-func (d *decoder) readContent(o *object, keys Keys) Content {
-	kind, f := d.readVariant(o, "content", "random")
-	c := Content{Kind: ContentKind(kind)}
-	switch c.Kind {
-	case ContentCompressible:
-		c.Ratio = defaultRatio
-		if f != nil {
-			c.Ratio = f.quantity("ratio", shares, defaultRatio, 0.05, 1)
-		}
-	case ContentJSON:
-		c.Template = defaultTemplate
-		if f != nil && f.has("template") {
-			if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.pathTo("template")) {
-				c.Template = strings.TrimSpace(text)
-			}
-		}
-	case ContentFile:
-		d.readFileContent(o, f, &c)
+// time draws from a distribution of microseconds. Random times are rounded to
+// milliseconds. Values outside the bounds are drawn again; after many attempts the
+// nearest bound is taken.
+func (r timeSampler) time(d Dist) time.Duration {
+	v := r.value(d)
+	if d.Kind == DistFixed || d.Kind == "" {
+		return asDuration(v)
 	}
-	return c
+	for range 1000 {
+		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
+			return asDuration(v).Round(time.Millisecond)
+		}
+		v = r.value(d)
+	}
+	if d.Max > 0 {
+		v = min(v, d.Max)
+	}
+	return asDuration(max(v, d.Min))
 }
 
-// readFileContent reads the file that bodies are cut from.
-func (d *decoder) readFileContent(o, f *object, c *Content) {
-	const hint = "for example `content: {kind: file, path: payload.bin}`"
-	if f == nil {
-		d.Report(o.fields["content"].At, o.pathTo("content"), "`file` needs a `path`", hint)
-		return
+func (r timeSampler) value(d Dist) float64 {
+	switch d.Kind {
+	case DistUniform:
+		return d.A + r.Float64()*(d.B-d.A)
+	case DistExponential:
+		return r.ExpFloat64() * d.A
+	case DistLogNormal:
+		return d.A * math.Exp(r.NormFloat64()*d.B)
+	case DistEmpirical:
+		return r.weighted(d.Values)
 	}
-	if f.required("path", hint) == nil {
-		return
-	}
-	if _, n := f.text("path"); n != nil {
-		c.Data = d.readContentFile(f, n)
-		c.Path = n.Text // as it is in the merged text
-	}
+	return d.A
 }
 
-// Placeholders of a JSON template.
-const (
-	FieldKey      = "{{key}}"
-	FieldSequence = "{{sequence}}"
-	FieldProducer = "{{producer}}"
-	FieldStep     = "{{step}}" // the step of a key's flow
-)
-
-var (
-	placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
-	placeholders       = []string{FieldKey, FieldSequence, FieldProducer, FieldStep}
-)
-
-// checkTemplate reports a template whose messages would not be JSON objects.
-func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bool {
-	before := d.ErrorCount()
-	for _, field := range placeholderPattern.FindAllString(text, -1) {
-		if !slices.Contains(placeholders, field) {
-			d.Report(n.At, path, fmt.Sprintf("the template has no placeholder %s", quote(field)), oneOf(placeholders))
+func (r timeSampler) weighted(values []Weighted) float64 {
+	sum := 0.
+	for _, v := range values {
+		sum += v.Weight
+	}
+	at := r.Float64() * sum
+	for _, v := range values {
+		if at -= v.Weight; at < 0 {
+			return v.Value
 		}
 	}
-	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.incomplete {
-		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
+	if len(values) == 0 {
+		return 0
 	}
-	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.incomplete {
-		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
-	}
-	if d.ErrorCount() > before {
-		return false
-	}
-	filled := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step").Replace(strings.TrimSpace(text))
-	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
-		d.Report(n.At, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
-		return false
-	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal([]byte(filled), &members); err != nil || members == nil {
-		d.Report(n.At, path, fmt.Sprintf("the template is not JSON: %v", err), "for example '"+defaultTemplate+"'")
-		return false
-	}
-	for _, name := range []string{"id", "pad"} {
-		if _, taken := members[name]; taken {
-			d.Report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quote(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
+	return values[len(values)-1].Value
+}
+
+// isDistribution reports whether n is a distribution, and not a mapping from values to
+// shares.
+func isDistribution(n *node) bool {
+	return slices.ContainsFunc(n.Entries, func(e entry) bool {
+		return nearest(e.Key, []string{"distribution"}) != "" || slices.ContainsFunc(distributionKeys, func(t distributionKey) bool { return t.key == e.Key })
+	})
+}
+
+// Mean returns the mean of d, in its own unit.
+func (d Dist) Mean() float64 {
+	switch d.Kind {
+	case DistUniform:
+		return (d.A + d.B) / 2
+	case DistExponential:
+		return d.exponentialMean()
+	case DistLogNormal:
+		return d.logNormalMean()
+	case DistEmpirical:
+		sum, weights := 0., 0.
+		for _, v := range d.Values {
+			sum += v.Value * v.Weight
+			weights += v.Weight
 		}
+		return sum / max(weights, math.SmallestNonzeroFloat64)
 	}
-	return d.ErrorCount() == before
+	return d.A
+}
+
+// exponentialMean returns the mean of the samples between Min and Max. An exponential
+// distribution has no memory: samples above Min exceed it by A on average, less what
+// Max cuts off.
+func (d Dist) exponentialMean() float64 {
+	if d.Max == 0 {
+		return d.Min + d.A
+	}
+	width := d.Max - d.Min
+	if width <= d.A*1e-6 {
+		return d.Min + width/2 // the formula below would lose all digits by rounding
+	}
+	return d.Min + d.A - width/math.Expm1(width/d.A)
+}
+
+// logNormalMean returns the mean of the samples between Min and Max. It uses that a
+// log-normal distribution, weighted by size, is again log-normal, with its logarithm
+// shifted by the variance.
+func (d Dist) logNormalMean() float64 {
+	between := func(moved float64) float64 {
+		below := func(bound float64) float64 {
+			return math.Erfc((moved-math.Log(bound/d.A)/d.B)/math.Sqrt2) / 2
+		}
+		if d.Max == 0 {
+			return 1 - below(d.Min)
+		}
+		return below(d.Max) - below(d.Min)
+	}
+	share := between(0)
+	if !(share > 1e-9) { // hardly any sample is within the bounds: all get the nearest bound
+		return max(d.Min, min(d.A, cmp.Or(d.Max, d.A)))
+	}
+	return d.A * math.Exp(d.B*d.B/2) * between(d.B) / share
 }

@@ -184,3 +184,23 @@ func (d *decoder) enableSQLFilters() {
 		}
 	}
 }
+
+// MinInterval is the shortest limits.interval that a workload may have.
+const MinInterval = 100 * time.Millisecond
+
+func (d *decoder) readLimits(o *object) {
+	d.plan.Limits = Limits{LatenessP99: defaultLateness, DropShare: defaultDropShare, Interval: defaultInterval}
+	n := o.fields["limits"]
+	if n == nil || n.Kind == nullNode {
+		return
+	}
+	if n.Kind == mapNode {
+		n.At = o.keySpans["limits"]
+	}
+	l := d.object(n, "limits", "`limits`", "limits")
+	d.plan.Limits = Limits{
+		LatenessP99: l.duration("lateness", defaultLateness, time.Microsecond, time.Hour),
+		DropShare:   l.quantity("drops", shares, defaultDropShare, 0, 1),
+		Interval:    l.duration("interval", defaultInterval, MinInterval, time.Minute),
+	}
+}
