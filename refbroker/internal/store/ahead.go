@@ -8,33 +8,33 @@ package store
 // the log holds after its end anyway, so that neither readers nor recovery see
 // a difference. Java has warmMapedFileEnable, which writes whole files ahead.
 const (
-	aheadPage  = 4096
-	aheadChunk = 1 << 20   // bytes written ahead at a time
-	aheadLow   = 256 << 10 // when fewer than these are left, the next chunk is written
-	// aheadMost is the most bytes waiting for a flush with which writing ahead pays:
+	preallocPage     = 4096
+	preallocChunk    = 1 << 20   // bytes written ahead at a time
+	preallocLowWater = 256 << 10 // when fewer than these are left, the next chunk is written
+	// preallocMaxDirty is the most bytes waiting for a flush with which writing ahead pays:
 	// with more, the bytes cost more time than the blocks.
-	aheadMost = 192 << 10
+	preallocMaxDirty = 192 << 10
 )
 
-var zeros [aheadChunk]byte
+var zeros [preallocChunk]byte
 
-const aheadFailed = "cannot write ahead in the commit log: flushes will take longer"
+const preallocFailed = "cannot write ahead in the commit log: flushes will take longer"
 
-// writeAhead makes sure that the blocks of f after end, the end of the log, have been
+// preallocate makes sure that the blocks of f after end, the end of the log, have been
 // written. Only the log's writer may call it. A failure harms no record; it is not
 // tried again on this file.
-func (l *commitLog) writeAhead(f *logFile, end int64) {
-	if !l.ahead || end+aheadLow <= f.blocks || end-l.flushed.Load() > aheadMost {
+func (l *commitLog) preallocate(f *segment, end int64) {
+	if !l.preallocEnabled || end+preallocLowWater <= f.preallocatedTo || end-l.flushed.Load() > preallocMaxDirty {
 		return
 	}
-	from := max(f.blocks, (end+aheadPage-1)/aheadPage*aheadPage)
-	to := min(from+aheadChunk, f.end())
+	from := max(f.preallocatedTo, (end+preallocPage-1)/preallocPage*preallocPage)
+	to := min(from+preallocChunk, f.end())
 	if from >= to {
 		return
 	}
-	f.blocks = to
+	f.preallocatedTo = to
 	if _, err := f.file.WriteAt(zeros[:to-from], from-f.base); err != nil {
-		f.blocks = f.end()
-		l.logger.Warn(aheadFailed, "err", err)
+		f.preallocatedTo = f.end()
+		l.logger.Warn(preallocFailed, "err", err)
 	}
 }

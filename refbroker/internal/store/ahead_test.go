@@ -26,7 +26,7 @@ func (a *aheadLog) Enabled(context.Context, slog.Level) bool { return true }
 func (a *aheadLog) WithAttrs([]slog.Attr) slog.Handler       { return a }
 func (a *aheadLog) WithGroup(string) slog.Handler            { return a }
 func (a *aheadLog) Handle(_ context.Context, r slog.Record) error {
-	if r.Message == aheadFailed {
+	if r.Message == preallocFailed {
 		a.failed.Store(true)
 	}
 	return nil
@@ -84,11 +84,11 @@ func TestBlocksAheadOfRecords(t *testing.T) {
 	for _, mode := range []string{SyncFlush, AsyncFlush} {
 		var writes atomic.Int64
 		cfg := smallConfig(storetest.TempDir(t))
-		cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = mode, aheadChunk*5/4
+		cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = mode, preallocChunk*5/4
 		s := open(t, cfg, Options{FS: aheadWrites(&writes, never)})
 		s.put(message("T", 0, "first"))
 		first := (*s.log.files.Load())[0].path
-		if got := blocksOf(t, first); mode == SyncFlush && got < aheadChunk || mode == AsyncFlush && got > 1<<16 {
+		if got := blocksOf(t, first); mode == SyncFlush && got < preallocChunk || mode == AsyncFlush && got > 1<<16 {
 			t.Errorf("%s: %d bytes are allocated for one record", mode, got)
 		}
 		var all sync.WaitGroup

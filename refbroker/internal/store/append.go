@@ -22,11 +22,11 @@ var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, 0, 4<<10)}
 
 type buffer struct{ b []byte }
 
-// pooledMax is the largest buffer that is kept for the next append.
-const pooledMax = 256 << 10
+// maxPooledBuffer is the largest buffer that is kept for the next append.
+const maxPooledBuffer = 256 << 10
 
 func (b *buffer) free() {
-	if cap(b.b) <= pooledMax {
+	if cap(b.b) <= maxPooledBuffer {
 		buffers.Put(b)
 	}
 }
@@ -45,14 +45,14 @@ func (s *Store) Append(m *protocol.Message) PutResult {
 // use m again at once, but must call Settle before it acknowledges the message. What
 // it stages in between is written together.
 func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
-	s.forgetChecksum(m)
-	status := s.check(m)
+	s.removePropCRC(m)
+	status := s.validate(m)
 	var props *offsetProps
 	if status == PutOK {
 		props, status = s.offsetProps(m)
 	}
 	if status != PutOK {
-		return s.refuse(status)
+		return s.reject(status)
 	}
 	buf := buffers.Get().(*buffer)
 	defer buf.free()
@@ -61,10 +61,10 @@ func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 	if props != nil {
 		props.lengthAt = len(buf.b) - len(m.Properties) - 2
 	}
-	if len(buf.b) > max(s.live().MaxMessageSize, int(m.StoreSize))+recordSlack || int64(len(buf.b)+blankSize)+props.atMost() > s.cfg.MappedFileSizeCommitLog {
-		return s.refuse(MessageIllegal)
+	if len(buf.b) > max(s.settings().MaxMessageSize, int(m.StoreSize))+recordSlack || int64(len(buf.b)+blankSize)+props.maxAdded() > s.cfg.MappedFileSizeCommitLog {
+		return s.reject(MessageIllegal)
 	}
-	s.stage(encoded{bytes: buf.b, summed: s.summed(m), props: props}, m, &res)
+	s.stageRecords(encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), props: props}, m, &res)
 	if res.Status == PutOK {
 		m.QueueOffset, m.PhysicalOffset = res.QueueOffset, res.PhysicalOffset
 		m.StoreTimestamp, m.StoreSize = res.StoreTimestamp, res.Size
@@ -76,35 +76,35 @@ func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 // of them, in one file, or none.
 func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	if len(ms) == 0 {
-		return s.refuse(MessageIllegal)
+		return s.reject(MessageIllegal)
 	}
 	buf := buffers.Get().(*buffer)
 	defer buf.free()
 	buf.b = buf.b[:0]
-	e := encoded{starts: make([]int, 0, len(ms))}
+	e := encodedRecords{starts: make([]int, 0, len(ms))}
 	for i := range ms {
 		m := &ms[i]
-		s.forgetChecksum(m)
-		forgetOffsets(m)
-		status := s.check(m)
+		s.removePropCRC(m)
+		removeMultiOffsets(m)
+		status := s.validate(m)
 		likeFirst := m.Topic == ms[0].Topic && m.QueueID == ms[0].QueueID && m.SysFlag == ms[0].SysFlag
 		if status == PutOK && (!likeFirst || claimsInnerBatch(m)) {
 			status = MessageIllegal
 		}
 		if status != PutOK {
-			return s.refuse(status)
+			return s.reject(status)
 		}
 		if i > 0 {
 			e.starts = append(e.starts, len(buf.b))
 		}
-		e.summed = e.summed || s.summed(m)
+		e.hasPropCRC = e.hasPropCRC || s.needsPropCRC(m)
 		s.encode(buf, m, true)
 	}
 	if int64(len(buf.b)+blankSize) > s.cfg.MappedFileSizeCommitLog { // Java acknowledges it and stores nothing
-		return s.refuse(MessageIllegal)
+		return s.reject(MessageIllegal)
 	}
 	e.bytes = buf.b
-	s.stage(e, &ms[0], &res)
+	s.stageRecords(e, &ms[0], &res)
 	if res.Status == PutOK {
 		fillBatch(ms, &res)
 	}
@@ -123,27 +123,27 @@ func fillBatch(ms []protocol.Message, res *PutResult) {
 	}
 }
 
-func (s *Store) refuse(status Status) PutResult {
-	s.refused.Add(1)
+func (s *Store) reject(status Status) PutResult {
+	s.rejected.Add(1)
 	return PutResult{Status: status}
 }
 
-// check applies Java's rules, in its order. A body is checked only once. A message that comes from
+// validate applies Java's rules, in its order. A body is checked only once. A message that comes from
 // the log, as its StoreSize tells, was delayed, say, and would be lost if maxMessageSize was lowered
 // meanwhile.
-func (s *Store) check(m *protocol.Message) Status {
+func (s *Store) validate(m *protocol.Message) Status {
 	limit := protocol.MaxTopicName
 	if strings.HasPrefix(m.Topic, protocol.PrefixRetry) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		limit = maxRetryTopic
 	}
 	switch {
-	case s.CheckWritable() != nil || s.log.mode.Load() != leading:
+	case s.CheckWritable() != nil || s.log.mode.Load() != modeMaster:
 		return ServiceNotAvailable
 	case len(m.Topic) > limit || !IsValidDirName(m.Topic) || m.QueueID < 0:
 		return MessageIllegal
-	case m.StoreSize == 0 && (m.Body == nil || len(m.Body) > s.live().MaxMessageSize):
+	case m.StoreSize == 0 && (m.Body == nil || len(m.Body) > s.settings().MaxMessageSize):
 		return MessageIllegal
-	case len(m.Properties)+s.propertiesTail(m) > protocol.MaxPropertiesLen:
+	case len(m.Properties)+s.propCRCSize(m) > protocol.MaxPropertiesLen:
 		return PropertiesSizeExceeded
 	case s.IsPageCacheBusy():
 		return PageCacheBusy
@@ -154,8 +154,8 @@ func (s *Store) check(m *protocol.Message) Status {
 // IsPageCacheBusy reports whether an append has held the lock for longer than
 // osPageCacheBusyTimeOutMills: the disk cannot keep up.
 func (s *Store) IsPageCacheBusy() bool {
-	since := s.log.locked.Load()
-	return since != 0 && nowMillis()-since > s.live().OSPageCacheBusyTimeOutMills
+	since := s.log.writeStartedAt.Load()
+	return since != 0 && nowMillis()-since > s.settings().OSPageCacheBusyTimeOutMills
 }
 
 // nowMillis is the clock of records: ms since 1970.
@@ -167,26 +167,26 @@ func (s *Store) encode(buf *buffer, m *protocol.Message, whole bool) {
 	if !m.StoreHost.IsValid() {
 		m.StoreHost = s.host
 	}
-	if whole && s.summed(m) {
+	if whole && s.needsPropCRC(m) {
 		buf.b = protocol.AppendMessageCRC(buf.b, m)
 		return
 	}
 	buf.b = protocol.AppendMessage(buf.b, m)
 }
 
-// propertiesTail is how many bytes are stored after the properties of m.
-func (s *Store) propertiesTail(m *protocol.Message) int {
-	if s.summed(m) {
+// propCRCSize is how many bytes are stored after the properties of m.
+func (s *Store) propCRCSize(m *protocol.Message) int {
+	if s.needsPropCRC(m) {
 		return protocol.MessageCRCRoom(m.Properties)
 	}
 	return 0
 }
 
-// summed reports whether a record gets the checksum property: every record with
+// needsPropCRC reports whether a record gets the checksum property: every record with
 // enabledAppendPropCRC, otherwise those with a zero byte in topic or properties.
 // Recovery would take such a zero for a page that never reached the disk, and the
 // checksum of the body does not cover it.
-func (s *Store) summed(m *protocol.Message) bool {
+func (s *Store) needsPropCRC(m *protocol.Message) bool {
 	return s.cfg.EnabledAppendPropCRC || hasZeros(m)
 }
 
@@ -194,34 +194,34 @@ func hasZeros(m *protocol.Message) bool {
 	return strings.IndexByte(m.Properties, 0) >= 0 || strings.IndexByte(m.Topic, 0) >= 0
 }
 
-// forgetChecksum removes the checksum property that a message brings from another
+// removePropCRC removes the checksum property that a message brings from another
 // record.
-func (s *Store) forgetChecksum(m *protocol.Message) {
-	if s.summed(m) && strings.Contains(m.Properties, protocol.PropCRC32) {
+func (s *Store) removePropCRC(m *protocol.Message) {
+	if s.needsPropCRC(m) && strings.Contains(m.Properties, protocol.PropCRC32) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropCRC32)
 	}
 }
 
-// stage gives encoded records their place in the log and in the queue of m.
-func (s *Store) stage(e encoded, m *protocol.Message, res *PutResult) {
+// stageRecords gives encoded records their place in the log and in the queue of m.
+func (s *Store) stageRecords(e encodedRecords, m *protocol.Message, res *PutResult) {
 	kind := m.SysFlag & protocol.SysFlagTransaction
 	plain := kind == 0 || kind == protocol.SysFlagCommit
 	err := errQueueGone
 	for errors.Is(err, errQueueGone) {
 		if e.props != nil {
-			e.props.find(s.queues)
+			e.props.resolveQueues(s.queues)
 		}
 		err = s.log.stage(e, s.queues.get(m.Topic, m.QueueID), plain, res)
 	}
 	if err != nil {
-		s.complain(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(e.bytes))
-		*res = PutResult{Status: failure(err)}
+		s.logAppendError(err, "topic", m.Topic, "queue", m.QueueID, "bytes", len(e.bytes))
+		*res = PutResult{Status: statusForError(err)}
 		return
 	}
 	res.Pending = true
 	if s.syncMode {
 		wait, _ := protocol.Property(m.Properties, protocol.PropWait)
-		res.flush = wait != "false"
+		res.needsFlush = wait != "false"
 	}
 }
 
@@ -232,25 +232,25 @@ func (s *Store) FinishAppend(res *PutResult) {
 	if !res.Pending {
 		return
 	}
-	g := res.group
-	res.group, res.Pending = nil, res.flush
+	g := res.batch
+	res.batch, res.Pending = nil, res.needsFlush
 	if g == nil {
 		return // in memory: that is enough with transientStorePoolEnable
 	}
-	if err := s.log.settle(g); err != nil {
-		s.complain(err, "bytes", res.Size)
-		*res = PutResult{Status: failure(err)}
+	if err := s.log.awaitBatch(g); err != nil {
+		s.logAppendError(err, "bytes", res.Size)
+		*res = PutResult{Status: statusForError(err)}
 	}
 }
 
-// complain logs a failed append, once a second: a full disk fails all of them.
-func (s *Store) complain(err error, about ...any) {
-	s.failedAppend.Do(func() { s.logger.Error("append failed", append(about, "err", err)...) })
+// logAppendError logs a failed append, once a second: a full disk fails all of them.
+func (s *Store) logAppendError(err error, about ...any) {
+	s.appendErrorLog.Do(func() { s.logger.Error("append failed", append(about, "err", err)...) })
 }
 
-// failure is the status of an append that could not be written.
-func failure(err error) Status {
-	var noFile errNoFile
+// statusForError is the status of an append that could not be written.
+func statusForError(err error) Status {
+	var noFile createFileError
 	switch {
 	case errors.Is(err, ErrClosed), errors.Is(err, ErrSlave), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return ServiceNotAvailable
@@ -268,5 +268,5 @@ func (s *Store) AwaitFlush(end int64, w Waiter) {
 		w.Stored(PutOK)
 		return
 	}
-	s.flush.await(end, w)
+	s.flusher.await(end, w)
 }

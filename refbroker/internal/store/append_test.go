@@ -116,12 +116,12 @@ func TestRecordKeepsItsFields(t *testing.T) {
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
-	s.log.locked.Store(time.Now().UnixMilli() - 200_000)
+	s.log.writeStartedAt.Store(time.Now().UnixMilli() - 200_000)
 	equal(t, s.Append(message("T", 0, "x")).Status, PageCacheBusy)
 	if ms := s.Stats().PutLockMillis; ms < 200_000 || ms > 260_000 {
 		t.Errorf("lock is held for %d ms", ms)
 	}
-	s.log.locked.Store(0)
+	s.log.writeStartedAt.Store(0)
 	equal(t, s.Append(message("T", 0, "x")).Status, PutOK)
 }
 

@@ -79,14 +79,14 @@ func BenchmarkAppend(b *testing.B) {
 // BenchmarkDispatch measures dispatch of a log that is already there.
 func BenchmarkDispatch(b *testing.B) {
 	s := benchStore(b, AsyncFlush)
-	s.dispatch.mu.Lock()
+	s.dispatcher.mu.Lock()
 	for i := range b.N {
 		s.Append(benchMessage(i % 8))
 	}
 	b.ResetTimer()
 	b.ReportAllocs()
-	s.dispatch.mu.Unlock()
-	for s.dispatch.at.Load() < s.log.wrote.Load() {
+	s.dispatcher.mu.Unlock()
+	for s.dispatcher.offset.Load() < s.log.writeOffset.Load() {
 		time.Sleep(10 * time.Microsecond)
 	}
 }
@@ -98,7 +98,7 @@ func BenchmarkGet(b *testing.B) {
 	for range 10_000 {
 		s.Append(benchMessage(0))
 	}
-	for s.dispatch.at.Load() < s.log.wrote.Load() {
+	for s.dispatcher.offset.Load() < s.log.writeOffset.Load() {
 		time.Sleep(time.Millisecond)
 	}
 	b.Run("new", func(b *testing.B) { s.benchGet(b) })
@@ -132,7 +132,7 @@ func BenchmarkFlushIdle(b *testing.B) {
 	cfg.StorePathRootDir = b.TempDir()
 	t := newQueueTable(&cfg, vfs.OS, nil)
 	for i := range 400_000 {
-		t.make(simpleQueue, fmt.Sprint("topic-", i/8), int32(i%8)).end.Store(10)
+		t.create(simpleQueue, fmt.Sprint("topic-", i/8), int32(i%8)).end.Store(10)
 	}
 	for b.Loop() {
 		if err := t.sync(cfg.FlushConsumeQueueLeastPages); err != nil {

@@ -1,10 +1,10 @@
 package store
 
 // MinPhysical returns where the commit log begins.
-func (s *Store) MinPhysical() int64 { return s.log.min() }
+func (s *Store) MinPhysical() int64 { return s.log.minOffset() }
 
 // MaxPhysical returns where the commit log ends.
-func (s *Store) MaxPhysical() int64 { return s.log.wrote.Load() }
+func (s *Store) MaxPhysical() int64 { return s.log.writeOffset.Load() }
 
 // LastStoreTime returns the store time of the last message that was appended or
 // recovered, ms.

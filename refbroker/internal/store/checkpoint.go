@@ -36,66 +36,66 @@ const (
 // checkpointMargin is what Java takes off the times, in ms.
 const checkpointMargin = 3000
 
-type checkpointTimes struct {
-	physic, logics, index          int64
+type checkpointData struct {
+	logTime, queueTime, indexTime  int64
 	masterFlushed, confirmPhysical int64
-	log, units                     int64 // log and units are durable up to these offsets; or unknownOffset
+	logOffset, queueOffset         int64 // log and units are durable up to these offsets; or unknownOffset
 }
 
 // unknownOffset stands for the offsets that a checkpoint written by a Java broker
 // lacks.
 const unknownOffset = -1
 
-// durable is the offset up to which log, units and index are durable, or
+// durableOffset is the offset up to which log, units and index are durable, or
 // unknownOffset.
-func (t checkpointTimes) durable() int64 { return min(t.log, t.units) }
+func (t checkpointData) durableOffset() int64 { return min(t.logOffset, t.queueOffset) }
 
-// cut takes back what the checkpoint vouches for past the end of the log, and past
+// clampOffsets takes back what the checkpoint vouches for past the end of the log, and past
 // the end of what is dispatched.
-func (t *checkpointTimes) cut(log, units int64) {
-	t.log, t.units = min(t.log, log), min(t.units, units)
+func (t *checkpointData) clampOffsets(log, units int64) {
+	t.logOffset, t.queueOffset = min(t.logOffset, log), min(t.queueOffset, units)
 }
 
-func (t *checkpointTimes) encode() []byte {
+func (t *checkpointData) encode() []byte {
 	b := make([]byte, offsetsAt+offsetsSize)
 	for i, p := range t.fields() {
 		binary.BigEndian.PutUint64(b[8*i:], uint64(*p))
 	}
-	if t.durable() == unknownOffset {
+	if t.durableOffset() == unknownOffset {
 		return b
 	}
 	ours := b[offsetsAt:]
-	for i, v := range []int64{t.physic, t.logics, t.log, t.units} {
+	for i, v := range []int64{t.logTime, t.queueTime, t.logOffset, t.queueOffset} {
 		binary.BigEndian.PutUint64(ours[8*i:], uint64(v))
 	}
 	binary.BigEndian.PutUint32(ours[32:], crc32.ChecksumIEEE(ours[:32]))
 	return b
 }
 
-func (t *checkpointTimes) decode(b []byte) {
+func (t *checkpointData) decode(b []byte) {
 	for i, p := range t.fields() {
 		*p = int64(binary.BigEndian.Uint64(b[8*i:]))
 	}
-	t.log, t.units = unknownOffset, unknownOffset
+	t.logOffset, t.queueOffset = unknownOffset, unknownOffset
 	ours := b[offsetsAt:]
 	if bytes.Equal(ours[:16], b[:16]) && binary.BigEndian.Uint32(ours[32:]) == crc32.ChecksumIEEE(ours[:32]) {
-		t.log, t.units = int64(binary.BigEndian.Uint64(ours[16:])), int64(binary.BigEndian.Uint64(ours[24:]))
+		t.logOffset, t.queueOffset = int64(binary.BigEndian.Uint64(ours[16:])), int64(binary.BigEndian.Uint64(ours[24:]))
 	}
 }
 
-// start is the store time from which on recovery has to replay, in ms, if no offset is known.
-func (t checkpointTimes) start() int64 {
-	return max(0, min(t.physic, t.logics)-checkpointMargin)
+// replayStartTime is the store time from which on recovery has to replay, in ms, if no offset is known.
+func (t checkpointData) replayStartTime() int64 {
+	return max(0, min(t.logTime, t.queueTime)-checkpointMargin)
 }
 
 type checkpoint struct {
 	file vfs.File
 
-	mu    sync.Mutex
-	times checkpointTimes
+	mu   sync.Mutex
+	data checkpointData
 
-	writing sync.Mutex       // apart from mu: whoever acknowledges messages does not wait for the disk here
-	written *checkpointTimes // nil: what was read may be in the page cache only, from a killed process
+	writing sync.Mutex      // apart from mu: whoever acknowledges messages does not wait for the disk here
+	written *checkpointData // nil: what was read may be in the page cache only, from a killed process
 }
 
 func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
@@ -124,25 +124,25 @@ func (c *checkpoint) read() error {
 	if err := vfs.ReadFull(c.file, b[:], 0); err != nil {
 		return err
 	}
-	c.times.decode(b[:])
+	c.data.decode(b[:])
 	return nil
 }
 
-func (t *checkpointTimes) fields() [5]*int64 {
-	return [5]*int64{&t.physic, &t.logics, &t.index, &t.masterFlushed, &t.confirmPhysical}
+func (t *checkpointData) fields() [5]*int64 {
+	return [5]*int64{&t.logTime, &t.queueTime, &t.indexTime, &t.masterFlushed, &t.confirmPhysical}
 }
 
 // current returns the times as they are in memory.
-func (c *checkpoint) current() checkpointTimes {
+func (c *checkpoint) current() checkpointData {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.times
+	return c.data
 }
 
 // update changes the times; write brings them to disk.
-func (c *checkpoint) update(f func(*checkpointTimes)) {
+func (c *checkpoint) update(f func(*checkpointData)) {
 	c.mu.Lock()
-	f(&c.times)
+	f(&c.data)
 	c.mu.Unlock()
 }
 

@@ -30,21 +30,21 @@ import (
 // destroyMapedFileIntervalForcibly, a warning is logged every
 // redeleteHangedFileInterval, because its space is not free yet.
 type cleaner struct {
-	s       *Store
-	expired func(int64)
-	now     func() time.Time
-	after   time.Duration // from Start to the first run
-	manual  atomic.Int32  // how many more runs delete expired files at any hour
+	s              *Store
+	onExpired      func(int64)
+	now            func() time.Time
+	firstDelay     time.Duration // from Start to the first run
+	manualRunsLeft atomic.Int32  // how many more runs delete expired files at any hour
 
-	mu     sync.Mutex // one run
-	before int64      // where the log began at the last look at queues and index
-	held   []heldFile
-	asked  time.Time // when held was looked at
+	mu            sync.Mutex // one run
+	lastLogMin    int64      // where the log began at the last look at queues and index
+	held          []heldFile
+	lastHeldCheck time.Time // when held was looked at
 }
 
 // heldFile is a file that was removed while somebody read it.
 type heldFile struct {
-	file  *logFile
+	file  *segment
 	since time.Time
 }
 
@@ -55,73 +55,73 @@ const manualRuns = 20
 const defaultCleanAfter = time.Minute
 
 func newCleaner(s *Store, opt Options) *cleaner {
-	return &cleaner{s: s, expired: opt.OnExpired, now: time.Now, after: cmp.Or(opt.FirstCleanDelay, defaultCleanAfter)}
+	return &cleaner{s: s, onExpired: opt.OnExpired, now: time.Now, firstDelay: cmp.Or(opt.FirstCleanDelay, defaultCleanAfter)}
 }
 
 // run cleans until ctx is done.
 func (c *cleaner) run(ctx context.Context) {
-	for delay := c.after; task.Sleep(ctx.Done(), delay); delay = ms(max(c.s.live().CleanResourceInterval, 1)) {
-		c.clean(ctx)
+	for delay := c.firstDelay; task.Sleep(ctx.Done(), delay); delay = ms(max(c.s.settings().CleanResourceInterval, 1)) {
+		c.runOnce(ctx)
 	}
 }
 
-// clean is one run.
-func (c *cleaner) clean(ctx context.Context) {
+// runOnce is one run.
+func (c *cleaner) runOnce(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cfg := c.s.live()
+	cfg := c.s.settings()
 	c.cleanLog(ctx, cfg)
-	c.cleanDerived(ctx, cfg)
-	c.complain(cfg)
+	c.cleanQueuesAndIndex(ctx, cfg)
+	c.warnHeldFiles(cfg)
 }
 
 func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
-	rules, state := cfg.diskRules(), c.look()
+	rules, state := cfg.diskRules(), c.readDiskState()
 	p := rules.plan(&state)
 	c.s.log.paths.full.Store(&p.fullPaths)
 	c.s.setDiskFull(p.full, p.reason)
 	if state.manual {
-		c.manual.Add(-1)
+		c.manualRunsLeft.Add(-1)
 	}
 	deleted := 0
 	for ; deleted < p.expire; deleted++ {
 		if deleted > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteCommitLogFilesInterval)) {
 			return
 		}
-		if err := c.removeFirst(p.reason); err != nil {
+		if err := c.removeOldestSegment(p.reason); err != nil {
 			c.s.logger.Error("a commit log file that expired cannot be deleted", "err", err)
 			break
 		}
 	}
-	c.s.dropOldCuts(cutAge(cfg, &p))
-	if deleted == 0 && p.space {
+	c.s.deleteOldTails(truncatedRetention(cfg, &p))
+	if deleted == 0 && p.lowSpace {
 		c.s.logger.Warn("disk space is short and no commit log file may be deleted", "because", p.reason)
 	}
-	if deleted > 0 && c.expired != nil {
-		c.expired(c.s.log.min())
+	if deleted > 0 && c.onExpired != nil {
+		c.onExpired(c.s.log.minOffset())
 	}
 }
 
-// cutAge is how long bytes that were cut off the log are kept: as long as log files,
+// truncatedRetention is how long bytes that were cut off the log are kept: as long as log files,
 // and not at all where those are deleted at any age.
-func cutAge(cfg *Config, p *diskPlan) time.Duration {
-	if p.atOnce {
+func truncatedRetention(cfg *Config, p *diskPlan) time.Duration {
+	if p.ignoreAge {
 		return 1
 	}
 	return max(cfg.reserved(), 1)
 }
 
-// look gathers what the plan depends on.
-func (c *cleaner) look() diskState {
+// readDiskState gathers what the plan depends on.
+func (c *cleaner) readDiskState() diskState {
 	s := c.s
 	state := diskState{
-		now: c.now(), log: s.logUse(), queues: s.ratio(s.queues.dir(simpleQueue)),
-		manual: c.manual.Load() > 0, full: s.diskFull.Load() != nil,
+		now: c.now(), log: s.logUsage(), queues: s.usedRatioOf(s.queues.dir(simpleQueue)),
+		manual: c.manualRunsLeft.Load() > 0, full: s.diskFull.Load() != nil,
 	}
-	if cfg := c.s.live(); cfg.ReplicasPerDiskPartition > 1 {
-		state.stored, state.partition = s.storedBytes(), s.partition(state.log)
+	if cfg := c.s.settings(); cfg.ReplicasPerDiskPartition > 1 {
+		state.stored, state.partition = s.storedBytes(), s.partitionSize(state.log)
 	}
-	safe, needed := min(s.dispatch.at.Load(), s.log.flushed.Load()), s.compacts.needs()
+	safe, needed := min(s.dispatcher.offset.Load(), s.log.flushed.Load()), s.compaction.minNeededOffset()
 	files := *s.log.files.Load()
 	for i := 0; i+1 < len(files) && files[i].end() <= safe; i++ {
 		age := time.Duration(math.MaxInt64)
@@ -135,7 +135,7 @@ func (c *cleaner) look() diskState {
 			age = state.now.Sub(info.ModTime())
 		}
 		if files[i].end() > needed {
-			if i == 0 && age > compactionPatience {
+			if i == 0 && age > maxCompactionHold {
 				state.ages = append(state.ages, -1) // it goes only where age does not matter
 			}
 			return state
@@ -145,9 +145,9 @@ func (c *cleaner) look() diskState {
 	return state
 }
 
-// compactionPatience is how long a file of the log stays for compaction even if the disk is
+// maxCompactionHold is how long a file of the log stays for compaction even if the disk is
 // nearly full. If compaction is stuck for longer, one topic must not stop all others.
-const compactionPatience = 10 * time.Minute
+const maxCompactionHold = 10 * time.Minute
 
 // storedBytes is the size of all files of log, consume queues and index.
 func (s *Store) storedBytes() int64 {
@@ -161,8 +161,8 @@ func (s *Store) storedBytes() int64 {
 	return n
 }
 
-// partition is the size of the partition of the least used path.
-func (s *Store) partition(log []pathUse) int64 {
+// partitionSize is the size of the partition of the least used path.
+func (s *Store) partitionSize(log []pathUsage) int64 {
 	u, err := s.fs.Usage(leastUsed(log).path)
 	if err != nil {
 		return 0
@@ -170,8 +170,8 @@ func (s *Store) partition(log []pathUse) int64 {
 	return u.Used + u.Available
 }
 
-// removeFirst deletes the oldest file of the log.
-func (c *cleaner) removeFirst(reason string) error {
+// removeOldestSegment deletes the oldest file of the log.
+func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
 	f := (*log.files.Load())[0]
 	if err := log.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -191,23 +191,23 @@ func (c *cleaner) removeFirst(reason string) error {
 	return err
 }
 
-// cleanDerived deletes the files of consume queues and index that refer only to
+// cleanQueuesAndIndex deletes the files of consume queues and index that refer only to
 // expired parts of the log.
-func (c *cleaner) cleanDerived(ctx context.Context, cfg *Config) {
-	s, start := c.s, c.s.log.min()
-	if start <= c.before {
+func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
+	s, start := c.s, c.s.log.minOffset()
+	if start <= c.lastLogMin {
 		return
 	}
-	c.before = start
+	c.lastLogMin = start
 	for _, q := range s.queues.all() {
 		n, err := s.expireQueue(q, start)
-		if errors.Is(err, errInsists) { // it deletes them itself, and waits for more of the log to be deleted
-			c.before = 0
+		if errors.Is(err, errDispatchBlocked) { // it deletes them itself, and waits for more of the log to be deleted
+			c.lastLogMin = 0
 			return
 		}
 		if err != nil {
-			s.warn(fmt.Errorf("delete expired consume queue files: %w", err))
-			c.before = 0 // again at the next run
+			s.logRetryable(fmt.Errorf("delete expired consume queue files: %w", err))
+			c.lastLogMin = 0 // again at the next run
 			continue
 		}
 		if n > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteConsumeQueueFilesInterval)) {
@@ -216,19 +216,19 @@ func (c *cleaner) cleanDerived(ctx context.Context, cfg *Config) {
 	}
 	if s.index != nil {
 		if err := s.expireIndex(start); err != nil {
-			s.warn(fmt.Errorf("delete expired index files: %w", err))
-			c.before = 0
+			s.logRetryable(fmt.Errorf("delete expired index files: %w", err))
+			c.lastLogMin = 0
 		}
 	}
 }
 
-// complain tells of files that were removed long ago and are still read.
-func (c *cleaner) complain(cfg *Config) {
+// warnHeldFiles tells of files that were removed long ago and are still read.
+func (c *cleaner) warnHeldFiles(cfg *Config) {
 	now := c.now()
-	if now.Sub(c.asked) < ms(cfg.RedeleteHangedFileInterval) {
+	if now.Sub(c.lastHeldCheck) < ms(cfg.RedeleteHangedFileInterval) {
 		return
 	}
-	c.asked = now
+	c.lastHeldCheck = now
 	c.held = slices.DeleteFunc(c.held, func(h heldFile) bool { return h.file.refs.Load() <= 0 })
 	for _, h := range c.held {
 		if age := now.Sub(h.since); age >= ms(cfg.DestroyMapedFileIntervalForcibly) {
@@ -253,13 +253,13 @@ func (s *Store) setDiskFull(full bool, reason string) {
 }
 
 // DeleteExpired has the next runs of the cleaner delete expired log files at any hour.
-func (s *Store) DeleteExpired() { s.clean.manual.Store(manualRuns) }
+func (s *Store) DeleteExpired() { s.cleaner.manualRunsLeft.Store(manualRuns) }
 
 // DeleteExpiredQueues removes the queues whose records have all expired, except those
 // of topics for which keep returns true, and compacted ones. A removed queue starts at
 // offset 0 again, as in Java. It has no message before gone was told, which must be quick.
 func (s *Store) DeleteExpiredQueues(keep func(topic string) bool, gone func(topic string, queue int32)) error {
-	start := s.log.min()
+	start := s.log.minOffset()
 	for _, q := range s.queues.all() {
 		if keep(q.topic) {
 			continue
@@ -272,9 +272,9 @@ func (s *Store) DeleteExpiredQueues(keep func(topic string) bool, gone func(topi
 }
 
 func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int32)) error {
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
-	if q.maxPhys == 0 || q.maxPhys >= start || q.kept.Load() != nil || !s.dropQueue(q) {
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
+	if q.maxPhys == 0 || q.maxPhys >= start || q.compacted.Load() != nil || !s.dropQueue(q) {
 		return nil
 	}
 	gone(q.topic, q.id)
@@ -303,16 +303,16 @@ func (s *Store) dropQueue(q *queue) bool {
 	return true
 }
 
-// errInsists means that dispatch cannot write, and keeps its lock until it can.
-var errInsists = errors.New("dispatch waits for space")
+// errDispatchBlocked means that dispatch cannot write, and keeps its lock until it can.
+var errDispatchBlocked = errors.New("dispatch waits for space")
 
 // expireQueue moves the start of a queue to its first record that the log
 // still has, and deletes the files before it.
 func (s *Store) expireQueue(q *queue, start int64) (int, error) {
-	if !s.dispatch.mu.enter() {
-		return 0, errInsists
+	if !s.dispatcher.mu.lockUnlessBlocked() {
+		return 0, errDispatchBlocked
 	}
-	defer s.dispatch.mu.Unlock()
+	defer s.dispatcher.mu.Unlock()
 	n, err := q.expire(start)
 	if errors.Is(err, errQueueGone) {
 		return 0, nil
@@ -371,9 +371,9 @@ func (q *queue) bytes() int64 {
 }
 
 func (s *Store) expireIndex(start int64) error {
-	if !s.dispatch.mu.enter() {
-		return errInsists
+	if !s.dispatcher.mu.lockUnlessBlocked() {
+		return errDispatchBlocked
 	}
-	defer s.dispatch.mu.Unlock()
+	defer s.dispatcher.mu.Unlock()
 	return s.index.DeleteExpired(start)
 }

@@ -60,7 +60,7 @@ const cleanedMessages = 260
 // flushedAll waits until everything is on disk: what is not is never deleted.
 func (s *testStore) flushedAll() *testStore {
 	s.t.Helper()
-	s.flush.once()
+	s.flusher.flushOnce()
 	equal(s.t, s.Stats().Flushed, s.Stats().CommitLogMax)
 	return s
 }
@@ -93,18 +93,18 @@ func (s *testStore) names(dir string) []string {
 // nothing else; the next start agrees.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
-	var told []int64
-	s, _ := cleanedStore(t, Options{OnExpired: func(start int64) { told = append(told, start) }}, nil)
+	var completed []int64
+	s, _ := cleanedStore(t, Options{OnExpired: func(start int64) { completed = append(completed, start) }}, nil)
 	logs := s.names("commitlog")
 	logs = logs[:len(logs)-1] // the one made ahead
-	s.clean.clean(t.Context())
-	equal(t, len(told), 0)
+	s.cleaner.runOnce(t.Context())
+	equal(t, len(completed), 0)
 
 	s.age(4)
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	start := 4 * s.cfg.MappedFileSizeCommitLog
-	equal(t, told, []int64{start})
+	equal(t, completed, []int64{start})
 	equal(t, s.Stats().CommitLogMin, start)
 	equal(t, s.names("commitlog")[:len(logs)-4], logs[4:])
 	for q := range int32(2) {
@@ -164,12 +164,12 @@ func TestLastFileStays(t *testing.T) {
 	fsys.percent.Store(95)
 	have := len(*s.log.files.Load())
 	for have > 1 {
-		s.clean.clean(t.Context())
+		s.cleaner.runOnce(t.Context())
 		now := len(*s.log.files.Load())
 		equal(t, now, max(have-3, 1))
 		have = now
 	}
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, len(*s.log.files.Load()), 1)
 	for q := range int32(2) {
 		equal(t, len(s.names(fmt.Sprint("consumequeue/T/", q))), 1)
@@ -177,8 +177,8 @@ func TestLastFileStays(t *testing.T) {
 			t.Errorf("queue %d is empty", q)
 		}
 	}
-	if first := s.index.Files()[0]; first.EndPhys < s.log.min() {
-		t.Errorf("the first index file ends at %d, the log begins at %d", first.EndPhys, s.log.min())
+	if first := s.index.Files()[0]; first.EndPhys < s.log.minOffset() {
+		t.Errorf("the first index file ends at %d, the log begins at %d", first.EndPhys, s.log.minOffset())
 	}
 }
 
@@ -192,7 +192,7 @@ func TestFullDiskRefuses(t *testing.T) {
 		status  Status
 	}{{90, PutOK}, {91, ServiceNotAvailable}, {86, ServiceNotAvailable}, {85, PutOK}, {99, ServiceNotAvailable}, {10, PutOK}} {
 		fsys.percent.Store(step.percent)
-		s.clean.clean(t.Context())
+		s.cleaner.runOnce(t.Context())
 		equal(t, s.append(message("T", 0, "x")).Status, step.status)
 		if err := s.CheckWritable(); err != nil && !strings.Contains(err.Error(), fmt.Sprint(step.percent, "% of the partition of the commit log")) && step.percent > 90 {
 			t.Errorf("%d%%: %v", step.percent, err)
@@ -217,14 +217,14 @@ func TestExpiredWhileRead(t *testing.T) {
 	before := slices.Clone(res.Segments[0])
 	s.age(1)
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, exists(t, s.path("commitlog/"+fileName(0))), false)
 	equal(t, res.Segments[0], before)
-	equal(t, len(s.clean.held), 1)
+	equal(t, len(s.cleaner.held), 1)
 	res.Release()
-	s.clean.now = func() time.Time { return time.Now().Add(time.Hour) }
-	s.clean.clean(t.Context())
-	equal(t, len(s.clean.held), 0)
+	s.cleaner.now = func() time.Time { return time.Now().Add(time.Hour) }
+	s.cleaner.runOnce(t.Context())
+	equal(t, len(s.cleaner.held), 0)
 }
 
 // TestNotDispatchedStays: a file that consume queues do not know yet is kept,
@@ -234,8 +234,8 @@ func TestNotDispatchedStays(t *testing.T) {
 	s, fsys := cleanedStore(t, Options{}, nil)
 	fsys.percent.Store(95)
 	s.SetConfirmOffset(0) // or dispatch, if it is still awake, would catch up
-	s.dispatch.at.Store(s.cfg.MappedFileSizeCommitLog + 1)
-	s.clean.clean(t.Context())
+	s.dispatcher.offset.Store(s.cfg.MappedFileSizeCommitLog + 1)
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
 }
 
@@ -245,13 +245,13 @@ func TestManualRuns(t *testing.T) {
 	s, _ := cleanedStore(t, Options{}, nil)
 	s.DeleteExpired()
 	for range manualRuns {
-		s.clean.clean(t.Context())
+		s.cleaner.runOnce(t.Context())
 	}
 	s.age(1)
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, 0)
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
 }
 
@@ -272,10 +272,10 @@ func TestUndeletable(t *testing.T) {
 	s.settled().flushedAll().age(2)
 	failing.Store(true)
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	s.holds(tailMessages)
 	failing.Store(false)
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, 2*s.cfg.MappedFileSizeCommitLog)
 }
 
@@ -285,10 +285,10 @@ func TestSettingsAtRunTime(t *testing.T) {
 	var live Config
 	s, _ := cleanedStore(t, Options{Settings: func() *Config { return &live }}, func(c *Config) { live = *c })
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, 0)
 	live.FileReservedTime = 0
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	if s.Stats().CommitLogMin == 0 {
 		t.Error("fileReservedTime=0 deletes nothing")
 	}
@@ -383,7 +383,7 @@ func TestDeleteExpiredQueues(t *testing.T) {
 	equal(t, s.DeleteExpiredQueues(keep, note), nil)
 	equal(t, s.Topics(), []string{"Old", "System", "T"})
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.DeleteExpiredQueues(keep, note), nil)
 	equal(t, s.Topics(), []string{"System", "T"})
 	equal(t, gone, []string{"Old0"})
@@ -402,7 +402,7 @@ func TestDeletedByHand(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
 }
 
@@ -434,7 +434,7 @@ func TestFullQueueDisk(t *testing.T) {
 	s.age(8)
 	for range 8 { // the first files of the log free none of a queue
 		s.DeleteExpired()
-		s.clean.clean(t.Context())
+		s.cleaner.runOnce(t.Context())
 	}
 	s.settled()
 	equal(t, full.Load(), false)
@@ -447,8 +447,8 @@ func TestRoundLock(t *testing.T) {
 	l.Lock()
 	ctx, cancel := context.WithCancel(t.Context())
 	held := make(chan bool)
-	go func() { held <- l.hold(ctx, time.Hour) }()
-	if l.enter() {
+	go func() { held <- l.rejectFor(ctx, time.Hour) }()
+	if l.lockUnlessBlocked() {
 		t.Error("two have the lock")
 	}
 	cancel()
@@ -456,7 +456,7 @@ func TestRoundLock(t *testing.T) {
 		t.Error("the pause is over before its time")
 	}
 	l.Unlock()
-	if !l.enter() {
+	if !l.lockUnlessBlocked() {
 		t.Error("nobody has the lock, but it cannot be had")
 	}
 }

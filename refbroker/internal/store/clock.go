@@ -10,11 +10,11 @@ import "time"
 // ClockSlack is how far store times may be ahead of the clock.
 const ClockSlack = time.Second
 
-// storeAt returns the store time of the next record, ms. mu is held.
-func (l *commitLog) storeAt(now time.Time) int64 {
+// nextStoreTime returns the store time of the next record, ms. mu is held.
+func (l *commitLog) nextStoreTime(now time.Time) int64 {
 	t := now.UnixMilli()
 	if l.storeTime-t > ClockSlack.Milliseconds() {
-		l.logger.Warn("the clock was set back, and store times with it", "offset", l.staged, "from", timeText(l.storeTime), "to", timeText(t))
+		l.logger.Warn("the clock was set back, and store times with it", "offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
 		return t
 	}
 	return max(l.storeTime, t)

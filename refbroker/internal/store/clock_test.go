@@ -50,7 +50,7 @@ func TestClockIsSetBack(t *testing.T) {
 	stored(0)
 	s.flushedAll() // Flush may return before the flusher has told the checkpoint
 	s.flushQueues(true)
-	equal(t, s.times.current().physic, began.UnixMilli())
+	equal(t, s.checkpoint.current().logTime, began.UnixMilli())
 	log := s.logBytes()
 	must(t, s.Close())
 	s = store(-time.Hour)
@@ -62,14 +62,14 @@ func TestClockIsSetBack(t *testing.T) {
 	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), log))
 	s.settled()
-	s.becomes(func() bool { return s.log.wroteTime.Load() == began.UnixMilli() }) // a copy learns it after dispatch has moved
-	equal(t, s.flushedAll().times.current().physic, began.UnixMilli())
+	s.becomes(func() bool { return s.log.writeTime.Load() == began.UnixMilli() }) // a copy learns it after dispatch has moved
+	equal(t, s.flushedAll().checkpoint.current().logTime, began.UnixMilli())
 	must(t, s.BecomeMaster(context.Background(), justLead))
 	stored(-time.Minute)
 	must(t, s.Close())
 	b := disk.Files()["/store/checkpoint"]
 	if at := int64(binary.BigEndian.Uint64(b)); at > began.UnixMilli() {
-		t.Errorf("the checkpoint vouches for what is stored until %s", timeText(at))
+		t.Errorf("the checkpoint vouches for what is stored until %s", formatMillis(at))
 	}
 }
 
@@ -83,7 +83,7 @@ func TestKeysAfterTheClockWasWrong(t *testing.T) {
 		s.log.clock = func() time.Time { return now.Add(ahead) }
 		s.put(message("T", 0, "x", protocol.PropKeys, fmt.Sprint("k", i)))
 	}
-	s.dispatch.drain(context.Background())
+	s.dispatcher.drain(context.Background())
 	found := 0
 	s.QueryKeys("T", "k0", 10, now.Add(-11*time.Minute).UnixMilli(), now.UnixMilli(), func([]byte) { found++ })
 	equal(t, found, 1)
@@ -107,14 +107,14 @@ func TestUnitsAreVouchedForWhenWritten(t *testing.T) {
 	cancel()
 	vouched := func() int64 {
 		(&testStore{s, t}).put(message("T", 0, "x"))
-		s.dispatch.round(stopped)
+		s.dispatcher.runRound(stopped)
 		s.flushQueues(true)
-		return s.times.current().logics
+		return s.checkpoint.current().queueTime
 	}
 	if vouched() == 0 {
 		t.Error("the checkpoint does not go on")
 	}
-	before := s.times.current().logics
+	before := s.checkpoint.current().queueTime
 	s.log.clock = func() time.Time { return time.Now().Add(time.Minute) }
 	full.Store(true)
 	equal(t, vouched(), before)

@@ -28,6 +28,6 @@ func TestCold(t *testing.T) {
 	s.cfg.TimerColdDataCheckIntervalMs = 3_600_000
 	must(t, disk.Evict(file, 0, 4096))
 	cold(false, true, false, false)
-	s.hot = end
+	s.hotBytes = end
 	cold(false, false, false, false)
 }

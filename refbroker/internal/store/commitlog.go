@@ -25,41 +25,41 @@ const blankSize = 8
 //   - files is replaced, never changed in place;
 //   - a file's mapping lives as long as somebody holds a reference.
 type commitLog struct {
-	fs       vfs.FS
-	logger   *slog.Logger
-	paths    *logPaths
-	fileSize int64
-	failed   func(error) // a sync failed: nothing may be believed any more
+	fs          vfs.FS
+	logger      *slog.Logger
+	paths       *logPaths
+	fileSize    int64
+	onSyncError func(error) // a sync failed: nothing may be believed any more
 
-	files     atomic.Pointer[[]*logFile] // by offset, without gaps
-	wrote     atomic.Int64               // end of the last record that was written
-	wroteTime atomic.Int64               // its store time; moves after wrote
-	flushed   atomic.Int64               // the log is durable up to here
-	locked    atomic.Int64               // since when a write is under way, ms since 1970, 0 when none is
-	written   func()                     // wrote has moved
-	clock     func() time.Time
-	mode      atomic.Int32 // leading, draining or copying, see replica.go; changes with mu held
+	files          atomic.Pointer[[]*segment] // by offset, without gaps
+	writeOffset    atomic.Int64               // end of the last record that was written
+	writeTime      atomic.Int64               // its store time; moves after wrote
+	flushed        atomic.Int64               // the log is durable up to here
+	writeStartedAt atomic.Int64               // since when a write is under way, ms since 1970, 0 when none is
+	onWrite        func()                     // wrote has moved
+	clock          func() time.Time
+	mode           atomic.Int32 // leading, draining or copying, see replica.go; changes with mu held
 
-	syncing   sync.Mutex // held while the log is flushed or shortened
-	mu        sync.Mutex
-	turn      sync.Cond // a write is over
-	closed    bool
-	records   boundary // of the master's bytes, while copying
-	staged    int64    // end of the last record that has its place, see group.go
-	storeTime int64    // of that record
-	pending   []*group
-	writing   bool
-	drains    int // how many wait until nothing is staged
-	free      []*group
-	keepFree  int
-	ahead     bool  // blocks are written ahead of the records, see ahead.go
-	pool      *pool // of transientStorePoolEnable, or nil
-	torn      int64 // bytes after wrote that a failed write may have left; only the leader uses it
-	counts    putCounts
-	spare     chan *logFile // the next file, made ahead; nil before start
-	makeSpare chan int64    // asks for the file at an offset
-	asked     bool          // an answer will come on spare
-	stopped   <-chan struct{}
+	syncMu          sync.Mutex // held while the log is flushed or shortened
+	mu              sync.Mutex
+	writeDone       sync.Cond // a write is over
+	closed          bool
+	framing         recordFraming // of the master's bytes, while copying
+	stagedOffset    int64         // end of the last record that has its place, see group.go
+	storeTime       int64         // of that record
+	pending         []*writeBatch
+	writing         bool
+	drains          int // how many wait until nothing is staged
+	free            []*writeBatch
+	maxFree         int
+	preallocEnabled bool           // blocks are written ahead of the records, see ahead.go
+	pool            *transientPool // of transientStorePoolEnable, or nil
+	tornBytes       int64          // bytes after wrote that a failed write may have left; only the leader uses it
+	counts          putCounts
+	spare           chan *segment // the next file, made ahead; nil before start
+	spareRequests   chan int64    // asks for the file at an offset
+	sparePending    bool          // an answer will come on spare
+	stopped         <-chan struct{}
 }
 
 // isEndOfFile reports whether b starts with the blank record that ends a file of the log.
@@ -69,11 +69,11 @@ func isEndOfFile(b []byte) bool {
 
 func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	l := &commitLog{
-		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog, written: func() {}, clock: time.Now,
-		keepFree: freeGroups,
+		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog, onWrite: func() {}, clock: time.Now,
+		maxFree: maxFreeBatches,
 	}
-	l.turn.L = &l.mu
-	l.files.Store(&[]*logFile{})
+	l.writeDone.L = &l.mu
+	l.files.Store(&[]*segment{})
 	return l
 }
 
@@ -89,17 +89,17 @@ func (l *commitLog) load() error {
 	if err != nil {
 		return fmt.Errorf("load commit log: %w", err)
 	}
-	var files []*logFile
+	var files []*segment
 	defer func() { l.files.Store(&files) }() // also after an error, so that close releases them
 	for i, file := range found {
-		var f *logFile
+		var f *segment
 		switch {
 		case file.empty:
-			err = file.wrongSize(0, l.fileSize, "mappedFileSizeCommitLog")
+			err = file.sizeError(0, l.fileSize, "mappedFileSizeCommitLog")
 		case i > 0 && file.base != found[i-1].base+l.fileSize:
-			err = missingBetween(found[i-1], file, l.fileSize)
+			err = gapError(found[i-1], file, l.fileSize)
 		default:
-			f, err = openLogFile(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
+			f, err = openSegment(l.fs, filepath.Dir(file.path), file.base, l.fileSize)
 		}
 		if err != nil {
 			return fmt.Errorf("load commit log: %w", err)
@@ -109,7 +109,7 @@ func (l *commitLog) load() error {
 	return nil
 }
 
-func (l *commitLog) min() int64 {
+func (l *commitLog) minOffset() int64 {
 	if files := *l.files.Load(); len(files) > 0 {
 		return files[0].base
 	}
@@ -117,7 +117,7 @@ func (l *commitLog) min() int64 {
 }
 
 // find returns the file that holds an offset, with a reference for the caller, or nil.
-func (l *commitLog) find(offset int64) *logFile {
+func (l *commitLog) find(offset int64) *segment {
 	files := *l.files.Load()
 	if len(files) == 0 || offset < files[0].base {
 		return nil
@@ -129,49 +129,49 @@ func (l *commitLog) find(offset int64) *logFile {
 	return files[i]
 }
 
-// encoded are records ready for the log except for their offsets and store time.
-type encoded struct {
-	bytes  []byte
-	starts []int        // where each record but the first begins; nil for a single one
-	summed bool         // some records end with a checksum
-	props  *offsetProps // still to be added to a single record; nil for none
+// encodedRecords are records ready for the log except for their offsets and store time.
+type encodedRecords struct {
+	bytes      []byte
+	starts     []int        // where each record but the first begins; nil for a single one
+	hasPropCRC bool         // some records end with a checksum
+	props      *offsetProps // still to be added to a single record; nil for none
 }
 
 // write puts b at an offset of the log. What a failed write may have left is
 // remembered, and zeroed before anything else is written: half a record after a whole
 // one must not come back as a message.
-func (l *commitLog) write(f *logFile, b []byte, at int64) error {
-	if l.torn > 0 {
-		if err := l.mend(f, at); err != nil {
+func (l *commitLog) write(f *segment, b []byte, at int64) error {
+	if l.tornBytes > 0 {
+		if err := l.clearTornWrite(f, at); err != nil {
 			return err
 		}
 	}
 	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
-		l.torn = max(l.torn, int64(len(b)))
-		_ = l.mend(f, at) // or before the next write
+		l.tornBytes = max(l.tornBytes, int64(len(b)))
+		_ = l.clearTornWrite(f, at) // or before the next write
 		return fmt.Errorf("write commit log: %w", err)
 	}
 	return nil
 }
 
-// mend zeroes what a failed write may have left at an offset, durably: a loss of
+// clearTornWrite zeroes what a failed write may have left at an offset, durably: a loss of
 // power must not mix it with the next record there.
-func (l *commitLog) mend(f *logFile, at int64) error {
-	if err := blank(f.file, at-f.base, min(l.torn, f.end()-at)); err != nil {
+func (l *commitLog) clearTornWrite(f *segment, at int64) error {
+	if err := zeroRange(f.file, at-f.base, min(l.tornBytes, f.end()-at)); err != nil {
 		return fmt.Errorf("clear what a failed write left in the commit log: %w", err)
 	}
 	if err := f.file.Sync(); err != nil {
 		err = fmt.Errorf("flush commit log after a failed write: %w", err)
-		l.failed(err)
+		l.onSyncError(err)
 		return err
 	}
-	l.torn = 0
+	l.tornBytes = 0
 	return nil
 }
 
-// blank makes a range read as zeros, if need be by writing them: a message
+// zeroRange makes a range read as zeros, if need be by writing them: a message
 // that was refused must not come back with the next start.
-func blank(f vfs.File, off, n int64) error {
+func zeroRange(f vfs.File, off, n int64) error {
 	err := f.PunchHole(off, n)
 	if err == nil {
 		return nil
@@ -186,32 +186,32 @@ func blank(f vfs.File, off, n int64) error {
 	return nil
 }
 
-func (l *commitLog) add(f *logFile) {
+func (l *commitLog) addSegment(f *segment) {
 	files := *l.files.Load()
 	grown := append(files[:len(files):len(files)], f)
 	l.files.Store(&grown)
-	if l.makeSpare != nil && !l.asked {
-		l.asked = true
-		l.makeSpare <- f.end()
+	if l.spareRequests != nil && !l.sparePending {
+		l.sparePending = true
+		l.spareRequests <- f.end()
 	}
 }
 
-// errNoFile marks that the next file of the log could not be made.
-type errNoFile struct{ error }
+// createFileError marks that the next file of the log could not be made.
+type createFileError struct{ error }
 
-func (e errNoFile) Unwrap() error { return e.error }
+func (e createFileError) Unwrap() error { return e.error }
 
 // nextFile returns the file at base: the one made ahead, or made now.
-func (l *commitLog) nextFile(base int64) (*logFile, error) {
+func (l *commitLog) nextFile(base int64) (*segment, error) {
 	if spare := l.takeSpare(); spare != nil {
 		if spare.base == base {
 			return spare, nil
 		}
 		l.discard(spare)
 	}
-	f, err := openLogFile(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
+	f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 	if err != nil {
-		return nil, errNoFile{fmt.Errorf("make commit log file: %w", err)}
+		return nil, createFileError{fmt.Errorf("make commit log file: %w", err)}
 	}
 	// A crash must not lose this file and keep the one after it.
 	if err := l.syncDirEntry(f); err != nil {
@@ -223,11 +223,11 @@ func (l *commitLog) nextFile(base int64) (*logFile, error) {
 
 // takeSpare returns the file made ahead, nil if there is none. It waits for one that
 // was asked for, unless the store stops.
-func (l *commitLog) takeSpare() *logFile {
-	if !l.asked {
+func (l *commitLog) takeSpare() *segment {
+	if !l.sparePending {
 		return nil
 	}
-	l.asked = false
+	l.sparePending = false
 	select {
 	case f := <-l.spare:
 		return f
@@ -241,9 +241,9 @@ func (l *commitLog) takeSpare() *logFile {
 	}
 }
 
-// keepSpare takes back a file that was not needed after all. A spare after it is
+// returnSpare takes back a file that was not needed after all. A spare after it is
 // deleted first: the files have no gap at any time.
-func (l *commitLog) keepSpare(f *logFile) {
+func (l *commitLog) returnSpare(f *segment) {
 	if l.spare == nil {
 		l.discard(f)
 		return
@@ -255,14 +255,14 @@ func (l *commitLog) keepSpare(f *logFile) {
 	case <-l.stopped: // the one after it may still come
 		f.release()
 	default:
-		l.asked = true
+		l.sparePending = true
 		l.spare <- f
 	}
 }
 
 // discard deletes a file that nothing was written to: if it is needed later, it may
 // belong in another of several folders.
-func (l *commitLog) discard(f *logFile) {
+func (l *commitLog) discard(f *segment) {
 	f.release()
 	if err := l.fs.Remove(f.path); err != nil {
 		l.logger.Warn("commit log file made ahead stays", "err", err)
@@ -273,15 +273,15 @@ func (l *commitLog) discard(f *logFile) {
 func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.staged = l.wrote.Load()
-	l.wroteTime.Store(l.storeTime)
-	l.spare, l.makeSpare, l.stopped = make(chan *logFile, 1), make(chan int64, 1), stop
-	l.asked = true
-	base := l.wrote.Load()
+	l.stagedOffset = l.writeOffset.Load()
+	l.writeTime.Store(l.storeTime)
+	l.spare, l.spareRequests, l.stopped = make(chan *segment, 1), make(chan int64, 1), stop
+	l.sparePending = true
+	base := l.writeOffset.Load()
 	if files := *l.files.Load(); len(files) > 0 {
 		base = files[len(files)-1].end()
 	}
-	l.makeSpare <- base
+	l.spareRequests <- base
 	done.Go(func() { l.serveSpares(stop) })
 }
 
@@ -290,8 +290,8 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		case base := <-l.makeSpare:
-			f, err := openLogFile(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
+		case base := <-l.spareRequests:
+			f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 			if err != nil {
 				l.logger.Warn("cannot make the next commit log file ahead", "err", err)
 			}
@@ -306,11 +306,11 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 }
 
 // syncDirEntry makes the directory entry of a new file durable before a flush needs it.
-func (l *commitLog) syncDirEntry(f *logFile) error {
+func (l *commitLog) syncDirEntry(f *segment) error {
 	err := f.sync(l.fs)
 	if err != nil {
 		err = fmt.Errorf("flush new commit log file: %w", err)
-		l.failed(err)
+		l.onSyncError(err)
 	}
 	return err
 }
@@ -321,7 +321,7 @@ func (l *commitLog) dropSpare() {
 	defer l.mu.Unlock()
 	select {
 	case f := <-l.spare:
-		l.asked = false
+		l.sparePending = false
 		if f != nil {
 			l.discard(f)
 		}
@@ -346,25 +346,25 @@ func (l *commitLog) sync(end int64) error {
 	return nil
 }
 
-func (f *logFile) sync(fsys vfs.FS) error {
+func (f *segment) sync(fsys vfs.FS) error {
 	if err := f.file.Sync(); err != nil {
 		return err
 	}
-	if f.entered.Load() {
+	if f.dirSynced.Load() {
 		return nil
 	}
 	if err := fsys.SyncDir(filepath.Dir(f.path)); err != nil {
 		return err
 	}
-	f.entered.Store(true)
+	f.dirSynced.Store(true)
 	return nil
 }
 
 // position returns the end of the log, and the store time of its last record or
 // of one before it.
 func (l *commitLog) position() (end, storeTime int64) {
-	storeTime = l.wroteTime.Load()
-	return l.wrote.Load(), storeTime
+	storeTime = l.writeTime.Load()
+	return l.writeOffset.Load(), storeTime
 }
 
 // view calls f with the bytes from an offset to limit or to the end of the
@@ -383,7 +383,7 @@ func (l *commitLog) view(offset, limit int64, f func(b []byte)) bool {
 }
 
 func (l *commitLog) close() {
-	for _, f := range *l.files.Swap(&[]*logFile{}) {
+	for _, f := range *l.files.Swap(&[]*segment{}) {
 		f.release()
 	}
 }

@@ -32,23 +32,23 @@ import (
 // keeps a file until the messages in it are taken. What a new replica's log does not have any
 // more comes from the master.
 type compaction struct {
-	s      *Store
-	topics func() []string // nil: nothing is compacted
-	older  func(topic string, queue int32, offset int64) ([]byte, int64, error)
+	s               *Store
+	topics          func() []string // nil: nothing is compacted
+	fetchFromMaster func(topic string, queue int32, offset int64) ([]byte, int64, error)
 
-	mu   sync.Mutex
-	done map[string]int64 // TOPIC_QUEUE to the last queue offset that was compacted
+	mu          sync.Mutex
+	compactedTo map[string]int64 // TOPIC_QUEUE to the last queue offset that was compacted
 }
 
 // The folders of compaction in the store's, as Java names them.
 const (
-	compactionFolder  = "compaction"
-	compactionRecords = compactionFolder + "/compactionLog"
-	compactionUnits   = compactionFolder + "/compactionCq"
+	compactionDir      = "compaction"
+	compactionLogDir   = compactionDir + "/compactionLog"
+	compactionQueueDir = compactionDir + "/compactionCq"
 )
 
 func newCompaction(s *Store, opt *Options) *compaction {
-	c := &compaction{s: s, older: opt.FetchCompacted, done: map[string]int64{}}
+	c := &compaction{s: s, fetchFromMaster: opt.FetchCompacted, compactedTo: map[string]int64{}}
 	if s.cfg.EnableCompaction {
 		c.topics = opt.CompactedTopics
 	}
@@ -64,7 +64,7 @@ func (c *compaction) queues() []*queue {
 	if len(topics) == 0 {
 		return nil
 	}
-	return c.s.queues.some(func(q *queue) bool {
+	return c.s.queues.filter(func(q *queue) bool {
 		_, found := slices.BinarySearch(topics, q.topic)
 		return found
 	})
@@ -77,7 +77,7 @@ type compactionPositions struct {
 }
 
 func (c *compaction) positionsPath() string {
-	return c.s.path(filepath.Join(compactionFolder, "position-checkpoint"))
+	return c.s.path(filepath.Join(compactionDir, "position-checkpoint"))
 }
 
 func (c *compaction) load() error {
@@ -89,29 +89,29 @@ func (c *compaction) load() error {
 		if err := protocol.Unmarshal(text, &file); err != nil {
 			return err
 		}
-		maps.Copy(c.done, file.QueueOffsetMap)
+		maps.Copy(c.compactedTo, file.QueueOffsetMap)
 		return nil
 	})
 	if err != nil { // it only saves work
 		c.s.logger.Warn("the next compaction looks at all messages", "err", err)
 	}
 	for _, topic := range c.topics() {
-		if err := c.adopt(topic); err != nil {
+		if err := c.restoreQueues(topic); err != nil {
 			return err
 		}
 	}
 	for _, q := range c.queues() {
-		if _, err := c.open(q); err != nil {
+		if _, err := c.logOf(q); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// adopt makes the queues of a topic that have compacted messages only: somebody has deleted
+// restoreQueues makes the queues of a topic that have compacted messages only: somebody has deleted
 // the consume queues, and the log, from which they are made again, has nothing of these.
-func (c *compaction) adopt(topic string) error {
-	dirs, err := c.s.fs.ReadDir(filepath.Join(c.s.cfg.StorePathRootDir, compactionRecords, topic))
+func (c *compaction) restoreQueues(topic string) error {
+	dirs, err := c.s.fs.ReadDir(filepath.Join(c.s.cfg.StorePathRootDir, compactionLogDir, topic))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -120,19 +120,19 @@ func (c *compaction) adopt(topic string) error {
 		if err != nil || c.s.queues.find(topic, int32(id)) != nil || c.s.queues.kindOf(topic).batch {
 			continue
 		}
-		if err := c.resume(c.s.queues.get(topic, int32(id))); err != nil {
+		if err := c.resumeQueue(c.s.queues.get(topic, int32(id))); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// resume has a new queue go on after its compacted messages. That is made durable at once:
+// resumeQueue has a new queue go on after its compacted messages. That is made durable at once:
 // open cuts off what a queue does not have.
-func (c *compaction) resume(q *queue) error {
-	kept, err := c.read(q)
+func (c *compaction) resumeQueue(q *queue) error {
+	compacted, err := c.openFiles(q)
 	if err == nil {
-		err = q.startAt(kept.Next())
+		err = q.startAt(compacted.Next())
 	}
 	if err != nil {
 		return err
@@ -142,45 +142,45 @@ func (c *compaction) resume(q *queue) error {
 	return errors.Join(q.sync(0, &dirs), dirs.sync(c.s.fs))
 }
 
-// read opens the files of a queue.
-func (c *compaction) read(q *queue) (*compact.Log, error) {
-	folders := compact.Dirs{FS: c.s.fs, Records: c.dir(compactionRecords, q), Units: c.dir(compactionUnits, q)}
-	folders.RecordsSize, folders.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
-	kept, err := compact.Open(folders, c.s.logger)
+// openFiles opens the files of a queue.
+func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
+	dirs := compact.Dirs{FS: c.s.fs, Records: c.dir(compactionLogDir, q), Units: c.dir(compactionQueueDir, q)}
+	dirs.RecordsSize, dirs.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
+	compacted, err := compact.Open(dirs, c.s.logger)
 	if errors.Is(err, compact.ErrFiles) {
 		err = vfs.Repairablef("%w", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
-	return kept, nil
+	return compacted, nil
 }
 
-// open returns the compacted messages of a queue, nil if the queue was deleted meanwhile.
+// logOf returns the compacted messages of a queue, nil if the queue was deleted meanwhile.
 // Those that the queue does not have are cut off. A replica that stopped may have taken some
 // that were not confirmed, one that died may not have finished Truncate, and DeleteTopic may
 // still be deleting those of a namesake.
-func (c *compaction) open(q *queue) (*compact.Log, error) {
-	q.keeping.Lock()
-	defer q.keeping.Unlock()
+func (c *compaction) logOf(q *queue) (*compact.Log, error) {
+	q.compactMu.Lock()
+	defer q.compactMu.Unlock()
 	if c.s.queues.find(q.topic, q.id) != q {
 		return nil, nil
 	}
-	if kept := q.kept.Load(); kept != nil {
-		return kept, nil
+	if compacted := q.compacted.Load(); compacted != nil {
+		return compacted, nil
 	}
-	kept, err := c.read(q)
+	compacted, err := c.openFiles(q)
 	if err != nil {
 		return nil, err
 	}
-	if err := kept.Truncate(q.max.Load()); err != nil {
+	if err := compacted.Truncate(q.max.Load()); err != nil {
 		return nil, fmt.Errorf("cut compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
-	if kept.First() < 0 {
-		c.forget(q) // somebody may have moved the files away
+	if compacted.First() < 0 {
+		c.resetPositions(q) // somebody may have moved the files away
 	}
-	q.kept.Store(kept)
-	return kept, nil
+	q.compacted.Store(compacted)
+	return compacted, nil
 }
 
 func (c *compaction) dir(folder string, q *queue) string {
@@ -194,7 +194,7 @@ func (c *compaction) start(ctx context.Context) {
 	}
 	c.s.running.Go(func() {
 		for task.Sleep(ctx.Done(), time.Second) {
-			c.takeAll(ctx)
+			c.ingestAll(ctx)
 		}
 	})
 	c.s.running.Go(func() {
@@ -205,12 +205,12 @@ func (c *compaction) start(ctx context.Context) {
 	})
 }
 
-// takeAll takes what is new in all queues.
-func (c *compaction) takeAll(ctx context.Context) {
+// ingestAll takes what is new in all queues.
+func (c *compaction) ingestAll(ctx context.Context) {
 	for _, q := range c.queues() {
 		for more := true; more && ctx.Err() == nil; {
 			var err error
-			if more, err = c.take(q); err != nil {
+			if more, err = c.ingest(q); err != nil {
 				c.s.logger.Error("messages of a compacted topic cannot be taken, and stay in the commit log as long as there is space; will try again", "topic", q.topic, "queue", q.id, "err", err)
 				break
 			}
@@ -218,70 +218,70 @@ func (c *compaction) takeAll(ctx context.Context) {
 	}
 }
 
-// take takes some messages of a queue, and reports whether there may be more.
-func (c *compaction) take(q *queue) (more bool, err error) {
-	kept, err := c.open(q)
-	if err != nil || kept == nil {
+// ingest takes some messages of a queue, and reports whether there may be more.
+func (c *compaction) ingest(q *queue) (more bool, err error) {
+	compacted, err := c.logOf(q)
+	if err != nil || compacted == nil {
 		return false, err
 	}
-	from := kept.Next()
-	older, next, err := c.fetch(q, from)
+	from := compacted.Next()
+	older, next, err := c.fetchOlder(q, from)
 	if err != nil {
 		return false, fmt.Errorf("fetch older ones from the master: %w", err)
 	}
-	q.keeping.Lock()
-	defer q.keeping.Unlock()
+	q.compactMu.Lock()
+	defer q.compactMu.Unlock()
 	switch {
 	case c.s.queues.find(q.topic, q.id) != q:
 		return false, nil
-	case next > 0 && kept.Next() != from: // the queue was cut meanwhile
+	case next > 0 && compacted.Next() != from: // the queue was cut meanwhile
 		return true, nil
 	case next > 0:
-		return true, addOlder(kept, older, next)
+		return true, addOlder(compacted, older, next)
 	}
-	n, err := c.firstUntaken(q)
+	n, err := c.firstNotIngested(q)
 	if err != nil || n >= q.end.Load() {
 		return false, err
 	}
-	return c.follow(q, kept, n)
+	return c.ingestFromLog(q, compacted, n)
 }
 
-// follow takes messages from the log, from a unit of their queue on.
-func (c *compaction) follow(q *queue, kept *compact.Log, n int64) (more bool, err error) {
+// ingestFromLog takes messages from the log, from a unit of their queue on.
+func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (more bool, err error) {
 	limit, bytes := min(c.s.ConfirmOffset(), c.s.log.flushed.Load()), int64(0)
 	for ; n < q.end.Load() && bytes < roundBytes; n++ {
 		u, err := q.unit(n)
 		if err != nil {
 			return false, err
 		}
-		if u.end() > limit && u.end() <= c.s.log.wrote.Load() { // a damaged unit may point anywhere
-			return false, kept.Flush()
+		if u.end() > limit && u.end() <= c.s.log.writeOffset.Load() { // a damaged unit may point anywhere
+			return false, compacted.Flush()
 		}
 		bytes += int64(u.size)
 		err = c.s.lookup(u.phys, limit, func(record []byte) error {
-			if !isRecord(record, u) || queueID(record) != q.id || !sane(record, q.topic) {
+			if !isRecord(record, u) || queueID(record) != q.id || !isIntactRecordOf(record, q.topic) {
 				return ErrNotFound
 			}
-			return kept.Add(record)
+			return compacted.Add(record)
 		})
 		if errors.Is(err, ErrNotFound) {
 			c.s.logger.Error("A MESSAGE OF A COMPACTED TOPIC IS LOST: its unit or its record is damaged", "topic", q.topic, "queue", q.id, "offset", u.base, "record", u.phys)
 		} else if err != nil {
 			return false, err
 		}
-		kept.Skip(u.after()) // a record may hold several messages
+		compacted.Skip(u.nextOffset()) // a record may hold several messages
 	}
-	return true, kept.Flush()
+	return true, compacted.Flush()
 }
 
-// fetch gets messages from a queue offset on that the log of a new replica begins after. next
+// fetchOlder gets messages from a queue offset on that the log of a new replica begins after. next
 // is the offset after them; 0 says that there are none.
-func (c *compaction) fetch(q *queue, from int64) (records []byte, next int64, err error) {
+func (c *compaction) fetchOlder(q *queue, from int64) (records []byte, next int64, err error) {
 	to := q.min.Load()
-	if c.older == nil || from >= to {
+	if c.fetchFromMaster == nil || from >= to {
 		return nil, 0, nil
 	}
-	records, next, err = c.older(q.topic, q.id, from)
+	records, next, err = c.fetchFromMaster(q.topic, q.id, from)
 	if err == nil && next <= from {
 		err = fmt.Errorf("from offset %d it goes on at %d", from, next)
 	}
@@ -289,28 +289,28 @@ func (c *compaction) fetch(q *queue, from int64) (records []byte, next int64, er
 }
 
 // addOlder adds the master's records before a queue offset.
-func addOlder(kept *compact.Log, records []byte, next int64) error {
+func addOlder(compacted *compact.Log, records []byte, next int64) error {
 	for len(records) > 0 {
 		n, err := protocol.RecordSize(records)
 		if err != nil {
 			return err
 		}
 		if int64(binary.BigEndian.Uint64(records[protocol.OffQueueOffset:])) < next {
-			if err := kept.Add(records[:n]); err != nil {
+			if err := compacted.Add(records[:n]); err != nil {
 				return err
 			}
 		}
 		records = records[n:]
 	}
-	kept.Skip(next)
-	return kept.Flush()
+	compacted.Skip(next)
+	return compacted.Flush()
 }
 
-// firstUntaken returns the first unit of a queue whose message is not taken yet.
-func (c *compaction) firstUntaken(q *queue) (int64, error) {
+// firstNotIngested returns the first unit of a queue whose message is not taken yet.
+func (c *compaction) firstNotIngested(q *queue) (int64, error) {
 	next := int64(0)
-	if kept := q.kept.Load(); kept != nil {
-		next = kept.Next()
+	if compacted := q.compacted.Load(); compacted != nil {
+		next = compacted.Next()
 	}
 	if next = max(next, q.min.Load()); next >= q.max.Load() {
 		return q.end.Load(), nil
@@ -318,11 +318,11 @@ func (c *compaction) firstUntaken(q *queue) (int64, error) {
 	return q.locate(next)
 }
 
-// needs returns the offset in the log of the first message that is not taken yet.
-func (c *compaction) needs() int64 {
+// minNeededOffset returns the offset in the log of the first message that is not taken yet.
+func (c *compaction) minNeededOffset() int64 {
 	first := int64(math.MaxInt64)
 	for _, q := range c.queues() {
-		n, err := c.firstUntaken(q)
+		n, err := c.firstNotIngested(q)
 		if err == nil && n >= q.end.Load() {
 			continue
 		}
@@ -331,7 +331,7 @@ func (c *compaction) needs() int64 {
 			u, err = q.unit(n)
 		}
 		if err != nil {
-			c.s.warn(fmt.Errorf("the commit log keeps its files for compaction: %w", err))
+			c.s.logRetryable(fmt.Errorf("the commit log keeps its files for compaction: %w", err))
 			return 0
 		}
 		first = min(first, u.phys)
@@ -341,29 +341,29 @@ func (c *compaction) needs() int64 {
 
 // compactAll compacts all queues, several at a time.
 func (c *compaction) compactAll(ctx context.Context) {
-	queues := slices.DeleteFunc(c.queues(), func(q *queue) bool { return q.kept.Load() == nil })
+	queues := slices.DeleteFunc(c.queues(), func(q *queue) bool { return q.compacted.Load() == nil })
 	workers := min(max(c.s.cfg.CompactionThreadNum, 1), runtime.NumCPU())
-	_ = forAll(workers, queues, func(q *queue) error { // one that fails does not stop the others
-		if err := c.compact(ctx, q); err != nil && ctx.Err() == nil && !errors.Is(err, compact.ErrClosed) {
+	_ = forEachParallel(workers, queues, func(q *queue) error { // one that fails does not stop the others
+		if err := c.compactQueue(ctx, q); err != nil && ctx.Err() == nil && !errors.Is(err, compact.ErrClosed) {
 			c.s.logger.Warn("a queue is not compacted; will try again", "topic", q.topic, "queue", q.id, "err", err)
 		}
 		return nil
 	})
 }
 
-// nameOf is how position-checkpoint names a queue.
-func nameOf(q *queue) string { return q.topic + "_" + strconv.Itoa(int(q.id)) }
+// positionKey is how position-checkpoint names a queue.
+func positionKey(q *queue) string { return q.topic + "_" + strconv.Itoa(int(q.id)) }
 
-func (c *compaction) compact(ctx context.Context, q *queue) error {
-	name := nameOf(q)
+func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
+	name := positionKey(q)
 	c.mu.Lock()
-	done, ok := c.done[name]
+	done, ok := c.compactedTo[name]
 	c.mu.Unlock()
-	kept := q.kept.Load()
-	if !ok || done >= kept.Next() { // of a queue that had the same name
+	compacted := q.compacted.Load()
+	if !ok || done >= compacted.Next() { // of a queue that had the same name
 		done = -1
 	}
-	now, err := kept.Compact(ctx, done)
+	now, err := compacted.Compact(ctx, done)
 	if err != nil || now == done {
 		return err
 	}
@@ -372,36 +372,36 @@ func (c *compaction) compact(ctx context.Context, q *queue) error {
 	if c.s.queues.find(q.topic, q.id) != q {
 		return nil
 	}
-	c.done[name] = now
-	return c.save()
+	c.compactedTo[name] = now
+	return c.savePositions()
 }
 
-// save writes position-checkpoint. If it is lost, the next compaction reads more keys.
-func (c *compaction) save() error {
-	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.done) == 0, QueueOffsetMap: c.done}))
+// savePositions writes position-checkpoint. If it is lost, the next compaction reads more keys.
+func (c *compaction) savePositions() error {
+	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.compactedTo) == 0, QueueOffsetMap: c.compactedTo}))
 }
 
-// drop lets go of the files of queues that are not in the table any more.
-func (c *compaction) drop(gone []*queue) {
+// closeQueues lets go of the files of queues that are not in the table any more.
+func (c *compaction) closeQueues(gone []*queue) {
 	for _, q := range gone {
-		q.keeping.Lock()
-		if kept := q.kept.Load(); kept != nil {
-			kept.Close()
+		q.compactMu.Lock()
+		if compacted := q.compacted.Load(); compacted != nil {
+			compacted.Close()
 		}
-		q.keeping.Unlock()
+		q.compactMu.Unlock()
 	}
-	c.forget(gone...)
+	c.resetPositions(gone...)
 }
 
-// forget has the next compaction of queues look at all their messages.
-func (c *compaction) forget(queues ...*queue) {
+// resetPositions has the next compaction of queues look at all their messages.
+func (c *compaction) resetPositions(queues ...*queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := len(c.done)
+	known := len(c.compactedTo)
 	for _, q := range queues {
-		delete(c.done, nameOf(q))
+		delete(c.compactedTo, positionKey(q))
 	}
-	if len(c.done) < known {
-		c.s.warn(c.save())
+	if len(c.compactedTo) < known {
+		c.s.logRetryable(c.savePositions())
 	}
 }

@@ -97,9 +97,9 @@ func (s *testStore) placed(m *protocol.Message) error {
 func (s *testStore) expire() {
 	s.t.Helper()
 	for len(*s.log.files.Load()) > 1 {
-		must(s.t, s.clean.removeFirst("the test says so"))
+		must(s.t, s.cleaner.removeOldestSegment("the test says so"))
 	}
-	s.clean.cleanDerived(context.Background(), &s.cfg)
+	s.cleaner.cleanQueuesAndIndex(context.Background(), &s.cfg)
 }
 
 // serves checks that every key has its newest value.
@@ -123,23 +123,23 @@ func TestCompaction(t *testing.T) {
 	s.put(message("other", 0, "first"))
 	s.change(1)
 	q := s.queues.find("C", 0)
-	q.keeping.Lock() // nothing is taken meanwhile
+	q.compactMu.Lock() // nothing is taken meanwhile
 	s.change(199)
 	taken := int64(0)
-	if kept := q.kept.Load(); kept != nil {
-		taken = kept.Next()
+	if compacted := q.compacted.Load(); compacted != nil {
+		taken = compacted.Next()
 	}
 	first, _, _, _ := s.ConsumeQueueUnit("C", 0, taken)
-	needed, mayExpire := s.compacts.needs(), len(s.clean.look().ages)
-	q.keeping.Unlock()
+	needed, mayExpire := s.compaction.minNeededOffset(), len(s.cleaner.readDiskState().ages)
+	q.compactMu.Unlock()
 	equal(t, needed, first)
 	equal(t, mayExpire, 0)
 	equal(t, s.serves(), 200)
-	s.compacts.takeAll(ctx)
-	equal(t, s.compacts.needs(), math.MaxInt64)
-	equal(t, len(s.clean.look().ages), len(*s.log.files.Load())-1)
+	s.compaction.ingestAll(ctx)
+	equal(t, s.compaction.minNeededOffset(), math.MaxInt64)
+	equal(t, len(s.cleaner.readDiskState().ages), len(*s.log.files.Load())-1)
 	equal(t, s.serves(), 200)
-	s.compacts.compactAll(ctx)
+	s.compaction.compactAll(ctx)
 	if n := s.serves(); n > 30 {
 		t.Errorf("after compaction there are %d messages for 7 keys", n)
 	}
@@ -149,28 +149,28 @@ func TestCompaction(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(dir, compactionRecords, "C/0", fileName(0))
+	file := filepath.Join(dir, compactionLogDir, "C/0", fileName(0))
 	must(t, os.Rename(file, file+".old"))
 	if _, err := tryOpen(t, compactedConfig(dir), Options{CompactedTopics: justC}); !errors.Is(err, vfs.ErrRepairable) {
 		t.Errorf("opened with a file that does not belong there: %v", err)
 	}
 	must(t, os.Rename(file+".old", file))
 	for _, end := range []string{"", ".bak"} { // damaged by a loss of power
-		must(t, os.WriteFile(s.compacts.positionsPath()+end, []byte(`{"queueOffsetMap":`), 0o644))
+		must(t, os.WriteFile(s.compaction.positionsPath()+end, []byte(`{"queueOffsetMap":`), 0o644))
 	}
 	s = compactedStore(t, dir)
-	equal(t, s.compacts.needs(), math.MaxInt64) // Close has taken the last ones
+	equal(t, s.compaction.minNeededOffset(), math.MaxInt64) // Close has taken the last ones
 	s.serves()
 	s.change(50)
-	s.compacts.takeAll(ctx)
-	s.compacts.compactAll(ctx)
+	s.compaction.ingestAll(ctx)
+	s.compaction.compactAll(ctx)
 	s.serves()
 }
 
 // hasTaken checks up to which message compaction has come.
 func (s *testStore) hasTaken(next int64) {
 	s.t.Helper()
-	equal(s.t, s.queues.find("C", 0).kept.Load().Next(), next)
+	equal(s.t, s.queues.find("C", 0).compacted.Load().Next(), next)
 }
 
 // newReplica returns a store with a copy of the log. It gets older messages from s, and
@@ -189,7 +189,7 @@ func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset
 	must(t, r.Replicate(s.MinPhysical(), s.logBytes()))
 	r.settled()
 	must(t, r.Flush())
-	r.compacts.takeAll(t.Context())
+	r.compaction.ingestAll(t.Context())
 	return r
 }
 
@@ -198,27 +198,27 @@ func TestCompactionFollowsQueue(t *testing.T) {
 	t.Parallel()
 	s, ctx := compactedStore(t, storetest.TempDir(t)), context.Background()
 	s.change(60)
-	s.compacts.takeAll(ctx)
+	s.compaction.ingestAll(ctx)
 	q := s.queues.find("C", 0)
-	kept := q.kept.Load()
-	s.dispatch.mu.Lock()
+	compacted := q.compacted.Load()
+	s.dispatcher.mu.Lock()
 	err := q.truncate(40)
-	s.dispatch.mu.Unlock()
-	if err != nil || kept.Next() != 40 {
-		t.Fatalf("the queue ends at 40, what was taken at %d: %v", kept.Next(), err)
+	s.dispatcher.mu.Unlock()
+	if err != nil || compacted.Next() != 40 {
+		t.Fatalf("the queue ends at 40, what was taken at %d: %v", compacted.Next(), err)
 	}
-	s.compacts.compactAll(ctx)
+	s.compaction.compactAll(ctx)
 	if err := s.DeleteTopic("C"); err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range []string{compactionRecords, compactionUnits} {
+	for _, dir := range []string{compactionLogDir, compactionQueueDir} {
 		if exists(t, filepath.Join(s.cfg.StorePathRootDir, dir, "C")) {
 			t.Errorf("%s still has the topic", dir)
 		}
 	}
-	s.compacts.takeAll(ctx)
+	s.compaction.ingestAll(ctx)
 	s.change(20)
-	s.compacts.takeAll(ctx)
+	s.compaction.ingestAll(ctx)
 	equal(t, s.serves(), 20)
 }
 
@@ -231,7 +231,7 @@ func TestCompactedBatches(t *testing.T) {
 	s.put(m)
 	s.settled()
 	must(t, s.Flush())
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	s.hasTaken(3)
 }
 
@@ -243,15 +243,15 @@ func TestOnlyCompacted(t *testing.T) {
 	dir := storetest.TempDir(t)
 	s := compactedStore(t, dir)
 	s.change(60)
-	s.compacts.takeAll(t.Context())
-	s.compacts.compactAll(t.Context())
+	s.compaction.ingestAll(t.Context())
+	s.compaction.compactAll(t.Context())
 	for range 2 { // each needs a file of its own
 		s.put(message("other", 0, strings.Repeat("x", 15_000)))
 	}
 	must(t, s.settled().Flush())
 	s.expire()
 	must(t, s.DeleteExpiredQueues(func(string) bool { return false }, func(string, int32) {}))
-	first := s.queues.find("C", 0).kept.Load().First()
+	first := s.queues.find("C", 0).compacted.Load().First()
 	equal(t, []int64{s.MinOffset("C", 0), s.OffsetByTime("C", 0, 1, false)}, []int64{first, first})
 	if s.EarliestTime("C", 0) <= 0 {
 		t.Error("the first message has no time")
@@ -262,13 +262,13 @@ func TestOnlyCompacted(t *testing.T) {
 	equal(t, s.next("C"), 60)
 	s.serves()
 	s.change(3)
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	s.serves()
 	s.newReplica(t, func(*testStore, int64) {}).serves()
 	s.newReplica(t, func(r *testStore, offset int64) {
 		if offset > 0 { // the topic was deleted meanwhile, and made again
-			r.dispatch.mu.Lock()
-			defer r.dispatch.mu.Unlock()
+			r.dispatcher.mu.Lock()
+			defer r.dispatcher.mu.Unlock()
 			must(t, r.queues.find("C", 0).truncate(0))
 		}
 	}).hasTaken(0)
@@ -295,7 +295,7 @@ func TestCompactedUnconfirmed(t *testing.T) {
 	must(t, s.Truncate(confirmed))
 	must(t, s.BecomeMaster(t.Context(), justLead))
 	s.change(30)
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	s.hasTaken(70)
 	s.serves()
 }
@@ -306,18 +306,18 @@ func TestCompactedAgain(t *testing.T) {
 	var s *testStore
 	var deleting atomic.Bool
 	s = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpRemove && strings.Contains(path, compactionRecords) && deleting.Swap(false) {
+		if op == vfstest.OpRemove && strings.Contains(path, compactionLogDir) && deleting.Swap(false) {
 			s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
-			s.compacts.takeAll(context.Background())
+			s.compaction.ingestAll(context.Background())
 		}
 		return nil
 	})})
 	s.change(60)
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	deleting.Store(true)
 	must(t, s.DeleteTopic("C"))
 	must(t, s.settled().Flush())
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	s.hasTaken(1)
 	equal(t, s.serves(), 1)
 }
@@ -328,12 +328,12 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 	s := compactedStore(t, storetest.TempDir(t))
 	s.change(1)
 	q := s.queues.find("C", 0)
-	q.keeping.Lock() // nothing is taken meanwhile
+	q.compactMu.Lock() // nothing is taken meanwhile
 	s.change(9)
 	err := q.write(q.kind.encode(nil, unit{phys: 1 << 40, size: 100, base: 5, count: 1}), 5)
-	q.keeping.Unlock()
+	q.compactMu.Unlock()
 	must(t, err)
-	s.compacts.takeAll(t.Context())
+	s.compaction.ingestAll(t.Context())
 	s.hasTaken(10)
 }
 
@@ -342,7 +342,7 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
 	s, disk := cleanedStore(t, Options{CompactedTopics: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpMkdir && strings.Contains(path, compactionFolder) {
+		if op == vfstest.OpMkdir && strings.Contains(path, compactionDir) {
 			return syscall.EIO
 		}
 		return nil
@@ -351,7 +351,7 @@ func TestStuckCompaction(t *testing.T) {
 	s.age(files - 1)
 	for _, row := range [][2]int{{80, files}, {87, files - 1}} {
 		disk.percent.Store(int64(row[0]))
-		s.clean.clean(t.Context())
+		s.cleaner.runOnce(t.Context())
 		equal(t, len(*s.log.files.Load()), row[1])
 	}
 }

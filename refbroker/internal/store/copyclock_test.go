@@ -52,7 +52,7 @@ func TestCrashOfACopy(t *testing.T) {
 		disk, index := vfstest.NewDisk(seed, 0), seed%2 == 0
 		s := clocked(t, disk, index, now)
 		s.put(message("T", 0, "lost"))
-		s.dispatch.drain(context.Background())
+		s.dispatcher.drain(context.Background())
 		must(t, s.Close())
 		files, err := disk.ReadDir(s.cfg.StorePathCommitLog)
 		must(t, err)
@@ -64,13 +64,13 @@ func TestCrashOfACopy(t *testing.T) {
 		for _, part := range []int64{ends[100], ends[199], ends[200+r.IntN(200)]} {
 			must(t, s.copyLog(r, log[:part]))
 			if r.IntN(2) == 0 {
-				s.dispatch.drain(context.Background())
+				s.dispatcher.drain(context.Background())
 			}
 			if r.IntN(2) == 0 {
-				s.flush.once()
+				s.flusher.flushOnce()
 				s.flushQueues(r.IntN(2) == 0)
 			}
-			must(t, s.times.write())
+			must(t, s.checkpoint.write())
 		}
 		if r.IntN(2) == 0 {
 			disk.Crash()

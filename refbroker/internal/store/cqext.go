@@ -133,7 +133,7 @@ func (x *extension) load(q *queue, clean bool) error {
 	switch {
 	case err != nil:
 	case clean:
-		err = x.follow(q, true)
+		err = x.alignWithQueue(q, true)
 	default:
 		_, limit := x.bounds()
 		x.end.Store(limit)
@@ -144,11 +144,11 @@ func (x *extension) load(q *queue, clean bool) error {
 	return nil
 }
 
-// follow makes the extension end after what the last unit of the queue points to. If
+// alignWithQueue makes the extension end after what the last unit of the queue points to. If
 // no unit of the queue's last files has an address, the extension ends where its own
 // units do.
-func (x *extension) follow(q *queue, clean bool) error {
-	end, err := x.endOf(q)
+func (x *extension) alignWithQueue(q *queue, clean bool) error {
+	end, err := x.findEnd(q)
 	if err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (x *extension) follow(q *queue, clean bool) error {
 	return x.truncate(end)
 }
 
-func (x *extension) endOf(q *queue) (int64, error) {
+func (x *extension) findEnd(q *queue) (int64, error) {
 	first, limit := x.bounds()
 	end := q.end.Load()
 	if end == q.firstUnit() || limit == first {
@@ -184,11 +184,11 @@ func (x *extension) endOf(q *queue) (int64, error) {
 	if from == q.firstUnit() {
 		return first, nil // no unit needs it
 	}
-	return x.walk(limit - x.fileSize)
+	return x.scanFile(limit - x.fileSize)
 }
 
-// walk returns the end of the units in the file at base.
-func (x *extension) walk(base int64) (int64, error) {
+// scanFile returns the end of the units in the file at base.
+func (x *extension) scanFile(base int64) (int64, error) {
 	buf := make([]byte, ExtHeaderSize)
 	for at := base; ; {
 		n, err := x.read(buf, at)

@@ -71,7 +71,7 @@ func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 	}
 	s.log.clock = func() time.Time { return now.Add(-time.Hour) }
 	s.put(message("T", 0, "x"), message("T", 0, "x"))
-	s.dispatch.drain(context.Background())
+	s.dispatcher.drain(context.Background())
 	must(t, s.log.sync(s.MaxPhysical())) // as the system may do unasked
 	want := s.MaxOffset("T", 0)
 	disk.CrashHard()
@@ -89,15 +89,15 @@ func TestCheckpointInThePageCache(t *testing.T) {
 		return c
 	}
 	c := open()
-	c.times.log, c.times.units = 200, 200
+	c.data.logOffset, c.data.queueOffset = 200, 200
 	must(t, errors.Join(c.write(), disk.SyncDir("/")))
-	c.times.units = 100
-	_, err := c.file.WriteAt(c.times.encode(), 0)
+	c.data.queueOffset = 100
+	_, err := c.file.WriteAt(c.data.encode(), 0)
 	must(t, err)
 	disk.Kill()
 	must(t, open().write())
 	disk.CrashHard()
-	equal(t, open().times.units, 100)
+	equal(t, open().data.queueOffset, 100)
 }
 
 // TestQueueFileAfterAFailedSync: a loss of power may keep it and take the file before it,
@@ -122,8 +122,8 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 				for range n {
 					s.put(message("T", 0, "x"))
 				}
-				s.flush.once()
-				s.dispatch.drain(context.Background())
+				s.flusher.flushOnce()
+				s.dispatcher.drain(context.Background())
 			}
 			put(1)
 			s.allDurable()
@@ -162,19 +162,19 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 			}
 			return nil
 		}), cfg)
-		s.dispatch.pause = 0
+		s.dispatcher.retryDelay = 0
 		for i := range 120 { // a file takes 50
 			s.put(message("T", 0, "x"))
 			switch i {
 			case 0:
 				s.allDurable()
 			case 60:
-				s.dispatch.drain(context.Background())
+				s.dispatcher.drain(context.Background())
 			}
 		}
-		s.flush.once()
+		s.flusher.flushOnce()
 		fails = true
-		s.dispatch.drain(context.Background())
+		s.dispatcher.drain(context.Background())
 		disk.Crash()
 		equal(t, len(quiet(t, disk, cfg).bodies("T", 0, 0)), 120)
 		equal(t, fails, false)
@@ -194,7 +194,7 @@ func TestFolderWhoseNameWasNotDurable(t *testing.T) {
 		}
 		return nil
 	}), cfg)
-	s.dispatch.pause = 0
+	s.dispatcher.retryDelay = 0
 	for s.MaxPhysical() < 2*s.LogFileSize() {
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
 	}

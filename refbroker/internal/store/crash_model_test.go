@@ -129,10 +129,10 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 		}
 		if old.end() <= m.sure || !power && m.cache {
 			return fmt.Errorf("%s at %d…%d is lost; %d was durable, power cut %v, log is %d…%d",
-				old.name(), old.PhysicalOffset, old.end(), m.sure, power, s.log.min(), s.log.wrote.Load())
+				old.name(), old.PhysicalOffset, old.end(), m.sure, power, s.log.minOffset(), s.log.writeOffset.Load())
 		}
-		if old.end() <= s.log.wrote.Load() {
-			return fmt.Errorf("%s at %d…%d is missing before the end of the log, %d", old.name(), old.PhysicalOffset, old.end(), s.log.wrote.Load())
+		if old.end() <= s.log.writeOffset.Load() {
+			return fmt.Errorf("%s at %d…%d is missing before the end of the log, %d", old.name(), old.PhysicalOffset, old.end(), s.log.writeOffset.Load())
 		}
 	}
 	for _, sent := range m.sent {
@@ -211,8 +211,8 @@ func (m *model) compareOffsets() error {
 // readLog reads the whole log and checks that it is one sequence of records
 // with nothing but zeros after it.
 func readLog(s *Store) (log []protocol.Message, err error) {
-	end := s.log.wrote.Load()
-	at := s.log.min()
+	end := s.log.writeOffset.Load()
+	at := s.log.minOffset()
 	for err == nil && at < end {
 		ok := s.log.view(at, 1<<62, func(b []byte) {
 			var got []protocol.Message
@@ -257,7 +257,7 @@ func readFile(b []byte, at, end, fileSize int64) (log []protocol.Message, next i
 
 // compareParts checks that everything beside the log agrees with it.
 func (m *model) compareParts(s *Store) error {
-	if at, end := s.dispatch.at.Load(), s.log.wrote.Load(); at != end {
+	if at, end := s.dispatcher.offset.Load(), s.log.writeOffset.Load(); at != end {
 		return fmt.Errorf("dispatched up to %d of %d", at, end)
 	}
 	if err := m.compareQueues(s); err != nil {
@@ -429,11 +429,11 @@ func (m *model) newMessage(r *rand.Rand) *sent {
 }
 
 // sizeOf is mostly small, at times several pages.
-func sizeOf(r *rand.Rand, most int) int {
+func sizeOf(r *rand.Rand, limit int) int {
 	if r.IntN(5) > 0 {
-		most = 200
+		limit = 200
 	}
-	return r.IntN(most)
+	return r.IntN(limit)
 }
 
 func filler(r *rand.Rand, n int) string {

@@ -77,7 +77,7 @@ func (c *trial) wholeLife() error {
 		case 4:
 			c.s.flushQueues(i%12 == 4)
 		case 5:
-			c.s.warn(c.s.times.write())
+			c.s.logRetryable(c.s.checkpoint.write())
 			time.Sleep(1500 * time.Millisecond)
 		}
 	}

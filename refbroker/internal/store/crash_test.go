@@ -232,14 +232,14 @@ func runAndKill(t *testing.T, dir string, round, n int) []string {
 
 // killAgain kills a process that writes to one store, as kill -9 does, again and
 // again, and looks for everything that was acknowledged after each time.
-func killAgain(t *testing.T, rounds, most int) {
+func killAgain(t *testing.T, rounds, limit int) {
 	cfg := smallConfig(storetest.TempDir(t))
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
 	var all []string
 	for round := range rounds {
-		all = append(all, runAndKill(t, cfg.StorePathRootDir, round, 1+random.IntN(most))...)
+		all = append(all, runAndKill(t, cfg.StorePathRootDir, round, 1+random.IntN(limit))...)
 		s, err := tryOpen(t, smallConfig(killImage(t, cfg)), Options{})
 		if err != nil {
 			t.Fatal(err)

@@ -176,7 +176,7 @@ func (c *trial) begin() error {
 	if err := c.model.recovered(c.s, c.power); err != nil {
 		return err
 	}
-	c.say("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.min(), c.s.log.wrote.Load())
+	c.say("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.minOffset(), c.s.log.writeOffset.Load())
 	c.power, c.model.cache = false, true
 	c.model.believe(c.s.log.flushed.Load())
 	if c.r.IntN(2) == 0 {
@@ -301,7 +301,7 @@ func (s *Store) startQuiet() error {
 	if err := s.writeAbortFile(false); err != nil {
 		return err
 	}
-	s.log.staged = s.log.wrote.Load()
+	s.log.stagedOffset = s.log.writeOffset.Load()
 	s.stop, s.started = func() {}, true
 	return nil
 }
@@ -325,10 +325,10 @@ func (c *trial) step() {
 		s.flushQueues(true)
 		c.say("flushed queues")
 	case n < 92:
-		s.warn(s.times.write())
+		s.logRetryable(s.checkpoint.write())
 		c.say("wrote checkpoint")
 	case n < 94:
-		s.warn(s.writeIndex(false))
+		s.logRetryable(s.writeIndex(false))
 	case n < 98:
 		time.Sleep(time.Duration(c.r.Int64N(3000)) * time.Millisecond)
 	case n < 99:
@@ -416,8 +416,8 @@ func (c *trial) appendBatch() {
 }
 
 func (c *trial) flush() {
-	if c.s.flush.dirty() {
-		c.s.flush.once()
+	if c.s.flusher.isDirty() {
+		c.s.flusher.flushOnce()
 		c.say("flushed to %d", c.s.log.flushed.Load())
 	}
 	c.model.believe(c.s.log.flushed.Load())
@@ -425,9 +425,9 @@ func (c *trial) flush() {
 
 func (c *trial) dispatch() {
 	defer c.heal().Stop()
-	if d := c.s.dispatch; d.at.Load() < d.limit() {
-		d.round(c.ctx)
-		c.say("dispatched to %d", d.at.Load())
+	if d := c.s.dispatcher; d.offset.Load() < d.limit() {
+		d.runRound(c.ctx)
+		c.say("dispatched to %d", d.offset.Load())
 	}
 }
 
@@ -460,7 +460,7 @@ func (c *trial) end() error {
 		c.model.believe(c.s.log.flushed.Load())
 		if err == nil {
 			c.counts.stops++
-			c.model.believe(c.s.log.wrote.Load())
+			c.model.believe(c.s.log.writeOffset.Load())
 		} else if (c.fault == nil || !c.fault.hit) && !c.disk.Down() {
 			return fmt.Errorf("close: %w", err)
 		}
@@ -525,28 +525,28 @@ func (c *trial) checkCheckpoint() error {
 	if len(b) < checkpointSize {
 		return nil
 	}
-	var times checkpointTimes
+	var times checkpointData
 	times.decode(b)
-	if err := c.checkVouched(&times, durable, seen); err != nil || c.turns != nil || times.durable() == unknownOffset {
+	if err := c.checkVouched(&times, durable, seen); err != nil || c.turns != nil || times.durableOffset() == unknownOffset {
 		return err
 	}
-	times.log, times.units = unknownOffset, unknownOffset // what Java would make of it
+	times.logOffset, times.queueOffset = unknownOffset, unknownOffset // what Java would make of it
 	return c.checkVouched(&times, durable, seen)
 }
 
-func (c *trial) checkVouched(times *checkpointTimes, durable, seen map[string][]byte) error {
-	size, trusted := c.cfg.MappedFileSizeCommitLog, max(times.durable(), 0)
+func (c *trial) checkVouched(times *checkpointData, durable, seen map[string][]byte) error {
+	size, trusted := c.cfg.MappedFileSizeCommitLog, max(times.durableOffset(), 0)
 	trusted -= trusted % size
-	byTime := times.durable() == unknownOffset
+	byTime := times.durableOffset() == unknownOffset
 	for _, m := range c.model.log {
-		if byTime && m.PhysicalOffset%size == 0 && m.StoreTimestamp <= times.start() {
+		if byTime && m.PhysicalOffset%size == 0 && m.StoreTimestamp <= times.replayStartTime() {
 			trusted = m.PhysicalOffset
 		}
 	}
 	units := map[queueKey]int64{}
 	for _, m := range c.model.log {
 		at := m.PhysicalOffset % size
-		vouched := m.end() <= times.log || byTime && m.StoreTimestamp < times.physic || m.PhysicalOffset < trusted
+		vouched := m.end() <= times.logOffset || byTime && m.StoreTimestamp < times.logTime || m.PhysicalOffset < trusted
 		if vouched && !sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
 			return fmt.Errorf("checkpoint says %+v, %s of %d at %d is not durable", *times, m.name(), m.StoreTimestamp, m.PhysicalOffset)
 		}
@@ -560,7 +560,7 @@ func (c *trial) checkVouched(times *checkpointTimes, durable, seen map[string][]
 		key := queueKey{m.Topic, m.QueueID}
 		unit := units[key] * kind.size
 		units[key]++
-		path := filepath.Join("/store", kind.folder, m.Topic, fmt.Sprint(m.QueueID), fileName(unit/file*file))
+		path := filepath.Join("/store", kind.dirName, m.Topic, fmt.Sprint(m.QueueID), fileName(unit/file*file))
 		if !sameRange(durable, seen, path, unit%file, kind.size) {
 			return fmt.Errorf("checkpoint says %+v and recovery starts at %d, unit %d of %s at %d is not durable",
 				*times, trusted, m.QueueOffset, m.name(), m.PhysicalOffset)

@@ -25,38 +25,38 @@ import (
 //
 // Neither broker looks there. Java would leave the bytes where they are, to be
 // written over.
-const cutFolder = "cut"
+const truncatedDir = "cut"
 
-// The newest cut is always kept, older ones up to cutsKept cuts and cutBytesKept bytes.
+// The newest cut is always kept, older ones up to maxTruncatedDirs cuts and maxTruncatedBytes bytes.
 // All are deleted when they are older than log files get.
 const (
-	cutsKept     = 16
-	cutBytesKept = 4 << 30
+	maxTruncatedDirs  = 16
+	maxTruncatedBytes = 4 << 30
 )
 
-// cutting is what lies past a new end of the log. It is kept first, in a folder of its
+// truncatedTail is what lies past a new end of the log. It is kept first, in a folder of its
 // own, and then commitLog.truncate has it removed.
-type cutting struct {
-	s   *Store
-	end int64  // of the log
-	why string // it ends there
+type truncatedTail struct {
+	s      *Store
+	end    int64  // of the log
+	reason string // it ends there
 
-	parts       []cutPart
+	parts       []truncatedPart
 	bytes       int64
 	records     int64 // that can be read
 	first, last int64 // their store times, ms
 }
 
-// cutPart is what is cut out of one file of the log.
-type cutPart struct {
-	file     *logFile
+// truncatedPart is what is cut out of one file of the log.
+type truncatedPart struct {
+	file     *segment
 	begin    int64  // of what is cut
 	from, to int64  // bytes of it that are not zero
-	aside    string // where the file goes if everything in it is cut
+	movedTo  string // where the file goes if everything in it is cut
 }
 
-// survey finds what is not zero past the end of the log, and the records in it.
-func (c *cutting) survey() error {
+// scan finds what is not zero past the end of the log, and the records in it.
+func (c *truncatedTail) scan() error {
 	progress := c.s.progress
 	progress.begin("looking past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
 	for _, f := range *c.s.log.files.Load() {
@@ -64,7 +64,7 @@ func (c *cutting) survey() error {
 			continue
 		}
 		progress.set(max(f.base-c.end, 0))
-		part := cutPart{file: f, begin: max(c.end-f.base, 0)}
+		part := truncatedPart{file: f, begin: max(c.end-f.base, 0)}
 		var err error
 		if part.from, part.to, err = usedRange(f, part.begin); err != nil {
 			return err
@@ -72,14 +72,14 @@ func (c *cutting) survey() error {
 		if part.from < part.to {
 			c.parts = append(c.parts, part)
 			c.bytes += part.to - part.from
-			c.count(part)
+			c.countRecords(part)
 		}
 	}
 	return nil
 }
 
 // usedRange returns from where to where a file has anything but zeros.
-func usedRange(f *logFile, at int64) (from, to int64, _ error) {
+func usedRange(f *segment, at int64) (from, to int64, _ error) {
 	const step, ahead = 4 << 10, 1 << 20
 	touched := at
 	for at = vfs.NextData(f.file, at, f.size); at < f.size; {
@@ -107,8 +107,8 @@ func usedRange(f *logFile, at int64) (from, to int64, _ error) {
 // magicPrefix is what the magic codes of records have in common.
 var magicPrefix = []byte{0xDA, 0xA3, 0x20}
 
-// count looks for records at any byte: they know where they belong.
-func (c *cutting) count(part cutPart) {
+// countRecords looks for records at any byte: they know where they belong.
+func (c *truncatedTail) countRecords(part truncatedPart) {
 	b := part.file.data[:part.to]
 	for at := max(part.begin, part.from-protocol.OffMagic); ; { // the length before the magic code may begin with zeros
 		i := bytes.Index(b[at:], magicPrefix)
@@ -137,41 +137,41 @@ func (c *cutting) count(part cutPart) {
 	}
 }
 
-// keepDamaged keeps what recovery cuts off, and says so. After a clean stop no append
+// saveDamaged keeps what recovery cuts off, and says so. After a clean stop no append
 // was under way.
-func (c *cutting) keepDamaged(clean bool) error {
-	if err := c.survey(); err != nil || len(c.parts) == 0 {
+func (c *truncatedTail) saveDamaged(clean bool) error {
+	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
 	}
 	s := c.s
-	dir := s.cutDir(c.end)
+	dir := s.newTruncatedDir(c.end)
 	err := c.copyTo(dir)
-	level, say := s.logger.Warn, "the log ended in bytes that are no whole record; they were cut off"
+	level, msg := s.logger.Warn, "the log ended in bytes that are no whole record; they were cut off"
 	if clean {
 		level = s.logger.Error
 	}
 	if c.records > 0 {
-		level, say = s.logger.Error, "MESSAGES WERE CUT OFF: the log is damaged, and the readable records after the damaged place were removed from it"
+		level, msg = s.logger.Error, "MESSAGES WERE CUT OFF: the log is damaged, and the readable records after the damaged place were removed from it"
 	}
 	if err != nil && c.records > 0 {
 		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it cannot be kept aside in %s: %w; make room or mend the folder, and start again",
-			c.end, c.where(), c.records, dir, err)
+			c.end, c.endFile(), c.records, dir, err)
 	}
 	if err != nil {
 		s.logger.Error("the cut bytes could not be kept", "dir", dir, "err", err)
 	}
-	level(say, "file", c.where(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
-		"from", timeText(c.first), "to", timeText(c.last), "kept", dir)
+	level(msg, "file", c.endFile(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
+		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir)
 	return nil
 }
 
-// cutDir is the folder of a new cut.
-func (s *Store) cutDir(end int64) string {
-	return s.path(filepath.Join(cutFolder, fmt.Sprintf("%s-%s", time.Now().UTC().Format("20060102T150405.000Z"), fileName(end))))
+// newTruncatedDir is the folder of a new cut.
+func (s *Store) newTruncatedDir(end int64) string {
+	return s.path(filepath.Join(truncatedDir, fmt.Sprintf("%s-%s", time.Now().UTC().Format("20060102T150405.000Z"), fileName(end))))
 }
 
-// where names the file in which the log ends.
-func (c *cutting) where() string {
+// endFile names the file in which the log ends.
+func (c *truncatedTail) endFile() string {
 	for _, f := range *c.s.log.files.Load() {
 		if f.base <= c.end && c.end < f.end() {
 			return f.path
@@ -180,7 +180,7 @@ func (c *cutting) where() string {
 	return "the end of the log"
 }
 
-func timeText(ms int64) string {
+func formatMillis(ms int64) string {
 	if ms == 0 {
 		return "-"
 	}
@@ -188,22 +188,22 @@ func timeText(ms int64) string {
 }
 
 // copyTo brings the bytes into dir and makes that durable.
-func (c *cutting) copyTo(dir string) error {
+func (c *truncatedTail) copyTo(dir string) error {
 	fsys, log := c.s.fs, filepath.Join(dir, "commitlog")
 	if err := fsys.MkdirAll(log); err != nil {
 		return err
 	}
-	if err := copyRange(fsys, filepath.Join(dir, "README.txt"), []byte(c.readme())); err != nil {
+	if err := writeSparseFile(fsys, filepath.Join(dir, "README.txt"), []byte(c.readme())); err != nil {
 		return err
 	}
 	for i := range c.parts {
 		part := &c.parts[i]
 		if part.file.base > c.end {
-			part.aside = filepath.Join(log, fileName(part.file.base)) // remove moves it
+			part.movedTo = filepath.Join(log, fileName(part.file.base)) // remove moves it
 			continue
 		}
 		to := filepath.Join(log, fileName(part.file.base+part.from))
-		if err := copyRange(fsys, to, part.file.data[part.from:part.to]); err != nil {
+		if err := writeSparseFile(fsys, to, part.file.data[part.from:part.to]); err != nil {
 			return err
 		}
 	}
@@ -212,25 +212,25 @@ func (c *cutting) copyTo(dir string) error {
 			return err
 		}
 	}
-	c.s.dropOldCuts(0)
+	c.s.deleteOldTails(0)
 	return nil
 }
 
-func (c *cutting) readme() string {
+func (c *truncatedTail) readme() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Cut off the end of the commit log on %s.\n\n", time.Now().Format(time.RFC3339))
-	fmt.Fprintf(&b, "At offset %d (%s): %s\n", c.end, c.where(), c.why)
+	fmt.Fprintf(&b, "At offset %d (%s): %s\n", c.end, c.endFile(), c.reason)
 	fmt.Fprintf(&b, "After it there were %d bytes that are not zero, with %d records that can be read", c.bytes, c.records)
 	if c.records > 0 {
-		fmt.Fprintf(&b, ", stored from %s to %s", timeText(c.first), timeText(c.last))
+		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(c.first), formatMillis(c.last))
 	}
 	b.WriteString(".\n\nThe files of commitlog are named by the offset of their first byte. Consumers do not get these\n" +
 		"messages. Whoever needs them can read them from here and send them again; then delete this folder.\n")
 	return b.String()
 }
 
-// copyRange writes a new file, holes as holes.
-func copyRange(fsys vfs.FS, path string, b []byte) error {
+// writeSparseFile writes a new file, holes as holes.
+func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 	f, err := fsys.Create(path)
 	if err != nil {
 		return err
@@ -249,8 +249,8 @@ func copyRange(fsys vfs.FS, path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// keepFolders moves what belongs to a log that is gone into a cut.
-func (s *Store) keepFolders(dirs []string) error {
+// moveOrphanedDirs moves what belongs to a log that is gone into a cut.
+func (s *Store) moveOrphanedDirs(dirs []string) error {
 	var there []string
 	for _, dir := range dirs {
 		if treeSize(s.fs, dir) > 0 {
@@ -260,7 +260,7 @@ func (s *Store) keepFolders(dirs []string) error {
 	if len(there) == 0 {
 		return nil
 	}
-	cut := s.cutDir(0)
+	cut := s.newTruncatedDir(0)
 	if err := s.fs.MkdirAll(cut); err != nil {
 		return err
 	}
@@ -274,40 +274,40 @@ func (s *Store) keepFolders(dirs []string) error {
 	return errors.Join(s.fs.SyncDir(filepath.Dir(cut)), s.fs.SyncDir(s.cfg.StorePathRootDir))
 }
 
-// oldCut is a cut of an earlier start.
-type oldCut struct {
-	dir   string
-	made  time.Time
-	bytes int64
+// savedTail is a cut of an earlier start.
+type savedTail struct {
+	dir     string
+	created time.Time
+	bytes   int64
 }
 
-// cuts lists the cuts, newest first.
-func (s *Store) cuts() []oldCut {
-	entries, err := s.fs.ReadDir(s.path(cutFolder))
+// savedTails lists the cuts, newest first.
+func (s *Store) savedTails() []savedTail {
+	entries, err := s.fs.ReadDir(s.path(truncatedDir))
 	if err != nil {
 		return nil // there are none
 	}
-	var all []oldCut
+	var all []savedTail
 	for _, e := range entries {
-		dir := s.path(filepath.Join(cutFolder, e.Name()))
+		dir := s.path(filepath.Join(truncatedDir, e.Name()))
 		at, _, _ := strings.Cut(e.Name(), "-")
 		made, err := time.Parse("20060102T150405.000Z", at)
 		if err == nil && e.IsDir() {
-			all = append(all, oldCut{dir, made, treeSize(s.fs, dir)})
+			all = append(all, savedTail{dir, made, treeSize(s.fs, dir)})
 		}
 	}
 	slices.Reverse(all)
 	return all
 }
 
-// dropOldCuts deletes cuts that are too many, too large, or, unless age is 0,
+// deleteOldTails deletes cuts that are too many, too large, or, unless age is 0,
 // older than that.
-func (s *Store) dropOldCuts(age time.Duration) {
+func (s *Store) deleteOldTails(age time.Duration) {
 	total := int64(0)
-	for i, c := range s.cuts() {
+	for i, c := range s.savedTails() {
 		total += c.bytes
-		old := age > 0 && time.Since(c.made) >= age
-		if !old && (i == 0 || i < cutsKept && total <= cutBytesKept) {
+		old := age > 0 && time.Since(c.created) >= age
+		if !old && (i == 0 || i < maxTruncatedDirs && total <= maxTruncatedBytes) {
 			continue
 		}
 		if err := vfs.RemoveAll(s.fs, c.dir); err != nil {
@@ -338,12 +338,12 @@ func treeSize(fsys vfs.FS, path string) int64 {
 	return n
 }
 
-// remove takes a file out of the log for good, or into the cut.
-func (c *cutting) remove(f *logFile) error {
+// removeSegment takes a file out of the log for good, or into the cut.
+func (c *truncatedTail) removeSegment(f *segment) error {
 	fsys := c.s.fs
-	i := slices.IndexFunc(c.parts, func(p cutPart) bool { return p.file == f && p.aside != "" })
+	i := slices.IndexFunc(c.parts, func(p truncatedPart) bool { return p.file == f && p.movedTo != "" })
 	if i >= 0 {
-		to := c.parts[i].aside
+		to := c.parts[i].movedTo
 		err := fsys.Rename(f.path, to)
 		if err == nil {
 			return errors.Join(fsys.SyncDir(filepath.Dir(to)), fsys.SyncDir(filepath.Dir(f.path)))
@@ -351,7 +351,7 @@ func (c *cutting) remove(f *logFile) error {
 		if !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
-		if err := copyRange(fsys, to, f.data); err != nil {
+		if err := writeSparseFile(fsys, to, f.data); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func logged() (*slog.Logger, *bytes.Buffer) {
 func cutsOf(t *testing.T, cfg Config) []string {
 	t.Helper()
 	var names []string
-	for _, f := range files(t, filepath.Join(cfg.StorePathRootDir, cutFolder)) {
+	for _, f := range files(t, filepath.Join(cfg.StorePathRootDir, truncatedDir)) {
 		names = append(names, f.name)
 	}
 	return names
@@ -59,7 +59,7 @@ func TestCutBytesAreKept(t *testing.T) {
 			s := open(t, d.cfg, Options{Log: log})
 			s.holds(tailMessages - row.lost)
 			s.isZeroPastEnd()
-			d.keptAll(before, s.log.wrote.Load(), row.files)
+			d.keptAll(before, s.log.writeOffset.Load(), row.files)
 			if want := fmt.Sprintf("readable=%d ", row.readable); !strings.Contains(text.String(), want) {
 				t.Errorf("log has no %s: %s", want, text.String())
 			}
@@ -89,7 +89,7 @@ func (d *tail) keptAll(before []byte, end int64, want int) {
 	d.t.Helper()
 	got, n := bytes.Clone(before), 0
 	clear(got[end:])
-	for _, f := range files(d.t, d.path(cutFolder)) {
+	for _, f := range files(d.t, d.path(truncatedDir)) {
 		if !strings.Contains(f.name, "commitlog/") {
 			continue
 		}
@@ -113,7 +113,7 @@ func TestNoCutAfterACleanStop(t *testing.T) {
 		d := damagedStore(t, abort)
 		log, text := logged()
 		open(t, d.cfg, Options{Log: log}).holds(tailMessages)
-		equal(t, exists(t, d.path(cutFolder)), false)
+		equal(t, exists(t, d.path(truncatedDir)), false)
 		equal(t, strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(), "level=WARN"), false)
 	}
 }
@@ -126,7 +126,7 @@ func TestCutThatCannotBeKept(t *testing.T) {
 	d.log(d.last(3)+90, func(b []byte) { b[0] ^= 1 })
 	before := d.logBytes()
 	full := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpWrite && strings.Contains(path, "/"+cutFolder+"/") {
+		if op == vfstest.OpWrite && strings.Contains(path, "/"+truncatedDir+"/") {
 			return errors.New("no space")
 		}
 		return nil
@@ -154,11 +154,11 @@ func TestLogIsGoneIsLoud(t *testing.T) {
 		t.Errorf("log: %s", text.String())
 	}
 	s.Close()
-	cuts, err := os.ReadDir(d.path(cutFolder))
+	cuts, err := os.ReadDir(d.path(truncatedDir))
 	if err != nil || len(cuts) != 1 {
 		t.Fatalf("cuts: %v, %v", cuts, err)
 	}
-	equal(t, len(files(t, filepath.Join(d.path(cutFolder), cuts[0].Name(), "consumequeue"))), len(want))
+	equal(t, len(files(t, filepath.Join(d.path(truncatedDir), cuts[0].Name(), "consumequeue"))), len(want))
 	// With the log back, everything is there again.
 	d.remove("commitlog")
 	if err := os.Rename(d.path("elsewhere"), d.path("commitlog")); err != nil {
@@ -172,8 +172,8 @@ func TestLogIsGoneIsLoud(t *testing.T) {
 func TestOldCutsGo(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, false)
-	for i := range cutsKept + 3 {
-		dir := d.path(fmt.Sprintf("%s/202401%02dT000000.000Z-%s", cutFolder, i+1, fileName(0)))
+	for i := range maxTruncatedDirs + 3 {
+		dir := d.path(fmt.Sprintf("%s/202401%02dT000000.000Z-%s", truncatedDir, i+1, fileName(0)))
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -183,9 +183,9 @@ func TestOldCutsGo(t *testing.T) {
 	}
 	d.log(d.end(), func(b []byte) { copy(b, "garbage") })
 	s := open(t, d.cfg, Options{FirstCleanDelay: time.Hour})
-	cuts := s.cuts()
-	equal(t, len(cuts), cutsKept)
+	cuts := s.savedTails()
+	equal(t, len(cuts), maxTruncatedDirs)
 	equal(t, strings.HasPrefix(filepath.Base(cuts[0].dir), time.Now().UTC().Format("2006")), true)
-	s.clean.clean(t.Context())
-	equal(t, len(s.cuts()), 1)
+	s.cleaner.runOnce(t.Context())
+	equal(t, len(s.savedTails()), 1)
 }

@@ -39,12 +39,12 @@ func (c *Config) diskRules() diskRules {
 	}
 }
 
-// longestReserved is some 290 years, the longest time that a Duration can hold.
-const longestReserved = int(math.MaxInt64 / time.Hour)
+// maxReservedHours is some 290 years, the longest time that a Duration can hold.
+const maxReservedHours = int(math.MaxInt64 / time.Hour)
 
 // reserved is fileReservedTime. Who wants to keep everything sets it as high as it gets.
 func (c *Config) reserved() time.Duration {
-	return time.Duration(min(c.FileReservedTime, longestReserved)) * time.Hour
+	return time.Duration(min(c.FileReservedTime, maxReservedHours)) * time.Hour
 }
 
 func clamp(percent, low, high int) float64 { return float64(min(max(percent, low), high)) / 100 }
@@ -68,7 +68,7 @@ func parseHours(when string) ([]int, error) {
 // diskState is what a run of the cleaner sees.
 type diskState struct {
 	now       time.Time
-	log       []pathUse       // the folders that log files may be made in
+	log       []pathUsage     // the folders that log files may be made in
 	queues    float64         // used share of the consume queues' partition, -1 if unknown
 	stored    int64           // bytes of all files of log, consume queues and index
 	partition int64           // bytes of the partition of the least used path of the log
@@ -77,25 +77,25 @@ type diskState struct {
 	full      bool            // messages are refused already
 }
 
-// pathUse is a folder and the used share of its partition, -1 if unknown.
-type pathUse struct {
+// pathUsage is a folder and the used share of its partition, -1 if unknown.
+type pathUsage struct {
 	path  string
 	ratio float64
 }
 
-func leastUsed(paths []pathUse) pathUse {
-	return slices.MinFunc(paths, func(a, b pathUse) int { return cmp.Compare(a.ratio, b.ratio) })
+func leastUsed(paths []pathUsage) pathUsage {
+	return slices.MinFunc(paths, func(a, b pathUsage) int { return cmp.Compare(a.ratio, b.ratio) })
 }
 
 // diskPlan is what a run of the cleaner has to do.
 type diskPlan struct {
-	full      bool     // messages are to be refused
-	fullPaths []string // get no new log files as long as there is another one
-	expire    int      // so many of the oldest log files have to go
-	timeUp    bool     // it is an hour of deleteWhen
-	space     bool     // space is short
-	atOnce    bool     // so short that age does not matter
-	reason    string   // what is short, of full or space
+	full       bool     // messages are to be refused
+	fullPaths  []string // get no new log files as long as there is another one
+	expire     int      // so many of the oldest log files have to go
+	deleteHour bool     // it is an hour of deleteWhen
+	lowSpace   bool     // space is short
+	ignoreAge  bool     // so short that age does not matter
+	reason     string   // what is short, of full or space
 }
 
 // plan decides by the rules of Java's CleanCommitLogService.
@@ -104,39 +104,39 @@ type diskPlan struct {
 // once use is down to the level of forced cleaning.
 func (r *diskRules) plan(s *diskState) diskPlan {
 	p := diskPlan{full: s.full}
-	p.space = r.short(s, &p)
-	p.timeUp = slices.Contains(r.hours, s.now.Hour())
-	if !p.space && !p.timeUp && !s.manual {
+	p.lowSpace = r.checkLowSpace(s, &p)
+	p.deleteHour = slices.Contains(r.hours, s.now.Hour())
+	if !p.lowSpace && !p.deleteHour && !s.manual {
 		return p
 	}
-	p.atOnce = p.atOnce && r.force
-	for p.expire < min(len(s.ages), r.batch) && (p.atOnce || s.ages[p.expire] >= r.reserved) {
+	p.ignoreAge = p.ignoreAge && r.force
+	for p.expire < min(len(s.ages), r.batch) && (p.ignoreAge || s.ages[p.expire] >= r.reserved) {
 		p.expire++
 	}
 	return p
 }
 
-// short reports whether space is short, and notes in p what else follows.
-func (r *diskRules) short(s *diskState, p *diskPlan) bool {
-	least := leastUsed(s.log)
+// checkLowSpace reports whether space is short, and notes in p what else follows.
+func (r *diskRules) checkLowSpace(s *diskState, p *diskPlan) bool {
+	leastUse := leastUsed(s.log)
 	for _, use := range s.log {
 		if use.ratio > r.forcibly {
 			p.fullPaths = append(p.fullPaths, use.path)
 		}
 	}
-	return r.level(p, "commit log, "+least.path, least.ratio) ||
-		r.level(p, "consume queues", s.queues) ||
-		r.above(s, p, least)
+	return r.checkUpperLevels(p, "commit log, "+leastUse.path, leastUse.ratio) ||
+		r.checkUpperLevels(p, "consume queues", s.queues) ||
+		r.checkMaxUsed(s, p, leastUse)
 }
 
-// level compares the use of a partition with the two upper levels.
-func (r *diskRules) level(p *diskPlan, what string, ratio float64) bool {
+// checkUpperLevels compares the use of a partition with the two upper levels.
+func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bool {
 	p.reason = fmt.Sprintf("%.0f%% of the partition of the %s is used", ratio*100, what)
 	switch {
 	case ratio > r.warning:
-		p.full, p.atOnce = true, true
+		p.full, p.ignoreAge = true, true
 	case ratio > r.forcibly:
-		p.atOnce = true
+		p.ignoreAge = true
 	default:
 		p.full, p.reason = false, ""
 		return false
@@ -144,11 +144,11 @@ func (r *diskRules) level(p *diskPlan, what string, ratio float64) bool {
 	return true
 }
 
-// above compares with diskMaxUsedSpaceRatio: the use of the partitions, or, where
+// checkMaxUsed compares with diskMaxUsedSpaceRatio: the use of the partitions, or, where
 // several brokers share one, what this one has stored with its share of it.
-func (r *diskRules) above(s *diskState, p *diskPlan, least pathUse) bool {
+func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) bool {
 	if r.replicas <= 1 {
-		for _, ratio := range []float64{least.ratio, s.queues} {
+		for _, ratio := range []float64{leastUse.ratio, s.queues} {
 			if ratio < 0 || ratio > r.used {
 				p.reason = fmt.Sprintf("%.0f%% of a partition is used", ratio*100)
 				return true
@@ -158,7 +158,7 @@ func (r *diskRules) above(s *diskState, p *diskPlan, least pathUse) bool {
 	}
 	share := float64(s.stored) / float64(max(s.partition/r.replicas, 1))
 	if share > r.logical {
-		p.atOnce = true
+		p.ignoreAge = true
 	}
 	if share > r.logical || share > r.used {
 		p.reason = fmt.Sprintf("%.0f%% of this broker's share of the partition is used", share*100)
@@ -178,25 +178,25 @@ type DiskUsage struct {
 // DiskUsage looks at the partitions.
 func (s *Store) DiskUsage() DiskUsage {
 	u := DiskUsage{CommitLog: 100, Paths: map[string]float64{}}
-	for _, use := range s.logUse() {
+	for _, use := range s.logUsage() {
 		u.Paths[use.path] = use.ratio
 		u.CommitLog = min(u.CommitLog, use.ratio)
 	}
-	u.ConsumeQueue, u.Index = s.ratio(s.queues.dir(simpleQueue)), s.ratio(s.path("index"))
+	u.ConsumeQueue, u.Index = s.usedRatioOf(s.queues.dir(simpleQueue)), s.usedRatioOf(s.path("index"))
 	return u
 }
 
-func (s *Store) logUse() []pathUse {
-	var uses []pathUse
+func (s *Store) logUsage() []pathUsage {
+	var uses []pathUsage
 	for _, path := range s.log.paths.write {
-		uses = append(uses, pathUse{path, s.ratio(path)})
+		uses = append(uses, pathUsage{path, s.usedRatioOf(path)})
 	}
 	return uses
 }
 
-// ratio returns the used share of the partition that holds path, as Java
+// usedRatioOf returns the used share of the partition that holds path, as Java
 // computes it: rounded up to the next percent. -1 if path is missing.
-func (s *Store) ratio(path string) float64 {
+func (s *Store) usedRatioOf(path string) float64 {
 	u, err := s.fs.Usage(path)
 	if err != nil || u.Used+u.Available == 0 {
 		return -1

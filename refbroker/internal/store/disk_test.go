@@ -14,9 +14,9 @@ func TestDiskPlan(t *testing.T) {
 	t.Parallel()
 	noon, four := time.Date(2024, 5, 6, 12, 0, 0, 0, time.Local), time.Date(2024, 5, 6, 4, 59, 0, 0, time.Local)
 	old, young := 100*time.Hour, time.Hour
-	log := func(ratios ...float64) (uses []pathUse) {
+	log := func(ratios ...float64) (uses []pathUsage) {
 		for i, ratio := range ratios {
-			uses = append(uses, pathUse{string(rune('a' + i)), ratio})
+			uses = append(uses, pathUsage{string(rune('a' + i)), ratio})
 		}
 		return uses
 	}
@@ -89,15 +89,15 @@ func TestDiskPlan(t *testing.T) {
 			}
 			rules := cfg.diskRules()
 			p := rules.plan(&row.in)
-			got := want{full: p.full, expire: p.expire, space: p.space, atOnce: p.atOnce}
+			got := want{full: p.full, expire: p.expire, space: p.lowSpace, atOnce: p.ignoreAge}
 			for _, path := range p.fullPaths {
 				got.paths += path
 			}
 			if d := cmp.Diff(row.want, got, cmp.AllowUnexported(want{})); d != "" {
 				t.Errorf("-want +got:\n%s", d)
 			}
-			if (p.reason != "") != p.space {
-				t.Errorf("short is %v, because %q", p.space, p.reason)
+			if (p.reason != "") != p.lowSpace {
+				t.Errorf("short is %v, because %q", p.lowSpace, p.reason)
 			}
 		})
 	}

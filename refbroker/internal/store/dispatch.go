@@ -27,66 +27,66 @@ const (
 // the last one, writes each queue that got messages once, and then announces the
 // arrivals.
 type dispatcher struct {
-	log     *commitLog
-	queues  *queueTable
-	index   *index.Index // nil with messageIndexEnable=false
-	levels  []time.Duration
-	logger  *slog.Logger
-	arrived func(Arrival)                         // nil: nobody wants to know
-	bitMap  func(topic, properties string) []byte // nil: no bits of filters
-	multi   bool                                  // records go to the queues of INNER_MULTI_DISPATCH too
-	lmq     bool                                  // of which the light ones have id 0
+	log       *commitLog
+	queues    *queueTable
+	index     *index.Index // nil with messageIndexEnable=false
+	levels    []time.Duration
+	logger    *slog.Logger
+	onArrival func(Arrival)                         // nil: nobody wants to know
+	bitMap    func(topic, properties string) []byte // nil: no bits of filters
+	multi     bool                                  // records go to the queues of INNER_MULTI_DISPATCH too
+	lmq       bool                                  // of which the light ones have id 0
 
-	pause  time.Duration // between attempts to write
-	limit  func() int64  // readers may see the log up to it
-	wakeup task.Signal
-	at     atomic.Int64 // the log is dispatched up to here
-	short  atomic.Int64 // the last limit that ended within a record: nothing to do until it moves
-	pieces func() bool  // limits may end within a record
-	time   atomic.Int64 // store time of the last dispatched record
+	retryDelay     time.Duration // between attempts to write
+	limit          func() int64  // readers may see the log up to it
+	wakeup         task.Signal
+	offset         atomic.Int64 // the log is dispatched up to here
+	partialLimit   atomic.Int64 // the last limit that ended within a record: nothing to do until it moves
+	mayEndInRecord func() bool  // limits may end within a record
+	storeTime      atomic.Int64 // store time of the last dispatched record
 
 	recovering bool // Open dispatches: no message is new, and an error ends it
 
 	// mu is held for a round, and by whoever else changes queues or index.
-	mu       roundLock
-	touched  []*queue
-	arrivals []Arrival
-	message  protocol.Message
-	next     int64                 // how far the round has come
-	seen     int64                 // store time of the last record that was taken in
-	stuck    atomic.Pointer[error] // why consume queue or index cannot be written
+	mu        roundLock
+	touched   []*queue
+	arrivals  []Arrival
+	message   protocol.Message
+	next      int64                 // how far the round has come
+	roundTime int64                 // store time of the last record that was taken in
+	stallErr  atomic.Pointer[error] // why consume queue or index cannot be written
 }
 
 // roundLock is a mutex whose holder can send others away. A round that cannot write for want of
 // space keeps the lock until there is some, and the cleaner has to free it meanwhile.
 type roundLock struct {
-	held chan struct{} // has an element while somebody holds the lock
-	away chan struct{} // gives one to whoever is sent away
+	held   chan struct{} // has an element while somebody holds the lock
+	reject chan struct{} // gives one to whoever is sent away
 }
 
 func newRoundLock() roundLock {
-	return roundLock{held: make(chan struct{}, 1), away: make(chan struct{})}
+	return roundLock{held: make(chan struct{}, 1), reject: make(chan struct{})}
 }
 
 func (l *roundLock) Lock()   { l.held <- struct{}{} }
 func (l *roundLock) Unlock() { <-l.held }
 
-// enter is Lock for those who can be sent away: then it returns false.
-func (l *roundLock) enter() bool {
+// lockUnlessBlocked is Lock for those who can be sent away: then it returns false.
+func (l *roundLock) lockUnlessBlocked() bool {
 	select {
 	case l.held <- struct{}{}:
 		return true
-	case <-l.away:
+	case <-l.reject:
 		return false
 	}
 }
 
-// hold sends others away for a while. It returns false once ctx is done.
-func (l *roundLock) hold(ctx context.Context, pause time.Duration) bool {
+// rejectFor sends others away for a while. It returns false once ctx is done.
+func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	over := time.After(pause)
 	for {
 		select {
-		case l.away <- struct{}{}:
+		case l.reject <- struct{}{}:
 		case <-over:
 			return true
 		case <-ctx.Done():
@@ -97,64 +97,64 @@ func (l *roundLock) hold(ctx context.Context, pause time.Duration) bool {
 
 // run dispatches until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
-	for d.wakeup.Wait(d.behind, ctx.Done(), nil) {
+	for d.wakeup.Wait(d.isBehind, ctx.Done(), nil) {
 		d.drain(ctx)
 	}
 }
 
-// behind reports whether there is something to dispatch.
-func (d *dispatcher) behind() bool {
+// isBehind reports whether there is something to dispatch.
+func (d *dispatcher) isBehind() bool {
 	limit := d.limit()
-	return d.at.Load() < limit && limit != d.short.Load()
+	return d.offset.Load() < limit && limit != d.partialLimit.Load()
 }
 
 // drain dispatches all there is.
 func (d *dispatcher) drain(ctx context.Context) {
-	for d.behind() && ctx.Err() == nil {
-		d.round(ctx)
+	for d.isBehind() && ctx.Err() == nil {
+		d.runRound(ctx)
 	}
 }
 
-// round dispatches some of the log and then announces it.
-func (d *dispatcher) round(ctx context.Context) {
+// runRound dispatches some of the log and then announces it.
+func (d *dispatcher) runRound(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.next = d.at.Load()
+	d.next = d.offset.Load()
 	if f := d.log.find(d.next); f != nil {
 		defer f.release() // arrivals show properties out of it
 	}
 	limit := d.limit()
-	if d.insist(ctx, func() error { return d.touch(limit) }) != nil {
+	if d.retry(ctx, func() error { return d.touchRound(limit) }) != nil {
 		return
 	}
-	d.log.view(d.next, limit, func(b []byte) { d.parse(ctx, b) })
-	if d.next == d.at.Load() && ctx.Err() == nil {
+	d.log.view(d.next, limit, func(b []byte) { d.dispatchRecords(ctx, b) })
+	if d.next == d.offset.Load() && ctx.Err() == nil {
 		// A limit that has moved meanwhile may have ended within a record.
-		if d.cutShort(limit) && (d.pieces() || d.limit() != limit) {
-			d.short.Store(limit)
+		if d.endsInRecord(limit) && (d.mayEndInRecord() || d.limit() != limit) {
+			d.partialLimit.Store(limit)
 			return
 		}
-		d.skip(limit)
+		d.skipUnreadable(limit)
 	}
-	_ = d.finish(ctx) // if the store stops before that, recovery will do it
+	_ = d.finishRound(ctx) // if the store stops before that, recovery will do it
 }
 
-// finish writes the units of the round and publishes how far it came.
-func (d *dispatcher) finish(ctx context.Context) error {
+// finishRound writes the units of the round and publishes how far it came.
+func (d *dispatcher) finishRound(ctx context.Context) error {
 	for _, q := range d.touched {
-		if err := d.insist(ctx, q.flushUnits); err != nil {
+		if err := d.retry(ctx, q.flushUnits); err != nil {
 			return err
 		}
 		q.touched = false
 	}
 	clear(d.touched)
 	d.touched = d.touched[:0]
-	d.at.Store(d.next)
-	d.time.Store(d.seen)
-	d.log.dispatched(d.seen)
-	if d.arrived != nil {
+	d.offset.Store(d.next)
+	d.storeTime.Store(d.roundTime)
+	d.log.setDispatchedTime(d.roundTime)
+	if d.onArrival != nil {
 		for _, a := range d.arrivals {
-			d.arrived(a)
+			d.onArrival(a)
 		}
 	}
 	clear(d.arrivals)
@@ -162,9 +162,9 @@ func (d *dispatcher) finish(ctx context.Context) error {
 	return nil
 }
 
-// cutShort reports whether the next record goes on past limit: the log of a replica,
+// endsInRecord reports whether the next record goes on past limit: the log of a replica,
 // and what is confirmed of it, grow by bytes and not by records.
-func (d *dispatcher) cutShort(limit int64) (short bool) {
+func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, limit, func(b []byte) {
 		if len(b) < blankSize {
 			short = true
@@ -172,7 +172,7 @@ func (d *dispatcher) cutShort(limit int64) (short bool) {
 		}
 		size := int64(binary.BigEndian.Uint32(b))
 		left := d.log.fileSize - d.next%d.log.fileSize
-		short = size > int64(len(b)) && fits(binary.BigEndian.Uint32(b[protocol.OffMagic:]), size, left)
+		short = size > int64(len(b)) && isValidLength(binary.BigEndian.Uint32(b[protocol.OffMagic:]), size, left)
 	})
 	return short
 }
@@ -180,25 +180,25 @@ func (d *dispatcher) cutShort(limit int64) (short bool) {
 // setTime sets the store time of the last record, when another one has become the
 // last. mu is held.
 func (d *dispatcher) setTime(storeTime int64) {
-	d.seen = storeTime
-	d.time.Store(storeTime)
+	d.roundTime = storeTime
+	d.storeTime.Store(storeTime)
 }
 
-// goBack is called with mu held when the log was cut off at end.
-func (d *dispatcher) goBack(end int64) {
-	d.at.Store(min(d.at.Load(), end))
-	d.short.Store(0)
+// rewind is called with mu held when the log was cut off at end.
+func (d *dispatcher) rewind(end int64) {
+	d.offset.Store(min(d.offset.Load(), end))
+	d.partialLimit.Store(0)
 }
 
-// skip gets past bytes that are no record, which cannot happen unless memory or
+// skipUnreadable gets past bytes that are no record, which cannot happen unless memory or
 // disk are broken: as in Java the rest of the file is given up.
-func (d *dispatcher) skip(limit int64) {
+func (d *dispatcher) skipUnreadable(limit int64) {
 	to := limit
 	if f := d.log.find(d.next); f != nil {
 		to = min(to, f.end())
 		f.release()
 	} else {
-		to = min(to, max(d.log.min(), d.next))
+		to = min(to, max(d.log.minOffset(), d.next))
 	}
 	if to <= d.next {
 		return
@@ -207,8 +207,8 @@ func (d *dispatcher) skip(limit int64) {
 	d.next = to
 }
 
-// parse takes in the records of b, which starts at d.next, up to a round's worth.
-func (d *dispatcher) parse(ctx context.Context, b []byte) {
+// dispatchRecords takes in the records of b, which starts at d.next, up to a round's worth.
+func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) {
 	start := d.next
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
 		if isEndOfFile(b) {
@@ -223,7 +223,7 @@ func (d *dispatcher) parse(ctx context.Context, b []byte) {
 			return
 		}
 		m.PhysicalOffset = d.next
-		if d.record(ctx, m) != nil {
+		if d.dispatchRecord(ctx, m) != nil {
 			return
 		}
 		d.next += int64(size)
@@ -231,11 +231,11 @@ func (d *dispatcher) parse(ctx context.Context, b []byte) {
 	}
 }
 
-// indexed are the properties of a record that queues and index use.
-type indexed struct{ tags, keys, uniqKey, delay, innerNum, innerBase, multi, multiOffsets string }
+// dispatchProps are the properties of a record that queues and index use.
+type dispatchProps struct{ tags, keys, uniqKey, delay, innerNum, innerBase, multi, multiOffsets string }
 
-func (p *indexed) read(properties string) {
-	*p = indexed{}
+func (p *dispatchProps) parse(properties string) {
+	*p = dispatchProps{}
 	for properties != "" {
 		var pair string
 		pair, properties, _ = strings.Cut(properties, "\x02")
@@ -264,14 +264,14 @@ func (p *indexed) read(properties string) {
 	}
 }
 
-// record dispatches one record. It fails only when ctx is done, or in recovery.
-func (d *dispatcher) record(ctx context.Context, m *protocol.Message) error {
+// dispatchRecord dispatches one record. It fails only when ctx is done, or in recovery.
+func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) error {
 	if !IsValidDirName(m.Topic) {
 		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic cannot be the name of a folder; a Java broker took it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
 		return nil
 	}
-	var p indexed
-	p.read(m.Properties)
+	var p dispatchProps
+	p.parse(m.Properties)
 	q := d.queues.get(m.Topic, m.QueueID)
 	if kind := m.SysFlag & protocol.SysFlagTransaction; kind == 0 || kind == protocol.SysFlagCommit {
 		if err := d.enqueue(ctx, m, q, &p); err != nil {
@@ -280,37 +280,37 @@ func (d *dispatcher) record(ctx context.Context, m *protocol.Message) error {
 	}
 	if d.index != nil {
 		add := func() error { return d.index.Add(m, q.hash, p.uniqKey, p.keys) }
-		if err := d.insist(ctx, add); err != nil {
+		if err := d.retry(ctx, add); err != nil {
 			return err
 		}
 	}
-	d.seen = m.StoreTimestamp
+	d.roundTime = m.StoreTimestamp
 	return nil
 }
 
-func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue, p *indexed) error {
-	u, ext, ok := d.unit(m, q, p)
+func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue, p *dispatchProps) error {
+	u, ext, ok := d.makeUnit(m, q, p)
 	if !ok {
 		return nil
 	}
-	if err := d.put(ctx, m, q, u, &ext); err != nil {
+	if err := d.addUnit(ctx, m, q, u, &ext); err != nil {
 		return err
 	}
 	if d.multi && p.multi != "" && p.multiOffsets != "" && allowsLMQ(m.Topic) {
-		return d.toOthers(ctx, m, u, p)
+		return d.multiDispatch(ctx, m, u, p)
 	}
 	return nil
 }
 
-// unit returns the unit of a record in a queue, and its extension. ok is false for a
+// makeUnit returns the unit of a record in a queue, and its extension. ok is false for a
 // record that can have none.
-func (d *dispatcher) unit(m *protocol.Message, q *queue, p *indexed) (u unit, ext ExtUnit, ok bool) {
+func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (u unit, ext ExtUnit, ok bool) {
 	u = unit{
 		phys: m.PhysicalOffset, size: m.StoreSize, tags: d.tagsCode(m, p), time: m.StoreTimestamp,
 		base: m.QueueOffset, count: 1,
 	}
 	if q.kind.batch {
-		if p.inner(&u); u.base < 0 || u.count < 0 {
+		if p.applyInnerBatch(&u); u.base < 0 || u.count < 0 {
 			d.logger.Warn("a record of a batch queue has an impossible offset or count", "topic", m.Topic, "at", u.phys)
 			return u, ext, false
 		}
@@ -322,35 +322,35 @@ func (d *dispatcher) unit(m *protocol.Message, q *queue, p *indexed) (u unit, ex
 	return u, ext, true
 }
 
-// put gives a unit to a queue, and notes that there is something new.
-func (d *dispatcher) put(ctx context.Context, m *protocol.Message, q *queue, u unit, ext *ExtUnit) error {
-	if q.restarts(u) {
+// addUnit gives a unit to a queue, and notes that there is something new.
+func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue, u unit, ext *ExtUnit) error {
+	if q.restartsAtZero(u) {
 		d.logger.Error("a queue begins again at offset 0 and its units so far are dropped: "+
 			"its topic was deleted and made again, or the record is damaged",
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
 	added := false
-	err := d.insist(ctx, func() (err error) {
+	err := d.retry(ctx, func() (err error) {
 		added, err = q.add(u, ext)
 		return err
 	})
 	if err != nil || !added {
 		return err
 	}
-	if q.misplaced(u) {
+	if q.checkMisplaced(u) {
 		// Which of them is wrong nobody can know: no checksum guards queue and offset.
 		d.logger.Error("a message is not at the offset that its record has: queue or offset of this record or of one before it are damaged",
-			"topic", q.topic, "queue", q.id, "at", q.ahead-1, "has", u.base, "record", u.phys)
+			"topic", q.topic, "queue", q.id, "at", q.pendingMax-1, "has", u.base, "record", u.phys)
 	}
 	if !q.touched {
 		q.touched = true
 		d.touched = append(d.touched, q)
 	}
-	if d.arrived == nil || d.recovering {
+	if d.onArrival == nil || d.recovering {
 		return nil
 	}
 	a := Arrival{
-		Topic: q.topic, Queue: q.id, Offset: q.ahead, TagsCode: u.tags, StoreTime: m.StoreTimestamp, Properties: m.Properties,
+		Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags, StoreTime: m.StoreTimestamp, Properties: m.Properties,
 	}
 	if ext != nil && ext.BitMap != nil {
 		a.Ext = &ExtUnit{Tags: ext.Tags, StoreTime: ext.StoreTime, BitMap: ext.BitMap}
@@ -359,9 +359,9 @@ func (d *dispatcher) put(ctx context.Context, m *protocol.Message, q *queue, u u
 	return nil
 }
 
-// toOthers gives the unit of a record to the queues that it names besides its
+// multiDispatch gives the unit of a record to the queues that it names besides its
 // own. A name that no folder can have, and one without an offset, is left out.
-func (d *dispatcher) toOthers(ctx context.Context, m *protocol.Message, u unit, p *indexed) error {
+func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
 	names, offsets := strings.Split(p.multi, lmqSeparator), strings.Split(p.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
 		d.logger.Error("a record does not name as many offsets as queues", "topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
@@ -377,15 +377,15 @@ func (d *dispatcher) toOthers(ctx context.Context, m *protocol.Message, u unit, 
 			id = lmqQueue
 		}
 		u.base = offset
-		if err := d.put(ctx, m, d.queues.get(name, id), u, nil); err != nil {
+		if err := d.addUnit(ctx, m, d.queues.get(name, id), u, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// inner sets which messages a record holds, if it says so itself.
-func (p *indexed) inner(u *unit) {
+// applyInnerBatch sets which messages a record holds, if it says so itself.
+func (p *dispatchProps) applyInnerBatch(u *unit) {
 	if p.innerNum == "" || p.innerBase == "" {
 		return
 	}
@@ -397,7 +397,7 @@ func (p *indexed) inner(u *unit) {
 }
 
 // tagsCode is the hash of the tag, or the delivery time of a delayed message.
-func (d *dispatcher) tagsCode(m *protocol.Message, p *indexed) int64 {
+func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 	if m.Topic == protocol.TopicSchedule && p.delay != "" {
 		if level, err := strconv.Atoi(p.delay); err == nil && level > 0 && len(d.levels) > 0 {
 			return m.StoreTimestamp + d.levels[min(level, len(d.levels))-1].Milliseconds()
@@ -409,37 +409,37 @@ func (d *dispatcher) tagsCode(m *protocol.Message, p *indexed) int64 {
 	return protocol.TagsCode(p.tags)
 }
 
-// insistAfter is how often writing consume queue or index may fail, once a
+// maxDispatchFailures is how often writing consume queue or index may fail, once a
 // second, before the store refuses messages.
-const insistAfter = 30
+const maxDispatchFailures = 30
 
-// insist repeats do, which failed with err and must not be left out, until it
+// retry repeats do, which failed with err and must not be left out, until it
 // succeeds or ctx is done. In recovery it does not: Open returns err.
-func (d *dispatcher) insist(ctx context.Context, do func() error) error {
+func (d *dispatcher) retry(ctx context.Context, do func() error) error {
 	err := do()
 	if err == nil || d.recovering {
 		return err
 	}
 	for failures := 1; err != nil; failures++ {
 		d.logger.Error("dispatch cannot go on, will try again", "err", err, "failures", failures)
-		if failures >= insistAfter {
+		if failures >= maxDispatchFailures {
 			reason := fmt.Errorf("consume queue or index cannot be written: %w", err)
-			d.stuck.Store(&reason)
+			d.stallErr.Store(&reason)
 		}
-		if !d.mu.hold(ctx, d.pause) {
+		if !d.mu.rejectFor(ctx, d.retryDelay) {
 			return err
 		}
-		d.makeRoom()
+		d.deleteExpired()
 		err = do()
 	}
-	d.stuck.Store(nil)
+	d.stallErr.Store(nil)
 	return nil
 }
 
-// makeRoom deletes what queues and index hold for expired parts of the log. The
+// deleteExpired deletes what queues and index hold for expired parts of the log. The
 // cleaner cannot do it, because this round holds the lock while it insists.
-func (d *dispatcher) makeRoom() {
-	start := d.log.min()
+func (d *dispatcher) deleteExpired() {
+	start := d.log.minOffset()
 	var errs []error
 	for _, q := range d.queues.all() {
 		_, err := q.expire(start)
@@ -455,6 +455,6 @@ func (d *dispatcher) makeRoom() {
 
 func (s *Store) wakeDispatch() {
 	if s.syncMode {
-		s.dispatch.wakeup.Notify()
+		s.dispatcher.wakeup.Notify()
 	}
 }

@@ -17,9 +17,9 @@ import (
 // it there reads everything from the disk again. Java only asks whether there is an
 // abort file.
 
-// noteFailure leaves the reason for the next process. The pages of the file may
+// recordFlushFailure leaves the reason for the next process. The pages of the file may
 // be as lost as the others, but then the machine is down and the cache with it.
-func (s *Store) noteFailure(reason error) {
+func (s *Store) recordFlushFailure(reason error) {
 	f, err := s.fs.Create(s.path("abort"))
 	if err == nil {
 		var size int64
@@ -84,16 +84,16 @@ func dropCache(fsys vfs.FS, path string) error {
 // the disk are told.
 func (s *Store) fail(err error) {
 	err = fmt.Errorf("store takes no more messages after a failed flush: %w", err)
-	if s.broken.CompareAndSwap(nil, &err) {
+	if s.fatalErr.CompareAndSwap(nil, &err) {
 		s.logger.Error("flush failed", "err", err)
-		s.noteFailure(err)
-		go s.flush.waiters.Complete(FlushDiskTimeout, AllWaiters) // what they do then may need a lock that is held here
+		s.recordFlushFailure(err)
+		go s.flusher.waiters.Complete(FlushDiskTimeout, AllWaiters) // what they do then may need a lock that is held here
 	}
 }
 
 // FatalError tells why the store takes nothing more until it is opened again, or nil.
 func (s *Store) FatalError() error {
-	if err := s.broken.Load(); err != nil {
+	if err := s.fatalErr.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -107,7 +107,7 @@ func (s *Store) CheckWritable() error {
 	if err := s.FatalError(); err != nil {
 		return err
 	}
-	if err := s.dispatch.stuck.Load(); err != nil {
+	if err := s.dispatcher.stallErr.Load(); err != nil {
 		return *err
 	}
 	if err := s.diskFull.Load(); err != nil {

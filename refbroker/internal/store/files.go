@@ -71,29 +71,29 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 			"move it away", f.path)
 	}
 	if f.empty = info.Size() == 0; !f.empty && info.Size() != size {
-		return false, f.wrongSize(info.Size(), size, key)
+		return false, f.sizeError(info.Size(), size, key)
 	}
 	return false, nil
 }
 
-func (f *foundFile) wrongSize(has, size int64, key string) error {
+func (f *foundFile) sizeError(has, size int64, key string) error {
 	return vfs.Repairablef("%s has %d bytes, but %s is %d; set %[3]s to the size that the files were created with, "+
 		"or move the file away if it does not belong to this store", f.path, has, key, size)
 }
 
-// queueSizes are the settings of the file sizes below a folder of queues.
-var queueSizes = map[string]string{
+// fileSizeKeys are the settings of the file sizes below a folder of queues.
+var fileSizeKeys = map[string]string{
 	"consumequeue": "mappedFileSizeConsumeQueue", "consumequeue_ext": "mappedFileSizeConsumeQueueExt",
 	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
 }
 
 // listFiles is findFiles for the folder of one queue.
 func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
-	return findFiles(fsys, size, queueSizes[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
+	return findFiles(fsys, size, fileSizeKeys[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
 }
 
-// missingBetween says that a sequence has a gap.
-func missingBetween(before, after foundFile, size int64) error {
+// gapError says that a sequence has a gap.
+func gapError(before, after foundFile, size int64) error {
 	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, or move away the files on one side of the gap",
 		filepath.Join(filepath.Dir(before.path), fileName(before.base+size)), fileName(before.base), fileName(after.base))
 }

@@ -21,61 +21,63 @@ import (
 // A failed sync is final. The kernel may have dropped what it could not write,
 // so the store takes no more messages, and waiting senders get FLUSH_DISK_TIMEOUT.
 type flusher struct {
-	live   func() *Config // see Store
-	log    *commitLog
-	times  *checkpoint
-	wakeup task.Signal
-	broken func() bool
-	failed func(error) // tells the waiters, too
-	done   func()      // something became durable
-	count  atomic.Int64
-	hurry  chan struct{} // somebody wants everything flushed now
+	settings    func() *Config // see Store
+	log         *commitLog
+	checkpoint  *checkpoint
+	wakeup      task.Signal
+	hasFailed   func() bool
+	onSyncError func(error) // tells the waiters, too
+	onFlushed   func()      // something became durable
+	count       atomic.Int64
+	flushNow    chan struct{} // somebody wants everything flushed now
 
 	waiters Waiters
 }
 
-// once makes everything appended so far durable, and tells those that wait for it.
-func (f *flusher) once() {
+// flushOnce makes everything appended so far durable, and tells those that wait for it.
+func (f *flusher) flushOnce() {
 	f.count.Add(1)
 	end, err := f.syncLog()
 	if err != nil {
-		f.failed(err)
+		f.onSyncError(err)
 		return
 	}
 	f.waiters.Complete(PutOK, func(w *WaitEntry) bool { return w.End <= end })
-	f.done()
+	f.onFlushed()
 }
 
 // syncLog makes the log durable and returns its end.
 func (f *flusher) syncLog() (int64, error) {
-	f.log.syncing.Lock()
-	defer f.log.syncing.Unlock()
+	f.log.syncMu.Lock()
+	defer f.log.syncMu.Unlock()
 	end, storeTime := f.log.position()
 	if err := f.log.sync(end); err != nil {
 		return 0, err
 	}
-	f.times.update(func(t *checkpointTimes) { t.physic, t.log = storeTime, end })
+	f.checkpoint.update(func(t *checkpointData) { t.logTime, t.logOffset = storeTime, end })
 	return end, nil
 }
 
-func (f *flusher) dirty() bool { return f.log.wrote.Load() > f.log.flushed.Load() && !f.broken() }
+func (f *flusher) isDirty() bool {
+	return f.log.writeOffset.Load() > f.log.flushed.Load() && !f.hasFailed()
+}
 
 // runSync is the loop of SYNC_FLUSH.
 func (f *flusher) runSync(ctx context.Context) {
-	for f.wakeup.Wait(f.dirty, ctx.Done(), nil) {
-		for f.dirty() && ctx.Err() == nil {
-			f.once()
+	for f.wakeup.Wait(f.isDirty, ctx.Done(), nil) {
+		for f.isDirty() && ctx.Err() == nil {
+			f.flushOnce()
 		}
 	}
 }
 
 // runAsync is the loop of ASYNC_FLUSH.
 func (f *flusher) runAsync(ctx context.Context) {
-	interval := time.NewTicker(ms(f.live().FlushIntervalCommitLog))
+	interval := time.NewTicker(ms(f.settings().FlushIntervalCommitLog))
 	defer interval.Stop()
 	thorough, hurried := time.Now(), false
 	for {
-		cfg := f.live()
+		cfg := f.settings()
 		woken := f.wakeup.Arm(!cfg.FlushCommitLogTimed && (cfg.WakeFlushWhenPutMessage || f.log.pool != nil))
 		select {
 		case <-ctx.Done():
@@ -83,30 +85,30 @@ func (f *flusher) runAsync(ctx context.Context) {
 		case <-interval.C:
 			interval.Reset(ms(cfg.FlushIntervalCommitLog))
 		case <-woken:
-		case <-f.hurry:
+		case <-f.flushNow:
 			hurried = true
 		}
-		least := cfg.FlushCommitLogLeastPages
+		minPages := cfg.FlushCommitLogLeastPages
 		if hurried {
-			least, hurried = 0, false
+			minPages, hurried = 0, false
 		}
 		if time.Since(thorough) >= ms(cfg.FlushCommitLogThoroughInterval) {
-			least, thorough = 0, time.Now()
+			minPages, thorough = 0, time.Now()
 		}
-		pages := f.log.wrote.Load()>>12 - f.log.flushed.Load()>>12
-		if f.dirty() && pages >= int64(least) {
-			f.once()
+		pages := f.log.writeOffset.Load()>>12 - f.log.flushed.Load()>>12
+		if f.isDirty() && pages >= int64(minPages) {
+			f.flushOnce()
 		}
 	}
 }
 
 // await has w told when the log is durable up to end, or when its time is up.
 func (f *flusher) await(end int64, w Waiter) {
-	f.waiters.Add(end, 0, ms(f.live().SyncFlushTimeout), w, func() (Status, bool) {
+	f.waiters.Add(end, 0, ms(f.settings().SyncFlushTimeout), w, func() (Status, bool) {
 		if f.log.flushed.Load() >= end {
 			return PutOK, true
 		}
-		return FlushDiskTimeout, f.broken()
+		return FlushDiskTimeout, f.hasFailed()
 	})
 }
 
@@ -119,20 +121,20 @@ func (s *Store) Flush() error {
 			return fmt.Errorf("copy messages from memory to the commit log: %w", err)
 		}
 	}
-	end := s.log.wrote.Load()
+	end := s.log.writeOffset.Load()
 	if s.log.flushed.Load() >= end {
 		return nil
 	}
-	task.Notify(s.flush.hurry)
-	done := make(flushWait, 1)
-	s.flush.await(end, done)
+	task.Notify(s.flusher.flushNow)
+	done := make(WaitChan, 1)
+	s.flusher.await(end, done)
 	if status := <-done; status != PutOK {
 		return fmt.Errorf("flush the commit log: %s", status)
 	}
 	return nil
 }
 
-// flushWait is a Waiter for one goroutine.
-type flushWait chan Status
+// WaitChan is a Waiter for one goroutine.
+type WaitChan chan Status
 
-func (c flushWait) Stored(s Status) { c <- s }
+func (c WaitChan) Stored(s Status) { c <- s }

@@ -4,8 +4,8 @@ import "sync/atomic"
 
 type getCounts struct{ found, miss, messages, bytes atomic.Int64 }
 
-// mostBytes is what one Get returns at most, whatever the caller allows.
-const mostBytes = 128 << 20
+// maxGetBytes is what one Get returns at most, whatever the caller allows.
+const maxGetBytes = 128 << 20
 
 // Get reads messages of a queue from an offset on, by Java's rules. res is
 // released and filled; its segments stay valid until it is released again.
@@ -14,7 +14,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext, Status: NoMessageInQueue}
 	defer s.countGet(res)
 	cq := s.queues.find(q.Topic, q.Queue)
-	if cq == nil || s.getKept(&q, cq, res) {
+	if cq == nil || s.getCompacted(&q, cq, res) {
 		return
 	}
 	res.Min, res.Max = cq.min.Load(), cq.max.Load()
@@ -70,17 +70,17 @@ const chunkUnits = 128
 func (g *getter) run() {
 	from, err := g.cq.locate(g.query.Offset)
 	if err != nil {
-		g.missing(from, err)
+		g.handleUnreadableQueue(from, err)
 		return
 	}
 	fileEnd := (from/g.cq.unitsPerFile() + 1) * g.cq.unitsPerFile()
-	g.readUnits(from, min(g.units, from+g.mostScanned(), fileEnd))
-	g.res.SuggestSlave = g.end-g.lastPhys > g.s.memory
+	g.readUnits(from, min(g.units, from+g.maxScanned(), fileEnd))
+	g.res.SuggestSlave = g.end-g.lastPhys > g.s.inMemoryBytes
 }
 
-// mostScanned is how many messages a Get looks at, from the offset asked for on.
-func (g *getter) mostScanned() int64 {
-	bytes := int64(g.s.live().MaxFilterMessageSize)
+// maxScanned is how many messages a Get looks at, from the offset asked for on.
+func (g *getter) maxScanned() int64 {
+	bytes := int64(g.s.settings().MaxFilterMessageSize)
 	return max((bytes+g.cq.unitSize-1)/g.cq.unitSize, int64(g.query.MaxMessages))
 }
 
@@ -98,11 +98,11 @@ func (g *getter) readUnits(n, stop int64) {
 		buf := g.res.units[:want*size]
 		k, err := g.cq.read(buf, n)
 		if err != nil || k == 0 {
-			g.missing(n, err)
+			g.handleUnreadableQueue(n, err)
 			return
 		}
 		for i := range int64(k) {
-			if !g.unit(g.cq.kind.decode(buf[i*size:], n+i)) {
+			if !g.visitUnit(g.cq.kind.decode(buf[i*size:], n+i)) {
 				g.stopAt(n + i)
 				return
 			}
@@ -115,12 +115,12 @@ func (g *getter) readUnits(n, stop int64) {
 // stopAt notes where the next Get is likely to begin, for locate.
 func (g *getter) stopAt(n int64) {
 	if g.cq.kind.batch {
-		g.cq.stopped.Store(n)
+		g.cq.readHint.Store(n)
 	}
 }
 
-// missing is the case of a consume queue file that cannot be read.
-func (g *getter) missing(n int64, err error) {
+// handleUnreadableQueue is the case of a consume queue file that cannot be read.
+func (g *getter) handleUnreadableQueue(n int64, err error) {
 	if g.res.Messages > 0 {
 		return
 	}
@@ -137,9 +137,9 @@ func (g *getter) missing(n int64, err error) {
 	g.res.Next = (n/cq.unitsPerFile() + 1) * cq.unitsPerFile()
 }
 
-// wanted asks the filter about a unit. A unit whose extension cannot be found
+// matchUnit asks the filter about a unit. A unit whose extension cannot be found
 // is wanted: the filter sees the record, or the consumer does.
-func (g *getter) wanted(u unit) bool {
+func (g *getter) matchUnit(u unit) bool {
 	f := g.query.Filter
 	if f == nil {
 		return true
@@ -157,51 +157,51 @@ func (g *getter) wanted(u unit) bool {
 	return f.MatchUnit(g.res.extUnit.Tags, &g.res.extUnit)
 }
 
-// unit looks at the next unit; false ends the Get before it.
-func (g *getter) unit(u unit) bool {
+// visitUnit looks at the next unit; false ends the Get before it.
+func (g *getter) visitUnit(u unit) bool {
 	res := g.res
-	if g.full(u) || u.base >= res.Max || u.base-g.query.Offset >= g.mostScanned() {
+	if g.isBatchFull(u) || u.base >= res.Max || u.base-g.query.Offset >= g.maxScanned() {
 		return false
 	}
-	if u.valid() && u.end() > g.end && u.end() <= g.s.log.wrote.Load() { // replicas that lack it have joined meanwhile
+	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // replicas that lack it have joined meanwhile
 		return false
 	}
-	res.Next = u.after()
+	res.Next = u.nextOffset()
 	g.lastPhys = u.phys
-	if u.phys >= 0 && u.phys < g.skipTo || !g.wanted(u) {
+	if u.phys >= 0 && u.phys < g.skipTo || !g.matchUnit(u) {
 		return true
 	}
 	f := g.s.log.find(u.phys)
-	if f == nil && u.valid() && u.phys < g.s.log.min() {
-		g.gone(u)
+	if f == nil && u.valid() && u.phys < g.s.log.minOffset() {
+		g.handleExpired(u)
 		return true
 	}
 	if f != nil {
-		if err := g.reach(f, u); err != nil {
+		if err := g.touchRecord(f, u); err != nil {
 			f.release()
-			g.unread(u, err)
+			g.handleReadError(u, err)
 			return false
 		}
 	}
-	if record := g.record(f, u); record != nil && (g.query.Filter == nil || g.query.Filter.MatchRecord(record)) {
-		g.take(f, u)
+	if record := g.checkedRecord(f, u); record != nil && (g.query.Filter == nil || g.query.Filter.MatchRecord(record)) {
+		g.addRecord(f, u)
 	} else if f != nil {
 		f.release()
 	}
 	return true
 }
 
-// gone is the case of a unit whose record is not in the log any more.
-func (g *getter) gone(u unit) {
+// handleExpired is the case of a unit whose record is not in the log any more.
+func (g *getter) handleExpired(u unit) {
 	if g.res.Messages == 0 {
 		g.res.Status = MessageWasRemoving
 	}
 	g.skipTo = (u.phys/g.s.log.fileSize + 1) * g.s.log.fileSize
 }
 
-// take adds a record to the result: to the last segment if it follows on that, else
+// addRecord adds a record to the result: to the last segment if it follows on that, else
 // as a new one.
-func (g *getter) take(f *logFile, u unit) {
+func (g *getter) addRecord(f *segment, u unit) {
 	res := g.res
 	res.Status = Found
 	res.Messages += int(u.count)
@@ -226,21 +226,21 @@ func (g *getter) take(f *logFile, u unit) {
 
 // InMemory reports whether an offset is near enough to the end of the log to be in
 // memory, by accessMessageInMemoryMaxRatio.
-func (s *Store) InMemory(phys int64) bool { return s.log.wrote.Load()-phys <= s.memory }
+func (s *Store) InMemory(phys int64) bool { return s.log.writeOffset.Load()-phys <= s.inMemoryBytes }
 
-// full is Java's isTheBatchFull: the first message is always returned.
-func (g *getter) full(u unit) bool {
+// isBatchFull is Java's isTheBatchFull: the first message is always returned.
+func (g *getter) isBatchFull(u unit) bool {
 	res := g.res
 	if res.Messages == 0 {
 		return false
 	}
-	cfg := g.s.live()
-	allowed := int64(mostBytes)
+	cfg := g.s.settings()
+	allowed := int64(maxGetBytes)
 	if g.query.MaxBytes > 0 {
 		allowed = min(allowed, int64(max(g.query.MaxBytes, 100)))
 	}
 	bytes, count := cfg.MaxTransferBytesOnMessageInDisk, cfg.MaxTransferCountOnMessageInDisk
-	if g.end-u.phys <= g.s.memory {
+	if g.end-u.phys <= g.s.inMemoryBytes {
 		bytes, count = cfg.MaxTransferBytesOnMessageInMemory, cfg.MaxTransferCountOnMessageInMemory
 	}
 	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count || int64(res.Bytes)+int64(u.size) > min(allowed, bytes)

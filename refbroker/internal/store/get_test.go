@@ -119,7 +119,7 @@ func TestGetStops(t *testing.T) {
 	n, next = get(GetQuery{Offset: 800, MaxMessages: 10, Filter: tagIs("tag1")})
 	equal(t, [2]int64{int64(n), next}, [2]int64{1, 1500})
 
-	s.memory = 0 // everything counts as being on disk
+	s.inMemoryBytes = 0 // everything counts as being on disk
 	n, _ = get(GetQuery{MaxMessages: 1000})
 	equal(t, n, 8) // maxTransferCountOnMessageInDisk
 	s.cfg.MaxTransferCountOnMessageInDisk = 1000
@@ -174,8 +174,8 @@ func TestMessageWasRemoving(t *testing.T) {
 	}
 	s.settled()
 	files := *s.log.files.Load()
-	kept := files[1:]
-	s.log.files.Store(&kept) // the first file expired a moment ago
+	compacted := files[1:]
+	s.log.files.Store(&compacted) // the first file expired a moment ago
 	defer s.log.files.Store(&files)
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)

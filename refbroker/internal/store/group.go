@@ -30,45 +30,45 @@ import (
 
 // Sizes of groups, in bytes.
 const (
-	groupBytes  = 512 << 10 // a group takes no more records than that
-	directBytes = 64 << 10  // records of that size are a group by themselves, and are not copied
-	freeGroups  = 4         // groups kept for use again
+	maxBatchBytes  = 512 << 10 // a group takes no more records than that
+	directBytes    = 64 << 10  // records of that size are a group by themselves, and are not copied
+	maxFreeBatches = 4         // groups kept for use again
 )
 
 // maxPending is how many groups there may be: the one that is being written
 // and the one that takes records.
 const maxPending = 2
 
-// group is a run of records of one file that leaves in one write.
-type group struct {
-	file   *logFile
-	at     int64 // of the first record
-	next   int64 // where the log goes on
-	buf    []byte
-	taken  []taken
-	closed bool // takes no more
-	direct bool // buf is the appender's
-	summed bool // some of its records end with a checksum
+// writeBatch is a run of records of one file that leaves in one write.
+type writeBatch struct {
+	file         *segment
+	at           int64 // of the first record
+	next         int64 // where the log goes on
+	buf          []byte
+	reservations []offsetReservation
+	closed       bool // takes no more
+	direct       bool // buf is the appender's
+	hasPropCRC   bool // some of its records end with a checksum
 
 	appends, messages int64
 	storeTime         int64     // of the last record
 	began             time.Time // of the first append
 
-	err  error       // why it could not be written; read it after done
-	done atomic.Bool // it was written, or could not be
-	refs atomic.Int64
-	own  []byte // memory for buf
+	err     error       // why it could not be written; read it after done
+	done    atomic.Bool // it was written, or could not be
+	refs    atomic.Int64
+	storage []byte // memory for buf
 }
 
-// taken is a run of queue offsets that was handed out.
-type taken struct {
+// offsetReservation is a run of queue offsets that was handed out.
+type offsetReservation struct {
 	queue *queue
 	count int64
 }
 
 // revert ends a group that was not written.
-func (g *group) revert(err error) {
-	for _, t := range g.taken {
+func (g *writeBatch) revert(err error) {
+	for _, t := range g.reservations {
 		t.queue.next -= t.count
 	}
 	g.err = err
@@ -78,7 +78,7 @@ func (g *group) revert(err error) {
 // stage gives e the next offsets of the log and of q, copies it into a group
 // and fills in res. With plain false (prepared and rolled back transaction
 // messages) the records get queue offset 0 and take none.
-func (l *commitLog) stage(e encoded, q *queue, plain bool, res *PutResult) error {
+func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult) error {
 	began := l.clock()
 	now := began
 	if !l.mu.TryLock() {
@@ -87,8 +87,8 @@ func (l *commitLog) stage(e encoded, q *queue, plain bool, res *PutResult) error
 	}
 	defer l.mu.Unlock()
 	n := int64(len(e.bytes))
-	f, err := l.room(q, n+e.props.atMost())
-	if err == nil && e.props != nil && e.props.gone() {
+	f, err := l.waitForRoom(q, n+e.props.maxAdded())
+	if err == nil && e.props != nil && e.props.anyDeleted() {
 		err = errQueueGone
 	}
 	if err != nil {
@@ -100,23 +100,23 @@ func (l *commitLog) stage(e encoded, q *queue, plain bool, res *PutResult) error
 		e.bytes, count = e.props.fill(e.bytes, q, plain), e.props.count
 		n = int64(len(e.bytes))
 	}
-	l.storeTime = l.storeAt(now)
-	*res = PutResult{PhysicalOffset: l.staged, StoreTimestamp: l.storeTime, Size: int32(n), Count: count}
-	g := l.join(f, n, began)
+	l.storeTime = l.nextStoreTime(now)
+	*res = PutResult{PhysicalOffset: l.stagedOffset, StoreTimestamp: l.storeTime, Size: int32(n), Count: count}
+	g := l.batchFor(f, n, began)
 	if plain {
 		res.QueueOffset = q.next
 		q.next += int64(res.Count)
-		g.taken = append(g.taken, taken{q, int64(res.Count)})
+		g.reservations = append(g.reservations, offsetReservation{q, int64(res.Count)})
 	}
 	if e.props != nil {
-		e.props.claim(g)
+		e.props.reserveOffsets(g)
 	}
-	l.fillGroup(g, e, plain, res)
+	l.appendToBatch(g, e, plain, res)
 	return nil
 }
 
-// fillGroup puts records into a group.
-func (l *commitLog) fillGroup(g *group, e encoded, plain bool, res *PutResult) {
+// appendToBatch puts records into a group.
+func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, res *PutResult) {
 	at := len(g.buf)
 	if g.direct {
 		g.buf = e.bytes
@@ -124,26 +124,26 @@ func (l *commitLog) fillGroup(g *group, e encoded, plain bool, res *PutResult) {
 		g.buf = append(g.buf, e.bytes...)
 	}
 	e.bytes = g.buf[at:]
-	g.summed = g.summed || e.summed
-	patch(e, plain, res)
-	l.staged += int64(len(e.bytes))
-	res.End = l.staged
-	g.next, g.storeTime = l.staged, l.storeTime
+	g.hasPropCRC = g.hasPropCRC || e.hasPropCRC
+	patchOffsets(e, plain, res)
+	l.stagedOffset += int64(len(e.bytes))
+	res.End = l.stagedOffset
+	g.next, g.storeTime = l.stagedOffset, l.storeTime
 	g.appends++
 	g.messages += int64(res.Count)
 	if l.pool != nil {
-		l.pool.took(l, g.began, res)
+		l.pool.countAppend(l, g.began, res)
 		return
 	}
-	res.group = g
+	res.batch = g
 	g.refs.Add(1)
 	for g.direct && !g.done.Load() {
-		l.advance()
+		l.writeOrWait()
 	}
 }
 
-// patch writes offsets and store time into records that have got their place.
-func patch(e encoded, plain bool, res *PutResult) {
+// patchOffsets writes offsets and store time into records that have got their place.
+func patchOffsets(e encodedRecords, plain bool, res *PutResult) {
 	protocol.PatchMessage(e.bytes, res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp)
 	if e.starts == nil {
 		return
@@ -159,81 +159,81 @@ func patch(e encoded, plain bool, res *PutResult) {
 	}
 }
 
-// joins reports whether n more bytes go into the last group.
-func (l *commitLog) joins(n int64) bool {
+// fitsLastBatch reports whether n more bytes go into the last group.
+func (l *commitLog) fitsLastBatch(n int64) bool {
 	if len(l.pending) == 0 || n >= directBytes {
 		return false
 	}
 	g := l.pending[len(l.pending)-1]
-	return !g.closed && len(g.buf)+int(n) <= groupBytes
+	return !g.closed && len(g.buf)+int(n) <= maxBatchBytes
 }
 
-// join returns the group that n bytes at staged go into, a new one if they do
+// batchFor returns the group that n bytes at staged go into, a new one if they do
 // not fit the last.
-func (l *commitLog) join(f *logFile, n int64, began time.Time) *group {
-	if l.joins(n) {
+func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
+	if l.fitsLastBatch(n) {
 		return l.pending[len(l.pending)-1]
 	}
-	var g *group
+	var g *writeBatch
 	if n := len(l.free); n > 0 {
 		g, l.free = l.free[n-1], l.free[:n-1]
 	} else {
-		g = &group{}
+		g = &writeBatch{}
 	}
-	g.file, g.at, g.buf, g.began = f, l.staged, g.own[:0], began
+	g.file, g.at, g.buf, g.began = f, l.stagedOffset, g.storage[:0], began
 	g.direct = n >= directBytes && l.pool == nil
 	g.closed = g.direct
 	l.pending = append(l.pending, g)
 	return g
 }
 
-// room returns the file that takes n bytes of records of q at staged. It rolls
+// waitForRoom returns the file that takes n bytes of records of q at staged. It rolls
 // the log, and waits until there is a group for them. mu is held, and released
 // meanwhile.
-func (l *commitLog) room(q *queue, n int64) (*logFile, error) {
+func (l *commitLog) waitForRoom(q *queue, n int64) (*segment, error) {
 	for {
 		files := *l.files.Load()
 		switch {
 		case l.closed:
 			return nil, ErrClosed
-		case l.mode.Load() != leading:
+		case l.mode.Load() != modeMaster:
 			return nil, ErrSlave
 		case q.deleted:
 			return nil, errQueueGone
 		case l.drains > 0:
-			l.turn.Wait()
+			l.writeDone.Wait()
 		case l.pool != nil && l.pool.err != nil:
 			return nil, l.pool.err
-		case len(files) == 0 || l.staged+n+blankSize > files[len(files)-1].end():
+		case len(files) == 0 || l.stagedOffset+n+blankSize > files[len(files)-1].end():
 			if err := l.roll(); err != nil {
 				return nil, err
 			}
-		case l.crowded(n):
-			l.advance()
+		case l.needsWrite(n):
+			l.writeOrWait()
 		default:
 			return files[len(files)-1], nil
 		}
 	}
 }
 
-// crowded reports whether something has to be written before n more bytes are staged.
-func (l *commitLog) crowded(n int64) bool {
+// needsWrite reports whether something has to be written before n more bytes are staged.
+func (l *commitLog) needsWrite(n int64) bool {
 	if l.pool != nil {
-		return l.staged+n-l.wrote.Load() > l.pool.bytes
+		return l.stagedOffset+n-l.writeOffset.Load() > l.pool.maxBytes
 	}
-	return len(l.pending) >= maxPending && !l.joins(n)
+	return len(l.pending) >= maxPending && !l.fitsLastBatch(n)
 }
 
 // roll goes on to the next file: a blank ends the last one.
 func (l *commitLog) roll() error {
 	if p := l.pool; p != nil && p.fastFail && l.buffersUsed() > p.size {
-		return errNoFile{errors.New("transientStorePoolSize buffers are in use, and fastFailIfNoBufferInStorePool is set")}
+		return createFileError{errors.New("transientStorePoolSize buffers are in use, and fastFailIfNoBufferInStorePool is set")}
 	}
 	files := *l.files.Load()
-	if len(files) == 0 || l.staged == files[len(files)-1].end() {
-		next, err := l.nextFile(l.staged)
+	if len(files) == 0 || l.stagedOffset == files[len(files)-1].end() {
+		next, err := l.nextFile(l.stagedOffset)
 		if err == nil {
-			l.add(next)
+			l.addSegment(next)
 		}
 		return err
 	}
@@ -242,12 +242,12 @@ func (l *commitLog) roll() error {
 	if err != nil {
 		return err
 	}
-	g := l.join(last, blankSize, time.Now())
-	g.buf = binary.BigEndian.AppendUint32(g.buf, uint32(last.end()-l.staged))
+	g := l.batchFor(last, blankSize, time.Now())
+	g.buf = binary.BigEndian.AppendUint32(g.buf, uint32(last.end()-l.stagedOffset))
 	g.buf = binary.BigEndian.AppendUint32(g.buf, protocol.MagicBlank)
 	g.closed, g.next = true, next.base
-	l.add(next)
-	l.staged = next.base
+	l.addSegment(next)
+	l.stagedOffset = next.base
 	return nil
 }
 
@@ -255,22 +255,22 @@ func (l *commitLog) roll() error {
 func (l *commitLog) unroll() {
 	for {
 		files := *l.files.Load()
-		if len(files) == 0 || files[len(files)-1].base <= l.staged {
+		if len(files) == 0 || files[len(files)-1].base <= l.stagedOffset {
 			return
 		}
 		kept := files[: len(files)-1 : len(files)-1]
 		l.files.Store(&kept)
-		l.keepSpare(files[len(files)-1])
+		l.returnSpare(files[len(files)-1])
 	}
 }
 
-// advance waits for the write that is under way, or writes the first group. mu
+// writeOrWait waits for the write that is under way, or writes the first group. mu
 // is held, and released meanwhile.
-func (l *commitLog) advance() {
+func (l *commitLog) writeOrWait() {
 	if l.writing {
-		l.turn.Wait()
+		l.writeDone.Wait()
 	} else if len(l.pending) > 0 {
-		l.lead()
+		l.writeFirstBatch()
 	}
 }
 
@@ -279,52 +279,52 @@ func (l *commitLog) advance() {
 func (l *commitLog) drain() error {
 	l.drains++
 	for l.writing || len(l.pending) > 0 {
-		l.advance()
+		l.writeOrWait()
 		if l.pool != nil && l.pool.err != nil {
 			break
 		}
 	}
 	l.drains--
-	l.turn.Broadcast()
+	l.writeDone.Broadcast()
 	if l.pool != nil {
 		return l.pool.err
 	}
 	return nil
 }
 
-// lead writes the first group. mu is held, and released meanwhile.
-func (l *commitLog) lead() {
+// writeFirstBatch writes the first group. mu is held, and released meanwhile.
+func (l *commitLog) writeFirstBatch() {
 	g := l.pending[0]
 	g.closed, l.writing = true, true
 	g.refs.Add(1)
 	if l.pool == nil {
-		l.locked.Store(nowMillis())
+		l.writeStartedAt.Store(nowMillis())
 	}
 	l.mu.Unlock()
-	if g.summed {
-		seal(g.buf)
+	if g.hasPropCRC {
+		sealPropCRCs(g.buf)
 	}
 	err := l.write(g.file, g.buf, g.at)
 	if err == nil {
-		l.wrote.Store(g.next)
+		l.writeOffset.Store(g.next)
 		if g.messages > 0 {
-			l.wroteTime.Store(g.storeTime)
+			l.writeTime.Store(g.storeTime)
 		}
-		l.written()
+		l.onWrite()
 	}
-	l.locked.Store(0)
+	l.writeStartedAt.Store(0)
 	if err == nil {
-		l.writeAhead(g.file, g.next)
+		l.preallocate(g.file, g.next)
 	}
 	l.mu.Lock()
 	l.writing = false
-	l.ended(g, err)
-	l.turn.Broadcast()
-	l.letGo(g)
+	l.finishWrite(g, err)
+	l.writeDone.Broadcast()
+	l.releaseBatch(g)
 }
 
-// seal sets the property checksums of the records of b.
-func seal(b []byte) {
+// sealPropCRCs sets the property checksums of the records of b.
+func sealPropCRCs(b []byte) {
 	for len(b) > blankSize {
 		n := binary.BigEndian.Uint32(b)
 		if protocol.EndsInCRC(b[:n]) {
@@ -334,8 +334,8 @@ func seal(b []byte) {
 	}
 }
 
-// ended accounts for the first group, which was written or could not be.
-func (l *commitLog) ended(g *group, err error) {
+// finishWrite accounts for the first group, which was written or could not be.
+func (l *commitLog) finishWrite(g *writeBatch, err error) {
 	if l.pool != nil {
 		if l.pool.err = err; err != nil {
 			return // it is tried again
@@ -348,7 +348,7 @@ func (l *commitLog) ended(g *group, err error) {
 		}
 		clear(l.pending)
 		l.pending = l.pending[:0]
-		l.staged = l.wrote.Load()
+		l.stagedOffset = l.writeOffset.Load()
 		l.unroll()
 		return
 	}
@@ -359,42 +359,42 @@ func (l *commitLog) ended(g *group, err error) {
 	l.pending = slices.Delete(l.pending, 0, 1)
 }
 
-// settle waits until a group was written, or writes it if nobody else does, and
+// awaitBatch waits until a group was written, or writes it if nobody else does, and
 // returns the error of the write. It is called once for each append.
-func (l *commitLog) settle(g *group) error {
+func (l *commitLog) awaitBatch(g *writeBatch) error {
 	if !g.done.Load() {
 		l.mu.Lock()
 		for !g.done.Load() {
-			l.advance()
+			l.writeOrWait()
 		}
 		l.mu.Unlock()
 	}
 	err := g.err
 	if g.refs.Add(-1) == 0 {
 		l.mu.Lock()
-		l.reuse(g)
+		l.recycleBatch(g)
 		l.mu.Unlock()
 	}
 	return err
 }
 
-// letGo gives the leader's reference back, mu being held.
-func (l *commitLog) letGo(g *group) {
+// releaseBatch gives the leader's reference back, mu being held.
+func (l *commitLog) releaseBatch(g *writeBatch) {
 	if g.refs.Add(-1) == 0 && g.done.Load() {
-		l.reuse(g)
+		l.recycleBatch(g)
 	}
 }
 
-// reuse keeps a group that nobody refers to any more.
-func (l *commitLog) reuse(g *group) {
-	if len(l.free) >= l.keepFree {
+// recycleBatch keeps a group that nobody refers to any more.
+func (l *commitLog) recycleBatch(g *writeBatch) {
+	if len(l.free) >= l.maxFree {
 		return
 	}
-	if !g.direct && cap(g.buf) <= 2*groupBytes {
-		g.own = g.buf[:0]
+	if !g.direct && cap(g.buf) <= 2*maxBatchBytes {
+		g.storage = g.buf[:0]
 	}
-	clear(g.taken)
-	*g = group{own: g.own, taken: g.taken[:0]}
+	clear(g.reservations)
+	*g = writeBatch{storage: g.storage, reservations: g.reservations[:0]}
 	l.free = append(l.free, g)
 }
 

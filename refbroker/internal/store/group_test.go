@@ -167,7 +167,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 		queue int32
 		at    int64
 	}
-	told := map[place]string{}
+	completed := map[place]string{}
 	var wait sync.WaitGroup
 	for g := range 6 {
 		sizes := rand.New(rand.NewPCG(seed, uint64(g)))
@@ -182,7 +182,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 						continue
 					}
 					mu.Lock()
-					told[place{"T", ms[k].QueueID, res.QueueOffset}] = string(ms[k].Body)
+					completed[place{"T", ms[k].QueueID, res.QueueOffset}] = string(ms[k].Body)
 					mu.Unlock()
 				}
 			}
@@ -193,11 +193,11 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 	seen := 0
 	for q := range int32(3) {
 		for i, body := range s.bodies("T", q, 0) {
-			equal(t, body, told[place{"T", q, int64(i)}])
+			equal(t, body, completed[place{"T", q, int64(i)}])
 			seen++
 		}
 	}
-	equal(t, seen, len(told))
+	equal(t, seen, len(completed))
 	if failed := s.Stats().PutFailed; failed == 0 || seen == 0 {
 		t.Errorf("%d appends failed, %d did not", failed, seen)
 	}

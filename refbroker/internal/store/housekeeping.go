@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// housekeeping flushes consume queues and index, and writes the checkpoint.
-func (s *Store) housekeeping(ctx context.Context) {
-	queues := time.NewTicker(ms(s.live().FlushIntervalConsumeQueue))
+// runHousekeeping flushes consume queues and index, and writes the checkpoint.
+func (s *Store) runHousekeeping(ctx context.Context) {
+	queues := time.NewTicker(ms(s.settings().FlushIntervalConsumeQueue))
 	defer queues.Stop()
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
@@ -17,11 +17,11 @@ func (s *Store) housekeeping(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-second.C:
-			s.noteConfirmed(s.onlyConfirmed)
-			s.warn(s.times.write())
-			s.warn(s.writeIndex(false))
+			s.checkpointConfirmOffset(s.requireConfirm)
+			s.logRetryable(s.checkpoint.write())
+			s.logRetryable(s.writeIndex(false))
 		case <-queues.C:
-			cfg := s.live()
+			cfg := s.settings()
 			queues.Reset(ms(cfg.FlushIntervalConsumeQueue))
 			full := time.Since(thorough) >= ms(cfg.FlushConsumeQueueThoroughInterval)
 			if full {
@@ -32,8 +32,8 @@ func (s *Store) housekeeping(ctx context.Context) {
 	}
 }
 
-// warn logs what housekeeping will try again.
-func (s *Store) warn(err error) {
+// logRetryable logs what housekeeping will try again.
+func (s *Store) logRetryable(err error) {
 	if err != nil {
 		s.logger.Warn("housekeeping", "err", err)
 	}
@@ -43,10 +43,10 @@ func (s *Store) writeIndex(slots bool) error {
 	if s.index == nil {
 		return nil
 	}
-	if !s.dispatch.mu.enter() {
-		return errInsists
+	if !s.dispatcher.mu.lockUnlessBlocked() {
+		return errDispatchBlocked
 	}
-	defer s.dispatch.mu.Unlock()
+	defer s.dispatcher.mu.Unlock()
 	return s.index.Write(slots)
 }
 
@@ -54,17 +54,17 @@ func (s *Store) writeIndex(slots bool) error {
 // with full, all of them and the index. Only the latter moves the checkpoint,
 // whose times must not be ahead of the disk.
 func (s *Store) flushQueues(full bool) {
-	s.flushing.Lock()
-	defer s.flushing.Unlock()
-	if s.broken.Load() != nil {
+	s.flushMu.Lock()
+	defer s.flushMu.Unlock()
+	if s.fatalErr.Load() != nil {
 		return
 	}
-	least := s.live().FlushConsumeQueueLeastPages
+	minPages := s.settings().FlushConsumeQueueLeastPages
 	if full {
-		least = 0
+		minPages = 0
 	}
-	storeTime, dispatched := s.dispatch.time.Load(), s.dispatch.at.Load()
-	if err := s.queues.sync(least); err != nil {
+	storeTime, dispatched := s.dispatcher.storeTime.Load(), s.dispatcher.offset.Load()
+	if err := s.queues.sync(minPages); err != nil {
 		s.fail(err)
 		return
 	}
@@ -73,7 +73,7 @@ func (s *Store) flushQueues(full bool) {
 	}
 	if s.index != nil {
 		if err := s.writeIndex(false); err != nil {
-			s.warn(err)
+			s.logRetryable(err)
 			return
 		}
 		if err := s.index.Sync(); err != nil {
@@ -81,13 +81,13 @@ func (s *Store) flushQueues(full bool) {
 			return
 		}
 	}
-	if s.broken.Load() != nil {
+	if s.fatalErr.Load() != nil {
 		return // a sync beside this one has failed, after which those here succeed
 	}
-	s.times.update(func(t *checkpointTimes) {
-		t.logics, t.units = storeTime, dispatched
+	s.checkpoint.update(func(t *checkpointData) {
+		t.queueTime, t.queueOffset = storeTime, dispatched
 		if s.index != nil {
-			t.index = max(t.index, s.index.LastFullTime())
+			t.indexTime = max(t.indexTime, s.index.LastFullTime())
 		}
 	})
 }

@@ -64,14 +64,14 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	s, err := tryOpen(t, cfg, Options{FS: fsys, Log: slog.New(&log)})
 	reported := err != nil
 	if s != nil {
-		s.dispatch.pause = 100 * time.Microsecond
+		s.dispatcher.retryDelay = 100 * time.Microsecond
 		if err == nil {
 			reported = s.fill(&a) || s.CheckWritable() != nil
 		}
 		if forever {
 			// A store that cannot be closed cleanly is killed.
 			s.kill()
-			reported = reported || s.broken.Load() != nil
+			reported = reported || s.fatalErr.Load() != nil
 		} else {
 			reported = s.Close() != nil || reported
 		}

@@ -11,35 +11,35 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// logFile is one file of the commit log, mapped for reading in its full size.
+// segment is one file of the commit log, mapped for reading in its full size.
 //
 // The log holds one reference, every reader of the mapping another one; the
 // last to let go unmaps and closes. A file that was deleted therefore stays
 // readable for whoever still sends it to a consumer.
-type logFile struct {
-	base, size int64
-	path       string
-	file       vfs.File
-	view       vfs.Mapping
-	data       []byte
-	refs       atomic.Int32
-	entered    atomic.Bool // its directory entry is durable
-	blocks     int64       // blocks were written ahead up to here; only the writer uses it, see ahead.go
-	seen       atomic.Pointer[cacheTable]
+type segment struct {
+	base, size     int64
+	path           string
+	file           vfs.File
+	mapping        vfs.Mapping
+	data           []byte
+	refs           atomic.Int32
+	dirSynced      atomic.Bool // its directory entry is durable
+	preallocatedTo int64       // blocks were written ahead up to here; only the writer uses it, see ahead.go
+	residency      atomic.Pointer[residencySample]
 }
 
 // fileName is the name of a file by the offset of its first byte.
 func fileName(base int64) string { return fmt.Sprintf("%020d", base) }
 
-// openLogFile maps a file of the log, which is created in full size, as a hole,
+// openSegment maps a file of the log, which is created in full size, as a hole,
 // if it is missing.
-func openLogFile(fsys vfs.FS, dir string, base, size int64) (*logFile, error) {
+func openSegment(fsys vfs.FS, dir string, base, size int64) (*segment, error) {
 	path := filepath.Join(dir, fileName(base))
 	file, err := fsys.Create(path)
 	if err != nil {
 		return nil, err
 	}
-	f := &logFile{base: base, size: size, path: path, file: file}
+	f := &segment{base: base, size: size, path: path, file: file}
 	if err := f.init(); err != nil {
 		file.Close()
 		return nil, err
@@ -47,7 +47,7 @@ func openLogFile(fsys vfs.FS, dir string, base, size int64) (*logFile, error) {
 	return f, nil
 }
 
-func (f *logFile) init() error {
+func (f *segment) init() error {
 	have, err := f.file.Size()
 	if err != nil {
 		return err
@@ -60,18 +60,18 @@ func (f *logFile) init() error {
 	if err != nil {
 		return err
 	}
-	if f.view, err = f.file.Map(f.size); err != nil {
+	if f.mapping, err = f.file.Map(f.size); err != nil {
 		return err
 	}
-	f.data = f.view.Bytes()
+	f.data = f.mapping.Bytes()
 	f.refs.Store(1)
 	return nil
 }
 
-func (f *logFile) end() int64 { return f.base + f.size }
+func (f *segment) end() int64 { return f.base + f.size }
 
 // acquire takes a reference, unless the last one is gone.
-func (f *logFile) acquire() bool {
+func (f *segment) acquire() bool {
 	for {
 		n := f.refs.Load()
 		if n <= 0 {
@@ -83,10 +83,10 @@ func (f *logFile) acquire() bool {
 	}
 }
 
-func (f *logFile) release() {
+func (f *segment) release() {
 	if f.refs.Add(-1) == 0 {
 		// Nothing was written through either: there is nothing to lose.
-		_ = f.view.Unmap()
+		_ = f.mapping.Unmap()
 		_ = f.file.Close()
 	}
 }
@@ -94,7 +94,7 @@ func (f *logFile) release() {
 // StoredAt reports whether the record at an offset has this store time. If the record
 // has expired it says yes.
 func (l *commitLog) StoredAt(phys, time int64) bool {
-	if phys < l.min() {
+	if phys < l.minOffset() {
 		return true
 	}
 	t, ok := l.StoreTimeAt(phys)
@@ -104,7 +104,7 @@ func (l *commitLog) StoredAt(phys, time int64) bool {
 // HasKey reports whether the record at an offset has a key with this hash. If the
 // record has expired it says yes.
 func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
-	if phys < l.min() {
+	if phys < l.minOffset() {
 		return true
 	}
 	l.view(phys, 1<<62, func(b []byte) {
@@ -112,8 +112,8 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 		if err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(b, &m); return err }); err != nil {
 			return
 		}
-		var p indexed
-		p.read(m.Properties)
+		var p dispatchProps
+		p.parse(m.Properties)
 		prefix := protocol.JavaHash(m.Topic + "#")
 		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" && index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
 		for key := range strings.SplitSeq(p.keys, " ") {
@@ -134,7 +134,7 @@ func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
 }
 
 // storeTimeAt is that of the log, for an offset in this file.
-func (f *logFile) storeTimeAt(phys int64) (t int64, ok bool) {
+func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 	var m protocol.Message
 	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
 	return m.StoreTimestamp, err == nil

@@ -97,7 +97,7 @@ func TestLogOfSeveralPaths(t *testing.T) {
 	}
 	again.flushedAll().age(have)
 	again.DeleteExpired()
-	again.clean.clean(t.Context())
+	again.cleaner.runOnce(t.Context())
 	for _, path := range []string{a, b} {
 		entries, err := os.ReadDir(path)
 		if err != nil || len(entries) > 0 {

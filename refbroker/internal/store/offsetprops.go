@@ -14,13 +14,13 @@ import (
 // message of an inner batch, and INNER_MULTI_QUEUE_OFFSET, the offsets in the queues
 // that INNER_MULTI_DISPATCH names. They are the last properties of the record.
 type offsetProps struct {
-	inner    bool
-	count    int      // messages that the record stands for
-	names    []string // of INNER_MULTI_DISPATCH, nil for none
-	queues   []*queue // one for each name, nil where that is no light queue
-	lengthAt int      // where the length of the properties is in the record
-	most     int64    // bytes that fill may add
-	sealed   bool     // the record ends with a checksum
+	inner      bool
+	count      int      // messages that the record stands for
+	names      []string // of INNER_MULTI_DISPATCH, nil for none
+	queues     []*queue // one for each name, nil where that is no light queue
+	lengthAt   int      // where the length of the properties is in the record
+	maxGrowth  int64    // bytes that fill may add
+	hasPropCRC bool     // the record ends with a checksum
 }
 
 // Light queues (LMQ) have messages of other topics.
@@ -29,25 +29,25 @@ const (
 	lmqQueue     = 0
 )
 
-// digits is the length of the largest queue offset.
-const digits = 19
+// maxOffsetDigits is the length of the largest queue offset.
+const maxOffsetDigits = 19
 
-// innerProp is in the properties of every record that has one of them.
-const innerProp = "INNER_"
+// innerPropPrefix is in the properties of every record that has one of them.
+const innerPropPrefix = "INNER_"
 
 // offsetProps returns the properties that m gets with its offsets, nil if there are
 // none, and MessageIllegal for an inner batch that contradicts itself or its topic,
 // as in Java. It removes old values of these properties from m.
 func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	inner := m.SysFlag&protocol.SysFlagInnerBatch != 0
-	if !inner && !strings.Contains(m.Properties, innerProp) {
+	if !inner && !strings.Contains(m.Properties, innerPropPrefix) {
 		return nil, PutOK
 	}
 	num, has := protocol.Property(m.Properties, protocol.PropInnerNum)
 	if has && !inner || inner && !s.queues.kindOf(m.Topic).batch {
 		return nil, MessageIllegal
 	}
-	l := &offsetProps{inner: inner, count: 1, sealed: s.summed(m)}
+	l := &offsetProps{inner: inner, count: 1, hasPropCRC: s.needsPropCRC(m)}
 	if has {
 		n, err := strconv.ParseInt(num, 10, 16)
 		if err != nil {
@@ -55,23 +55,23 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 		}
 		l.count = max(int(n), 1)
 	}
-	if l.names = s.dispatched(m); l.names == nil {
-		forgetOffsets(m)
+	if l.names = s.multiDispatchNames(m); l.names == nil {
+		removeMultiOffsets(m)
 	}
 	if !inner && l.names == nil {
 		return nil, PutOK
 	}
 	l.prepare(m)
-	if int64(len(m.Properties))+l.most > protocol.MaxPropertiesLen {
+	if int64(len(m.Properties))+l.maxGrowth > protocol.MaxPropertiesLen {
 		return nil, PropertiesSizeExceeded
 	}
 	return l, PutOK
 }
 
-// forgetOffsets removes the offsets in other queues from a message that gets none. A client may have
+// removeMultiOffsets removes the offsets in other queues from a message that gets none. A client may have
 // copied them from another message. Dispatch would believe them, and offset 0 would empty a queue.
-func forgetOffsets(m *protocol.Message) {
-	if strings.Contains(m.Properties, innerProp) {
+func removeMultiOffsets(m *protocol.Message) {
+	if strings.Contains(m.Properties, innerPropPrefix) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerMultiQueueOff)
 	}
 }
@@ -81,15 +81,15 @@ func claimsInnerBatch(m *protocol.Message) bool {
 	if m.SysFlag&protocol.SysFlagInnerBatch != 0 {
 		return true
 	}
-	if !strings.Contains(m.Properties, innerProp) {
+	if !strings.Contains(m.Properties, innerPropPrefix) {
 		return false
 	}
 	_, has := protocol.Property(m.Properties, protocol.PropInnerNum)
 	return has
 }
 
-// dispatched returns the queues of INNER_MULTI_DISPATCH that m goes to besides its own.
-func (s *Store) dispatched(m *protocol.Message) []string {
+// multiDispatchNames returns the queues of INNER_MULTI_DISPATCH that m goes to besides its own.
+func (s *Store) multiDispatchNames(m *protocol.Message) []string {
 	// A dead letter has been there already, and its sender is authorized on the group only.
 	if !s.cfg.EnableLmq || !allowsLMQ(m.Topic) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		return nil
@@ -107,22 +107,22 @@ func allowsLMQ(topic string) bool {
 }
 
 func (l *offsetProps) prepare(m *protocol.Message) {
-	l.most = 1 // a separator
-	if l.sealed {
-		l.most += int64(protocol.MessageCRCRoom(""))
+	l.maxGrowth = 1 // a separator
+	if l.hasPropCRC {
+		l.maxGrowth += int64(protocol.MessageCRCRoom(""))
 	}
 	if l.inner {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerBase)
-		l.most += int64(len(protocol.PropInnerBase)) + 2 + digits
+		l.maxGrowth += int64(len(protocol.PropInnerBase)) + 2 + maxOffsetDigits
 	}
 	if l.names != nil {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerMultiQueueOff)
-		l.most += int64(len(protocol.PropInnerMultiQueueOff)) + 2 + int64(len(l.names))*(digits+1)
+		l.maxGrowth += int64(len(protocol.PropInnerMultiQueueOff)) + 2 + int64(len(l.names))*(maxOffsetDigits+1)
 	}
 }
 
-// find looks the light queues up.
-func (l *offsetProps) find(t *queueTable) {
+// resolveQueues looks the light queues up.
+func (l *offsetProps) resolveQueues(t *queueTable) {
 	l.queues = l.queues[:0]
 	for _, name := range l.names {
 		var q *queue
@@ -133,14 +133,14 @@ func (l *offsetProps) find(t *queueTable) {
 	}
 }
 
-func (l *offsetProps) atMost() int64 {
+func (l *offsetProps) maxAdded() int64 {
 	if l == nil {
 		return 0
 	}
-	return l.most
+	return l.maxGrowth
 }
 
-func (l *offsetProps) gone() bool {
+func (l *offsetProps) anyDeleted() bool {
 	return slices.ContainsFunc(l.queues, func(q *queue) bool { return q != nil && q.deleted })
 }
 
@@ -171,7 +171,7 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 		}
 		record = append(record, 2)
 	}
-	if l.sealed {
+	if l.hasPropCRC {
 		record = protocol.AppendCRCProperty(record)
 	}
 	binary.BigEndian.PutUint32(record, uint32(len(record)))
@@ -179,12 +179,12 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 	return record
 }
 
-// claim uses up the offsets that fill has written for the light queues.
-func (l *offsetProps) claim(g *group) {
+// reserveOffsets uses up the offsets that fill has written for the light queues.
+func (l *offsetProps) reserveOffsets(g *writeBatch) {
 	for _, lq := range l.queues {
 		if lq != nil {
 			lq.next++
-			g.taken = append(g.taken, taken{lq, 1})
+			g.reservations = append(g.reservations, offsetReservation{lq, 1})
 		}
 	}
 }

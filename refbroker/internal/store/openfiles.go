@@ -22,8 +22,8 @@ type openFiles struct {
 	hand  int
 }
 
-// leastOpen is how many files may be open however few the process may have.
-const leastOpen = 16
+// minOpenFiles is how many files may be open however few the process may have.
+const minOpenFiles = 16
 
 // newOpenFiles takes half of what the process may open; the rest is for the
 // connections of clients.
@@ -33,11 +33,11 @@ func newOpenFiles() *openFiles {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &r); err == nil {
 		limit = int(min(r.Cur/2, 1<<20))
 	}
-	return &openFiles{limit: max(limit, leastOpen)}
+	return &openFiles{limit: max(limit, minOpenFiles)}
 }
 
-// makeRoom closes a file if as many are open as may be.
-func (o *openFiles) makeRoom() {
+// evictIfFull closes a file if as many are open as may be.
+func (o *openFiles) evictIfFull() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for range 2 * len(o.files) {
@@ -51,12 +51,12 @@ func (o *openFiles) makeRoom() {
 		}
 		f.file.Close()
 		f.file = nil
-		o.drop(f)
+		o.removeLocked(f)
 		f.owner.mu.Unlock()
 	}
 }
 
-func (o *openFiles) enter(f *cqFile) {
+func (o *openFiles) add(f *cqFile) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	f.used.Store(true)
@@ -64,13 +64,13 @@ func (o *openFiles) enter(f *cqFile) {
 	o.files = append(o.files, f)
 }
 
-func (o *openFiles) leave(f *cqFile) {
+func (o *openFiles) remove(f *cqFile) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.drop(f)
+	o.removeLocked(f)
 }
 
-func (o *openFiles) drop(f *cqFile) {
+func (o *openFiles) removeLocked(f *cqFile) {
 	last := o.files[len(o.files)-1]
 	o.files[f.slot], last.slot = last, f.slot
 	o.files[len(o.files)-1] = nil

@@ -17,7 +17,7 @@ func TestFewOpenFiles(t *testing.T) {
 	cfg.EnableConsumeQueueExt = true
 	s := open(t, cfg, Options{})
 	opened := s.queues.opened
-	opened.limit = leastOpen
+	opened.limit = minOpenFiles
 	const queues, messages = 60, 12
 	var wg sync.WaitGroup
 	for w := range 4 {
@@ -42,8 +42,8 @@ func TestFewOpenFiles(t *testing.T) {
 	opened.mu.Lock()
 	n := len(opened.files)
 	opened.mu.Unlock()
-	if n > leastOpen+4 || n < leastOpen/2 { // each goroutine may hold one more
-		t.Errorf("%d files are open, limit %d", n, leastOpen)
+	if n > minOpenFiles+4 || n < minOpenFiles/2 { // each goroutine may hold one more
+		t.Errorf("%d files are open, limit %d", n, minOpenFiles)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)

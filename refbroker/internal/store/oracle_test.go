@@ -220,7 +220,7 @@ func (s *testStore) byKey(topic, key string) []string {
 // describe says what the oracle says of a store.
 func (s *testStore) describe() []string {
 	var lines, keys []string
-	end := s.log.wrote.Load()
+	end := s.log.writeOffset.Load()
 	for at := int64(0); at < end; {
 		err := s.Lookup(at, func(record []byte) error {
 			var m protocol.Message

@@ -69,7 +69,7 @@ func TestCheckpointFromTheFuture(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if now := time.Now().UnixMilli(); s.times.current().physic > now || s.times.current().logics > now {
-		t.Errorf("the checkpoint says %+v at %d", s.times.current(), now)
+	if now := time.Now().UnixMilli(); s.checkpoint.current().logTime > now || s.checkpoint.current().queueTime > now {
+		t.Errorf("the checkpoint says %+v at %d", s.checkpoint.current(), now)
 	}
 }

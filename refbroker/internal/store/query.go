@@ -25,7 +25,7 @@ func (s *Store) MaxOffset(topic string, queue int32) int64 {
 // there, 0 for a queue without messages.
 func (s *Store) MinOffset(topic string, queue int32) int64 {
 	if q := s.queues.find(topic, queue); q != nil {
-		return q.first()
+		return q.firstReadable()
 	}
 	if s.queues.kindOf(topic).batch {
 		return emptyBatchMin
@@ -108,14 +108,14 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 func (s *Store) StoreTimeAt(topic string, queue int32, offset int64) int64 {
 	phys, _, _, ok := s.ConsumeQueueUnit(topic, queue, offset)
 	if !ok {
-		return s.keptTimeAt(topic, queue, offset)
+		return s.compactedTimeAt(topic, queue, offset)
 	}
 	f := s.log.find(phys)
 	if f == nil {
 		return -1
 	}
 	defer f.release()
-	s.fetch(f, phys, phys+readAhead/4)
+	s.prefetch(f, phys, phys+readAhead/4)
 	if t, ok := f.storeTimeAt(phys); ok {
 		return t
 	}
@@ -159,7 +159,7 @@ func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 // LookupUnconfirmed is Lookup for what the master does with its own log: it also finds
 // records that are not confirmed yet, which consumers do not see.
 func (s *Store) LookupUnconfirmed(phys int64, f func(record []byte) error) error {
-	return s.lookup(phys, s.log.wrote.Load(), f)
+	return s.lookup(phys, s.log.writeOffset.Load(), f)
 }
 
 // LookupUntrusted is Lookup for an offset that a client supplied. A message body can be laid
@@ -176,7 +176,7 @@ func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
 			return ErrNotFound
 		}
 		verify := s.verifyQueued
-		if phys >= s.dispatch.at.Load() {
+		if phys >= s.dispatcher.offset.Load() {
 			verify = s.verifyUndispatched
 		}
 		if err := verify(&m); err != nil {
@@ -211,7 +211,7 @@ func (s *Store) verifyQueued(m *protocol.Message) error {
 // verifyUndispatched is verifyQueued for a record that may have no unit yet. It follows the record
 // sizes from the nearest known record boundary: the dispatch position or the start of the file.
 func (s *Store) verifyUndispatched(m *protocol.Message) error {
-	at, phys := s.dispatch.at.Load(), m.PhysicalOffset
+	at, phys := s.dispatcher.offset.Load(), m.PhysicalOffset
 	if at > phys {
 		return s.verifyQueued(m)
 	}
@@ -246,7 +246,7 @@ func (s *Store) lookup(phys, end int64, found func(record []byte) error) error {
 		return ErrNotFound
 	}
 	defer f.release()
-	s.fetch(f, phys, phys+readAhead/4)
+	s.prefetch(f, phys, phys+readAhead/4)
 	if err := f.touchRecord(phys, end); err != nil {
 		return err
 	}
@@ -254,17 +254,17 @@ func (s *Store) lookup(phys, end int64, found func(record []byte) error) error {
 	switch {
 	case record == nil:
 		return ErrNotFound
-	case phys < s.opened && !intact(record):
-		return errDamaged
+	case phys < s.endAtOpen && !hasValidBody(record):
+		return errBadChecksum
 	}
 	return found(record)
 }
 
-// errDamaged says that what lies at an offset was a message once.
-var errDamaged = fmt.Errorf("%w: the record there does not match its checksum", ErrNotFound)
+// errBadChecksum says that what lies at an offset was a message once.
+var errBadChecksum = fmt.Errorf("%w: the record there does not match its checksum", ErrNotFound)
 
-// intact reports whether the body of a record matches its checksum.
-func intact(record []byte) bool {
+// hasValidBody reports whether the body of a record matches its checksum.
+func hasValidBody(record []byte) bool {
 	var m protocol.Message
 	_, err := protocol.DecodeMessage(record, &m)
 	return err == nil && (len(m.Body) == 0 || m.VerifyBody())
@@ -288,12 +288,12 @@ func recordAt(b []byte, phys int64) []byte {
 // were stored from begin to end (ms), in the order of the log. Unlike Java, it leaves out
 // messages whose topic and key only have the same hash. It returns store time and offset of the
 // last message that the index knows.
-func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64) {
+func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64) {
 	if s.index == nil {
 		return 0, 0
 	}
-	most = min(most, s.live().MaxMsgsNumBatch)
-	found, lastTime, lastPhys, err := s.index.Query(topic, key, most, begin, end)
+	limit = min(limit, s.settings().MaxMsgsNumBatch)
+	found, lastTime, lastPhys, err := s.index.Query(topic, key, limit, begin, end)
 	if err != nil {
 		s.logger.Error("query by key", "topic", topic, "key", key, "err", err)
 	}
@@ -305,7 +305,7 @@ func (s *Store) QueryKeys(topic, key string, most int, begin, end int64, f func(
 			return nil
 		})
 		// A record that expired is not there any more, as if it had not been found.
-		if err != nil && phys >= s.log.min() {
+		if err != nil && phys >= s.log.minOffset() {
 			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, index.ErrDamaged))
 		}
 	}
@@ -317,22 +317,22 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
 		return false
 	}
-	var p indexed
-	p.read(m.Properties)
+	var p dispatchProps
+	p.parse(m.Properties)
 	return p.uniqKey == key || slices.Contains(protocol.SplitKeys(p.keys), key)
 }
 
 // Stats returns a snapshot of figures.
 func (s *Store) Stats() Stats {
 	st := Stats{
-		CommitLogMin: s.log.min(), CommitLogMax: s.log.wrote.Load(), Flushed: s.log.flushed.Load(),
-		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatch.at.Load(), Flushes: s.flush.count.Load(),
+		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),
+		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatcher.offset.Load(), Flushes: s.flusher.count.Load(),
 		EarliestStoreTime: -1,
 		GetFound:          s.gets.found.Load(), GetMiss: s.gets.miss.Load(),
 		GetMessages: s.gets.messages.Load(), GetBytes: s.gets.bytes.Load(),
 	}
 	st.DispatchBehind = max(st.Confirmed-st.Dispatched, 0)
-	if since := s.log.locked.Load(); since != 0 {
+	if since := s.log.writeStartedAt.Load(); since != 0 {
 		st.PutLockMillis = max(nowMillis()-since, 0)
 	}
 	if t, ok := s.log.StoreTimeAt(st.CommitLogMin); ok {
@@ -341,7 +341,7 @@ func (s *Store) Stats() Stats {
 	s.log.mu.Lock()
 	c := s.log.counts
 	s.log.mu.Unlock()
-	st.PutMessages, st.PutBytes, st.PutFailed = c.messages, c.bytes, c.failed+s.refused.Load()
+	st.PutMessages, st.PutBytes, st.PutFailed = c.messages, c.bytes, c.failed+s.rejected.Load()
 	st.PutDistribution, st.PutMaxMillis = c.distribution, c.maxMillis
 	return st
 }

@@ -121,8 +121,8 @@ func TestKeysShareASlotAndAHash(t *testing.T) {
 	s.put(message("T", 0, "two", protocol.PropKeys, "BB"))
 	s.put(message("U", 0, "three", protocol.PropKeys, "Aa"))
 	s.settled()
-	found := func(topic, key string, most int) (n int) {
-		s.QueryKeys(topic, key, most, 0, 1<<62, func([]byte) { n++ })
+	found := func(topic, key string, limit int) (n int) {
+		s.QueryKeys(topic, key, limit, 0, 1<<62, func([]byte) { n++ })
 		return n
 	}
 	equal(t, found("T", "Aa", 32), 1)

@@ -26,27 +26,27 @@ type queue struct {
 	kind  *queueKind
 	log   *commitLog
 
-	next    int64 // guarded by the append lock
-	deleted bool  // guarded by the append lock
-	since   int64 // records before this physical offset belong to a deleted namesake
+	next          int64 // guarded by the append lock
+	deleted       bool  // guarded by the append lock
+	createdAtPhys int64 // records before this physical offset belong to a deleted namesake
 
 	unitFiles
 	ext      *extension   // nil without enableConsumeQueueExt
 	end      atomic.Int64 // after the last unit
 	min, max atomic.Int64 // offsets of the first message, and after the last
-	stopped  atomic.Int64 // of a batch queue: the unit at which the last reader stopped, and may go on
+	readHint atomic.Int64 // of a batch queue: the unit at which the last reader stopped, and may go on
 
 	// Of dispatch:
-	maxPhys int64  // end of the last record that has a unit
-	pending []byte // units that are not written yet, from end on
-	ahead   int64  // max, once they are
-	shift   int64  // from where the last unit is to the offset that its record has
-	touched bool   // stands in the round's list
+	maxPhys    int64  // end of the last record that has a unit
+	pending    []byte // units that are not written yet, from end on
+	pendingMax int64  // max, once they are
+	offsetSkew int64  // from where the last unit is to the offset that its record has
+	touched    bool   // stands in the round's list
 
 	damage *queueDamage // what load found, if anything
 
-	keeping sync.Mutex                  // held while messages go into kept, or out of it
-	kept    atomic.Pointer[compact.Log] // the newest message with each key, of a compacted topic
+	compactMu sync.Mutex                  // held while messages go into kept, or out of it
+	compacted atomic.Pointer[compact.Log] // the newest message with each key, of a compacted topic
 }
 
 // load finds the files of the queue and its last unit, as Java does: it goes forward
@@ -64,7 +64,7 @@ func (q *queue) load(clean bool) error {
 		if err != nil {
 			return err
 		}
-		if err := q.becomes(end); err != nil {
+		if err := q.setEnd(end); err != nil {
 			return err
 		}
 	}
@@ -74,8 +74,8 @@ func (q *queue) load(clean bool) error {
 	return nil
 }
 
-// becomes sets the end of the queue, and the offsets that go with it.
-func (q *queue) becomes(end int64) error {
+// setEnd sets the end of the queue, and the offsets that go with it.
+func (q *queue) setEnd(end int64) error {
 	q.end.Store(end)
 	q.pending = q.pending[:0]
 	first := q.firstUnit()
@@ -93,10 +93,10 @@ func (q *queue) becomes(end int64) error {
 		if err != nil {
 			return err
 		}
-		top, bottom = last.after(), min(max(q.min.Load(), u.base), last.after())
+		top, bottom = last.nextOffset(), min(max(q.min.Load(), u.base), last.nextOffset())
 	}
 	q.max.Store(top)
-	q.ahead = top
+	q.pendingMax = top
 	q.min.Store(bottom)
 	return nil
 }
@@ -121,7 +121,7 @@ func (q *queue) scan(from int64) (int64, error) {
 			if !u.valid() {
 				return n + int64(i), nil
 			}
-			if !q.ordered(u, q.maxPhys) {
+			if !q.isOrdered(u, q.maxPhys) {
 				// This one is wrong, or the one before it.
 				return max(n+int64(i)-1, from), nil
 			}
@@ -141,33 +141,33 @@ func (q *queue) truncate(end int64) error {
 	if err := q.unitFiles.truncate(end); err != nil {
 		return err
 	}
-	if err := q.becomes(end); err != nil {
+	if err := q.setEnd(end); err != nil {
 		return err
 	}
-	if err := q.cutKept(); err != nil {
+	if err := q.truncateCompacted(); err != nil {
 		return err
 	}
 	if q.ext != nil {
-		return q.ext.follow(q, false)
+		return q.ext.alignWithQueue(q, false)
 	}
 	return nil
 }
 
-// cutKept takes out of the compacted messages what the queue does not have any more.
-func (q *queue) cutKept() error {
-	q.keeping.Lock()
-	defer q.keeping.Unlock()
-	if kept := q.kept.Load(); kept != nil {
-		return kept.Truncate(q.max.Load())
+// truncateCompacted takes out of the compacted messages what the queue does not have any more.
+func (q *queue) truncateCompacted() error {
+	q.compactMu.Lock()
+	defer q.compactMu.Unlock()
+	if compacted := q.compacted.Load(); compacted != nil {
+		return compacted.Truncate(q.max.Load())
 	}
 	return nil
 }
 
-// cut removes the units of records at or after a physical offset, and everything from
+// truncateFromPhys removes the units of records at or after a physical offset, and everything from
 // the first unit on that is not valid. It looks at the last unit to tell whether
 // there are any. After a loss of power there may be half a unit that an earlier cut
 // has removed: it points to no record, and is removed too.
-func (q *queue) cut(phys int64) error {
+func (q *queue) truncateFromPhys(phys int64) error {
 	out := func(u unit) bool { return !u.valid() || !u.blank() && u.phys >= phys }
 	first, end := q.firstUnit(), q.end.Load()
 	n := end
@@ -180,7 +180,7 @@ func (q *queue) cut(phys int64) error {
 			return err
 		}
 	}
-	n, err := q.pointing(n)
+	n, err := q.trimDangling(n)
 	if err == nil && n < end {
 		err = q.truncate(n)
 	}
@@ -247,12 +247,12 @@ func (q *queue) locate(offset int64) (int64, error) {
 	if !q.kind.batch {
 		return offset, nil
 	}
-	if n := q.stopped.Load(); n >= q.firstUnit() && n < q.end.Load() {
-		if u, err := q.unit(n); err == nil && u.base <= offset && offset < u.after() {
+	if n := q.readHint.Load(); n >= q.firstUnit() && n < q.end.Load() {
+		if u, err := q.unit(n); err == nil && u.base <= offset && offset < u.nextOffset() {
 			return n, nil
 		}
 	}
-	n, _, err := q.search(func(u unit) bool { return u.after() > offset })
+	n, _, err := q.search(func(u unit) bool { return u.nextOffset() > offset })
 	return n, err
 }
 
@@ -283,12 +283,12 @@ func (q *queue) add(u unit, ext *ExtUnit) (bool, error) {
 	if !q.isNew(u) {
 		return false, nil
 	}
-	if q.restarts(u) || q.lostStart(u) {
+	if q.restartsAtZero(u) || q.lostLeadingBlanks(u) {
 		if err := q.truncate(0); err != nil {
 			return false, err
 		}
 	}
-	if q.units() == 0 && u.base > 0 && u.base < maxQueueOffset {
+	if q.pendingEnd() == 0 && u.base > 0 && u.base < maxQueueOffset {
 		if err := q.startAt(u.base); err != nil {
 			return false, err
 		}
@@ -299,38 +299,38 @@ func (q *queue) add(u unit, ext *ExtUnit) (bool, error) {
 	q.pending = q.kind.encode(q.pending, u)
 	q.maxPhys = u.end()
 	if q.kind.batch {
-		q.ahead = u.after()
+		q.pendingMax = u.nextOffset()
 	} else {
-		q.ahead++
+		q.pendingMax++
 	}
 	return true, nil
 }
 
-// misplaced reports whether the unit that was just added to a simple queue is not at the
+// checkMisplaced reports whether the unit that was just added to a simple queue is not at the
 // offset that its record has. Of a row of units that are off by as much only the first
 // counts.
-func (q *queue) misplaced(u unit) bool {
+func (q *queue) checkMisplaced(u unit) bool {
 	if q.kind.batch {
 		return false
 	}
-	before := q.shift
-	q.shift = u.base - (q.ahead - 1)
-	return q.shift != 0 && q.shift != before
+	before := q.offsetSkew
+	q.offsetSkew = u.base - (q.pendingMax - 1)
+	return q.offsetSkew != 0 && q.offsetSkew != before
 }
 
 // isNew reports whether the queue does not have a unit yet, and has to have it.
-func (q *queue) isNew(u unit) bool { return u.end() > q.maxPhys && u.phys >= q.since }
+func (q *queue) isNew(u unit) bool { return u.end() > q.maxPhys && u.phys >= q.createdAtPhys }
 
-// units is the end of the queue once the pending units are written.
-func (q *queue) units() int64 { return q.end.Load() + int64(len(q.pending))/q.unitSize }
+// pendingEnd is the end of the queue once the pending units are written.
+func (q *queue) pendingEnd() int64 { return q.end.Load() + int64(len(q.pending))/q.unitSize }
 
-// restarts reports whether a unit will take the place of all that the queue has.
-func (q *queue) restarts(u unit) bool { return q.isNew(u) && u.base == 0 && q.units() > 0 }
+// restartsAtZero reports whether a unit will take the place of all that the queue has.
+func (q *queue) restartsAtZero(u unit) bool { return q.isNew(u) && u.base == 0 && q.pendingEnd() > 0 }
 
-// lostStart reports whether the first unit of a simple queue that begins late does
+// lostLeadingBlanks reports whether the first unit of a simple queue that begins late does
 // not follow on the blank ones before it: a loss of power took some of them away.
-func (q *queue) lostStart(u unit) bool {
-	return !q.kind.batch && q.maxPhys == 0 && q.units() > 0 && u.base != q.units() && u.base < maxQueueOffset
+func (q *queue) lostLeadingBlanks(u unit) bool {
+	return !q.kind.batch && q.maxPhys == 0 && q.pendingEnd() > 0 && u.base != q.pendingEnd() && u.base < maxQueueOffset
 }
 
 // startAt makes an empty queue start at an offset: in a simple queue the units
@@ -351,7 +351,7 @@ func (q *queue) startAt(offset int64) error {
 		}
 	}
 	q.end.Store(offset)
-	q.ahead = offset
+	q.pendingMax = offset
 	q.max.Store(offset)
 	q.min.Store(offset)
 	return nil
@@ -376,15 +376,15 @@ func (q *queue) flushUnits() error {
 	if q.kind.batch && q.min.Load() < 0 {
 		q.min.Store(0) // the first unit has offset 0, else startAt had set it
 	}
-	q.max.Store(q.ahead)
+	q.max.Store(q.pendingMax)
 	q.pending = q.pending[:0]
 	return nil
 }
 
-// due reports whether sync has anything to do.
-func (q *queue) due(leastPages int) bool {
+// needsSync reports whether sync has anything to do.
+func (q *queue) needsSync(leastPages int) bool {
 	end := q.end.Load()
-	return q.synced.Load() < end && (q.ext != nil || q.unitFiles.due(end, leastPages))
+	return q.synced.Load() < end && (q.ext != nil || q.unitFiles.needsSync(end, leastPages))
 }
 
 // sync makes the units durable if at least leastPages pages of 4 KiB are not,
@@ -399,9 +399,9 @@ func (q *queue) sync(leastPages int, dirs *dirSet) error {
 	return q.unitFiles.sync(end, leastPages, dirs)
 }
 
-// forgetSynced makes sync write everything again: after a crash nobody knows
+// markUnsynced makes sync write everything again: after a crash nobody knows
 // what is durable.
-func (q *queue) forgetSynced() {
+func (q *queue) markUnsynced() {
 	q.synced.Store(q.firstUnit())
 	if q.ext != nil {
 		q.ext.synced.Store(q.ext.firstUnit())

@@ -14,8 +14,8 @@ import (
 // queueDamage is a place of a queue's files that cannot be right. Its units from
 // there on are made again from the log, as far as the log still has the records.
 type queueDamage struct {
-	at  int64 // unit
-	was int64 // after the last unit that was there
+	at     int64 // unit
+	oldEnd int64 // after the last unit that was there
 }
 
 // findEnd returns the end of the queue, which is after its last unit.
@@ -40,7 +40,7 @@ func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if end, err = q.pointing(end); err != nil {
+	if end, err = q.trimDangling(end); err != nil {
 		return 0, err
 	}
 	if was > end {
@@ -50,16 +50,16 @@ func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 	return end, q.unitFiles.truncate(end)
 }
 
-// pointing goes back from end to the last unit that points to its record. It returns
+// trimDangling goes back from end to the last unit that points to its record. It returns
 // the end of the queue after that unit, and sets maxPhys.
-func (q *queue) pointing(end int64) (int64, error) {
+func (q *queue) trimDangling(end int64) (int64, error) {
 	q.maxPhys = 0
 	for first := q.firstUnit(); end > first; end-- {
 		last, err := q.unit(end - 1)
 		if err != nil {
 			return 0, err
 		}
-		if q.log.holds(last) {
+		if q.log.hasRecord(last) {
 			q.maxPhys = last.endOrZero()
 			break
 		}
@@ -67,9 +67,9 @@ func (q *queue) pointing(end int64) (int64, error) {
 	return end, nil
 }
 
-// checkedUnits is the most units that are checked one by one after a clean stop;
+// maxCheckedUnits is the most units that are checked one by one after a clean stop;
 // damage in a longer queue is found when it is read, or by store verify.
-const checkedUnits = 1024
+const maxCheckedUnits = 1024
 
 // findCleanEnd finds the end after a clean stop. ok reports whether it can be
 // believed.
@@ -82,7 +82,7 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	if was, err := q.usedEnd(n); err != nil || was > n {
 		return 0, false, err
 	}
-	if n-from <= checkedUnits {
+	if n-from <= maxCheckedUnits {
 		if end, err := q.scan(from); err != nil || end != n {
 			return 0, false, err
 		}
@@ -96,13 +96,13 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	}
 	last, err := q.unit(n - 1)
 	q.maxPhys = last.endOrZero()
-	return n, q.log.holds(last), err
+	return n, q.log.hasRecord(last), err
 }
 
-// holds reports whether a unit points to a record. If the record has expired it says
+// hasRecord reports whether a unit points to a record. If the record has expired it says
 // yes.
-func (l *commitLog) holds(u unit) bool {
-	if u.blank() || u.phys < l.min() {
+func (l *commitLog) hasRecord(u unit) bool {
+	if u.blank() || u.phys < l.minOffset() {
 		return true
 	}
 	if !u.valid() {
@@ -137,7 +137,7 @@ func (q *queue) usedEnd(n int64) (int64, error) {
 	_, limit := q.bounds()
 	used := n
 	for at := n * q.unitSize; at < limit*q.unitSize; at = (at/q.fileSize + 1) * q.fileSize {
-		f, err := q.share(at, false)
+		f, err := q.rlockFile(at, false)
 		if f == nil {
 			return used, err
 		}
@@ -170,8 +170,8 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 	return last, nil
 }
 
-// ordered reports whether a unit can follow one that ends at a physical offset.
-func (q *queue) ordered(u unit, before int64) bool {
+// isOrdered reports whether a unit can follow one that ends at a physical offset.
+func (q *queue) isOrdered(u unit, before int64) bool {
 	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
 }
 
@@ -190,7 +190,7 @@ func (l *commitLog) FileEnd() int64 {
 // A crash in the middle of it must not make the next recovery believe that nothing is
 // missing: before anything is changed, replayFrom makes sure that it reads the log.
 func (r *recovery) repairQueues() (int64, error) {
-	from, err := r.dropWrongKinds()
+	from, err := r.dropMismatchedQueues()
 	if err == nil && r.queuesGone() {
 		r.s.logger.Warn("there are no consume queues, they are made from the whole log", "dir", r.s.queues.dir(simpleQueue))
 		from, err = 0, r.replayFrom(0)
@@ -203,7 +203,7 @@ func (r *recovery) repairQueues() (int64, error) {
 		if q.damage != nil {
 			damaged = append(damaged, q)
 			from = min(from, q.maxPhys)
-			r.s.logger.Warn("consume queue is damaged, its units from there on are made again from the log", q.damaged()...)
+			r.s.logger.Warn("consume queue is damaged, its units from there on are made again from the log", q.damageAttrs()...)
 		}
 	}
 	if len(damaged) == 0 {
@@ -214,7 +214,7 @@ func (r *recovery) repairQueues() (int64, error) {
 	}
 	for _, q := range damaged {
 		end := q.end.Load()
-		if q.maxPhys <= r.s.log.min() {
+		if q.maxPhys <= r.s.log.minOffset() {
 			end, q.maxPhys = 0, 0 // the log says where it starts now
 		}
 		if err := q.truncate(end); err != nil {
@@ -235,21 +235,21 @@ func (r *recovery) queuesGone() bool {
 // this one makes does not become durable. What the checkpoint says of the log itself
 // stays true.
 func (r *recovery) replayFrom(from int64) error {
-	r.marked = true
+	r.replayMarked = true
 	from -= from % r.s.log.fileSize
-	r.s.times.update(func(t *checkpointTimes) {
-		if t.logics = 0; t.units == unknownOffset || t.units > from {
-			t.units = from
+	r.s.checkpoint.update(func(t *checkpointData) {
+		if t.queueTime = 0; t.queueOffset == unknownOffset || t.queueOffset > from {
+			t.queueOffset = from
 		}
 	})
-	return errors.Join(r.markCrashed(), r.s.times.write())
+	return errors.Join(r.markCrashed(), r.s.checkpoint.write())
 }
 
-// damaged says where a queue is damaged.
-func (q *queue) damaged() []any {
+// damageAttrs says where a queue is damaged.
+func (q *queue) damageAttrs() []any {
 	path, off := q.filePosition(q.damage.at)
 	return []any{"file", path, "offset", off,
-		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.was - q.damage.at}
+		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.oldEnd - q.damage.at}
 }
 
 // markCrashed makes the next recovery one after a crash, if this one does not finish.
@@ -260,14 +260,14 @@ func (r *recovery) markCrashed() error {
 	return r.s.writeAbortFile(true)
 }
 
-// place gives a damaged queue without records in the log its old end back, so that no
+// restoreEnd gives a damaged queue without records in the log its old end back, so that no
 // offset is used again. A log that still has its beginning knows all offsets: there
 // the records were lost with the power.
-func (q *queue) place() error {
-	if q.damage == nil || q.log.min() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.was >= maxQueueOffset {
+func (q *queue) restoreEnd() error {
+	if q.damage == nil || q.log.minOffset() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.oldEnd >= maxQueueOffset {
 		return nil
 	}
-	return q.startAt(q.damage.was)
+	return q.startAt(q.damage.oldEnd)
 }
 
 // backToExpired goes back from unit n to the last unit whose record has expired, and

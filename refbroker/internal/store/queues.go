@@ -23,15 +23,15 @@ type queueKey struct {
 
 // queueTable holds all queues. Files of a queue come with its first message.
 type queueTable struct {
-	fs       vfs.FS
-	cfg      *Config
-	log      *commitLog
-	progress *progress
-	batch    func(topic string) bool // nil: no topic has batch queues
-	opened   *openFiles
-	failed   func(error) // a sync failed
-	remake   bool        // queues of the wrong kind are made again
-	wrong    []wrongKind // that load found
+	fs           vfs.FS
+	cfg          *Config
+	log          *commitLog
+	progress     *progress
+	isBatchTopic func(topic string) bool // nil: no topic has batch queues
+	opened       *openFiles
+	onSyncError  func(error)    // a sync failed
+	rebuild      bool           // queues of the wrong kind are made again
+	mismatched   []kindMismatch // that load found
 
 	mu      sync.RWMutex
 	queues  map[queueKey]*queue
@@ -41,21 +41,23 @@ type queueTable struct {
 
 func newQueueTable(cfg *Config, fsys vfs.FS, batch func(topic string) bool) *queueTable {
 	return &queueTable{
-		fs: fsys, cfg: cfg, batch: batch, opened: newOpenFiles(), failed: func(error) {},
+		fs: fsys, cfg: cfg, isBatchTopic: batch, opened: newOpenFiles(), onSyncError: func(error) {},
 		queues: map[queueKey]*queue{}, deleted: map[string]int64{},
 	}
 }
 
 // kindOf is the kind that the queues of a topic have to be of.
 func (t *queueTable) kindOf(topic string) *queueKind {
-	if t.batch != nil && t.batch(topic) {
+	if t.isBatchTopic != nil && t.isBatchTopic(topic) {
 		return batchQueue
 	}
 	return simpleQueue
 }
 
 // dir returns the folder of the queues of a kind.
-func (t *queueTable) dir(k *queueKind) string { return filepath.Join(t.cfg.StorePathRootDir, k.folder) }
+func (t *queueTable) dir(k *queueKind) string {
+	return filepath.Join(t.cfg.StorePathRootDir, k.dirName)
+}
 
 // extDir returns the folder of the extensions of queues.
 func (t *queueTable) extDir() string {
@@ -66,7 +68,7 @@ func (t *queueTable) extDir() string {
 // must not come back with nothing but compacted messages, so these go first.
 func (t *queueTable) dirs() []string {
 	root := t.cfg.StorePathRootDir
-	return []string{filepath.Join(root, compactionRecords), filepath.Join(root, compactionUnits), t.dir(simpleQueue), t.dir(batchQueue), t.extDir()}
+	return []string{filepath.Join(root, compactionLogDir), filepath.Join(root, compactionQueueDir), t.dir(simpleQueue), t.dir(batchQueue), t.extDir()}
 }
 
 // find returns a queue or nil.
@@ -88,27 +90,27 @@ func (t *queueTable) get(topic string, id int32) *queue {
 	if q := t.queues[queueKey{topic, id}]; q != nil {
 		return q
 	}
-	return t.make(kind, strings.Clone(topic), id)
+	return t.create(kind, strings.Clone(topic), id)
 }
 
-func (t *queueTable) make(kind *queueKind, topic string, id int32) *queue {
-	q := &queue{topic: topic, id: id, kind: kind, log: t.log, hash: protocol.JavaHash(topic + "#"), since: t.deleted[topic]}
+func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
+	q := &queue{topic: topic, id: id, kind: kind, log: t.log, hash: protocol.JavaHash(topic + "#"), createdAtPhys: t.deleted[topic]}
 	fileSize := t.cfg.MappedFileSizeConsumeQueue
 	if kind.batch {
 		fileSize = t.cfg.MapperFileSizeBatchConsumeQueue
 		q.min.Store(emptyBatchMin)
 	} else if t.cfg.EnableConsumeQueueExt {
 		q.ext = &extension{}
-		t.place(&q.ext.unitFiles, t.extDir(), q, 1, t.cfg.MappedFileSizeConsumeQueueExt)
+		t.initFiles(&q.ext.unitFiles, t.extDir(), q, 1, t.cfg.MappedFileSizeConsumeQueueExt)
 	}
-	t.place(&q.unitFiles, t.dir(kind), q, kind.size, fileSize)
+	t.initFiles(&q.unitFiles, t.dir(kind), q, kind.size, fileSize)
 	t.queues[queueKey{topic, id}] = q
 	t.count.Store(int64(len(t.queues)))
 	return q
 }
 
-func (t *queueTable) place(u *unitFiles, dir string, q *queue, unitSize, fileSize int64) {
-	u.fs, u.opened, u.failed = t.fs, t.opened, t.failed
+func (t *queueTable) initFiles(u *unitFiles, dir string, q *queue, unitSize, fileSize int64) {
+	u.fs, u.opened, u.onSyncError = t.fs, t.opened, t.onSyncError
 	u.dir = filepath.Join(dir, q.topic, strconv.Itoa(int(q.id)))
 	u.unitSize, u.fileSize = unitSize, fileSize
 }
@@ -130,15 +132,15 @@ func (t *queueTable) load(clean bool) error {
 	t.progress.begin("loading consume queues", "queues", int64(len(queues)))
 	load := func(q *queue) error {
 		defer t.progress.add(1)
-		if t.progress.stopped() != nil {
+		if t.progress.checkStopped() != nil {
 			return nil // once is enough to say it
 		}
 		return q.load(clean)
 	}
-	if err := forAll(workers, queues, load); err != nil {
+	if err := forEachParallel(workers, queues, load); err != nil {
 		return fmt.Errorf("load consume queues: %w", err)
 	}
-	return t.progress.stopped()
+	return t.progress.checkStopped()
 }
 
 // list makes the queues that have a folder.
@@ -162,14 +164,14 @@ func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 				continue
 			}
 			if want := t.kindOf(topic.Name()); want != kind {
-				w := wrongKind{filepath.Join(t.dir(kind), topic.Name()), topic.Name(), kind.name, want.name}
-				if !t.remake {
+				w := kindMismatch{filepath.Join(t.dir(kind), topic.Name()), topic.Name(), kind.name, want.name}
+				if !t.rebuild {
 					return nil, w.err()
 				}
-				t.wrong = append(t.wrong, w)
+				t.mismatched = append(t.mismatched, w)
 				break
 			}
-			queues = append(queues, t.make(kind, topic.Name(), int32(id)))
+			queues = append(queues, t.create(kind, topic.Name(), int32(id)))
 		}
 	}
 	return queues, nil
@@ -178,17 +180,17 @@ func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 // Many queues are dealt with side by side, so that the disk has more to do at a
 // time; few one after the other, in order.
 const (
-	sideBySide = 16
-	few        = 64
+	parallelWorkers   = 16
+	parallelThreshold = 64
 )
 
-// forAll calls f for all, until it fails, on that many goroutines; 0: on as many
+// forEachParallel calls f for all, until it fails, on that many goroutines; 0: on as many
 // as suit the number.
-func forAll[T any](workers int, all []T, f func(T) error) error {
+func forEachParallel[T any](workers int, all []T, f func(T) error) error {
 	switch {
 	case workers > 0:
-	case len(all) > few:
-		workers = sideBySide
+	case len(all) > parallelThreshold:
+		workers = parallelWorkers
 	default:
 		workers = 1
 	}
@@ -208,9 +210,9 @@ func forAll[T any](workers int, all []T, f func(T) error) error {
 // sync makes the units of each queue durable that has at least leastPages pages of 4
 // KiB to flush.
 func (t *queueTable) sync(leastPages int) error {
-	due := t.some(func(q *queue) bool { return q.due(leastPages) })
+	due := t.filter(func(q *queue) bool { return q.needsSync(leastPages) })
 	var dirs dirSet
-	if err := forAll(0, due, func(q *queue) error { return q.sync(leastPages, &dirs) }); err != nil {
+	if err := forEachParallel(0, due, func(q *queue) error { return q.sync(leastPages, &dirs) }); err != nil {
 		return err
 	}
 	return dirs.sync(t.fs)
@@ -218,10 +220,10 @@ func (t *queueTable) sync(leastPages int) error {
 
 // all returns every queue, sorted, so that work on them has an order that can be
 // repeated.
-func (t *queueTable) all() []*queue { return t.some(func(*queue) bool { return true }) }
+func (t *queueTable) all() []*queue { return t.filter(func(*queue) bool { return true }) }
 
-// some returns the queues that wanted accepts, sorted.
-func (t *queueTable) some(wanted func(*queue) bool) []*queue {
+// filter returns the queues that wanted accepts, sorted.
+func (t *queueTable) filter(wanted func(*queue) bool) []*queue {
 	var queues []*queue
 	t.mu.RLock()
 	for _, q := range t.queues {
@@ -255,9 +257,9 @@ func (t *queueTable) maxPhys() int64 {
 	return end
 }
 
-// drop removes a topic. Its records before end do not belong to a later topic of the
+// removeTopic removes a topic. Its records before end do not belong to a later topic of the
 // same name, though dispatch may still have to see them.
-func (t *queueTable) drop(topic string, end int64) []*queue {
+func (t *queueTable) removeTopic(topic string, end int64) []*queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var gone []*queue
@@ -291,7 +293,7 @@ func (s *Store) ReserveQueue(topic string, id int32) { s.queues.get(topic, id) }
 // Topics returns the topics that have a queue with messages, sorted.
 func (s *Store) Topics() []string {
 	topics := []string{}
-	for _, q := range s.queues.some(func(q *queue) bool { return q.max.Load() > 0 }) {
+	for _, q := range s.queues.filter(func(q *queue) bool { return q.max.Load() > 0 }) {
 		topics = append(topics, q.topic)
 	}
 	return slices.Compact(topics)
@@ -300,7 +302,7 @@ func (s *Store) Topics() []string {
 // Queues returns the queues of a topic that have had messages, sorted.
 func (s *Store) Queues(topic string) []int32 {
 	var ids []int32
-	for _, q := range s.queues.some(func(q *queue) bool { return q.topic == topic && q.max.Load() > 0 }) {
+	for _, q := range s.queues.filter(func(q *queue) bool { return q.topic == topic && q.max.Load() > 0 }) {
 		ids = append(ids, q.id)
 	}
 	return ids
@@ -309,19 +311,19 @@ func (s *Store) Queues(topic string) []int32 {
 // DeleteTopic removes the consume queues of a topic, and what compaction has kept; its
 // records stay in the log, and can be reached only by their offset.
 func (s *Store) DeleteTopic(topic string) error {
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
 	s.log.mu.Lock()
 	if err := s.log.drain(); err != nil {
 		s.log.mu.Unlock()
 		return fmt.Errorf("delete topic %s: %w", topic, err)
 	}
-	gone := s.queues.drop(topic, s.log.wrote.Load())
+	gone := s.queues.removeTopic(topic, s.log.writeOffset.Load())
 	s.log.mu.Unlock()
 	for _, q := range gone {
 		q.close()
 	}
-	s.compacts.drop(gone)
+	s.compaction.closeQueues(gone)
 	for _, dir := range s.queues.dirs() {
 		if err := vfs.RemoveAll(s.fs, filepath.Join(dir, topic)); err != nil {
 			return fmt.Errorf("delete topic %s: %w", topic, err)

@@ -8,37 +8,39 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// record returns the record that a unit points to, or nil if there is none. Then unit
+// checkedRecord returns the record that a unit points to, or nil if there is none. Then unit
 // or record are damaged: that is logged, and the reader skips the message.
 //
 // Units have no checksum, so what one points to must be a record of that place, size
 // and queue. The body is checked if it may come from the disk. What was appended since
 // the store was opened, and is not too far from the end, is as this process wrote it.
-func (g *getter) record(f *logFile, u unit) []byte {
+func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	if f == nil || u.size <= 0 || u.end() > min(g.end, f.end()) {
-		g.damaged(f, u, "it points to nothing in the log")
+		g.logDamaged(f, u, "it points to nothing in the log")
 		return nil
 	}
 	b := f.data[u.phys-f.base : u.end()-f.base : u.end()-f.base]
 	switch {
 	case !isRecord(b, u):
-		g.damaged(f, u, "there is no such record")
+		g.logDamaged(f, u, "there is no such record")
 	case queueID(b) != g.cq.id && !strings.HasPrefix(g.cq.topic, protocol.PrefixLMQ):
-		g.damaged(f, u, "the record is one of another queue")
-	case g.cold(u) && !sane(b, g.cq.topic):
-		g.damaged(f, u, "the record does not match its checksum or its topic")
+		g.logDamaged(f, u, "the record is one of another queue")
+	case g.mayBeFromDisk(u) && !isIntactRecordOf(b, g.cq.topic):
+		g.logDamaged(f, u, "the record does not match its checksum or its topic")
 	default:
 		return b
 	}
 	return nil
 }
 
-// cold reports whether a record may have been read from the disk.
-func (g *getter) cold(u unit) bool { return u.phys < g.s.opened || g.end-u.phys > g.s.memory }
+// mayBeFromDisk reports whether a record may have been read from the disk.
+func (g *getter) mayBeFromDisk(u unit) bool {
+	return u.phys < g.s.endAtOpen || g.end-u.phys > g.s.inMemoryBytes
+}
 
-// sane reports whether a record can be decoded, its body matches its checksum, and it
+// isIntactRecordOf reports whether a record can be decoded, its body matches its checksum, and it
 // belongs to a topic.
-func sane(b []byte, topic string) bool {
+func isIntactRecordOf(b []byte, topic string) bool {
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(b, &m); err != nil || len(m.Body) > 0 && !m.VerifyBody() {
 		return false
@@ -52,11 +54,11 @@ func physicalOffset(b []byte) int64 {
 
 func queueID(b []byte) int32 { return int32(binary.BigEndian.Uint32(b[protocol.OffQueueID:])) }
 
-// damaged says, once a second at most, that a message cannot be served.
-func (g *getter) damaged(f *logFile, u unit, why string) {
+// logDamaged says, once a second at most, that a message cannot be served.
+func (g *getter) logDamaged(f *segment, u unit, why string) {
 	s, cq := g.s, g.cq
 	s.unreadable.Add(1)
-	s.failedRead.Do(func() {
+	s.readErrorLog.Do(func() {
 		at := u.base
 		if cq.kind.batch {
 			at, _ = cq.locate(u.base) // only used in the log line

@@ -64,10 +64,10 @@ func TestUnreadablePages(t *testing.T) {
 func TestDispatchOfUnreadablePages(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
-	s.dispatch.mu.Lock()
+	s.dispatcher.mu.Lock()
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
 	s.cut(0)
-	s.dispatch.mu.Unlock()
+	s.dispatcher.mu.Unlock()
 	deadline := time.Now().Add(time.Minute)
 	for s.CheckWritable() == nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
@@ -97,7 +97,7 @@ func TestFetch(t *testing.T) {
 	} {
 		must(t, disk.Evict("/store/commitlog/"+fileName(0), 0, 50))
 		read()
-		if in, err := (*s.log.files.Load())[0].view.Resident(0); !in || err != nil {
+		if in, err := (*s.log.files.Load())[0].mapping.Resident(0); !in || err != nil {
 			t.Errorf("%s left it on the disk, %v", name, err)
 		}
 	}

@@ -22,14 +22,14 @@ import (
 type recovery struct {
 	s                *Store
 	clean            bool
-	marked           bool            // replayFrom was called: after a crash the log is gone through again
-	at               int64           // next record
-	from             int64           // the first one
-	vouched          checkpointTimes // what the checkpoint said at first
-	trusted          int64           // everything is durable up to here
-	dispatchFrom     int64           // records before it are not dispatched
-	last             int64           // start of the last record
-	time             int64           // its store time
+	replayMarked     bool           // replayFrom was called: after a crash the log is gone through again
+	at               int64          // next record
+	from             int64          // the first one
+	checkpoint       checkpointData // what the checkpoint said at first
+	trusted          int64          // everything is durable up to here
+	dispatchFrom     int64          // records before it are not dispatched
+	last             int64          // start of the last record
+	time             int64          // its store time
 	records          int64
 	touched          int64 // the log before it can be read, from the last record on
 	confirmed        int64 // no record that ends after it is dispatched
@@ -39,12 +39,12 @@ type recovery struct {
 func (s *Store) recover(clean bool) error {
 	files := *s.log.files.Load()
 	if len(files) == 0 {
-		s.times.update(func(t *checkpointTimes) { t.physic, t.logics, t.log, t.units = 0, 0, 0, 0 })
-		return s.times.write() // it vouches for nothing that comes in place of a lost log
+		s.checkpoint.update(func(t *checkpointData) { t.logTime, t.queueTime, t.logOffset, t.queueOffset = 0, 0, 0, 0 })
+		return s.checkpoint.write() // it vouches for nothing that comes in place of a lost log
 	}
 	began := time.Now()
-	r := &recovery{s: s, clean: clean, confirmed: s.gate.Load(), firstUnconfirmed: math.MaxInt64}
-	trusted, first, err := r.begin()
+	r := &recovery{s: s, clean: clean, confirmed: s.confirmOffset.Load(), firstUnconfirmed: math.MaxInt64}
+	trusted, first, err := r.prepare()
 	if err != nil {
 		return err
 	}
@@ -54,13 +54,13 @@ func (s *Store) recover(clean bool) error {
 	if err := r.dropUnits(r.trusted); err != nil {
 		return err
 	}
-	s.dispatch.recovering = true
+	s.dispatcher.recovering = true
 	err = r.scan()
-	s.dispatch.recovering = false
+	s.dispatcher.recovering = false
 	if err != nil {
 		return err
 	}
-	if err := r.endHere(); err != nil {
+	if err := r.finish(); err != nil {
 		return err
 	}
 	if took := time.Since(began); took > time.Second || !clean {
@@ -79,31 +79,33 @@ func (r *recovery) dropUnits(phys int64) error {
 	if r.clean {
 		return nil
 	}
-	r.s.times.update(func(t *checkpointTimes) { t.logics, t.units = min(t.logics, t.physic), min(t.units, phys) })
+	r.s.checkpoint.update(func(t *checkpointData) {
+		t.queueTime, t.queueOffset = min(t.queueTime, t.logTime), min(t.queueOffset, phys)
+	})
 	return r.s.queues.each(func(q *queue) error {
-		err := q.cut(phys)
+		err := q.truncateFromPhys(phys)
 		if err == nil && q.ext != nil {
-			err = q.ext.follow(q, false)
+			err = q.ext.alignWithQueue(q, false)
 		}
 		return err
 	})
 }
 
-// forgetLog moves queues and index out of the store when their log is gone. Java
+// handleMissingLog moves queues and index out of the store when their log is gone. Java
 // deletes them.
-func (s *Store) forgetLog() error {
-	if err := s.keepFolders(append(s.queues.dirs(), s.path("index"))); err != nil {
+func (s *Store) handleMissingLog() error {
+	if err := s.moveOrphanedDirs(append(s.queues.dirs(), s.path("index"))); err != nil {
 		return fmt.Errorf("move away what belongs to a missing commit log: %w", err)
 	}
 	return nil
 }
 
-// begin finds out what queues and index have, and what they need.
-func (r *recovery) begin() (trusted, first *logFile, _ error) {
+// prepare finds out what queues and index have, and what they need.
+func (r *recovery) prepare() (trusted, first *segment, _ error) {
 	if err := r.s.checkCheckpoint(); err != nil {
 		return nil, nil, err
 	}
-	r.vouched = r.s.times.current()
+	r.checkpoint = r.s.checkpoint.current()
 	queueEnd := r.s.queues.maxPhys()
 	needed, err := r.repairQueues()
 	if err != nil {
@@ -120,7 +122,7 @@ func (r *recovery) begin() (trusted, first *logFile, _ error) {
 	if r.clean {
 		r.dispatchFrom = min(needed, queueEnd)
 	}
-	trusted, first = r.start(queueEnd, min(needed, r.confirmed)) // the unconfirmed records have to be found
+	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records have to be found
 	return trusted, first, nil
 }
 
@@ -133,28 +135,28 @@ const checkpointSlack = time.Hour
 // recovery makes again.
 func (s *Store) checkCheckpoint() error {
 	latest := time.Now().Add(checkpointSlack).UnixMilli()
-	s.times.update(func(t *checkpointTimes) {
-		if t.durable() != unknownOffset && t.log <= s.log.FileEnd() {
+	s.checkpoint.update(func(t *checkpointData) {
+		if t.durableOffset() != unknownOffset && t.logOffset <= s.log.FileEnd() {
 			return
 		}
-		t.log, t.units = unknownOffset, unknownOffset
-		for _, v := range []*int64{&t.physic, &t.logics, &t.index} {
+		t.logOffset, t.queueOffset = unknownOffset, unknownOffset
+		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
 			if *v < 0 || *v > latest {
-				s.logger.Warn("a time in the checkpoint is not believed, more of the log is gone through", "file", s.path("checkpoint"), "time", timeText(*v))
+				s.logger.Warn("a time in the checkpoint is not believed, more of the log is gone through", "file", s.path("checkpoint"), "time", formatMillis(*v))
 				*v = 0
 			}
 		}
 	})
-	return s.times.write()
+	return s.checkpoint.write()
 }
 
-// start returns the file up to which the consume queues are surely right, and the
+// chooseStart returns the file up to which the consume queues are surely right, and the
 // file to start in: the same one, or an earlier one with the first record that queues
 // or index need.
-func (r *recovery) start(queueEnd, needed int64) (trusted, first *logFile) {
+func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment) {
 	files := *r.s.log.files.Load()
 	i := len(files) - 1
-	for i > 0 && (r.clean && files[i].base > queueEnd || !r.clean && !r.vouchedFor(files[i])) {
+	for i > 0 && (r.clean && files[i].base > queueEnd || !r.clean && !r.isDurableBefore(files[i])) {
 		i--
 	}
 	trusted = files[i]
@@ -167,9 +169,9 @@ func (r *recovery) start(queueEnd, needed int64) (trusted, first *logFile) {
 	return trusted, files[i]
 }
 
-// vouchedFor reports whether the checkpoint says that everything before f is durable.
-func (r *recovery) vouchedFor(f *logFile) bool {
-	if at := r.vouched.durable(); at != unknownOffset {
+// isDurableBefore reports whether the checkpoint says that everything before f is durable.
+func (r *recovery) isDurableBefore(f *segment) bool {
+	if at := r.checkpoint.durableOffset(); at != unknownOffset {
 		return f.base <= at
 	}
 	var m protocol.Message
@@ -177,12 +179,12 @@ func (r *recovery) vouchedFor(f *logFile) bool {
 	if err == nil {
 		_, err = protocol.DecodeMessage(f.data, &m)
 	}
-	return err == nil && m.StoreTimestamp != 0 && m.StoreTimestamp <= r.vouched.start()
+	return err == nil && m.StoreTimestamp != 0 && m.StoreTimestamp <= r.checkpoint.replayStartTime()
 }
 
 // scan goes through the records up to the first thing that is none.
 func (r *recovery) scan() error {
-	d := r.s.dispatch
+	d := r.s.dispatcher
 	d.next = r.at
 	for f := r.s.log.find(r.at); f != nil; f = r.s.log.find(r.at) {
 		err := r.scanFile(f)
@@ -200,36 +202,36 @@ func (r *recovery) scan() error {
 
 // flush writes the units of the records so far.
 func (r *recovery) flush() error {
-	r.s.dispatch.next = r.at
-	return r.s.dispatch.finish(context.Background())
+	r.s.dispatcher.next = r.at
+	return r.s.dispatcher.finishRound(context.Background())
 }
 
-func (r *recovery) scanFile(f *logFile) error {
+func (r *recovery) scanFile(f *segment) error {
 	for {
 		b := f.data[r.at-f.base:]
 		if len(b) < blankSize {
 			return nil
 		}
-		if err := r.s.progress.stopped(); err != nil {
+		if err := r.s.progress.checkStopped(); err != nil {
 			return err
 		}
-		if err := r.reach(f); err != nil {
+		if err := r.touchRecord(f); err != nil {
 			return err
 		}
 		if isEndOfFile(b) {
 			r.at = f.end()
 			return nil
 		}
-		ok, err := r.record(b)
+		ok, err := r.recoverRecord(b)
 		if err != nil || !ok {
 			return err
 		}
 	}
 }
 
-// record takes the record at the start of b in, if it is one.
-func (r *recovery) record(b []byte) (bool, error) {
-	m := &r.s.dispatch.message
+// recoverRecord takes the record at the start of b in, if it is one.
+func (r *recovery) recoverRecord(b []byte) (bool, error) {
+	m := &r.s.dispatcher.message
 	size := r.decode(b, m)
 	if size == 0 {
 		return false, nil
@@ -258,18 +260,18 @@ func (r *recovery) decode(b []byte, m *protocol.Message) int {
 	if err != nil || m.PhysicalOffset != r.at {
 		return 0
 	}
-	if r.s.cfg.CheckCRCOnRecover && !r.s.cfg.intact(b[:size], m) {
+	if r.s.cfg.CheckCRCOnRecover && !r.s.cfg.hasValidCRC(b[:size], m) {
 		return 0
 	}
-	if hasZeros(m) && r.holed(b[:size], b[size:], m) {
+	if hasZeros(m) && r.hasUnwrittenSector(b[:size], b[size:], m) {
 		return 0
 	}
 	return size
 }
 
-// intact reports whether a record matches the checksum that counts. One from before
+// hasValidCRC reports whether a record matches the checksum that counts. One from before
 // enabledAppendPropCRC has only that of the body.
-func (c *Config) intact(record []byte, m *protocol.Message) bool {
+func (c *Config) hasValidCRC(record []byte, m *protocol.Message) bool {
 	if c.ForceVerifyPropCRC {
 		if present, ok := protocol.VerifyMessageCRC(record); present {
 			return ok
@@ -278,19 +280,19 @@ func (c *Config) intact(record []byte, m *protocol.Message) bool {
 	return len(m.Body) == 0 || m.VerifyBody()
 }
 
-// holed reports whether zeros in the topic or the properties of a record are a place
+// hasUnwrittenSector reports whether zeros in the topic or the properties of a record are a place
 // that never reached the disk. The checksum of the body does not cover them. Append
 // gives a record that has zeros there a checksum for the whole. In a record of
 // another broker zeros count as such a place if they are at a border of a sector or
 // at the end, unless a clean stop or the checkpoint says that the record is durable
 // and another one follows.
-func (r *recovery) holed(record, after []byte, m *protocol.Message) bool {
+func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message) bool {
 	if present, ok := protocol.VerifyMessageCRC(record); present {
 		return !ok
 	}
-	durable := r.at+int64(len(record)) <= r.vouched.log
-	if r.vouched.durable() == unknownOffset {
-		durable = m.StoreTimestamp < r.vouched.physic
+	durable := r.at+int64(len(record)) <= r.checkpoint.logOffset
+	if r.checkpoint.durableOffset() == unknownOffset {
+		durable = m.StoreTimestamp < r.checkpoint.logTime
 	}
 	if (r.clean || durable) && startsRecord(after, r.at+int64(len(record))) {
 		return false
@@ -313,36 +315,36 @@ func startsRecord(b []byte, at int64) bool {
 
 // dispatchOne puts a record into queue and index.
 func (r *recovery) dispatchOne(m *protocol.Message) error {
-	if r.clean && !r.marked { // the stop has left something undone, or somebody has deleted it
+	if r.clean && !r.replayMarked { // the stop has left something undone, or somebody has deleted it
 		if err := r.replayFrom(r.at); err != nil {
 			return err
 		}
 	}
-	if err := r.s.dispatch.record(context.Background(), m); err != nil {
+	if err := r.s.dispatcher.dispatchRecord(context.Background(), m); err != nil {
 		return fmt.Errorf("recover consume queue and index: %w", err)
 	}
 	return nil
 }
 
-// endHere makes r.at the end of log, queues and index.
-func (r *recovery) endHere() error {
+// finish makes r.at the end of log, queues and index.
+func (r *recovery) finish() error {
 	s := r.s
 	dispatched := min(r.at, r.firstUnconfirmed)
-	s.times.update(func(t *checkpointTimes) { t.cut(r.at, dispatched) })
-	if err := s.times.write(); err != nil { // before anything comes in place of what is cut
+	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(r.at, dispatched) })
+	if err := s.checkpoint.write(); err != nil { // before anything comes in place of what is cut
 		return err
 	}
-	c := &cutting{s: s, end: r.at, why: "There is no whole record, so the log ends there."}
-	if err := vfs.Guard(func() error { return c.keepDamaged(r.clean) }); err != nil {
+	c := &truncatedTail{s: s, end: r.at, reason: "There is no whole record, so the log ends there."}
+	if err := vfs.Guard(func() error { return c.saveDamaged(r.clean) }); err != nil {
 		return fmt.Errorf("keep what is cut off the commit log: %w", err)
 	}
-	if err := s.log.truncate(c.end, c.remove); err != nil {
+	if err := s.log.truncate(c.end, c.removeSegment); err != nil {
 		return err
 	}
 	s.log.storeTime = r.time
-	s.log.wroteTime.Store(r.time)
+	s.log.writeTime.Store(r.time)
 	if r.firstUnconfirmed == math.MaxInt64 { // everything is dispatched
-		s.dispatch.setTime(r.time)
+		s.dispatcher.setTime(r.time)
 	}
 	s.log.flushed.Store(r.at)
 	if !r.clean {
@@ -354,56 +356,56 @@ func (r *recovery) endHere() error {
 			}
 		}
 	}
-	if err := r.addOffsets(); err != nil {
+	if err := r.upgradeCheckpoint(); err != nil {
 		return err
 	}
-	s.opened = r.at
-	s.dispatch.at.Store(dispatched)
+	s.endAtOpen = r.at
+	s.dispatcher.offset.Store(dispatched)
 	if s.index != nil {
 		if err := s.index.FinishRecovery(dispatched); err != nil {
 			return err
 		}
 	}
-	err := r.endQueues(dispatched)
+	err := r.finishQueues(dispatched)
 	if r.confirmed == NoLimit {
-		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = r.last })
+		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = r.last })
 	}
 	return err
 }
 
-func (r *recovery) endQueues(dispatched int64) error {
-	logMin := r.s.log.min()
+func (r *recovery) finishQueues(dispatched int64) error {
+	logMin := r.s.log.minOffset()
 	return r.s.queues.each(func(q *queue) error {
 		if !r.clean || q.maxPhys > dispatched {
-			if err := q.cut(dispatched); err != nil {
+			if err := q.truncateFromPhys(dispatched); err != nil {
 				return err
 			}
 		}
-		if err := q.place(); err != nil {
+		if err := q.restoreEnd(); err != nil {
 			return err
 		}
 		q.next = q.max.Load()
 		if !r.clean {
-			q.forgetSynced()
+			q.markUnsynced()
 		}
 		return q.setMin(logMin)
 	})
 }
 
-// addOffsets adds offsets to a checkpoint that a Java broker wrote. The log is made
+// upgradeCheckpoint adds offsets to a checkpoint that a Java broker wrote. The log is made
 // durable first: such a checkpoint has only times to tell which of its records are.
-func (r *recovery) addOffsets() error {
+func (r *recovery) upgradeCheckpoint() error {
 	s := r.s
-	if s.times.current().log != unknownOffset {
+	if s.checkpoint.current().logOffset != unknownOffset {
 		return nil
 	}
 	if err := s.log.sync(r.at); err != nil {
 		return err
 	}
-	s.times.update(func(t *checkpointTimes) {
-		if t.log = r.at; t.units == unknownOffset {
-			t.units = min(r.trusted, r.firstUnconfirmed)
+	s.checkpoint.update(func(t *checkpointData) {
+		if t.logOffset = r.at; t.queueOffset == unknownOffset {
+			t.queueOffset = min(r.trusted, r.firstUnconfirmed)
 		}
 	})
-	return s.times.write()
+	return s.checkpoint.write()
 }

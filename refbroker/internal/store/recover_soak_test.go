@@ -24,7 +24,7 @@ func TestSoakTenGiB(t *testing.T) {
 	began := time.Now()
 	fillStore(t, cfg, size, body)
 	t.Logf("written in %s", time.Since(began).Round(time.Millisecond))
-	opened := func(name string, most time.Duration) {
+	opened := func(name string, limit time.Duration) {
 		t.Helper()
 		log, text := logged()
 		began := time.Now()
@@ -37,8 +37,8 @@ func TestSoakTenGiB(t *testing.T) {
 			t.Fatalf("%s: the log ends at %d", name, got)
 		}
 		t.Logf("%s: %s, %d progress lines", name, took.Round(time.Millisecond), strings.Count(text.String(), "recovering the store"))
-		if most > 0 && took > most {
-			t.Errorf("%s takes %s, want %s at most", name, took, most)
+		if limit > 0 && took > limit {
+			t.Errorf("%s takes %s, want %s at most", name, took, limit)
 		}
 		if err := s.Close(); err != nil {
 			t.Fatal(err)

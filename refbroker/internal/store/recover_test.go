@@ -209,7 +209,7 @@ func (s *testStore) holds(n int) {
 // isZeroPastEnd checks that nothing but zeros follows the end of the log.
 func (s *testStore) isZeroPastEnd() {
 	s.t.Helper()
-	end := s.log.wrote.Load()
+	end := s.log.writeOffset.Load()
 	s.log.view(end, 1<<62, func(b []byte) {
 		for i, c := range b {
 			if c != 0 {
@@ -458,7 +458,7 @@ func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	}
 	s.settled().flushedAll().age(1)
 	s.DeleteExpired()
-	s.clean.clean(t.Context())
+	s.cleaner.runOnce(t.Context())
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -14,28 +14,28 @@ import (
 // nothing that the log does not have, and are made again from it: by RebuildQueues as
 // soon as the broker knows the kind, and with Options.Remake when the store is opened.
 
-// wrongKind is a folder with queues of another kind than their topic wants.
-type wrongKind struct{ dir, topic, has, wants string }
+// kindMismatch is a folder with queues of another kind than their topic wants.
+type kindMismatch struct{ dir, topic, has, wants string }
 
-func (w *wrongKind) err() error {
+func (w *kindMismatch) err() error {
 	return fmt.Errorf("%s holds queues of kind %s, but topic %s has queue.type=%s: correct the topic in topics.json, or %s",
-		w.dir, w.has, w.topic, w.wants, toRemake(filepath.Dir(w.dir)))
+		w.dir, w.has, w.topic, w.wants, rebuildAdvice(filepath.Dir(w.dir)))
 }
 
-// toRemake says how to have the queues in a folder of the store made again. Without
+// rebuildAdvice says how to have the queues in a folder of the store made again. Without
 // the folder of the simple ones recovery goes through the whole log.
-func toRemake(dir string) string {
-	simple := filepath.Join(filepath.Dir(dir), simpleQueue.folder)
+func rebuildAdvice(dir string) string {
+	simple := filepath.Join(filepath.Dir(dir), simpleQueue.dirName)
 	if dir == simple {
 		return "delete the folder " + dir + ", which is made again from the log"
 	}
 	return "delete the folders " + simple + " and " + dir + ", which are made again from the log"
 }
 
-// dropWrongKinds deletes the folders of queues of the wrong kind when the store is
+// dropMismatchedQueues deletes the folders of queues of the wrong kind when the store is
 // opened, and returns from where the log has to be dispatched again.
-func (r *recovery) dropWrongKinds() (int64, error) {
-	wrong := r.s.queues.wrong
+func (r *recovery) dropMismatchedQueues() (int64, error) {
+	wrong := r.s.queues.mismatched
 	if len(wrong) == 0 {
 		return math.MaxInt64, nil
 	}
@@ -56,16 +56,16 @@ func (r *recovery) dropWrongKinds() (int64, error) {
 // until it is opened again.
 func (s *Store) RebuildQueues(topic string) error {
 	kind := s.queues.kindOf(topic)
-	s.flushing.Lock()
-	defer s.flushing.Unlock()
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
-	wrong := s.queues.some(func(q *queue) bool { return q.topic == topic && q.kind != kind })
+	s.flushMu.Lock()
+	defer s.flushMu.Unlock()
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
+	wrong := s.queues.filter(func(q *queue) bool { return q.topic == topic && q.kind != kind })
 	if len(wrong) == 0 {
 		return nil
 	}
 	s.logger.Warn("queues of the wrong kind are made again from the log", "topic", topic, "queue.type", kind.name, "queues", len(wrong))
-	if err := s.remake(kind, wrong); err != nil {
+	if err := s.rebuildQueues(kind, wrong); err != nil {
 		err = fmt.Errorf("make queues of %s again: %w", topic, err)
 		s.fail(err) // some may lack messages, and only recovery can do the rest
 		return err
@@ -73,19 +73,19 @@ func (s *Store) RebuildQueues(topic string) error {
 	return nil
 }
 
-// remake is called with the locks held that keep dispatch and flushes out.
-func (s *Store) remake(kind *queueKind, wrong []*queue) error {
+// rebuildQueues is called with the locks held that keep dispatch and flushes out.
+func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
 	// If a crash comes before the new queues are durable, recovery reads the whole log.
-	s.times.update(func(t *checkpointTimes) { t.logics, t.units = 0, 0 })
-	if err := s.times.write(); err != nil {
+	s.checkpoint.update(func(t *checkpointData) { t.queueTime, t.queueOffset = 0, 0 })
+	if err := s.checkpoint.write(); err != nil {
 		return err
 	}
 	for _, q := range wrong {
-		records, err := q.records()
+		records, err := q.recordOffsets()
 		if err != nil {
 			return err
 		}
-		next := s.replace(q, kind)
+		next := s.replaceQueue(q, kind)
 		if err := vfs.RemoveAll(s.fs, q.dir); err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ func (s *Store) remake(kind *queueKind, wrong []*queue) error {
 				return err
 			}
 		}
-		if err := s.refill(next, records); err != nil {
+		if err := s.refillQueue(next, records); err != nil {
 			return err
 		}
 	}
@@ -110,8 +110,8 @@ func (s *Store) remake(kind *queueKind, wrong []*queue) error {
 	return nil
 }
 
-// records returns the physical offsets of all records that a queue knows.
-func (q *queue) records() (all []int64, _ error) {
+// recordOffsets returns the physical offsets of all records that a queue knows.
+func (q *queue) recordOffsets() (all []int64, _ error) {
 	for n := q.firstUnit(); n < q.end.Load(); n++ {
 		u, err := q.unit(n)
 		if err != nil {
@@ -124,25 +124,25 @@ func (q *queue) records() (all []int64, _ error) {
 	return all, nil
 }
 
-// replace puts an empty queue of a kind into the place of q.
-func (s *Store) replace(q *queue, kind *queueKind) *queue {
+// replaceQueue puts an empty queue of a kind into the place of q.
+func (s *Store) replaceQueue(q *queue, kind *queueKind) *queue {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 	s.queues.mu.Lock()
 	defer s.queues.mu.Unlock()
 	q.deleted = true
 	q.close()
-	next := s.queues.make(kind, q.topic, q.id)
-	next.since = q.since
-	next.kept.Store(q.kept.Load())
+	next := s.queues.create(kind, q.topic, q.id)
+	next.createdAtPhys = q.createdAtPhys
+	next.compacted.Store(q.compacted.Load())
 	return next
 }
 
-// refill gives a queue the units of records that the log still has. Nobody is told:
+// refillQueue gives a queue the units of records that the log still has. Nobody is told:
 // none of the messages is new.
-func (s *Store) refill(q *queue, records []int64) error {
+func (s *Store) refillQueue(q *queue, records []int64) error {
 	var m protocol.Message
-	var p indexed
+	var p dispatchProps
 	for _, phys := range records {
 		f := s.log.find(phys)
 		if f == nil {
@@ -154,8 +154,8 @@ func (s *Store) refill(q *queue, records []int64) error {
 		}
 		if err == nil {
 			m.PhysicalOffset = phys
-			p.read(m.Properties)
-			if u, ext, ok := s.dispatch.unit(&m, q, &p); ok {
+			p.parse(m.Properties)
+			if u, ext, ok := s.dispatcher.makeUnit(&m, q, &p); ok {
 				_, err = q.add(u, &ext)
 			}
 		}

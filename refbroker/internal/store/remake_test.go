@@ -22,11 +22,11 @@ import (
 // again, whatever the checkpoint vouches for and other queues have.
 func TestDeletedQueues(t *testing.T) {
 	t.Parallel()
-	for _, folders := range [][]string{{"consumequeue"}, {"consumequeue/T"}, {"consumequeue", "batchconsumequeue"}} {
+	for _, dirs := range [][]string{{"consumequeue"}, {"consumequeue/T"}, {"consumequeue", "batchconsumequeue"}} {
 		for _, abort := range []bool{true, false} {
-			t.Run(fmt.Sprint(folders, abort), func(t *testing.T) {
+			t.Run(fmt.Sprint(dirs, abort), func(t *testing.T) {
 				t.Parallel()
-				batches := len(folders) == 2 || folders[0] == "consumequeue"
+				batches := len(dirs) == 2 || dirs[0] == "consumequeue"
 				opt := Options{IsBatchTopic: batchTopic}
 				cfg := tailConfig(storetest.TempDir(t))
 				s := open(t, cfg, opt)
@@ -46,7 +46,7 @@ func TestDeletedQueues(t *testing.T) {
 					binary.BigEndian.PutUint64(b, soon)
 					binary.BigEndian.PutUint64(b[8:], soon)
 				})
-				for _, folder := range folders {
+				for _, folder := range dirs {
 					d.remove(folder)
 				}
 				again := open(t, d.cfg, opt)
@@ -88,7 +88,7 @@ func TestMadeAgainFromJavasLog(t *testing.T) {
 			killed := tailConfig(killImage(t, cfg))
 			equal(t, open(t, killed, Options{}).bodies("T", 0, 0), []string{"a", "b"})
 			s.flushQueues(true)
-			if s.times.current().start() == 0 {
+			if s.checkpoint.current().replayStartTime() == 0 {
 				t.Error("a crash still has the whole log gone through")
 			}
 		})

@@ -30,9 +30,9 @@ var (
 
 // The modes of a log say what it takes.
 const (
-	leading  int32 = iota // messages
-	draining              // nothing, until the messages that it took are written
-	copying               // the bytes of a master's log
+	modeMaster   int32 = iota // messages
+	modeDraining              // nothing, until the messages that it took are written
+	modeSlave                 // the bytes of a master's log
 )
 
 // NoLimit is the confirmed offset that lets consumers see all there is.
@@ -42,18 +42,18 @@ const NoLimit = math.MaxInt64
 // quick. nil ends the calls.
 func (s *Store) OnGrowth(f func()) {
 	if f == nil {
-		s.grown.Store(nil)
+		s.onGrowth.Store(nil)
 		return
 	}
-	s.grown.Store(&f)
+	s.onGrowth.Store(&f)
 }
 
 // SetConfirmOffset lets dispatch, and with it consumers, see the log up to end. What was
 // dispatched already stays visible. Unless Options.Confirmed is set the store begins
 // with Everything.
 func (s *Store) SetConfirmOffset(end int64) {
-	if s.gate.Swap(end) < end {
-		s.dispatch.wakeup.Notify()
+	if s.confirmOffset.Swap(end) < end {
+		s.dispatcher.wakeup.Notify()
 	}
 }
 
@@ -62,11 +62,11 @@ func (s *Store) LogFileSize() int64 { return s.log.fileSize }
 
 // StoppedCleanly reports whether the store was opened after a clean stop and with the whole log
 // that its checkpoint recorded, so that it lacks nothing that it once had.
-func (s *Store) StoppedCleanly() bool { return s.stopped }
+func (s *Store) StoppedCleanly() bool { return s.stoppedCleanly }
 
 // KeepAbortFile has Close keep the abort file, because nobody has verified since Open that the
 // log lacks nothing. Call it before Close.
-func (s *Store) KeepAbortFile() { s.inDoubt = true }
+func (s *Store) KeepAbortFile() { s.keepAbortFile = true }
 
 // Root is storePathRootDir.
 func (s *Store) Root() string { return s.cfg.StorePathRootDir }
@@ -74,7 +74,7 @@ func (s *Store) Root() string { return s.cfg.StorePathRootDir }
 // View is a piece of the log; its bytes may be read until Release.
 type View struct {
 	Bytes []byte
-	file  *logFile
+	file  *segment
 }
 
 // Release gives the bytes back.
@@ -87,8 +87,8 @@ func (v *View) Release() {
 
 // View returns up to most bytes of the log from an offset on, all from one file. The
 // view is empty if the log ends there or begins later.
-func (s *Store) View(offset int64, most int) View {
-	end := min(s.log.wrote.Load(), offset+int64(most))
+func (s *Store) View(offset int64, limit int) View {
+	end := min(s.log.writeOffset.Load(), offset+int64(limit))
 	if offset < 0 || offset >= end {
 		return View{}
 	}
@@ -106,15 +106,15 @@ func (s *Store) BecomeSlave() error {
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mode.Load() == copying {
+	if l.mode.Load() == modeSlave {
 		return nil
 	}
-	l.mode.Store(draining)
+	l.mode.Store(modeDraining)
 	if err := l.drain(); err != nil {
 		return fmt.Errorf("stop taking messages: %w", err) // the next Follow goes on here
 	}
-	l.records = boundary{next: l.wrote.Load()}
-	l.mode.Store(copying)
+	l.framing = recordFraming{next: l.writeOffset.Load()}
+	l.mode.Store(modeSlave)
 	return nil
 }
 
@@ -123,89 +123,91 @@ func (s *Store) BecomeSlave() error {
 // that a master begins with counts as confirmed. begin is told where it ends, before
 // any message is added; if begin fails, the store still follows.
 func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) error {
-	if s.log.mode.Load() == leading {
-		return begin(s.log.wrote.Load())
+	if s.log.mode.Load() == modeMaster {
+		return begin(s.log.writeOffset.Load())
 	}
-	if s.halfCut.Load() {
-		return *s.broken.Load()
+	if s.truncateFailed.Load() {
+		return *s.fatalErr.Load()
 	}
 	if err := s.BecomeSlave(); err != nil { // it may have failed the first time
 		return err
 	}
-	if err := s.cutTail(); err != nil {
+	if err := s.truncatePartialRecord(); err != nil {
 		return fmt.Errorf("cut off half a record: %w", err)
 	}
 	s.SetConfirmOffset(NoLimit)
 	if err := s.dispatchAll(ctx); err != nil {
 		return fmt.Errorf("bring the log into the queues: %w", err)
 	}
-	if err := begin(s.log.wrote.Load()); err != nil {
+	if err := begin(s.log.writeOffset.Load()); err != nil {
 		return err
 	}
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, q := range s.queues.all() {
 		q.next = q.max.Load()
 	}
-	l.storeTime = s.dispatch.time.Load()
-	l.staged = l.wrote.Load()
-	l.wroteTime.Store(l.storeTime)
-	l.mode.Store(leading)
+	l.storeTime = s.dispatcher.storeTime.Load()
+	l.stagedOffset = l.writeOffset.Load()
+	l.writeTime.Store(l.storeTime)
+	l.mode.Store(modeMaster)
 	return nil
 }
 
 // dispatchAll brings all of the log into queues and index.
 func (s *Store) dispatchAll(ctx context.Context) error {
-	for s.syncMode && s.log.flushed.Load() < s.log.wrote.Load() { // what is not durable is not dispatched
-		if err := s.Flush(); err != nil && (s.broken.Load() != nil || ctx.Err() != nil) {
+	for s.syncMode && s.log.flushed.Load() < s.log.writeOffset.Load() { // what is not durable is not dispatched
+		if err := s.Flush(); err != nil && (s.fatalErr.Load() != nil || ctx.Err() != nil) {
 			return err
 		}
 	}
-	s.dispatch.drain(ctx)
+	s.dispatcher.drain(ctx)
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if at, end := s.dispatch.at.Load(), s.log.wrote.Load(); at < end {
+	if at, end := s.dispatcher.offset.Load(), s.log.writeOffset.Load(); at < end {
 		return fmt.Errorf("it stopped at %d, and the log ends at %d", at, end)
 	}
 	return nil
 }
 
-// inPieces reports whether the log, or what is confirmed of it, may end within a record.
-func (s *Store) inPieces() bool { return s.log.mode.Load() != leading || s.gate.Load() != NoLimit }
+// mayEndInRecord reports whether the log, or what is confirmed of it, may end within a record.
+func (s *Store) mayEndInRecord() bool {
+	return s.log.mode.Load() != modeMaster || s.confirmOffset.Load() != NoLimit
+}
 
-// noteConfirmed writes into the checkpoint what is confirmed, if asked, or if not
+// checkpointConfirmOffset writes into the checkpoint what is confirmed, if asked, or if not
 // everything is.
-func (s *Store) noteConfirmed(asked bool) {
-	if asked || s.gate.Load() != NoLimit {
-		s.times.update(func(t *checkpointTimes) { t.confirmPhysical = s.ConfirmOffset() })
+func (s *Store) checkpointConfirmOffset(always bool) {
+	if always || s.confirmOffset.Load() != NoLimit {
+		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })
 	}
 }
 
-// dispatched tells the store time of a dispatched record. A replica knows no later one.
-func (l *commitLog) dispatched(storeTime int64) {
-	if l.mode.Load() == copying {
-		l.wroteTime.Store(storeTime)
+// setDispatchedTime tells the store time of a dispatched record. A replica knows no later one.
+func (l *commitLog) setDispatchedTime(storeTime int64) {
+	if l.mode.Load() == modeSlave {
+		l.writeTime.Store(storeTime)
 	}
 }
 
-// cutTail takes half a record off the end of the log.
-func (s *Store) cutTail() error {
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
+// truncatePartialRecord takes half a record off the end of the log.
+func (s *Store) truncatePartialRecord() error {
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
 	l := s.log
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.writing {
-		l.turn.Wait()
+		l.writeDone.Wait()
 	}
-	wrote := l.wrote.Load()
-	end := l.records.whole(wrote)
+	wrote := l.writeOffset.Load()
+	end := l.framing.lastCompleteEnd(wrote)
 	if end >= wrote {
 		return nil
 	}
@@ -214,22 +216,22 @@ func (s *Store) cutTail() error {
 		return fmt.Errorf("commit log has no offset %d", end)
 	}
 	defer f.release()
-	if err := blank(f.file, end-f.base, wrote-end); err != nil {
+	if err := zeroRange(f.file, end-f.base, wrote-end); err != nil {
 		return err
 	}
 	if err := f.file.Sync(); err != nil {
 		s.fail(err)
 		return err
 	}
-	s.times.update(func(t *checkpointTimes) { t.cut(end, end) })
-	if err := s.times.write(); err != nil {
+	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(end, end) })
+	if err := s.checkpoint.write(); err != nil {
 		return err
 	}
-	l.records = boundary{next: end}
-	l.wrote.Store(end)
-	l.staged = end
+	l.framing = recordFraming{next: end}
+	l.writeOffset.Store(end)
+	l.stagedOffset = end
 	l.flushed.Store(min(l.flushed.Load(), end))
-	s.dispatch.goBack(end)
+	s.dispatcher.rewind(end)
 	return nil
 }
 
@@ -238,10 +240,10 @@ func (s *Store) cutTail() error {
 // master's. The error is ErrOffsetMismatch or ErrNotRecords, with nothing written, or says why
 // the bytes could not be written. One goroutine at a time may call it.
 func (s *Store) Replicate(at int64, b []byte) error {
-	if err := s.broken.Load(); err != nil {
+	if err := s.fatalErr.Load(); err != nil {
 		return *err
 	}
-	if s.log.wrote.Load() == 0 && at > 0 {
+	if s.log.writeOffset.Load() == 0 && at > 0 {
 		if err := s.beginAt(at); err != nil {
 			return err
 		}
@@ -261,32 +263,32 @@ func (s *Store) beginAt(at int64) error {
 	if at%s.log.fileSize != 0 {
 		return fmt.Errorf("%w: a log begins at the beginning of a file of %d bytes, not at %d; set mappedFileSizeCommitLog to the master's", ErrOffsetMismatch, s.log.fileSize, at)
 	}
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mode.Load() != copying || l.closed {
-		return l.refuses()
+	if l.mode.Load() != modeSlave || l.closed {
+		return l.notSlaveError()
 	}
 	files := *l.files.Load()
-	l.files.Store(&[]*logFile{})
+	l.files.Store(&[]*segment{})
 	for _, f := range files {
 		l.discard(f)
 	}
 	if err := s.dropSpareNow(); err != nil {
 		return err
 	}
-	s.dispatch.at.Store(at)
-	l.records = boundary{next: at}
+	s.dispatcher.offset.Store(at)
+	l.framing = recordFraming{next: at}
 	l.flushed.Store(at)
-	l.staged = at
-	l.wrote.Store(at)
+	l.stagedOffset = at
+	l.writeOffset.Store(at)
 	return nil
 }
 
-// refuses says why a log takes no replicated bytes.
-func (l *commitLog) refuses() error {
+// notSlaveError says why a log takes no replicated bytes.
+func (l *commitLog) notSlaveError() error {
 	if l.closed {
 		return ErrClosed
 	}
@@ -298,12 +300,12 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.writing {
-		l.turn.Wait()
+		l.writeDone.Wait()
 	}
-	if l.mode.Load() != copying || l.closed {
-		return 0, l.refuses()
+	if l.mode.Load() != modeSlave || l.closed {
+		return 0, l.notSlaveError()
 	}
-	if wrote := l.wrote.Load(); at != wrote {
+	if wrote := l.writeOffset.Load(); at != wrote {
 		return 0, fmt.Errorf("%w: they begin at %d, and the log ends at %d", ErrOffsetMismatch, at, wrote)
 	}
 	f, err := l.fileFor(at)
@@ -311,59 +313,59 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 		return 0, err
 	}
 	b = b[:min(int64(len(b)), f.end()-at)]
-	records := l.records
-	if err := records.take(at, b, f.end()); err != nil {
+	records := l.framing
+	if err := records.advance(at, b, f.end()); err != nil {
 		return 0, err
 	}
 	l.writing = true
 	l.mu.Unlock()
 	if err = l.write(f, b, at); err == nil {
-		l.wrote.Store(at + int64(len(b)))
-		l.written()
-		l.writeAhead(f, at+int64(len(b)))
+		l.writeOffset.Store(at + int64(len(b)))
+		l.onWrite()
+		l.preallocate(f, at+int64(len(b)))
 	}
 	l.mu.Lock()
 	l.writing = false
-	l.turn.Broadcast()
+	l.writeDone.Broadcast()
 	if err != nil {
 		return 0, err
 	}
-	l.records, l.staged = records, at+int64(len(b))
+	l.framing, l.stagedOffset = records, at+int64(len(b))
 	return int64(len(b)), nil
 }
 
 // fileFor returns the file that takes the byte at the end of the log.
-func (l *commitLog) fileFor(at int64) (*logFile, error) {
+func (l *commitLog) fileFor(at int64) (*segment, error) {
 	files := *l.files.Load()
 	if n := len(files); n > 0 && at < files[n-1].end() {
 		return files[n-1], nil
 	}
 	f, err := l.nextFile(at)
 	if err == nil {
-		l.add(f)
+		l.addSegment(f)
 	}
 	return f, err
 }
 
-// boundary follows the records in bytes that come in pieces: of each it looks at
+// recordFraming follows the records in bytes that come in pieces: of each it looks at
 // length and magic code.
-type boundary struct {
+type recordFraming struct {
 	start int64 // of the record that next is the end of
 	next  int64 // where a record begins
 	head  [blankSize]byte
 	have  int // bytes of head that have come
 }
 
-// whole returns the end of the last record that has come as a whole.
-func (r *boundary) whole(wrote int64) int64 {
+// lastCompleteEnd returns the end of the last record that has come as a whole.
+func (r *recordFraming) lastCompleteEnd(wrote int64) int64 {
 	if r.next > wrote {
 		return r.start
 	}
 	return r.next
 }
 
-// take goes through b, which lies at an offset in a file that ends at fileEnd.
-func (r *boundary) take(at int64, b []byte, fileEnd int64) error {
+// advance goes through b, which lies at an offset in a file that ends at fileEnd.
+func (r *recordFraming) advance(at int64, b []byte, fileEnd int64) error {
 	end := at + int64(len(b))
 	for r.next+int64(r.have) < end {
 		r.have += copy(r.head[r.have:], b[r.next+int64(r.have)-at:])
@@ -372,7 +374,7 @@ func (r *boundary) take(at int64, b []byte, fileEnd int64) error {
 		}
 		size := int64(binary.BigEndian.Uint32(r.head[:]))
 		magic := binary.BigEndian.Uint32(r.head[protocol.OffMagic:])
-		if !fits(magic, size, fileEnd-r.next) {
+		if !isValidLength(magic, size, fileEnd-r.next) {
 			return fmt.Errorf("%w: at %d there are length %d and magic code %#x, with %d bytes to the end of the file; "+
 				"if mappedFileSizeCommitLog is not the master's, set it so and delete this store", ErrNotRecords, r.next, size, magic, fileEnd-r.next)
 		}
@@ -381,9 +383,9 @@ func (r *boundary) take(at int64, b []byte, fileEnd int64) error {
 	return nil
 }
 
-// fits reports whether a record or a blank may have a length where a file has so
+// isValidLength reports whether a record or a blank may have a length where a file has so
 // many bytes left.
-func fits(magic uint32, size, left int64) bool {
+func isValidLength(magic uint32, size, left int64) bool {
 	switch magic {
 	case protocol.MagicBlank:
 		return size == left

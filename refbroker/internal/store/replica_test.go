@@ -121,9 +121,9 @@ func TestReplica(t *testing.T) {
 			}
 		}
 		must(t, s.Truncate(same))
-		kept, _ := vfs.OS.ReadDir(filepath.Join(cfg.StorePathRootDir, cutFolder))
-		if len(kept) != 1 {
-			t.Errorf("%d cuts were kept", len(kept))
+		compacted, _ := vfs.OS.ReadDir(filepath.Join(cfg.StorePathRootDir, truncatedDir))
+		if len(compacted) != 1 {
+			t.Errorf("%d cuts were kept", len(compacted))
 		}
 		s.SetConfirmOffset(NoLimit)
 		must(t, s.copyLog(r, now))
@@ -166,7 +166,7 @@ func TestTruncateFails(t *testing.T) {
 			err = s.copyLog(random, now)
 		}
 		if err != nil {
-			if s.halfCut.Load() && s.BecomeMaster(context.Background(), justLead) == nil {
+			if s.truncateFailed.Load() && s.BecomeMaster(context.Background(), justLead) == nil {
 				t.Fatalf("operation %d: %v, and then the replica leads", k, err)
 			}
 			s.Close()
@@ -208,7 +208,7 @@ func TestTruncateOnAFullDisk(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 3))
 	must(t, s.copyLog(random, old))
 	<-insists
-	if err := s.Truncate(same); !errorsIs(err, errInsists) {
+	if err := s.Truncate(same); !errorsIs(err, errDispatchBlocked) {
 		t.Errorf("truncate while dispatch cannot write: %v", err)
 	}
 	full.Store(false)
@@ -228,12 +228,12 @@ func TestReplicaConfirms(t *testing.T) {
 	for end := int64(0); end < int64(len(now)); end += 777 {
 		s.SetConfirmOffset(end)
 		deadline := time.Now().Add(time.Minute)
-		for s.dispatch.behind() {
+		for s.dispatcher.isBehind() {
 			if time.Now().After(deadline) {
-				t.Fatalf("dispatch stands at %d of %d", s.dispatch.at.Load(), end)
+				t.Fatalf("dispatch stands at %d of %d", s.dispatcher.offset.Load(), end)
 			}
 		}
-		if at := s.dispatch.at.Load(); at > end || end-at > 300 && end%s.LogFileSize() > 300 {
+		if at := s.dispatcher.offset.Load(); at > end || end-at > 300 && end%s.LogFileSize() > 300 {
 			t.Fatalf("confirmed to %d, dispatched to %d", end, at)
 		}
 	}
@@ -280,7 +280,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 		_ = replicaLife(s.Store, r, old, now, same)
 		ended = !disk.Down()
 		down := vfstest.ErrDown
-		s.broken.CompareAndSwap(nil, &down)
+		s.fatalErr.CompareAndSwap(nil, &down)
 		s.stop()
 		s.running.Wait()
 	}
@@ -340,13 +340,13 @@ func TestConfirmedIsRemembered(t *testing.T) {
 		must(t, s.BecomeSlave())
 		s.SetConfirmOffset(20_000)
 		must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), now))
-		for s.dispatch.behind() {
+		for s.dispatcher.isBehind() {
 			time.Sleep(time.Millisecond)
 		}
-		seen := s.dispatch.at.Load()
+		seen := s.dispatcher.offset.Load()
 		if crash {
-			s.noteConfirmed(true)
-			must(t, s.times.write())
+			s.checkpointConfirmOffset(true)
+			must(t, s.checkpoint.write())
 			cfg.StorePathRootDir = killImage(t, cfg)
 		} else {
 			must(t, s.Close())
@@ -356,7 +356,7 @@ func TestConfirmedIsRemembered(t *testing.T) {
 		}
 		again := open(t, cfg, Options{RequireConfirm: true})
 		must(t, again.BecomeSlave())
-		if at := again.dispatch.at.Load(); at != seen || again.MaxPhysical() != int64(len(now)) {
+		if at := again.dispatcher.offset.Load(); at != seen || again.MaxPhysical() != int64(len(now)) {
 			t.Errorf("crash %v: dispatched %d of %d, before it was %d", crash, at, again.MaxPhysical(), seen)
 		}
 		equal(t, again.bodies("T", 0, 0), want[0][:again.MaxOffset("T", 0)])
@@ -374,14 +374,14 @@ func TestLimitThatMoves(t *testing.T) {
 	must(t, err)
 	defer s.Close()
 	var whole atomic.Bool
-	limit := s.dispatch.limit
-	s.dispatch.limit = func() int64 {
+	limit := s.dispatcher.limit
+	s.dispatcher.limit = func() int64 {
 		if whole.Load() {
 			return limit()
 		}
 		return max(limit()-10, 0)
 	}
-	s.dispatch.pieces = func() bool {
+	s.dispatcher.mayEndInRecord = func() bool {
 		whole.Store(true)
 		return false
 	}
@@ -399,10 +399,10 @@ func TestLimitThatFalls(t *testing.T) {
 	first := s.append(message("T", 0, "first"))
 	s.put(message("T", 0, "second"))
 	s.settled()
-	s.dispatch.mu.Lock()
-	defer s.dispatch.mu.Unlock()
-	s.gate.Store(first.End)
-	s.dispatch.at.Store(first.End) // as while a round is about to say how far it came
+	s.dispatcher.mu.Lock()
+	defer s.dispatcher.mu.Unlock()
+	s.confirmOffset.Store(first.End)
+	s.dispatcher.offset.Store(first.End) // as while a round is about to say how far it came
 	var res GetResult
 	defer res.Release()
 	s.Get(GetQuery{Topic: "T", MaxMessages: 10}, &res)
@@ -429,8 +429,8 @@ func TestSlowCheckpoint(t *testing.T) {
 	defer close(hold)
 	s.put(message("T", 0, "first"))
 	slow.Store(true)
-	s.times.update(func(c *checkpointTimes) { c.logics++ })
-	go s.times.write()
+	s.checkpoint.update(func(c *checkpointData) { c.queueTime++ })
+	go s.checkpoint.write()
 	<-held
 	s.put(message("T", 0, "second"))
 }

@@ -78,46 +78,46 @@ import (
 // Store is one open message store. Its methods may be called from several
 // goroutines, except Open, Start and Close, which come in this order.
 type Store struct {
-	cfg    Config         // of Open
-	live   func() *Config // the settings of the moment, see Options.Settings
-	fs     vfs.FS
-	logger *slog.Logger
-	host   netip.AddrPort
+	cfg      Config         // of Open
+	settings func() *Config // the settings of the moment, see Options.Settings
+	fs       vfs.FS
+	logger   *slog.Logger
+	host     netip.AddrPort
 
-	lock     vfs.File
-	log      *commitLog
-	queues   *queueTable
-	index    *index.Index // nil with messageIndexEnable=false
-	times    *checkpoint
-	flush    *flusher
-	dispatch *dispatcher
-	compacts *compaction
-	syncMode bool
-	memory   int64 // records that close to the end of the log count as being in memory
-	hot      int64 // the same for the control of cold reads
+	lock          vfs.File
+	log           *commitLog
+	queues        *queueTable
+	index         *index.Index // nil with messageIndexEnable=false
+	checkpoint    *checkpoint
+	flusher       *flusher
+	dispatcher    *dispatcher
+	compaction    *compaction
+	syncMode      bool
+	inMemoryBytes int64 // records that close to the end of the log count as being in memory
+	hotBytes      int64 // the same for the control of cold reads
 
-	broken        atomic.Pointer[error] // why nothing can be written any more
-	clean         *cleaner
-	diskFull      atomic.Pointer[error] // why no messages are taken for a while
-	gate          atomic.Int64          // readers see the log up to here, see Confirm; what is dispatched already stays visible
-	grown         atomic.Pointer[func()]
-	halfCut       atomic.Bool // by Truncate, which failed
-	stopped       bool        // the last process stopped cleanly
-	inDoubt       bool        // see KeepAbortFile
-	onlyConfirmed bool        // Options.Confirmed
-	flushing      sync.Mutex  // queues and index are being made durable, or cut
-	closed        atomic.Bool
-	started       bool
-	stop          context.CancelFunc
-	running       sync.WaitGroup
-	gets          getCounts
-	refused       atomic.Int64 // appends that failed a check
+	fatalErr       atomic.Pointer[error] // why nothing can be written any more
+	cleaner        *cleaner
+	diskFull       atomic.Pointer[error] // why no messages are taken for a while
+	confirmOffset  atomic.Int64          // readers see the log up to here, see Confirm; what is dispatched already stays visible
+	onGrowth       atomic.Pointer[func()]
+	truncateFailed atomic.Bool // by Truncate, which failed
+	stoppedCleanly bool        // the last process stopped cleanly
+	keepAbortFile  bool        // see KeepAbortFile
+	requireConfirm bool        // Options.Confirmed
+	flushMu        sync.Mutex  // queues and index are being made durable, or cut
+	closed         atomic.Bool
+	started        bool
+	stop           context.CancelFunc
+	running        sync.WaitGroup
+	gets           getCounts
+	rejected       atomic.Int64 // appends that failed a check
 
 	progress   *progress    // of Open
-	opened     int64        // end of the log when it was opened
+	endAtOpen  int64        // end of the log when it was opened
 	unreadable atomic.Int64 // messages that a reader had to leave out
 
-	failedAppend, failedRead rate.Sometimes // log limiters: a disk problem affects every message
+	appendErrorLog, readErrorLog rate.Sometimes // log limiters: a disk problem affects every message
 }
 
 // Open locks the store's folder, loads what is there and recovers it. After it,
@@ -133,19 +133,19 @@ func Open(cfg Config, opt Options) (*Store, error) {
 		opt.Log = slog.Default()
 	}
 	s := &Store{cfg: cfg, fs: opt.FS, logger: opt.Log, host: opt.Host, syncMode: cfg.FlushDiskType == SyncFlush}
-	if s.live = opt.Settings; s.live == nil {
-		s.live = func() *Config { return &s.cfg }
+	if s.settings = opt.Settings; s.settings == nil {
+		s.settings = func() *Config { return &s.cfg }
 	}
-	s.failedAppend.Interval, s.failedRead.Interval = time.Second, time.Second
-	s.gate.Store(NoLimit)
-	s.memory = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
-	s.hot = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
+	s.appendErrorLog.Interval, s.readErrorLog.Interval = time.Second, time.Second
+	s.confirmOffset.Store(NoLimit)
+	s.inMemoryBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
+	s.hotBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
 	if err := s.takeLock(); err != nil {
 		return nil, err
 	}
-	s.clean, s.progress = newCleaner(s, opt), newProgress(s.logger)
+	s.cleaner, s.progress = newCleaner(s, opt), newProgress(s.logger)
 	s.progress.stop = opt.Stop
-	s.onlyConfirmed = opt.RequireConfirm
+	s.requireConfirm = opt.RequireConfirm
 	s.build(&opt)
 	if err := s.load(); err != nil {
 		err = fmt.Errorf("open store %s: %w", cfg.StorePathRootDir, err)
@@ -181,12 +181,12 @@ func (s *Store) takeLock() error {
 
 func (s *Store) build(opt *Options) {
 	s.log = newCommitLog(&s.cfg, s.fs, s.logger)
-	s.log.failed, s.log.ahead = s.fail, s.syncMode
+	s.log.onSyncError, s.log.preallocEnabled = s.fail, s.syncMode
 	if s.cfg.TransientStorePoolEnable && !opt.Slave {
 		s.log.usePool(&s.cfg)
 	}
 	s.queues = newQueueTable(&s.cfg, s.fs, opt.IsBatchTopic)
-	s.queues.failed, s.queues.remake = s.fail, opt.Rebuild
+	s.queues.onSyncError, s.queues.rebuild = s.fail, opt.Rebuild
 	s.queues.log, s.queues.progress = s.log, s.progress
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	if s.cfg.MessageIndexEnable {
@@ -195,22 +195,22 @@ func (s *Store) build(opt *Options) {
 			ClockSlack: ClockSlack, OnSyncError: s.fail, Progress: s.progress.set,
 		})
 	}
-	s.dispatch = &dispatcher{
+	s.dispatcher = &dispatcher{
 		mu:  newRoundLock(),
 		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
-		arrived: opt.OnArrival, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
-		limit: s.ConfirmOffset, pieces: s.inPieces, wakeup: task.NewSignal(), pause: time.Second,
+		onArrival: opt.OnArrival, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
+		limit: s.ConfirmOffset, mayEndInRecord: s.mayEndInRecord, wakeup: task.NewSignal(), retryDelay: time.Second,
 	}
 	if s.cfg.EnableCalcFilterBitMap {
-		s.dispatch.bitMap = opt.BitMap
+		s.dispatcher.bitMap = opt.BitMap
 	}
-	s.compacts = newCompaction(s, opt)
-	s.log.written = s.wroteLog
-	s.flush = &flusher{
-		waiters: Waiters{TimeoutStatus: FlushDiskTimeout},
-		live:    s.live, log: s.log, wakeup: task.NewSignal(), failed: s.fail, hurry: make(chan struct{}, 1),
-		broken: func() bool { return s.broken.Load() != nil },
-		done:   s.wakeDispatch,
+	s.compaction = newCompaction(s, opt)
+	s.log.onWrite = s.notifyGrowth
+	s.flusher = &flusher{
+		waiters:  Waiters{TimeoutStatus: FlushDiskTimeout},
+		settings: s.settings, log: s.log, wakeup: task.NewSignal(), onSyncError: s.fail, flushNow: make(chan struct{}, 1),
+		hasFailed: func() bool { return s.fatalErr.Load() != nil },
+		onFlushed: s.wakeDispatch,
 	}
 }
 
@@ -225,19 +225,19 @@ func (s *Store) load() (err error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if s.times, err = openCheckpoint(s.fs, s.path("checkpoint")); err != nil {
+	if s.checkpoint, err = openCheckpoint(s.fs, s.path("checkpoint")); err != nil {
 		return err
 	}
-	s.flush.times = s.times
-	recorded := s.times.current()
-	if s.onlyConfirmed {
-		s.gate.Store(max(recorded.confirmPhysical, 0))
+	s.flusher.checkpoint = s.checkpoint
+	recorded := s.checkpoint.current()
+	if s.requireConfirm {
+		s.confirmOffset.Store(max(recorded.confirmPhysical, 0))
 	}
 	if err := s.log.load(); err != nil {
 		return err
 	}
 	if len(*s.log.files.Load()) == 0 {
-		if err := s.forgetLog(); err != nil {
+		if err := s.handleMissingLog(); err != nil {
 			return err
 		}
 	}
@@ -252,9 +252,9 @@ func (s *Store) load() (err error) {
 	if err := s.recover(clean); err != nil {
 		return err
 	}
-	end := s.log.wrote.Load()
-	s.stopped = clean && end >= recorded.log && (end > 0 || recorded.physic == 0) // Java's checkpoint has only the time
-	if err := s.compacts.load(); err != nil {
+	end := s.log.writeOffset.Load()
+	s.stoppedCleanly = clean && end >= recorded.logOffset && (end > 0 || recorded.logTime == 0) // Java's checkpoint has only the time
+	if err := s.compaction.load(); err != nil {
 		return err
 	}
 	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as Java does: its disk use counts
@@ -274,14 +274,14 @@ func (s *Store) Start() error {
 		s.running.Go(func() { s.commitLoop(ctx) })
 	}
 	s.log.startSpares(ctx.Done(), &s.running)
-	s.running.Go(func() { s.dispatch.run(ctx) })
-	s.running.Go(func() { s.housekeeping(ctx) })
-	s.running.Go(func() { s.clean.run(ctx) })
-	s.compacts.start(ctx)
+	s.running.Go(func() { s.dispatcher.run(ctx) })
+	s.running.Go(func() { s.runHousekeeping(ctx) })
+	s.running.Go(func() { s.cleaner.run(ctx) })
+	s.compaction.start(ctx)
 	if s.syncMode {
-		s.running.Go(func() { s.flush.runSync(ctx) })
+		s.running.Go(func() { s.flusher.runSync(ctx) })
 	} else {
-		s.running.Go(func() { s.flush.runAsync(ctx) })
+		s.running.Go(func() { s.flusher.runAsync(ctx) })
 	}
 	return nil
 }
@@ -298,24 +298,24 @@ func (s *Store) writeAbortFile(sync bool) error {
 
 // confirmed is the offset up to which readers see the log.
 func (s *Store) ConfirmOffset() int64 {
-	end := &s.log.wrote
+	end := &s.log.writeOffset
 	if s.syncMode {
 		end = &s.log.flushed
 	}
-	gate := s.gate.Load()
+	gate := s.confirmOffset.Load()
 	if gate != NoLimit {
-		gate = max(gate, s.dispatch.at.Load())
+		gate = max(gate, s.dispatcher.offset.Load())
 	}
 	return min(end.Load(), gate)
 }
 
-// wroteLog tells those who follow the log that it has grown.
-func (s *Store) wroteLog() {
+// notifyGrowth tells those who follow the log that it has grown.
+func (s *Store) notifyGrowth() {
 	if !s.syncMode {
-		s.dispatch.wakeup.Notify()
+		s.dispatcher.wakeup.Notify()
 	}
-	s.flush.wakeup.Notify()
-	if grown := s.grown.Load(); grown != nil {
+	s.flusher.wakeup.Notify()
+	if grown := s.onGrowth.Load(); grown != nil {
 		(*grown)()
 	}
 }
@@ -342,7 +342,7 @@ func (s *Store) Close() error {
 	} else if err == nil {
 		// What a killed process wrote may be in the page cache only. If Open left an abort
 		// file it stays, and the next Open does its work again.
-		if err = s.log.sync(s.log.wrote.Load()); err != nil {
+		if err = s.log.sync(s.log.writeOffset.Load()); err != nil {
 			s.fail(err)
 		}
 	}
@@ -350,29 +350,29 @@ func (s *Store) Close() error {
 }
 
 // shutDown ends what Start began. undone says what could not be written.
-func (s *Store) shutDown(undone error) error {
+func (s *Store) shutDown(unwritten error) error {
 	s.stop()
 	s.running.Wait()
-	if s.flush.dirty() {
-		s.flush.once()
+	if s.flusher.isDirty() {
+		s.flusher.flushOnce()
 	}
-	s.flush.waiters.Stop()
+	s.flusher.waiters.Stop()
 	s.log.dropSpare()
-	if s.log.mode.Load() == copying {
-		undone = errors.Join(undone, s.cutTail())
+	if s.log.mode.Load() == modeSlave {
+		unwritten = errors.Join(unwritten, s.truncatePartialRecord())
 	}
-	s.noteConfirmed(true)
-	s.gate.Store(NoLimit) // nobody reads any more, and the folder is to be complete
-	if undone != nil {
-		return undone
+	s.checkpointConfirmOffset(true)
+	s.confirmOffset.Store(NoLimit) // nobody reads any more, and the folder is to be complete
+	if unwritten != nil {
+		return unwritten
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	s.dispatch.drain(ctx)
-	if s.dispatch.at.Load() < s.log.wrote.Load() && s.broken.Load() == nil {
-		return fmt.Errorf("%d bytes of the commit log are not dispatched", s.log.wrote.Load()-s.dispatch.at.Load())
+	s.dispatcher.drain(ctx)
+	if s.dispatcher.offset.Load() < s.log.writeOffset.Load() && s.fatalErr.Load() == nil {
+		return fmt.Errorf("%d bytes of the commit log are not dispatched", s.log.writeOffset.Load()-s.dispatcher.offset.Load())
 	}
-	s.compacts.takeAll(ctx) // a Java broker would not do it later
+	s.compaction.ingestAll(ctx) // a Java broker would not do it later
 	if err := s.writeIndex(true); err != nil {
 		return err
 	}
@@ -380,7 +380,7 @@ func (s *Store) shutDown(undone error) error {
 	if err := s.FatalError(); err != nil {
 		return err
 	}
-	if err := s.times.write(); err != nil || s.inDoubt {
+	if err := s.checkpoint.write(); err != nil || s.keepAbortFile {
 		return err
 	}
 	return s.fs.Remove(s.path("abort"))
@@ -393,8 +393,8 @@ func (s *Store) release() error {
 	if s.index != nil {
 		s.index.Close()
 	}
-	if s.times != nil {
-		s.times.file.Close()
+	if s.checkpoint != nil {
+		s.checkpoint.file.Close()
 	}
 	return s.lock.Close()
 }

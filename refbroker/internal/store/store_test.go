@@ -59,7 +59,7 @@ func tryOpen(t *testing.T, cfg Config, opt Options) (*testStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.dispatch.pause = time.Millisecond
+	s.dispatcher.retryDelay = time.Millisecond
 	ts.Store = s
 	return ts, s.Start()
 }

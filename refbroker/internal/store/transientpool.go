@@ -21,33 +21,33 @@ import (
 // when their file is full and copied. Memory is taken here as messages come; the
 // count of buffers is that of Java for the same files.
 
-// pool is the memory that stands between senders and files.
-type pool struct {
-	size     int  // buffers
-	fastFail bool // no new file without a buffer
-	bytes    int64
-	wake     bool // every append wakes the loop
-	wakeup   task.Signal
-	err      error // of the last copy, guarded by the lock of appends
+// transientPool is the memory that stands between senders and files.
+type transientPool struct {
+	size         int  // buffers
+	fastFail     bool // no new file without a buffer
+	maxBytes     int64
+	wakeOnAppend bool // every append wakes the loop
+	wakeup       task.Signal
+	err          error // of the last copy, guarded by the lock of appends
 }
 
-// pooledGroups is how many groups are kept for use again in this mode.
-const pooledGroups = 128
+// maxFreePooledBatches is how many groups are kept for use again in this mode.
+const maxFreePooledBatches = 128
 
 // usePool is called before the store is started, unless it belongs to a slave.
 func (l *commitLog) usePool(cfg *Config) {
-	l.pool = &pool{
+	l.pool = &transientPool{
 		size: cfg.TransientStorePoolSize, fastFail: cfg.FastFailIfNoBufferInStorePool,
-		bytes: int64(cfg.TransientStorePoolSize) * cfg.MappedFileSizeCommitLog,
-		wake:  cfg.WakeCommitWhenPutMessage, wakeup: task.NewSignal(),
+		maxBytes:     int64(cfg.TransientStorePoolSize) * cfg.MappedFileSizeCommitLog,
+		wakeOnAppend: cfg.WakeCommitWhenPutMessage, wakeup: task.NewSignal(),
 	}
-	l.keepFree = pooledGroups
+	l.maxFree = maxFreePooledBatches
 }
 
-// took accounts for an append.
-func (p *pool) took(l *commitLog, began time.Time, res *PutResult) {
+// countAppend accounts for an append.
+func (p *transientPool) countAppend(l *commitLog, began time.Time, res *PutResult) {
 	l.counts.add(1, int64(res.Count), int64(res.Size), began)
-	if p.wake {
+	if p.wakeOnAppend {
 		p.wakeup.Notify()
 	}
 }
@@ -57,7 +57,7 @@ func (p *pool) took(l *commitLog, began time.Time, res *PutResult) {
 func (l *commitLog) buffersUsed() int {
 	files := *l.files.Load()
 	used := 1
-	for i := len(files) - 1; i >= 0 && files[i].end() > l.wrote.Load(); i-- {
+	for i := len(files) - 1; i >= 0 && files[i].end() > l.writeOffset.Load(); i-- {
 		used++
 	}
 	return used
@@ -83,16 +83,16 @@ func (s *Store) UncommittedBytes() (n int64, pooled bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.staged - l.wrote.Load(), true
+	return l.stagedOffset - l.writeOffset.Load(), true
 }
 
 // commitAll copies what is staged to the files.
 func (l *commitLog) commitAll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	end := l.staged
-	for l.wrote.Load() < end {
-		l.advance()
+	end := l.stagedOffset
+	for l.writeOffset.Load() < end {
+		l.writeOrWait()
 		if l.pool.err != nil {
 			return l.pool.err
 		}
@@ -102,19 +102,19 @@ func (l *commitLog) commitAll() error {
 
 // commitLoop copies at Java's intervals until ctx is done.
 func (s *Store) commitLoop(ctx context.Context) {
-	interval := time.NewTicker(ms(s.live().CommitIntervalCommitLog))
+	interval := time.NewTicker(ms(s.settings().CommitIntervalCommitLog))
 	defer interval.Stop()
 	var last time.Time
 	l := s.log
 	for {
-		cfg := s.live()
-		least := int64(cfg.CommitCommitLogLeastPages)
+		cfg := s.settings()
+		minPages := int64(cfg.CommitCommitLogLeastPages)
 		if now := time.Now(); now.Sub(last) >= ms(cfg.CommitCommitLogThoroughInterval) {
-			least, last = 0, now
+			minPages, last = 0, now
 		}
-		if s.commitDue(least) {
+		if s.commitDue(minPages) {
 			if err := l.commitAll(); err != nil {
-				s.complain(fmt.Errorf("copy messages from memory to the commit log, will try again: %w", err))
+				s.logAppendError(fmt.Errorf("copy messages from memory to the commit log, will try again: %w", err))
 			} else {
 				last = time.Now()
 			}
@@ -130,10 +130,10 @@ func (s *Store) commitLoop(ctx context.Context) {
 }
 
 // commitDue reports whether enough pages are to be copied, or the end of a file.
-func (s *Store) commitDue(least int64) bool {
+func (s *Store) commitDue(minPages int64) bool {
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	from, to := l.wrote.Load(), l.staged
-	return to > from && (least <= 0 || to>>12-from>>12 >= least || from/l.fileSize != to/l.fileSize)
+	from, to := l.writeOffset.Load(), l.stagedOffset
+	return to > from && (minPages <= 0 || to>>12-from>>12 >= minPages || from/l.fileSize != to/l.fileSize)
 }

@@ -12,17 +12,17 @@ import (
 // disk it fails at once, and may be called again: the cleaner, which makes the space,
 // needs the locks.
 func (s *Store) Truncate(end int64) error {
-	c := s.clean
+	c := s.cleaner
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s.flushing.Lock()
-	defer s.flushing.Unlock()
-	if !s.dispatch.mu.enter() {
-		return errInsists
+	s.flushMu.Lock()
+	defer s.flushMu.Unlock()
+	if !s.dispatcher.mu.lockUnlessBlocked() {
+		return errDispatchBlocked
 	}
-	defer s.dispatch.mu.Unlock()
-	s.log.syncing.Lock()
-	defer s.log.syncing.Unlock()
+	defer s.dispatcher.mu.Unlock()
+	s.log.syncMu.Lock()
+	defer s.log.syncMu.Unlock()
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 	return s.truncate(end)
@@ -31,76 +31,76 @@ func (s *Store) Truncate(end int64) error {
 func (s *Store) truncate(end int64) error {
 	l := s.log
 	for l.writing {
-		l.turn.Wait()
+		l.writeDone.Wait()
 	}
-	switch wrote := l.wrote.Load(); {
-	case s.halfCut.Load():
-		return *s.broken.Load()
-	case l.mode.Load() != copying || l.closed:
-		return l.refuses()
+	switch wrote := l.writeOffset.Load(); {
+	case s.truncateFailed.Load():
+		return *s.fatalErr.Load()
+	case l.mode.Load() != modeSlave || l.closed:
+		return l.notSlaveError()
 	case end == wrote:
 		return nil
-	case end > wrote || end < l.min():
-		return fmt.Errorf("%w: %d, the log has %d to %d", ErrDiverged, end, l.min(), wrote)
+	case end > wrote || end < l.minOffset():
+		return fmt.Errorf("%w: %d, the log has %d to %d", ErrDiverged, end, l.minOffset(), wrote)
 	}
-	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 && end != l.records.whole(l.wrote.Load()) && !l.blankAt(end) {
+	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 && end != l.framing.lastCompleteEnd(l.writeOffset.Load()) && !l.isEndOfFileAt(end) {
 		return fmt.Errorf("%w: %d", ErrDiverged, end)
 	}
 	if err := s.dropSpareNow(); err != nil {
 		return err
 	}
-	if err := s.vouchUpTo(end); err != nil {
+	if err := s.rollBackCheckpoint(end); err != nil {
 		return err
 	}
-	c := &cutting{s: s, end: end, why: "A new master did not have what follows, so the log ends there and goes on with what the master has."}
-	if err := c.keepDiverged(); err != nil {
+	c := &truncatedTail{s: s, end: end, reason: "A new master did not have what follows, so the log ends there and goes on with what the master has."}
+	if err := c.saveDiverged(); err != nil {
 		return err
 	}
-	if err := s.cutOff(c); err != nil {
+	if err := s.truncateAll(c); err != nil {
 		// Half of it is done, and only recovery can do the rest.
 		s.fail(fmt.Errorf("cut off what the master does not have: %w", err))
-		s.halfCut.Store(true)
+		s.truncateFailed.Store(true)
 		return err
 	}
 	return nil
 }
 
-// cutOff makes c.end the end of log, queues and index.
-func (s *Store) cutOff(c *cutting) error {
+// truncateAll makes c.end the end of log, queues and index.
+func (s *Store) truncateAll(c *truncatedTail) error {
 	l, end := s.log, c.end
-	if err := l.truncate(end, c.remove); err != nil {
+	if err := l.truncate(end, c.removeSegment); err != nil {
 		return err
 	}
-	if gate := s.gate.Load(); gate != NoLimit {
-		s.gate.Store(min(gate, end)) // what comes instead is not confirmed yet
+	if gate := s.confirmOffset.Load(); gate != NoLimit {
+		s.confirmOffset.Store(min(gate, end)) // what comes instead is not confirmed yet
 	}
-	l.records, l.staged = boundary{next: end}, end
+	l.framing, l.stagedOffset = recordFraming{next: end}, end
 	l.flushed.Store(min(l.flushed.Load(), end))
-	s.dispatch.goBack(end)
+	s.dispatcher.rewind(end)
 	return s.truncateQueues(end)
 }
 
-// blankAt reports whether a file of the log ends in a blank from an offset on.
-func (l *commitLog) blankAt(at int64) (blank bool) {
-	l.view(at, l.wrote.Load(), func(b []byte) {
+// isEndOfFileAt reports whether a file of the log ends in a blank from an offset on.
+func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
+	l.view(at, l.writeOffset.Load(), func(b []byte) {
 		blank = isEndOfFile(b)
 	})
 	return blank
 }
 
-// vouchUpTo takes back what the checkpoint vouches for past end. Its times go back to
+// rollBackCheckpoint takes back what the checkpoint vouches for past end. Its times go back to
 // the beginning of that file: by another master's clock, the records that come next may
 // have been stored earlier than those before them.
-func (s *Store) vouchUpTo(end int64) error {
+func (s *Store) rollBackCheckpoint(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
 	stored, _ := s.log.StoreTimeAt(base)
-	s.times.update(func(t *checkpointTimes) {
-		t.physic, t.logics = min(t.physic, stored), min(t.logics, stored)
-		t.cut(end, end)
+	s.checkpoint.update(func(t *checkpointData) {
+		t.logTime, t.queueTime = min(t.logTime, stored), min(t.queueTime, stored)
+		t.clampOffsets(end, end)
 	})
-	s.log.wroteTime.Store(min(s.log.wroteTime.Load(), stored))
-	s.dispatch.setTime(min(s.dispatch.time.Load(), stored))
-	return s.times.write()
+	s.log.writeTime.Store(min(s.log.writeTime.Load(), stored))
+	s.dispatcher.setTime(min(s.dispatcher.storeTime.Load(), stored))
+	return s.checkpoint.write()
 }
 
 // dropSpareNow deletes the file made ahead, which would be after a gap, and makes
@@ -124,39 +124,39 @@ func (s *Store) truncateQueues(end int64) error {
 		if q.maxPhys <= end {
 			return nil
 		}
-		return q.cut(end)
+		return q.truncateFromPhys(end)
 	})
 	if err != nil {
 		return fmt.Errorf("truncate consume queues: %w", err)
 	}
 	if s.index != nil {
-		if err := s.index.Truncate(end, s.dispatch.at.Load()); err != nil {
+		if err := s.index.Truncate(end, s.dispatcher.offset.Load()); err != nil {
 			return fmt.Errorf("truncate index: %w", err)
 		}
 	}
 	return nil
 }
 
-// keepDiverged keeps what another master does not have, and says so.
-func (c *cutting) keepDiverged() error {
+// saveDiverged keeps what another master does not have, and says so.
+func (c *truncatedTail) saveDiverged() error {
 	began, progress := time.Now(), c.s.progress
 	progress.began = began // it says something if this takes long
-	progress.spoke.Store(0)
-	if err := c.survey(); err != nil || len(c.parts) == 0 {
+	progress.lastLogged.Store(0)
+	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
 	}
-	dir := c.s.cutDir(c.end)
+	dir := c.s.newTruncatedDir(c.end)
 	if err := c.copyTo(dir); err != nil {
 		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be kept aside in %s: %w; make room", c.records, c.end, dir, err)
 	}
 	c.s.logger.Warn("records that the master does not have were cut off the log", "offset", c.end, "bytes", c.bytes, "messages", c.records,
-		"from", timeText(c.first), "to", timeText(c.last), "kept", dir, "took", time.Since(began))
+		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir, "took", time.Since(began))
 	return nil
 }
 
 // truncate makes end the end of the log: later files are removed, newest first,
 // and the rest of its file is made zero.
-func (l *commitLog) truncate(end int64, remove func(*logFile) error) error {
+func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 	files := *l.files.Load()
 	n := len(files)
 	for ; n > 1 && files[n-1].base > end; n-- {
@@ -167,9 +167,9 @@ func (l *commitLog) truncate(end int64, remove func(*logFile) error) error {
 	}
 	kept := files[:n:n]
 	l.files.Store(&kept)
-	l.wrote.Store(end)
+	l.writeOffset.Store(end)
 	last := kept[n-1]
-	last.blocks = 0 // those written ahead go with the rest
+	last.preallocatedTo = 0 // those written ahead go with the rest
 	if end < last.end() {
 		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)

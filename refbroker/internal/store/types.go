@@ -129,8 +129,8 @@ type PutResult struct {
 	Offsets        []int64 // physical offset of each message of a batch; nil for a single one
 	Pending        bool    // after Stage: not written before Settle; after Settle: Await(End) tells when it is on disk
 
-	group *group // what Settle waits for
-	flush bool   // Await has to follow Settle
+	batch      *writeBatch // what Settle waits for
+	needsFlush bool        // Await has to follow Settle
 }
 
 // Waiter is told when what it waits for is on disk.
@@ -194,7 +194,7 @@ type GetResult struct {
 	Bytes          int
 	SuggestSlave   bool
 
-	files []*logFile
+	files []*segment
 	units []byte
 	ext   []byte // unit of an extension
 

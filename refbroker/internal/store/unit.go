@@ -45,10 +45,10 @@ type unit struct {
 
 var blankUnit = unit{size: math.MaxInt32, count: 1}
 
-func (u unit) end() int64   { return u.phys + int64(u.size) }
-func (u unit) valid() bool  { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
-func (u unit) blank() bool  { return u.phys == 0 && u.size == math.MaxInt32 }
-func (u unit) after() int64 { return u.base + int64(u.count) } // offset after the last message
+func (u unit) end() int64        { return u.phys + int64(u.size) }
+func (u unit) valid() bool       { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
+func (u unit) blank() bool       { return u.phys == 0 && u.size == math.MaxInt32 }
+func (u unit) nextOffset() int64 { return u.base + int64(u.count) } // offset after the last message
 
 // endOrZero is the end of the unit's record, 0 for a blank unit.
 func (u unit) endOrZero() int64 {
@@ -60,18 +60,18 @@ func (u unit) endOrZero() int64 {
 
 // queueKind is what simple and batch queues differ in.
 type queueKind struct {
-	name   string // as in the attribute queue.type
-	folder string
-	size   int64 // of a unit
-	batch  bool
-	encode func([]byte, unit) []byte
-	decode func(b []byte, n int64) unit // of unit n
+	name    string // as in the attribute queue.type
+	dirName string
+	size    int64 // of a unit
+	batch   bool
+	encode  func([]byte, unit) []byte
+	decode  func(b []byte, n int64) unit // of unit n
 }
 
 var (
-	simpleQueue = &queueKind{name: "SimpleCQ", folder: "consumequeue", size: cqUnitSize, encode: appendUnit, decode: unitAt}
+	simpleQueue = &queueKind{name: "SimpleCQ", dirName: "consumequeue", size: cqUnitSize, encode: appendUnit, decode: unitAt}
 	batchQueue  = &queueKind{
-		name: "BatchCQ", folder: "batchconsumequeue", size: bcqUnitSize, batch: true, encode: appendBatchUnit, decode: batchUnitAt,
+		name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true, encode: appendBatchUnit, decode: batchUnitAt,
 	}
 )
 

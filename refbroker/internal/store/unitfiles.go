@@ -20,12 +20,12 @@ import (
 //
 // One goroutine writes, any number reads; both hold mu for reading meanwhile.
 type unitFiles struct {
-	fs       vfs.FS
-	dir      string
-	fileSize int64 // a multiple of unitSize
-	unitSize int64
-	opened   *openFiles
-	failed   func(error) // a sync failed
+	fs          vfs.FS
+	dir         string
+	fileSize    int64 // a multiple of unitSize
+	unitSize    int64
+	opened      *openFiles
+	onSyncError func(error) // a sync failed
 
 	mu     sync.RWMutex // guards files and what they have open
 	files  []*cqFile    // by base, without gaps
@@ -63,12 +63,12 @@ func (u *unitFiles) list() (lost int64, _ error) {
 	for i, f := range found {
 		if f.base%u.fileSize != 0 || i > 0 && f.base != found[i-1].base+u.fileSize {
 			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s",
-				f.path, toRemake(filepath.Dir(filepath.Dir(u.dir))))
+				f.path, rebuildAdvice(filepath.Dir(filepath.Dir(u.dir))))
 		}
 		u.files = append(u.files, &cqFile{base: f.base, owner: u})
 		if f.empty {
 			lost = min(lost, f.base/u.unitSize)
-			if err := u.fill(u.files[i]); err != nil {
+			if err := u.resize(u.files[i]); err != nil {
 				return lost, fmt.Errorf("fill an empty consume queue file: %w", err)
 			}
 		}
@@ -76,7 +76,7 @@ func (u *unitFiles) list() (lost int64, _ error) {
 	return lost, nil
 }
 
-func (u *unitFiles) fill(f *cqFile) error {
+func (u *unitFiles) resize(f *cqFile) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if err := u.open(f); err != nil {
@@ -104,7 +104,7 @@ func (u *unitFiles) bounds() (first, end int64) {
 // read fills buf with whole units from unit n on, to the end of their file at
 // most, and returns how many; 0 if no file has unit n.
 func (u *unitFiles) read(buf []byte, n int64) (int, error) {
-	f, err := u.share(n*u.unitSize, false)
+	f, err := u.rlockFile(n*u.unitSize, false)
 	if f == nil {
 		return 0, err
 	}
@@ -130,7 +130,7 @@ func (u *unitFiles) write(units []byte, n int64) error {
 }
 
 func (u *unitFiles) writeSome(units []byte, at int64) (int64, error) {
-	f, err := u.share(at, true)
+	f, err := u.rlockFile(at, true)
 	if err != nil {
 		return 0, err
 	}
@@ -142,9 +142,9 @@ func (u *unitFiles) writeSome(units []byte, at int64) (int64, error) {
 	return k, nil
 }
 
-// share returns the open file that holds a byte, with mu held for reading. If
+// rlockFile returns the open file that holds a byte, with mu held for reading. If
 // there is none it returns nil, with mu free, or with create a new file.
-func (u *unitFiles) share(at int64, create bool) (*cqFile, error) {
+func (u *unitFiles) rlockFile(at int64, create bool) (*cqFile, error) {
 	for {
 		u.mu.RLock()
 		i := u.fileIndex(at)
@@ -159,14 +159,14 @@ func (u *unitFiles) share(at int64, create bool) (*cqFile, error) {
 		if i < 0 && !create {
 			return nil, nil
 		}
-		if err := u.prepare(at, create); err != nil {
+		if err := u.openOrCreate(at, create); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// prepare opens the file that holds a byte, or creates it.
-func (u *unitFiles) prepare(at int64, create bool) error {
+// openOrCreate opens the file that holds a byte, or creates it.
+func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed {
@@ -203,21 +203,21 @@ func (u *unitFiles) open(f *cqFile) error {
 	if f.file != nil {
 		return nil
 	}
-	u.opened.makeRoom()
+	u.opened.evictIfFull()
 	file, err := u.fs.Open(filepath.Join(u.dir, fileName(f.base)))
 	if err != nil {
 		return fmt.Errorf("open consume queue: %w", err)
 	}
 	f.file = file
-	u.opened.enter(f)
+	u.opened.add(f)
 	return nil
 }
 
-// seal makes the last file durable before the next one comes, so that a crash cannot
+// syncLastFile makes the last file durable before the next one comes, so that a crash cannot
 // keep a later file and lose an earlier one, or its length. A sync that fails is
 // final: the store takes no more messages, but shows those it has. The next file waits
 // until the name of this one is durable: list refuses a gap.
-func (u *unitFiles) seal() error {
+func (u *unitFiles) syncLastFile() error {
 	n := len(u.files)
 	if n == 0 {
 		return nil
@@ -227,13 +227,13 @@ func (u *unitFiles) seal() error {
 	}
 	synced, named := u.files[n-1].file.Sync(), u.fs.SyncDir(u.dir)
 	if err := errors.Join(synced, named); err != nil {
-		u.failed(fmt.Errorf("flush consume queue: %w", err))
+		u.onSyncError(fmt.Errorf("flush consume queue: %w", err))
 	}
 	return named
 }
 
 func (u *unitFiles) create(f *cqFile) error {
-	if err := u.seal(); err != nil {
+	if err := u.syncLastFile(); err != nil {
 		return err
 	}
 	// sync makes the names in it durable, but not its own.
@@ -246,7 +246,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	if err := u.fs.MkdirAll(u.dir); err != nil {
 		return err
 	}
-	u.opened.makeRoom()
+	u.opened.evictIfFull()
 	file, err := u.fs.Create(filepath.Join(u.dir, fileName(f.base)))
 	if err != nil {
 		return err
@@ -265,15 +265,15 @@ func (u *unitFiles) create(f *cqFile) error {
 		return err
 	}
 	f.file = file
-	u.opened.enter(f)
+	u.opened.add(f)
 	return nil
 }
 
-// shut closes a file, with mu held. Nothing is lost: what was written is in the
+// close closes a file, with mu held. Nothing is lost: what was written is in the
 // page cache, and sync opens the file again.
-func (f *cqFile) shut() {
+func (f *cqFile) close() {
 	if f.file != nil {
-		f.owner.opened.leave(f)
+		f.owner.opened.remove(f)
 		f.file.Close()
 		f.file = nil
 	}
@@ -311,7 +311,7 @@ func (u *unitFiles) truncate(end int64) error {
 
 // remove deletes the first or the last file, with mu held.
 func (u *unitFiles) remove(i int) error {
-	u.files[i].shut()
+	u.files[i].close()
 	if err := u.fs.Remove(filepath.Join(u.dir, fileName(u.files[i].base))); err != nil {
 		return err
 	}
@@ -343,8 +343,8 @@ func (u *unitFiles) bytes() int64 {
 	return int64(len(u.files)) * u.fileSize
 }
 
-// due reports whether at least leastPages pages of 4 KiB before unit to are not durable yet.
-func (u *unitFiles) due(to int64, leastPages int) bool {
+// needsSync reports whether at least leastPages pages of 4 KiB before unit to are not durable yet.
+func (u *unitFiles) needsSync(to int64, leastPages int) bool {
 	from := u.synced.Load()
 	return from < to && (to*u.unitSize>>12)-(from*u.unitSize>>12) >= int64(leastPages)
 }
@@ -354,7 +354,7 @@ func (u *unitFiles) due(to int64, leastPages int) bool {
 // folders to dirs.
 func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	from := u.synced.Load()
-	if !u.due(to, leastPages) {
+	if !u.needsSync(to, leastPages) {
 		return nil
 	}
 	for at := from * u.unitSize; at < to*u.unitSize; at = (at/u.fileSize + 1) * u.fileSize {
@@ -369,7 +369,7 @@ func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 // syncFile makes the file that holds a byte durable. If the byte is the first
 // one the file may be new. A queue that was deleted meanwhile needs no flush.
 func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
-	f, err := u.share(at, false)
+	f, err := u.rlockFile(at, false)
 	if f == nil {
 		return err
 	}
@@ -399,7 +399,7 @@ func (d *dirSet) add(dirs ...string) {
 // meanwhile have none.
 func (d *dirSet) sync(fsys vfs.FS) error {
 	slices.Sort(d.dirs)
-	return forAll(0, slices.Compact(d.dirs), func(dir string) error {
+	return forEachParallel(0, slices.Compact(d.dirs), func(dir string) error {
 		if err := fsys.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("flush consume queue: %w", err)
 		}
@@ -413,6 +413,6 @@ func (u *unitFiles) close() {
 	defer u.mu.Unlock()
 	u.closed = true
 	for _, f := range u.files {
-		f.shut()
+		f.close()
 	}
 }

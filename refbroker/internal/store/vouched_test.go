@@ -25,10 +25,10 @@ func quiet(t *testing.T, fsys vfs.FS, cfg Config) *testStore {
 
 // allDurable has everything dispatched, on the disk, and vouched for.
 func (s *testStore) allDurable() {
-	s.dispatch.drain(context.Background())
-	s.flush.once()
+	s.dispatcher.drain(context.Background())
+	s.flusher.flushOnce()
 	s.flushQueues(true)
-	must(s.t, s.times.write())
+	must(s.t, s.checkpoint.write())
 }
 
 // spoil changes the magic code of a record.
@@ -146,7 +146,7 @@ func TestSyncFailsBesideAnother(t *testing.T) {
 				begun, beside = false, true
 				ctx, stop := context.WithCancel(context.Background())
 				stop()
-				s.dispatch.round(ctx) // as another goroutine does
+				s.dispatcher.runRound(ctx) // as another goroutine does
 				beside = false
 			case beside && b && op == vfstest.OpSync && !failed:
 				failed = true
@@ -163,12 +163,12 @@ func TestSyncFailsBesideAnother(t *testing.T) {
 		for s.MaxPhysical() < 3*s.LogFileSize()+100 {
 			s.put(message("A", 0, "a"))
 		}
-		s.dispatch.drain(context.Background())
-		s.flush.once()
+		s.dispatcher.drain(context.Background())
+		s.flusher.flushOnce()
 		s.put(message("B", 0, "b50"))
 		begun = true
 		s.flushQueues(true)
-		must(t, s.times.write())
+		must(t, s.checkpoint.write())
 		disk.Crash()
 		if s = quiet(t, disk, cfg); !failed || s.MaxOffset("B", 0) < 50 {
 			t.Errorf("seed %d: failed %v, %d of 50 messages are in their queue", seed, failed, s.MaxOffset("B", 0))
@@ -193,7 +193,7 @@ func TestCrashWhereAFileBegins(t *testing.T) {
 	s.allDurable()
 	disk.Kill()
 	if at := quiet(t, disk, cfg).LastStoreTime(); time.Since(time.UnixMilli(at)) > time.Minute {
-		t.Errorf("the last message was stored at %s", timeText(at))
+		t.Errorf("the last message was stored at %s", formatMillis(at))
 	}
 }
 
@@ -211,10 +211,10 @@ func TestSecondCrash(t *testing.T) {
 				s.allDurable()
 			}
 		}
-		s.dispatch.drain(context.Background())
-		s.flush.once()
+		s.dispatcher.drain(context.Background())
+		s.flusher.flushOnce()
 		disk.Crash()
-		if quiet(t, disk, cfg).times.current().units == 0 {
+		if quiet(t, disk, cfg).checkpoint.current().queueOffset == 0 {
 			whole++
 		}
 	}

@@ -17,7 +17,7 @@ type Waiters struct {
 
 	mu      sync.Mutex
 	waiting []WaitEntry // by deadline
-	told    []Waiter    // memory for Tell
+	scratch []Waiter    // memory for Tell
 	timer   *time.Timer
 }
 
@@ -29,15 +29,15 @@ type WaitEntry struct {
 	waiter   Waiter
 }
 
-// toldKept is how many waiters the memory for Tell is kept for.
-const toldKept = 16 << 10
+// maxScratch is how many waiters the memory for Tell is kept for.
+const maxScratch = 16 << 10
 
 // Add has w told by Tell, or when its time is up; or at once, if needless returns the
 // status already.
-func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, needless func() (Status, bool)) {
+func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, alreadyDone func() (Status, bool)) {
 	l.count.Add(1)
 	l.mu.Lock()
-	if status, ok := needless(); ok {
+	if status, ok := alreadyDone(); ok {
 		l.mu.Unlock()
 		l.count.Add(-1)
 		w.Stored(status)
@@ -70,40 +70,40 @@ func (l *Waiters) expire() {
 }
 
 // Complete ends the wait of those that which picks. It calls which once for each.
-func (l *Waiters) Complete(status Status, which func(*WaitEntry) bool) {
+func (l *Waiters) Complete(status Status, pick func(*WaitEntry) bool) {
 	if l.count.Load() == 0 {
 		return
 	}
-	told := l.take(which)
-	for _, w := range told {
+	completed := l.take(pick)
+	for _, w := range completed {
 		w.Stored(status)
 	}
-	clear(told)
+	clear(completed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := cap(told); n > cap(l.told) && n <= toldKept {
-		l.told = told[:0]
+	if n := cap(completed); n > cap(l.scratch) && n <= maxScratch {
+		l.scratch = completed[:0]
 	}
 }
 
 // take moves those that which picks out of waiting.
-func (l *Waiters) take(which func(*WaitEntry) bool) []Waiter {
+func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	told := l.told
-	l.told = nil // somebody else may be telling
+	completed := l.scratch
+	l.scratch = nil // somebody else may be telling
 	kept := l.waiting[:0]
 	for i := range l.waiting {
-		if w := &l.waiting[i]; which(w) {
-			told = append(told, w.waiter)
+		if w := &l.waiting[i]; pick(w) {
+			completed = append(completed, w.waiter)
 		} else {
 			kept = append(kept, *w)
 		}
 	}
 	clear(l.waiting[len(kept):])
 	l.waiting = kept
-	l.count.Add(-int64(len(told)))
-	return told
+	l.count.Add(-int64(len(completed)))
+	return completed
 }
 
 // Stop tells all of them that nothing will come.

@@ -14,22 +14,22 @@ func TestWaiters(t *testing.T) {
 	l := Waiters{TimeoutStatus: FlushDiskTimeout}
 	defer l.Stop()
 	const n = 1000
-	var told []int
+	var completed []int
 	for i := range n {
-		l.Add(int64(i), 0, time.Hour, waitFunc(func(Status) { told = append(told, i) }), func() (Status, bool) { return PutOK, i%4 == 3 })
+		l.Add(int64(i), 0, time.Hour, waitFunc(func(Status) { completed = append(completed, i) }), func() (Status, bool) { return PutOK, i%4 == 3 })
 	}
-	equal(t, len(told), n/4)
-	told = told[:0]
+	equal(t, len(completed), n/4)
+	completed = completed[:0]
 	for _, end := range []int64{n / 2, n} {
-		left, asked := int(l.count.Load()), 0
+		left, always := int(l.count.Load()), 0
 		l.Complete(PutOK, func(w *WaitEntry) bool {
-			asked++
+			always++
 			return w.End < end
 		})
-		equal(t, asked, left)
+		equal(t, always, left)
 	}
-	equal(t, len(told), n*3/4)
-	for i, k := range told {
+	equal(t, len(completed), n*3/4)
+	for i, k := range completed {
 		equal(t, k, i/3*4+i%3)
 	}
 }
@@ -42,12 +42,12 @@ func TestNobodyWaitsForABrokenStore(t *testing.T) {
 		cfg := smallConfig("/store")
 		cfg.FlushDiskType = SyncFlush
 		s := quiet(t, vfstest.NewDisk(1, 0), cfg)
-		told := make(waitFor, 1)
-		s.AwaitFlush(s.Append(message("T", 0, "x")).End, told)
+		completed := make(waitFor, 1)
+		s.AwaitFlush(s.Append(message("T", 0, "x")).End, completed)
 		s.fail(errBroken)
 		synctest.Wait()
 		select {
-		case status := <-told:
+		case status := <-completed:
 			equal(t, status, FlushDiskTimeout)
 		default:
 			t.Error("it waits for syncFlushTimeout")

@@ -34,20 +34,20 @@ const (
 	slotsPerBlock = 1024 // slots are written in blocks of 4 KiB
 )
 
-type indexHeader struct {
+type header struct {
 	beginTime, endTime int64
 	beginPhys, endPhys int64
 	slotCount, count   int32
 }
 
-func (h *indexHeader) decode(b []byte) {
+func (h *header) decode(b []byte) {
 	be := binary.BigEndian
 	h.beginTime, h.endTime = int64(be.Uint64(b)), int64(be.Uint64(b[8:]))
 	h.beginPhys, h.endPhys = int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))
 	h.slotCount, h.count = int32(be.Uint32(b[32:])), int32(be.Uint32(b[36:]))
 }
 
-func (h *indexHeader) encode() []byte {
+func (h *header) encode() []byte {
 	be := binary.BigEndian
 	b := be.AppendUint64(make([]byte, 0, headerSize), uint64(h.beginTime))
 	b = be.AppendUint64(b, uint64(h.endTime))
@@ -57,14 +57,14 @@ func (h *indexHeader) encode() []byte {
 	return be.AppendUint32(b, uint32(h.count))
 }
 
-type indexEntry struct {
+type entry struct {
 	hash    int32
 	phys    int64
 	seconds int32
 	prev    int32
 }
 
-func (e indexEntry) appendTo(b []byte) []byte {
+func (e entry) appendTo(b []byte) []byte {
 	be := binary.BigEndian
 	b = be.AppendUint32(b, uint32(e.hash))
 	b = be.AppendUint64(b, uint64(e.phys))
@@ -72,9 +72,9 @@ func (e indexEntry) appendTo(b []byte) []byte {
 	return be.AppendUint32(b, uint32(e.prev))
 }
 
-func entryAt(b []byte) indexEntry {
+func entryAt(b []byte) entry {
 	be := binary.BigEndian
-	return indexEntry{int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}
+	return entry{int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}
 }
 
 // indexFile is one index file. The one that is being filled keeps its slots and
@@ -90,10 +90,10 @@ type indexFile struct {
 
 	progress func(entries int64) // of rebuild, if anybody wants to know
 	damaged  bool                // the header that was read cannot be right
-	gone     bool                // deleted; guarded by mu
+	deleted  bool                // deleted; guarded by mu
 
 	mu      sync.RWMutex
-	header  indexHeader
+	header  header
 	table   []int32  // slots; nil for a file that is only read
 	dirty   []uint64 // one bit for each block of table
 	tail    []byte   // entries from number written on
@@ -183,7 +183,7 @@ func (f *indexFile) put(hash int32, phys, storeTime int64) {
 	if h.beginTime > 0 {
 		seconds = min(max((storeTime-h.beginTime)/1000, 0), 1<<31-1)
 	}
-	f.tail = indexEntry{hash, phys, int32(seconds), prev}.appendTo(f.tail)
+	f.tail = entry{hash, phys, int32(seconds), prev}.appendTo(f.tail)
 	f.setSlot(slot, h.count)
 	if h.count <= 1 {
 		h.beginPhys, h.beginTime = phys, storeTime
@@ -265,7 +265,7 @@ func (f *indexFile) slot(i int32) (int32, error) {
 }
 
 // entry returns an entry by its number. mu is held.
-func (f *indexFile) entry(n int32) (indexEntry, error) {
+func (f *indexFile) entry(n int32) (entry, error) {
 	if n >= f.written && int(n-f.written+1)*entrySize <= len(f.tail) {
 		return entryAt(f.tail[(n-f.written)*entrySize:]), nil
 	}
@@ -287,17 +287,17 @@ const walkStep = 256
 
 // find appends the offsets of records with a key hash to found, newest first,
 // until it holds most. Entries know their time in whole seconds.
-func (f *indexFile) find(found []int64, hash int32, most int, begin, end int64) ([]int64, error) {
+func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64) ([]int64, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if f.gone || !f.overlaps(begin, end) {
+	if f.deleted || !f.overlaps(begin, end) {
 		return found, nil
 	}
 	n, err := f.slot(hash % f.slots)
 	if err != nil {
 		return found, err
 	}
-	for steps := 1; n > 0 && n < f.header.count && len(found) < most; steps++ {
+	for steps := 1; n > 0 && n < f.header.count && len(found) < limit; steps++ {
 		e, err := f.entry(n)
 		if err != nil {
 			return found, err
@@ -317,7 +317,7 @@ func (f *indexFile) find(found []int64, hash int32, most int, begin, end int64) 
 		if steps%walkStep == 0 {
 			f.mu.RUnlock()
 			f.mu.RLock()
-			if f.gone {
+			if f.deleted {
 				break
 			}
 		}

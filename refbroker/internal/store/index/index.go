@@ -49,11 +49,11 @@ type Index struct {
 	log Log
 
 	// Of dispatch:
-	from int64 // records before it are in the index
-	done int   // how many keys of the current record are in it
+	nextPhys int64 // records before it are in the index
+	keysDone int   // how many keys of the current record are in it
 
-	filled atomic.Int64 // end time of the last file that became full, ms
-	dead   atomic.Bool  // a sync failed: it stays as it is, until recovery has looked at it
+	lastFullTime atomic.Int64 // end time of the last file that became full, ms
+	syncFailed   atomic.Bool  // a sync failed: it stays as it is, until recovery has looked at it
 
 	mu    sync.RWMutex
 	files []*indexFile // oldest first; the last one is being filled, if it has a table
@@ -92,19 +92,19 @@ func (x *Index) last() *indexFile {
 	return x.files[len(x.files)-1]
 }
 
-// writable returns the file to put the next entry into, a new one if the last is full.
-func (x *Index) writable() (*indexFile, error) {
+// writableFile returns the file to put the next entry into, a new one if the last is full.
+func (x *Index) writableFile() (*indexFile, error) {
 	if last := x.last(); last != nil && !last.full() {
 		return last, nil
 	}
-	return x.next()
+	return x.rollFile()
 }
 
-// next ends the last file and returns a new one.
-func (x *Index) next() (*indexFile, error) {
+// rollFile ends the last file and returns a new one.
+func (x *Index) rollFile() (*indexFile, error) {
 	last := x.last()
 	if last != nil && last.table != nil {
-		if err := x.retire(last); err != nil {
+		if err := x.sealFile(last); err != nil {
 			return nil, err
 		}
 	}
@@ -142,8 +142,8 @@ func (x *Index) nextName() string {
 	return last.path + "0"
 }
 
-// retire completes a full file; it is only read from then on.
-func (x *Index) retire(f *indexFile) error {
+// sealFile completes a full file; it is only read from then on.
+func (x *Index) sealFile(f *indexFile) error {
 	if err := f.write(); err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (x *Index) retire(f *indexFile) error {
 		x.opt.OnSyncError(err)
 		return err
 	}
-	x.filled.Store(f.header.endTime)
+	x.lastFullTime.Store(f.header.endTime)
 	f.mu.Lock()
 	f.table, f.dirty, f.tail = nil, nil, nil
 	f.mu.Unlock()
@@ -165,7 +165,7 @@ const tailLimit = 64 << 10
 // Add files a record under its unique key and its keys. After an error it may
 // be called again and goes on with the key that failed.
 func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) error {
-	if x.dead.Load() || m.PhysicalOffset < x.from || m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback {
+	if x.syncFailed.Load() || m.PhysicalOffset < x.nextPhys || m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback {
 		return nil
 	}
 	n := 0
@@ -183,27 +183,27 @@ func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) err
 			return err
 		}
 	}
-	x.done = 0
+	x.keysDone = 0
 	return nil
 }
 
 // addKey puts the n-th key of a record, unless an earlier attempt has.
 func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) error {
 	*n++
-	if *n <= x.done {
+	if *n <= x.keysDone {
 		return nil
 	}
 	err := x.put(KeyHash(prefix, key), m)
 	if err == nil {
-		x.done = *n
+		x.keysDone = *n
 	}
 	return err
 }
 
 func (x *Index) put(hash int32, m *protocol.Message) error {
-	f, err := x.writable()
+	f, err := x.writableFile()
 	if err == nil && f.header.count > 1 && f.header.endTime-m.StoreTimestamp > x.opt.ClockSlack.Milliseconds() {
-		f, err = x.next() // queries count on the order of times in a file
+		f, err = x.rollFile() // queries count on the order of times in a file
 	}
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func KeyHash(prefix int32, key string) int32 {
 	h := prefix
 	for i := 0; i < len(key); i++ {
 		if key[i] >= utf8.RuneSelf {
-			h = hashOn(prefix, key)
+			h = continueHash(prefix, key)
 			break
 		}
 		h = 31*h + int32(key[i])
@@ -235,9 +235,9 @@ func KeyHash(prefix int32, key string) int32 {
 	return max(h, 0) // the smallest int has no positive counterpart
 }
 
-// hashOn continues a Java hash over s: hash(a+b) = hash(a)·31^len(b) + hash(b),
+// continueHash continues a Java hash over s: hash(a+b) = hash(a)·31^len(b) + hash(b),
 // the length in UTF-16 units.
-func hashOn(h int32, s string) int32 {
+func continueHash(h int32, s string) int32 {
 	for _, r := range s {
 		h *= 31
 		if r > 0xFFFF {
@@ -249,12 +249,12 @@ func hashOn(h int32, s string) int32 {
 
 // Query returns the offsets of records with a key, in the order of the log, and
 // end time and end offset of the newest file.
-func (x *Index) Query(topic, key string, most int, begin, end int64) (found []int64, time, phys int64, err error) {
+func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []int64, time, phys int64, err error) {
 	x.mu.RLock()
 	files := x.files
 	x.mu.RUnlock()
 	hash := KeyHash(protocol.JavaHash(topic+"#"), key)
-	for i := len(files) - 1; i >= 0 && len(found) < most; i-- {
+	for i := len(files) - 1; i >= 0 && len(found) < limit; i-- {
 		f := files[i]
 		if i == len(files)-1 {
 			f.mu.RLock()
@@ -262,7 +262,7 @@ func (x *Index) Query(topic, key string, most int, begin, end int64) (found []in
 			f.mu.RUnlock()
 		}
 		var failed error
-		found, failed = f.find(found, hash, most, begin, end)
+		found, failed = f.find(found, hash, limit, begin, end)
 		err = errors.Join(err, failed) // another file may have more
 	}
 	slices.Sort(found)
@@ -293,7 +293,7 @@ func (x *Index) Sync() error {
 			err = x.opt.FS.SyncDir(x.opt.Dir)
 		}
 		if err != nil {
-			x.dead.Store(true)
+			x.syncFailed.Store(true)
 			return fmt.Errorf("flush index: %w", err)
 		}
 	}
@@ -334,7 +334,7 @@ func (x *Index) DeleteExpired(start int64) error {
 			return err
 		}
 		f.mu.Lock() // whoever searches it is done then
-		f.gone = true
+		f.deleted = true
 		f.file.Close()
 		f.mu.Unlock()
 		x.opt.Logger.Info("index file expired", "file", f.path)
@@ -347,7 +347,7 @@ func (x *Index) DeleteExpired(start int64) error {
 // Truncate is cut for an index with queries, which wait for it. Records from at on are
 // yet to be dispatched.
 func (x *Index) Truncate(end, at int64) error {
-	if x.dead.Load() {
+	if x.syncFailed.Load() {
 		return nil
 	}
 	if last := x.last(); last != nil && last.table != nil {
@@ -361,14 +361,14 @@ func (x *Index) Truncate(end, at int64) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 	}
-	x.done = 0
-	err := x.cut(end)
-	x.from = at
+	x.keysDone = 0
+	err := x.truncateFrom(end)
+	x.nextPhys = at
 	return err
 }
 
 // LastFullTime returns the end time of the last file that became full, in ms, for the checkpoint.
-func (x *Index) LastFullTime() int64 { return x.filled.Load() }
+func (x *Index) LastFullTime() int64 { return x.lastFullTime.Load() }
 
 // FileInfo describes an index file.
 type FileInfo struct {

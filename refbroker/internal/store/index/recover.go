@@ -21,23 +21,23 @@ func (x *Index) Recover(clean bool, markCrashed func() error) (int64, error) {
 		err = x.repair()
 	case len(x.files) == 0:
 		x.opt.Logger.Info("there is no index: rebuilding it from the whole commit log", "dir", x.opt.Dir)
-	case x.last().headed(x.log) && x.last().consistent():
+	case x.last().hasValidHeader(x.log) && x.last().hasValidSlots():
 		return math.MaxInt64, x.resume()
 	default:
 		if err = markCrashed(); err == nil {
-			err = x.remake()
+			err = x.discardDamaged()
 		}
 	}
-	return x.from, err
+	return x.nextPhys, err
 }
 
 // FinishRecovery removes the entries of records at or after the physical offset dispatched.
 func (x *Index) FinishRecovery(dispatched int64) error {
-	if err := x.cut(dispatched); err != nil {
+	if err := x.truncateFrom(dispatched); err != nil {
 		return fmt.Errorf("recover index: %w", err)
 	}
 	if len(x.files) == 0 { // an empty file saves the next start from scanning the log for keys
-		if _, err := x.writable(); err != nil {
+		if _, err := x.writableFile(); err != nil {
 			return fmt.Errorf("create index: %w", err)
 		}
 	}
@@ -47,9 +47,9 @@ func (x *Index) FinishRecovery(dispatched int64) error {
 // repairOlder rebuilds damaged headers of full files: queries use the header to skip
 // a file.
 func (x *Index) repairOlder() error {
-	var before indexHeader
+	var before header
 	for _, f := range x.files[:max(len(x.files)-1, 0)] {
-		if !f.headed(x.log) {
+		if !f.hasValidHeader(x.log) {
 			x.opt.Logger.Warn("header of an index file is damaged, it is made again", "file", f.path)
 			if err := errors.Join(f.rebuild(before.endPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
 				return fmt.Errorf("repair index: %w", err)
@@ -61,8 +61,8 @@ func (x *Index) repairOlder() error {
 	return nil
 }
 
-// headed reports whether the header agrees with the entries.
-func (f *indexFile) headed(log Log) bool {
+// hasValidHeader reports whether the header agrees with the entries.
+func (f *indexFile) hasValidHeader(log Log) bool {
 	h := f.header
 	if f.damaged || h.endPhys < 0 || h.endPhys >= log.FileEnd() {
 		return false
@@ -71,21 +71,21 @@ func (f *indexFile) headed(log Log) bool {
 		return false
 	}
 	if !f.full() {
-		if next, err := f.entry(h.count); err != nil || next != (indexEntry{}) {
+		if next, err := f.entry(h.count); err != nil || next != (entry{}) {
 			return false
 		}
 	}
 	return h.count == 1 || log.StoredAt(h.beginPhys, h.beginTime) && log.StoredAt(h.endPhys, h.endTime)
 }
 
-// checkedEntries is the most entries with which an index file is checked as a whole
+// maxCheckedEntries is the most entries with which an index file is checked as a whole
 // after a clean stop: that takes milliseconds. A larger one is checked where queries
 // read it, and by store verify.
-const checkedEntries = 1 << 20
+const maxCheckedEntries = 1 << 20
 
-// consistent reports whether the slots are those that the entries make.
-func (f *indexFile) consistent() bool {
-	if f.header.count > checkedEntries {
+// hasValidSlots reports whether the slots are those that the entries make.
+func (f *indexFile) hasValidSlots() bool {
+	if f.header.count > maxCheckedEntries {
 		return true
 	}
 	made := indexFile{progress: f.progress, file: f.file, slots: f.slots, limit: f.limit}
@@ -99,7 +99,7 @@ func (f *indexFile) consistent() bool {
 // resume goes on with the index that a clean stop has left complete.
 func (x *Index) resume() error {
 	last := x.last()
-	x.from = last.header.endPhys + 1
+	x.nextPhys = last.header.endPhys + 1
 	if last.full() {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (x *Index) repair() error {
 	for x.last() != nil {
 		last := x.last()
 		last.progress = x.opt.Progress
-		if err := last.rebuild(x.before(last).endPhys, x.log.FileEnd(), x.log); err != nil {
+		if err := last.rebuild(x.previousHeader(last).endPhys, x.log.FileEnd(), x.log); err != nil {
 			return fmt.Errorf("repair index: %w", err)
 		}
 		if n := last.header.count; n > 1 {
@@ -125,8 +125,8 @@ func (x *Index) repair() error {
 			if err != nil {
 				return fmt.Errorf("repair index: %w", err)
 			}
-			x.from = newest.phys + 1
-			return last.writeRebuilt(x.log, x.before(last))
+			x.nextPhys = newest.phys + 1
+			return last.writeRebuilt(x.log, x.previousHeader(last))
 		}
 		if err := x.removeLast(); err != nil {
 			return err
@@ -135,14 +135,14 @@ func (x *Index) repair() error {
 	return nil
 }
 
-// cut removes the entries of records at or after end, which the log does not have.
-func (x *Index) cut(end int64) error {
+// truncateFrom removes the entries of records at or after end, which the log does not have.
+func (x *Index) truncateFrom(end int64) error {
 	for last := x.last(); last != nil && last.header.endPhys >= end && last.header.count > 1; last = x.last() {
-		if err := last.rebuild(x.before(last).endPhys, end, nil); err != nil {
+		if err := last.rebuild(x.previousHeader(last).endPhys, end, nil); err != nil {
 			return err
 		}
 		if last.header.count > 1 {
-			if err := last.writeRebuilt(x.log, x.before(last)); err != nil {
+			if err := last.writeRebuilt(x.log, x.previousHeader(last)); err != nil {
 				return err
 			}
 			break
@@ -151,29 +151,29 @@ func (x *Index) cut(end int64) error {
 			return err
 		}
 	}
-	x.from = end
+	x.nextPhys = end
 	if last := x.last(); last != nil && last.table == nil && !last.full() {
 		return last.openForWriting()
 	}
 	return nil
 }
 
-// remake deletes the newest file, to be made again from the log.
-func (x *Index) remake() error {
+// discardDamaged deletes the newest file, to be made again from the log.
+func (x *Index) discardDamaged() error {
 	x.opt.Logger.Warn("index file is damaged, it is made again from the log", "file", x.last().path)
 	if err := x.removeLast(); err != nil {
 		return fmt.Errorf("remove damaged index file: %w", err)
 	}
-	x.from = 0
+	x.nextPhys = 0
 	if last := x.last(); last != nil {
-		x.from = last.header.endPhys + 1
+		x.nextPhys = last.header.endPhys + 1
 	}
 	return nil
 }
 
 func (x *Index) removeLast() error {
 	last := x.last()
-	last.gone = true
+	last.deleted = true
 	last.file.Close()
 	x.files = x.files[:len(x.files)-1]
 	if err := x.opt.FS.Remove(last.path); err != nil {
@@ -182,12 +182,12 @@ func (x *Index) removeLast() error {
 	return x.opt.FS.SyncDir(x.opt.Dir) // what it says is not true any more
 }
 
-// before returns the header of the file before the last one.
-func (x *Index) before(last *indexFile) indexHeader {
+// previousHeader returns the header of the file before the last one.
+func (x *Index) previousHeader(last *indexFile) header {
 	if n := len(x.files); n > 1 {
 		return x.files[n-2].header
 	}
-	return indexHeader{}
+	return header{}
 }
 
 // rebuild makes slots and counts from the entries, up to the first one that cannot be
@@ -209,11 +209,11 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 		}
 		for len(b) > 0 {
 			e := entryAt(b)
-			if !f.follows(e, last, end) || crashed != nil && f.headless(b) && !crashed.HasKey(e.phys, e.hash) {
+			if !f.isNextEntry(e, last, end) || crashed != nil && f.mayBeTorn(b) && !crashed.HasKey(e.phys, e.hash) {
 				f.dropFrom(last, crashed != nil)
 				return nil
 			}
-			f.take(e)
+			f.acceptEntry(e)
 			last, b = e.phys, b[entrySize:]
 		}
 	}
@@ -221,24 +221,24 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	return nil
 }
 
-// follows reports whether e can be the next entry. Its prev is determined by
+// isNextEntry reports whether e can be the next entry. Its prev is determined by
 // the entries before it.
-func (f *indexFile) follows(e indexEntry, last, end int64) bool {
-	if e == (indexEntry{}) || e.hash < 0 || e.seconds < 0 || e.phys < last || e.phys >= end {
+func (f *indexFile) isNextEntry(e entry, last, end int64) bool {
+	if e == (entry{}) || e.hash < 0 || e.seconds < 0 || e.phys < last || e.phys >= end {
 		return false
 	}
 	return e.prev == f.table[e.hash%f.slots]
 }
 
-// headless reports whether the next entry, at the start of b, may lack its first
+// mayBeTorn reports whether the next entry, at the start of b, may lack its first
 // bytes, which lie in the sector before: a loss of power can leave only the later of
 // two sectors.
-func (f *indexFile) headless(b []byte) bool {
+func (f *indexFile) mayBeTorn(b []byte) bool {
 	n := vfs.SectorSize - f.entryOffset(f.header.count)%vfs.SectorSize
 	return n < entrySize && len(bytes.Trim(b[:n], "\x00")) == 0
 }
 
-func (f *indexFile) take(e indexEntry) {
+func (f *indexFile) acceptEntry(e entry) {
 	if e.prev == 0 {
 		f.header.slotCount++
 	}
@@ -247,9 +247,9 @@ func (f *indexFile) take(e indexEntry) {
 }
 
 // dropFrom takes back the entries of the last record, newest first.
-func (f *indexFile) dropFrom(last int64, again bool) {
+func (f *indexFile) dropFrom(last int64, crashed bool) {
 	f.written = f.header.count
-	for again && f.header.count > 1 {
+	for crashed && f.header.count > 1 {
 		e, err := f.entry(f.header.count - 1)
 		if err != nil || e.phys != last {
 			return
@@ -264,8 +264,8 @@ func (f *indexFile) dropFrom(last int64, again bool) {
 }
 
 // writeRebuilt writes what rebuild found and clears the rest of the file.
-func (f *indexFile) writeRebuilt(log Log, before indexHeader) error {
-	if err := f.bounds(log, before); err != nil {
+func (f *indexFile) writeRebuilt(log Log, before header) error {
+	if err := f.setHeaderBounds(log, before); err != nil {
 		return err
 	}
 	at := f.entryOffset(f.header.count)
@@ -294,8 +294,8 @@ func (f *indexFile) writeRebuilt(log Log, before indexHeader) error {
 	return f.file.Sync()
 }
 
-// bounds sets times and offsets of the header from the first and last record.
-func (f *indexFile) bounds(log Log, before indexHeader) error {
+// setHeaderBounds sets times and offsets of the header from the first and last record.
+func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	h := &f.header
 	h.beginTime, h.endTime, h.beginPhys, h.endPhys = before.endTime, before.endTime, before.endPhys, before.endPhys
 	if h.count == 1 {
