@@ -165,3 +165,11 @@ func (c *checkpoint) write() error {
 	c.written = &times
 	return nil
 }
+
+// checkpointConfirmOffset writes into the checkpoint what is confirmed, if asked, or if not
+// everything is.
+func (s *Store) checkpointConfirmOffset(always bool) {
+	if always || s.confirmOffset.Load() != NoLimit {
+		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })
+	}
+}

@@ -387,3 +387,139 @@ func (l *commitLog) close() {
 		f.release()
 	}
 }
+
+// hasRecord reports whether a unit points to a record. If the record has expired it says
+// yes.
+func (l *commitLog) hasRecord(u unit) bool {
+	if u.blank() || u.phys < l.minOffset() {
+		return true
+	}
+	if !u.valid() {
+		return false
+	}
+	f := l.find(u.phys)
+	if f == nil {
+		return false
+	}
+	defer f.release()
+	if u.end() > f.end() || f.touch(u.phys, u.end()) != nil {
+		return false
+	}
+	return isRecord(f.data[u.phys-f.base:u.end()-f.base], u) ||
+		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()) // it is the record that is damaged
+}
+
+// FileEnd is the end of the last file of the log.
+func (l *commitLog) FileEnd() int64 {
+	files := *l.files.Load()
+	if len(files) == 0 {
+		return 0
+	}
+	return files[len(files)-1].end()
+}
+
+// isEndOfFileAt reports whether a file of the log ends in a blank from an offset on.
+func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
+	l.view(at, l.writeOffset.Load(), func(b []byte) {
+		blank = isEndOfFile(b)
+	})
+	return blank
+}
+
+// truncate makes end the end of the log: later files are removed, newest first,
+// and the rest of its file is made zero.
+func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
+	files := *l.files.Load()
+	n := len(files)
+	for ; n > 1 && files[n-1].base > end; n-- {
+		if err := remove(files[n-1]); err != nil {
+			return fmt.Errorf("truncate commit log: %w", err)
+		}
+		files[n-1].release()
+	}
+	kept := files[:n:n]
+	l.files.Store(&kept)
+	l.writeOffset.Store(end)
+	last := kept[n-1]
+	last.preallocatedTo = 0 // those written ahead go with the rest
+	if end < last.end() {
+		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
+			return fmt.Errorf("truncate commit log: %w", err)
+		}
+	}
+	// What was cut must not come back after records that are yet to come.
+	if err := last.file.Sync(); err != nil {
+		return fmt.Errorf("flush truncated commit log: %w", err)
+	}
+	return nil
+}
+
+// MinPhysical returns where the commit log begins.
+func (s *Store) MinPhysical() int64 { return s.log.minOffset() }
+
+// MaxPhysical returns where the commit log ends.
+func (s *Store) MaxPhysical() int64 { return s.log.writeOffset.Load() }
+
+// LastStoreTime returns the store time of the last message that was appended or
+// recovered, ms.
+func (s *Store) LastStoreTime() int64 {
+	_, t := s.log.position()
+	return t
+}
+
+// Store times are those of the clock: delays count from them, consumers and
+// queries search by them. They follow the clock when it is set back, as Java's do.
+// Within ClockSlack they stand still instead, which keeps them in order when
+// another master leads whose clock is a little behind.
+
+// ClockSlack is how far store times may be ahead of the clock.
+const ClockSlack = time.Second
+
+// nextStoreTime returns the store time of the next record, ms. mu is held.
+func (l *commitLog) nextStoreTime(now time.Time) int64 {
+	t := now.UnixMilli()
+	if l.storeTime-t > ClockSlack.Milliseconds() {
+		l.logger.Warn("the clock was set back, and store times with it", "offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
+		return t
+	}
+	return max(l.storeTime, t)
+}
+
+// SYNC_FLUSH flushes after every few records, and an fdatasync is two to four
+// times as fast where it finds the file's blocks allocated and written before:
+// it has no change of the file's own structure to make durable as well. So the
+// writer of the log writes zeros a little ahead of the records. It is the only
+// writer, which is why nothing can come between; and zeros are what a file of
+// the log holds after its end anyway, so that neither readers nor recovery see
+// a difference. Java has warmMapedFileEnable, which writes whole files ahead.
+const (
+	preallocPage     = 4096
+	preallocChunk    = 1 << 20   // bytes written ahead at a time
+	preallocLowWater = 256 << 10 // when fewer than these are left, the next chunk is written
+	// preallocMaxDirty is the most bytes waiting for a flush with which writing ahead pays:
+	// with more, the bytes cost more time than the blocks.
+	preallocMaxDirty = 192 << 10
+)
+
+var zeros [preallocChunk]byte
+
+const preallocFailed = "cannot write ahead in the commit log: flushes will take longer"
+
+// preallocate makes sure that the blocks of f after end, the end of the log, have been
+// written. Only the log's writer may call it. A failure harms no record; it is not
+// tried again on this file.
+func (l *commitLog) preallocate(f *segment, end int64) {
+	if !l.preallocEnabled || end+preallocLowWater <= f.preallocatedTo || end-l.flushed.Load() > preallocMaxDirty {
+		return
+	}
+	from := max(f.preallocatedTo, (end+preallocPage-1)/preallocPage*preallocPage)
+	to := min(from+preallocChunk, f.end())
+	if from >= to {
+		return
+	}
+	f.preallocatedTo = to
+	if _, err := f.file.WriteAt(zeros[:to-from], from-f.base); err != nil {
+		f.preallocatedTo = f.end()
+		l.logger.Warn(preallocFailed, "err", err)
+	}
+}

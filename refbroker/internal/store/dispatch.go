@@ -458,3 +458,13 @@ func (s *Store) wakeDispatch() {
 		s.dispatcher.wakeup.Notify()
 	}
 }
+
+// touchRound touches what a round may read.
+func (d *dispatcher) touchRound(limit int64) error {
+	f := d.log.find(d.next)
+	if f == nil {
+		return nil
+	}
+	defer f.release()
+	return f.touch(d.next, min(limit, d.next+2*roundBytes))
+}

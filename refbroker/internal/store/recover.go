@@ -2,10 +2,16 @@ package store
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
+	"log/slog"
 	"math"
+	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -308,11 +314,6 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 	return false
 }
 
-// startsRecord reports whether the log goes on with b at an offset.
-func startsRecord(b []byte, at int64) bool {
-	return isEndOfFile(b) || recordAt(b, at) != nil
-}
-
 // dispatchOne puts a record into queue and index.
 func (r *recovery) dispatchOne(m *protocol.Message) error {
 	if r.clean && !r.replayMarked { // the stop has left something undone, or somebody has deleted it
@@ -408,4 +409,135 @@ func (r *recovery) upgradeCheckpoint() error {
 		}
 	})
 	return s.checkpoint.write()
+}
+
+// repairQueues prepares damaged queues for being made again from the log, and
+// returns the physical offset from which that has to begin.
+//
+// A crash in the middle of it must not make the next recovery believe that nothing is
+// missing: before anything is changed, replayFrom makes sure that it reads the log.
+func (r *recovery) repairQueues() (int64, error) {
+	from, err := r.dropMismatchedQueues()
+	if err == nil && r.queuesGone() {
+		r.s.logger.Warn("there are no consume queues, they are made from the whole log", "dir", r.s.queues.dir(simpleQueue))
+		from, err = 0, r.replayFrom(0)
+	}
+	if err != nil {
+		return 0, err
+	}
+	var damaged []*queue
+	for _, q := range r.s.queues.all() {
+		if q.damage != nil {
+			damaged = append(damaged, q)
+			from = min(from, q.maxPhys)
+			r.s.logger.Warn("consume queue is damaged, its units from there on are made again from the log", q.damageAttrs()...)
+		}
+	}
+	if len(damaged) == 0 {
+		return from, nil
+	}
+	if err := r.replayFrom(from); err != nil {
+		return 0, err
+	}
+	for _, q := range damaged {
+		end := q.end.Load()
+		if q.maxPhys <= r.s.log.minOffset() {
+			end, q.maxPhys = 0, 0 // the log says where it starts now
+		}
+		if err := q.truncate(end); err != nil {
+			return 0, err
+		}
+	}
+	return from, nil
+}
+
+// queuesGone reports whether the folder of consume queues was deleted, to have them
+// made again. Every start makes one.
+func (r *recovery) queuesGone() bool {
+	_, err := r.s.fs.Stat(r.s.queues.dir(simpleQueue))
+	return errors.Is(err, fs.ErrNotExist) || len(r.s.queues.all()) == 0
+}
+
+// replayFrom makes the next recovery go through the log from an offset on, if what
+// this one makes does not become durable. What the checkpoint says of the log itself
+// stays true.
+func (r *recovery) replayFrom(from int64) error {
+	r.replayMarked = true
+	from -= from % r.s.log.fileSize
+	r.s.checkpoint.update(func(t *checkpointData) {
+		if t.queueTime = 0; t.queueOffset == unknownOffset || t.queueOffset > from {
+			t.queueOffset = from
+		}
+	})
+	return errors.Join(r.markCrashed(), r.s.checkpoint.write())
+}
+
+// markCrashed makes the next recovery one after a crash, if this one does not finish.
+func (r *recovery) markCrashed() error {
+	if !r.clean {
+		return nil
+	}
+	return r.s.writeAbortFile(true)
+}
+
+// touchRecord touches the next record that recovery looks at, and some of what follows.
+func (r *recovery) touchRecord(f *segment) error {
+	need := min(r.at+blankSize, f.end())
+	if need > r.touched {
+		r.touched = min(r.at+readAhead, f.end())
+		if err := f.touch(r.at, r.touched); err != nil {
+			return err
+		}
+	}
+	size := int64(binary.BigEndian.Uint32(f.data[r.at-f.base:]))
+	if need = min(r.at+size+blankSize, f.end()); need <= r.touched {
+		return nil
+	}
+	from := r.touched
+	r.touched = min(need+readAhead, f.end())
+	return f.touch(from, r.touched)
+}
+
+// progress tells, every second, how far the opening of a store is. One that takes
+// less than a second says nothing. Whoever works calls it; it has no goroutine.
+type progress struct {
+	logger     *slog.Logger
+	lastLogged atomic.Int64 // ns since began
+	began      time.Time
+	step       string
+	unit       string
+	at, total  atomic.Int64
+	stop       <-chan struct{} // Options.Stop
+}
+
+func newProgress(logger *slog.Logger) *progress { return &progress{logger: logger, began: time.Now()} }
+
+// checkStopped returns ErrStopped if Open has to give up. It is asked only where that leaves no more
+// undone than a kill in the same place, from which the next Open recovers.
+func (p *progress) checkStopped() error {
+	if task.Stopped(p.stop) {
+		return ErrStopped
+	}
+	return nil
+}
+
+// begin starts a part of the work, of so many units.
+func (p *progress) begin(doing, unit string, of int64) {
+	p.step, p.unit = doing, unit
+	p.at.Store(0)
+	p.total.Store(of)
+}
+
+// add is set for workers that run side by side.
+func (p *progress) add(n int64) { p.set(p.at.Add(n)) }
+
+// set says how far the part is.
+func (p *progress) set(at int64) {
+	p.at.Store(at)
+	now, last := int64(time.Since(p.began)), p.lastLogged.Load()
+	if now-last < int64(time.Second) || !p.lastLogged.CompareAndSwap(last, now) {
+		return
+	}
+	of := p.total.Load()
+	p.logger.Info("recovering the store", "doing", p.step, p.unit, at, "of", of, "percent", 100*at/max(of, 1))
 }

@@ -179,14 +179,6 @@ func (s *Store) mayEndInRecord() bool {
 	return s.log.mode.Load() != modeMaster || s.confirmOffset.Load() != NoLimit
 }
 
-// checkpointConfirmOffset writes into the checkpoint what is confirmed, if asked, or if not
-// everything is.
-func (s *Store) checkpointConfirmOffset(always bool) {
-	if always || s.confirmOffset.Load() != NoLimit {
-		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })
-	}
-}
-
 // setDispatchedTime tells the store time of a dispatched record. A replica knows no later one.
 func (l *commitLog) setDispatchedTime(storeTime int64) {
 	if l.mode.Load() == modeSlave {

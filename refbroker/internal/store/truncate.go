@@ -1,8 +1,17 @@
 package store
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
+
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
 )
 
 // Truncate removes everything after end from a replica: records, and their units and
@@ -80,14 +89,6 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 	return s.truncateQueues(end)
 }
 
-// isEndOfFileAt reports whether a file of the log ends in a blank from an offset on.
-func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
-	l.view(at, l.writeOffset.Load(), func(b []byte) {
-		blank = isEndOfFile(b)
-	})
-	return blank
-}
-
 // rollBackCheckpoint takes back what the checkpoint vouches for past end. Its times go back to
 // the beginning of that file: by another master's clock, the records that come next may
 // have been stored earlier than those before them.
@@ -154,30 +155,350 @@ func (c *truncatedTail) saveDiverged() error {
 	return nil
 }
 
-// truncate makes end the end of the log: later files are removed, newest first,
-// and the rest of its file is made zero.
-func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
-	files := *l.files.Load()
-	n := len(files)
-	for ; n > 1 && files[n-1].base > end; n-- {
-		if err := remove(files[n-1]); err != nil {
-			return fmt.Errorf("truncate commit log: %w", err)
+// Recovery ends the log at the first thing that is no record, and cuts off the rest.
+// What it cuts off is kept in a folder of its own:
+//
+//	cut/<UTC time>-<offset where the log ends now>/
+//	    README.txt               what was cut, and why
+//	    commitlog/<offset>       bytes of the log from an offset on; a file of which
+//	                             everything was cut is moved here as it is
+//	    consumequeue, index, …   folders of a log that is gone
+//
+// Neither broker looks there. Java would leave the bytes where they are, to be
+// written over.
+const truncatedDir = "cut"
+
+// The newest cut is always kept, older ones up to maxTruncatedDirs cuts and maxTruncatedBytes bytes.
+// All are deleted when they are older than log files get.
+const (
+	maxTruncatedDirs  = 16
+	maxTruncatedBytes = 4 << 30
+)
+
+// truncatedTail is what lies past a new end of the log. It is kept first, in a folder of its
+// own, and then commitLog.truncate has it removed.
+type truncatedTail struct {
+	s      *Store
+	end    int64  // of the log
+	reason string // it ends there
+
+	parts       []truncatedPart
+	bytes       int64
+	records     int64 // that can be read
+	first, last int64 // their store times, ms
+}
+
+// truncatedPart is what is cut out of one file of the log.
+type truncatedPart struct {
+	file     *segment
+	begin    int64  // of what is cut
+	from, to int64  // bytes of it that are not zero
+	movedTo  string // where the file goes if everything in it is cut
+}
+
+// scan finds what is not zero past the end of the log, and the records in it.
+func (c *truncatedTail) scan() error {
+	progress := c.s.progress
+	progress.begin("looking past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
+	for _, f := range *c.s.log.files.Load() {
+		if f.end() <= c.end {
+			continue
 		}
-		files[n-1].release()
-	}
-	kept := files[:n:n]
-	l.files.Store(&kept)
-	l.writeOffset.Store(end)
-	last := kept[n-1]
-	last.preallocatedTo = 0 // those written ahead go with the rest
-	if end < last.end() {
-		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
-			return fmt.Errorf("truncate commit log: %w", err)
+		progress.set(max(f.base-c.end, 0))
+		part := truncatedPart{file: f, begin: max(c.end-f.base, 0)}
+		var err error
+		if part.from, part.to, err = usedRange(f, part.begin); err != nil {
+			return err
 		}
-	}
-	// What was cut must not come back after records that are yet to come.
-	if err := last.file.Sync(); err != nil {
-		return fmt.Errorf("flush truncated commit log: %w", err)
+		if part.from < part.to {
+			c.parts = append(c.parts, part)
+			c.bytes += part.to - part.from
+			c.countRecords(part)
+		}
 	}
 	return nil
+}
+
+// usedRange returns from where to where a file has anything but zeros.
+func usedRange(f *segment, at int64) (from, to int64, _ error) {
+	const step, ahead = 4 << 10, 1 << 20
+	touched := at
+	for at = vfs.NextData(f.file, at, f.size); at < f.size; {
+		if at >= touched {
+			touched = min(at+ahead, f.size)
+			if err := f.touch(f.base+at, f.base+touched); err != nil {
+				return 0, 0, err
+			}
+		}
+		chunk := f.data[at:min(at+step, touched)]
+		if bytes.Equal(chunk, zeros[:len(chunk)]) {
+			at = vfs.NextData(f.file, at+int64(len(chunk)), f.size)
+			continue
+		}
+		used := bytes.TrimRight(chunk, "\x00")
+		if to == 0 {
+			from = at + int64(len(chunk)-len(bytes.TrimLeft(chunk, "\x00")))
+		}
+		to = at + int64(len(used))
+		at += int64(len(chunk))
+	}
+	return from, to, nil
+}
+
+// magicPrefix is what the magic codes of records have in common.
+var magicPrefix = []byte{0xDA, 0xA3, 0x20}
+
+// countRecords looks for records at any byte: they know where they belong.
+func (c *truncatedTail) countRecords(part truncatedPart) {
+	b := part.file.data[:part.to]
+	for at := max(part.begin, part.from-protocol.OffMagic); ; { // the length before the magic code may begin with zeros
+		i := bytes.Index(b[at:], magicPrefix)
+		if i < 0 {
+			return
+		}
+		start := at + int64(i) - protocol.OffMagic
+		at += int64(i) + 1
+		if start < part.begin {
+			continue
+		}
+		record := recordAt(part.file.data[start:], part.file.base+start)
+		var m protocol.Message
+		if record == nil {
+			continue
+		}
+		if _, err := protocol.DecodeMessage(record, &m); err != nil || !m.VerifyBody() {
+			continue
+		}
+		if c.records == 0 {
+			c.first = m.StoreTimestamp
+		}
+		c.records++
+		c.first, c.last = min(c.first, m.StoreTimestamp), max(c.last, m.StoreTimestamp)
+		at = min(start+int64(len(record)), part.to)
+	}
+}
+
+// saveDamaged keeps what recovery cuts off, and says so. After a clean stop no append
+// was under way.
+func (c *truncatedTail) saveDamaged(clean bool) error {
+	if err := c.scan(); err != nil || len(c.parts) == 0 {
+		return err
+	}
+	s := c.s
+	dir := s.newTruncatedDir(c.end)
+	err := c.copyTo(dir)
+	level, msg := s.logger.Warn, "the log ended in bytes that are no whole record; they were cut off"
+	if clean {
+		level = s.logger.Error
+	}
+	if c.records > 0 {
+		level, msg = s.logger.Error, "MESSAGES WERE CUT OFF: the log is damaged, and the readable records after the damaged place were removed from it"
+	}
+	if err != nil && c.records > 0 {
+		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it cannot be kept aside in %s: %w; make room or mend the folder, and start again",
+			c.end, c.endFile(), c.records, dir, err)
+	}
+	if err != nil {
+		s.logger.Error("the cut bytes could not be kept", "dir", dir, "err", err)
+	}
+	level(msg, "file", c.endFile(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
+		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir)
+	return nil
+}
+
+// newTruncatedDir is the folder of a new cut.
+func (s *Store) newTruncatedDir(end int64) string {
+	return s.path(filepath.Join(truncatedDir, fmt.Sprintf("%s-%s", time.Now().UTC().Format("20060102T150405.000Z"), fileName(end))))
+}
+
+// endFile names the file in which the log ends.
+func (c *truncatedTail) endFile() string {
+	for _, f := range *c.s.log.files.Load() {
+		if f.base <= c.end && c.end < f.end() {
+			return f.path
+		}
+	}
+	return "the end of the log"
+}
+
+func formatMillis(ms int64) string {
+	if ms == 0 {
+		return "-"
+	}
+	return time.UnixMilli(ms).Format("2006-01-02T15:04:05.000Z07:00")
+}
+
+// copyTo brings the bytes into dir and makes that durable.
+func (c *truncatedTail) copyTo(dir string) error {
+	fsys, log := c.s.fs, filepath.Join(dir, "commitlog")
+	if err := fsys.MkdirAll(log); err != nil {
+		return err
+	}
+	if err := writeSparseFile(fsys, filepath.Join(dir, "README.txt"), []byte(c.readme())); err != nil {
+		return err
+	}
+	for i := range c.parts {
+		part := &c.parts[i]
+		if part.file.base > c.end {
+			part.movedTo = filepath.Join(log, fileName(part.file.base)) // remove moves it
+			continue
+		}
+		to := filepath.Join(log, fileName(part.file.base+part.from))
+		if err := writeSparseFile(fsys, to, part.file.data[part.from:part.to]); err != nil {
+			return err
+		}
+	}
+	for _, d := range []string{log, dir, filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))} {
+		if err := fsys.SyncDir(d); err != nil {
+			return err
+		}
+	}
+	c.s.deleteOldTails(0)
+	return nil
+}
+
+func (c *truncatedTail) readme() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Cut off the end of the commit log on %s.\n\n", time.Now().Format(time.RFC3339))
+	fmt.Fprintf(&b, "At offset %d (%s): %s\n", c.end, c.endFile(), c.reason)
+	fmt.Fprintf(&b, "After it there were %d bytes that are not zero, with %d records that can be read", c.bytes, c.records)
+	if c.records > 0 {
+		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(c.first), formatMillis(c.last))
+	}
+	b.WriteString(".\n\nThe files of commitlog are named by the offset of their first byte. Consumers do not get these\n" +
+		"messages. Whoever needs them can read them from here and send them again; then delete this folder.\n")
+	return b.String()
+}
+
+// writeSparseFile writes a new file, holes as holes.
+func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
+	f, err := fsys.Create(path)
+	if err != nil {
+		return err
+	}
+	err = f.Truncate(int64(len(b)))
+	const step = len(zeros)
+	for at := 0; err == nil && at < len(b); at += step {
+		chunk := b[at:min(at+step, len(b))]
+		if !bytes.Equal(chunk, zeros[:len(chunk)]) {
+			_, err = f.WriteAt(chunk, int64(at))
+		}
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// moveOrphanedDirs moves what belongs to a log that is gone into a cut.
+func (s *Store) moveOrphanedDirs(dirs []string) error {
+	var there []string
+	for _, dir := range dirs {
+		if treeSize(s.fs, dir) > 0 {
+			there = append(there, dir)
+		}
+	}
+	if len(there) == 0 {
+		return nil
+	}
+	cut := s.newTruncatedDir(0)
+	if err := s.fs.MkdirAll(cut); err != nil {
+		return err
+	}
+	for _, dir := range there {
+		if err := s.fs.Rename(dir, filepath.Join(cut, filepath.Base(dir))); err != nil {
+			return err
+		}
+	}
+	s.logger.Error("THE COMMIT LOG IS GONE: there is no file in it, so consume queues and index belong to nothing and were moved away; "+
+		"if it lies elsewhere, stop the broker and set storePathCommitLog", "log", s.cfg.StorePathCommitLog, "kept", cut)
+	return errors.Join(s.fs.SyncDir(filepath.Dir(cut)), s.fs.SyncDir(s.cfg.StorePathRootDir))
+}
+
+// savedTail is a cut of an earlier start.
+type savedTail struct {
+	dir     string
+	created time.Time
+	bytes   int64
+}
+
+// savedTails lists the cuts, newest first.
+func (s *Store) savedTails() []savedTail {
+	entries, err := s.fs.ReadDir(s.path(truncatedDir))
+	if err != nil {
+		return nil // there are none
+	}
+	var all []savedTail
+	for _, e := range entries {
+		dir := s.path(filepath.Join(truncatedDir, e.Name()))
+		at, _, _ := strings.Cut(e.Name(), "-")
+		made, err := time.Parse("20060102T150405.000Z", at)
+		if err == nil && e.IsDir() {
+			all = append(all, savedTail{dir, made, treeSize(s.fs, dir)})
+		}
+	}
+	slices.Reverse(all)
+	return all
+}
+
+// deleteOldTails deletes cuts that are too many, too large, or, unless age is 0,
+// older than that.
+func (s *Store) deleteOldTails(age time.Duration) {
+	total := int64(0)
+	for i, c := range s.savedTails() {
+		total += c.bytes
+		old := age > 0 && time.Since(c.created) >= age
+		if !old && (i == 0 || i < maxTruncatedDirs && total <= maxTruncatedBytes) {
+			continue
+		}
+		if err := vfs.RemoveAll(s.fs, c.dir); err != nil {
+			s.logger.Warn("what was cut off the log once cannot be deleted", "dir", c.dir, "err", err)
+			continue
+		}
+		s.logger.Info("what was cut off the log once is deleted", "dir", c.dir, "bytes", c.bytes)
+	}
+}
+
+// treeSize is the length of all files below a folder.
+func treeSize(fsys vfs.FS, path string) int64 {
+	info, err := fsys.Stat(path)
+	if err != nil {
+		return 0
+	}
+	if !info.IsDir() {
+		return info.Size()
+	}
+	entries, err := fsys.ReadDir(path)
+	if err != nil {
+		return 0
+	}
+	n := int64(0)
+	for _, e := range entries {
+		n += treeSize(fsys, filepath.Join(path, e.Name()))
+	}
+	return n
+}
+
+// removeSegment takes a file out of the log for good, or into the cut.
+func (c *truncatedTail) removeSegment(f *segment) error {
+	fsys := c.s.fs
+	i := slices.IndexFunc(c.parts, func(p truncatedPart) bool { return p.file == f && p.movedTo != "" })
+	if i >= 0 {
+		to := c.parts[i].movedTo
+		err := fsys.Rename(f.path, to)
+		if err == nil {
+			return errors.Join(fsys.SyncDir(filepath.Dir(to)), fsys.SyncDir(filepath.Dir(f.path)))
+		}
+		if !errors.Is(err, syscall.EXDEV) {
+			return err
+		}
+		if err := writeSparseFile(fsys, to, f.data); err != nil {
+			return err
+		}
+	}
+	if err := fsys.Remove(f.path); err != nil {
+		return err
+	}
+	// Of several removals a crash may keep any; the log must not get a gap.
+	return fsys.SyncDir(filepath.Dir(f.path))
 }

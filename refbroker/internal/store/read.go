@@ -1,6 +1,14 @@
 package store
 
-import "sync/atomic"
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/protocol"
+)
 
 type getCounts struct{ found, miss, messages, bytes atomic.Int64 }
 
@@ -244,4 +252,203 @@ func (g *getter) isBatchFull(u unit) bool {
 		bytes, count = cfg.MaxTransferBytesOnMessageInMemory, cfg.MaxTransferCountOnMessageInMemory
 	}
 	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count || int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
+}
+
+// checkedRecord returns the record that a unit points to, or nil if there is none. Then unit
+// or record are damaged: that is logged, and the reader skips the message.
+//
+// Units have no checksum, so what one points to must be a record of that place, size
+// and queue. The body is checked if it may come from the disk. What was appended since
+// the store was opened, and is not too far from the end, is as this process wrote it.
+func (g *getter) checkedRecord(f *segment, u unit) []byte {
+	if f == nil || u.size <= 0 || u.end() > min(g.end, f.end()) {
+		g.logDamaged(f, u, "it points to nothing in the log")
+		return nil
+	}
+	b := f.data[u.phys-f.base : u.end()-f.base : u.end()-f.base]
+	switch {
+	case !isRecord(b, u):
+		g.logDamaged(f, u, "there is no such record")
+	case queueID(b) != g.cq.id && !strings.HasPrefix(g.cq.topic, protocol.PrefixLMQ):
+		g.logDamaged(f, u, "the record is one of another queue")
+	case g.mayBeFromDisk(u) && !isIntactRecordOf(b, g.cq.topic):
+		g.logDamaged(f, u, "the record does not match its checksum or its topic")
+	default:
+		return b
+	}
+	return nil
+}
+
+// mayBeFromDisk reports whether a record may have been read from the disk.
+func (g *getter) mayBeFromDisk(u unit) bool {
+	return u.phys < g.s.endAtOpen || g.end-u.phys > g.s.inMemoryBytes
+}
+
+// isIntactRecordOf reports whether a record can be decoded, its body matches its checksum, and it
+// belongs to a topic.
+func isIntactRecordOf(b []byte, topic string) bool {
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(b, &m); err != nil || len(m.Body) > 0 && !m.VerifyBody() {
+		return false
+	}
+	return m.Topic == topic || strings.HasPrefix(topic, protocol.PrefixLMQ)
+}
+
+func physicalOffset(b []byte) int64 {
+	return int64(binary.BigEndian.Uint64(b[protocol.OffPhysicalOffset:]))
+}
+
+func queueID(b []byte) int32 { return int32(binary.BigEndian.Uint32(b[protocol.OffQueueID:])) }
+
+// logDamaged says, once a second at most, that a message cannot be served.
+func (g *getter) logDamaged(f *segment, u unit, why string) {
+	s, cq := g.s, g.cq
+	s.unreadable.Add(1)
+	s.readErrorLog.Do(func() {
+		at := u.base
+		if cq.kind.batch {
+			at, _ = cq.locate(u.base) // only used in the log line
+		}
+		path, off := cq.filePosition(at)
+		where := "beyond the log"
+		if f != nil {
+			where = fmt.Sprintf("%s byte %d", f.path, u.phys-f.base)
+		}
+		s.logger.Error("A MESSAGE CANNOT BE READ: its consume queue unit or its record is damaged, so consumers skip it; "+
+			"stop the broker and run refbroker store verify on its store directory",
+			"because", why, "topic", cq.topic, "queue", cq.id, "offset", u.base, "unit", fmt.Sprintf("%s byte %d", path, off),
+			"record", where, "size", u.size, "unreadable", s.unreadable.Load())
+	})
+}
+
+// hasValidBody reports whether the body of a record matches its checksum.
+func hasValidBody(record []byte) bool {
+	var m protocol.Message
+	_, err := protocol.DecodeMessage(record, &m)
+	return err == nil && (len(m.Body) == 0 || m.VerifyBody())
+}
+
+// recordAt returns the record at the start of b, or nil if there is none, or one that
+// belongs elsewhere than at phys.
+func recordAt(b []byte, phys int64) []byte {
+	size, err := protocol.RecordSize(b)
+	if err != nil || physicalOffset(b) != phys {
+		return nil
+	}
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(b, &m); err != nil {
+		return nil
+	}
+	return b[:size]
+}
+
+// isRecord reports whether the bytes that a unit points to are those of a record
+// of that place and size.
+func isRecord(b []byte, u unit) bool {
+	size, err := protocol.RecordSize(b)
+	if err != nil || size != int(u.size) || physicalOffset(b) != u.phys {
+		return false
+	}
+	magic := binary.BigEndian.Uint32(b[protocol.OffMagic:])
+	return magic == protocol.MagicV1 || magic == protocol.MagicV2
+}
+
+// startsRecord reports whether the log goes on with b at an offset.
+func startsRecord(b []byte, at int64) bool {
+	return isEndOfFile(b) || recordAt(b, at) != nil
+}
+
+// residentTail is how much of the end of the log is in memory for sure.
+const residentTail = 64 << 20
+
+// prefetch has the disk read what may be there only, before it is touched. The page faults
+// of a touch would do it too, but they stop the thread and not just this goroutine:
+// others would have to wait, and at the next garbage collection all of them.
+func (s *Store) prefetch(f *segment, from, to int64) {
+	if from >= s.endAtOpen && s.log.writeOffset.Load()-from <= residentTail {
+		return
+	}
+	if to = min(to, f.end()); from < to {
+		f.mapping.Load(from-f.base, to-from)
+	}
+}
+
+// readAhead is how much is touched at once where records are read in a row.
+const readAhead = 64 << 10
+
+// touchRecord touches the record of a unit, and some of those after it.
+func (g *getter) touchRecord(f *segment, u unit) error {
+	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
+		return nil
+	}
+	to := min(max(u.end(), u.phys+readAhead/4), g.end, f.end())
+	g.s.prefetch(f, u.phys, to)
+	if err := f.touch(u.phys, to); err != nil {
+		if to == u.end() {
+			return err
+		}
+		return f.touch(u.phys, u.end()) // it may be a later one that cannot be read
+	}
+	g.touchedFrom, g.touchedTo = u.phys, to
+	return nil
+}
+
+// handleReadError is the case of a record that the disk cannot read. Nothing is wrong with the
+// message, so the reader does not skip it: it asks again.
+func (g *getter) handleReadError(u unit, err error) {
+	if g.res.Messages == 0 {
+		g.res.Status = OffsetFoundNull
+	}
+	g.res.Next = u.base
+	g.s.unreadable.Add(1)
+	g.s.readErrorLog.Do(func() {
+		g.s.logger.Error("a message cannot be read, and its consumers have to wait; check the disk",
+			"topic", g.cq.topic, "queue", g.cq.id, "offset", u.base, "err", err)
+	})
+}
+
+// residencySample is what was in the page cache of a file of the log when it was last asked about.
+type residencySample struct {
+	at      time.Time
+	step    int64  // bytes from one place that was asked about to the next
+	evicted []bool // whether it was on disk only
+}
+
+// IsCold reports whether an offset of the log is likely to be on disk only. It is if it is farther
+// from the end than accessMessageInMemoryHotRatio says and, with coldDataScanEnable, was not in
+// the page cache a while ago. A while ago, because the system reads ahead: to a reader that goes
+// through old messages, the next ones would always seem to have been in memory.
+func (s *Store) IsCold(phys int64) bool {
+	cfg := s.settings()
+	if s.log.writeOffset.Load()-phys <= s.hotBytes {
+		return false
+	}
+	if !cfg.ColdDataScanEnable {
+		return true
+	}
+	f := s.log.find(phys)
+	if f == nil {
+		return false
+	}
+	defer f.release()
+	t := f.residency.Load()
+	if t == nil || time.Since(t.at) >= ms(cfg.TimerColdDataCheckIntervalMs) {
+		t = s.sampleResidency(f, int64(max(cfg.SampleSteps, 1))*4096)
+		f.residency.Store(t)
+	}
+	return t.evicted[(phys-f.base)/t.step]
+}
+
+// sampleResidency asks what of a file is in the page cache: some ten milliseconds for a file of 1 GiB.
+func (s *Store) sampleResidency(f *segment, step int64) *residencySample {
+	t := &residencySample{at: time.Now(), step: step, evicted: make([]bool, (f.size+step-1)/step)}
+	for i := range t.evicted {
+		in, err := f.mapping.Resident(int64(i) * step)
+		if err != nil {
+			s.logger.Warn("cannot ask what is in the page cache: the rest of the file counts as if it were", "file", f.path, "err", err)
+			break
+		}
+		t.evicted[i] = !in
+	}
+	return t
 }

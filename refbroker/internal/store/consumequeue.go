@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"rmqbench/refbroker/internal/compact"
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // queue is one queue of a topic: the next offset that the append side hands
@@ -413,4 +415,290 @@ func (q *queue) close() {
 	if q.ext != nil {
 		q.ext.close()
 	}
+}
+
+// expire is expireQueue for a caller that holds the lock.
+func (q *queue) expire(start int64) (int, error) {
+	if err := q.setMin(start); err != nil {
+		return 0, err
+	}
+	return q.removeBefore(start)
+}
+
+// removeBefore deletes the files, except the last one, whose last unit points to a
+// record before start, and the files of the extension that go with them.
+func (q *queue) removeBefore(start int64) (int, error) {
+	n := 0
+	for ; ; n++ {
+		first, end := q.bounds()
+		if end-first < 2*q.unitsPerFile() {
+			break
+		}
+		last, err := q.unit(first + q.unitsPerFile() - 1)
+		if err != nil {
+			return n, err
+		}
+		if last.phys >= start {
+			break
+		}
+		if err := q.removeFirst(); err != nil {
+			return n, err
+		}
+	}
+	if q.ext == nil {
+		return n, nil
+	}
+	first, found, err := q.search(func(u unit) bool { return !u.blank() && u.phys >= start })
+	if err != nil || !found {
+		return n, err
+	}
+	u, err := q.unit(first)
+	if err != nil {
+		return n, err
+	}
+	return n, q.ext.expire(u.tags)
+}
+
+func (q *queue) bytes() int64 {
+	n := q.unitFiles.bytes()
+	if q.ext != nil {
+		n += q.ext.bytes()
+	}
+	return n
+}
+
+// queueDamage is a place of a queue's files that cannot be right. Its units from
+// there on are made again from the log, as far as the log still has the records.
+type queueDamage struct {
+	at     int64 // unit
+	oldEnd int64 // after the last unit that was there
+}
+
+// findEnd returns the end of the queue, which is after its last unit.
+//
+// After a clean stop that is where the zeros begin, which bisection finds; if
+// something follows that place, or the unit before it does not point to its record,
+// the files are checked as after a crash. Then the units must be valid, ascending and
+// within the log, and the last one must point to a record. The queue ends before the
+// first unit that is not so, and what follows is damage.
+func (q *queue) findEnd(from int64, clean bool) (int64, error) {
+	if clean {
+		if n, ok, err := q.findCleanEnd(from); err != nil || ok {
+			return n, err
+		}
+	}
+	q.maxPhys = 0
+	end, err := q.scan(from)
+	if err != nil {
+		return 0, err
+	}
+	was, err := q.usedEnd(end)
+	if err != nil {
+		return 0, err
+	}
+	if end, err = q.trimDangling(end); err != nil {
+		return 0, err
+	}
+	if was > end {
+		q.damage = &queueDamage{end, was}
+		return end, nil // repairQueues truncates
+	}
+	return end, q.unitFiles.truncate(end)
+}
+
+// trimDangling goes back from end to the last unit that points to its record. It returns
+// the end of the queue after that unit, and sets maxPhys.
+func (q *queue) trimDangling(end int64) (int64, error) {
+	q.maxPhys = 0
+	for first := q.firstUnit(); end > first; end-- {
+		last, err := q.unit(end - 1)
+		if err != nil {
+			return 0, err
+		}
+		if q.log.hasRecord(last) {
+			q.maxPhys = last.endOrZero()
+			break
+		}
+	}
+	return end, nil
+}
+
+// maxCheckedUnits is the most units that are checked one by one after a clean stop;
+// damage in a longer queue is found when it is read, or by store verify.
+const maxCheckedUnits = 1024
+
+// findCleanEnd finds the end after a clean stop. ok reports whether it can be
+// believed.
+func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
+	_, limit := q.bounds()
+	n, err = q.bisect(from, limit, func(u unit) bool { return !u.valid() })
+	if err != nil {
+		return 0, false, err
+	}
+	if was, err := q.usedEnd(n); err != nil || was > n {
+		return 0, false, err
+	}
+	if n-from <= maxCheckedUnits {
+		if end, err := q.scan(from); err != nil || end != n {
+			return 0, false, err
+		}
+	}
+	q.synced.Store(n)
+	if limit-n > q.unitsPerFile() {
+		err = q.unitFiles.truncate(n)
+	}
+	if err != nil || n == from {
+		return n, true, err
+	}
+	last, err := q.unit(n - 1)
+	q.maxPhys = last.endOrZero()
+	return n, q.log.hasRecord(last), err
+}
+
+// usedEnd returns the unit after the last byte, from unit n on, that is not zero; n
+// if all are zero.
+func (q *queue) usedEnd(n int64) (int64, error) {
+	_, limit := q.bounds()
+	used := n
+	for at := n * q.unitSize; at < limit*q.unitSize; at = (at/q.fileSize + 1) * q.fileSize {
+		f, err := q.rlockFile(at, false)
+		if f == nil {
+			return used, err
+		}
+		last, err := lastUsed(f.file, at-f.base, q.fileSize)
+		q.mu.RUnlock()
+		if err != nil {
+			return 0, err
+		}
+		if last >= 0 {
+			used = (f.base+last)/q.unitSize + 1
+		}
+	}
+	return used, nil
+}
+
+// lastUsed returns the last byte of a file from at on that is not zero, -1 if all are.
+func lastUsed(f vfs.File, at, size int64) (int64, error) {
+	last := int64(-1)
+	buf := make([]byte, 4<<10)
+	for at = vfs.NextData(f, at, size); at < size; at = vfs.NextData(f, at, size) {
+		b := buf[:min(int64(len(buf))-at%int64(len(buf)), size-at)]
+		if err := vfs.ReadFull(f, b, at); err != nil {
+			return 0, err
+		}
+		if n := len(bytes.TrimRight(b, "\x00")); n > 0 {
+			last = at + int64(n) - 1
+		}
+		at += int64(len(b))
+	}
+	return last, nil
+}
+
+// isOrdered reports whether a unit can follow one that ends at a physical offset.
+func (q *queue) isOrdered(u unit, before int64) bool {
+	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
+}
+
+// damageAttrs says where a queue is damaged.
+func (q *queue) damageAttrs() []any {
+	path, off := q.filePosition(q.damage.at)
+	return []any{"file", path, "offset", off,
+		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.oldEnd - q.damage.at}
+}
+
+// restoreEnd gives a damaged queue without records in the log its old end back, so that no
+// offset is used again. A log that still has its beginning knows all offsets: there
+// the records were lost with the power.
+func (q *queue) restoreEnd() error {
+	if q.damage == nil || q.log.minOffset() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.oldEnd >= maxQueueOffset {
+		return nil
+	}
+	return q.startAt(q.damage.oldEnd)
+}
+
+// backToExpired goes back from unit n to the last unit whose record has expired, and
+// returns the one after it: a search that met a damaged unit may have gone too far.
+func (q *queue) backToExpired(n, logMin int64) (int64, error) {
+	for first := q.firstUnit(); n > first; n-- {
+		u, err := q.unit(n - 1)
+		if err != nil || u.blank() || u.phys >= 0 && u.phys < logMin {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// offsetByTime searches a batch queue by store time in ms as Java does: only in
+// the last file whose first unit is not newer, or in the first file; of the
+// messages of one record the first one stands for all. A time that is not before
+// the last unit of that file finds that unit.
+func (q *queue) offsetByTime(ms int64, upper bool) int64 {
+	base, err := q.baseByTime(ms, upper)
+	if err != nil {
+		base = -1
+	}
+	return min(max(base, q.min.Load()), q.max.Load())
+}
+
+// baseByTime returns -1 if nothing is found.
+func (q *queue) baseByTime(ms int64, upper bool) (int64, error) {
+	from, to, err := q.fileByTime(ms)
+	if err != nil || from >= to {
+		return -1, err
+	}
+	last, err := q.unit(to - 1)
+	if err != nil || ms >= last.time {
+		return last.base, err
+	}
+	n, err := q.searchTime(from, to-1, ms, upper)
+	if err != nil || n < 0 {
+		return -1, err
+	}
+	u, err := q.unit(n)
+	return u.base, err
+}
+
+// fileByTime returns the units of the file to search.
+func (q *queue) fileByTime(ms int64) (from, to int64, err error) {
+	first, end, per := q.firstUnit(), q.end.Load(), q.unitsPerFile()
+	files := int((end - first + per - 1) / per)
+	k := sort.Search(files, func(i int) bool {
+		if err != nil {
+			return true
+		}
+		var u unit
+		u, err = q.unit(first + int64(i)*per)
+		return u.time > ms
+	})
+	from = first + int64(max(k-1, 0))*per
+	return from, min(from+per, end), err
+}
+
+// searchTime is Java's binarySearchRight over units left to right: the first
+// one that is not older, which with upper is not always the first, or -1.
+func (q *queue) searchTime(left, right, ms int64, upper bool) (int64, error) {
+	for left <= right {
+		mid := (left + right) / 2
+		u, err := q.unit(mid)
+		if err != nil {
+			return -1, err
+		}
+		switch newer := u.time >= ms; {
+		case (mid == right || mid == left) && newer:
+			return mid, nil
+		case mid == right:
+			return -1, nil
+		case mid == left:
+			left = mid + 1
+		case upper && u.time <= ms:
+			left = mid
+		case upper:
+			right = mid - 1
+		case newer:
+			right = mid
+		default:
+			left = mid + 1
+		}
+	}
+	return -1, nil
 }

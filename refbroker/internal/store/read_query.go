@@ -263,27 +263,6 @@ func (s *Store) lookup(phys, end int64, found func(record []byte) error) error {
 // errBadChecksum says that what lies at an offset was a message once.
 var errBadChecksum = fmt.Errorf("%w: the record there does not match its checksum", ErrNotFound)
 
-// hasValidBody reports whether the body of a record matches its checksum.
-func hasValidBody(record []byte) bool {
-	var m protocol.Message
-	_, err := protocol.DecodeMessage(record, &m)
-	return err == nil && (len(m.Body) == 0 || m.VerifyBody())
-}
-
-// recordAt returns the record at the start of b, or nil if there is none, or one that
-// belongs elsewhere than at phys.
-func recordAt(b []byte, phys int64) []byte {
-	size, err := protocol.RecordSize(b)
-	if err != nil || physicalOffset(b) != phys {
-		return nil
-	}
-	var m protocol.Message
-	if _, err := protocol.DecodeMessage(b, &m); err != nil {
-		return nil
-	}
-	return b[:size]
-}
-
 // QueryKeys calls f for up to most messages with a key, or a unique key, that
 // were stored from begin to end (ms), in the order of the log. Unlike Java, it leaves out
 // messages whose topic and key only have the same hash. It returns store time and offset of the

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,8 +11,113 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"rmqbench/refbroker/internal/vfs"
 )
+
+// A simple consume queue is a sequence of units of 20 bytes (Java's
+// ConsumeQueue; big-endian):
+//
+//	offset  bytes  field
+//	     0      8  physical offset of the record
+//	     8      4  size of the record; 0 after the last unit
+//	    12      8  tags code: hash of the tag; or the delivery time in ms of a
+//	               message in SCHEDULE_TOPIC_XXXX; or the address of an
+//	               extension unit, see extension
+//
+// Units before the first message of a queue that does not start at 0 are
+// (0, 0x7FFFFFFF, 0) as far as they share its file.
+const cqUnitSize = 20
+
+// A batch consume queue, for topics with queue.type=BatchCQ, is a sequence of
+// units of 46 bytes (Java's BatchConsumeQueue; big-endian):
+//
+//	offset  bytes  field
+//	     0      8  physical offset of the record
+//	     8      4  size of the record; 0 after the last unit
+//	    12      8  tags code
+//	    20      8  store time, ms
+//	    28      8  queue offset of the first message in the record
+//	    36      2  number of messages in the record
+//	    38      4  -1, an offset that compaction uses
+//	    42      4  0
+const bcqUnitSize = 46
+
+// unit is one unit of a queue of either kind.
+type unit struct {
+	phys  int64
+	size  int32
+	count int32 // messages
+	tags  int64
+	time  int64 // store time, ms; 0 in a simple queue, which does not have it
+	base  int64 // queue offset of the first message
+}
+
+var blankUnit = unit{size: math.MaxInt32, count: 1}
+
+func (u unit) end() int64        { return u.phys + int64(u.size) }
+func (u unit) valid() bool       { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
+func (u unit) blank() bool       { return u.phys == 0 && u.size == math.MaxInt32 }
+func (u unit) nextOffset() int64 { return u.base + int64(u.count) } // offset after the last message
+
+// endOrZero is the end of the unit's record, 0 for a blank unit.
+func (u unit) endOrZero() int64 {
+	if u.blank() {
+		return 0
+	}
+	return u.end()
+}
+
+// queueKind is what simple and batch queues differ in.
+type queueKind struct {
+	name    string // as in the attribute queue.type
+	dirName string
+	size    int64 // of a unit
+	batch   bool
+	encode  func([]byte, unit) []byte
+	decode  func(b []byte, n int64) unit // of unit n
+}
+
+var (
+	simpleQueue = &queueKind{name: "SimpleCQ", dirName: "consumequeue", size: cqUnitSize, encode: appendUnit, decode: unitAt}
+	batchQueue  = &queueKind{
+		name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true, encode: appendBatchUnit, decode: batchUnitAt,
+	}
+)
+
+func appendUnit(b []byte, u unit) []byte {
+	b = binary.BigEndian.AppendUint64(b, uint64(u.phys))
+	b = binary.BigEndian.AppendUint32(b, uint32(u.size))
+	return binary.BigEndian.AppendUint64(b, uint64(u.tags))
+}
+
+func unitAt(b []byte, n int64) unit {
+	return unit{
+		phys:  int64(binary.BigEndian.Uint64(b)),
+		size:  int32(binary.BigEndian.Uint32(b[8:])),
+		tags:  int64(binary.BigEndian.Uint64(b[12:])),
+		count: 1,
+		base:  n,
+	}
+}
+
+func appendBatchUnit(b []byte, u unit) []byte {
+	b = appendUnit(b, u)
+	b = binary.BigEndian.AppendUint64(b, uint64(u.time))
+	b = binary.BigEndian.AppendUint64(b, uint64(u.base))
+	b = binary.BigEndian.AppendUint16(b, uint16(u.count))
+	b = binary.BigEndian.AppendUint32(b, math.MaxUint32)
+	return binary.BigEndian.AppendUint32(b, 0)
+}
+
+func batchUnitAt(b []byte, n int64) unit {
+	u := unitAt(b, n)
+	u.time = int64(binary.BigEndian.Uint64(b[20:]))
+	u.base = int64(binary.BigEndian.Uint64(b[28:]))
+	u.count = int32(int16(binary.BigEndian.Uint16(b[36:])))
+	return u
+}
 
 // unitFiles is a sequence of files of one size that hold units of one size:
 // unit n is at byte n·unitSize of the sequence. Files come when units are
@@ -415,4 +521,75 @@ func (u *unitFiles) close() {
 	for _, f := range u.files {
 		f.close()
 	}
+}
+
+// openFiles bounds how many files of queues are open at once, so that thousands
+// of queues do not use up the process's descriptors. When there is no room the
+// files are gone through in turn, and the first one that was not used since the
+// last time round is closed (the clock algorithm).
+//
+// A sequence's lock is held while it enters or leaves, so that a file can be
+// closed here only if its sequence's lock is free; if none is, there is one open
+// file more for a while.
+type openFiles struct {
+	limit int
+
+	mu    sync.Mutex
+	files []*cqFile
+	hand  int
+}
+
+// minOpenFiles is how many files may be open however few the process may have.
+const minOpenFiles = 16
+
+// newOpenFiles takes half of what the process may open; the rest is for the
+// connections of clients.
+func newOpenFiles() *openFiles {
+	limit := 512
+	var r unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &r); err == nil {
+		limit = int(min(r.Cur/2, 1<<20))
+	}
+	return &openFiles{limit: max(limit, minOpenFiles)}
+}
+
+// evictIfFull closes a file if as many are open as may be.
+func (o *openFiles) evictIfFull() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for range 2 * len(o.files) {
+		if len(o.files) < o.limit {
+			return
+		}
+		o.hand = (o.hand + 1) % len(o.files)
+		f := o.files[o.hand]
+		if f.used.Swap(false) || !f.owner.mu.TryLock() {
+			continue
+		}
+		f.file.Close()
+		f.file = nil
+		o.removeLocked(f)
+		f.owner.mu.Unlock()
+	}
+}
+
+func (o *openFiles) add(f *cqFile) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f.used.Store(true)
+	f.slot = len(o.files)
+	o.files = append(o.files, f)
+}
+
+func (o *openFiles) remove(f *cqFile) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.removeLocked(f)
+}
+
+func (o *openFiles) removeLocked(f *cqFile) {
+	last := o.files[len(o.files)-1]
+	o.files[f.slot], last.slot = last, f.slot
+	o.files[len(o.files)-1] = nil
+	o.files = o.files[:len(o.files)-1]
 }

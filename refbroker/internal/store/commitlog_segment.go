@@ -1,0 +1,311 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"rmqbench/refbroker/internal/store/index"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// segment is one file of the commit log, mapped for reading in its full size.
+//
+// The log holds one reference, every reader of the mapping another one; the
+// last to let go unmaps and closes. A file that was deleted therefore stays
+// readable for whoever still sends it to a consumer.
+type segment struct {
+	base, size     int64
+	path           string
+	file           vfs.File
+	mapping        vfs.Mapping
+	data           []byte
+	refs           atomic.Int32
+	dirSynced      atomic.Bool // its directory entry is durable
+	preallocatedTo int64       // blocks were written ahead up to here; only the writer uses it, see ahead.go
+	residency      atomic.Pointer[residencySample]
+}
+
+// fileName is the name of a file by the offset of its first byte.
+func fileName(base int64) string { return fmt.Sprintf("%020d", base) }
+
+// openSegment maps a file of the log, which is created in full size, as a hole,
+// if it is missing.
+func openSegment(fsys vfs.FS, dir string, base, size int64) (*segment, error) {
+	path := filepath.Join(dir, fileName(base))
+	file, err := fsys.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	f := &segment{base: base, size: size, path: path, file: file}
+	if err := f.init(); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+func (f *segment) init() error {
+	have, err := f.file.Size()
+	if err != nil {
+		return err
+	}
+	if have == 0 {
+		err = f.file.Truncate(f.size)
+	} else if have != f.size {
+		err = fmt.Errorf("%s has %d bytes, mappedFileSizeCommitLog wants %d", f.path, have, f.size)
+	}
+	if err != nil {
+		return err
+	}
+	if f.mapping, err = f.file.Map(f.size); err != nil {
+		return err
+	}
+	f.data = f.mapping.Bytes()
+	f.refs.Store(1)
+	return nil
+}
+
+func (f *segment) end() int64 { return f.base + f.size }
+
+// acquire takes a reference, unless the last one is gone.
+func (f *segment) acquire() bool {
+	for {
+		n := f.refs.Load()
+		if n <= 0 {
+			return false
+		}
+		if f.refs.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+}
+
+func (f *segment) release() {
+	if f.refs.Add(-1) == 0 {
+		// Nothing was written through either: there is nothing to lose.
+		_ = f.mapping.Unmap()
+		_ = f.file.Close()
+	}
+}
+
+// StoredAt reports whether the record at an offset has this store time. If the record
+// has expired it says yes.
+func (l *commitLog) StoredAt(phys, time int64) bool {
+	if phys < l.minOffset() {
+		return true
+	}
+	t, ok := l.StoreTimeAt(phys)
+	return ok && t == time
+}
+
+// HasKey reports whether the record at an offset has a key with this hash. If the
+// record has expired it says yes.
+func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
+	if phys < l.minOffset() {
+		return true
+	}
+	l.view(phys, 1<<62, func(b []byte) {
+		var m protocol.Message
+		if err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(b, &m); return err }); err != nil {
+			return
+		}
+		var p dispatchProps
+		p.parse(m.Properties)
+		prefix := protocol.JavaHash(m.Topic + "#")
+		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" && index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
+		for key := range strings.SplitSeq(p.keys, " ") {
+			has = has || key != "" && index.KeyHash(prefix, key) == hash
+		}
+	})
+	return has
+}
+
+// StoreTimeAt returns the store time of the record at an offset.
+func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
+	f := l.find(phys)
+	if f == nil {
+		return 0, false
+	}
+	defer f.release()
+	return f.storeTimeAt(phys)
+}
+
+// storeTimeAt is that of the log, for an offset in this file.
+func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
+	var m protocol.Message
+	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
+	return m.StoreTimestamp, err == nil
+}
+
+// touch makes sure that the log from one offset to another, as far as it is in
+// this file, can be read through the mapping: see vfs about reads that fail.
+func (f *segment) touch(from, to int64) error {
+	from, to = max(from, f.base), min(to, f.end())
+	if from >= to {
+		return nil
+	}
+	if err := vfs.Touch(f.path, f.data[from-f.base:to-f.base], from-f.base); err != nil {
+		return fmt.Errorf("read commit log: %w", err)
+	}
+	return nil
+}
+
+// touchRecord touches the record at an offset, as far as it lies before limit.
+func (f *segment) touchRecord(at, limit int64) error {
+	limit = min(limit, f.end())
+	if at+4 > limit {
+		return nil
+	}
+	if err := f.touch(at, at+4); err != nil {
+		return err
+	}
+	size := int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
+	return f.touch(at, min(at+size, limit))
+}
+
+// pathSplitter separates the paths of storePathCommitLog.
+const pathSplitter = ","
+
+// logPaths are the folders of the commit log (Java's MultiPathMappedFileQueue).
+// A new file goes to the path whose place in their sorted list is the file's
+// number modulo their count. Paths whose partition is nearly full are left out,
+// unless all are.
+type logPaths struct {
+	write []string // that files may be made in, sorted
+	read  []string // that files are only read from and deleted
+	full  atomic.Pointer[[]string]
+}
+
+// newLogPaths reads storePathCommitLog and readOnlyCommitLogStorePaths.
+func newLogPaths(cfg *Config) *logPaths {
+	p := &logPaths{read: splitPaths(cfg.ReadOnlyCommitLogStorePaths)}
+	for _, path := range splitPaths(cfg.StorePathCommitLog) {
+		if !slices.Contains(p.read, path) && !slices.Contains(p.write, path) {
+			p.write = append(p.write, path)
+		}
+	}
+	slices.Sort(p.write)
+	p.full.Store(new([]string))
+	return p
+}
+
+func splitPaths(list string) []string {
+	var paths []string
+	for path := range strings.SplitSeq(list, pathSplitter) {
+		if path = protocol.Trim(path); path != "" {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// all returns every folder that may hold files.
+func (p *logPaths) all() []string { return slices.Concat(p.write, p.read) }
+
+// dir returns the folder of a new file.
+func (p *logPaths) dir(base, fileSize int64) string {
+	choice := p.write
+	if full := *p.full.Load(); len(full) > 0 {
+		rest := slices.DeleteFunc(slices.Clone(choice), func(path string) bool { return slices.Contains(full, path) })
+		if len(rest) > 0 {
+			choice = rest
+		}
+	}
+	return choice[base/fileSize%int64(len(choice))]
+}
+
+// foundFile is a file of a sequence, named by the offset of its first byte.
+type foundFile struct {
+	base  int64
+	path  string
+	empty bool // though another one follows
+}
+
+// findFiles returns the files of a sequence that lies in dirs, by their
+// offsets. A last file of length 0, which a crash leaves, is deleted; what to do about
+// one before it the caller knows. Another length than size and a name that is no
+// offset are errors, as for Java. key is the setting of the size.
+func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile, error) {
+	var files []foundFile
+	for _, dir := range dirs {
+		entries, err := fsys.ReadDir(dir)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			if !e.IsDir() {
+				files = append(files, foundFile{path: filepath.Join(dir, e.Name())})
+			}
+		}
+	}
+	slices.SortFunc(files, func(a, b foundFile) int { return cmp.Compare(filepath.Base(a.path), filepath.Base(b.path)) })
+	for i := range files {
+		gone, err := files[i].check(fsys, size, key, i == len(files)-1)
+		if err != nil {
+			return nil, err
+		}
+		if gone {
+			return files[:i], nil
+		}
+		if i > 0 && files[i].base == files[i-1].base {
+			return nil, vfs.Repairablef("%s is a duplicate of %s; move away the one that does not belong to this store",
+				files[i].path, files[i-1].path)
+		}
+	}
+	return files, nil
+}
+
+// check reads the offset from the name and checks the length; an empty last file is
+// deleted.
+func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone bool, err error) {
+	info, err := fsys.Stat(f.path)
+	if err != nil {
+		return false, err
+	}
+	if info.Size() == 0 && last {
+		return true, fsys.Remove(f.path)
+	}
+	name := filepath.Base(f.path)
+	if f.base, err = strconv.ParseInt(name, 10, 64); err != nil || f.base < 0 {
+		return false, vfs.Repairablef("%s does not belong here: files in this directory are named by their 20-digit offset; "+
+			"move it away", f.path)
+	}
+	if f.empty = info.Size() == 0; !f.empty && info.Size() != size {
+		return false, f.sizeError(info.Size(), size, key)
+	}
+	return false, nil
+}
+
+func (f *foundFile) sizeError(has, size int64, key string) error {
+	return vfs.Repairablef("%s has %d bytes, but %s is %d; set %[3]s to the size that the files were created with, "+
+		"or move the file away if it does not belong to this store", f.path, has, key, size)
+}
+
+// fileSizeKeys are the settings of the file sizes below a folder of queues.
+var fileSizeKeys = map[string]string{
+	"consumequeue": "mappedFileSizeConsumeQueue", "consumequeue_ext": "mappedFileSizeConsumeQueueExt",
+	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
+}
+
+// listFiles is findFiles for the folder of one queue.
+func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
+	return findFiles(fsys, size, fileSizeKeys[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
+}
+
+// gapError says that a sequence has a gap.
+func gapError(before, after foundFile, size int64) error {
+	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, or move away the files on one side of the gap",
+		filepath.Join(filepath.Dir(before.path), fileName(before.base+size)), fileName(before.base), fileName(after.base))
+}
