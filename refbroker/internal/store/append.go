@@ -13,19 +13,17 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// maxRetryTopic is the longest name, in bytes, of a group's retry topic or dead
-// letter queue.
+// maxRetryTopic is the maximum length of a retry or dead-letter topic's name, in bytes.
 const maxRetryTopic = 255
 
-// recordSlack is how much longer than the largest body a record may be.
+// recordSlack is how much a record may exceed maxMessageSize.
 const recordSlack = 64 << 10
 
-// buffers holds the buffers that records are encoded into.
+// buffers pools the buffers that records are encoded into.
 var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, 0, 4<<10)} }}
 
 type buffer struct{ b []byte }
 
-// maxPooledBuffer is the largest buffer that is kept for the next append.
 const maxPooledBuffer = 256 << 10
 
 func (b *buffer) free() {
@@ -34,19 +32,17 @@ func (b *buffer) free() {
 	}
 }
 
-// Append writes m to the log; queue offset, physical offset, store time and
-// size are filled in, the store host if it is missing. It returns at once. With
-// SYNC_FLUSH and WAIT not "false" the result is Pending: the message counts as
-// stored only when Await says so.
+// Append writes m to the page cache and fills in its queue offset, physical offset, store time, size and, if
+// missing, store host. It does not wait for the disk: with SYNC_FLUSH, unless the property WAIT is "false", the
+// result is Pending and must not be acknowledged before AwaitFlush completes.
 func (s *Store) Append(m *protocol.Message) PutResult {
 	res := s.BeginAppend(m)
 	s.FinishAppend(&res)
 	return res
 }
 
-// BeginAppend is the first half of Append: it gives m its place in the log. The caller may
-// use m again at once, but must call Settle before it acknowledges the message. What
-// it stages in between is written together.
+// BeginAppend is the first half of Append: it assigns m its offsets. The caller may reuse m at once, but must
+// call FinishAppend before acknowledging it. Appends that are begun in between share one write.
 func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 	s.removePropCRC(m)
 	status := s.validate(m)
@@ -75,8 +71,8 @@ func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 	return res
 }
 
-// BeginAppendBatch is Stage for messages of one queue. They are written next to each other: all
-// of them, in one file, or none.
+// BeginAppendBatch is BeginAppend for several messages of one queue. They are written contiguously to one file,
+// all or none.
 func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 	if len(ms) == 0 {
 		return s.reject(MessageIllegal)
@@ -131,9 +127,8 @@ func (s *Store) reject(status Status) PutResult {
 	return PutResult{Status: status}
 }
 
-// validate applies Java's rules, in its order. A body is checked only once. A message that comes from
-// the log, as its StoreSize tells, was delayed, say, and would be lost if maxMessageSize was lowered
-// meanwhile.
+// validate applies Java's checks in Java's order. A message that was read from the log (StoreSize is set), such
+// as a delayed one, skips the body check: it would be lost if maxMessageSize had been lowered meanwhile.
 func (s *Store) validate(m *protocol.Message) Status {
 	limit := protocol.MaxTopicName
 	if strings.HasPrefix(m.Topic, protocol.PrefixRetry) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
@@ -154,18 +149,17 @@ func (s *Store) validate(m *protocol.Message) Status {
 	return PutOK
 }
 
-// IsPageCacheBusy reports whether an append has held the lock for longer than
-// osPageCacheBusyTimeOutMills: the disk cannot keep up.
+// IsPageCacheBusy reports whether the current write has taken longer than osPageCacheBusyTimeOutMills, which
+// means that the disk cannot keep up.
 func (s *Store) IsPageCacheBusy() bool {
 	since := s.log.writeStartedAt.Load()
 	return since != 0 && nowMillis()-since > s.settings().OSPageCacheBusyTimeOutMills
 }
 
-// nowMillis is the clock of records: ms since 1970.
 func nowMillis() int64 { return time.Now().UnixMilli() }
 
-// encode appends the record of m to buf. With whole false the record is still to be
-// completed, and gets its checksum then.
+// encode appends the record of m to buf. If whole is false, properties are still to be added, and the checksum
+// is set then.
 func (s *Store) encode(buf *buffer, m *protocol.Message, whole bool) {
 	if !m.StoreHost.IsValid() {
 		m.StoreHost = s.host
@@ -177,7 +171,7 @@ func (s *Store) encode(buf *buffer, m *protocol.Message, whole bool) {
 	buf.b = protocol.AppendMessage(buf.b, m)
 }
 
-// propCRCSize is how many bytes are stored after the properties of m.
+// propCRCSize returns the number of bytes that the checksum property adds to m.
 func (s *Store) propCRCSize(m *protocol.Message) int {
 	if s.needsPropCRC(m) {
 		return protocol.MessageCRCRoom(m.Properties)
@@ -185,10 +179,9 @@ func (s *Store) propCRCSize(m *protocol.Message) int {
 	return 0
 }
 
-// needsPropCRC reports whether a record gets the checksum property: every record with
-// enabledAppendPropCRC, otherwise those with a zero byte in topic or properties.
-// Recovery would take such a zero for a page that never reached the disk, and the
-// checksum of the body does not cover it.
+// needsPropCRC reports whether a record gets the checksum property: always with enabledAppendPropCRC, otherwise
+// if its topic or properties contain a zero byte. The body CRC does not cover those, so recovery would mistake
+// the zero for a page that never reached the disk.
 func (s *Store) needsPropCRC(m *protocol.Message) bool {
 	return s.cfg.EnabledAppendPropCRC || hasZeros(m)
 }
@@ -197,15 +190,14 @@ func hasZeros(m *protocol.Message) bool {
 	return strings.IndexByte(m.Properties, 0) >= 0 || strings.IndexByte(m.Topic, 0) >= 0
 }
 
-// removePropCRC removes the checksum property that a message brings from another
-// record.
+// removePropCRC removes a checksum property that m inherited from another record.
 func (s *Store) removePropCRC(m *protocol.Message) {
 	if s.needsPropCRC(m) && strings.Contains(m.Properties, protocol.PropCRC32) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropCRC32)
 	}
 }
 
-// stageRecords gives encoded records their place in the log and in the queue of m.
+// stageRecords assigns encoded records their offsets in the log and in the queue of m.
 func (s *Store) stageRecords(e encodedRecords, m *protocol.Message, res *PutResult) {
 	kind := m.SysFlag & protocol.SysFlagTransaction
 	plain := kind == 0 || kind == protocol.SysFlagCommit
@@ -228,9 +220,8 @@ func (s *Store) stageRecords(e encodedRecords, m *protocol.Message, res *PutResu
 	}
 }
 
-// FinishAppend ends an append that Stage or BeginAppendBatch began: it returns when the
-// records are in the log, or could not be written. With SYNC_FLUSH and WAIT not
-// "false" res is Pending: it counts as stored only when Await says so.
+// FinishAppend completes BeginAppend or BeginAppendBatch. It returns when the records are in the log, or sets
+// the failure in res. If res is still Pending, the caller must wait with AwaitFlush.
 func (s *Store) FinishAppend(res *PutResult) {
 	if !res.Pending {
 		return
@@ -238,7 +229,7 @@ func (s *Store) FinishAppend(res *PutResult) {
 	g := res.batch
 	res.batch, res.Pending = nil, res.needsFlush
 	if g == nil {
-		return // in memory: that is enough with transientStorePoolEnable
+		return // with transientStorePoolEnable, being in memory is enough
 	}
 	if err := s.log.awaitBatch(g); err != nil {
 		s.logAppendError(err, "bytes", res.Size)
@@ -246,12 +237,11 @@ func (s *Store) FinishAppend(res *PutResult) {
 	}
 }
 
-// logAppendError logs a failed append, once a second: a full disk fails all of them.
+// logAppendError logs at most once a second, because a full disk fails every append.
 func (s *Store) logAppendError(err error, about ...any) {
 	s.appendErrorLog.Do(func() { s.logger.Error("append failed", append(about, "err", err)...) })
 }
 
-// statusForError is the status of an append that could not be written.
 func statusForError(err error) Status {
 	var noFile createFileError
 	switch {
@@ -263,9 +253,8 @@ func statusForError(err error) Status {
 	return UnknownError
 }
 
-// AwaitFlush calls w.Stored once, from any goroutine: with PutOK when the log is on disk
-// up to end, with FlushDiskTimeout after syncFlushTimeout or when a flush failed.
-// With ASYNC_FLUSH it is PutOK at once.
+// AwaitFlush calls w.Stored once, from any goroutine: with PutOK when the log is durable up to end, or with
+// FlushDiskTimeout after syncFlushTimeout or a failed flush. With ASYNC_FLUSH it reports PutOK at once.
 func (s *Store) AwaitFlush(end int64, w Waiter) {
 	if !s.syncMode {
 		w.Stored(PutOK)
@@ -274,35 +263,32 @@ func (s *Store) AwaitFlush(end int64, w Waiter) {
 	s.flusher.await(end, w)
 }
 
-// offsetProps are properties that contain queue offsets of the record, and so can be
-// written only under the append lock: INNER_BASE, the queue offset of the first
-// message of an inner batch, and INNER_MULTI_QUEUE_OFFSET, the offsets in the queues
-// that INNER_MULTI_DISPATCH names. They are the last properties of the record.
+// offsetProps are the properties that contain the record's queue offsets, and can therefore be written only
+// under the append lock: INNER_BASE, the first offset of an inner batch, and INNER_MULTI_QUEUE_OFFSET, the
+// offsets in the queues named by INNER_MULTI_DISPATCH. They go at the end of the record's properties.
 type offsetProps struct {
 	inner      bool
-	count      int      // messages that the record stands for
-	names      []string // of INNER_MULTI_DISPATCH, nil for none
-	queues     []*queue // one for each name, nil where that is no light queue
-	lengthAt   int      // where the length of the properties is in the record
+	count      int      // messages in the record
+	names      []string // from INNER_MULTI_DISPATCH, or nil
+	queues     []*queue // for each name; nil if it is not a light queue
+	lengthAt   int      // position of the properties' length in the record
 	maxGrowth  int64    // bytes that fill may add
-	hasPropCRC bool     // the record ends with a checksum
+	hasPropCRC bool
 }
 
-// Light queues (LMQ) have messages of other topics.
+// A light message queue (LMQ) refers to messages of other topics.
 const (
-	lmqSeparator = "," // between their names
+	lmqSeparator = ","
 	lmqQueue     = 0
 )
 
-// maxOffsetDigits is the length of the largest queue offset.
 const maxOffsetDigits = 19
 
-// innerPropPrefix is in the properties of every record that has one of them.
+// innerPropPrefix allows a quick test for any of these properties.
 const innerPropPrefix = "INNER_"
 
-// offsetProps returns the properties that m gets with its offsets, nil if there are
-// none, and MessageIllegal for an inner batch that contradicts itself or its topic,
-// as in Java. It removes old values of these properties from m.
+// offsetProps returns the offset properties that m needs, or nil, and removes their old values from m. As in
+// Java, an inner batch that is inconsistent with itself or its topic is MessageIllegal.
 func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	inner := m.SysFlag&protocol.SysFlagInnerBatch != 0
 	if !inner && !strings.Contains(m.Properties, innerPropPrefix) {
@@ -333,15 +319,15 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	return l, PutOK
 }
 
-// removeMultiOffsets removes the offsets in other queues from a message that gets none. A client may have
-// copied them from another message. Dispatch would believe them, and offset 0 would empty a queue.
+// removeMultiOffsets removes INNER_MULTI_QUEUE_OFFSET from a message that is not multi-dispatched. A client may
+// have copied it from another message; dispatch would trust it, and offset 0 would empty a queue.
 func removeMultiOffsets(m *protocol.Message) {
 	if strings.Contains(m.Properties, innerPropPrefix) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerMultiQueueOff)
 	}
 }
 
-// contradicts reports whether a message of a batch claims to be a batch itself.
+// claimsInnerBatch reports whether m is marked as an inner batch, which a member of a batch must not be.
 func claimsInnerBatch(m *protocol.Message) bool {
 	if m.SysFlag&protocol.SysFlagInnerBatch != 0 {
 		return true
@@ -353,9 +339,9 @@ func claimsInnerBatch(m *protocol.Message) bool {
 	return has
 }
 
-// multiDispatchNames returns the queues of INNER_MULTI_DISPATCH that m goes to besides its own.
+// multiDispatchNames returns the additional queues that m is dispatched to.
 func (s *Store) multiDispatchNames(m *protocol.Message) []string {
-	// A dead letter has been there already, and its sender is authorized on the group only.
+	// A dead letter was dispatched there before, and its sender is authorized for the group only.
 	if !s.cfg.EnableLmq || !allowsLMQ(m.Topic) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		return nil
 	}
@@ -386,7 +372,6 @@ func (l *offsetProps) prepare(m *protocol.Message) {
 	}
 }
 
-// resolveQueues looks the light queues up.
 func (l *offsetProps) resolveQueues(t *queueTable) {
 	l.queues = l.queues[:0]
 	for _, name := range l.names {
@@ -409,8 +394,7 @@ func (l *offsetProps) anyDeleted() bool {
 	return slices.ContainsFunc(l.queues, func(q *queue) bool { return q != nil && q.deleted })
 }
 
-// fill completes the record with its place in q and in the light queues. The
-// append lock is held.
+// fill appends the properties to the record. The caller holds the append lock.
 func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 	from := len(record)
 	if from > l.lengthAt+2 && record[from-1] != 2 {
@@ -444,7 +428,7 @@ func (l *offsetProps) fill(record []byte, q *queue, plain bool) []byte {
 	return record
 }
 
-// reserveOffsets uses up the offsets that fill has written for the light queues.
+// reserveOffsets uses up the light queues' offsets that fill has written.
 func (l *offsetProps) reserveOffsets(g *writeBatch) {
 	for _, lq := range l.queues {
 		if lq != nil {

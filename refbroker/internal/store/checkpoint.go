@@ -11,47 +11,42 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// The checkpoint file tells recovery what is surely on disk. It is Java's
-// StoreCheckpoint, big-endian, followed by the same in offsets, where Java has nothing.
-// Java goes by store times, which are in order only as long as nobody sets a clock back
-// and no other master's log takes the place of this one.
+// The checkpoint file tells recovery what is known to be durable. It is Java's StoreCheckpoint (big-endian),
+// extended with offsets in an area that Java does not use. Java relies on store times, which are ordered only
+// until the clock is set back or another master's log replaces this one.
 //
 //	offset  bytes  field
-//	     0      8  store time of the last record that is durable, ms
-//	     8      8  store time of the last record whose consume queue unit is
+//	     0      8  store time of the last durable record, ms
+//	     8      8  store time of the last record whose consume queue unit is durable
 //	    16      8  end time of the last full index file
 //	    24      8  masterFlushedOffset
 //	    32      8  confirmPhyOffset
-//	   448      8  the first field again: with another value there a Java broker
-//	   456      8  and the second         has written last, and what follows is old
+//	   448     16  copy of the first two fields; if it differs, Java wrote last and the rest is stale
 //	   464      8  the commit log is durable up to this offset
-//	   472      8  so are the units and index entries of its records
-//	   480      4  CRC-32 of the 32 bytes before
+//	   472      8  units and index entries are durable up to this offset
+//	   480      4  CRC-32 of the preceding 32 bytes
 const (
 	checkpointSize = 4096
-	offsetsAt      = 448 // in the sector of Java's fields, so that they are written together
+	offsetsAt      = 448 // in the same sector as Java's fields, so both are written atomically
 	offsetsSize    = 36
 )
 
-// checkpointMargin is what Java takes off the times, in ms.
+// checkpointMargin is what Java subtracts from the checkpoint's times, in ms.
 const checkpointMargin = 3000
 
 type checkpointData struct {
 	logTime, queueTime, indexTime  int64
 	masterFlushed, confirmPhysical int64
-	logOffset, queueOffset         int64 // log and units are durable up to these offsets; or unknownOffset
+	logOffset, queueOffset         int64 // durable up to these physical offsets, or unknownOffset
 }
 
-// unknownOffset stands for the offsets that a checkpoint written by a Java broker
-// lacks.
+// unknownOffset stands for the offsets that are missing in a checkpoint written by Java.
 const unknownOffset = -1
 
-// durableOffset is the offset up to which log, units and index are durable, or
-// unknownOffset.
+// durableOffset returns the offset up to which log, queues and index are all durable, or unknownOffset.
 func (t checkpointData) durableOffset() int64 { return min(t.logOffset, t.queueOffset) }
 
-// clampOffsets takes back what the checkpoint vouches for past the end of the log, and past
-// the end of what is dispatched.
+// clampOffsets lowers the durable offsets to the end of the log and to the dispatched offset.
 func (t *checkpointData) clampOffsets(log, units int64) {
 	t.logOffset, t.queueOffset = min(t.logOffset, log), min(t.queueOffset, units)
 }
@@ -83,7 +78,7 @@ func (t *checkpointData) decode(b []byte) {
 	}
 }
 
-// replayStartTime is the store time from which on recovery has to replay, in ms, if no offset is known.
+// replayStartTime returns the store time (ms) from which recovery replays if no offset is known.
 func (t checkpointData) replayStartTime() int64 {
 	return max(0, min(t.logTime, t.queueTime)-checkpointMargin)
 }
@@ -94,8 +89,8 @@ type checkpoint struct {
 	mu   sync.Mutex
 	data checkpointData
 
-	writing sync.Mutex      // apart from mu: whoever acknowledges messages does not wait for the disk here
-	written *checkpointData // nil: what was read may be in the page cache only, from a killed process
+	writing sync.Mutex      // separate from mu, so that acknowledgements never wait for this file's sync
+	written *checkpointData // nil at first: what a killed process wrote may be in the page cache only
 }
 
 func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
@@ -132,23 +127,21 @@ func (t *checkpointData) fields() [5]*int64 {
 	return [5]*int64{&t.logTime, &t.queueTime, &t.indexTime, &t.masterFlushed, &t.confirmPhysical}
 }
 
-// current returns the times as they are in memory.
 func (c *checkpoint) current() checkpointData {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.data
 }
 
-// update changes the times; write brings them to disk.
+// update changes the data in memory; write persists it.
 func (c *checkpoint) update(f func(*checkpointData)) {
 	c.mu.Lock()
 	f(&c.data)
 	c.mu.Unlock()
 }
 
-// write makes the times durable if they changed. After a failed sync the next
-// call writes and syncs again, which is right here: nothing else is lost, and
-// an older checkpoint only makes recovery replay more.
+// write makes the data durable if it has changed. Unlike for the log, retrying after a failed sync is safe:
+// everything is rewritten, and a stale checkpoint only makes recovery replay more.
 func (c *checkpoint) write() error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -166,8 +159,7 @@ func (c *checkpoint) write() error {
 	return nil
 }
 
-// checkpointConfirmOffset writes into the checkpoint what is confirmed, if asked, or if not
-// everything is.
+// checkpointConfirmOffset records the confirm offset in the checkpoint if it is limited, or if always is set.
 func (s *Store) checkpointConfirmOffset(always bool) {
 	if always || s.confirmOffset.Load() != NoLimit {
 		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })

@@ -14,51 +14,51 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// blankSize is what a file of the log keeps free after its last record: the length of
-// the rest and protocol.MagicBlank.
+// blankSize is the space that a segment reserves for its end marker: the remaining length and
+// protocol.MagicBlank.
 const blankSize = 8
 
-// commitLog is the file sequence of all records (Java's CommitLog).
+// commitLog is the sequence of segments that holds all records (Java: CommitLog).
 //
-// One writer at a time, see group.go; readers take no lock. That is safe because
-//   - bytes before wrote never change, and wrote moves only after they are written;
-//   - files is replaced, never changed in place;
-//   - a file's mapping lives as long as somebody holds a reference.
+// There is one writer at a time (see writeBatch), and readers take no lock. This is safe because:
+//   - bytes before writeOffset never change, and writeOffset advances only after they are written;
+//   - files is replaced, never modified in place;
+//   - a segment stays mapped while it is referenced.
 type commitLog struct {
 	fs          vfs.FS
 	logger      *slog.Logger
 	paths       *logPaths
 	fileSize    int64
-	onSyncError func(error) // a sync failed: nothing may be believed any more
+	onSyncError func(error)
 
-	files          atomic.Pointer[[]*segment] // by offset, without gaps
-	writeOffset    atomic.Int64               // end of the last record that was written
-	writeTime      atomic.Int64               // its store time; moves after wrote
+	files          atomic.Pointer[[]*segment] // sorted by offset, without gaps
+	writeOffset    atomic.Int64               // end of the last written record
+	writeTime      atomic.Int64               // its store time; updated after writeOffset
 	flushed        atomic.Int64               // the log is durable up to here
-	writeStartedAt atomic.Int64               // since when a write is under way, ms since 1970, 0 when none is
-	onWrite        func()                     // wrote has moved
+	writeStartedAt atomic.Int64               // start of the running write in ms, or 0
+	onWrite        func()                     // called after writeOffset has advanced
 	clock          func() time.Time
-	mode           atomic.Int32 // leading, draining or copying, see replica.go; changes with mu held
+	mode           atomic.Int32 // modeMaster, modeDraining or modeSlave; changed under mu
 
-	syncMu          sync.Mutex // held while the log is flushed or shortened
+	syncMu          sync.Mutex // held while the log is flushed or truncated
 	mu              sync.Mutex
-	writeDone       sync.Cond // a write is over
+	writeDone       sync.Cond
 	closed          bool
-	framing         recordFraming // of the master's bytes, while copying
-	stagedOffset    int64         // end of the last record that has its place, see group.go
+	framing         recordFraming // of the replicated bytes, in modeSlave
+	stagedOffset    int64         // end of the last record that has been assigned an offset
 	storeTime       int64         // of that record
 	pending         []*writeBatch
 	writing         bool
-	drains          int // how many wait until nothing is staged
+	drains          int // number of goroutines in drain
 	free            []*writeBatch
 	maxFree         int
-	preallocEnabled bool           // blocks are written ahead of the records, see ahead.go
-	pool            *transientPool // of transientStorePoolEnable, or nil
-	tornBytes       int64          // bytes after wrote that a failed write may have left; only the leader uses it
+	preallocEnabled bool
+	pool            *transientPool // nil without transientStorePoolEnable
+	tornBytes       int64          // left after writeOffset by a failed write; only the writer uses it
 	counts          putCounts
-	spare           chan *segment // the next file, made ahead; nil before start
-	spareRequests   chan int64    // asks for the file at an offset
-	sparePending    bool          // an answer will come on spare
+	spare           chan *segment // the next segment, created in advance; nil before Start
+	spareRequests   chan int64    // base offset of the spare to create
+	sparePending    bool          // a value is in spare, or will arrive
 	stopped         <-chan struct{}
 }
 
@@ -77,8 +77,8 @@ func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	return l
 }
 
-// load maps the files that are there. A last file of length 0 is what a crash
-// between creating and sizing it leaves; any other wrong length is an error.
+// load maps the existing segments. An empty last file is left by a crash between creating and sizing it; any
+// other wrong length is an error.
 func (l *commitLog) load() error {
 	for _, dir := range l.paths.write {
 		if err := vfs.MakeDirs(l.fs, dir); err != nil {
@@ -116,7 +116,7 @@ func (l *commitLog) minOffset() int64 {
 	return 0
 }
 
-// find returns the file that holds an offset, with a reference for the caller, or nil.
+// find returns the segment that contains offset, or nil. The caller must release it.
 func (l *commitLog) find(offset int64) *segment {
 	files := *l.files.Load()
 	if len(files) == 0 || offset < files[0].base {
@@ -129,17 +129,16 @@ func (l *commitLog) find(offset int64) *segment {
 	return files[i]
 }
 
-// encodedRecords are records ready for the log except for their offsets and store time.
+// encodedRecords are complete records, except for their offsets and store time.
 type encodedRecords struct {
 	bytes      []byte
-	starts     []int        // where each record but the first begins; nil for a single one
-	hasPropCRC bool         // some records end with a checksum
-	props      *offsetProps // still to be added to a single record; nil for none
+	starts     []int // start of each record after the first; nil for a single record
+	hasPropCRC bool
+	props      *offsetProps // still to be added to a single record, or nil
 }
 
-// write puts b at an offset of the log. What a failed write may have left is
-// remembered, and zeroed before anything else is written: half a record after a whole
-// one must not come back as a message.
+// write writes b at a physical offset. Whatever a failed write leaves behind is zeroed before the next write,
+// so that recovery cannot resurrect a rejected message.
 func (l *commitLog) write(f *segment, b []byte, at int64) error {
 	if l.tornBytes > 0 {
 		if err := l.clearTornWrite(f, at); err != nil {
@@ -148,14 +147,14 @@ func (l *commitLog) write(f *segment, b []byte, at int64) error {
 	}
 	if _, err := f.file.WriteAt(b, at-f.base); err != nil {
 		l.tornBytes = max(l.tornBytes, int64(len(b)))
-		_ = l.clearTornWrite(f, at) // or before the next write
+		_ = l.clearTornWrite(f, at) // retried before the next write
 		return fmt.Errorf("write commit log: %w", err)
 	}
 	return nil
 }
 
-// clearTornWrite zeroes what a failed write may have left at an offset, durably: a loss of
-// power must not mix it with the next record there.
+// clearTornWrite durably zeroes the remains of a failed write, so that a power loss cannot mix them with the
+// next record.
 func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 	if err := zeroRange(f.file, at-f.base, min(l.tornBytes, f.end()-at)); err != nil {
 		return fmt.Errorf("clear what a failed write left in the commit log: %w", err)
@@ -169,8 +168,7 @@ func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 	return nil
 }
 
-// zeroRange makes a range read as zeros, if need be by writing them: a message
-// that was refused must not come back with the next start.
+// zeroRange makes a range read as zeros, and writes them if it cannot punch a hole.
 func zeroRange(f vfs.File, off, n int64) error {
 	err := f.PunchHole(off, n)
 	if err == nil {
@@ -196,12 +194,12 @@ func (l *commitLog) addSegment(f *segment) {
 	}
 }
 
-// createFileError marks that the next file of the log could not be made.
+// createFileError means that the next segment could not be created.
 type createFileError struct{ error }
 
 func (e createFileError) Unwrap() error { return e.error }
 
-// nextFile returns the file at base: the one made ahead, or made now.
+// nextFile returns the segment at base: the spare if it matches, or a new one.
 func (l *commitLog) nextFile(base int64) (*segment, error) {
 	if spare := l.takeSpare(); spare != nil {
 		if spare.base == base {
@@ -221,8 +219,7 @@ func (l *commitLog) nextFile(base int64) (*segment, error) {
 	return f, nil
 }
 
-// takeSpare returns the file made ahead, nil if there is none. It waits for one that
-// was asked for, unless the store stops.
+// takeSpare returns the spare segment, or nil. It waits for a requested one unless the store stops.
 func (l *commitLog) takeSpare() *segment {
 	if !l.sparePending {
 		return nil
@@ -241,8 +238,8 @@ func (l *commitLog) takeSpare() *segment {
 	}
 }
 
-// returnSpare takes back a file that was not needed after all. A spare after it is
-// deleted first: the files have no gap at any time.
+// returnSpare makes an unused segment the spare again. It first deletes the current spare, which follows it, so
+// that the files never have a gap.
 func (l *commitLog) returnSpare(f *segment) {
 	if l.spare == nil {
 		l.discard(f)
@@ -252,7 +249,7 @@ func (l *commitLog) returnSpare(f *segment) {
 		l.discard(next)
 	}
 	select {
-	case <-l.stopped: // the one after it may still come
+	case <-l.stopped: // the following segment may still arrive
 		f.release()
 	default:
 		l.sparePending = true
@@ -260,8 +257,7 @@ func (l *commitLog) returnSpare(f *segment) {
 	}
 }
 
-// discard deletes a file that nothing was written to: if it is needed later, it may
-// belong in another of several folders.
+// discard deletes an unused segment. If it is needed later, it may belong in another log directory.
 func (l *commitLog) discard(f *segment) {
 	f.release()
 	if err := l.fs.Remove(f.path); err != nil {
@@ -269,7 +265,7 @@ func (l *commitLog) discard(f *segment) {
 	}
 }
 
-// startSpares has the next file made ahead of need until stop is closed.
+// startSpares creates segments in advance until stop is closed.
 func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -315,7 +311,7 @@ func (l *commitLog) syncDirEntry(f *segment) error {
 	return err
 }
 
-// dropSpare deletes the file made ahead, at a clean stop.
+// dropSpare deletes the spare segment on a clean shutdown.
 func (l *commitLog) dropSpare() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -360,15 +356,14 @@ func (f *segment) sync(fsys vfs.FS) error {
 	return nil
 }
 
-// position returns the end of the log, and the store time of its last record or
-// of one before it.
+// position returns the end of the log, and the store time of its last record or an earlier one.
 func (l *commitLog) position() (end, storeTime int64) {
 	storeTime = l.writeTime.Load()
 	return l.writeOffset.Load(), storeTime
 }
 
-// view calls f with the bytes from an offset to limit or to the end of the
-// file, and reports whether there are any.
+// view calls f with the bytes from offset up to limit or the end of the segment, and reports whether there are
+// any.
 func (l *commitLog) view(offset, limit int64, f func(b []byte)) bool {
 	if offset < 0 || offset >= limit {
 		return false
@@ -388,8 +383,7 @@ func (l *commitLog) close() {
 	}
 }
 
-// hasRecord reports whether a unit points to a record. If the record has expired it says
-// yes.
+// hasRecord reports whether a unit points to a record, or to an expired one.
 func (l *commitLog) hasRecord(u unit) bool {
 	if u.blank() || u.phys < l.minOffset() {
 		return true
@@ -406,10 +400,10 @@ func (l *commitLog) hasRecord(u unit) bool {
 		return false
 	}
 	return isRecord(f.data[u.phys-f.base:u.end()-f.base], u) ||
-		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()) // it is the record that is damaged
+		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()) // the unit is right and the record is damaged
 }
 
-// FileEnd is the end of the last file of the log.
+// FileEnd returns the end of the last segment.
 func (l *commitLog) FileEnd() int64 {
 	files := *l.files.Load()
 	if len(files) == 0 {
@@ -418,7 +412,7 @@ func (l *commitLog) FileEnd() int64 {
 	return files[len(files)-1].end()
 }
 
-// isEndOfFileAt reports whether a file of the log ends in a blank from an offset on.
+// isEndOfFileAt reports whether an end-of-file marker starts at a physical offset.
 func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
 	l.view(at, l.writeOffset.Load(), func(b []byte) {
 		blank = isEndOfFile(b)
@@ -426,8 +420,8 @@ func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
 	return blank
 }
 
-// truncate makes end the end of the log: later files are removed, newest first,
-// and the rest of its file is made zero.
+// truncate makes end the end of the log. It removes later segments, newest first, and zeroes the rest of the
+// last one.
 func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 	files := *l.files.Load()
 	n := len(files)
@@ -441,41 +435,37 @@ func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 	l.files.Store(&kept)
 	l.writeOffset.Store(end)
 	last := kept[n-1]
-	last.preallocatedTo = 0 // those written ahead go with the rest
+	last.preallocatedTo = 0 // the hole removes the preallocated blocks
 	if end < last.end() {
 		if err := last.file.PunchHole(end-last.base, last.end()-end); err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)
 		}
 	}
-	// What was cut must not come back after records that are yet to come.
+	// Truncated data must not reappear behind later records.
 	if err := last.file.Sync(); err != nil {
 		return fmt.Errorf("flush truncated commit log: %w", err)
 	}
 	return nil
 }
 
-// MinPhysical returns where the commit log begins.
+// MinPhysical returns the physical offset at which the commit log starts.
 func (s *Store) MinPhysical() int64 { return s.log.minOffset() }
 
-// MaxPhysical returns where the commit log ends.
+// MaxPhysical returns the physical offset at which the commit log ends.
 func (s *Store) MaxPhysical() int64 { return s.log.writeOffset.Load() }
 
-// LastStoreTime returns the store time of the last message that was appended or
-// recovered, ms.
+// LastStoreTime returns the store time of the last appended or recovered message, in ms.
 func (s *Store) LastStoreTime() int64 {
 	_, t := s.log.position()
 	return t
 }
 
-// Store times are those of the clock: delays count from them, consumers and
-// queries search by them. They follow the clock when it is set back, as Java's do.
-// Within ClockSlack they stand still instead, which keeps them in order when
-// another master leads whose clock is a little behind.
-
-// ClockSlack is how far store times may be ahead of the clock.
+// ClockSlack is how far store times may run ahead of the wall clock. Delays and time searches depend on store
+// times, so they follow a clock that is set back, as in Java. For a step smaller than ClockSlack they stay
+// constant instead, which keeps them ordered after failover to a master whose clock is slightly behind.
 const ClockSlack = time.Second
 
-// nextStoreTime returns the store time of the next record, ms. mu is held.
+// nextStoreTime returns the store time for the next record, in ms. The caller holds mu.
 func (l *commitLog) nextStoreTime(now time.Time) int64 {
 	t := now.UnixMilli()
 	if l.storeTime-t > ClockSlack.Milliseconds() {
@@ -485,19 +475,16 @@ func (l *commitLog) nextStoreTime(now time.Time) int64 {
 	return max(l.storeTime, t)
 }
 
-// SYNC_FLUSH flushes after every few records, and an fdatasync is two to four
-// times as fast where it finds the file's blocks allocated and written before:
-// it has no change of the file's own structure to make durable as well. So the
-// writer of the log writes zeros a little ahead of the records. It is the only
-// writer, which is why nothing can come between; and zeros are what a file of
-// the log holds after its end anyway, so that neither readers nor recovery see
-// a difference. Java has warmMapedFileEnable, which writes whole files ahead.
+// Preallocation. SYNC_FLUSH syncs after every few records, and fdatasync is two to four times faster on blocks
+// that were written before, because it has no file metadata to commit. The log's single writer therefore writes
+// zeros a little ahead of the records. A segment reads as zeros after its end anyway, so readers and recovery
+// see no difference. Java's warmMapedFileEnable pre-writes whole files.
 const (
 	preallocPage     = 4096
-	preallocChunk    = 1 << 20   // bytes written ahead at a time
-	preallocLowWater = 256 << 10 // when fewer than these are left, the next chunk is written
-	// preallocMaxDirty is the most bytes waiting for a flush with which writing ahead pays:
-	// with more, the bytes cost more time than the blocks.
+	preallocChunk    = 1 << 20   // bytes written at a time
+	preallocLowWater = 256 << 10 // the next chunk is written when fewer bytes remain
+	// preallocMaxDirty is the unflushed size above which the data dominates sync time, so that preallocation no
+	// longer pays.
 	preallocMaxDirty = 192 << 10
 )
 
@@ -505,9 +492,8 @@ var zeros [preallocChunk]byte
 
 const preallocFailed = "cannot write ahead in the commit log: flushes will take longer"
 
-// preallocate makes sure that the blocks of f after end, the end of the log, have been
-// written. Only the log's writer may call it. A failure harms no record; it is not
-// tried again on this file.
+// preallocate writes zeros to the blocks of f after end, the end of the log. Only the log's writer may call it.
+// A failure harms no record and disables preallocation for this file.
 func (l *commitLog) preallocate(f *segment, end int64) {
 	if !l.preallocEnabled || end+preallocLowWater <= f.preallocatedTo || end-l.flushed.Load() > preallocMaxDirty {
 		return

@@ -17,11 +17,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// segment is one file of the commit log, mapped for reading in its full size.
+// segment is one file of the commit log, mapped read-only in its full size (Java: MappedFile).
 //
-// The log holds one reference, every reader of the mapping another one; the
-// last to let go unmaps and closes. A file that was deleted therefore stays
-// readable for whoever still sends it to a consumer.
+// The log and every reader each hold a reference, and the last release unmaps and closes the file. A deleted
+// segment therefore stays readable while it is being sent to a consumer.
 type segment struct {
 	base, size     int64
 	path           string
@@ -30,15 +29,14 @@ type segment struct {
 	data           []byte
 	refs           atomic.Int32
 	dirSynced      atomic.Bool // its directory entry is durable
-	preallocatedTo int64       // blocks were written ahead up to here; only the writer uses it, see ahead.go
+	preallocatedTo int64       // only the writer uses it
 	residency      atomic.Pointer[residencySample]
 }
 
-// fileName is the name of a file by the offset of its first byte.
+// fileName returns the name of the file that starts at offset base.
 func fileName(base int64) string { return fmt.Sprintf("%020d", base) }
 
-// openSegment maps a file of the log, which is created in full size, as a hole,
-// if it is missing.
+// openSegment maps a segment, creating it as a sparse file if it is missing.
 func openSegment(fsys vfs.FS, dir string, base, size int64) (*segment, error) {
 	path := filepath.Join(dir, fileName(base))
 	file, err := fsys.Create(path)
@@ -76,7 +74,7 @@ func (f *segment) init() error {
 
 func (f *segment) end() int64 { return f.base + f.size }
 
-// acquire takes a reference, unless the last one is gone.
+// acquire takes a reference, unless the last one has been released.
 func (f *segment) acquire() bool {
 	for {
 		n := f.refs.Load()
@@ -91,14 +89,13 @@ func (f *segment) acquire() bool {
 
 func (f *segment) release() {
 	if f.refs.Add(-1) == 0 {
-		// Nothing was written through either: there is nothing to lose.
+		// Errors are harmless: durability depends on Sync alone.
 		_ = f.mapping.Unmap()
 		_ = f.file.Close()
 	}
 }
 
-// StoredAt reports whether the record at an offset has this store time. If the record
-// has expired it says yes.
+// StoredAt implements index.Log.
 func (l *commitLog) StoredAt(phys, time int64) bool {
 	if phys < l.minOffset() {
 		return true
@@ -107,8 +104,7 @@ func (l *commitLog) StoredAt(phys, time int64) bool {
 	return ok && t == time
 }
 
-// HasKey reports whether the record at an offset has a key with this hash. If the
-// record has expired it says yes.
+// HasKey implements index.Log.
 func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 	if phys < l.minOffset() {
 		return true
@@ -129,7 +125,7 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 	return has
 }
 
-// StoreTimeAt returns the store time of the record at an offset.
+// StoreTimeAt implements index.Log.
 func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
 	f := l.find(phys)
 	if f == nil {
@@ -139,15 +135,15 @@ func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
 	return f.storeTimeAt(phys)
 }
 
-// storeTimeAt is that of the log, for an offset in this file.
+// storeTimeAt returns the store time of the record at a physical offset in this segment.
 func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 	var m protocol.Message
 	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
 	return m.StoreTimestamp, err == nil
 }
 
-// touch makes sure that the log from one offset to another, as far as it is in
-// this file, can be read through the mapping: see vfs about reads that fail.
+// touch verifies that the part of a physical range that lies in this segment can be read through the mapping;
+// see vfs.Touch.
 func (f *segment) touch(from, to int64) error {
 	from, to = max(from, f.base), min(to, f.end())
 	if from >= to {
@@ -159,7 +155,7 @@ func (f *segment) touch(from, to int64) error {
 	return nil
 }
 
-// touchRecord touches the record at an offset, as far as it lies before limit.
+// touchRecord touches the record at a physical offset, up to limit.
 func (f *segment) touchRecord(at, limit int64) error {
 	limit = min(limit, f.end())
 	if at+4 > limit {
@@ -175,17 +171,14 @@ func (f *segment) touchRecord(at, limit int64) error {
 // pathSplitter separates the paths of storePathCommitLog.
 const pathSplitter = ","
 
-// logPaths are the folders of the commit log (Java's MultiPathMappedFileQueue).
-// A new file goes to the path whose place in their sorted list is the file's
-// number modulo their count. Paths whose partition is nearly full are left out,
-// unless all are.
+// logPaths are the commit log's directories (Java: MultiPathMappedFileQueue). Segment n goes to path n modulo
+// the number of paths, in sorted order. Paths on nearly full partitions are skipped, unless all are.
 type logPaths struct {
-	write []string // that files may be made in, sorted
-	read  []string // that files are only read from and deleted
+	write []string // sorted
+	read  []string // get no new files
 	full  atomic.Pointer[[]string]
 }
 
-// newLogPaths reads storePathCommitLog and readOnlyCommitLogStorePaths.
 func newLogPaths(cfg *Config) *logPaths {
 	p := &logPaths{read: splitPaths(cfg.ReadOnlyCommitLogStorePaths)}
 	for _, path := range splitPaths(cfg.StorePathCommitLog) {
@@ -208,10 +201,9 @@ func splitPaths(list string) []string {
 	return paths
 }
 
-// all returns every folder that may hold files.
 func (p *logPaths) all() []string { return slices.Concat(p.write, p.read) }
 
-// dir returns the folder of a new file.
+// dir returns the directory for a new segment.
 func (p *logPaths) dir(base, fileSize int64) string {
 	choice := p.write
 	if full := *p.full.Load(); len(full) > 0 {
@@ -223,17 +215,16 @@ func (p *logPaths) dir(base, fileSize int64) string {
 	return choice[base/fileSize%int64(len(choice))]
 }
 
-// foundFile is a file of a sequence, named by the offset of its first byte.
+// foundFile is a file whose name is the offset of its first byte.
 type foundFile struct {
 	base  int64
 	path  string
-	empty bool // though another one follows
+	empty bool // has length 0, although it is not the last file
 }
 
-// findFiles returns the files of a sequence that lies in dirs, by their
-// offsets. A last file of length 0, which a crash leaves, is deleted; what to do about
-// one before it the caller knows. Another length than size and a name that is no
-// offset are errors, as for Java. key is the setting of the size.
+// findFiles returns the files in dirs, sorted by offset. It deletes an empty last file, which a crash can
+// leave, and marks other empty files for the caller. As in Java, any other length than size, or a name that is
+// not an offset, is an error. key names the size's setting.
 func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile, error) {
 	var files []foundFile
 	for _, dir := range dirs {
@@ -267,8 +258,7 @@ func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile
 	return files, nil
 }
 
-// check reads the offset from the name and checks the length; an empty last file is
-// deleted.
+// check parses the name and verifies the length. It deletes an empty last file.
 func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone bool, err error) {
 	info, err := fsys.Stat(f.path)
 	if err != nil {
@@ -293,18 +283,17 @@ func (f *foundFile) sizeError(has, size int64, key string) error {
 		"or move the file away if it does not belong to this store", f.path, has, key, size)
 }
 
-// fileSizeKeys are the settings of the file sizes below a folder of queues.
+// fileSizeKeys maps each queue directory to the setting of its file size.
 var fileSizeKeys = map[string]string{
 	"consumequeue": "mappedFileSizeConsumeQueue", "consumequeue_ext": "mappedFileSizeConsumeQueueExt",
 	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
 }
 
-// listFiles is findFiles for the folder of one queue.
+// listFiles is findFiles for the directory of one queue.
 func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
 	return findFiles(fsys, size, fileSizeKeys[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
 }
 
-// gapError says that a sequence has a gap.
 func gapError(before, after foundFile, size int64) error {
 	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, or move away the files on one side of the gap",
 		filepath.Join(filepath.Dir(before.path), fileName(before.base+size)), fileName(before.base), fileName(after.base))

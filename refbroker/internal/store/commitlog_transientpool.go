@@ -9,32 +9,25 @@ import (
 	"rmqbench/refbroker/internal/task"
 )
 
-// With transientStorePoolEnable a message counts as stored when it is in
-// memory, and a loop of its own copies what has come together to the files:
-// Java's TransientStorePool and CommitRealTimeService. Readers, consume queues
-// and index see only what was copied. It is the one mode in which a killed
-// process loses messages that were acknowledged: those of the last
-// commitIntervalCommitLog, as with Java.
+// transientPool implements transientStorePoolEnable (Java: TransientStorePool and CommitRealTimeService). A
+// message is acknowledged once it is staged in memory, and commitLoop writes it to the log later. Readers see
+// only what has been written. As in Java, this is the only mode in which killing the process loses acknowledged
+// messages: those of the last commitIntervalCommitLog.
 //
-// Java has transientStorePoolSize buffers of the size of a file, one for the
-// file that is written and one for each that is made ahead, and gives them back
-// when their file is full and copied. Memory is taken here as messages come; the
-// count of buffers is that of Java for the same files.
-
-// transientPool is the memory that stands between senders and files.
+// Java has transientStorePoolSize buffers of one segment each, one for every segment that is being written or
+// was created in advance. Here memory is allocated on demand, but buffers are counted as Java would.
 type transientPool struct {
 	size         int  // buffers
-	fastFail     bool // no new file without a buffer
+	fastFail     bool // fail a roll if no buffer is free
 	maxBytes     int64
-	wakeOnAppend bool // every append wakes the loop
+	wakeOnAppend bool
 	wakeup       task.Signal
-	err          error // of the last copy, guarded by the lock of appends
+	err          error // of the last commit; guarded by the append lock
 }
 
-// maxFreePooledBatches is how many groups are kept for use again in this mode.
 const maxFreePooledBatches = 128
 
-// usePool is called before the store is started, unless it belongs to a slave.
+// usePool enables the pool. It must be called before Start.
 func (l *commitLog) usePool(cfg *Config) {
 	l.pool = &transientPool{
 		size: cfg.TransientStorePoolSize, fastFail: cfg.FastFailIfNoBufferInStorePool,
@@ -44,7 +37,6 @@ func (l *commitLog) usePool(cfg *Config) {
 	l.maxFree = maxFreePooledBatches
 }
 
-// countAppend accounts for an append.
 func (p *transientPool) countAppend(l *commitLog, began time.Time, res *PutResult) {
 	l.counts.add(1, int64(res.Count), int64(res.Size), began)
 	if p.wakeOnAppend {
@@ -52,8 +44,7 @@ func (p *transientPool) countAppend(l *commitLog, began time.Time, res *PutResul
 	}
 }
 
-// buffersUsed counts the files from the first that is not fully copied to the last,
-// and the one made ahead.
+// buffersUsed counts the segments that are not fully committed, and the spare.
 func (l *commitLog) buffersUsed() int {
 	files := *l.files.Load()
 	used := 1
@@ -63,9 +54,8 @@ func (l *commitLog) buffersUsed() int {
 	return used
 }
 
-// FreeBuffers returns how many buffers of the transient store pool are free; with 0
-// senders are faster than the disk. Without transientStorePoolEnable it is
-// math.MaxInt32, as in Java.
+// FreeBuffers returns the number of free buffers in the transient store pool; 0 means that producers outrun the
+// disk. Without transientStorePoolEnable it returns math.MaxInt32, as in Java.
 func (s *Store) FreeBuffers() int {
 	p := s.log.pool
 	if p == nil {
@@ -74,8 +64,8 @@ func (s *Store) FreeBuffers() int {
 	return max(p.size-s.log.buffersUsed(), 0)
 }
 
-// UncommittedBytes returns how many bytes are in memory and not in the files yet; pooled
-// with transientStorePoolEnable only.
+// UncommittedBytes returns the bytes in the transient store pool that are not yet written to the log, and
+// whether the pool is enabled.
 func (s *Store) UncommittedBytes() (n int64, pooled bool) {
 	l := s.log
 	if l.pool == nil {
@@ -86,7 +76,7 @@ func (s *Store) UncommittedBytes() (n int64, pooled bool) {
 	return l.stagedOffset - l.writeOffset.Load(), true
 }
 
-// commitAll copies what is staged to the files.
+// commitAll writes all staged records to the log.
 func (l *commitLog) commitAll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,7 +90,7 @@ func (l *commitLog) commitAll() error {
 	return nil
 }
 
-// commitLoop copies at Java's intervals until ctx is done.
+// commitLoop commits at Java's intervals until ctx is done.
 func (s *Store) commitLoop(ctx context.Context) {
 	interval := time.NewTicker(ms(s.settings().CommitIntervalCommitLog))
 	defer interval.Stop()
@@ -129,7 +119,7 @@ func (s *Store) commitLoop(ctx context.Context) {
 	}
 }
 
-// commitDue reports whether enough pages are to be copied, or the end of a file.
+// commitDue reports whether enough pages are staged, or the end of a segment.
 func (s *Store) commitDue(minPages int64) bool {
 	l := s.log
 	l.mu.Lock()

@@ -23,24 +23,23 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// compaction keeps the newest message with each key of topics with
-// cleanup.policy=COMPACTION. Package compact has the files of each queue.
+// compaction retains the newest message per key for topics with cleanup.policy=COMPACTION (Java:
+// CompactionStore). Package compact owns the files of each queue.
 //
-// It follows the consume queues. Once a second it takes the messages that are durable and
-// confirmed since the last time, so it never has what the log may lose again. Readers get
-// those messages from it, and newer ones from the log, like those of any topic. The log
-// keeps a file until the messages in it are taken. What a new replica's log does not have any
-// more comes from the master.
+// Once a second it ingests the messages that have become durable and confirmed, so it never holds anything that
+// the log could still lose. Reads are served from the compacted files up to that point, and from the log after
+// it. The cleaner keeps a segment until its messages have been ingested. A new replica fetches from the master
+// what its own log no longer has.
 type compaction struct {
 	s               *Store
-	topics          func() []string // nil: nothing is compacted
+	topics          func() []string // nil if compaction is disabled
 	fetchFromMaster func(topic string, queue int32, offset int64) ([]byte, int64, error)
 
 	mu          sync.Mutex
-	compactedTo map[string]int64 // TOPIC_QUEUE to the last queue offset that was compacted
+	compactedTo map[string]int64 // last compacted queue offset, by positionKey
 }
 
-// The folders of compaction in the store's, as Java names them.
+// The compaction directories below the store root, named as in Java.
 const (
 	compactionDir      = "compaction"
 	compactionLogDir   = compactionDir + "/compactionLog"
@@ -55,7 +54,7 @@ func newCompaction(s *Store, opt *Options) *compaction {
 	return c
 }
 
-// queues returns the queues that are to be compacted.
+// queues returns the queues of compacted topics.
 func (c *compaction) queues() []*queue {
 	if c.topics == nil {
 		return nil
@@ -70,7 +69,7 @@ func (c *compaction) queues() []*queue {
 	})
 }
 
-// compactionPositions is the file position-checkpoint.
+// compactionPositions is the content of the file position-checkpoint.
 type compactionPositions struct {
 	Empty          bool             `json:"empty"`
 	QueueOffsetMap map[string]int64 `json:"queueOffsetMap"`
@@ -92,7 +91,7 @@ func (c *compaction) load() error {
 		maps.Copy(c.compactedTo, file.QueueOffsetMap)
 		return nil
 	})
-	if err != nil { // it only saves work
+	if err != nil { // the file is only an optimization
 		c.s.logger.Warn("the next compaction looks at all messages", "err", err)
 	}
 	for _, topic := range c.topics() {
@@ -108,8 +107,8 @@ func (c *compaction) load() error {
 	return nil
 }
 
-// restoreQueues makes the queues of a topic that have compacted messages only: somebody has deleted
-// the consume queues, and the log, from which they are made again, has nothing of these.
+// restoreQueues recreates the queues of a topic that have only compacted messages left. This happens when the
+// consume queues were deleted and the log has no record to rebuild them from.
 func (c *compaction) restoreQueues(topic string) error {
 	dirs, err := c.s.fs.ReadDir(filepath.Join(c.s.cfg.StorePathRootDir, compactionLogDir, topic))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -127,8 +126,8 @@ func (c *compaction) restoreQueues(topic string) error {
 	return nil
 }
 
-// resumeQueue has a new queue go on after its compacted messages. That is made durable at once:
-// open cuts off what a queue does not have.
+// resumeQueue makes a new queue continue after its compacted messages. It syncs at once, because logOf
+// truncates compacted messages that the queue does not cover.
 func (c *compaction) resumeQueue(q *queue) error {
 	compacted, err := c.openFiles(q)
 	if err == nil {
@@ -142,7 +141,6 @@ func (c *compaction) resumeQueue(q *queue) error {
 	return errors.Join(q.sync(0, &dirs), dirs.sync(c.s.fs))
 }
 
-// openFiles opens the files of a queue.
 func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
 	dirs := compact.Dirs{FS: c.s.fs, Records: c.dir(compactionLogDir, q), Units: c.dir(compactionQueueDir, q)}
 	dirs.RecordsSize, dirs.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
@@ -156,10 +154,9 @@ func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
 	return compacted, nil
 }
 
-// logOf returns the compacted messages of a queue, nil if the queue was deleted meanwhile.
-// Those that the queue does not have are cut off. A replica that stopped may have taken some
-// that were not confirmed, one that died may not have finished Truncate, and DeleteTopic may
-// still be deleting those of a namesake.
+// logOf returns the compacted log of a queue, opening it if needed, or nil if the queue was deleted. On opening
+// it truncates messages past the end of the queue. They can come from a stopped replica that ingested
+// unconfirmed messages, from a crash during Truncate, or from a deleted topic of the same name.
 func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	q.compactMu.Lock()
 	defer q.compactMu.Unlock()
@@ -177,7 +174,7 @@ func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 		return nil, fmt.Errorf("cut compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
 	if compacted.First() < 0 {
-		c.resetPositions(q) // somebody may have moved the files away
+		c.resetPositions(q) // the files may have been moved away
 	}
 	q.compacted.Store(compacted)
 	return compacted, nil
@@ -187,7 +184,7 @@ func (c *compaction) dir(folder string, q *queue) string {
 	return filepath.Join(c.s.cfg.StorePathRootDir, folder, q.topic, strconv.Itoa(int(q.id)))
 }
 
-// start begins to follow the queues, and to compact from time to time.
+// start runs ingestion and periodic compaction until ctx is done.
 func (c *compaction) start(ctx context.Context) {
 	if c.topics == nil {
 		return
@@ -199,13 +196,13 @@ func (c *compaction) start(ctx context.Context) {
 	})
 	c.s.running.Go(func() {
 		interval := ms(c.s.cfg.CompactionScheduleInternal)
-		for task.Sleep(ctx.Done(), interval+time.Second+rand.N(interval)) { // as Java spreads them
+		for task.Sleep(ctx.Done(), interval+time.Second+rand.N(interval)) { // Java's jitter
 			c.compactAll(ctx)
 		}
 	})
 }
 
-// ingestAll takes what is new in all queues.
+// ingestAll copies the new messages of all compacted queues.
 func (c *compaction) ingestAll(ctx context.Context) {
 	for _, q := range c.queues() {
 		for more := true; more && ctx.Err() == nil; {
@@ -218,7 +215,7 @@ func (c *compaction) ingestAll(ctx context.Context) {
 	}
 }
 
-// ingest takes some messages of a queue, and reports whether there may be more.
+// ingest copies some messages of a queue, and reports whether there may be more.
 func (c *compaction) ingest(q *queue) (more bool, err error) {
 	compacted, err := c.logOf(q)
 	if err != nil || compacted == nil {
@@ -234,7 +231,7 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 	switch {
 	case c.s.queues.find(q.topic, q.id) != q:
 		return false, nil
-	case next > 0 && compacted.Next() != from: // the queue was cut meanwhile
+	case next > 0 && compacted.Next() != from: // truncated meanwhile
 		return true, nil
 	case next > 0:
 		return true, addOlder(compacted, older, next)
@@ -246,7 +243,7 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 	return c.ingestFromLog(q, compacted, n)
 }
 
-// ingestFromLog takes messages from the log, from a unit of their queue on.
+// ingestFromLog copies messages from the commit log, starting at unit n.
 func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (more bool, err error) {
 	limit, bytes := min(c.s.ConfirmOffset(), c.s.log.flushed.Load()), int64(0)
 	for ; n < q.end.Load() && bytes < roundBytes; n++ {
@@ -274,8 +271,8 @@ func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (m
 	return true, compacted.Flush()
 }
 
-// fetchOlder gets messages from a queue offset on that the log of a new replica begins after. next
-// is the offset after them; 0 says that there are none.
+// fetchOlder fetches from the master the messages, starting at queue offset from, that precede this replica's
+// log. next is the offset after them, or 0 if there are none.
 func (c *compaction) fetchOlder(q *queue, from int64) (records []byte, next int64, err error) {
 	to := q.min.Load()
 	if c.fetchFromMaster == nil || from >= to {
@@ -288,7 +285,7 @@ func (c *compaction) fetchOlder(q *queue, from int64) (records []byte, next int6
 	return records, min(next, to), err
 }
 
-// addOlder adds the master's records before a queue offset.
+// addOlder adds the fetched records whose queue offset is below next.
 func addOlder(compacted *compact.Log, records []byte, next int64) error {
 	for len(records) > 0 {
 		n, err := protocol.RecordSize(records)
@@ -306,7 +303,7 @@ func addOlder(compacted *compact.Log, records []byte, next int64) error {
 	return compacted.Flush()
 }
 
-// firstNotIngested returns the first unit of a queue whose message is not taken yet.
+// firstNotIngested returns the first unit of a queue that is not in its compacted log yet.
 func (c *compaction) firstNotIngested(q *queue) (int64, error) {
 	next := int64(0)
 	if compacted := q.compacted.Load(); compacted != nil {
@@ -318,7 +315,7 @@ func (c *compaction) firstNotIngested(q *queue) (int64, error) {
 	return q.locate(next)
 }
 
-// minNeededOffset returns the offset in the log of the first message that is not taken yet.
+// minNeededOffset returns the physical offset of the first message that is not ingested yet.
 func (c *compaction) minNeededOffset() int64 {
 	first := int64(math.MaxInt64)
 	for _, q := range c.queues() {
@@ -339,11 +336,10 @@ func (c *compaction) minNeededOffset() int64 {
 	return first
 }
 
-// compactAll compacts all queues, several at a time.
 func (c *compaction) compactAll(ctx context.Context) {
 	queues := slices.DeleteFunc(c.queues(), func(q *queue) bool { return q.compacted.Load() == nil })
 	workers := min(max(c.s.cfg.CompactionThreadNum, 1), runtime.NumCPU())
-	_ = forEachParallel(workers, queues, func(q *queue) error { // one that fails does not stop the others
+	_ = forEachParallel(workers, queues, func(q *queue) error { // a failure does not stop the others
 		if err := c.compactQueue(ctx, q); err != nil && ctx.Err() == nil && !errors.Is(err, compact.ErrClosed) {
 			c.s.logger.Warn("a queue is not compacted; will try again", "topic", q.topic, "queue", q.id, "err", err)
 		}
@@ -351,7 +347,7 @@ func (c *compaction) compactAll(ctx context.Context) {
 	})
 }
 
-// positionKey is how position-checkpoint names a queue.
+// positionKey returns a queue's key in position-checkpoint.
 func positionKey(q *queue) string { return q.topic + "_" + strconv.Itoa(int(q.id)) }
 
 func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
@@ -360,7 +356,7 @@ func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
 	done, ok := c.compactedTo[name]
 	c.mu.Unlock()
 	compacted := q.compacted.Load()
-	if !ok || done >= compacted.Next() { // of a queue that had the same name
+	if !ok || done >= compacted.Next() { // the position belongs to a deleted queue of the same name
 		done = -1
 	}
 	now, err := compacted.Compact(ctx, done)
@@ -376,12 +372,12 @@ func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
 	return c.savePositions()
 }
 
-// savePositions writes position-checkpoint. If it is lost, the next compaction reads more keys.
+// savePositions writes position-checkpoint. Losing it only makes the next compaction read more keys.
 func (c *compaction) savePositions() error {
 	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.compactedTo) == 0, QueueOffsetMap: c.compactedTo}))
 }
 
-// closeQueues lets go of the files of queues that are not in the table any more.
+// closeQueues closes the compacted logs of deleted queues.
 func (c *compaction) closeQueues(gone []*queue) {
 	for _, q := range gone {
 		q.compactMu.Lock()
@@ -393,7 +389,7 @@ func (c *compaction) closeQueues(gone []*queue) {
 	c.resetPositions(gone...)
 }
 
-// resetPositions has the next compaction of queues look at all their messages.
+// resetPositions makes the next compaction of these queues read all their messages.
 func (c *compaction) resetPositions(queues ...*queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -406,8 +402,7 @@ func (c *compaction) resetPositions(queues ...*queue) {
 	}
 }
 
-// getCompacted is Get for the messages that compaction has taken. It returns false if the
-// offset is after them.
+// getCompacted serves a Get from the compacted log. It returns false if the offset is past that log's end.
 func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	compacted := cq.compacted.Load()
 	if compacted == nil {
@@ -443,9 +438,9 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	return true
 }
 
-// restorePhysicalOffset gives a compacted record its offset in the log back, or -1 if it has expired
-// there. Consumers send messages back by this offset: with that of the compacted files, the
-// group would get another message again.
+// restorePhysicalOffset sets a compacted record's physical offset to that in the commit log, or to -1 if it has
+// expired there. Consumers send messages back by this offset, and the one in the compacted files would select a
+// different message.
 func (s *Store) restorePhysicalOffset(r *compact.Record) {
 	phys, _, _, ok := s.ConsumeQueueUnit(r.Topic, r.QueueID, r.QueueOffset)
 	if !ok {
@@ -454,7 +449,7 @@ func (s *Store) restorePhysicalOffset(r *compact.Record) {
 	binary.BigEndian.PutUint64(r.Bytes[protocol.OffPhysicalOffset:], uint64(phys))
 }
 
-// firstReadable returns the offset of the first message that readers can get.
+// firstReadable returns the queue's lowest readable offset, including compacted messages.
 func (q *queue) firstReadable() int64 {
 	first := q.min.Load()
 	if compacted := q.compacted.Load(); compacted != nil && compacted.First() >= 0 {
@@ -463,8 +458,7 @@ func (q *queue) firstReadable() int64 {
 	return first
 }
 
-// compactedTimeAt returns the store time in ms of the first compacted message from an offset on, -1
-// if there is none.
+// compactedTimeAt returns the store time (ms) of the first compacted message at or after offset, or -1.
 func (s *Store) compactedTimeAt(topic string, queue int32, offset int64) int64 {
 	q := s.queues.find(topic, queue)
 	if q == nil || q.compacted.Load() == nil || offset < 0 {

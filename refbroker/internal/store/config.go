@@ -14,20 +14,19 @@ const (
 	SyncFlush  = "SYNC_FLUSH"
 )
 
-// Config holds the keys of Java's MessageStoreConfig that the store honours,
-// under their Java names. Sizes are bytes, intervals milliseconds.
+// Config holds the keys of Java's MessageStoreConfig that the store supports, under their Java names. Sizes are
+// in bytes and intervals in milliseconds.
 //
-// While the store is open, these may change: limits of messages and answers, intervals and
-// pages of flushes, time-outs, and disk protection. The others count when it is opened.
+// Message and transfer limits, flush intervals and page counts, timeouts and disk protection may change while
+// the store is open. The other keys are read by Open only.
 type Config struct {
 	StorePathRootDir   string `conf:"storePathRootDir"`   // default ~/store, filled in by the daemon
 	StorePathCommitLog string `conf:"storePathCommitLog"` // default <root>/commitlog; several separated by commas
-	// Further folders of the log, separated by commas, in which no files are made.
+	// Additional comma-separated log directories, in which no new files are created.
 	ReadOnlyCommitLogStorePaths string `conf:"readOnlyCommitLogStorePaths"`
 
-	// The next file is always made ahead. warmMapedFileEnable, which has Java
-	// touch its pages before a sender does, is not here: senders write with
-	// pwrite and never wait for a page of a mapping.
+	// The next segment is always created in advance. warmMapedFileEnable is not needed, because appends use
+	// pwrite and never fault on a mapping.
 	MappedFileSizeCommitLog    int64 `conf:"mappedFileSizeCommitLog"`
 	MappedFileSizeConsumeQueue int64 `conf:"mappedFileSizeConsumeQueue"` // rounded up to whole units of 20
 
@@ -47,16 +46,14 @@ type Config struct {
 	FlushCommitLogTimed            bool   `conf:"flushCommitLogTimed"`
 	WakeFlushWhenPutMessage        bool   `conf:"wakeFlushWhenPutMessage"`
 
-	// With transientStorePoolEnable a message counts as stored once it is in
-	// memory; it is copied to the log, and seen by readers, a little later. A
-	// process that is killed, not only a machine that dies, loses what was not
-	// copied yet. That is Java's promise in this mode, too.
+	// With transientStorePoolEnable a message is acknowledged from memory, and is written to the log and
+	// visible to readers slightly later. As in Java, killing the process then loses unwritten messages.
 	TransientStorePoolEnable        bool  `conf:"transientStorePoolEnable"`
-	TransientStorePoolSize          int   `conf:"transientStorePoolSize"`          // buffers of mappedFileSizeCommitLog; taken as needed
-	FastFailIfNoBufferInStorePool   bool  `conf:"fastFailIfNoBufferInStorePool"`   // rather than wait for a copy
-	CommitIntervalCommitLog         int64 `conf:"commitIntervalCommitLog"`         // between copies
-	CommitCommitLogLeastPages       int   `conf:"commitCommitLogLeastPages"`       // of 4 KiB; fewer wait for the next copy
-	CommitCommitLogThoroughInterval int64 `conf:"commitCommitLogThoroughInterval"` // after it, any number is copied
+	TransientStorePoolSize          int   `conf:"transientStorePoolSize"`        // buffers of mappedFileSizeCommitLog, allocated on demand
+	FastFailIfNoBufferInStorePool   bool  `conf:"fastFailIfNoBufferInStorePool"` // fail instead of waiting for a commit
+	CommitIntervalCommitLog         int64 `conf:"commitIntervalCommitLog"`
+	CommitCommitLogLeastPages       int   `conf:"commitCommitLogLeastPages"`       // pages of 4 KiB
+	CommitCommitLogThoroughInterval int64 `conf:"commitCommitLogThoroughInterval"` // after this, commit any amount
 	WakeCommitWhenPutMessage        bool  `conf:"wakeCommitWhenPutMessage"`
 
 	FlushIntervalConsumeQueue         int64 `conf:"flushIntervalConsumeQueue"`
@@ -64,11 +61,11 @@ type Config struct {
 	FlushConsumeQueueThoroughInterval int64 `conf:"flushConsumeQueueThoroughInterval"`
 
 	MaxMessageSize              int   `conf:"maxMessageSize"`      // of a body
-	RecoverConcurrently         bool  `conf:"recoverConcurrently"` // consume queues side by side, however few
+	RecoverConcurrently         bool  `conf:"recoverConcurrently"` // load queues in parallel, however few
 	RecoverThreadPoolNums       int   `conf:"recoverThreadPoolNums"`
 	CheckCRCOnRecover           bool  `conf:"checkCRCOnRecover"`
-	EnabledAppendPropCRC        bool  `conf:"enabledAppendPropCRC"` // a checksum over the whole record, as its last property
-	ForceVerifyPropCRC          bool  `conf:"forceVerifyPropCRC"`   // recovery checks that one, where there is one
+	EnabledAppendPropCRC        bool  `conf:"enabledAppendPropCRC"` // add a whole-record checksum as the last property
+	ForceVerifyPropCRC          bool  `conf:"forceVerifyPropCRC"`   // recovery verifies that checksum where present
 	OSPageCacheBusyTimeOutMills int64 `conf:"osPageCacheBusyTimeOutMills"`
 
 	MessageIndexEnable bool `conf:"messageIndexEnable"`
@@ -84,22 +81,22 @@ type Config struct {
 	AccessMessageInMemoryMaxRatio     int   `conf:"accessMessageInMemoryMaxRatio"` // percent of the machine's memory
 	MaxFilterMessageSize              int   `conf:"maxFilterMessageSize"`          // bytes of consume queue scanned by one read
 
-	// What counts as cold, see coldread.go.
+	// Cold reads, see Store.IsCold.
 	AccessMessageInMemoryHotRatio int   `conf:"accessMessageInMemoryHotRatio"` // percent of the machine's memory
-	ColdDataScanEnable            bool  `conf:"coldDataScanEnable"`            // ask what is in the page cache
-	TimerColdDataCheckIntervalMs  int64 `conf:"timerColdDataCheckIntervalMs"`  // before a file is asked about again
-	SampleSteps                   int   `conf:"sampleSteps"`                   // ask about one of so many pages of 4 KiB
+	ColdDataScanEnable            bool  `conf:"coldDataScanEnable"`            // sample the page cache
+	TimerColdDataCheckIntervalMs  int64 `conf:"timerColdDataCheckIntervalMs"`  // between samples of a segment
+	SampleSteps                   int   `conf:"sampleSteps"`                   // sample every nth page of 4 KiB
 
 	MessageDelayLevel string `conf:"messageDelayLevel"`
 
-	// For topics with cleanup.policy=COMPACTION, see compaction.go.
+	// For topics with cleanup.policy=COMPACTION.
 	EnableCompaction           bool  `conf:"enableCompaction"`
 	CompactionMappedFileSize   int64 `conf:"compactionMappedFileSize"`   // of records, see compact.Sizes
 	CompactionCqMappedFileSize int64 `conf:"compactionCqMappedFileSize"` // of their units
-	CompactionScheduleInternal int64 `conf:"compactionScheduleInternal"` // between compactions, up to twice as long
-	CompactionThreadNum        int   `conf:"compactionThreadNum"`        // queues that are compacted side by side
+	CompactionScheduleInternal int64 `conf:"compactionScheduleInternal"` // plus a jitter of up to the same length
+	CompactionThreadNum        int   `conf:"compactionThreadNum"`        // queues compacted in parallel
 
-	// Disk protection, see disk.go.
+	// Retention and disk protection.
 	FileReservedTime                       int     `conf:"fileReservedTime"` // hours
 	DeleteWhen                             string  `conf:"deleteWhen"`       // hours of the day, separated by semicolons
 	DeleteFileBatchMax                     int     `conf:"deleteFileBatchMax"`
@@ -170,8 +167,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Check reports the first setting that the store cannot work with, and brings
-// the others into the form that the store uses.
+// Check returns an error for the first invalid setting. It also fills in the log path and rounds file sizes.
 func (c *Config) Check() error {
 	if c.StorePathRootDir == "" {
 		return fmt.Errorf("storePathRootDir is empty")

@@ -13,14 +13,13 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// queue is one queue of a topic: the next offset that the append side hands
-// out, and the consume queue that dispatch fills later.
+// queue is one queue of a topic: the next offset to assign on append, and the consume queue that dispatch fills
+// later (Java: ConsumeQueue and BatchConsumeQueue).
 //
-// A consume queue is a sequence of units, numbered from 0, each of which stands
-// for one record: for one message in a simple queue, where the number of a unit
-// is the offset of its message; for one message or more in a batch queue, where
-// the unit says which. Only dispatch (or recovery, before it runs) writes units;
-// min, max and end tell readers what there is, and move after the bytes.
+// A consume queue is a sequence of units, numbered from 0, one for each record. In a simple queue a unit's
+// number is its message's offset. In a batch queue a record holds one or more messages, and the unit stores
+// their offsets. Only dispatch and recovery write units. They publish min, max and end to readers after the
+// bytes are written.
 type queue struct {
 	topic string
 	id    int32
@@ -30,31 +29,29 @@ type queue struct {
 
 	next          int64 // guarded by the append lock
 	deleted       bool  // guarded by the append lock
-	createdAtPhys int64 // records before this physical offset belong to a deleted namesake
+	createdAtPhys int64 // earlier records belong to a deleted topic of the same name
 
 	unitFiles
 	ext      *extension   // nil without enableConsumeQueueExt
 	end      atomic.Int64 // after the last unit
-	min, max atomic.Int64 // offsets of the first message, and after the last
-	readHint atomic.Int64 // of a batch queue: the unit at which the last reader stopped, and may go on
+	min, max atomic.Int64 // offset of the first message, and after the last
+	readHint atomic.Int64 // batch queues: the unit at which the last reader stopped
 
-	// Of dispatch:
+	// Used by dispatch only:
 	maxPhys    int64  // end of the last record that has a unit
-	pending    []byte // units that are not written yet, from end on
-	pendingMax int64  // max, once they are
-	offsetSkew int64  // from where the last unit is to the offset that its record has
-	touched    bool   // stands in the round's list
+	pending    []byte // unwritten units, starting at end
+	pendingMax int64  // the value of max once they are written
+	offsetSkew int64  // the last record's queue offset minus its unit's number
+	touched    bool   // is in dispatcher.touched
 
-	damage *queueDamage // what load found, if anything
+	damage *queueDamage // found by load, or nil
 
-	compactMu sync.Mutex                  // held while messages go into kept, or out of it
-	compacted atomic.Pointer[compact.Log] // the newest message with each key, of a compacted topic
+	compactMu sync.Mutex                  // held while messages are added to or removed from compacted
+	compacted atomic.Pointer[compact.Log] // nil unless the topic is compacted
 }
 
-// load finds the files of the queue and its last unit, as Java does: it goes forward
-// from the third last file to the first unit that is not valid. After a clean stop
-// that is where the zeros begin. After a crash there may be more units after it: they
-// are deleted or made zero.
+// load finds the queue's files and its last unit. Like Java, it searches from the third last file for the first
+// invalid unit. After a crash there may be more units after that one; they are discarded.
 func (q *queue) load(clean bool) error {
 	lost, err := q.list()
 	if err != nil {
@@ -76,7 +73,7 @@ func (q *queue) load(clean bool) error {
 	return nil
 }
 
-// setEnd sets the end of the queue, and the offsets that go with it.
+// setEnd sets the end of the queue and derives min and max from it.
 func (q *queue) setEnd(end int64) error {
 	q.end.Store(end)
 	q.pending = q.pending[:0]
@@ -103,10 +100,10 @@ func (q *queue) setEnd(end int64) error {
 	return nil
 }
 
-// emptyBatchMin is the first offset of a batch queue without messages, as in Java.
+// emptyBatchMin is the minimum offset of an empty batch queue, as in Java.
 const emptyBatchMin = -1
 
-// scan returns the first unit from from on that is not valid, and sets maxPhys.
+// scan returns the first invalid unit at or after from, and sets maxPhys.
 func (q *queue) scan(from int64) (int64, error) {
 	size := int(q.unitSize)
 	buf := make([]byte, 64<<10/size*size)
@@ -124,7 +121,7 @@ func (q *queue) scan(from int64) (int64, error) {
 				return n + int64(i), nil
 			}
 			if !q.isOrdered(u, q.maxPhys) {
-				// This one is wrong, or the one before it.
+				// Either this unit or the previous one is wrong.
 				return max(n+int64(i)-1, from), nil
 			}
 			q.maxPhys = max(q.maxPhys, u.endOrZero())
@@ -133,12 +130,10 @@ func (q *queue) scan(from int64) (int64, error) {
 	}
 }
 
-// maxQueueOffset is more than any queue can hold. No checksum guards offsets: one
-// above it is damaged.
+// maxQueueOffset exceeds any real queue offset. No checksum covers offsets, so a larger one indicates damage.
 const maxQueueOffset = 1 << 50
 
-// truncate makes unit end the end of the queue. Later files are deleted, the
-// rest of its file is made zero, so that no old unit can come back.
+// truncate removes the units from end on, with their extensions and compacted messages.
 func (q *queue) truncate(end int64) error {
 	if err := q.unitFiles.truncate(end); err != nil {
 		return err
@@ -155,7 +150,7 @@ func (q *queue) truncate(end int64) error {
 	return nil
 }
 
-// truncateCompacted takes out of the compacted messages what the queue does not have any more.
+// truncateCompacted removes the compacted messages past the end of the queue.
 func (q *queue) truncateCompacted() error {
 	q.compactMu.Lock()
 	defer q.compactMu.Unlock()
@@ -165,10 +160,9 @@ func (q *queue) truncateCompacted() error {
 	return nil
 }
 
-// truncateFromPhys removes the units of records at or after a physical offset, and everything from
-// the first unit on that is not valid. It looks at the last unit to tell whether
-// there are any. After a loss of power there may be half a unit that an earlier cut
-// has removed: it points to no record, and is removed too.
+// truncateFromPhys removes the units of records at or after a physical offset, and everything from the first
+// invalid unit on. The last unit shows whether there are any. A power loss can bring back half of a previously
+// truncated unit; it points to no record and is removed too.
 func (q *queue) truncateFromPhys(phys int64) error {
 	out := func(u unit) bool { return !u.valid() || !u.blank() && u.phys >= phys }
 	first, end := q.firstUnit(), q.end.Load()
@@ -189,7 +183,7 @@ func (q *queue) truncateFromPhys(phys int64) error {
 	return err
 }
 
-// setMin finds the first unit whose record is at or after the start of the log.
+// setMin sets min to the first message whose record is at or after logMin.
 func (q *queue) setMin(logMin int64) error {
 	first := q.firstUnit()
 	if q.end.Load() == first {
@@ -222,8 +216,7 @@ func (q *queue) setMin(logMin int64) error {
 	return nil
 }
 
-// search returns the first unit of the queue's files that pass accepts, or end;
-// pass must accept every unit after one that it accepts.
+// search returns the first unit that pass accepts, or end. pass must be monotonic, as for sort.Search.
 func (q *queue) search(pass func(unit) bool) (n int64, found bool, err error) {
 	end := q.end.Load()
 	n, err = q.bisect(q.firstUnit(), end, pass)
@@ -243,8 +236,8 @@ func (q *queue) bisect(lo, hi int64, pass func(unit) bool) (int64, error) {
 	return lo + int64(k), failed
 }
 
-// locate returns the unit that has the message at an offset. If that is missing, it
-// returns the first unit after it; for the offset after the last message, end.
+// locate returns the unit that contains the message at offset. If that is missing it returns the next unit, or
+// end.
 func (q *queue) locate(offset int64) (int64, error) {
 	if !q.kind.batch {
 		return offset, nil
@@ -260,7 +253,6 @@ func (q *queue) locate(offset int64) (int64, error) {
 
 var errNoUnit = errors.New("consume queue has no such unit")
 
-// unit reads one unit.
 func (q *queue) unit(n int64) (unit, error) {
 	var b [bcqUnitSize]byte
 	k, err := q.read(b[:q.unitSize], n)
@@ -273,14 +265,12 @@ func (q *queue) unit(n int64) (unit, error) {
 	return q.kind.decode(b[:], n), nil
 }
 
-// add queues the unit of a dispatched record for flushUnits, and reports whether it
-// was new.
+// add buffers the unit of a dispatched record for flushUnits, and reports whether it was new. If ext is nil,
+// the unit gets no extension.
 //
-// The log is the truth. A record that the queue already has is skipped. The
-// first one of an empty queue decides where it starts. Offset 0 in a queue that
-// has units means that the topic was deleted and made again after those.
-// Another offset than the next one is kept in its order, as in Java. With ext
-// nil the unit gets no extension.
+// The log is authoritative. A record that the queue already has is skipped. The first record of an empty queue
+// sets its start. Offset 0 in a nonempty queue means that the topic was deleted and recreated. Any other
+// unexpected offset is appended in order, as in Java.
 func (q *queue) add(u unit, ext *ExtUnit) (bool, error) {
 	if !q.isNew(u) {
 		return false, nil
@@ -308,9 +298,8 @@ func (q *queue) add(u unit, ext *ExtUnit) (bool, error) {
 	return true, nil
 }
 
-// checkMisplaced reports whether the unit that was just added to a simple queue is not at the
-// offset that its record has. Of a row of units that are off by as much only the first
-// counts.
+// checkMisplaced reports whether the unit just added to a simple queue is not at its record's queue offset. In
+// a run of units with the same skew, it reports only the first.
 func (q *queue) checkMisplaced(u unit) bool {
 	if q.kind.batch {
 		return false
@@ -320,23 +309,22 @@ func (q *queue) checkMisplaced(u unit) bool {
 	return q.offsetSkew != 0 && q.offsetSkew != before
 }
 
-// isNew reports whether the queue does not have a unit yet, and has to have it.
+// isNew reports whether u belongs in the queue and is not there yet.
 func (q *queue) isNew(u unit) bool { return u.end() > q.maxPhys && u.phys >= q.createdAtPhys }
 
-// pendingEnd is the end of the queue once the pending units are written.
+// pendingEnd returns the end of the queue including the pending units.
 func (q *queue) pendingEnd() int64 { return q.end.Load() + int64(len(q.pending))/q.unitSize }
 
-// restartsAtZero reports whether a unit will take the place of all that the queue has.
+// restartsAtZero reports whether u replaces all of the queue's units.
 func (q *queue) restartsAtZero(u unit) bool { return q.isNew(u) && u.base == 0 && q.pendingEnd() > 0 }
 
-// lostLeadingBlanks reports whether the first unit of a simple queue that begins late does
-// not follow on the blank ones before it: a loss of power took some of them away.
+// lostLeadingBlanks reports whether the first real unit of a simple queue does not directly follow the blank
+// units before it, because a power loss dropped some of them.
 func (q *queue) lostLeadingBlanks(u unit) bool {
 	return !q.kind.batch && q.maxPhys == 0 && q.pendingEnd() > 0 && u.base != q.pendingEnd() && u.base < maxQueueOffset
 }
 
-// startAt makes an empty queue start at an offset: in a simple queue the units
-// before it in its file are blank ones.
+// startAt makes an empty queue start at offset. A simple queue pads its first file with blank units.
 func (q *queue) startAt(offset int64) error {
 	if q.kind.batch {
 		q.min.Store(offset)
@@ -359,8 +347,7 @@ func (q *queue) startAt(offset int64) error {
 	return nil
 }
 
-// flushUnits writes the pending units to their file, what they point to first.
-// It may be repeated after an error.
+// flushUnits writes the pending units, extensions first. It may be retried after an error.
 func (q *queue) flushUnits() error {
 	if len(q.pending) == 0 {
 		return nil
@@ -376,21 +363,19 @@ func (q *queue) flushUnits() error {
 	}
 	q.end.Store(at + int64(len(q.pending))/q.unitSize)
 	if q.kind.batch && q.min.Load() < 0 {
-		q.min.Store(0) // the first unit has offset 0, else startAt had set it
+		q.min.Store(0) // otherwise startAt would have set it
 	}
 	q.max.Store(q.pendingMax)
 	q.pending = q.pending[:0]
 	return nil
 }
 
-// needsSync reports whether sync has anything to do.
 func (q *queue) needsSync(leastPages int) bool {
 	end := q.end.Load()
 	return q.synced.Load() < end && (q.ext != nil || q.unitFiles.needsSync(end, leastPages))
 }
 
-// sync makes the units durable if at least leastPages pages of 4 KiB are not,
-// what they point to first.
+// sync makes the units durable, extensions first, if at least leastPages pages of 4 KiB are dirty.
 func (q *queue) sync(leastPages int, dirs *dirSet) error {
 	end := q.end.Load()
 	if q.ext != nil && q.synced.Load() < end {
@@ -401,8 +386,7 @@ func (q *queue) sync(leastPages int, dirs *dirSet) error {
 	return q.unitFiles.sync(end, leastPages, dirs)
 }
 
-// markUnsynced makes sync write everything again: after a crash nobody knows
-// what is durable.
+// markUnsynced makes the next sync cover all files, because after a crash it is unknown what is durable.
 func (q *queue) markUnsynced() {
 	q.synced.Store(q.firstUnit())
 	if q.ext != nil {
@@ -417,7 +401,7 @@ func (q *queue) close() {
 	}
 }
 
-// expire is expireQueue for a caller that holds the lock.
+// expire is expireQueue for a caller that holds the dispatch lock.
 func (q *queue) expire(start int64) (int, error) {
 	if err := q.setMin(start); err != nil {
 		return 0, err
@@ -425,8 +409,8 @@ func (q *queue) expire(start int64) (int, error) {
 	return q.removeBefore(start)
 }
 
-// removeBefore deletes the files, except the last one, whose last unit points to a
-// record before start, and the files of the extension that go with them.
+// removeBefore deletes the files whose last unit points before start, and their extension files. It keeps the
+// last file.
 func (q *queue) removeBefore(start int64) (int, error) {
 	n := 0
 	for ; ; n++ {
@@ -467,20 +451,19 @@ func (q *queue) bytes() int64 {
 	return n
 }
 
-// queueDamage is a place of a queue's files that cannot be right. Its units from
-// there on are made again from the log, as far as the log still has the records.
+// queueDamage is the place where a queue's files become invalid. The units from there on are rebuilt from the
+// records that the log still has.
 type queueDamage struct {
-	at     int64 // unit
-	oldEnd int64 // after the last unit that was there
+	at     int64 // first damaged unit
+	oldEnd int64 // after the last nonzero unit
 }
 
-// findEnd returns the end of the queue, which is after its last unit.
+// findEnd returns the end of the queue.
 //
-// After a clean stop that is where the zeros begin, which bisection finds; if
-// something follows that place, or the unit before it does not point to its record,
-// the files are checked as after a crash. Then the units must be valid, ascending and
-// within the log, and the last one must point to a record. The queue ends before the
-// first unit that is not so, and what follows is damage.
+// After a clean shutdown, that is where the zeros begin, found by bisection. If anything follows, or the last
+// unit does not point to its record, the files are checked as after a crash: units must be valid, ascending and
+// within the log, and the last must point to a record. The queue ends before the first unit that fails, and
+// what follows is recorded as damage.
 func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 	if clean {
 		if n, ok, err := q.findCleanEnd(from); err != nil || ok {
@@ -506,8 +489,8 @@ func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 	return end, q.unitFiles.truncate(end)
 }
 
-// trimDangling goes back from end to the last unit that points to its record. It returns
-// the end of the queue after that unit, and sets maxPhys.
+// trimDangling steps back from end to the last unit that points to its record, sets maxPhys, and returns the
+// new end.
 func (q *queue) trimDangling(end int64) (int64, error) {
 	q.maxPhys = 0
 	for first := q.firstUnit(); end > first; end-- {
@@ -523,12 +506,11 @@ func (q *queue) trimDangling(end int64) (int64, error) {
 	return end, nil
 }
 
-// maxCheckedUnits is the most units that are checked one by one after a clean stop;
-// damage in a longer queue is found when it is read, or by store verify.
+// maxCheckedUnits limits the unit-by-unit check after a clean shutdown. Damage in a longer queue is found on
+// reading, or by `refbroker store verify`.
 const maxCheckedUnits = 1024
 
-// findCleanEnd finds the end after a clean stop. ok reports whether it can be
-// believed.
+// findCleanEnd finds the end after a clean shutdown. ok reports whether the result can be trusted.
 func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	_, limit := q.bounds()
 	n, err = q.bisect(from, limit, func(u unit) bool { return !u.valid() })
@@ -555,8 +537,7 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 	return n, q.log.hasRecord(last), err
 }
 
-// usedEnd returns the unit after the last byte, from unit n on, that is not zero; n
-// if all are zero.
+// usedEnd returns the unit after the last nonzero byte at or after unit n, or n if there is none.
 func (q *queue) usedEnd(n int64) (int64, error) {
 	_, limit := q.bounds()
 	used := n
@@ -577,7 +558,7 @@ func (q *queue) usedEnd(n int64) (int64, error) {
 	return used, nil
 }
 
-// lastUsed returns the last byte of a file from at on that is not zero, -1 if all are.
+// lastUsed returns the position of a file's last nonzero byte at or after at, or -1.
 func lastUsed(f vfs.File, at, size int64) (int64, error) {
 	last := int64(-1)
 	buf := make([]byte, 4<<10)
@@ -594,21 +575,20 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 	return last, nil
 }
 
-// isOrdered reports whether a unit can follow one that ends at a physical offset.
+// isOrdered reports whether u can follow a unit whose record ends at before.
 func (q *queue) isOrdered(u unit, before int64) bool {
 	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
 }
 
-// damageAttrs says where a queue is damaged.
+// damageAttrs returns log attributes that locate the damage.
 func (q *queue) damageAttrs() []any {
 	path, off := q.filePosition(q.damage.at)
 	return []any{"file", path, "offset", off,
 		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.oldEnd - q.damage.at}
 }
 
-// restoreEnd gives a damaged queue without records in the log its old end back, so that no
-// offset is used again. A log that still has its beginning knows all offsets: there
-// the records were lost with the power.
+// restoreEnd gives a damaged queue that has no records left in the log its old end, so that no offset is
+// reused. This is unnecessary if the log still starts at 0: then the records were lost with the power.
 func (q *queue) restoreEnd() error {
 	if q.damage == nil || q.log.minOffset() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.oldEnd >= maxQueueOffset {
 		return nil
@@ -616,8 +596,8 @@ func (q *queue) restoreEnd() error {
 	return q.startAt(q.damage.oldEnd)
 }
 
-// backToExpired goes back from unit n to the last unit whose record has expired, and
-// returns the one after it: a search that met a damaged unit may have gone too far.
+// backToExpired steps back from unit n and returns the unit after the last expired one. A binary search that
+// hit a damaged unit may have overshot.
 func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	for first := q.firstUnit(); n > first; n-- {
 		u, err := q.unit(n - 1)
@@ -628,10 +608,9 @@ func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	return n, nil
 }
 
-// offsetByTime searches a batch queue by store time in ms as Java does: only in
-// the last file whose first unit is not newer, or in the first file; of the
-// messages of one record the first one stands for all. A time that is not before
-// the last unit of that file finds that unit.
+// offsetByTime searches a batch queue by store time (ms) as Java does: only within the last file whose first
+// unit is not newer, or else the first file. A record is represented by its first message. A time at or after
+// that file's last unit yields that unit.
 func (q *queue) offsetByTime(ms int64, upper bool) int64 {
 	base, err := q.baseByTime(ms, upper)
 	if err != nil {
@@ -658,7 +637,7 @@ func (q *queue) baseByTime(ms int64, upper bool) (int64, error) {
 	return u.base, err
 }
 
-// fileByTime returns the units of the file to search.
+// fileByTime returns the unit range of the file to search.
 func (q *queue) fileByTime(ms int64) (from, to int64, err error) {
 	first, end, per := q.firstUnit(), q.end.Load(), q.unitsPerFile()
 	files := int((end - first + per - 1) / per)
@@ -674,8 +653,8 @@ func (q *queue) fileByTime(ms int64) (from, to int64, err error) {
 	return from, min(from+per, end), err
 }
 
-// searchTime is Java's binarySearchRight over units left to right: the first
-// one that is not older, which with upper is not always the first, or -1.
+// searchTime is Java's binarySearchRight over the units left to right. It returns the first unit that is not
+// older than ms (with upper, not always the first), or -1.
 func (q *queue) searchTime(left, right, ms int64, upper bool) (int64, error) {
 	for left <= right {
 		mid := (left + right) / 2

@@ -7,31 +7,28 @@ import (
 	"sync/atomic"
 )
 
-// extension holds one more unit, of any size, for each unit of a consume queue, with
-// enableConsumeQueueExt. Its address takes the place of the tags code in the queue's
-// unit (Java's ConsumeQueueExt; big-endian):
+// extension stores one variable-size unit for each unit of a consume queue, with enableConsumeQueueExt. Its
+// address replaces the tags code in the queue's unit (Java: ConsumeQueueExt; big-endian):
 //
 //	offset  bytes  field
 //	     0      2  size of the unit, 20 + n ≤ 32767; 0 after the last one, -1
-//	               where the rest of a file is left free
+//	               where the rest of a file is unused
 //	     2      8  tags code
 //	    10      8  store time of the message, ms
 //	    18      2  n
-//	    20      n  bits of the filters that let the message through
+//	    20      n  bitmap of the filters that match the message
 //
-// A unit lies in one file, of which the last 4 bytes are never used. The address
-// of a unit is its byte in the sequence of files plus the smallest int64; tags
-// codes are hashes of 32 bits or times, and never that small.
+// A unit never spans files, and the last 4 bytes of a file are never used. A unit's address is its byte
+// position plus math.MinInt64, which no tags code can be.
 //
-// A unit is written before the one of the queue that points to it, and made
-// durable before it. After a crash the units of everything that is dispatched
-// again are made anew: bits that did not reach the disk would read as zeros, and
-// a filter would lose messages.
+// An extension unit is written and synced before the queue unit that points to it. After a crash, the units of
+// all redispatched records are rewritten: a bitmap that missed the disk would read as zeros and make filters
+// drop messages.
 type extension struct {
-	unitFiles // of one byte
+	unitFiles // with a unit size of one byte
 	end       atomic.Int64
 
-	pending []byte // of dispatch: not written yet, from end on
+	pending []byte // not yet written, starts at end; only dispatch uses it
 }
 
 // ExtHeaderSize is the size of an extension unit without bits.
@@ -40,13 +37,12 @@ const ExtHeaderSize = 20
 const (
 	extMaxSize    = math.MaxInt16
 	extFree       = 4                 // bytes at the end of each file
-	extMaxAddress = math.MinInt32 - 1 // a tags code up to it is an address
+	extMaxAddress = math.MinInt32 - 1 // tags codes up to this value are addresses
 )
 
 func isExtAddress(tags int64) bool { return tags <= extMaxAddress }
 
-// add queues the extension of a unit for flush, and returns its address, or the tags
-// code if the unit would be too large.
+// add buffers an extension unit and returns its address, or the plain tags code if the unit is too large.
 func (x *extension) add(e *ExtUnit) int64 {
 	size := int64(ExtHeaderSize + len(e.BitMap))
 	if size > extMaxSize || size > x.fileSize-extFree {
@@ -83,7 +79,7 @@ func (x *extension) sync(leastPages int, dirs *dirSet) error {
 	return x.unitFiles.sync(x.end.Load(), leastPages, dirs)
 }
 
-// get reads the unit at an address; false if there is none. buf is scratch.
+// get reads the unit at an address into e, and reports whether there is one. e.BitMap aliases *buf.
 func (x *extension) get(address int64, e *ExtUnit, buf *[]byte) (bool, error) {
 	if !isExtAddress(address) {
 		return false, nil
@@ -125,11 +121,10 @@ func extSize(b []byte) int {
 	return size
 }
 
-// load finds the files. After a clean stop they end where the queue does. After a
-// crash follow finds the end, once the queue has no units any more that may be torn:
-// until then their addresses cannot be believed.
+// load finds the files. After a clean shutdown they end where the queue does. After a crash the queue's
+// addresses are not trusted until its torn units are gone, so alignWithQueue finds the end later.
 func (x *extension) load(q *queue, clean bool) error {
-	_, err := x.list() // what is lost has no unit that is vouched for
+	_, err := x.list() // a lost file holds no checkpointed unit
 	switch {
 	case err != nil:
 	case clean:
@@ -144,9 +139,8 @@ func (x *extension) load(q *queue, clean bool) error {
 	return nil
 }
 
-// alignWithQueue makes the extension end after what the last unit of the queue points to. If
-// no unit of the queue's last files has an address, the extension ends where its own
-// units do.
+// alignWithQueue makes the extension end after the unit that the queue's last unit points to. If the queue's
+// last files contain no address, it ends after its own last unit.
 func (x *extension) alignWithQueue(q *queue, clean bool) error {
 	end, err := x.findEnd(q)
 	if err != nil {

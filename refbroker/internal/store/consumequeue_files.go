@@ -44,13 +44,12 @@ const cqUnitSize = 20
 //	    42      4  0
 const bcqUnitSize = 46
 
-// unit is one unit of a queue of either kind.
 type unit struct {
 	phys  int64
 	size  int32
 	count int32 // messages
 	tags  int64
-	time  int64 // store time, ms; 0 in a simple queue, which does not have it
+	time  int64 // store time, ms; 0 in a simple queue
 	base  int64 // queue offset of the first message
 }
 
@@ -59,9 +58,9 @@ var blankUnit = unit{size: math.MaxInt32, count: 1}
 func (u unit) end() int64        { return u.phys + int64(u.size) }
 func (u unit) valid() bool       { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
 func (u unit) blank() bool       { return u.phys == 0 && u.size == math.MaxInt32 }
-func (u unit) nextOffset() int64 { return u.base + int64(u.count) } // offset after the last message
+func (u unit) nextOffset() int64 { return u.base + int64(u.count) }
 
-// endOrZero is the end of the unit's record, 0 for a blank unit.
+// endOrZero returns the end of the unit's record, or 0 for a blank unit.
 func (u unit) endOrZero() int64 {
 	if u.blank() {
 		return 0
@@ -69,14 +68,14 @@ func (u unit) endOrZero() int64 {
 	return u.end()
 }
 
-// queueKind is what simple and batch queues differ in.
+// queueKind holds the differences between simple and batch queues.
 type queueKind struct {
 	name    string // as in the attribute queue.type
 	dirName string
 	size    int64 // of a unit
 	batch   bool
 	encode  func([]byte, unit) []byte
-	decode  func(b []byte, n int64) unit // of unit n
+	decode  func(b []byte, n int64) unit // n is the unit's number
 }
 
 var (
@@ -119,22 +118,21 @@ func batchUnitAt(b []byte, n int64) unit {
 	return u
 }
 
-// unitFiles is a sequence of files of one size that hold units of one size:
-// unit n is at byte n·unitSize of the sequence. Files come when units are
-// written and are opened when first used; openFiles may close them again at any
-// time that mu is free.
+// unitFiles is a sequence of equal-sized files of equal-sized units (Java: MappedFileQueue). Unit n is at byte
+// n·unitSize. Files are created on write and opened on first use; openFiles may close them whenever mu is
+// free.
 //
-// One goroutine writes, any number reads; both hold mu for reading meanwhile.
+// There is one writer and any number of readers. All hold mu for reading during I/O.
 type unitFiles struct {
 	fs          vfs.FS
 	dir         string
 	fileSize    int64 // a multiple of unitSize
 	unitSize    int64
 	opened      *openFiles
-	onSyncError func(error) // a sync failed
+	onSyncError func(error)
 
-	mu     sync.RWMutex // guards files and what they have open
-	files  []*cqFile    // by base, without gaps
+	mu     sync.RWMutex // guards files and their descriptors
+	files  []*cqFile    // sorted by base, without gaps
 	closed bool
 
 	synced atomic.Int64 // units before it are durable
@@ -144,7 +142,7 @@ type unitFiles struct {
 type cqFile struct {
 	base  int64 // bytes
 	owner *unitFiles
-	file  vfs.File // nil while it is not open
+	file  vfs.File // nil while closed
 	used  atomic.Bool
 	slot  int // in openFiles
 }
@@ -157,9 +155,8 @@ func (u *unitFiles) filePosition(n int64) (path string, off int64) {
 	return filepath.Join(u.dir, fileName(at/u.fileSize*u.fileSize)), at % u.fileSize
 }
 
-// list finds the files. An empty one that others follow is filled with zeros: its sync
-// failed, and then the power. lost is the first unit of the first such file, or
-// math.MaxInt64.
+// list finds the files. An empty file that is not the last one, left by a failed sync and a power loss, is
+// resized. lost is the first unit of the first such file, or math.MaxInt64.
 func (u *unitFiles) list() (lost int64, _ error) {
 	lost = math.MaxInt64
 	found, err := listFiles(u.fs, u.dir, u.fileSize)
@@ -191,7 +188,7 @@ func (u *unitFiles) resize(f *cqFile) error {
 	return f.file.Truncate(u.fileSize)
 }
 
-// firstUnit returns the first unit of the first file, 0 without files.
+// firstUnit returns the first unit of the first file, or 0.
 func (u *unitFiles) firstUnit() int64 {
 	first, _ := u.bounds()
 	return first
@@ -207,8 +204,8 @@ func (u *unitFiles) bounds() (first, end int64) {
 	return u.files[0].base / u.unitSize, (u.files[len(u.files)-1].base + u.fileSize) / u.unitSize
 }
 
-// read fills buf with whole units from unit n on, to the end of their file at
-// most, and returns how many; 0 if no file has unit n.
+// read fills buf with whole units from unit n on, at most to the end of their file, and returns their number: 0
+// if no file has unit n.
 func (u *unitFiles) read(buf []byte, n int64) (int, error) {
 	f, err := u.rlockFile(n*u.unitSize, false)
 	if f == nil {
@@ -223,7 +220,7 @@ func (u *unitFiles) read(buf []byte, n int64) (int, error) {
 	return int(int64(len(buf)) / u.unitSize), nil
 }
 
-// write puts whole units from unit n on into their files, new ones at the end if need be.
+// write writes whole units from unit n on, creating files as needed.
 func (u *unitFiles) write(units []byte, n int64) error {
 	for at := n * u.unitSize; len(units) > 0; {
 		k, err := u.writeSome(units, at)
@@ -248,8 +245,8 @@ func (u *unitFiles) writeSome(units []byte, at int64) (int64, error) {
 	return k, nil
 }
 
-// rlockFile returns the open file that holds a byte, with mu held for reading. If
-// there is none it returns nil, with mu free, or with create a new file.
+// rlockFile returns the open file that contains byte at, with mu read-locked. If there is none and create is
+// false, or on error, it returns nil with mu unlocked.
 func (u *unitFiles) rlockFile(at int64, create bool) (*cqFile, error) {
 	for {
 		u.mu.RLock()
@@ -271,7 +268,6 @@ func (u *unitFiles) rlockFile(at int64, create bool) (*cqFile, error) {
 	}
 }
 
-// openOrCreate opens the file that holds a byte, or creates it.
 func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -292,7 +288,7 @@ func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	return nil
 }
 
-// fileIndex returns the index of the file that holds a byte, -1 if none does.
+// fileIndex returns the index of the file that contains byte at, or -1.
 func (u *unitFiles) fileIndex(at int64) int {
 	if len(u.files) == 0 || at < u.files[0].base {
 		return -1
@@ -304,7 +300,7 @@ func (u *unitFiles) fileIndex(at int64) int {
 	return int(i)
 }
 
-// open opens a file, with mu held.
+// open opens a file if necessary. The caller holds mu.
 func (u *unitFiles) open(f *cqFile) error {
 	if f.file != nil {
 		return nil
@@ -319,10 +315,9 @@ func (u *unitFiles) open(f *cqFile) error {
 	return nil
 }
 
-// syncLastFile makes the last file durable before the next one comes, so that a crash cannot
-// keep a later file and lose an earlier one, or its length. A sync that fails is
-// final: the store takes no more messages, but shows those it has. The next file waits
-// until the name of this one is durable: list refuses a gap.
+// syncLastFile makes the last file durable before the next is created, so that a crash cannot keep a later file
+// and lose an earlier one or its length. A failed sync is fatal for appends, but dispatch continues. It returns
+// an error only if the file's name is not durable, because list rejects a gap.
 func (u *unitFiles) syncLastFile() error {
 	n := len(u.files)
 	if n == 0 {
@@ -342,7 +337,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	if err := u.syncLastFile(); err != nil {
 		return err
 	}
-	// sync makes the names in it durable, but not its own.
+	// sync covers the entries in root, but not root's own.
 	root := filepath.Dir(filepath.Dir(u.dir))
 	if _, err := u.fs.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		if err := vfs.MakeDirs(u.fs, root); err != nil {
@@ -357,8 +352,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	if err != nil {
 		return err
 	}
-	// There may be a file of that name that nobody knows of: an extension whose
-	// queue a crash took away.
+	// An orphaned file may exist: an extension whose queue was lost in a crash.
 	have, err := file.Size()
 	if err == nil && have > 0 {
 		err = file.Truncate(0)
@@ -375,8 +369,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	return nil
 }
 
-// close closes a file, with mu held. Nothing is lost: what was written is in the
-// page cache, and sync opens the file again.
+// close closes a file; the caller holds mu. Its data stays in the page cache, and sync reopens it.
 func (f *cqFile) close() {
 	if f.file != nil {
 		f.owner.opened.remove(f)
@@ -385,8 +378,8 @@ func (f *cqFile) close() {
 	}
 }
 
-// truncate deletes the files after unit end, but never the first one, and zeroes what
-// follows end in the last file left, so that no old unit can come back.
+// truncate deletes the files after unit end (the first file only if end is 0) and zeroes the rest of the last
+// one, so that no old unit can reappear.
 func (u *unitFiles) truncate(end int64) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -394,7 +387,7 @@ func (u *unitFiles) truncate(end int64) error {
 	for n := len(u.files); !last(n); n-- {
 		err := u.remove(n - 1)
 		if err == nil && !last(n-1) {
-			err = u.fs.SyncDir(u.dir) // of several removals a crash may keep any
+			err = u.fs.SyncDir(u.dir) // a crash may persist unsynced removals in any order
 		}
 		if err != nil {
 			return fmt.Errorf("truncate consume queue: %w", err)
@@ -415,7 +408,7 @@ func (u *unitFiles) truncate(end int64) error {
 	return nil
 }
 
-// remove deletes the first or the last file, with mu held.
+// remove deletes the first or the last file. The caller holds mu.
 func (u *unitFiles) remove(i int) error {
 	u.files[i].close()
 	if err := u.fs.Remove(filepath.Join(u.dir, fileName(u.files[i].base))); err != nil {
@@ -429,7 +422,7 @@ func (u *unitFiles) remove(i int) error {
 	return nil
 }
 
-// removeFirst deletes the first file and makes that durable.
+// removeFirst durably deletes the first file.
 func (u *unitFiles) removeFirst() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -442,22 +435,20 @@ func (u *unitFiles) removeFirst() error {
 	return u.fs.SyncDir(u.dir)
 }
 
-// bytes is the size of all files.
 func (u *unitFiles) bytes() int64 {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
 	return int64(len(u.files)) * u.fileSize
 }
 
-// needsSync reports whether at least leastPages pages of 4 KiB before unit to are not durable yet.
+// needsSync reports whether at least leastPages pages of 4 KiB before unit to are dirty.
 func (u *unitFiles) needsSync(to int64, leastPages int) bool {
 	from := u.synced.Load()
 	return from < to && (to*u.unitSize>>12)-(from*u.unitSize>>12) >= int64(leastPages)
 }
 
-// sync makes the units up to unit to durable, if at least leastPages pages of 4 KiB
-// are not durable yet. The names of new files it leaves to the caller: it adds their
-// folders to dirs.
+// sync makes the units before unit to durable, if needsSync. It adds the directories of new files to dirs, for
+// the caller to sync.
 func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	from := u.synced.Load()
 	if !u.needsSync(to, leastPages) {
@@ -472,8 +463,7 @@ func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	return nil
 }
 
-// syncFile makes the file that holds a byte durable. If the byte is the first
-// one the file may be new. A queue that was deleted meanwhile needs no flush.
+// syncFile syncs the file that contains byte at, which may be new if at is its first byte.
 func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
 	f, err := u.rlockFile(at, false)
 	if f == nil {
@@ -489,7 +479,7 @@ func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
 	return nil
 }
 
-// dirSet are folders whose names have to be made durable, each once.
+// dirSet collects directories that must be synced, each once.
 type dirSet struct {
 	mu   sync.Mutex
 	dirs []string
@@ -501,8 +491,7 @@ func (d *dirSet) add(dirs ...string) {
 	d.dirs = append(d.dirs, dirs...)
 }
 
-// sync makes the names in the folders durable; folders that were deleted
-// meanwhile have none.
+// sync ignores directories that were deleted meanwhile.
 func (d *dirSet) sync(fsys vfs.FS) error {
 	slices.Sort(d.dirs)
 	return forEachParallel(0, slices.Compact(d.dirs), func(dir string) error {
@@ -513,7 +502,7 @@ func (d *dirSet) sync(fsys vfs.FS) error {
 	})
 }
 
-// close closes the files; nothing opens them again.
+// close closes the files for good.
 func (u *unitFiles) close() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -523,14 +512,11 @@ func (u *unitFiles) close() {
 	}
 }
 
-// openFiles bounds how many files of queues are open at once, so that thousands
-// of queues do not use up the process's descriptors. When there is no room the
-// files are gone through in turn, and the first one that was not used since the
-// last time round is closed (the clock algorithm).
+// openFiles limits the number of open queue files, so that thousands of queues do not exhaust the file
+// descriptors. It evicts with the clock algorithm.
 //
-// A sequence's lock is held while it enters or leaves, so that a file can be
-// closed here only if its sequence's lock is free; if none is, there is one open
-// file more for a while.
+// A file is added and removed under its owner's lock, so eviction can only try that lock. If every owner is
+// busy, the limit is exceeded temporarily.
 type openFiles struct {
 	limit int
 
@@ -539,11 +525,9 @@ type openFiles struct {
 	hand  int
 }
 
-// minOpenFiles is how many files may be open however few the process may have.
 const minOpenFiles = 16
 
-// newOpenFiles takes half of what the process may open; the rest is for the
-// connections of clients.
+// newOpenFiles uses half of the descriptor limit, and leaves the rest for connections.
 func newOpenFiles() *openFiles {
 	limit := 512
 	var r unix.Rlimit
@@ -553,7 +537,6 @@ func newOpenFiles() *openFiles {
 	return &openFiles{limit: max(limit, minOpenFiles)}
 }
 
-// evictIfFull closes a file if as many are open as may be.
 func (o *openFiles) evictIfFull() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -23,21 +23,21 @@ type queueKey struct {
 	id    int32
 }
 
-// queueTable holds all queues. Files of a queue come with its first message.
+// queueTable holds all queues (Java: ConsumeQueueStore). A queue's files are created with its first message.
 type queueTable struct {
 	fs           vfs.FS
 	cfg          *Config
 	log          *commitLog
 	progress     *progress
-	isBatchTopic func(topic string) bool // nil: no topic has batch queues
+	isBatchTopic func(topic string) bool // nil if no topic has batch queues
 	opened       *openFiles
-	onSyncError  func(error)    // a sync failed
-	rebuild      bool           // queues of the wrong kind are made again
-	mismatched   []kindMismatch // that load found
+	onSyncError  func(error)
+	rebuild      bool           // Options.Rebuild
+	mismatched   []kindMismatch // found by load
 
 	mu      sync.RWMutex
 	queues  map[queueKey]*queue
-	deleted map[string]int64 // end of the log when a topic was deleted
+	deleted map[string]int64 // end of the log when each topic was deleted
 	count   atomic.Int64     // len(queues), for readers without mu
 }
 
@@ -48,7 +48,7 @@ func newQueueTable(cfg *Config, fsys vfs.FS, batch func(topic string) bool) *que
 	}
 }
 
-// kindOf is the kind that the queues of a topic have to be of.
+// kindOf returns the kind that a topic's queues must have.
 func (t *queueTable) kindOf(topic string) *queueKind {
 	if t.isBatchTopic != nil && t.isBatchTopic(topic) {
 		return batchQueue
@@ -56,24 +56,21 @@ func (t *queueTable) kindOf(topic string) *queueKind {
 	return simpleQueue
 }
 
-// dir returns the folder of the queues of a kind.
 func (t *queueTable) dir(k *queueKind) string {
 	return filepath.Join(t.cfg.StorePathRootDir, k.dirName)
 }
 
-// extDir returns the folder of the extensions of queues.
 func (t *queueTable) extDir() string {
 	return filepath.Join(t.cfg.StorePathRootDir, "consumequeue_ext")
 }
 
-// dirs returns all folders that belong to queues. A queue whose deletion a crash interrupts
-// must not come back with nothing but compacted messages, so these go first.
+// dirs returns all directories with per-queue data, in deletion order. Compacted data comes first: a queue
+// whose deletion is interrupted by a crash must not come back with only compacted messages.
 func (t *queueTable) dirs() []string {
 	root := t.cfg.StorePathRootDir
 	return []string{filepath.Join(root, compactionLogDir), filepath.Join(root, compactionQueueDir), t.dir(simpleQueue), t.dir(batchQueue), t.extDir()}
 }
 
-// find returns a queue or nil.
 func (t *queueTable) find(topic string, id int32) *queue {
 	t.mu.RLock()
 	q := t.queues[queueKey{topic, id}]
@@ -81,7 +78,7 @@ func (t *queueTable) find(topic string, id int32) *queue {
 	return q
 }
 
-// get returns a queue, a new one if there is none. topic may alias a buffer.
+// get returns a queue, creating it if needed. topic may alias a buffer.
 func (t *queueTable) get(topic string, id int32) *queue {
 	if q := t.find(topic, id); q != nil {
 		return q
@@ -117,7 +114,7 @@ func (t *queueTable) initFiles(u *unitFiles, dir string, q *queue, unitSize, fil
 	u.unitSize, u.fileSize = unitSize, fileSize
 }
 
-// load loads the queues that have a folder. Other names are left alone, as in Java.
+// load loads the queues that have a directory. As in Java, it ignores other names.
 func (t *queueTable) load(clean bool) error {
 	var queues []*queue
 	for _, kind := range []*queueKind{simpleQueue, batchQueue} {
@@ -135,7 +132,7 @@ func (t *queueTable) load(clean bool) error {
 	load := func(q *queue) error {
 		defer t.progress.add(1)
 		if t.progress.checkStopped() != nil {
-			return nil // once is enough to say it
+			return nil // reported once, below
 		}
 		return q.load(clean)
 	}
@@ -145,7 +142,7 @@ func (t *queueTable) load(clean bool) error {
 	return t.progress.checkStopped()
 }
 
-// list makes the queues that have a folder.
+// list creates the queues of one kind that have a directory.
 func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 	topics, err := t.fs.ReadDir(t.dir(kind))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -179,15 +176,14 @@ func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
 	return queues, nil
 }
 
-// Many queues are dealt with side by side, so that the disk has more to do at a
-// time; few one after the other, in order.
+// More than parallelThreshold items are processed in parallel to keep the disk busy, and fewer in order.
 const (
 	parallelWorkers   = 16
 	parallelThreshold = 64
 )
 
-// forEachParallel calls f for all, until it fails, on that many goroutines; 0: on as many
-// as suit the number.
+// forEachParallel calls f for all items on the given number of goroutines, each of which stops at its first
+// error. With 0 workers, it chooses by the number of items.
 func forEachParallel[T any](workers int, all []T, f func(T) error) error {
 	switch {
 	case workers > 0:
@@ -209,8 +205,7 @@ func forEachParallel[T any](workers int, all []T, f func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// sync makes the units of each queue durable that has at least leastPages pages of 4
-// KiB to flush.
+// sync flushes each queue that has at least leastPages dirty pages of 4 KiB.
 func (t *queueTable) sync(leastPages int) error {
 	due := t.filter(func(q *queue) bool { return q.needsSync(leastPages) })
 	var dirs dirSet
@@ -220,11 +215,10 @@ func (t *queueTable) sync(leastPages int) error {
 	return dirs.sync(t.fs)
 }
 
-// all returns every queue, sorted, so that work on them has an order that can be
-// repeated.
+// all returns every queue, sorted so that work on them is deterministic.
 func (t *queueTable) all() []*queue { return t.filter(func(*queue) bool { return true }) }
 
-// filter returns the queues that wanted accepts, sorted.
+// filter returns the queues that wanted accepts, sorted by topic and ID.
 func (t *queueTable) filter(wanted func(*queue) bool) []*queue {
 	var queues []*queue
 	t.mu.RLock()
@@ -240,7 +234,7 @@ func (t *queueTable) filter(wanted func(*queue) bool) []*queue {
 	return queues
 }
 
-// each calls f for every queue until an error.
+// each calls f for every queue until it fails.
 func (t *queueTable) each(f func(*queue) error) error {
 	for _, q := range t.all() {
 		if err := f(q); err != nil {
@@ -250,7 +244,7 @@ func (t *queueTable) each(f func(*queue) error) error {
 	return nil
 }
 
-// maxPhys returns the end of the last record that any queue knows.
+// maxPhys returns the end of the last record that has a unit in any queue.
 func (t *queueTable) maxPhys() int64 {
 	end := int64(0)
 	for _, q := range t.all() {
@@ -259,8 +253,8 @@ func (t *queueTable) maxPhys() int64 {
 	return end
 }
 
-// removeTopic removes a topic. Its records before end do not belong to a later topic of the
-// same name, though dispatch may still have to see them.
+// removeTopic removes and returns a topic's queues. Records before end, even undispatched ones, will not be
+// added to a later topic of the same name.
 func (t *queueTable) removeTopic(topic string, end int64) []*queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -301,7 +295,7 @@ func (s *Store) Topics() []string {
 	return slices.Compact(topics)
 }
 
-// Queues returns the queues of a topic that have had messages, sorted.
+// Queues returns the IDs of a topic's queues that have had messages, sorted.
 func (s *Store) Queues(topic string) []int32 {
 	var ids []int32
 	for _, q := range s.queues.filter(func(q *queue) bool { return q.topic == topic && q.max.Load() > 0 }) {
@@ -310,8 +304,8 @@ func (s *Store) Queues(topic string) []int32 {
 	return ids
 }
 
-// DeleteTopic removes the consume queues of a topic, and what compaction has kept; its
-// records stay in the log, and can be reached only by their offset.
+// DeleteTopic removes a topic's consume queues and compacted messages. Its records stay in the log, reachable
+// only by physical offset.
 func (s *Store) DeleteTopic(topic string) error {
 	s.dispatcher.mu.Lock()
 	defer s.dispatcher.mu.Unlock()
@@ -334,10 +328,9 @@ func (s *Store) DeleteTopic(topic string) error {
 	return nil
 }
 
-// IsValidDirName reports whether a topic can be the name of the folder of its queues.
-// Append refuses any other. The log may have them all the same: from a Java broker,
-// which checks less, or by damage, as no checksum guards the topic. Their messages
-// are in no queue.
+// IsValidDirName reports whether a topic can name the directory of its queues. Append rejects other topics. The
+// log may still contain them, from a Java broker, which checks less, or through damage, since no checksum
+// covers the topic. Such messages are in no queue.
 func IsValidDirName(topic string) bool {
 	if topic == "" || topic == "." || topic == ".." || len(topic) > maxRetryTopic {
 		return false
@@ -350,12 +343,9 @@ func IsValidDirName(topic string) bool {
 	return utf8.ValidString(topic)
 }
 
-// A replica may get records of a topic before it knows the topic's attributes, so that
-// Options.IsBatchTopic has to guess, and the queues may be of the wrong kind. They hold
-// nothing that the log does not have, and are made again from it: by RebuildQueues as
-// soon as the broker knows the kind, and with Options.Remake when the store is opened.
-
-// kindMismatch is a folder with queues of another kind than their topic wants.
+// kindMismatch is a directory whose queues are not of their topic's kind. A slave may receive records before it
+// knows the topic's attributes, so Options.IsBatchTopic has to guess. Such queues are rebuilt from the log, by
+// RebuildQueues or, with Options.Rebuild, by Open.
 type kindMismatch struct{ dir, topic, has, wants string }
 
 func (w *kindMismatch) err() error {
@@ -363,8 +353,8 @@ func (w *kindMismatch) err() error {
 		w.dir, w.has, w.topic, w.wants, rebuildAdvice(filepath.Dir(w.dir)))
 }
 
-// rebuildAdvice says how to have the queues in a folder of the store made again. Without
-// the folder of the simple ones recovery goes through the whole log.
+// rebuildAdvice tells the operator how to have the queues in dir rebuilt. Recovery replays the whole log if the
+// simple queues' directory is missing.
 func rebuildAdvice(dir string) string {
 	simple := filepath.Join(filepath.Dir(dir), simpleQueue.dirName)
 	if dir == simple {
@@ -373,8 +363,8 @@ func rebuildAdvice(dir string) string {
 	return "delete the folders " + simple + " and " + dir + ", which are made again from the log"
 }
 
-// dropMismatchedQueues deletes the folders of queues of the wrong kind when the store is
-// opened, and returns from where the log has to be dispatched again.
+// dropMismatchedQueues deletes queues of the wrong kind, and returns the offset from which the log must be
+// dispatched again.
 func (r *recovery) dropMismatchedQueues() (int64, error) {
 	wrong := r.s.queues.mismatched
 	if len(wrong) == 0 {
@@ -392,9 +382,8 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 	return 0, nil
 }
 
-// RebuildQueues makes the queues of a topic again from the log if they are not of the
-// kind that Options.IsBatchTopic reports now. If it fails, the store takes nothing more
-// until it is opened again.
+// RebuildQueues rebuilds a topic's queues from the log if they are not of the kind that Options.IsBatchTopic
+// now reports. An error is fatal for the store.
 func (s *Store) RebuildQueues(topic string) error {
 	kind := s.queues.kindOf(topic)
 	s.flushMu.Lock()
@@ -408,15 +397,15 @@ func (s *Store) RebuildQueues(topic string) error {
 	s.logger.Warn("queues of the wrong kind are made again from the log", "topic", topic, "queue.type", kind.name, "queues", len(wrong))
 	if err := s.rebuildQueues(kind, wrong); err != nil {
 		err = fmt.Errorf("make queues of %s again: %w", topic, err)
-		s.fail(err) // some may lack messages, and only recovery can do the rest
+		s.fail(err) // some queues may be incomplete, and only recovery can finish them
 		return err
 	}
 	return nil
 }
 
-// rebuildQueues is called with the locks held that keep dispatch and flushes out.
+// rebuildQueues is called with flushMu and the dispatch lock held.
 func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
-	// If a crash comes before the new queues are durable, recovery reads the whole log.
+	// After a crash before the new queues are durable, recovery must replay the whole log.
 	s.checkpoint.update(func(t *checkpointData) { t.queueTime, t.queueOffset = 0, 0 })
 	if err := s.checkpoint.write(); err != nil {
 		return err
@@ -451,7 +440,7 @@ func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
 	return nil
 }
 
-// recordOffsets returns the physical offsets of all records that a queue knows.
+// recordOffsets returns the physical offsets of all records in a queue.
 func (q *queue) recordOffsets() (all []int64, _ error) {
 	for n := q.firstUnit(); n < q.end.Load(); n++ {
 		u, err := q.unit(n)
@@ -465,7 +454,7 @@ func (q *queue) recordOffsets() (all []int64, _ error) {
 	return all, nil
 }
 
-// replaceQueue puts an empty queue of a kind into the place of q.
+// replaceQueue replaces q with an empty queue of the given kind.
 func (s *Store) replaceQueue(q *queue, kind *queueKind) *queue {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
@@ -479,8 +468,8 @@ func (s *Store) replaceQueue(q *queue, kind *queueKind) *queue {
 	return next
 }
 
-// refillQueue gives a queue the units of records that the log still has. Nobody is told:
-// none of the messages is new.
+// refillQueue adds the units of those records that have not expired. It reports no arrivals, because the
+// messages are not new.
 func (s *Store) refillQueue(q *queue, records []int64) error {
 	var m protocol.Message
 	var p dispatchProps

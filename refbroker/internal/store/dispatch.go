@@ -22,46 +22,45 @@ const (
 	roundBytes    = 4 << 20
 )
 
-// dispatcher tails the log into consume queues and index, beside the append
-// path and never on it. It works in rounds: it parses what has been appended since
-// the last one, writes each queue that got messages once, and then announces the
-// arrivals.
+// dispatcher tails the commit log into the consume queues and the index, off the append path (Java:
+// ReputMessageService). Each round parses the new records, writes each affected queue once, and then reports
+// the arrivals.
 type dispatcher struct {
 	log       *commitLog
 	queues    *queueTable
 	index     *index.Index // nil with messageIndexEnable=false
 	levels    []time.Duration
 	logger    *slog.Logger
-	onArrival func(Arrival)                         // nil: nobody wants to know
-	bitMap    func(topic, properties string) []byte // nil: no bits of filters
-	multi     bool                                  // records go to the queues of INNER_MULTI_DISPATCH too
-	lmq       bool                                  // of which the light ones have id 0
+	onArrival func(Arrival)                         // may be nil
+	bitMap    func(topic, properties string) []byte // may be nil
+	multi     bool                                  // enableMultiDispatch
+	lmq       bool                                  // enableLmq
 
-	retryDelay     time.Duration // between attempts to write
-	limit          func() int64  // readers may see the log up to it
+	retryDelay     time.Duration
+	limit          func() int64 // returns the confirm offset
 	wakeup         task.Signal
 	offset         atomic.Int64 // the log is dispatched up to here
-	partialLimit   atomic.Int64 // the last limit that ended within a record: nothing to do until it moves
-	mayEndInRecord func() bool  // limits may end within a record
+	partialLimit   atomic.Int64 // the last limit that ended inside a record; there is no work until it moves
+	mayEndInRecord func() bool  // reports whether a limit can end inside a record
 	storeTime      atomic.Int64 // store time of the last dispatched record
 
-	recovering bool // Open dispatches: no message is new, and an error ends it
+	recovering bool // during Open: report no arrivals, and do not retry errors
 
-	// mu is held for a round, and by whoever else changes queues or index.
+	// mu is held during a round, and by anyone else who modifies queues or index.
 	mu        roundLock
 	touched   []*queue
 	arrivals  []Arrival
 	message   protocol.Message
-	next      int64                 // how far the round has come
-	roundTime int64                 // store time of the last record that was taken in
-	stallErr  atomic.Pointer[error] // why consume queue or index cannot be written
+	next      int64                 // offset of the round's next record
+	roundTime int64                 // store time of the round's last record
+	stallErr  atomic.Pointer[error] // why queues or index cannot be written
 }
 
-// roundLock is a mutex whose holder can send others away. A round that cannot write for want of
-// space keeps the lock until there is some, and the cleaner has to free it meanwhile.
+// roundLock is a mutex whose holder can turn waiters away. A round that has run out of disk space holds the
+// lock until there is space again, and the cleaner, which frees that space, must not block on it.
 type roundLock struct {
-	held   chan struct{} // has an element while somebody holds the lock
-	reject chan struct{} // gives one to whoever is sent away
+	held   chan struct{} // has one element while locked
+	reject chan struct{} // a waiter that receives from it gives up
 }
 
 func newRoundLock() roundLock {
@@ -71,7 +70,7 @@ func newRoundLock() roundLock {
 func (l *roundLock) Lock()   { l.held <- struct{}{} }
 func (l *roundLock) Unlock() { <-l.held }
 
-// lockUnlessBlocked is Lock for those who can be sent away: then it returns false.
+// lockUnlessBlocked is Lock, but returns false if the holder is in rejectFor.
 func (l *roundLock) lockUnlessBlocked() bool {
 	select {
 	case l.held <- struct{}{}:
@@ -81,7 +80,7 @@ func (l *roundLock) lockUnlessBlocked() bool {
 	}
 }
 
-// rejectFor sends others away for a while. It returns false once ctx is done.
+// rejectFor turns waiters away for the given time. It returns false once ctx is done.
 func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	over := time.After(pause)
 	for {
@@ -95,33 +94,30 @@ func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	}
 }
 
-// run dispatches until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
 	for d.wakeup.Wait(d.isBehind, ctx.Done(), nil) {
 		d.drain(ctx)
 	}
 }
 
-// isBehind reports whether there is something to dispatch.
 func (d *dispatcher) isBehind() bool {
 	limit := d.limit()
 	return d.offset.Load() < limit && limit != d.partialLimit.Load()
 }
 
-// drain dispatches all there is.
+// drain dispatches up to the limit.
 func (d *dispatcher) drain(ctx context.Context) {
 	for d.isBehind() && ctx.Err() == nil {
 		d.runRound(ctx)
 	}
 }
 
-// runRound dispatches some of the log and then announces it.
 func (d *dispatcher) runRound(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.next = d.offset.Load()
 	if f := d.log.find(d.next); f != nil {
-		defer f.release() // arrivals show properties out of it
+		defer f.release() // the arrivals' properties alias the mapping
 	}
 	limit := d.limit()
 	if d.retry(ctx, func() error { return d.touchRound(limit) }) != nil {
@@ -129,17 +125,17 @@ func (d *dispatcher) runRound(ctx context.Context) {
 	}
 	d.log.view(d.next, limit, func(b []byte) { d.dispatchRecords(ctx, b) })
 	if d.next == d.offset.Load() && ctx.Err() == nil {
-		// A limit that has moved meanwhile may have ended within a record.
+		// If the limit has moved meanwhile, the old one may have ended inside a record.
 		if d.endsInRecord(limit) && (d.mayEndInRecord() || d.limit() != limit) {
 			d.partialLimit.Store(limit)
 			return
 		}
 		d.skipUnreadable(limit)
 	}
-	_ = d.finishRound(ctx) // if the store stops before that, recovery will do it
+	_ = d.finishRound(ctx) // if the store stops first, recovery redoes the round
 }
 
-// finishRound writes the units of the round and publishes how far it came.
+// finishRound writes the round's units, publishes the new offset and reports the arrivals.
 func (d *dispatcher) finishRound(ctx context.Context) error {
 	for _, q := range d.touched {
 		if err := d.retry(ctx, q.flushUnits); err != nil {
@@ -162,8 +158,8 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 	return nil
 }
 
-// endsInRecord reports whether the next record goes on past limit: the log of a replica,
-// and what is confirmed of it, grow by bytes and not by records.
+// endsInRecord reports whether the next record extends past limit. A slave's log and the confirm offset advance
+// by bytes, not by records.
 func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, limit, func(b []byte) {
 		if len(b) < blankSize {
@@ -177,21 +173,20 @@ func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	return short
 }
 
-// setTime sets the store time of the last record, when another one has become the
-// last. mu is held.
+// setTime resets the store time of the last record after recovery or truncation. The caller holds mu.
 func (d *dispatcher) setTime(storeTime int64) {
 	d.roundTime = storeTime
 	d.storeTime.Store(storeTime)
 }
 
-// rewind is called with mu held when the log was cut off at end.
+// rewind follows a truncation of the log at end. The caller holds mu.
 func (d *dispatcher) rewind(end int64) {
 	d.offset.Store(min(d.offset.Load(), end))
 	d.partialLimit.Store(0)
 }
 
-// skipUnreadable gets past bytes that are no record, which cannot happen unless memory or
-// disk are broken: as in Java the rest of the file is given up.
+// skipUnreadable skips the rest of a segment that holds no valid record, as Java does. Only faulty memory or a
+// faulty disk can cause this.
 func (d *dispatcher) skipUnreadable(limit int64) {
 	to := limit
 	if f := d.log.find(d.next); f != nil {
@@ -207,7 +202,7 @@ func (d *dispatcher) skipUnreadable(limit int64) {
 	d.next = to
 }
 
-// dispatchRecords takes in the records of b, which starts at d.next, up to a round's worth.
+// dispatchRecords dispatches up to one round of records from b, which starts at d.next.
 func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) {
 	start := d.next
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
@@ -231,7 +226,7 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) {
 	}
 }
 
-// dispatchProps are the properties of a record that queues and index use.
+// dispatchProps are the message properties that queues and index use.
 type dispatchProps struct{ tags, keys, uniqKey, delay, innerNum, innerBase, multi, multiOffsets string }
 
 func (p *dispatchProps) parse(properties string) {
@@ -264,7 +259,7 @@ func (p *dispatchProps) parse(properties string) {
 	}
 }
 
-// dispatchRecord dispatches one record. It fails only when ctx is done, or in recovery.
+// dispatchRecord fails only when ctx is done, or during recovery.
 func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) error {
 	if !IsValidDirName(m.Topic) {
 		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic cannot be the name of a folder; a Java broker took it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
@@ -302,8 +297,7 @@ func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue,
 	return nil
 }
 
-// makeUnit returns the unit of a record in a queue, and its extension. ok is false for a
-// record that can have none.
+// makeUnit returns a record's queue unit and extension unit. ok is false if the record cannot have one.
 func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (u unit, ext ExtUnit, ok bool) {
 	u = unit{
 		phys: m.PhysicalOffset, size: m.StoreSize, tags: d.tagsCode(m, p), time: m.StoreTimestamp,
@@ -322,7 +316,7 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 	return u, ext, true
 }
 
-// addUnit gives a unit to a queue, and notes that there is something new.
+// addUnit adds a unit to a queue and records the arrival.
 func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue, u unit, ext *ExtUnit) error {
 	if q.restartsAtZero(u) {
 		d.logger.Error("a queue begins again at offset 0 and its units so far are dropped: "+
@@ -338,7 +332,7 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 		return err
 	}
 	if q.checkMisplaced(u) {
-		// Which of them is wrong nobody can know: no checksum guards queue and offset.
+		// No checksum covers queue ID and offset, so it is unknown which record is wrong.
 		d.logger.Error("a message is not at the offset that its record has: queue or offset of this record or of one before it are damaged",
 			"topic", q.topic, "queue", q.id, "at", q.pendingMax-1, "has", u.base, "record", u.phys)
 	}
@@ -359,8 +353,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	return nil
 }
 
-// multiDispatch gives the unit of a record to the queues that it names besides its
-// own. A name that no folder can have, and one without an offset, is left out.
+// multiDispatch adds a record's unit to the queues in INNER_MULTI_DISPATCH. It skips names that are not valid
+// directory names or have no offset.
 func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
 	names, offsets := strings.Split(p.multi, lmqSeparator), strings.Split(p.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
@@ -384,7 +378,7 @@ func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u u
 	return nil
 }
 
-// applyInnerBatch sets which messages a record holds, if it says so itself.
+// applyInnerBatch sets the unit's first offset and message count from INNER_BASE and INNER_NUM, if present.
 func (p *dispatchProps) applyInnerBatch(u *unit) {
 	if p.innerNum == "" || p.innerBase == "" {
 		return
@@ -396,7 +390,7 @@ func (p *dispatchProps) applyInnerBatch(u *unit) {
 	}
 }
 
-// tagsCode is the hash of the tag, or the delivery time of a delayed message.
+// tagsCode returns the hash of the tag, or the delivery time of a delayed message.
 func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 	if m.Topic == protocol.TopicSchedule && p.delay != "" {
 		if level, err := strconv.Atoi(p.delay); err == nil && level > 0 && len(d.levels) > 0 {
@@ -409,12 +403,11 @@ func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 	return protocol.TagsCode(p.tags)
 }
 
-// maxDispatchFailures is how often writing consume queue or index may fail, once a
-// second, before the store refuses messages.
+// maxDispatchFailures is how often a queue or index write may fail before the store rejects appends.
 const maxDispatchFailures = 30
 
-// retry repeats do, which failed with err and must not be left out, until it
-// succeeds or ctx is done. In recovery it does not: Open returns err.
+// retry calls do, a step that must not be skipped, until it succeeds or ctx is done. During recovery it returns
+// the first error, which fails Open.
 func (d *dispatcher) retry(ctx context.Context, do func() error) error {
 	err := do()
 	if err == nil || d.recovering {
@@ -436,8 +429,7 @@ func (d *dispatcher) retry(ctx context.Context, do func() error) error {
 	return nil
 }
 
-// deleteExpired deletes what queues and index hold for expired parts of the log. The
-// cleaner cannot do it, because this round holds the lock while it insists.
+// deleteExpired deletes expired queue and index files. The cleaner cannot, because retry holds the lock.
 func (d *dispatcher) deleteExpired() {
 	start := d.log.minOffset()
 	var errs []error
@@ -459,7 +451,7 @@ func (s *Store) wakeDispatch() {
 	}
 }
 
-// touchRound touches what a round may read.
+// touchRound touches everything that a round may read.
 func (d *dispatcher) touchRound(limit int64) error {
 	f := d.log.find(d.next)
 	if f == nil {

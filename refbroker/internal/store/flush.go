@@ -14,32 +14,30 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// flusher makes the log durable.
+// flusher makes the commit log durable (Java: GroupCommitService and FlushRealTimeService).
 //
-// SYNC_FLUSH is a group commit: one fdatasync at a time, and everything that
-// was appended while it ran shares the next one. Waiting senders are told between
-// two syncs. The disk is idle for that moment, some hundredths of the time, but what
-// they send next joins the next sync and not the one after it, so that more messages
-// get through in all. ASYNC_FLUSH checks every flushIntervalCommitLog whether enough
-// is dirty.
+// SYNC_FLUSH is a group commit: one fdatasync runs at a time, and everything appended meanwhile shares the next
+// one. Waiters are completed between two syncs. That idles the disk for a few percent of the time, but lets
+// their next messages join the next sync, which raises throughput. ASYNC_FLUSH checks every
+// flushIntervalCommitLog whether enough pages are dirty.
 //
-// A failed sync is final. The kernel may have dropped what it could not write,
-// so the store takes no more messages, and waiting senders get FLUSH_DISK_TIMEOUT.
+// A failed sync is final, because the kernel may have dropped the dirty pages. The store rejects further
+// appends, and waiters get FLUSH_DISK_TIMEOUT.
 type flusher struct {
-	settings    func() *Config // see Store
+	settings    func() *Config
 	log         *commitLog
 	checkpoint  *checkpoint
 	wakeup      task.Signal
 	hasFailed   func() bool
-	onSyncError func(error) // tells the waiters, too
-	onFlushed   func()      // something became durable
+	onSyncError func(error) // also completes the waiters
+	onFlushed   func()
 	count       atomic.Int64
-	flushNow    chan struct{} // somebody wants everything flushed now
+	flushNow    chan struct{} // makes ASYNC_FLUSH flush everything at once
 
 	waiters Waiters
 }
 
-// flushOnce makes everything appended so far durable, and tells those that wait for it.
+// flushOnce makes everything written so far durable and completes its waiters.
 func (f *flusher) flushOnce() {
 	f.count.Add(1)
 	end, err := f.syncLog()
@@ -107,7 +105,7 @@ func (f *flusher) runAsync(ctx context.Context) {
 	}
 }
 
-// await has w told when the log is durable up to end, or when its time is up.
+// await completes w when the log is durable up to end, or after syncFlushTimeout.
 func (f *flusher) await(end int64, w Waiter) {
 	f.waiters.Add(end, 0, ms(f.settings().SyncFlushTimeout), w, func() (Status, bool) {
 		if f.log.flushed.Load() >= end {
@@ -117,9 +115,8 @@ func (f *flusher) await(end int64, w Waiter) {
 	})
 }
 
-// Flush makes everything appended so far durable, with ASYNC_FLUSH and from the memory of
-// transientStorePoolEnable too. It returns an error if that fails, or takes longer than
-// syncFlushTimeout.
+// Flush makes all appended messages durable, whatever the flush mode, including those in the transient store
+// pool. It returns an error if that fails or takes longer than syncFlushTimeout.
 func (s *Store) Flush() error {
 	if s.log.pool != nil {
 		if err := s.log.commitAll(); err != nil {
@@ -139,12 +136,13 @@ func (s *Store) Flush() error {
 	return nil
 }
 
-// WaitChan is a Waiter for one goroutine.
+// WaitChan is a Waiter that sends the status to itself. It needs a capacity of 1.
 type WaitChan chan Status
 
+// Stored implements Waiter.
 func (c WaitChan) Stored(s Status) { c <- s }
 
-// runHousekeeping flushes consume queues and index, and writes the checkpoint.
+// runHousekeeping periodically flushes the consume queues and the index, and writes the checkpoint.
 func (s *Store) runHousekeeping(ctx context.Context) {
 	queues := time.NewTicker(ms(s.settings().FlushIntervalConsumeQueue))
 	defer queues.Stop()
@@ -171,7 +169,7 @@ func (s *Store) runHousekeeping(ctx context.Context) {
 	}
 }
 
-// logRetryable logs what housekeeping will try again.
+// logRetryable logs the error, if any, of a background step that will be retried.
 func (s *Store) logRetryable(err error) {
 	if err != nil {
 		s.logger.Warn("housekeeping", "err", err)
@@ -189,9 +187,8 @@ func (s *Store) writeIndex(slots bool) error {
 	return s.index.Write(slots)
 }
 
-// flushQueues makes consume queues durable: those with enough new pages, or,
-// with full, all of them and the index. Only the latter moves the checkpoint,
-// whose times must not be ahead of the disk.
+// flushQueues syncs the consume queues that have enough dirty pages or, if full is set, all queues and the
+// index. Only a full flush advances the checkpoint, which must never be ahead of the disk.
 func (s *Store) flushQueues(full bool) {
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
@@ -221,7 +218,7 @@ func (s *Store) flushQueues(full bool) {
 		}
 	}
 	if s.fatalErr.Load() != nil {
-		return // a sync beside this one has failed, after which those here succeed
+		return // a concurrent sync has failed, so the success of these proves nothing
 	}
 	s.checkpoint.update(func(t *checkpointData) {
 		t.queueTime, t.queueOffset = storeTime, dispatched
@@ -231,15 +228,13 @@ func (s *Store) flushQueues(full bool) {
 	})
 }
 
-// A flush that failed must not be believed later, and not by the next process
-// either: the page cache still shows what the disk does not have, as clean pages,
-// and the next flush would succeed. So a store whose flush fails writes the reason into
-// the abort file, in a second line after the process id, and the next process that finds
-// it there reads everything from the disk again. Java only asks whether there is an
-// abort file.
+// After a failed fsync the page cache still shows the lost data as clean pages, and the next fsync succeeds,
+// even in another process. The store therefore appends the error to the abort file, on a line after the process
+// ID. The next Open finds it and drops the store's cached pages. Java only checks whether the abort file
+// exists.
 
-// recordFlushFailure leaves the reason for the next process. The pages of the file may
-// be as lost as the others, but then the machine is down and the cache with it.
+// recordFlushFailure writes the reason to the abort file without syncing it. If that page is lost too, the
+// machine has gone down, and the stale cache with it.
 func (s *Store) recordFlushFailure(reason error) {
 	f, err := s.fs.Create(s.path("abort"))
 	if err == nil {
@@ -254,8 +249,7 @@ func (s *Store) recordFlushFailure(reason error) {
 	}
 }
 
-// rereadAfterFailedFlush has everything read from the disk again if the last process left
-// a reason.
+// rereadAfterFailedFlush drops the store's cached pages if the previous process recorded a failed flush.
 func (s *Store) rereadAfterFailedFlush() error {
 	b, err := vfs.ReadFile(s.fs, s.path("abort"))
 	if err != nil {
@@ -275,7 +269,7 @@ func (s *Store) rereadAfterFailedFlush() error {
 	return nil
 }
 
-// dropCaches drops the page cache of all files below a folder.
+// dropCaches drops the cached pages of all files below dir.
 func dropCaches(fsys vfs.FS, dir string) error {
 	entries, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -300,19 +294,18 @@ func dropCache(fsys vfs.FS, path string) error {
 	return errors.Join(f.DropCache(), f.Close())
 }
 
-// fail is called when a sync has failed: nothing that is not durable yet can be
-// made so any more, and the store takes no messages from then on. Those that wait for
-// the disk are told.
+// fail handles a failed sync. Unflushed data can no longer be made durable, so the store rejects all further
+// appends and fails those that wait for a flush.
 func (s *Store) fail(err error) {
 	err = fmt.Errorf("store takes no more messages after a failed flush: %w", err)
 	if s.fatalErr.CompareAndSwap(nil, &err) {
 		s.logger.Error("flush failed", "err", err)
 		s.recordFlushFailure(err)
-		go s.flusher.waiters.Complete(FlushDiskTimeout, AllWaiters) // what they do then may need a lock that is held here
+		go s.flusher.waiters.Complete(FlushDiskTimeout, AllWaiters) // the callbacks may need a lock that the caller holds
 	}
 }
 
-// FatalError tells why the store takes nothing more until it is opened again, or nil.
+// FatalError returns the error that has made the store read-only until it is reopened, or nil.
 func (s *Store) FatalError() error {
 	if err := s.fatalErr.Load(); err != nil {
 		return *err
@@ -320,7 +313,8 @@ func (s *Store) FatalError() error {
 	return nil
 }
 
-// CheckWritable tells why the store takes no messages, or nil.
+// CheckWritable returns nil if the store accepts appends. Otherwise it returns ErrClosed, the fatal error, or a
+// temporary cause such as a full disk.
 func (s *Store) CheckWritable() error {
 	if s.closed.Load() {
 		return ErrClosed

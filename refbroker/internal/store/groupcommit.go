@@ -10,63 +10,58 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Appends are written in groups. An appender holds the lock only while it copies its
-// records into the last group, where they get their offsets and store time. Then it
-// needs the group written. Either somebody has done that, or it waits for the write
-// that is under way, or it becomes the leader: it writes the group itself, with
-// everything that others have put into it by then. So there is no goroutine for it,
-// and nobody waits for company. What one connection has read together is staged first
-// and settled afterwards, and becomes one write too.
+// Write batching. An appender holds commitLog.mu only to copy its records into the last batch, where they get
+// their offsets and store time. It then needs that batch written: either it has been, or the appender waits for
+// the running write, or it becomes the leader and writes the batch with everything that others have added.
+// There is no writer goroutine and no batching delay. A connection stages all requests of one read before it
+// waits, so they share a write too.
 //
-// While mu is held, the bytes from wrote to staged are those of the groups in
-// pending, in their order. Only the leader, who has set writing, moves wrote and
-// writes to the log; it writes the first group.
+// While mu is held, the batches in pending cover exactly the bytes from writeOffset to stagedOffset, in order.
+// Only the leader, which has set writing, writes to the log and advances writeOffset, and it always writes the
+// first batch.
 //
-// If a write fails, everything that is staged fails with it: the offsets of later
-// records depend on it. Their queues get their offsets back, and the
-// next record goes where the first of them should have gone.
+// If a write fails, all staged records fail, because their offsets depend on it. Their queue offsets are
+// released, and the next record takes the position of the first failed one.
 //
-// With transientStorePoolEnable nobody needs a group written: see transientpool.go.
+// With transientStorePoolEnable appenders do not wait for the write; see transientPool.
 
-// Sizes of groups, in bytes.
 const (
-	maxBatchBytes  = 512 << 10 // a group takes no more records than that
-	directBytes    = 64 << 10  // records of that size are a group by themselves, and are not copied
-	maxFreeBatches = 4         // groups kept for use again
+	maxBatchBytes  = 512 << 10
+	directBytes    = 64 << 10 // records of this size get their own batch and are not copied
+	maxFreeBatches = 4
 )
 
-// maxPending is how many groups there may be: the one that is being written
-// and the one that takes records.
+// maxPending allows one batch that is being written and one that is being filled.
 const maxPending = 2
 
-// writeBatch is a run of records of one file that leaves in one write.
+// writeBatch is a run of records in one segment that is written with one pwrite.
 type writeBatch struct {
 	file         *segment
-	at           int64 // of the first record
-	next         int64 // where the log goes on
+	at           int64 // physical offset of the first record
+	next         int64 // physical offset after the batch
 	buf          []byte
 	reservations []offsetReservation
-	closed       bool // takes no more
-	direct       bool // buf is the appender's
-	hasPropCRC   bool // some of its records end with a checksum
+	closed       bool // accepts no more records
+	direct       bool // buf belongs to the appender
+	hasPropCRC   bool
 
 	appends, messages int64
 	storeTime         int64     // of the last record
 	began             time.Time // of the first append
 
-	err     error       // why it could not be written; read it after done
-	done    atomic.Bool // it was written, or could not be
+	err     error // result of the write; valid once done is set
+	done    atomic.Bool
 	refs    atomic.Int64
-	storage []byte // memory for buf
+	storage []byte // reusable memory for buf
 }
 
-// offsetReservation is a run of queue offsets that was handed out.
+// offsetReservation is a run of queue offsets assigned to records of a batch.
 type offsetReservation struct {
 	queue *queue
 	count int64
 }
 
-// revert ends a group that was not written.
+// revert fails an unwritten batch and releases its queue offsets.
 func (g *writeBatch) revert(err error) {
 	for _, t := range g.reservations {
 		t.queue.next -= t.count
@@ -75,9 +70,8 @@ func (g *writeBatch) revert(err error) {
 	g.done.Store(true)
 }
 
-// stage gives e the next offsets of the log and of q, copies it into a group
-// and fills in res. With plain false (prepared and rolled back transaction
-// messages) the records get queue offset 0 and take none.
+// stage assigns e the next offsets of the log and of q, copies it into a batch and fills in res. If plain is
+// false (prepared and rolled-back transaction messages), the records get queue offset 0 and use up none.
 func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult) error {
 	began := l.clock()
 	now := began
@@ -115,7 +109,6 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 	return nil
 }
 
-// appendToBatch puts records into a group.
 func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, res *PutResult) {
 	at := len(g.buf)
 	if g.direct {
@@ -142,7 +135,7 @@ func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, r
 	}
 }
 
-// patchOffsets writes offsets and store time into records that have got their place.
+// patchOffsets writes the assigned offsets and store time into the records.
 func patchOffsets(e encodedRecords, plain bool, res *PutResult) {
 	protocol.PatchMessage(e.bytes, res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp)
 	if e.starts == nil {
@@ -159,7 +152,6 @@ func patchOffsets(e encodedRecords, plain bool, res *PutResult) {
 	}
 }
 
-// fitsLastBatch reports whether n more bytes go into the last group.
 func (l *commitLog) fitsLastBatch(n int64) bool {
 	if len(l.pending) == 0 || n >= directBytes {
 		return false
@@ -168,8 +160,7 @@ func (l *commitLog) fitsLastBatch(n int64) bool {
 	return !g.closed && len(g.buf)+int(n) <= maxBatchBytes
 }
 
-// batchFor returns the group that n bytes at staged go into, a new one if they do
-// not fit the last.
+// batchFor returns the batch for the next n bytes, a new one if they do not fit the last.
 func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	if l.fitsLastBatch(n) {
 		return l.pending[len(l.pending)-1]
@@ -187,9 +178,8 @@ func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	return g
 }
 
-// waitForRoom returns the file that takes n bytes of records of q at staged. It rolls
-// the log, and waits until there is a group for them. mu is held, and released
-// meanwhile.
+// waitForRoom returns the segment for the next n bytes of q's records. It rolls the log and waits for a free
+// batch as needed. The caller holds mu, which may be released in between.
 func (l *commitLog) waitForRoom(q *queue, n int64) (*segment, error) {
 	for {
 		files := *l.files.Load()
@@ -216,7 +206,7 @@ func (l *commitLog) waitForRoom(q *queue, n int64) (*segment, error) {
 	}
 }
 
-// needsWrite reports whether something has to be written before n more bytes are staged.
+// needsWrite reports whether a batch must be written before n more bytes are staged.
 func (l *commitLog) needsWrite(n int64) bool {
 	if l.pool != nil {
 		return l.stagedOffset+n-l.writeOffset.Load() > l.pool.maxBytes
@@ -224,7 +214,7 @@ func (l *commitLog) needsWrite(n int64) bool {
 	return len(l.pending) >= maxPending && !l.fitsLastBatch(n)
 }
 
-// roll goes on to the next file: a blank ends the last one.
+// roll ends the last segment with a blank record and adds the next one.
 func (l *commitLog) roll() error {
 	if p := l.pool; p != nil && p.fastFail && l.buffersUsed() > p.size {
 		return createFileError{errors.New("transientStorePoolSize buffers are in use, and fastFailIfNoBufferInStorePool is set")}
@@ -251,7 +241,7 @@ func (l *commitLog) roll() error {
 	return nil
 }
 
-// unroll takes back files that nothing was written to.
+// unroll removes the segments that a failed batch added.
 func (l *commitLog) unroll() {
 	for {
 		files := *l.files.Load()
@@ -264,8 +254,7 @@ func (l *commitLog) unroll() {
 	}
 }
 
-// writeOrWait waits for the write that is under way, or writes the first group. mu
-// is held, and released meanwhile.
+// writeOrWait waits for the running write, or writes the first batch. It temporarily releases mu.
 func (l *commitLog) writeOrWait() {
 	if l.writing {
 		l.writeDone.Wait()
@@ -274,8 +263,8 @@ func (l *commitLog) writeOrWait() {
 	}
 }
 
-// drain has everything written that is staged, and keeps new records out until the
-// caller releases mu. mu is held, and released meanwhile.
+// drain writes all staged records and keeps new ones out until the caller unlocks mu. It temporarily releases
+// mu.
 func (l *commitLog) drain() error {
 	l.drains++
 	for l.writing || len(l.pending) > 0 {
@@ -292,7 +281,7 @@ func (l *commitLog) drain() error {
 	return nil
 }
 
-// writeFirstBatch writes the first group. mu is held, and released meanwhile.
+// writeFirstBatch makes the caller the leader. It releases mu during the write.
 func (l *commitLog) writeFirstBatch() {
 	g := l.pending[0]
 	g.closed, l.writing = true, true
@@ -323,7 +312,7 @@ func (l *commitLog) writeFirstBatch() {
 	l.releaseBatch(g)
 }
 
-// sealPropCRCs sets the property checksums of the records of b.
+// sealPropCRCs sets the checksum properties of the records in b.
 func sealPropCRCs(b []byte) {
 	for len(b) > blankSize {
 		n := binary.BigEndian.Uint32(b)
@@ -334,11 +323,11 @@ func sealPropCRCs(b []byte) {
 	}
 }
 
-// finishWrite accounts for the first group, which was written or could not be.
+// finishWrite records the result of writing the first batch.
 func (l *commitLog) finishWrite(g *writeBatch, err error) {
 	if l.pool != nil {
 		if l.pool.err = err; err != nil {
-			return // it is tried again
+			return // the write is retried
 		}
 	}
 	if err != nil {
@@ -359,8 +348,8 @@ func (l *commitLog) finishWrite(g *writeBatch, err error) {
 	l.pending = slices.Delete(l.pending, 0, 1)
 }
 
-// awaitBatch waits until a group was written, or writes it if nobody else does, and
-// returns the error of the write. It is called once for each append.
+// awaitBatch waits until g is written, writing it if nobody else does, and returns the write's error. It is
+// called once for each append.
 func (l *commitLog) awaitBatch(g *writeBatch) error {
 	if !g.done.Load() {
 		l.mu.Lock()
@@ -378,14 +367,14 @@ func (l *commitLog) awaitBatch(g *writeBatch) error {
 	return err
 }
 
-// releaseBatch gives the leader's reference back, mu being held.
+// releaseBatch drops the leader's reference. The caller holds mu.
 func (l *commitLog) releaseBatch(g *writeBatch) {
 	if g.refs.Add(-1) == 0 && g.done.Load() {
 		l.recycleBatch(g)
 	}
 }
 
-// recycleBatch keeps a group that nobody refers to any more.
+// recycleBatch puts an unreferenced batch on the free list.
 func (l *commitLog) recycleBatch(g *writeBatch) {
 	if len(l.free) >= l.maxFree {
 		return
@@ -406,8 +395,8 @@ type putCounts struct {
 	maxMillis               int64
 }
 
-// putBuckets are the upper bounds in ms of Stats.PutDistribution, as Java
-// prints them; the last bucket has none.
+// putBuckets are the upper bounds of Stats.PutDistribution in ms, as Java prints them. The last bucket is
+// unbounded.
 var putBuckets = [...]int64{0, 10, 50, 100, 200, 500, 1000, 2000, 3000, 4000, 5000, 10_000}
 
 func (c *putCounts) add(appends, messages, bytes int64, began time.Time) {

@@ -12,11 +12,11 @@ import (
 
 type getCounts struct{ found, miss, messages, bytes atomic.Int64 }
 
-// maxGetBytes is what one Get returns at most, whatever the caller allows.
+// maxGetBytes caps the result of one Get, whatever the caller allows.
 const maxGetBytes = 128 << 20
 
-// Get reads messages of a queue from an offset on, by Java's rules. res is
-// released and filled; its segments stay valid until it is released again.
+// Get reads messages of a queue, starting at an offset (Java: getMessage). It releases res and refills it; the
+// segments stay valid until the next Release.
 func (s *Store) Get(q GetQuery, res *GetResult) {
 	res.Release()
 	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext, Status: NoMessageInQueue}
@@ -38,8 +38,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 		res.Status, res.Next = OffsetOverflowBadly, res.Max
 	default:
 		res.Status = NoMatchedMessage
-		// First the queue, then the log: no unit may point past the end that the
-		// getter knows, and nothing past res.Max is returned.
+		// Read the queue's end before the log's, so that no unit points past g.end.
 		g := getter{s: s, query: &q, res: res, cq: cq, units: cq.end.Load()}
 		g.end = s.ConfirmOffset()
 		g.run()
@@ -61,20 +60,20 @@ type getter struct {
 	s        *Store
 	query    *GetQuery
 	res      *GetResult
-	units    int64 // of the queue, counted before end was read
-	end      int64 // of the log
-	skipTo   int64 // records before it are in a file of the log that is gone
+	units    int64 // end of the queue, read before end
+	end      int64 // new end of the log
+	skipTo   int64 // records before this offset are in an expired segment
 	lastPhys int64
 	cq       *queue
 
-	segmentStart, segmentEnd int64 // of the last segment, in the log
-	touchedFrom, touchedTo   int64 // of the log, and can be read
+	segmentStart, segmentEnd int64 // physical range of the last of res.Segments
+	touchedFrom, touchedTo   int64 // physical range known to be readable
 }
 
 // chunkUnits is how many units are read at once when a filter may drop some.
 const chunkUnits = 128
 
-// run scans units of one consume queue file until a stop rule holds.
+// run scans units of one consume queue file until a limit is reached.
 func (g *getter) run() {
 	from, err := g.cq.locate(g.query.Offset)
 	if err != nil {
@@ -86,13 +85,13 @@ func (g *getter) run() {
 	g.res.SuggestSlave = g.end-g.lastPhys > g.s.inMemoryBytes
 }
 
-// maxScanned is how many messages a Get looks at, from the offset asked for on.
+// maxScanned returns the maximum number of messages that a Get examines.
 func (g *getter) maxScanned() int64 {
 	bytes := int64(g.s.settings().MaxFilterMessageSize)
 	return max((bytes+g.cq.unitSize-1)/g.cq.unitSize, int64(g.query.MaxMessages))
 }
 
-// readUnits looks at the units from unit n to unit stop.
+// readUnits visits the units from n up to stop.
 func (g *getter) readUnits(n, stop int64) {
 	size := g.cq.unitSize
 	for n < stop {
@@ -120,14 +119,13 @@ func (g *getter) readUnits(n, stop int64) {
 	g.stopAt(n)
 }
 
-// stopAt notes where the next Get is likely to begin, for locate.
+// stopAt records where the next Get is likely to start, as a hint for locate.
 func (g *getter) stopAt(n int64) {
 	if g.cq.kind.batch {
 		g.cq.readHint.Store(n)
 	}
 }
 
-// handleUnreadableQueue is the case of a consume queue file that cannot be read.
 func (g *getter) handleUnreadableQueue(n int64, err error) {
 	if g.res.Messages > 0 {
 		return
@@ -136,7 +134,7 @@ func (g *getter) handleUnreadableQueue(n int64, err error) {
 	g.s.logger.Warn("consume queue not readable", "topic", cq.topic, "queue", cq.id, "offset", g.res.Next, "err", err)
 	g.res.Status = OffsetFoundNull
 	if err != nil {
-		return // the disk cannot read them now; the consumer asks again
+		return // a disk error: the consumer retries the same offset
 	}
 	if cq.kind.batch {
 		g.res.Next = 0 // as in Java
@@ -145,8 +143,8 @@ func (g *getter) handleUnreadableQueue(n int64, err error) {
 	g.res.Next = (n/cq.unitsPerFile() + 1) * cq.unitsPerFile()
 }
 
-// matchUnit asks the filter about a unit. A unit whose extension cannot be found
-// is wanted: the filter sees the record, or the consumer does.
+// matchUnit applies the filter to a unit. A unit whose extension is missing matches, which leaves the decision
+// to the record filter or the consumer.
 func (g *getter) matchUnit(u unit) bool {
 	f := g.query.Filter
 	if f == nil {
@@ -165,13 +163,13 @@ func (g *getter) matchUnit(u unit) bool {
 	return f.MatchUnit(g.res.extUnit.Tags, &g.res.extUnit)
 }
 
-// visitUnit looks at the next unit; false ends the Get before it.
+// visitUnit processes the next unit. It returns false to end the Get before that unit.
 func (g *getter) visitUnit(u unit) bool {
 	res := g.res
 	if g.isBatchFull(u) || u.base >= res.Max || u.base-g.query.Offset >= g.maxScanned() {
 		return false
 	}
-	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // replicas that lack it have joined meanwhile
+	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // unconfirmed again, because a replica that lacks it has joined
 		return false
 	}
 	res.Next = u.nextOffset()
@@ -199,7 +197,7 @@ func (g *getter) visitUnit(u unit) bool {
 	return true
 }
 
-// handleExpired is the case of a unit whose record is not in the log any more.
+// handleExpired skips a unit whose record has expired.
 func (g *getter) handleExpired(u unit) {
 	if g.res.Messages == 0 {
 		g.res.Status = MessageWasRemoving
@@ -207,8 +205,7 @@ func (g *getter) handleExpired(u unit) {
 	g.skipTo = (u.phys/g.s.log.fileSize + 1) * g.s.log.fileSize
 }
 
-// addRecord adds a record to the result: to the last segment if it follows on that, else
-// as a new one.
+// addRecord adds a record to the result, extending the last segment if the record is adjacent to it.
 func (g *getter) addRecord(f *segment, u unit) {
 	res := g.res
 	res.Status = Found
@@ -232,11 +229,11 @@ func (g *getter) addRecord(f *segment, u unit) {
 	res.Segments[len(res.Segments)-1] = f.data[from-f.base : u.end()-f.base : u.end()-f.base]
 }
 
-// InMemory reports whether an offset is near enough to the end of the log to be in
-// memory, by accessMessageInMemoryMaxRatio.
+// InMemory reports whether a physical offset is within accessMessageInMemoryMaxRatio of the end of the log, and
+// so assumed to be cached.
 func (s *Store) InMemory(phys int64) bool { return s.log.writeOffset.Load()-phys <= s.inMemoryBytes }
 
-// isBatchFull is Java's isTheBatchFull: the first message is always returned.
+// isBatchFull is Java's isTheBatchFull. The first message is always returned.
 func (g *getter) isBatchFull(u unit) bool {
 	res := g.res
 	if res.Messages == 0 {
@@ -254,12 +251,11 @@ func (g *getter) isBatchFull(u unit) bool {
 	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count || int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
 }
 
-// checkedRecord returns the record that a unit points to, or nil if there is none. Then unit
-// or record are damaged: that is logged, and the reader skips the message.
+// checkedRecord returns the record that a unit points to. If the unit or record is damaged, it logs that and
+// returns nil, and the reader skips the message.
 //
-// Units have no checksum, so what one points to must be a record of that place, size
-// and queue. The body is checked if it may come from the disk. What was appended since
-// the store was opened, and is not too far from the end, is as this process wrote it.
+// Units have no checksum, so the record must match in offset, size and queue. The body is verified only if it
+// may come from the disk; recent records that this process appended are trusted.
 func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	if f == nil || u.size <= 0 || u.end() > min(g.end, f.end()) {
 		g.logDamaged(f, u, "it points to nothing in the log")
@@ -279,13 +275,11 @@ func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	return nil
 }
 
-// mayBeFromDisk reports whether a record may have been read from the disk.
 func (g *getter) mayBeFromDisk(u unit) bool {
 	return u.phys < g.s.endAtOpen || g.end-u.phys > g.s.inMemoryBytes
 }
 
-// isIntactRecordOf reports whether a record can be decoded, its body matches its checksum, and it
-// belongs to a topic.
+// isIntactRecordOf reports whether a record decodes, matches its body checksum and belongs to topic.
 func isIntactRecordOf(b []byte, topic string) bool {
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(b, &m); err != nil || len(m.Body) > 0 && !m.VerifyBody() {
@@ -300,7 +294,7 @@ func physicalOffset(b []byte) int64 {
 
 func queueID(b []byte) int32 { return int32(binary.BigEndian.Uint32(b[protocol.OffQueueID:])) }
 
-// logDamaged says, once a second at most, that a message cannot be served.
+// logDamaged counts an unreadable message and logs it, at most once a second.
 func (g *getter) logDamaged(f *segment, u unit, why string) {
 	s, cq := g.s, g.cq
 	s.unreadable.Add(1)
@@ -321,15 +315,15 @@ func (g *getter) logDamaged(f *segment, u unit, why string) {
 	})
 }
 
-// hasValidBody reports whether the body of a record matches its checksum.
+// hasValidBody reports whether a record's body matches its checksum.
 func hasValidBody(record []byte) bool {
 	var m protocol.Message
 	_, err := protocol.DecodeMessage(record, &m)
 	return err == nil && (len(m.Body) == 0 || m.VerifyBody())
 }
 
-// recordAt returns the record at the start of b, or nil if there is none, or one that
-// belongs elsewhere than at phys.
+// recordAt returns the record at the start of b, or nil if there is none or its own physical offset is not
+// phys.
 func recordAt(b []byte, phys int64) []byte {
 	size, err := protocol.RecordSize(b)
 	if err != nil || physicalOffset(b) != phys {
@@ -342,8 +336,7 @@ func recordAt(b []byte, phys int64) []byte {
 	return b[:size]
 }
 
-// isRecord reports whether the bytes that a unit points to are those of a record
-// of that place and size.
+// isRecord reports whether b is a record with the unit's physical offset and size.
 func isRecord(b []byte, u unit) bool {
 	size, err := protocol.RecordSize(b)
 	if err != nil || size != int(u.size) || physicalOffset(b) != u.phys {
@@ -353,17 +346,16 @@ func isRecord(b []byte, u unit) bool {
 	return magic == protocol.MagicV1 || magic == protocol.MagicV2
 }
 
-// startsRecord reports whether the log goes on with b at an offset.
+// startsRecord reports whether b, at physical offset at, starts with a record or an end-of-file marker.
 func startsRecord(b []byte, at int64) bool {
 	return isEndOfFile(b) || recordAt(b, at) != nil
 }
 
-// residentTail is how much of the end of the log is in memory for sure.
+// residentTail is how much of the end of the log is assumed to be cached.
 const residentTail = 64 << 20
 
-// prefetch has the disk read what may be there only, before it is touched. The page faults
-// of a touch would do it too, but they stop the thread and not just this goroutine:
-// others would have to wait, and at the next garbage collection all of them.
+// prefetch loads a possibly uncached range before it is touched. Page faults would load it too, but they block
+// the thread instead of the goroutine, and at the next garbage collection the whole process.
 func (s *Store) prefetch(f *segment, from, to int64) {
 	if from >= s.endAtOpen && s.log.writeOffset.Load()-from <= residentTail {
 		return
@@ -373,10 +365,10 @@ func (s *Store) prefetch(f *segment, from, to int64) {
 	}
 }
 
-// readAhead is how much is touched at once where records are read in a row.
+// readAhead is how much is touched at once during sequential reads.
 const readAhead = 64 << 10
 
-// touchRecord touches the record of a unit, and some of those after it.
+// touchRecord touches a unit's record and some of what follows.
 func (g *getter) touchRecord(f *segment, u unit) error {
 	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
 		return nil
@@ -387,14 +379,14 @@ func (g *getter) touchRecord(f *segment, u unit) error {
 		if to == u.end() {
 			return err
 		}
-		return f.touch(u.phys, u.end()) // it may be a later one that cannot be read
+		return f.touch(u.phys, u.end()) // the error may belong to a later record
 	}
 	g.touchedFrom, g.touchedTo = u.phys, to
 	return nil
 }
 
-// handleReadError is the case of a record that the disk cannot read. Nothing is wrong with the
-// message, so the reader does not skip it: it asks again.
+// handleReadError ends the Get at a record that the disk cannot read. The message is not damaged, so the
+// consumer retries it instead of skipping it.
 func (g *getter) handleReadError(u unit, err error) {
 	if g.res.Messages == 0 {
 		g.res.Status = OffsetFoundNull
@@ -407,17 +399,17 @@ func (g *getter) handleReadError(u unit, err error) {
 	})
 }
 
-// residencySample is what was in the page cache of a file of the log when it was last asked about.
+// residencySample records which parts of a segment were in the page cache at one time.
 type residencySample struct {
 	at      time.Time
-	step    int64  // bytes from one place that was asked about to the next
-	evicted []bool // whether it was on disk only
+	step    int64 // bytes between sampled pages
+	evicted []bool
 }
 
-// IsCold reports whether an offset of the log is likely to be on disk only. It is if it is farther
-// from the end than accessMessageInMemoryHotRatio says and, with coldDataScanEnable, was not in
-// the page cache a while ago. A while ago, because the system reads ahead: to a reader that goes
-// through old messages, the next ones would always seem to have been in memory.
+// IsCold reports whether reading a physical offset probably hits the disk: it is farther from the end than
+// accessMessageInMemoryHotRatio allows and, with coldDataScanEnable, was not in the page cache at the last
+// sample. A fresh sample would be useless, because read-ahead makes the next messages of a sequential reader
+// always look cached.
 func (s *Store) IsCold(phys int64) bool {
 	cfg := s.settings()
 	if s.log.writeOffset.Load()-phys <= s.hotBytes {
@@ -439,7 +431,7 @@ func (s *Store) IsCold(phys int64) bool {
 	return t.evicted[(phys-f.base)/t.step]
 }
 
-// sampleResidency asks what of a file is in the page cache: some ten milliseconds for a file of 1 GiB.
+// sampleResidency queries the page cache, which takes tens of milliseconds for 1 GiB.
 func (s *Store) sampleResidency(f *segment, step int64) *residencySample {
 	t := &residencySample{at: time.Now(), step: step, evicted: make([]bool, (f.size+step-1)/step)}
 	for i := range t.evicted {

@@ -12,8 +12,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// MaxOffset returns the offset after the last message of a queue that readers can
-// see, 0 for a queue without messages.
+// MaxOffset returns the offset after a queue's last readable message, or 0 if it has none.
 func (s *Store) MaxOffset(topic string, queue int32) int64 {
 	if q := s.queues.find(topic, queue); q != nil {
 		return q.max.Load()
@@ -21,8 +20,8 @@ func (s *Store) MaxOffset(topic string, queue int32) int64 {
 	return 0
 }
 
-// MinOffset returns the offset of the first message of a queue that is still
-// there, 0 for a queue without messages.
+// MinOffset returns the offset of a queue's first retained message. For an unused queue it is 0, or -1 for a
+// batch queue.
 func (s *Store) MinOffset(topic string, queue int32) int64 {
 	if q := s.queues.find(topic, queue); q != nil {
 		return q.firstReadable()
@@ -33,8 +32,8 @@ func (s *Store) MinOffset(topic string, queue int32) int64 {
 	return 0
 }
 
-// ConsumeQueueUnit returns one unit of a consume queue: where the record is and
-// how long, and its tags code.
+// ConsumeQueueUnit returns the physical offset, size and tags code of the record at a queue offset. ok is false
+// if there is none or it cannot be read.
 func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool) {
 	q := s.queues.find(topic, queue)
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
@@ -55,12 +54,12 @@ func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys 
 	return u.phys, u.size, u.tags, err == nil && u.valid()
 }
 
-// Unit is one unit of a consume queue.
+// Unit is one entry of a consume queue (Java: CqUnit).
 type Unit struct {
-	Phys   int64 // of the record
+	Phys   int64 // physical offset of the record
 	Size   int32
 	Tags   int64    // tags code; if the extension is lost, its address
-	Offset int64    // of the first message
+	Offset int64    // queue offset of the first message
 	Count  int32    // messages
 	Ext    *ExtUnit // valid during the call; nil if there is none
 }
@@ -68,8 +67,8 @@ type Unit struct {
 // ExtLost reports whether the unit's extension is lost.
 func (u *Unit) ExtLost() bool { return u.Ext == nil && isExtAddress(u.Tags) }
 
-// EachUnit calls f with the units of a queue from the one that has the message at
-// an offset, until f returns false or the queue's file ends.
+// EachUnit calls f with a queue's units, starting with the one that contains offset, until f returns false or
+// the consume queue file ends.
 func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) bool) error {
 	q := s.queues.find(topic, queue)
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
@@ -104,7 +103,7 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 	return nil
 }
 
-// StoreTimeAt returns the store time of a message of a queue in ms, -1 if there is none.
+// StoreTimeAt returns the store time (ms) of the message at a queue offset, or -1 if there is none.
 func (s *Store) StoreTimeAt(topic string, queue int32, offset int64) int64 {
 	phys, _, _, ok := s.ConsumeQueueUnit(topic, queue, offset)
 	if !ok {
@@ -122,15 +121,14 @@ func (s *Store) StoreTimeAt(topic string, queue int32, offset int64) int64 {
 	return -1
 }
 
-// EarliestTime returns the store time of the first message of a queue in ms, -1 if there is none.
+// EarliestTime returns the store time (ms) of a queue's first message, or -1 if there is none.
 func (s *Store) EarliestTime(topic string, queue int32) int64 {
 	return s.StoreTimeAt(topic, queue, s.MinOffset(topic, queue))
 }
 
-// OffsetByTime searches a queue by store time in ms. Lower is the first message
-// that is not older, or the end of the queue; upper the last message that is
-// not newer, or the start. Of several messages of one time lower is the first
-// and upper the last. A batch queue is searched by Java's rules for it.
+// OffsetByTime searches a queue by store time (ms). It returns the first message that is not older than ms, or
+// the end of the queue; with upper, the last message that is not newer, or the start. Batch queues follow
+// Java's separate rules.
 func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) int64 {
 	if q := s.queues.find(topic, queue); q != nil && q.kind.batch {
 		return q.offsetByTime(ms, upper)
@@ -156,8 +154,8 @@ func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.ConfirmOffset(), f)
 }
 
-// LookupUnconfirmed is Lookup for what the master does with its own log: it also finds
-// records that are not confirmed yet, which consumers do not see.
+// LookupUnconfirmed is Lookup for the master's own use: it also finds records past the confirm offset, which
+// consumers do not see.
 func (s *Store) LookupUnconfirmed(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.log.writeOffset.Load(), f)
 }
@@ -192,7 +190,7 @@ func (s *Store) verifyQueued(m *protocol.Message) error {
 	if phys, size, _, ok := s.ConsumeQueueUnit(m.Topic, m.QueueID, m.QueueOffset); ok && pointsAt(phys, size) {
 		return nil
 	}
-	// The unit may be at another queue offset than the record says, see queue.misplaced.
+	// The unit may be at a different queue offset than the record says; see queue.checkMisplaced.
 	q := s.queues.find(m.Topic, m.QueueID)
 	if q == nil {
 		return ErrNotFound
@@ -208,8 +206,8 @@ func (s *Store) verifyQueued(m *protocol.Message) error {
 	return nil
 }
 
-// verifyUndispatched is verifyQueued for a record that may have no unit yet. It follows the record
-// sizes from the nearest known record boundary: the dispatch position or the start of the file.
+// verifyUndispatched is verifyQueued for a record that may have no unit yet. It follows the record sizes from
+// the nearest known record boundary: the dispatch offset or the start of the segment.
 func (s *Store) verifyUndispatched(m *protocol.Message) error {
 	at, phys := s.dispatcher.offset.Load(), m.PhysicalOffset
 	if at > phys {
@@ -260,13 +258,11 @@ func (s *Store) lookup(phys, end int64, found func(record []byte) error) error {
 	return found(record)
 }
 
-// errBadChecksum says that what lies at an offset was a message once.
 var errBadChecksum = fmt.Errorf("%w: the record there does not match its checksum", ErrNotFound)
 
-// QueryKeys calls f for up to most messages with a key, or a unique key, that
-// were stored from begin to end (ms), in the order of the log. Unlike Java, it leaves out
-// messages whose topic and key only have the same hash. It returns store time and offset of the
-// last message that the index knows.
+// QueryKeys calls f, in log order, for up to limit messages with a key or unique key that were stored from
+// begin to end (ms). Unlike Java, it skips hash collisions. It returns the store time and physical offset of
+// the last indexed message.
 func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64) {
 	if s.index == nil {
 		return 0, 0
@@ -283,7 +279,7 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 			}
 			return nil
 		})
-		// A record that expired is not there any more, as if it had not been found.
+		// An expired record simply counts as not found.
 		if err != nil && phys >= s.log.minOffset() {
 			s.logger.Error("query by key", "topic", topic, "key", key, "record", phys, "err", errors.Join(err, index.ErrDamaged))
 		}
@@ -301,7 +297,7 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 	return p.uniqKey == key || slices.Contains(protocol.SplitKeys(p.keys), key)
 }
 
-// Stats returns a snapshot of figures.
+// Stats returns a snapshot of the store's offsets and counters.
 func (s *Store) Stats() Stats {
 	st := Stats{
 		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),

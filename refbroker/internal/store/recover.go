@@ -16,37 +16,36 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// recovery finds the end of the log and makes consume queues and index agree
-// with it.
+// recovery finds the end of the log and makes the consume queues and the index consistent with it (Java:
+// CommitLog.recoverNormally and recoverAbnormally).
 //
-// After a clean stop it starts in the last file that the consume queues know of, and
-// dispatches only the records after those in the queues. After a crash it starts in the
-// last file that begins within what the checkpoint calls durable, or where the index
-// ends if that is earlier, and dispatches everything; queues and index skip what they
-// have. The log ends at the first thing that is no record. What follows is deleted or
-// made zero: a later crash must not bring it back.
+// After a clean shutdown it starts in the last segment that the queues refer to, and dispatches only the
+// records they lack. After a crash it starts in the last segment that begins within the checkpoint's durable
+// range, or where the index ends if that is earlier, and dispatches everything; queues and index skip
+// duplicates. The log ends at the first invalid record. What follows is deleted or zeroed, so that a later
+// crash cannot bring it back.
 type recovery struct {
 	s                *Store
 	clean            bool
-	replayMarked     bool           // replayFrom was called: after a crash the log is gone through again
+	replayMarked     bool           // replayFrom was called
 	at               int64          // next record
-	from             int64          // the first one
-	checkpoint       checkpointData // what the checkpoint said at first
+	from             int64          // first record
+	checkpoint       checkpointData // as it was when recovery started
 	trusted          int64          // everything is durable up to here
-	dispatchFrom     int64          // records before it are not dispatched
+	dispatchFrom     int64          // earlier records are not dispatched
 	last             int64          // start of the last record
 	time             int64          // its store time
 	records          int64
-	touched          int64 // the log before it can be read, from the last record on
-	confirmed        int64 // no record that ends after it is dispatched
-	firstUnconfirmed int64 // where the first of those begins
+	touched          int64 // the log is known to be readable up to here
+	confirmed        int64 // records that end after this offset are not dispatched
+	firstUnconfirmed int64 // start of the first such record
 }
 
 func (s *Store) recover(clean bool) error {
 	files := *s.log.files.Load()
 	if len(files) == 0 {
 		s.checkpoint.update(func(t *checkpointData) { t.logTime, t.queueTime, t.logOffset, t.queueOffset = 0, 0, 0, 0 })
-		return s.checkpoint.write() // it vouches for nothing that comes in place of a lost log
+		return s.checkpoint.write() // a new log must not inherit the lost one's checkpoint
 	}
 	began := time.Now()
 	r := &recovery{s: s, clean: clean, confirmed: s.confirmOffset.Load(), firstUnconfirmed: math.MaxInt64}
@@ -76,11 +75,9 @@ func (s *Store) recover(clean bool) error {
 	return nil
 }
 
-// dropUnits removes the units of all records at or after a physical offset. They are
-// made anew: a loss of power may have torn any that the checkpoint does not vouch
-// for, and after a failed sync even one that can be read may never reach the disk.
-// What the checkpoint vouches for must not be touched: a crash in the next moment
-// would find it gone.
+// dropUnits removes, after a crash, the units of all records at or after a physical offset, so that they are
+// rebuilt. Units past the checkpoint may be torn, and after a failed sync even a readable one may never reach
+// the disk. Checkpointed units must stay, because another crash would lose them.
 func (r *recovery) dropUnits(phys int64) error {
 	if r.clean {
 		return nil
@@ -97,8 +94,7 @@ func (r *recovery) dropUnits(phys int64) error {
 	})
 }
 
-// handleMissingLog moves queues and index out of the store when their log is gone. Java
-// deletes them.
+// handleMissingLog moves the queues and the index out of the store if the log is missing. Java deletes them.
 func (s *Store) handleMissingLog() error {
 	if err := s.moveOrphanedDirs(append(s.queues.dirs(), s.path("index"))); err != nil {
 		return fmt.Errorf("move away what belongs to a missing commit log: %w", err)
@@ -106,7 +102,7 @@ func (s *Store) handleMissingLog() error {
 	return nil
 }
 
-// prepare finds out what queues and index have, and what they need.
+// prepare repairs the queues and the index, and chooses where to start; see chooseStart.
 func (r *recovery) prepare() (trusted, first *segment, _ error) {
 	if err := r.s.checkCheckpoint(); err != nil {
 		return nil, nil, err
@@ -128,17 +124,16 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 	if r.clean {
 		r.dispatchFrom = min(needed, queueEnd)
 	}
-	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records have to be found
+	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
 	return trusted, first, nil
 }
 
 // checkpointSlack is how far ahead of the clock a checkpoint may be.
 const checkpointSlack = time.Hour
 
-// checkCheckpoint clears what cannot be believed in the checkpoint: offsets past the
-// end of the log, which belong to another log, and, if there are only times, those in
-// the future. Such times would vouch for everything, and one day for what this
-// recovery makes again.
+// checkCheckpoint clears implausible values: offsets past the end of the log, which belong to another log, and,
+// if there are no offsets, times in the future. Such times would declare everything durable, including what
+// this recovery rebuilds.
 func (s *Store) checkCheckpoint() error {
 	latest := time.Now().Add(checkpointSlack).UnixMilli()
 	s.checkpoint.update(func(t *checkpointData) {
@@ -156,9 +151,8 @@ func (s *Store) checkCheckpoint() error {
 	return s.checkpoint.write()
 }
 
-// chooseStart returns the file up to which the consume queues are surely right, and the
-// file to start in: the same one, or an earlier one with the first record that queues
-// or index need.
+// chooseStart returns the segment before which the queues are trusted, and the segment to start in. The latter
+// is earlier if queues or index need earlier records.
 func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment) {
 	files := *r.s.log.files.Load()
 	i := len(files) - 1
@@ -170,25 +164,25 @@ func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment)
 		i--
 	}
 	if _, ok := r.s.log.StoreTimeAt(files[i].base); !ok && i > 0 {
-		i-- // for the last record, and its time
+		i-- // to find the last record and its time
 	}
 	return trusted, files[i]
 }
 
-// isDurableBefore reports whether the checkpoint says that everything before f is durable.
+// isDurableBefore reports whether the checkpoint covers everything before f.
 func (r *recovery) isDurableBefore(f *segment) bool {
 	if at := r.checkpoint.durableOffset(); at != unknownOffset {
 		return f.base <= at
 	}
 	var m protocol.Message
-	err := f.touchRecord(f.base, f.end()) // if it cannot be read, recovery will say so when it gets there
+	err := f.touchRecord(f.base, f.end()) // the scan reports a read error when it gets there
 	if err == nil {
 		_, err = protocol.DecodeMessage(f.data, &m)
 	}
 	return err == nil && m.StoreTimestamp != 0 && m.StoreTimestamp <= r.checkpoint.replayStartTime()
 }
 
-// scan goes through the records up to the first thing that is none.
+// scan recovers records up to the first invalid one.
 func (r *recovery) scan() error {
 	d := r.s.dispatcher
 	d.next = r.at
@@ -235,7 +229,7 @@ func (r *recovery) scanFile(f *segment) error {
 	}
 }
 
-// recoverRecord takes the record at the start of b in, if it is one.
+// recoverRecord processes the record at the start of b, and reports whether it is valid.
 func (r *recovery) recoverRecord(b []byte) (bool, error) {
 	m := &r.s.dispatcher.message
 	size := r.decode(b, m)
@@ -259,8 +253,8 @@ func (r *recovery) recoverRecord(b []byte) (bool, error) {
 	return true, nil
 }
 
-// decode decodes the record at the start of b, if it is a whole and undamaged
-// one that belongs there, and returns its size.
+// decode returns the size of the record at the start of b, or 0 unless it is complete, undamaged and at its own
+// physical offset.
 func (r *recovery) decode(b []byte, m *protocol.Message) int {
 	size, err := protocol.DecodeMessage(b, m)
 	if err != nil || m.PhysicalOffset != r.at {
@@ -275,8 +269,7 @@ func (r *recovery) decode(b []byte, m *protocol.Message) int {
 	return size
 }
 
-// hasValidCRC reports whether a record matches the checksum that counts. One from before
-// enabledAppendPropCRC has only that of the body.
+// hasValidCRC verifies the applicable checksum. A record from before enabledAppendPropCRC has only the body's.
 func (c *Config) hasValidCRC(record []byte, m *protocol.Message) bool {
 	if c.ForceVerifyPropCRC {
 		if present, ok := protocol.VerifyMessageCRC(record); present {
@@ -286,12 +279,10 @@ func (c *Config) hasValidCRC(record []byte, m *protocol.Message) bool {
 	return len(m.Body) == 0 || m.VerifyBody()
 }
 
-// hasUnwrittenSector reports whether zeros in the topic or the properties of a record are a place
-// that never reached the disk. The checksum of the body does not cover them. Append
-// gives a record that has zeros there a checksum for the whole. In a record of
-// another broker zeros count as such a place if they are at a border of a sector or
-// at the end, unless a clean stop or the checkpoint says that the record is durable
-// and another one follows.
+// hasUnwrittenSector reports whether zeros in a record's topic or properties, which the body CRC does not
+// cover, are data that never reached the disk. Append gives such records a whole-record checksum. In a record
+// from another broker, zeros count as unwritten if they are at a sector boundary or at the end, unless the
+// record is known to be durable and another one follows it.
 func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message) bool {
 	if present, ok := protocol.VerifyMessageCRC(record); present {
 		return !ok
@@ -314,9 +305,9 @@ func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message)
 	return false
 }
 
-// dispatchOne puts a record into queue and index.
+// dispatchOne adds a record to its queue and the index.
 func (r *recovery) dispatchOne(m *protocol.Message) error {
-	if r.clean && !r.replayMarked { // the stop has left something undone, or somebody has deleted it
+	if r.clean && !r.replayMarked { // the shutdown left work undone, or files were deleted
 		if err := r.replayFrom(r.at); err != nil {
 			return err
 		}
@@ -327,12 +318,12 @@ func (r *recovery) dispatchOne(m *protocol.Message) error {
 	return nil
 }
 
-// finish makes r.at the end of log, queues and index.
+// finish makes r.at the end of the log, the queues and the index.
 func (r *recovery) finish() error {
 	s := r.s
 	dispatched := min(r.at, r.firstUnconfirmed)
 	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(r.at, dispatched) })
-	if err := s.checkpoint.write(); err != nil { // before anything comes in place of what is cut
+	if err := s.checkpoint.write(); err != nil { // before anything replaces the truncated data
 		return err
 	}
 	c := &truncatedTail{s: s, end: r.at, reason: "There is no whole record, so the log ends there."}
@@ -349,7 +340,7 @@ func (r *recovery) finish() error {
 	}
 	s.log.flushed.Store(r.at)
 	if !r.clean {
-		// What a killed process wrote is in the page cache only.
+		// What a killed process wrote may be in the page cache only.
 		s.log.flushed.Store(r.from)
 		if s.syncMode {
 			if err := s.log.sync(r.at); err != nil {
@@ -393,8 +384,8 @@ func (r *recovery) finishQueues(dispatched int64) error {
 	})
 }
 
-// upgradeCheckpoint adds offsets to a checkpoint that a Java broker wrote. The log is made
-// durable first: such a checkpoint has only times to tell which of its records are.
+// upgradeCheckpoint adds offsets to a checkpoint written by Java. It syncs the log first, because the times
+// alone do not show exactly which records are durable.
 func (r *recovery) upgradeCheckpoint() error {
 	s := r.s
 	if s.checkpoint.current().logOffset != unknownOffset {
@@ -411,11 +402,9 @@ func (r *recovery) upgradeCheckpoint() error {
 	return s.checkpoint.write()
 }
 
-// repairQueues prepares damaged queues for being made again from the log, and
-// returns the physical offset from which that has to begin.
-//
-// A crash in the middle of it must not make the next recovery believe that nothing is
-// missing: before anything is changed, replayFrom makes sure that it reads the log.
+// repairQueues truncates damaged queues, and returns the physical offset from which they must be rebuilt. It
+// calls replayFrom before changing anything, so that a crash during the repair cannot hide missing units from
+// the next recovery.
 func (r *recovery) repairQueues() (int64, error) {
 	from, err := r.dropMismatchedQueues()
 	if err == nil && r.queuesGone() {
@@ -442,7 +431,7 @@ func (r *recovery) repairQueues() (int64, error) {
 	for _, q := range damaged {
 		end := q.end.Load()
 		if q.maxPhys <= r.s.log.minOffset() {
-			end, q.maxPhys = 0, 0 // the log says where it starts now
+			end, q.maxPhys = 0, 0 // the log determines the new start
 		}
 		if err := q.truncate(end); err != nil {
 			return 0, err
@@ -451,16 +440,14 @@ func (r *recovery) repairQueues() (int64, error) {
 	return from, nil
 }
 
-// queuesGone reports whether the folder of consume queues was deleted, to have them
-// made again. Every start makes one.
+// queuesGone reports whether the consume queue directory was deleted to force a rebuild. Every Open creates it.
 func (r *recovery) queuesGone() bool {
 	_, err := r.s.fs.Stat(r.s.queues.dir(simpleQueue))
 	return errors.Is(err, fs.ErrNotExist) || len(r.s.queues.all()) == 0
 }
 
-// replayFrom makes the next recovery go through the log from an offset on, if what
-// this one makes does not become durable. What the checkpoint says of the log itself
-// stays true.
+// replayFrom makes the next recovery replay the log from an offset, in case this one's work does not become
+// durable. The checkpoint's entries for the log itself stay valid.
 func (r *recovery) replayFrom(from int64) error {
 	r.replayMarked = true
 	from -= from % r.s.log.fileSize
@@ -472,7 +459,7 @@ func (r *recovery) replayFrom(from int64) error {
 	return errors.Join(r.markCrashed(), r.s.checkpoint.write())
 }
 
-// markCrashed makes the next recovery one after a crash, if this one does not finish.
+// markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish.
 func (r *recovery) markCrashed() error {
 	if !r.clean {
 		return nil
@@ -480,7 +467,7 @@ func (r *recovery) markCrashed() error {
 	return r.s.writeAbortFile(true)
 }
 
-// touchRecord touches the next record that recovery looks at, and some of what follows.
+// touchRecord touches recovery's next record and some of what follows.
 func (r *recovery) touchRecord(f *segment) error {
 	need := min(r.at+blankSize, f.end())
 	if need > r.touched {
@@ -498,8 +485,8 @@ func (r *recovery) touchRecord(f *segment) error {
 	return f.touch(from, r.touched)
 }
 
-// progress tells, every second, how far the opening of a store is. One that takes
-// less than a second says nothing. Whoever works calls it; it has no goroutine.
+// progress logs once a second how far Open has come, so a fast Open logs nothing. The workers call it; it has
+// no goroutine.
 type progress struct {
 	logger     *slog.Logger
 	lastLogged atomic.Int64 // ns since began
@@ -512,8 +499,8 @@ type progress struct {
 
 func newProgress(logger *slog.Logger) *progress { return &progress{logger: logger, began: time.Now()} }
 
-// checkStopped returns ErrStopped if Open has to give up. It is asked only where that leaves no more
-// undone than a kill in the same place, from which the next Open recovers.
+// checkStopped returns ErrStopped if Open must abort. It is called only at points where aborting is no worse
+// than a kill, from which the next Open recovers.
 func (p *progress) checkStopped() error {
 	if task.Stopped(p.stop) {
 		return ErrStopped
@@ -521,17 +508,16 @@ func (p *progress) checkStopped() error {
 	return nil
 }
 
-// begin starts a part of the work, of so many units.
+// begin starts a step that has the given number of units.
 func (p *progress) begin(doing, unit string, of int64) {
 	p.step, p.unit = doing, unit
 	p.at.Store(0)
 	p.total.Store(of)
 }
 
-// add is set for workers that run side by side.
+// add advances the step; it is safe for parallel workers.
 func (p *progress) add(n int64) { p.set(p.at.Add(n)) }
 
-// set says how far the part is.
 func (p *progress) set(at int64) {
 	p.at.Store(at)
 	now, last := int64(time.Since(p.began)), p.lastLogged.Load()

@@ -10,36 +10,34 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// A store may be a replica: its log is a copy, byte for byte, of a master's log.
-// It takes no messages then, only what Replicate brings, in pieces that end
-// anywhere. Dispatch takes only whole records, so queues and index of the copy are
-// like the master's. The next offset of each queue, which only a master hands out, is
-// set again when the store leads.
+// On a slave the log is a byte-for-byte copy of the master's. It accepts no appends, only Replicate, whose
+// chunks may end inside a record. Dispatch handles complete records only, so the slave's queues and index match
+// the master's. The queues' next offsets are used by a master only, and BecomeMaster resets them.
 
-// Errors of replicas.
+// Errors of replication.
 var (
-	// ErrSlave says that the store follows a master, and takes no messages.
+	// ErrSlave means that the store is a slave and accepts no appends.
 	ErrSlave = errors.New("the store follows a master")
-	// ErrOffsetMismatch says that replicated bytes do not begin where the log ends.
+	// ErrOffsetMismatch means that replicated bytes do not start at the end of the log.
 	ErrOffsetMismatch = errors.New("not the next bytes of the log")
-	// ErrNotRecords says that replicated bytes are no records.
+	// ErrNotRecords means that replicated bytes are not commit log records.
 	ErrNotRecords = errors.New("no records of a commit log")
-	// ErrDiverged says that the log cannot be cut off at an offset.
+	// ErrDiverged means that a truncation offset is not a record boundary.
 	ErrDiverged = errors.New("no record begins there")
 )
 
-// The modes of a log say what it takes.
+// The log's mode determines what it accepts.
 const (
-	modeMaster   int32 = iota // messages
-	modeDraining              // nothing, until the messages that it took are written
-	modeSlave                 // the bytes of a master's log
+	modeMaster   int32 = iota // appends
+	modeDraining              // nothing, until the staged records are written
+	modeSlave                 // replicated bytes
 )
 
-// NoLimit is the confirmed offset that lets consumers see all there is.
+// NoLimit is the confirm offset that lets consumers read the whole log.
 const NoLimit = math.MaxInt64
 
-// OnGrowth has f called whenever the log has grown, whoever wrote to it. f must be
-// quick. nil ends the calls.
+// OnGrowth registers f to be called after every write to the log, or unregisters it if f is nil. f must not
+// block.
 func (s *Store) OnGrowth(f func()) {
 	if f == nil {
 		s.onGrowth.Store(nil)
@@ -48,36 +46,35 @@ func (s *Store) OnGrowth(f func()) {
 	s.onGrowth.Store(&f)
 }
 
-// SetConfirmOffset lets dispatch, and with it consumers, see the log up to end. What was
-// dispatched already stays visible. Unless Options.Confirmed is set the store begins
-// with Everything.
+// SetConfirmOffset lets dispatch, and so consumers, see the log up to end. Messages already dispatched stay
+// visible. The initial value is NoLimit, unless Options.RequireConfirm is set.
 func (s *Store) SetConfirmOffset(end int64) {
 	if s.confirmOffset.Swap(end) < end {
 		s.dispatcher.wakeup.Notify()
 	}
 }
 
-// LogFileSize is mappedFileSizeCommitLog, which all replicas have to share.
+// LogFileSize returns mappedFileSizeCommitLog, which must be equal on all replicas.
 func (s *Store) LogFileSize() int64 { return s.log.fileSize }
 
-// StoppedCleanly reports whether the store was opened after a clean stop and with the whole log
-// that its checkpoint recorded, so that it lacks nothing that it once had.
+// StoppedCleanly reports whether Open found a clean shutdown and the whole log that the checkpoint recorded, so
+// that nothing can have been lost.
 func (s *Store) StoppedCleanly() bool { return s.stoppedCleanly }
 
-// KeepAbortFile has Close keep the abort file, because nobody has verified since Open that the
-// log lacks nothing. Call it before Close.
+// KeepAbortFile makes Close keep the abort file, because the log has not been verified since an unclean
+// shutdown. Call it before Close.
 func (s *Store) KeepAbortFile() { s.keepAbortFile = true }
 
-// Root is storePathRootDir.
+// Root returns storePathRootDir.
 func (s *Store) Root() string { return s.cfg.StorePathRootDir }
 
-// View is a piece of the log; its bytes may be read until Release.
+// View is a range of the mapped log. Bytes is valid until Release.
 type View struct {
 	Bytes []byte
 	file  *segment
 }
 
-// Release gives the bytes back.
+// Release drops the view's reference to its segment. It may be called more than once.
 func (v *View) Release() {
 	if v.file != nil {
 		v.file.release()
@@ -85,8 +82,8 @@ func (v *View) Release() {
 	*v = View{}
 }
 
-// View returns up to most bytes of the log from an offset on, all from one file. The
-// view is empty if the log ends there or begins later.
+// View returns up to limit bytes of one segment, starting at a physical offset. The view is empty if offset is
+// outside the log.
 func (s *Store) View(offset int64, limit int) View {
 	end := min(s.log.writeOffset.Load(), offset+int64(limit))
 	if offset < 0 || offset >= end {
@@ -100,8 +97,8 @@ func (s *Store) View(offset int64, limit int) View {
 	return View{f.data[offset-f.base : end-f.base : end-f.base], f}
 }
 
-// BecomeSlave makes the store a replica. What was appended before is in the log when
-// it returns.
+// BecomeSlave makes the store reject appends and accept Replicate. Earlier appends are in the log when it
+// returns.
 func (s *Store) BecomeSlave() error {
 	l := s.log
 	l.mu.Lock()
@@ -111,17 +108,16 @@ func (s *Store) BecomeSlave() error {
 	}
 	l.mode.Store(modeDraining)
 	if err := l.drain(); err != nil {
-		return fmt.Errorf("stop taking messages: %w", err) // the next Follow goes on here
+		return fmt.Errorf("stop taking messages: %w", err) // the next call resumes here
 	}
 	l.framing = recordFraming{next: l.writeOffset.Load()}
 	l.mode.Store(modeSlave)
 	return nil
 }
 
-// BecomeMaster ends Follow: it cuts off half a record at the end of the log, brings
-// everything before it into the queues, and lets the store take messages. The log
-// that a master begins with counts as confirmed. begin is told where it ends, before
-// any message is added; if begin fails, the store still follows.
+// BecomeMaster truncates a partial last record, confirms and dispatches the whole log, and lets the store
+// accept appends. It calls begin with the end of the log before the first append; if begin fails, the store
+// remains a slave.
 func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) error {
 	if s.log.mode.Load() == modeMaster {
 		return begin(s.log.writeOffset.Load())
@@ -129,7 +125,7 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 	if s.truncateFailed.Load() {
 		return *s.fatalErr.Load()
 	}
-	if err := s.BecomeSlave(); err != nil { // it may have failed the first time
+	if err := s.BecomeSlave(); err != nil { // an earlier call may have failed halfway
 		return err
 	}
 	if err := s.truncatePartialRecord(); err != nil {
@@ -157,9 +153,9 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 	return nil
 }
 
-// dispatchAll brings all of the log into queues and index.
+// dispatchAll dispatches the whole log.
 func (s *Store) dispatchAll(ctx context.Context) error {
-	for s.syncMode && s.log.flushed.Load() < s.log.writeOffset.Load() { // what is not durable is not dispatched
+	for s.syncMode && s.log.flushed.Load() < s.log.writeOffset.Load() { // with SYNC_FLUSH only durable records are dispatched
 		if err := s.Flush(); err != nil && (s.fatalErr.Load() != nil || ctx.Err() != nil) {
 			return err
 		}
@@ -174,19 +170,20 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 	return nil
 }
 
-// mayEndInRecord reports whether the log, or what is confirmed of it, may end within a record.
+// mayEndInRecord reports whether the log or its confirmed part can end inside a record.
 func (s *Store) mayEndInRecord() bool {
 	return s.log.mode.Load() != modeMaster || s.confirmOffset.Load() != NoLimit
 }
 
-// setDispatchedTime tells the store time of a dispatched record. A replica knows no later one.
+// setDispatchedTime passes on the store time of the last dispatched record, which is the latest that a slave
+// knows.
 func (l *commitLog) setDispatchedTime(storeTime int64) {
 	if l.mode.Load() == modeSlave {
 		l.writeTime.Store(storeTime)
 	}
 }
 
-// truncatePartialRecord takes half a record off the end of the log.
+// truncatePartialRecord removes an incomplete record from the end of a slave's log.
 func (s *Store) truncatePartialRecord() error {
 	s.dispatcher.mu.Lock()
 	defer s.dispatcher.mu.Unlock()
@@ -227,10 +224,9 @@ func (s *Store) truncatePartialRecord() error {
 	return nil
 }
 
-// Replicate writes bytes of a master's log that begin at an offset: the end of the
-// log, or, while the log has never had a record, the beginning of any file of the
-// master's. The error is ErrOffsetMismatch or ErrNotRecords, with nothing written, or says why
-// the bytes could not be written. One goroutine at a time may call it.
+// Replicate writes bytes of the master's log at offset at, which must be the end of the log or, if the log has
+// always been empty, the start of any of the master's segments. ErrOffsetMismatch and ErrNotRecords mean that
+// the bytes were rejected; other errors come from the disk. Calls must not overlap.
 func (s *Store) Replicate(at int64, b []byte) error {
 	if err := s.fatalErr.Load(); err != nil {
 		return *err
@@ -250,7 +246,7 @@ func (s *Store) Replicate(at int64, b []byte) error {
 	return nil
 }
 
-// beginAt has a log without records begin at another file than the first one.
+// beginAt makes an empty log start at a later segment.
 func (s *Store) beginAt(at int64) error {
 	if at%s.log.fileSize != 0 {
 		return fmt.Errorf("%w: a log begins at the beginning of a file of %d bytes, not at %d; set mappedFileSizeCommitLog to the master's", ErrOffsetMismatch, s.log.fileSize, at)
@@ -279,7 +275,6 @@ func (s *Store) beginAt(at int64) error {
 	return nil
 }
 
-// notSlaveError says why a log takes no replicated bytes.
 func (l *commitLog) notSlaveError() error {
 	if l.closed {
 		return ErrClosed
@@ -287,7 +282,7 @@ func (l *commitLog) notSlaveError() error {
 	return errors.New("the store does not follow a master")
 }
 
-// replicate writes those of the bytes that lie in one file, and returns how many.
+// replicate writes the part of b that fits in one segment, and returns its length.
 func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -326,7 +321,7 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 	return int64(len(b)), nil
 }
 
-// fileFor returns the file that takes the byte at the end of the log.
+// fileFor returns the segment for the byte at the end of the log, creating it if needed.
 func (l *commitLog) fileFor(at int64) (*segment, error) {
 	files := *l.files.Load()
 	if n := len(files); n > 0 && at < files[n-1].end() {
@@ -339,16 +334,15 @@ func (l *commitLog) fileFor(at int64) (*segment, error) {
 	return f, err
 }
 
-// recordFraming follows the records in bytes that come in pieces: of each it looks at
-// length and magic code.
+// recordFraming tracks record boundaries in a byte stream, checking each record's length and magic code.
 type recordFraming struct {
-	start int64 // of the record that next is the end of
-	next  int64 // where a record begins
+	start int64 // start of the record that ends at next
+	next  int64 // start of the next record
 	head  [blankSize]byte
-	have  int // bytes of head that have come
+	have  int // bytes of head received
 }
 
-// lastCompleteEnd returns the end of the last record that has come as a whole.
+// lastCompleteEnd returns the end of the last completely received record.
 func (r *recordFraming) lastCompleteEnd(wrote int64) int64 {
 	if r.next > wrote {
 		return r.start
@@ -356,7 +350,7 @@ func (r *recordFraming) lastCompleteEnd(wrote int64) int64 {
 	return r.next
 }
 
-// advance goes through b, which lies at an offset in a file that ends at fileEnd.
+// advance consumes b, which starts at offset at in a segment that ends at fileEnd.
 func (r *recordFraming) advance(at int64, b []byte, fileEnd int64) error {
 	end := at + int64(len(b))
 	for r.next+int64(r.have) < end {
@@ -375,8 +369,8 @@ func (r *recordFraming) advance(at int64, b []byte, fileEnd int64) error {
 	return nil
 }
 
-// isValidLength reports whether a record or a blank may have a length where a file has so
-// many bytes left.
+// isValidLength reports whether a record or end marker can have this size when left bytes remain in the
+// segment.
 func isValidLength(magic uint32, size, left int64) bool {
 	switch magic {
 	case protocol.MagicBlank:

@@ -19,54 +19,49 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// cleaner keeps the store from filling the disk (Java's CleanCommitLogService
-// and CleanConsumeQueueService): it deletes the oldest files of the log by age
-// or for want of space, then what only refers to them, and has messages refused
-// while the disk is full. disk.go has the rules.
+// cleaner enforces retention (Java: CleanCommitLogService and CleanConsumeQueueService). It deletes the oldest
+// segments by age or when space is low, then the queue and index files that refer only to them, and it rejects
+// appends while the disk is full. diskRules decides what to do.
 //
-// A file goes in three steps: its name is removed and that made durable, so that
-// after a crash the log has lost a beginning and never a middle; readers stop
-// finding it; and the last one that still reads it closes it. Unlike in Java, no
-// mapping is ever taken from under a reader. If a file is still read after
-// destroyMapedFileIntervalForcibly, a warning is logged every
-// redeleteHangedFileInterval, because its space is not free yet.
+// A segment is deleted in three steps: it is unlinked durably, so that a crash can only remove a prefix of the
+// log; readers stop finding it; and its last reader closes it. Unlike Java, the cleaner never unmaps a file
+// that is being read. If one is still referenced after destroyMapedFileIntervalForcibly, it warns every
+// redeleteHangedFileInterval that the space is not yet free.
 type cleaner struct {
 	s              *Store
 	onExpired      func(int64)
 	now            func() time.Time
 	firstDelay     time.Duration // from Start to the first run
-	manualRunsLeft atomic.Int32  // how many more runs delete expired files at any hour
+	manualRunsLeft atomic.Int32  // remaining runs that ignore deleteWhen
 
-	mu            sync.Mutex // one run
-	lastLogMin    int64      // where the log began at the last look at queues and index
+	mu            sync.Mutex // held during a run
+	lastLogMin    int64      // start of the log when queues and index were last cleaned
 	held          []heldFile
-	lastHeldCheck time.Time // when held was looked at
+	lastHeldCheck time.Time
 }
 
-// heldFile is a file that was removed while somebody read it.
+// heldFile is a deleted segment that still has readers.
 type heldFile struct {
 	file  *segment
 	since time.Time
 }
 
-// manualRuns is how many runs a request to delete covers, as in Java.
+// manualRuns is the number of runs that DeleteExpired affects, as in Java.
 const manualRuns = 20
 
-// defaultCleanAfter is when Java's cleaner starts.
+// defaultCleanAfter is Java's initial delay.
 const defaultCleanAfter = time.Minute
 
 func newCleaner(s *Store, opt Options) *cleaner {
 	return &cleaner{s: s, onExpired: opt.OnExpired, now: time.Now, firstDelay: cmp.Or(opt.FirstCleanDelay, defaultCleanAfter)}
 }
 
-// run cleans until ctx is done.
 func (c *cleaner) run(ctx context.Context) {
 	for delay := c.firstDelay; task.Sleep(ctx.Done(), delay); delay = ms(max(c.s.settings().CleanResourceInterval, 1)) {
 		c.runOnce(ctx)
 	}
 }
 
-// runOnce is one run.
 func (c *cleaner) runOnce(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,8 +98,8 @@ func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
 	}
 }
 
-// truncatedRetention is how long bytes that were cut off the log are kept: as long as log files,
-// and not at all where those are deleted at any age.
+// truncatedRetention returns how long truncated tails are kept: as long as segments, or not at all while
+// segments are deleted regardless of age.
 func truncatedRetention(cfg *Config, p *diskPlan) time.Duration {
 	if p.ignoreAge {
 		return 1
@@ -112,7 +107,6 @@ func truncatedRetention(cfg *Config, p *diskPlan) time.Duration {
 	return max(cfg.reserved(), 1)
 }
 
-// readDiskState gathers what the plan depends on.
 func (c *cleaner) readDiskState() diskState {
 	s := c.s
 	state := diskState{
@@ -128,7 +122,7 @@ func (c *cleaner) readDiskState() diskState {
 		age := time.Duration(math.MaxInt64)
 		info, err := s.fs.Stat(files[i].path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // somebody deleted it by hand
+		case errors.Is(err, fs.ErrNotExist): // deleted manually
 		case err != nil:
 			s.logger.Warn("age of a commit log file", "err", err)
 			return state
@@ -137,7 +131,7 @@ func (c *cleaner) readDiskState() diskState {
 		}
 		if files[i].end() > needed {
 			if i == 0 && age > maxCompactionHold {
-				state.ages = append(state.ages, -1) // it goes only where age does not matter
+				state.ages = append(state.ages, -1) // deleted only if age is ignored
 			}
 			return state
 		}
@@ -146,11 +140,11 @@ func (c *cleaner) readDiskState() diskState {
 	return state
 }
 
-// maxCompactionHold is how long a file of the log stays for compaction even if the disk is
-// nearly full. If compaction is stuck for longer, one topic must not stop all others.
+// maxCompactionHold is how long compaction may hold back a segment when the disk is nearly full. One topic
+// whose compaction is stuck must not block all others.
 const maxCompactionHold = 10 * time.Minute
 
-// storedBytes is the size of all files of log, consume queues and index.
+// storedBytes returns the total size of the log, queue and index files.
 func (s *Store) storedBytes() int64 {
 	n := int64(len(*s.log.files.Load())) * s.log.fileSize
 	for _, q := range s.queues.all() {
@@ -162,7 +156,7 @@ func (s *Store) storedBytes() int64 {
 	return n
 }
 
-// partitionSize is the size of the partition of the least used path.
+// partitionSize returns the size of the partition of the least used path.
 func (s *Store) partitionSize(log []pathUsage) int64 {
 	u, err := s.fs.Usage(leastUsed(log).path)
 	if err != nil {
@@ -171,14 +165,13 @@ func (s *Store) partitionSize(log []pathUsage) int64 {
 	return u.Used + u.Available
 }
 
-// removeOldestSegment deletes the oldest file of the log.
 func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
 	f := (*log.files.Load())[0]
 	if err := log.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Of several removals a crash may keep any: each is made durable before the next.
+	// A crash may persist unsynced removals in any order, so sync each before the next.
 	err := log.fs.SyncDir(filepath.Dir(f.path))
 	log.mu.Lock()
 	files := (*log.files.Load())[1:]
@@ -192,8 +185,7 @@ func (c *cleaner) removeOldestSegment(reason string) error {
 	return err
 }
 
-// cleanQueuesAndIndex deletes the files of consume queues and index that refer only to
-// expired parts of the log.
+// cleanQueuesAndIndex deletes the queue and index files that refer only to expired segments.
 func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 	s, start := c.s, c.s.log.minOffset()
 	if start <= c.lastLogMin {
@@ -202,13 +194,13 @@ func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 	c.lastLogMin = start
 	for _, q := range s.queues.all() {
 		n, err := s.expireQueue(q, start)
-		if errors.Is(err, errDispatchBlocked) { // it deletes them itself, and waits for more of the log to be deleted
+		if errors.Is(err, errDispatchBlocked) { // dispatch deletes them itself while it waits for space
 			c.lastLogMin = 0
 			return
 		}
 		if err != nil {
 			s.logRetryable(fmt.Errorf("delete expired consume queue files: %w", err))
-			c.lastLogMin = 0 // again at the next run
+			c.lastLogMin = 0 // retry in the next run
 			continue
 		}
 		if n > 0 && !task.Sleep(ctx.Done(), ms(cfg.DeleteConsumeQueueFilesInterval)) {
@@ -223,7 +215,7 @@ func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 	}
 }
 
-// warnHeldFiles tells of files that were removed long ago and are still read.
+// warnHeldFiles logs segments that were deleted long ago and still have readers.
 func (c *cleaner) warnHeldFiles(cfg *Config) {
 	now := c.now()
 	if now.Sub(c.lastHeldCheck) < ms(cfg.RedeleteHangedFileInterval) {
@@ -239,7 +231,7 @@ func (c *cleaner) warnHeldFiles(cfg *Config) {
 	}
 }
 
-// setDiskFull has messages refused, or taken again.
+// setDiskFull starts or stops rejecting appends.
 func (s *Store) setDiskFull(full bool, reason string) {
 	was := s.diskFull.Load() != nil
 	switch {
@@ -253,12 +245,12 @@ func (s *Store) setDiskFull(full bool, reason string) {
 	}
 }
 
-// DeleteExpired has the next runs of the cleaner delete expired log files at any hour.
+// DeleteExpired makes the cleaner's next runs delete expired segments regardless of deleteWhen.
 func (s *Store) DeleteExpired() { s.cleaner.manualRunsLeft.Store(manualRuns) }
 
-// DeleteExpiredQueues removes the queues whose records have all expired, except those
-// of topics for which keep returns true, and compacted ones. A removed queue starts at
-// offset 0 again, as in Java. It has no message before gone was told, which must be quick.
+// DeleteExpiredQueues removes the queues whose records have all expired, except compacted queues and those of
+// topics for which keep returns true. A removed queue restarts at offset 0, as in Java. gone is called before
+// the queue can receive a new message, and must not block.
 func (s *Store) DeleteExpiredQueues(keep func(topic string) bool, gone func(topic string, queue int32)) error {
 	start := s.log.minOffset()
 	for _, q := range s.queues.all() {
@@ -289,8 +281,7 @@ func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int3
 	return nil
 }
 
-// dropQueue takes a queue out of the table, unless it has messages that are still to
-// be dispatched.
+// dropQueue removes a queue from the table, unless it has undispatched messages.
 func (s *Store) dropQueue(q *queue) bool {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
@@ -304,11 +295,11 @@ func (s *Store) dropQueue(q *queue) bool {
 	return true
 }
 
-// errDispatchBlocked means that dispatch cannot write, and keeps its lock until it can.
+// errDispatchBlocked means that dispatch cannot write and holds its lock until it can.
 var errDispatchBlocked = errors.New("dispatch waits for space")
 
-// expireQueue moves the start of a queue to its first record that the log
-// still has, and deletes the files before it.
+// expireQueue advances a queue's minimum to its first record at or after start, and deletes the files before
+// it.
 func (s *Store) expireQueue(q *queue, start int64) (int, error) {
 	if !s.dispatcher.mu.lockUnlessBlocked() {
 		return 0, errDispatchBlocked
@@ -329,8 +320,8 @@ func (s *Store) expireIndex(start int64) error {
 	return s.index.DeleteExpired(start)
 }
 
-// diskRules are the settings of disk protection, clamped as Java clamps them.
-// Ratios are used shares of a partition, 0…1.
+// diskRules are the disk protection settings, clamped as in Java. Ratios are the used fraction of a partition,
+// from 0 to 1.
 type diskRules struct {
 	reserved                time.Duration
 	hours                   []int // of the day, local time
@@ -342,7 +333,7 @@ type diskRules struct {
 }
 
 func (c *Config) diskRules() diskRules {
-	hours, _ := parseHours(c.DeleteWhen) // checked at start; later nonsense names no hour
+	hours, _ := parseHours(c.DeleteWhen) // checked at start; a later invalid value matches no hour
 	return diskRules{
 		reserved: c.reserved(),
 		hours:    hours,
@@ -356,10 +347,11 @@ func (c *Config) diskRules() diskRules {
 	}
 }
 
-// maxReservedHours is some 290 years, the longest time that a Duration can hold.
+// maxReservedHours is the longest time.Duration, about 290 years.
 const maxReservedHours = int(math.MaxInt64 / time.Hour)
 
-// reserved is fileReservedTime. Who wants to keep everything sets it as high as it gets.
+// reserved returns fileReservedTime. Operators who want to keep everything set huge values, which must not
+// overflow.
 func (c *Config) reserved() time.Duration {
 	return time.Duration(min(c.FileReservedTime, maxReservedHours)) * time.Hour
 }
@@ -382,19 +374,19 @@ func parseHours(when string) ([]int, error) {
 	return hours, nil
 }
 
-// diskState is what a run of the cleaner sees.
+// diskState is the input of one cleaner run.
 type diskState struct {
 	now       time.Time
-	log       []pathUsage     // the folders that log files may be made in
-	queues    float64         // used share of the consume queues' partition, -1 if unknown
-	stored    int64           // bytes of all files of log, consume queues and index
-	partition int64           // bytes of the partition of the least used path of the log
-	ages      []time.Duration // of the log files that may go, oldest first: time since they were written
-	manual    bool            // somebody asked for it
-	full      bool            // messages are refused already
+	log       []pathUsage     // the writable log directories
+	queues    float64         // used fraction of the consume queues' partition, or -1
+	stored    int64           // total size of the log, queue and index files
+	partition int64           // size of the least used log partition
+	ages      []time.Duration // time since the last write of each deletable segment, oldest first
+	manual    bool            // DeleteExpired was called
+	full      bool            // appends are already being rejected
 }
 
-// pathUsage is a folder and the used share of its partition, -1 if unknown.
+// pathUsage is a directory and the used fraction of its partition, or -1 if that is unknown.
 type pathUsage struct {
 	path  string
 	ratio float64
@@ -404,21 +396,19 @@ func leastUsed(paths []pathUsage) pathUsage {
 	return slices.MinFunc(paths, func(a, b pathUsage) int { return cmp.Compare(a.ratio, b.ratio) })
 }
 
-// diskPlan is what a run of the cleaner has to do.
+// diskPlan is the decision of one cleaner run.
 type diskPlan struct {
-	full       bool     // messages are to be refused
-	fullPaths  []string // get no new log files as long as there is another one
-	expire     int      // so many of the oldest log files have to go
-	deleteHour bool     // it is an hour of deleteWhen
-	lowSpace   bool     // space is short
-	ignoreAge  bool     // so short that age does not matter
-	reason     string   // what is short, of full or space
+	full       bool     // reject appends
+	fullPaths  []string // directories to avoid for new segments
+	expire     int      // number of oldest segments to delete
+	deleteHour bool     // the current hour is in deleteWhen
+	lowSpace   bool
+	ignoreAge  bool   // space is so low that unexpired segments are deleted
+	reason     string // explains full or lowSpace
 }
 
-// plan decides by the rules of Java's CleanCommitLogService.
-//
-// Above the warning level messages are refused, and they are taken again only
-// once use is down to the level of forced cleaning.
+// plan applies the rules of Java's CleanCommitLogService. Appends are rejected above the warning level, and
+// accepted again only when usage has dropped to the forced-cleaning level.
 func (r *diskRules) plan(s *diskState) diskPlan {
 	p := diskPlan{full: s.full}
 	p.lowSpace = r.checkLowSpace(s, &p)
@@ -433,7 +423,7 @@ func (r *diskRules) plan(s *diskState) diskPlan {
 	return p
 }
 
-// checkLowSpace reports whether space is short, and notes in p what else follows.
+// checkLowSpace reports whether space is low, and records the consequences in p.
 func (r *diskRules) checkLowSpace(s *diskState, p *diskPlan) bool {
 	leastUse := leastUsed(s.log)
 	for _, use := range s.log {
@@ -446,7 +436,7 @@ func (r *diskRules) checkLowSpace(s *diskState, p *diskPlan) bool {
 		r.checkMaxUsed(s, p, leastUse)
 }
 
-// checkUpperLevels compares the use of a partition with the two upper levels.
+// checkUpperLevels compares a partition's usage with the warning and forced-cleaning levels.
 func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bool {
 	p.reason = fmt.Sprintf("%.0f%% of the partition of the %s is used", ratio*100, what)
 	switch {
@@ -461,8 +451,8 @@ func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bo
 	return true
 }
 
-// checkMaxUsed compares with diskMaxUsedSpaceRatio: the use of the partitions, or, where
-// several brokers share one, what this one has stored with its share of it.
+// checkMaxUsed applies diskMaxUsedSpaceRatio to the partitions or, if several brokers share one, to this
+// broker's share of it.
 func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) bool {
 	if r.replicas <= 1 {
 		for _, ratio := range []float64{leastUse.ratio, s.queues} {
@@ -484,15 +474,14 @@ func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) 
 	return false
 }
 
-// DiskUsage is the used share of the partitions that the store lies on, 0…1 in
-// whole percent rounded up, -1 where a folder does not exist. For a log with
-// several paths it is the least used one's.
+// DiskUsage is the used fraction of the store's partitions, from 0 to 1 and rounded up to a whole percent, or
+// -1 if the directory does not exist. For a log with several paths, CommitLog is the lowest value.
 type DiskUsage struct {
 	CommitLog, ConsumeQueue, Index float64
 	Paths                          map[string]float64 // of the commit log, by path
 }
 
-// DiskUsage looks at the partitions.
+// DiskUsage queries the current usage of the store's partitions.
 func (s *Store) DiskUsage() DiskUsage {
 	u := DiskUsage{CommitLog: 100, Paths: map[string]float64{}}
 	for _, use := range s.logUsage() {
@@ -511,8 +500,8 @@ func (s *Store) logUsage() []pathUsage {
 	return uses
 }
 
-// usedRatioOf returns the used share of the partition that holds path, as Java
-// computes it: rounded up to the next percent. -1 if path is missing.
+// usedRatioOf returns the used fraction of the partition of path, rounded up to a whole percent as in Java, or
+// -1 if path is missing.
 func (s *Store) usedRatioOf(path string) float64 {
 	u, err := s.fs.Usage(path)
 	if err != nil || u.Used+u.Available == 0 {

@@ -1,56 +1,33 @@
-// Package store keeps messages on disk in RocketMQ's own format: commit log,
-// consume queues, key index, checkpoint and the files beside them. A Java
-// broker can open what this package wrote, and the other way round.
+// Package store keeps messages on disk in RocketMQ's own format: commit log, consume queues, key index and
+// checkpoint (Java: DefaultMessageStore). A Java broker can open what this package wrote, and vice versa.
 //
 // # Data flow
 //
-// Append encodes a record into a pooled buffer, takes the append lock, gives the
-// record its offsets and store time and copies it into the open group; one pwrite
-// takes the records of a group to the page cache, and they are there when Append
-// returns, so kill -9 cannot lose them. SYNC_FLUSH then waits in Await for the
-// group commit. Beside that path the dispatcher tails the
-// log into consume queues and index and announces arrivals. Get reads units and
-// hands out views of the mapped log.
+// Append encodes a record into a pooled buffer, takes the append lock, assigns offsets and store time, and
+// copies the record into the open write batch. One pwrite puts the batch into the page cache before Append
+// returns, so kill -9 cannot lose it. With SYNC_FLUSH, AwaitFlush then waits for the group commit. Off that
+// path, the dispatcher tails the log into the consume queues and the index, and reports arrivals. Get reads
+// queue units and returns views of the mapped log.
 //
-// # Locks, in the order in which they are taken
+// # Invariants
 //
-//	cleaner.mu         one run of the cleaner, or a cut of the log
-//	Store.flushing     queues and index become durable, or are cut
-//	dispatcher.mu      one round of dispatch, or another change of queues and index
-//	commitLog.syncing  the log becomes durable, or is cut
-//	commitLog.mu       one append
-//	queue.keeping      compaction takes messages of one queue, or loses some
-//	compaction.mu      how far each queue is compacted
+//   - The commit log is authoritative. Queues and index can be rebuilt from it.
+//   - Consumers see the log only up to the confirm offset; with SYNC_FLUSH, only what is durable.
+//   - The checkpoint is never ahead of the disk, and a failed sync is final until the next Open.
+//   - Bytes that recovery or Truncate removes from the log are first saved in the directory cut.
+//
+// # Lock order
+//
+//	cleaner.mu         one cleaner run, or a truncation
+//	Store.flushMu      flushing or truncating queues and index
+//	dispatcher.mu      one dispatch round, or another change of queues and index
+//	commitLog.syncMu   flushing or truncating the log
+//	commitLog.mu       the append lock
+//	queue.compactMu    adding to or truncating a queue's compacted log
+//	compaction.mu      the compaction positions
 //	queueTable.mu      the map of queues
 //	queue.mu           the files of one queue
-//	indexFile.mu       entries and slots in memory
-//
-// # Files of the package
-//
-//	store.go      open, start, close             append.go    limits, encoding, the append
-//	group.go      appends that share a write     logfile.go   one file and its mapping
-//	commitlog.go  the log's files and writes     ahead.go     blocks ahead of the records
-//	flush.go      group commit, periodic flush   dispatch.go  log to queues and index
-//	queue.go      one consume queue              queues.go    all of them
-//	unit.go       units, simple and batch        unitfiles.go the files that hold them
-//	cqext.go      the extension of units         openfiles.go how many are open at once
-//	batchqueue.go batch queues by time           offsetprops.go  properties with queue offsets
-//	index.go      keys over index files          indexfile.go one index file
-//	recover.go    after a stop or a crash        get.go       reads by offset
-//	cut.go        what is cut off is kept        progress.go  how far recovery is
-//	queuecheck.go damaged queues                 readcheck.go damaged records, on reading
-//	disk.go       the policy of disk protection  clean.go     expiry, and a full disk
-//	logpaths.go   a log of several folders       files.go     what lies in a folder of files
-//	query.go      reads by time, key, position   replica.go   the copy of a master's log
-//	remake.go     queues of the wrong kind       truncate.go  cuts off what a master lacks
-//	clock.go      a clock that is set back       housekeeping.go  queues, index, checkpoint
-//	bounds.go     where everything begins, ends  waiters.go   waiting for disk or replicas
-//	bell.go       wakes a loop that has work     failure.go   after a flush that failed
-//	readfault.go  a disk that cannot be read     indexrepair.go  damaged index files
-//	coldread.go   what is on disk only
-//	transientpool.go  appends that wait in memory (transientStorePoolEnable)
-//	compaction.go  the newest message with each key, for compacted topics; kept.go: reads them
-//	checkpoint.go, json.go, config.go, types.go
+//	the index's own locks
 package store
 
 import (
@@ -75,11 +52,11 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// Store is one open message store. Its methods may be called from several
-// goroutines, except Open, Start and Close, which come in this order.
+// Store is an open message store. It is safe for concurrent use, except that Open, Start and Close must be
+// called in this order.
 type Store struct {
-	cfg      Config         // of Open
-	settings func() *Config // the settings of the moment, see Options.Settings
+	cfg      Config         // as passed to Open
+	settings func() *Config // see Options.Settings
 	fs       vfs.FS
 	logger   *slog.Logger
 	host     netip.AddrPort
@@ -93,35 +70,35 @@ type Store struct {
 	dispatcher    *dispatcher
 	compaction    *compaction
 	syncMode      bool
-	inMemoryBytes int64 // records that close to the end of the log count as being in memory
-	hotBytes      int64 // the same for the control of cold reads
+	inMemoryBytes int64 // records this close to the end of the log count as cached
+	hotBytes      int64 // the same for IsCold
 
-	fatalErr       atomic.Pointer[error] // why nothing can be written any more
+	fatalErr       atomic.Pointer[error] // see FatalError
 	cleaner        *cleaner
-	diskFull       atomic.Pointer[error] // why no messages are taken for a while
-	confirmOffset  atomic.Int64          // readers see the log up to here, see Confirm; what is dispatched already stays visible
+	diskFull       atomic.Pointer[error] // set while appends are rejected for lack of space
+	confirmOffset  atomic.Int64          // see SetConfirmOffset
 	onGrowth       atomic.Pointer[func()]
-	truncateFailed atomic.Bool // by Truncate, which failed
-	stoppedCleanly bool        // the last process stopped cleanly
-	keepAbortFile  bool        // see KeepAbortFile
-	requireConfirm bool        // Options.Confirmed
-	flushMu        sync.Mutex  // queues and index are being made durable, or cut
+	truncateFailed atomic.Bool // Truncate failed halfway
+	stoppedCleanly bool
+	keepAbortFile  bool
+	requireConfirm bool
+	flushMu        sync.Mutex // held while queues and index are flushed or truncated
 	closed         atomic.Bool
 	started        bool
 	stop           context.CancelFunc
 	running        sync.WaitGroup
 	gets           getCounts
-	rejected       atomic.Int64 // appends that failed a check
+	rejected       atomic.Int64 // appends that failed validation
 
 	progress   *progress    // of Open
-	endAtOpen  int64        // end of the log when it was opened
-	unreadable atomic.Int64 // messages that a reader had to leave out
+	endAtOpen  int64        // end of the log after recovery
+	unreadable atomic.Int64 // messages that readers could not get
 
 	appendErrorLog, readErrorLog rate.Sometimes // log limiters: a disk problem affects every message
 }
 
-// Open locks the store's folder, loads what is there and recovers it. After it,
-// everything readable can be read; Append has to wait for Start.
+// Open locks the store directory, loads the files and recovers them. Reads work once it returns; appends must
+// wait for Start. Its errors may match ErrConfig, ErrLocked, ErrStopped or vfs.ErrRepairable.
 func Open(cfg Config, opt Options) (*Store, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -263,7 +240,7 @@ func (s *Store) load() (err error) {
 	return nil
 }
 
-// Start lets messages in and starts the loops beside the append path.
+// Start creates the abort file, enables appends and starts the background loops.
 func (s *Store) Start() error {
 	if err := s.writeAbortFile(false); err != nil {
 		return fmt.Errorf("start store: %w", err)
@@ -286,9 +263,8 @@ func (s *Store) Start() error {
 	return nil
 }
 
-// markRunning writes the abort file, which tells a crash from a stop. It is durable before
-// anything else is written: a consume queue, too, may reach the disk before the
-// records that it points to.
+// writeAbortFile creates the file whose presence marks an unclean shutdown. Its name must be durable before
+// anything else is written, because even a consume queue can reach the disk before its records.
 func (s *Store) writeAbortFile(sync bool) error {
 	if err := vfs.WriteFile(s.fs, s.path("abort"), []byte(strconv.Itoa(os.Getpid())), sync); err != nil {
 		return err
@@ -296,7 +272,7 @@ func (s *Store) writeAbortFile(sync bool) error {
 	return s.fs.SyncDir(s.cfg.StorePathRootDir)
 }
 
-// confirmed is the offset up to which readers see the log.
+// ConfirmOffset returns the physical offset up to which consumers can read the log.
 func (s *Store) ConfirmOffset() int64 {
 	end := &s.log.writeOffset
 	if s.syncMode {
@@ -309,7 +285,7 @@ func (s *Store) ConfirmOffset() int64 {
 	return min(end.Load(), gate)
 }
 
-// notifyGrowth tells those who follow the log that it has grown.
+// notifyGrowth wakes everything that follows the log.
 func (s *Store) notifyGrowth() {
 	if !s.syncMode {
 		s.dispatcher.wakeup.Notify()
@@ -323,10 +299,8 @@ func (s *Store) notifyGrowth() {
 // closeTimeout is how long Close waits for dispatch to catch up.
 const closeTimeout = 30 * time.Second
 
-// Close is a clean stop: what was appended is flushed, dispatched and
-// checkpointed, and the abort file goes. If that is not possible the abort file
-// stays, so that the next Open recovers as after a crash, and the reason is
-// returned.
+// Close shuts the store down cleanly: it flushes, dispatches and checkpoints everything, and removes the abort
+// file. If that fails it returns the error and keeps the abort file, so that the next Open runs crash recovery.
 func (s *Store) Close() error {
 	if s.closed.Swap(true) {
 		return nil
@@ -340,8 +314,8 @@ func (s *Store) Close() error {
 			err = fmt.Errorf("close store: %w", err)
 		}
 	} else if err == nil {
-		// What a killed process wrote may be in the page cache only. If Open left an abort
-		// file it stays, and the next Open does its work again.
+		// What a killed process wrote may be in the page cache only. Any abort file stays, so the next Open
+		// recovers again.
 		if err = s.log.sync(s.log.writeOffset.Load()); err != nil {
 			s.fail(err)
 		}
@@ -349,7 +323,7 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.release())
 }
 
-// shutDown ends what Start began. undone says what could not be written.
+// shutDown undoes Start. unwritten is the error of writing the last staged records.
 func (s *Store) shutDown(unwritten error) error {
 	s.stop()
 	s.running.Wait()
@@ -362,7 +336,7 @@ func (s *Store) shutDown(unwritten error) error {
 		unwritten = errors.Join(unwritten, s.truncatePartialRecord())
 	}
 	s.checkpointConfirmOffset(true)
-	s.confirmOffset.Store(NoLimit) // nobody reads any more, and the folder is to be complete
+	s.confirmOffset.Store(NoLimit) // there are no more readers, and the queues should be complete
 	if unwritten != nil {
 		return unwritten
 	}
@@ -386,7 +360,7 @@ func (s *Store) shutDown(unwritten error) error {
 	return s.fs.Remove(s.path("abort"))
 }
 
-// release closes files and lets go of the lock.
+// release closes the files and unlocks the store.
 func (s *Store) release() error {
 	s.log.close()
 	s.queues.close()

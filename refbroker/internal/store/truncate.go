@@ -14,12 +14,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Truncate removes everything after end from a replica: records, and their units and
-// index entries. The bytes are kept aside, in the folder cut. A record has to begin
-// or end at end, or the error is ErrDiverged. If Truncate fails half-way, the store
-// takes nothing more until it is opened again. While dispatch waits for space on the
-// disk it fails at once, and may be called again: the cleaner, which makes the space,
-// needs the locks.
+// Truncate removes a slave's records after end, with their units and index entries, and saves the bytes in the
+// directory cut. It returns ErrDiverged unless end is a record boundary. A failure halfway is fatal for the
+// store. While dispatch waits for disk space, Truncate fails at once and may be retried, because the cleaner
+// needs the same locks.
 func (s *Store) Truncate(end int64) error {
 	c := s.cleaner
 	c.mu.Lock()
@@ -66,7 +64,7 @@ func (s *Store) truncate(end int64) error {
 		return err
 	}
 	if err := s.truncateAll(c); err != nil {
-		// Half of it is done, and only recovery can do the rest.
+		// Only recovery can finish a partial truncation.
 		s.fail(fmt.Errorf("cut off what the master does not have: %w", err))
 		s.truncateFailed.Store(true)
 		return err
@@ -74,14 +72,14 @@ func (s *Store) truncate(end int64) error {
 	return nil
 }
 
-// truncateAll makes c.end the end of log, queues and index.
+// truncateAll makes c.end the end of the log, the queues and the index.
 func (s *Store) truncateAll(c *truncatedTail) error {
 	l, end := s.log, c.end
 	if err := l.truncate(end, c.removeSegment); err != nil {
 		return err
 	}
 	if gate := s.confirmOffset.Load(); gate != NoLimit {
-		s.confirmOffset.Store(min(gate, end)) // what comes instead is not confirmed yet
+		s.confirmOffset.Store(min(gate, end)) // the replacement records are not confirmed yet
 	}
 	l.framing, l.stagedOffset = recordFraming{next: end}, end
 	l.flushed.Store(min(l.flushed.Load(), end))
@@ -89,9 +87,8 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 	return s.truncateQueues(end)
 }
 
-// rollBackCheckpoint takes back what the checkpoint vouches for past end. Its times go back to
-// the beginning of that file: by another master's clock, the records that come next may
-// have been stored earlier than those before them.
+// rollBackCheckpoint lowers the checkpoint to end. Its times go back to the start of that segment, because the
+// next records carry another master's clock and may be older than those before them.
 func (s *Store) rollBackCheckpoint(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
 	stored, _ := s.log.StoreTimeAt(base)
@@ -104,8 +101,7 @@ func (s *Store) rollBackCheckpoint(end int64) error {
 	return s.checkpoint.write()
 }
 
-// dropSpareNow deletes the file made ahead, which would be after a gap, and makes
-// that durable.
+// dropSpareNow durably deletes the spare segment, which would otherwise follow a gap.
 func (s *Store) dropSpareNow() error {
 	l := s.log
 	if spare := l.takeSpare(); spare != nil {
@@ -119,7 +115,7 @@ func (s *Store) dropSpareNow() error {
 	return nil
 }
 
-// truncateQueues takes the records from end on out of queues and index.
+// truncateQueues removes the records at or after end from the queues and the index.
 func (s *Store) truncateQueues(end int64) error {
 	err := s.queues.each(func(q *queue) error {
 		if q.maxPhys <= end {
@@ -138,10 +134,10 @@ func (s *Store) truncateQueues(end int64) error {
 	return nil
 }
 
-// saveDiverged keeps what another master does not have, and says so.
+// saveDiverged saves and logs the tail that the new master does not have.
 func (c *truncatedTail) saveDiverged() error {
 	began, progress := time.Now(), c.s.progress
-	progress.began = began // it says something if this takes long
+	progress.began = began // logs progress if this takes long
 	progress.lastLogged.Store(0)
 	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
@@ -155,48 +151,44 @@ func (c *truncatedTail) saveDiverged() error {
 	return nil
 }
 
-// Recovery ends the log at the first thing that is no record, and cuts off the rest.
-// What it cuts off is kept in a folder of its own:
+// truncatedDir holds whatever recovery or Truncate removes from the log, in one directory for each truncation:
 //
-//	cut/<UTC time>-<offset where the log ends now>/
-//	    README.txt               what was cut, and why
-//	    commitlog/<offset>       bytes of the log from an offset on; a file of which
-//	                             everything was cut is moved here as it is
-//	    consumequeue, index, …   folders of a log that is gone
+//	cut/<UTC time>-<new end of the log>/
+//	    README.txt               what was removed, and why
+//	    commitlog/<offset>       log bytes from that offset; a wholly removed segment is moved here
+//	    consumequeue, index, …   directories whose commit log was missing
 //
-// Neither broker looks there. Java would leave the bytes where they are, to be
-// written over.
+// No broker reads it. Java leaves such bytes in place to be overwritten.
 const truncatedDir = "cut"
 
-// The newest cut is always kept, older ones up to maxTruncatedDirs cuts and maxTruncatedBytes bytes.
-// All are deleted when they are older than log files get.
+// Limits on the saved tails. The newest one is exempt, but all expire after fileReservedTime.
 const (
 	maxTruncatedDirs  = 16
 	maxTruncatedBytes = 4 << 30
 )
 
-// truncatedTail is what lies past a new end of the log. It is kept first, in a folder of its
-// own, and then commitLog.truncate has it removed.
+// truncatedTail is the part of the log after a new end. It is saved in truncatedDir before commitLog.truncate
+// removes it.
 type truncatedTail struct {
 	s      *Store
-	end    int64  // of the log
-	reason string // it ends there
+	end    int64  // confirmed end of the log
+	reason string // for README.txt
 
 	parts       []truncatedPart
 	bytes       int64
-	records     int64 // that can be read
-	first, last int64 // their store times, ms
+	records     int64 // readable records
+	first, last int64 // their earliest and latest store time, ms
 }
 
-// truncatedPart is what is cut out of one file of the log.
+// truncatedPart is the part of a truncatedTail that lies in one segment.
 type truncatedPart struct {
 	file     *segment
-	begin    int64  // of what is cut
-	from, to int64  // bytes of it that are not zero
-	movedTo  string // where the file goes if everything in it is cut
+	begin    int64  // offset in the file
+	from, to int64  // range of the nonzero bytes
+	movedTo  string // destination, if the whole segment is removed
 }
 
-// scan finds what is not zero past the end of the log, and the records in it.
+// scan finds the nonzero bytes after the end of the log, and counts the records in them.
 func (c *truncatedTail) scan() error {
 	progress := c.s.progress
 	progress.begin("looking past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
@@ -219,7 +211,7 @@ func (c *truncatedTail) scan() error {
 	return nil
 }
 
-// usedRange returns from where to where a file has anything but zeros.
+// usedRange returns the range of a segment's nonzero bytes, starting at file offset at.
 func usedRange(f *segment, at int64) (from, to int64, _ error) {
 	const step, ahead = 4 << 10, 1 << 20
 	touched := at
@@ -245,10 +237,10 @@ func usedRange(f *segment, at int64) (from, to int64, _ error) {
 	return from, to, nil
 }
 
-// magicPrefix is what the magic codes of records have in common.
+// magicPrefix is the common prefix of the records' magic codes.
 var magicPrefix = []byte{0xDA, 0xA3, 0x20}
 
-// countRecords looks for records at any byte: they know where they belong.
+// countRecords searches for records at every byte position. A record's own physical offset confirms a match.
 func (c *truncatedTail) countRecords(part truncatedPart) {
 	b := part.file.data[:part.to]
 	for at := max(part.begin, part.from-protocol.OffMagic); ; { // the length before the magic code may begin with zeros
@@ -278,8 +270,8 @@ func (c *truncatedTail) countRecords(part truncatedPart) {
 	}
 }
 
-// saveDamaged keeps what recovery cuts off, and says so. After a clean stop no append
-// was under way.
+// saveDamaged saves and logs the tail that recovery truncates. After a clean shutdown no append can have been
+// torn, so any tail is logged as an error.
 func (c *truncatedTail) saveDamaged(clean bool) error {
 	if err := c.scan(); err != nil || len(c.parts) == 0 {
 		return err
@@ -306,12 +298,12 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 	return nil
 }
 
-// newTruncatedDir is the folder of a new cut.
+// newTruncatedDir returns the path for saving a tail that starts at end.
 func (s *Store) newTruncatedDir(end int64) string {
 	return s.path(filepath.Join(truncatedDir, fmt.Sprintf("%s-%s", time.Now().UTC().Format("20060102T150405.000Z"), fileName(end))))
 }
 
-// endFile names the file in which the log ends.
+// endFile returns the path of the segment in which the log ends.
 func (c *truncatedTail) endFile() string {
 	for _, f := range *c.s.log.files.Load() {
 		if f.base <= c.end && c.end < f.end() {
@@ -328,7 +320,7 @@ func formatMillis(ms int64) string {
 	return time.UnixMilli(ms).Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// copyTo brings the bytes into dir and makes that durable.
+// copyTo saves the tail in dir, durably.
 func (c *truncatedTail) copyTo(dir string) error {
 	fsys, log := c.s.fs, filepath.Join(dir, "commitlog")
 	if err := fsys.MkdirAll(log); err != nil {
@@ -340,7 +332,7 @@ func (c *truncatedTail) copyTo(dir string) error {
 	for i := range c.parts {
 		part := &c.parts[i]
 		if part.file.base > c.end {
-			part.movedTo = filepath.Join(log, fileName(part.file.base)) // remove moves it
+			part.movedTo = filepath.Join(log, fileName(part.file.base)) // removeSegment moves it
 			continue
 		}
 		to := filepath.Join(log, fileName(part.file.base+part.from))
@@ -370,7 +362,7 @@ func (c *truncatedTail) readme() string {
 	return b.String()
 }
 
-// writeSparseFile writes a new file, holes as holes.
+// writeSparseFile writes and syncs a new file, leaving holes for runs of zeros.
 func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 	f, err := fsys.Create(path)
 	if err != nil {
@@ -390,7 +382,7 @@ func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// moveOrphanedDirs moves what belongs to a log that is gone into a cut.
+// moveOrphanedDirs moves the nonempty directories of a missing commit log into truncatedDir.
 func (s *Store) moveOrphanedDirs(dirs []string) error {
 	var there []string
 	for _, dir := range dirs {
@@ -415,14 +407,14 @@ func (s *Store) moveOrphanedDirs(dirs []string) error {
 	return errors.Join(s.fs.SyncDir(filepath.Dir(cut)), s.fs.SyncDir(s.cfg.StorePathRootDir))
 }
 
-// savedTail is a cut of an earlier start.
+// savedTail is a directory in truncatedDir.
 type savedTail struct {
 	dir     string
 	created time.Time
 	bytes   int64
 }
 
-// savedTails lists the cuts, newest first.
+// savedTails lists the saved tails, newest first.
 func (s *Store) savedTails() []savedTail {
 	entries, err := s.fs.ReadDir(s.path(truncatedDir))
 	if err != nil {
@@ -441,8 +433,7 @@ func (s *Store) savedTails() []savedTail {
 	return all
 }
 
-// deleteOldTails deletes cuts that are too many, too large, or, unless age is 0,
-// older than that.
+// deleteOldTails enforces the limits on saved tails and, unless age is 0, deletes those older than age.
 func (s *Store) deleteOldTails(age time.Duration) {
 	total := int64(0)
 	for i, c := range s.savedTails() {
@@ -459,7 +450,7 @@ func (s *Store) deleteOldTails(age time.Duration) {
 	}
 }
 
-// treeSize is the length of all files below a folder.
+// treeSize returns the total length of the files below path.
 func treeSize(fsys vfs.FS, path string) int64 {
 	info, err := fsys.Stat(path)
 	if err != nil {
@@ -479,7 +470,7 @@ func treeSize(fsys vfs.FS, path string) int64 {
 	return n
 }
 
-// removeSegment takes a file out of the log for good, or into the cut.
+// removeSegment durably deletes a segment, or moves it into the saved tail.
 func (c *truncatedTail) removeSegment(f *segment) error {
 	fsys := c.s.fs
 	i := slices.IndexFunc(c.parts, func(p truncatedPart) bool { return p.file == f && p.movedTo != "" })
@@ -499,6 +490,6 @@ func (c *truncatedTail) removeSegment(f *segment) error {
 	if err := fsys.Remove(f.path); err != nil {
 		return err
 	}
-	// Of several removals a crash may keep any; the log must not get a gap.
+	// A crash may persist unsynced removals in any order, which could leave a gap in the log.
 	return fsys.SyncDir(filepath.Dir(f.path))
 }

@@ -11,85 +11,82 @@ import (
 
 // Errors of the store.
 var (
-	// ErrNotFound says that no record lies at an offset.
+	// ErrNotFound means that there is no record at an offset.
 	ErrNotFound = errors.New("no message there")
-	// ErrConfig says that a setting is one that the store cannot work with.
+	// ErrConfig means that a setting is invalid.
 	ErrConfig = errors.New("store configuration")
 
-	// ErrLocked says that another process has the store open.
+	// ErrLocked means that another process has the store open. The text is Java's.
 	ErrLocked = errors.New("Lock failed,MQ already started")
-	// ErrStopped says that Open has given up, because Options.Stop was closed.
+	// ErrStopped means that Open was aborted by Options.Stop.
 	ErrStopped = errors.New("stopped before the store was recovered, which the next start does")
-	// ErrClosed says that the store was closed.
+	// ErrClosed means that the store has been closed.
 	ErrClosed = errors.New("message store has been shut down")
 )
 
-// Options are what a store gets from its surroundings.
+// Options are the dependencies and callbacks of a Store. All are optional.
 type Options struct {
 	FS   vfs.FS         // default vfs.OS
 	Log  *slog.Logger   // default slog.Default()
 	Host netip.AddrPort // storeHost of new records
-	// Slave says that a master fills the log, so that transientStorePoolEnable has no effect.
+	// Slave means that a master fills the log, so transientStorePoolEnable has no effect.
 	Slave bool
-	// RequireConfirm has consumers see only what the checkpoint says is confirmed, until
-	// Confirm or Lead says more; for brokers whose masters are elected.
+	// RequireConfirm limits consumers to the checkpoint's confirm offset until SetConfirmOffset or BecomeMaster
+	// raises it. It is for controller mode.
 	RequireConfirm bool
-	// Settings returns the settings in force, for those that may change while the
-	// store is open; Config says which. nil: those of Open.
+	// Settings returns the current values of the keys that may change (see Config). If nil, those of Open stay
+	// in force.
 	Settings func() *Config
-	// FirstCleanDelay is how long after Start the disk is looked at first. 0: a minute, as in Java.
+	// FirstCleanDelay is the time from Start to the cleaner's first run. The default is one minute, as in Java.
 	FirstCleanDelay time.Duration
-	// OnExpired is called after files of the log were removed, with the offset where
-	// it begins now.
+	// OnExpired is called with the new start of the log after segments have been deleted.
 	OnExpired func(minPhysical int64)
-	// OnArrival is called by dispatch once consume queue and index know a
-	// message, in the order of the log. It must be quick.
+	// OnArrival is called by dispatch, in log order, once a message is in its queue and the index. It must not
+	// block.
 	OnArrival func(Arrival)
-	// BitMap returns the bits of the filters that let a message through, nil for
-	// none. With enableCalcFilterBitMap dispatch calls it once for each message,
-	// before the consume queue, and keeps the bits in the queue's extension.
+	// BitMap returns the bitmap of the filters that match a message, or nil. With enableCalcFilterBitMap,
+	// dispatch calls it once for each message and stores the result in the queue's extension.
 	BitMap func(topic, properties string) []byte
-	// IsBatchTopic reports whether a topic has the attribute queue.type=BatchCQ;
-	// nil: none has. It is asked before a topic gets its first queue. On a slave,
-	// which may not know the topic yet, it may take some seconds to find out.
+	// IsBatchTopic reports whether a topic has queue.type=BatchCQ. It is called before a queue is created. On a
+	// slave that does not know the topic yet, it may block for some seconds.
 	IsBatchTopic func(topic string) bool
-	// CompactedTopics returns the topics with the attribute cleanup.policy=COMPACTION, sorted: the
-	// newest message with each key of theirs outlives the log. nil: there are none.
+	// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. Their newest message for each
+	// key outlives the commit log.
 	CompactedTopics func() []string
-	// FetchCompacted asks the master for messages of a compacted topic from a queue offset on, on a
-	// replica whose log begins after them. It returns records, and where to go on, which is
-	// Everything if there are no more. nil: nobody has them.
+	// FetchCompacted requests a compacted topic's messages from the master, starting at a queue offset, for a
+	// slave whose log starts after them. It returns the records and the next offset, which is NoLimit if there
+	// are no more.
 	FetchCompacted func(topic string, queue int32, offset int64) (records []byte, next int64, err error)
-	// Stop, when it is closed, has Open give up with ErrStopped. nil: it never does.
+	// Stop aborts Open with ErrStopped when it is closed.
 	Stop <-chan struct{}
-	// Rebuild has queues made again from the log if they are not of the kind that
-	// IsBatchTopic says; without it Open fails. It is for brokers that may be slaves.
+	// Rebuild makes Open rebuild queues whose kind differs from IsBatchTopic, instead of failing. It is for
+	// brokers that may be slaves.
 	Rebuild bool
 }
 
-// Arrival tells that a queue has a new message.
+// Arrival describes a new message in a queue.
 type Arrival struct {
 	Topic     string
 	Queue     int32
-	Offset    int64 // the queue's offset after the message
+	Offset    int64 // queue offset after the message
 	TagsCode  int64
 	StoreTime int64    // ms
-	Ext       *ExtUnit // nil if no bits were computed
+	Ext       *ExtUnit // nil if there is no bitmap
 	// Properties of the message, valid during the call only.
 	Properties string
 }
 
-// ExtUnit is what the extension of a consume queue keeps of one message.
+// ExtUnit is a message's entry in a consume queue extension (Java: CqExtUnit).
 type ExtUnit struct {
 	Tags      int64  // hash of the tag, as in a unit without extension
 	StoreTime int64  // ms
 	BitMap    []byte // of Options.BitMap; nil if there is none
 }
 
-// Status is the outcome of an append, by the name of Java's PutMessageStatus.
+// Status is the outcome of an append (Java: PutMessageStatus).
 type Status uint8
 
-// The outcomes. A message was written with the first four only.
+// Only the first four outcomes mean that the message was written.
 const (
 	PutOK Status = iota
 	FlushDiskTimeout
@@ -117,7 +114,7 @@ var statusNames = [...]string{
 // String returns Java's name of the status.
 func (s Status) String() string { return statusNames[s] }
 
-// PutResult is what became of an append.
+// PutResult is the result of an append.
 type PutResult struct {
 	Status         Status
 	PhysicalOffset int64   // of the first record
@@ -127,13 +124,13 @@ type PutResult struct {
 	Size           int32   // bytes of all records
 	Count          int     // messages
 	Offsets        []int64 // physical offset of each message of a batch; nil for a single one
-	Pending        bool    // after Stage: not written before Settle; after Settle: Await(End) tells when it is on disk
+	Pending        bool    // the next step, FinishAppend and then AwaitFlush, is still needed
 
-	batch      *writeBatch // what Settle waits for
-	needsFlush bool        // Await has to follow Settle
+	batch      *writeBatch // what FinishAppend waits for
+	needsFlush bool        // AwaitFlush must follow FinishAppend
 }
 
-// Waiter is told when what it waits for is on disk.
+// Waiter receives the outcome of waiting for a flush or for replicas.
 type Waiter interface {
 	// Stored is called once, from any goroutine. It must not block.
 	Stored(Status)
@@ -141,24 +138,23 @@ type Waiter interface {
 
 // Filter selects messages during Get.
 type Filter interface {
-	// MatchUnit looks at the tags code of a consume queue unit and at its
-	// extension, nil if it has none. It must not keep ext.
+	// MatchUnit tests a unit's tags code and its extension, which may be nil and must not be retained.
 	MatchUnit(tags int64, ext *ExtUnit) bool
-	// MatchRecord looks at the record, if MatchUnit agreed.
+	// MatchRecord tests the record, if MatchUnit returned true.
 	MatchRecord(record []byte) bool
 }
 
-// GetQuery asks for messages of one queue.
+// GetQuery selects messages of one queue.
 type GetQuery struct {
 	Group, Topic string
 	Queue        int32
 	Offset       int64
 	MaxMessages  int
-	MaxBytes     int    // 0: no limit of the caller
-	Filter       Filter // nil: every message
+	MaxBytes     int    // 0 for no limit
+	Filter       Filter // nil matches every message
 }
 
-// GetStatus is the outcome of a Get, by the name of Java's GetMessageStatus.
+// GetStatus is the outcome of a Get (Java: GetMessageStatus).
 type GetStatus uint8
 
 // The outcomes of a Get.
@@ -183,25 +179,25 @@ var getStatusNames = [...]string{
 // String returns Java's name of the status.
 func (s GetStatus) String() string { return getStatusNames[s] }
 
-// GetResult receives the answer of a Get. It may be used again after Release.
+// GetResult receives the result of a Get. It may be reused.
 type GetResult struct {
 	Status         GetStatus
-	Next, Min, Max int64    // queue offsets: to ask for next, and the bounds of the queue
+	Next, Min, Max int64    // queue offsets: the next one to read, and the queue's bounds
 	Segments       [][]byte // views of the log, records back to back, valid until Release
-	Copied         int      // how many bytes of Segments are on the heap instead: those of compacted topics
-	Offsets        []int64  // in the queue, of the first message of each record
+	Copied         int      // bytes of Segments that are heap copies, from compacted topics
+	Offsets        []int64  // queue offset of each record's first message
 	Messages       int
 	Bytes          int
 	SuggestSlave   bool
 
 	files []*segment
 	units []byte
-	ext   []byte // unit of an extension
+	ext   []byte // buffer for extUnit
 
-	extUnit ExtUnit // what it says
+	extUnit ExtUnit
 }
 
-// Release gives the views back. It may be called at any time and more than once.
+// Release drops the references to the log's segments. It may be called at any time, repeatedly.
 func (r *GetResult) Release() {
 	for i, f := range r.files {
 		f.release()
@@ -211,14 +207,14 @@ func (r *GetResult) Release() {
 	r.files, r.Segments, r.Offsets = r.files[:0], r.Segments[:0], r.Offsets[:0]
 }
 
-// Stats is a snapshot of what the store knows about itself.
+// Stats is a snapshot of the store's offsets and counters.
 type Stats struct {
 	CommitLogMin, CommitLogMax int64 // bytes
 	Flushed                    int64 // the log is on disk up to here
 	Confirmed                  int64 // readers see the log up to here
-	Dispatched                 int64 // consume queues and index know the log up to here
+	Dispatched                 int64 // queues and index cover the log up to here
 	DispatchBehind             int64 // bytes between Dispatched and Confirmed
-	PutLockMillis              int64 // how long the append lock has been held, ms
+	PutLockMillis              int64 // duration of the running write
 	EarliestStoreTime          int64 // of the first message of the log, ms, -1 if none
 
 	PutMessages, PutBytes int64 // since start

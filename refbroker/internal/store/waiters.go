@@ -6,34 +6,33 @@ import (
 	"time"
 )
 
-// Waiters wait until the log is safe up to an offset: on disk, or on replicas.
-// Whoever makes it safe, or impossible, first makes that visible and then calls Tell.
+// Waiters is a list of requests that wait until the log is flushed or replicated up to an offset. To avoid lost
+// wakeups, publish the progress or failure first, and then call Complete. It is safe for concurrent use.
 type Waiters struct {
-	TimeoutStatus Status // for those whose time is up
+	TimeoutStatus Status // reported on timeout
 
-	// count is len(waiting) or more. Add raises it before it asks whether waiting is
-	// needed, and Tell looks at it without the lock.
+	// count is at least len(waiting). Add increments it before it checks whether to wait, and Complete reads it
+	// without the lock.
 	count atomic.Int64
 
 	mu      sync.Mutex
-	waiting []WaitEntry // by deadline
-	scratch []Waiter    // memory for Tell
+	waiting []WaitEntry // sorted by deadline
+	scratch []Waiter    // reusable memory for Complete
 	timer   *time.Timer
 }
 
-// WaitEntry is one waiter.
+// WaitEntry is one waiting request.
 type WaitEntry struct {
 	End      int64
-	Acks     int // replicas that have to have it
+	Acks     int // required replicas
 	deadline time.Time
 	waiter   Waiter
 }
 
-// maxScratch is how many waiters the memory for Tell is kept for.
 const maxScratch = 16 << 10
 
-// Add has w told by Tell, or when its time is up; or at once, if needless returns the
-// status already.
+// Add registers w to be completed by Complete or by the timeout. If alreadyDone returns true, w gets its status
+// at once.
 func (l *Waiters) Add(end int64, acks int, timeout time.Duration, w Waiter, alreadyDone func() (Status, bool)) {
 	l.count.Add(1)
 	l.mu.Lock()
@@ -58,7 +57,7 @@ func (l *Waiters) arm(d time.Duration) {
 	l.timer.Reset(d)
 }
 
-// expire gives up those whose time is up.
+// expire completes the waiters that have timed out.
 func (l *Waiters) expire() {
 	now := time.Now()
 	l.Complete(l.TimeoutStatus, func(w *WaitEntry) bool { return !w.deadline.After(now) })
@@ -69,7 +68,7 @@ func (l *Waiters) expire() {
 	}
 }
 
-// Complete ends the wait of those that which picks. It calls which once for each.
+// Complete reports status to the waiters that pick selects. It calls pick once for each.
 func (l *Waiters) Complete(status Status, pick func(*WaitEntry) bool) {
 	if l.count.Load() == 0 {
 		return
@@ -86,12 +85,12 @@ func (l *Waiters) Complete(status Status, pick func(*WaitEntry) bool) {
 	}
 }
 
-// take moves those that which picks out of waiting.
+// take removes and returns the waiters that pick selects.
 func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	completed := l.scratch
-	l.scratch = nil // somebody else may be telling
+	l.scratch = nil // a concurrent Complete must not share it
 	kept := l.waiting[:0]
 	for i := range l.waiting {
 		if w := &l.waiting[i]; pick(w) {
@@ -106,7 +105,7 @@ func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 	return completed
 }
 
-// Stop tells all of them that nothing will come.
+// Stop completes all waiters with TimeoutStatus and stops the timer.
 func (l *Waiters) Stop() {
 	l.Complete(l.TimeoutStatus, AllWaiters)
 	l.mu.Lock()
@@ -116,5 +115,5 @@ func (l *Waiters) Stop() {
 	}
 }
 
-// AllWaiters picks all who wait.
+// AllWaiters selects every waiter in Complete.
 func AllWaiters(*WaitEntry) bool { return true }

@@ -77,28 +77,27 @@ func entryAt(b []byte) entry {
 	return entry{int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}
 }
 
-// indexFile is one index file. The one that is being filled keeps its slots and
-// newest entries in memory: entries are written in blocks, slots when the file
-// is full or the store is closed. A key therefore costs no system call of its
-// own, and queries see both parts as one. After a crash the slots are made again
-// from the entries, which determine them, and missing entries from the log.
+// indexFile is one index file. The file that is being filled keeps its slots and newest entries in memory:
+// entries are written in blocks, and slots only when the file is full or the store closes. Adding a key
+// therefore needs no system call. After a crash the slots are rebuilt from the entries, and missing entries
+// from the log.
 type indexFile struct {
 	path  string
 	file  vfs.File
-	slots int32 // in the file
-	limit int32 // count of a full file
+	slots int32 // number of slots
+	limit int32 // header.count of a full file
 
-	progress func(entries int64) // of rebuild, if anybody wants to know
-	damaged  bool                // the header that was read cannot be right
-	deleted  bool                // deleted; guarded by mu
+	progress func(entries int64) // called by rebuild; may be nil
+	damaged  bool                // the header that was read is invalid
+	deleted  bool                // guarded by mu
 
 	mu      sync.RWMutex
 	header  header
-	table   []int32  // slots; nil for a file that is only read
+	table   []int32  // the slots; nil for a read-only file
 	dirty   []uint64 // one bit for each block of table
-	tail    []byte   // entries from number written on
+	tail    []byte   // buffered entries, starting at number written
 	written int32
-	changed bool // since the last write of the header
+	changed bool // since write
 }
 
 func openIndexFile(fsys vfs.FS, path string, slots, limit int) (*indexFile, error) {
@@ -147,7 +146,6 @@ func (f *indexFile) entryOffset(n int32) int64 {
 
 func (f *indexFile) full() bool { return f.header.count >= f.limit }
 
-// newTable starts with empty slots, in memory.
 func (f *indexFile) newTable() {
 	f.table = make([]int32, f.slots)
 	f.dirty = make([]uint64, (f.slots/slotsPerBlock)/64+1)
@@ -170,7 +168,7 @@ func (f *indexFile) openForWriting() error {
 	return nil
 }
 
-// put adds an entry. The file must not be full. Only dispatch calls it, with mu held.
+// put adds an entry to a file that is not full. The caller holds mu.
 func (f *indexFile) put(hash int32, phys, storeTime int64) {
 	slot := hash % f.slots
 	h := &f.header
@@ -199,7 +197,7 @@ func (f *indexFile) setSlot(slot, n int32) {
 	f.dirty[block/64] |= 1 << (block % 64)
 }
 
-// writeEntries writes the entries out that are only in memory.
+// writeEntries writes the buffered entries and the header.
 func (f *indexFile) writeEntries() error {
 	if len(f.tail) == 0 {
 		return nil
@@ -254,7 +252,7 @@ func (f *indexFile) writeBlock(block int, buf []byte) error {
 	return nil
 }
 
-// slot returns the number of the newest entry of a slot. mu is held.
+// slot returns the number of a slot's newest entry. The caller holds mu.
 func (f *indexFile) slot(i int32) (int32, error) {
 	if f.table != nil {
 		return f.table[i], nil
@@ -264,7 +262,7 @@ func (f *indexFile) slot(i int32) (int32, error) {
 	return int32(binary.BigEndian.Uint32(b[:])), err
 }
 
-// entry returns an entry by its number. mu is held.
+// entry returns entry n. The caller holds mu.
 func (f *indexFile) entry(n int32) (entry, error) {
 	if n >= f.written && int(n-f.written+1)*entrySize <= len(f.tail) {
 		return entryAt(f.tail[(n-f.written)*entrySize:]), nil
@@ -282,11 +280,11 @@ func (f *indexFile) overlaps(begin, end int64) bool {
 // ErrDamaged says that entries do not belong where they are.
 var ErrDamaged = errors.New("the index is damaged; stop the broker and delete its folder index, it is made again from the log at the next start")
 
-// walkStep is how many entries a query looks at before it lets dispatch in.
+// walkStep is how many entries a query reads before it briefly releases the lock for the writer.
 const walkStep = 256
 
-// find appends the offsets of records with a key hash to found, newest first,
-// until it holds most. Entries know their time in whole seconds.
+// find appends the offsets of records with a key hash to found, newest first, until it has limit elements.
+// Entry times have a precision of one second.
 func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64) ([]int64, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -303,7 +301,7 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 			return found, err
 		}
 		if e.prev >= n || e.seconds < 0 || e.hash < 0 || e.hash%f.slots != hash%f.slots {
-			// A chain only leads to older entries of its slot.
+			// A chain may only lead to older entries of the same slot.
 			return found, fmt.Errorf("entry %d of %s: %w", n, f.path, ErrDamaged)
 		}
 		from := f.header.beginTime + int64(e.seconds)*1000

@@ -1,3 +1,12 @@
+// Package index is the store's key index: a sequence of on-disk hash tables that map a topic and a message key
+// to physical offsets (Java: IndexService and IndexFile, in the same format).
+//
+// The index is derived from the commit log, and can be rebuilt from it. Only the newest file is written;
+// earlier ones are complete and durable. It stores hashes, so callers must check the records that a query
+// returns.
+//
+// Query, Size, Files, LastFullTime and Sync are safe for concurrent use. The other methods modify the index and
+// must not overlap; the store calls them under its dispatch lock.
 package index
 
 import (
@@ -48,21 +57,21 @@ type Index struct {
 	opt Options
 	log Log
 
-	// Of dispatch:
-	nextPhys int64 // records before it are in the index
-	keysDone int   // how many keys of the current record are in it
+	// Used by the writer only:
+	nextPhys int64 // records before this offset are already indexed
+	keysDone int   // keys of the current record that are already indexed
 
-	lastFullTime atomic.Int64 // end time of the last file that became full, ms
-	syncFailed   atomic.Bool  // a sync failed: it stays as it is, until recovery has looked at it
+	lastFullTime atomic.Int64 // ms
+	syncFailed   atomic.Bool  // the index is frozen until the next recovery
 
 	mu    sync.RWMutex
-	files []*indexFile // oldest first; the last one is being filled, if it has a table
+	files []*indexFile // oldest first; the last one is being filled if it has a table
 }
 
 // New returns an index of log. Call Load, Recover and FinishRecovery before using it.
 func New(log Log, opt Options) *Index { return &Index{opt: opt, log: log} }
 
-// Load opens the files that are there. Names that are no number are skipped, as in Java.
+// Load opens the existing files. As in Java, it skips names that are not numbers.
 func (x *Index) Load() error {
 	entries, err := x.opt.FS.ReadDir(x.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +101,7 @@ func (x *Index) last() *indexFile {
 	return x.files[len(x.files)-1]
 }
 
-// writableFile returns the file to put the next entry into, a new one if the last is full.
+// writableFile returns the file for the next entry, a new one if the last is full.
 func (x *Index) writableFile() (*indexFile, error) {
 	if last := x.last(); last != nil && !last.full() {
 		return last, nil
@@ -100,7 +109,7 @@ func (x *Index) writableFile() (*indexFile, error) {
 	return x.rollFile()
 }
 
-// rollFile ends the last file and returns a new one.
+// rollFile seals the last file and returns a new one.
 func (x *Index) rollFile() (*indexFile, error) {
 	last := x.last()
 	if last != nil && last.table != nil {
@@ -126,8 +135,8 @@ func (x *Index) rollFile() (*indexFile, error) {
 	return f, nil
 }
 
-// nextName is the local time, as Java names index files. It is never before the
-// last one, which may have been made by a clock that was far ahead.
+// nextName returns a path named after the local time, as in Java. It always sorts after the last file, even if
+// that was named by a clock that was far ahead.
 func (x *Index) nextName() string {
 	t := time.Now()
 	path := filepath.Join(x.opt.Dir, fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/1e6))
@@ -135,19 +144,19 @@ func (x *Index) nextName() string {
 	if last == nil || path > last.path {
 		return path
 	}
-	n, _ := strconv.ParseInt(filepath.Base(last.path), 10, 64) // load takes numbers only
+	n, _ := strconv.ParseInt(filepath.Base(last.path), 10, 64) // Load accepts only numbers
 	if path = filepath.Join(x.opt.Dir, fmt.Sprintf("%017d", n+1)); path > last.path {
 		return path
 	}
 	return last.path + "0"
 }
 
-// sealFile completes a full file; it is only read from then on.
+// sealFile writes and syncs a file, which is read-only afterwards.
 func (x *Index) sealFile(f *indexFile) error {
 	if err := f.write(); err != nil {
 		return err
 	}
-	// A crash may not take this file away and leave the next one.
+	// A crash must not lose this file and keep the next one.
 	if err := x.Sync(); err != nil {
 		x.opt.OnSyncError(err)
 		return err
@@ -159,11 +168,11 @@ func (x *Index) sealFile(f *indexFile) error {
 	return nil
 }
 
-// tailLimit is how many bytes of entries wait in memory before they are written.
+// tailLimit is how many bytes of entries are buffered before they are written.
 const tailLimit = 64 << 10
 
-// Add files a record under its unique key and its keys. After an error it may
-// be called again and goes on with the key that failed.
+// Add indexes m under its unique key and its space-separated keys. prefix is the Java hash of "topic#". After
+// an error it may be called again, and resumes with the key that failed.
 func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) error {
 	if x.syncFailed.Load() || m.PhysicalOffset < x.nextPhys || m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback {
 		return nil
@@ -187,7 +196,7 @@ func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) err
 	return nil
 }
 
-// addKey puts the n-th key of a record, unless an earlier attempt has.
+// addKey adds a record's next key, unless an earlier attempt did. *n counts the keys.
 func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) error {
 	*n++
 	if *n <= x.keysDone {
@@ -203,7 +212,7 @@ func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) er
 func (x *Index) put(hash int32, m *protocol.Message) error {
 	f, err := x.writableFile()
 	if err == nil && f.header.count > 1 && f.header.endTime-m.StoreTimestamp > x.opt.ClockSlack.Milliseconds() {
-		f, err = x.rollFile() // queries count on the order of times in a file
+		f, err = x.rollFile() // queries rely on ascending times within a file
 	}
 	if err != nil {
 		return err
@@ -219,7 +228,7 @@ func (x *Index) put(hash int32, m *protocol.Message) error {
 	return nil
 }
 
-// KeyHash is the hash of "topic#key", made positive; prefix is that of "topic#".
+// KeyHash returns the absolute value of the Java hash of "topic#key". prefix is the hash of "topic#".
 func KeyHash(prefix int32, key string) int32 {
 	h := prefix
 	for i := 0; i < len(key); i++ {
@@ -232,11 +241,11 @@ func KeyHash(prefix int32, key string) int32 {
 	if h < 0 {
 		h = -h
 	}
-	return max(h, 0) // the smallest int has no positive counterpart
+	return max(h, 0) // math.MinInt32 has no positive counterpart
 }
 
-// continueHash continues a Java hash over s: hash(a+b) = hash(a)·31^len(b) + hash(b),
-// the length in UTF-16 units.
+// continueHash extends a Java hash over s: hash(a+b) = hash(a)·31^len(b) + hash(b), with the length in UTF-16
+// units.
 func continueHash(h int32, s string) int32 {
 	for _, r := range s {
 		h *= 31
@@ -247,8 +256,9 @@ func continueHash(h int32, s string) int32 {
 	return h + protocol.JavaHash(s)
 }
 
-// Query returns the offsets of records with a key, in the order of the log, and
-// end time and end offset of the newest file.
+// Query returns, in log order, the physical offsets of up to limit records whose topic and key have this hash
+// and that were stored from begin to end (ms). It also returns the end time and end offset of the newest file.
+// found may be partial if there is an error.
 func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []int64, time, phys int64, err error) {
 	x.mu.RLock()
 	files := x.files
@@ -263,14 +273,13 @@ func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []i
 		}
 		var failed error
 		found, failed = f.find(found, hash, limit, begin, end)
-		err = errors.Join(err, failed) // another file may have more
+		err = errors.Join(err, failed) // continue with the other files
 	}
 	slices.Sort(found)
 	return slices.Compact(found), time, phys, err
 }
 
-// Write brings the newest file up to date on disk; with slots, as at a clean
-// stop, completely.
+// Write writes the newest file's buffered entries and, if slots is set, its slots. It does not sync.
 func (x *Index) Write(slots bool) error {
 	f := x.last()
 	switch {
@@ -282,7 +291,7 @@ func (x *Index) Write(slots bool) error {
 	return f.writeEntries()
 }
 
-// Sync makes durable what write has written.
+// Sync makes durable what Write has written. After an error, Add does nothing.
 func (x *Index) Sync() error {
 	x.mu.RLock()
 	f := x.last()
@@ -300,12 +309,14 @@ func (x *Index) Sync() error {
 	return nil
 }
 
+// Close closes the files without writing them.
 func (x *Index) Close() {
 	for _, f := range x.files {
 		f.file.Close()
 	}
 }
 
+// Size returns the total size of the index files, in bytes.
 func (x *Index) Size() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -316,7 +327,7 @@ func (x *Index) Size() int64 {
 	return n
 }
 
-// DeleteExpired deletes the index files, but the last one, that end before start.
+// DeleteExpired deletes the files that end before the physical offset start, except the last one.
 func (x *Index) DeleteExpired(start int64) error {
 	for {
 		x.mu.Lock()
@@ -333,7 +344,7 @@ func (x *Index) DeleteExpired(start int64) error {
 		if err != nil {
 			return err
 		}
-		f.mu.Lock() // whoever searches it is done then
+		f.mu.Lock() // waits for running queries
 		f.deleted = true
 		f.file.Close()
 		f.mu.Unlock()
@@ -344,8 +355,8 @@ func (x *Index) DeleteExpired(start int64) error {
 	}
 }
 
-// Truncate is cut for an index with queries, which wait for it. Records from at on are
-// yet to be dispatched.
+// Truncate removes the entries of records at or after the physical offset end, blocking queries meanwhile. at
+// is the offset of the next record to be added.
 func (x *Index) Truncate(end, at int64) error {
 	if x.syncFailed.Load() {
 		return nil

@@ -61,7 +61,7 @@ func (x *Index) repairOlder() error {
 	return nil
 }
 
-// hasValidHeader reports whether the header agrees with the entries.
+// hasValidHeader reports whether the header agrees with the entries and the log.
 func (f *indexFile) hasValidHeader(log Log) bool {
 	h := f.header
 	if f.damaged || h.endPhys < 0 || h.endPhys >= log.FileEnd() {
@@ -78,12 +78,11 @@ func (f *indexFile) hasValidHeader(log Log) bool {
 	return h.count == 1 || log.StoredAt(h.beginPhys, h.beginTime) && log.StoredAt(h.endPhys, h.endTime)
 }
 
-// maxCheckedEntries is the most entries with which an index file is checked as a whole
-// after a clean stop: that takes milliseconds. A larger one is checked where queries
-// read it, and by store verify.
+// maxCheckedEntries limits the full check after a clean shutdown to files where it takes milliseconds. Larger
+// files are checked by queries as they read, and by `refbroker store verify`.
 const maxCheckedEntries = 1 << 20
 
-// hasValidSlots reports whether the slots are those that the entries make.
+// hasValidSlots reports whether the stored slots equal those rebuilt from the entries.
 func (f *indexFile) hasValidSlots() bool {
 	if f.header.count > maxCheckedEntries {
 		return true
@@ -96,7 +95,7 @@ func (f *indexFile) hasValidSlots() bool {
 	return made.header.count == f.header.count && made.header.slotCount == f.header.slotCount && slices.Equal(made.table, read.table)
 }
 
-// resume goes on with the index that a clean stop has left complete.
+// resume continues an index that was shut down cleanly.
 func (x *Index) resume() error {
 	last := x.last()
 	x.nextPhys = last.header.endPhys + 1
@@ -106,12 +105,11 @@ func (x *Index) resume() error {
 	return last.openForWriting()
 }
 
-// repair makes the index usable after a crash: entries say what there is, slots
-// are made from them. The last record may have more keys than entries, so its
-// entries go and dispatch starts with it again.
+// repair rebuilds the slots from the entries after a crash. The last record may have more keys than entries, so
+// its entries are dropped and it is dispatched again.
 //
-// Java deletes an index file that was not full instead, and with it the keys of
-// everything that it does not replay.
+// Java instead deletes an index file that was not full, and so loses the keys of all records that it does not
+// replay.
 func (x *Index) repair() error {
 	for x.last() != nil {
 		last := x.last()
@@ -120,7 +118,7 @@ func (x *Index) repair() error {
 			return fmt.Errorf("repair index: %w", err)
 		}
 		if n := last.header.count; n > 1 {
-			// The records after that of the newest entry left are dispatched again.
+			// Dispatch resumes after the record of the newest remaining entry.
 			newest, err := last.entry(n - 1)
 			if err != nil {
 				return fmt.Errorf("repair index: %w", err)
@@ -135,7 +133,7 @@ func (x *Index) repair() error {
 	return nil
 }
 
-// truncateFrom removes the entries of records at or after end, which the log does not have.
+// truncateFrom removes the entries of records at or after the physical offset end.
 func (x *Index) truncateFrom(end int64) error {
 	for last := x.last(); last != nil && last.header.endPhys >= end && last.header.count > 1; last = x.last() {
 		if err := last.rebuild(x.previousHeader(last).endPhys, end, nil); err != nil {
@@ -158,7 +156,7 @@ func (x *Index) truncateFrom(end int64) error {
 	return nil
 }
 
-// discardDamaged deletes the newest file, to be made again from the log.
+// discardDamaged deletes the newest file, so that dispatch rebuilds it from the log.
 func (x *Index) discardDamaged() error {
 	x.opt.Logger.Warn("index file is damaged, it is made again from the log", "file", x.last().path)
 	if err := x.removeLast(); err != nil {
@@ -179,10 +177,10 @@ func (x *Index) removeLast() error {
 	if err := x.opt.FS.Remove(last.path); err != nil {
 		return err
 	}
-	return x.opt.FS.SyncDir(x.opt.Dir) // what it says is not true any more
+	return x.opt.FS.SyncDir(x.opt.Dir) // the stale file must not reappear after a crash
 }
 
-// previousHeader returns the header of the file before the last one.
+// previousHeader returns the header of the second to last file.
 func (x *Index) previousHeader(last *indexFile) header {
 	if n := len(x.files); n > 1 {
 		return x.files[n-2].header
@@ -190,10 +188,9 @@ func (x *Index) previousHeader(last *indexFile) header {
 	return header{}
 }
 
-// rebuild makes slots and counts from the entries, up to the first one that cannot be
-// right: its record lies before begin, where the previous file ends, or at or after
-// end. After a crash the log is given: then the entries of the last record are
-// dropped, and one that may be half is checked against the log.
+// rebuild derives the slots and counts from the entries. It stops at the first invalid entry, including one
+// whose record lies before begin (the end of the previous file) or at or after end. After a crash, crashed is
+// the log: possibly torn entries are checked against it, and the last record's entries are dropped.
 func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.newTable()
 	f.tail, f.header.count, f.header.slotCount = nil, 1, 0
@@ -221,8 +218,7 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	return nil
 }
 
-// isNextEntry reports whether e can be the next entry. Its prev is determined by
-// the entries before it.
+// isNextEntry reports whether e can be the next entry. The earlier entries determine its prev.
 func (f *indexFile) isNextEntry(e entry, last, end int64) bool {
 	if e == (entry{}) || e.hash < 0 || e.seconds < 0 || e.phys < last || e.phys >= end {
 		return false
@@ -230,9 +226,8 @@ func (f *indexFile) isNextEntry(e entry, last, end int64) bool {
 	return e.prev == f.table[e.hash%f.slots]
 }
 
-// mayBeTorn reports whether the next entry, at the start of b, may lack its first
-// bytes, which lie in the sector before: a loss of power can leave only the later of
-// two sectors.
+// mayBeTorn reports whether the entry at the start of b may have lost its first bytes. A power loss can persist
+// only the second of the two sectors that it spans.
 func (f *indexFile) mayBeTorn(b []byte) bool {
 	n := vfs.SectorSize - f.entryOffset(f.header.count)%vfs.SectorSize
 	return n < entrySize && len(bytes.Trim(b[:n], "\x00")) == 0
@@ -246,7 +241,7 @@ func (f *indexFile) acceptEntry(e entry) {
 	f.header.count++
 }
 
-// dropFrom takes back the entries of the last record, newest first.
+// dropFrom ends a rebuild. After a crash it drops the entries of the record at last, newest first.
 func (f *indexFile) dropFrom(last int64, crashed bool) {
 	f.written = f.header.count
 	for crashed && f.header.count > 1 {
@@ -263,7 +258,7 @@ func (f *indexFile) dropFrom(last int64, crashed bool) {
 	}
 }
 
-// writeRebuilt writes what rebuild found and clears the rest of the file.
+// writeRebuilt writes the result of rebuild and clears the rest of the file.
 func (f *indexFile) writeRebuilt(log Log, before header) error {
 	if err := f.setHeaderBounds(log, before); err != nil {
 		return err
@@ -290,11 +285,11 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 	if err := write(); err != nil {
 		return err
 	}
-	// What was cleared is not true any more, and may not come back.
+	// The cleared entries are stale and must not reappear after a crash.
 	return f.file.Sync()
 }
 
-// setHeaderBounds sets times and offsets of the header from the first and last record.
+// setHeaderBounds sets the header's times and offsets from the first and last record.
 func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	h := &f.header
 	h.beginTime, h.endTime, h.beginPhys, h.endPhys = before.endTime, before.endTime, before.endPhys, before.endPhys
