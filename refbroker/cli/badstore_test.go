@@ -151,7 +151,7 @@ var refused = []struct {
 		"ROOT/lock: is a directory; move away what is in its place"},
 	{"all paths of the log are read-only", func(b *badStore) {
 		b.conf += "storePathCommitLog=" + b.path("commitlog") + "\nreadOnlyCommitLogStorePaths=" + b.path("commitlog") + "\n"
-	}, "every path of it is one of readOnlyCommitLogStorePaths too, want one for new files"},
+	}, "all its paths are also in readOnlyCommitLogStorePaths; at least one must be writable"},
 	{"the same file in two paths", func(b *badStore) {
 		if err := os.CopyFS(b.path("more"), os.DirFS(b.path("commitlog"))); err != nil {
 			b.t.Fatal(err)
@@ -205,10 +205,10 @@ func TestDamagedStoreStarts(t *testing.T) {
 		want []string
 	}{
 		{"flipped bit in the last log file", func(b *badStore) { b.flip(lastLog(b), 300) },
-			[]string{"MESSAGES WERE CUT OFF", "file=ROOT/commitlog/", "offset=", "readable=", "kept=ROOT/cut/"}},
+			[]string{"MESSAGES WERE TRUNCATED", "file=ROOT/commitlog/", "offset=", "readable=", "kept=ROOT/cut/"}},
 		{"flipped bit in a queue", func(b *badStore) { b.flip(firstQueue, 104) },
-			[]string{"consume queue is damaged", "file=ROOT/" + firstQueue, "made again from the log"}},
-		{"no index", func(b *badStore) { b.remove("index") }, []string{"it is made from the whole log", "dir=ROOT/index"}},
+			[]string{"consume queue is damaged", "file=ROOT/" + firstQueue, "rebuilding its later units"}},
+		{"no index", func(b *badStore) { b.remove("index") }, []string{"rebuilding it from the whole commit log", "dir=ROOT/index"}},
 		{"no log", func(b *badStore) { b.remove("commitlog") }, []string{"THE COMMIT LOG IS GONE", "set storePathCommitLog", "kept=ROOT/cut/"}},
 		{"unreadable topics.json with .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "{}") },
 			[]string{"ROOT/config/topics.json", "its .bak is used"}},

@@ -82,7 +82,7 @@ func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 func (l *commitLog) load() error {
 	for _, dir := range l.paths.write {
 		if err := vfs.MakeDirs(l.fs, dir); err != nil {
-			return fmt.Errorf("make commit log folder: %w", err)
+			return fmt.Errorf("create commit log directory: %w", err)
 		}
 	}
 	found, err := findFiles(l.fs, l.fileSize, "mappedFileSizeCommitLog", l.paths.all()...)
@@ -157,7 +157,7 @@ func (l *commitLog) write(f *segment, b []byte, at int64) error {
 // next record.
 func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 	if err := zeroRange(f.file, at-f.base, min(l.tornBytes, f.end()-at)); err != nil {
-		return fmt.Errorf("clear what a failed write left in the commit log: %w", err)
+		return fmt.Errorf("clear a failed write in the commit log: %w", err)
 	}
 	if err := f.file.Sync(); err != nil {
 		err = fmt.Errorf("flush commit log after a failed write: %w", err)
@@ -209,7 +209,7 @@ func (l *commitLog) nextFile(base int64) (*segment, error) {
 	}
 	f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 	if err != nil {
-		return nil, createFileError{fmt.Errorf("make commit log file: %w", err)}
+		return nil, createFileError{fmt.Errorf("create commit log file: %w", err)}
 	}
 	// A crash must not lose this file and keep the one after it.
 	if err := l.syncDirEntry(f); err != nil {
@@ -261,7 +261,7 @@ func (l *commitLog) returnSpare(f *segment) {
 func (l *commitLog) discard(f *segment) {
 	f.release()
 	if err := l.fs.Remove(f.path); err != nil {
-		l.logger.Warn("commit log file made ahead stays", "err", err)
+		l.logger.Warn("cannot delete an unused commit log file", "err", err)
 	}
 }
 
@@ -289,7 +289,7 @@ func (l *commitLog) serveSpares(stop <-chan struct{}) {
 		case base := <-l.spareRequests:
 			f, err := openSegment(l.fs, l.paths.dir(base, l.fileSize), base, l.fileSize)
 			if err != nil {
-				l.logger.Warn("cannot make the next commit log file ahead", "err", err)
+				l.logger.Warn("cannot create the next commit log file in advance", "err", err)
 			}
 			ahead := err == nil && f.acquire()
 			l.spare <- f
@@ -469,7 +469,7 @@ const ClockSlack = time.Second
 func (l *commitLog) nextStoreTime(now time.Time) int64 {
 	t := now.UnixMilli()
 	if l.storeTime-t > ClockSlack.Milliseconds() {
-		l.logger.Warn("the clock was set back, and store times with it", "offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
+		l.logger.Warn("the clock was set back, and store times follow it", "offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
 		return t
 	}
 	return max(l.storeTime, t)
@@ -490,7 +490,7 @@ const (
 
 var zeros [preallocChunk]byte
 
-const preallocFailed = "cannot write ahead in the commit log: flushes will take longer"
+const preallocFailed = "cannot preallocate blocks in the commit log: flushes will be slower"
 
 // preallocate writes zeros to the blocks of f after end, the end of the log. Only the log's writer may call it.
 // A failure harms no record and disables preallocation for this file.

@@ -59,7 +59,7 @@ func (f *segment) init() error {
 	if have == 0 {
 		err = f.file.Truncate(f.size)
 	} else if have != f.size {
-		err = fmt.Errorf("%s has %d bytes, mappedFileSizeCommitLog wants %d", f.path, have, f.size)
+		err = fmt.Errorf("%s has %d bytes, but mappedFileSizeCommitLog is %d", f.path, have, f.size)
 	}
 	if err != nil {
 		return err

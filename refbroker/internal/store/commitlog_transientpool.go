@@ -104,7 +104,7 @@ func (s *Store) commitLoop(ctx context.Context) {
 		}
 		if s.commitDue(minPages) {
 			if err := l.commitAll(); err != nil {
-				s.logAppendError(fmt.Errorf("copy messages from memory to the commit log, will try again: %w", err))
+				s.logAppendError(fmt.Errorf("commit the transient store pool, will retry: %w", err))
 			} else {
 				last = time.Now()
 			}

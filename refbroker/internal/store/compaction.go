@@ -92,7 +92,7 @@ func (c *compaction) load() error {
 		return nil
 	})
 	if err != nil { // the file is only an optimization
-		c.s.logger.Warn("the next compaction looks at all messages", "err", err)
+		c.s.logger.Warn("cannot read the compaction positions: the next compaction reads all messages", "err", err)
 	}
 	for _, topic := range c.topics() {
 		if err := c.restoreQueues(topic); err != nil {
@@ -171,7 +171,7 @@ func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 		return nil, err
 	}
 	if err := compacted.Truncate(q.max.Load()); err != nil {
-		return nil, fmt.Errorf("cut compacted queue %d of %s: %w", q.id, q.topic, err)
+		return nil, fmt.Errorf("truncate compacted queue %d of %s: %w", q.id, q.topic, err)
 	}
 	if compacted.First() < 0 {
 		c.resetPositions(q) // the files may have been moved away
@@ -208,7 +208,8 @@ func (c *compaction) ingestAll(ctx context.Context) {
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = c.ingest(q); err != nil {
-				c.s.logger.Error("messages of a compacted topic cannot be taken, and stay in the commit log as long as there is space; will try again", "topic", q.topic, "queue", q.id, "err", err)
+				c.s.logger.Error("cannot copy messages of a compacted topic, will retry; "+
+"they stay in the commit log while there is space", "topic", q.topic, "queue", q.id, "err", err)
 				break
 			}
 		}
@@ -224,7 +225,7 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 	from := compacted.Next()
 	older, next, err := c.fetchOlder(q, from)
 	if err != nil {
-		return false, fmt.Errorf("fetch older ones from the master: %w", err)
+		return false, fmt.Errorf("fetch older messages from the master: %w", err)
 	}
 	q.compactMu.Lock()
 	defer q.compactMu.Unlock()
@@ -280,7 +281,7 @@ func (c *compaction) fetchOlder(q *queue, from int64) (records []byte, next int6
 	}
 	records, next, err = c.fetchFromMaster(q.topic, q.id, from)
 	if err == nil && next <= from {
-		err = fmt.Errorf("from offset %d it goes on at %d", from, next)
+		err = fmt.Errorf("the response for offset %d continues at %d", from, next)
 	}
 	return records, min(next, to), err
 }
@@ -328,7 +329,7 @@ func (c *compaction) minNeededOffset() int64 {
 			u, err = q.unit(n)
 		}
 		if err != nil {
-			c.s.logRetryable(fmt.Errorf("the commit log keeps its files for compaction: %w", err))
+			c.s.logRetryable(fmt.Errorf("no commit log file expires while the compaction position is unknown: %w", err))
 			return 0
 		}
 		first = min(first, u.phys)
@@ -341,7 +342,7 @@ func (c *compaction) compactAll(ctx context.Context) {
 	workers := min(max(c.s.cfg.CompactionThreadNum, 1), runtime.NumCPU())
 	_ = forEachParallel(workers, queues, func(q *queue) error { // a failure does not stop the others
 		if err := c.compactQueue(ctx, q); err != nil && ctx.Err() == nil && !errors.Is(err, compact.ErrClosed) {
-			c.s.logger.Warn("a queue is not compacted; will try again", "topic", q.topic, "queue", q.id, "err", err)
+			c.s.logger.Warn("cannot compact a queue, will retry", "topic", q.topic, "queue", q.id, "err", err)
 		}
 		return nil
 	})
@@ -419,7 +420,7 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	res.Min, res.Max, res.Next, res.Status = cq.firstReadable(), cq.max.Load(), q.Offset, NoMatchedMessage
 	records, next, err := compacted.Read(q.Offset, min(q.MaxMessages, s.settings().MaxTransferCountOnMessageInMemory), bytes)
 	if err != nil {
-		s.logger.Error("messages of a compacted topic cannot be read, and their consumers have to wait", "topic", q.Topic, "queue", q.Queue, "offset", q.Offset, "err", err)
+		s.logger.Error("messages of a compacted topic cannot be read, so their consumers are stalled", "topic", q.Topic, "queue", q.Queue, "offset", q.Offset, "err", err)
 		res.Status = OffsetFoundNull
 		return true
 	}

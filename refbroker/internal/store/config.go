@@ -174,7 +174,8 @@ func (c *Config) Check() error {
 	}
 	if c.StorePathCommitLog == "" {
 		if strings.Contains(c.StorePathRootDir, pathSplitter) {
-			return fmt.Errorf("storePathRootDir is %q: with a comma in it the path of the commit log would count as several; use a folder without one, or set storePathCommitLog", c.StorePathRootDir)
+			return fmt.Errorf("storePathRootDir is %q: its comma would split the commit log path in two; "+
+"use a directory without a comma, or set storePathCommitLog", c.StorePathRootDir)
 		}
 		c.StorePathCommitLog = c.StorePathRootDir + "/commitlog"
 	}
@@ -208,14 +209,15 @@ func (c *Config) Check() error {
 		}
 	}
 	if len(newLogPaths(c).write) == 0 {
-		return fmt.Errorf("storePathCommitLog is %q: every path of it is one of readOnlyCommitLogStorePaths too, want one for new files", c.StorePathCommitLog)
+		return fmt.Errorf("storePathCommitLog is %q: all its paths are also in readOnlyCommitLogStorePaths; "+
+"at least one must be writable", c.StorePathCommitLog)
 	}
 	if _, err := parseHours(c.DeleteWhen); err != nil {
 		return err
 	}
 	if c.TransientStorePoolEnable && c.TransientStorePoolSize < 3 {
-		return fmt.Errorf("transientStorePoolSize is %d, want at least 3: the file that is written and the one made ahead "+
-			"have a buffer each, and messages are refused when none is left", c.TransientStorePoolSize)
+		return fmt.Errorf("transientStorePoolSize is %d, want at least 3: the current and the next commit log file "+
+			"use one buffer each, and messages are rejected when none is free", c.TransientStorePoolSize)
 	}
 	_, err := conf.DelayLevels(c.MessageDelayLevel)
 	return err

@@ -172,7 +172,7 @@ func (u *unitFiles) list() (lost int64, _ error) {
 		if f.empty {
 			lost = min(lost, f.base/u.unitSize)
 			if err := u.resize(u.files[i]); err != nil {
-				return lost, fmt.Errorf("fill an empty consume queue file: %w", err)
+				return lost, fmt.Errorf("resize an empty consume queue file: %w", err)
 			}
 		}
 	}
@@ -282,7 +282,7 @@ func (u *unitFiles) openOrCreate(at int64, create bool) error {
 	}
 	f := &cqFile{base: at / u.fileSize * u.fileSize, owner: u}
 	if err := u.create(f); err != nil {
-		return fmt.Errorf("make consume queue file: %w", err)
+		return fmt.Errorf("create consume queue file: %w", err)
 	}
 	u.files = append(u.files, f)
 	return nil

@@ -358,9 +358,9 @@ func (w *kindMismatch) err() error {
 func rebuildAdvice(dir string) string {
 	simple := filepath.Join(filepath.Dir(dir), simpleQueue.dirName)
 	if dir == simple {
-		return "delete the folder " + dir + ", which is made again from the log"
+		return "delete the directory " + dir + " to rebuild it from the commit log"
 	}
-	return "delete the folders " + simple + " and " + dir + ", which are made again from the log"
+	return "delete the directories " + simple + " and " + dir + " to rebuild them from the commit log"
 }
 
 // dropMismatchedQueues deletes queues of the wrong kind, and returns the offset from which the log must be
@@ -374,7 +374,7 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 		return 0, err
 	}
 	for _, w := range wrong {
-		r.s.logger.Warn("queues of the wrong kind are made again from the log", "dir", w.dir, "topic", w.topic, "queue.type", w.wants)
+		r.s.logger.Warn("rebuilding queues of the wrong kind from the commit log", "dir", w.dir, "topic", w.topic, "queue.type", w.wants)
 		if err := vfs.RemoveAll(r.s.fs, w.dir); err != nil {
 			return 0, fmt.Errorf("delete queues of the wrong kind: %w", err)
 		}
@@ -394,9 +394,9 @@ func (s *Store) RebuildQueues(topic string) error {
 	if len(wrong) == 0 {
 		return nil
 	}
-	s.logger.Warn("queues of the wrong kind are made again from the log", "topic", topic, "queue.type", kind.name, "queues", len(wrong))
+	s.logger.Warn("rebuilding queues of the wrong kind from the commit log", "topic", topic, "queue.type", kind.name, "queues", len(wrong))
 	if err := s.rebuildQueues(kind, wrong); err != nil {
-		err = fmt.Errorf("make queues of %s again: %w", topic, err)
+		err = fmt.Errorf("rebuild the queues of %s: %w", topic, err)
 		s.fail(err) // some queues may be incomplete, and only recovery can finish them
 		return err
 	}

@@ -89,7 +89,7 @@ func TestMovedMessage(t *testing.T) {
 	log, text := logged()
 	s := open(t, d.cfg, Options{Log: log})
 	equal(t, []int64{s.MaxOffset("T", 0), s.MaxOffset("T", 1)}, []int64{tailMessages/2 - 1, tailMessages/2 + 1})
-	equal(t, strings.Count(text.String(), "is not at the offset that its record has"), 2) // once for each queue
+	equal(t, strings.Count(text.String(), "is not at its record's queue offset"), 2) // once for each queue
 }
 
 func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
@@ -116,7 +116,7 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 		if len(moved) > d.unguardedBodies(what) {
 			t.Errorf("%v are in another queue", moved)
 		}
-		if said := strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(), "were cut off"); !said && (len(bodies) > d.unguardedBodies(what) || len(keys) > d.unguarded(what)) {
+		if said := strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(), "truncated an incomplete record"); !said && (len(bodies) > d.unguardedBodies(what) || len(keys) > d.unguarded(what)) {
 			t.Errorf("%v and the keys %v are missing, and nobody says so", bodies, keys)
 		}
 		if err := s.Close(); err != nil {

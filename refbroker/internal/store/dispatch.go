@@ -262,7 +262,8 @@ func (p *dispatchProps) parse(properties string) {
 // dispatchRecord fails only when ctx is done, or during recovery.
 func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) error {
 	if !IsValidDirName(m.Topic) {
-		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic cannot be the name of a folder; a Java broker took it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
+		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic is not a valid directory name; "+
+"a Java broker accepted it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
 		return nil
 	}
 	var p dispatchProps
@@ -305,7 +306,7 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 	}
 	if q.kind.batch {
 		if p.applyInnerBatch(&u); u.base < 0 || u.count < 0 {
-			d.logger.Warn("a record of a batch queue has an impossible offset or count", "topic", m.Topic, "at", u.phys)
+			d.logger.Warn("a record of a batch queue has an invalid offset or count", "topic", m.Topic, "at", u.phys)
 			return u, ext, false
 		}
 	}
@@ -319,8 +320,8 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 // addUnit adds a unit to a queue and records the arrival.
 func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue, u unit, ext *ExtUnit) error {
 	if q.restartsAtZero(u) {
-		d.logger.Error("a queue begins again at offset 0 and its units so far are dropped: "+
-			"its topic was deleted and made again, or the record is damaged",
+		d.logger.Error("a queue restarts at offset 0 and its earlier units are dropped: "+
+			"its topic was deleted and recreated, or the record is damaged",
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
 	added := false
@@ -333,7 +334,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	}
 	if q.checkMisplaced(u) {
 		// No checksum covers queue ID and offset, so it is unknown which record is wrong.
-		d.logger.Error("a message is not at the offset that its record has: queue or offset of this record or of one before it are damaged",
+		d.logger.Error("a message is not at its record's queue offset: "+
+"the queue ID or offset of this or an earlier record is damaged",
 			"topic", q.topic, "queue", q.id, "at", q.pendingMax-1, "has", u.base, "record", u.phys)
 	}
 	if !q.touched {
@@ -358,7 +360,7 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
 	names, offsets := strings.Split(p.multi, lmqSeparator), strings.Split(p.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
-		d.logger.Error("a record does not name as many offsets as queues", "topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
+		d.logger.Error("a multi-dispatch record has unequal numbers of queues and offsets", "topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
 		return nil
 	}
 	for i, name := range names {
@@ -414,7 +416,7 @@ func (d *dispatcher) retry(ctx context.Context, do func() error) error {
 		return err
 	}
 	for failures := 1; err != nil; failures++ {
-		d.logger.Error("dispatch cannot go on, will try again", "err", err, "failures", failures)
+		d.logger.Error("dispatch failed, will retry", "err", err, "failures", failures)
 		if failures >= maxDispatchFailures {
 			reason := fmt.Errorf("consume queue or index cannot be written: %w", err)
 			d.stallErr.Store(&reason)
@@ -441,7 +443,7 @@ func (d *dispatcher) deleteExpired() {
 		errs = append(errs, d.index.DeleteExpired(start))
 	}
 	if err := errors.Join(errs...); err != nil {
-		d.logger.Warn("expired files of queues and index stay", "err", err)
+		d.logger.Warn("cannot delete expired queue and index files", "err", err)
 	}
 }
 

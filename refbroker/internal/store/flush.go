@@ -120,7 +120,7 @@ func (f *flusher) await(end int64, w Waiter) {
 func (s *Store) Flush() error {
 	if s.log.pool != nil {
 		if err := s.log.commitAll(); err != nil {
-			return fmt.Errorf("copy messages from memory to the commit log: %w", err)
+			return fmt.Errorf("commit the transient store pool: %w", err)
 		}
 	}
 	end := s.log.writeOffset.Load()
@@ -245,7 +245,7 @@ func (s *Store) recordFlushFailure(reason error) {
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
-		s.logger.Error("the next start cannot be told of the failed flush; restart the machine before the broker", "err", err)
+		s.logger.Error("cannot record the failed flush in the abort file; reboot before restarting the broker", "err", err)
 	}
 }
 
@@ -259,11 +259,11 @@ func (s *Store) rereadAfterFailedFlush() error {
 	if !found || len(reason) == 0 {
 		return nil
 	}
-	s.logger.Error("A FLUSH OF THIS STORE FAILED: what was written after the last good one may be lost; "+
-		"everything is read from the disk again; check the disk", "reason", string(bytes.TrimSpace(reason)))
+	s.logger.Error("A FLUSH OF THIS STORE FAILED: data written after the last successful flush may be lost; "+
+		"dropping the store's cached pages; check the disk", "reason", string(bytes.TrimSpace(reason)))
 	for _, dir := range append(s.log.paths.all(), s.cfg.StorePathRootDir) {
 		if err := dropCaches(s.fs, dir); err != nil {
-			return fmt.Errorf("read the store from the disk again after a failed flush: %w", err)
+			return fmt.Errorf("drop the store's cached pages after a failed flush: %w", err)
 		}
 	}
 	return nil
@@ -297,7 +297,7 @@ func dropCache(fsys vfs.FS, path string) error {
 // fail handles a failed sync. Unflushed data can no longer be made durable, so the store rejects all further
 // appends and fails those that wait for a flush.
 func (s *Store) fail(err error) {
-	err = fmt.Errorf("store takes no more messages after a failed flush: %w", err)
+	err = fmt.Errorf("the store is read-only after a failed flush: %w", err)
 	if s.fatalErr.CompareAndSwap(nil, &err) {
 		s.logger.Error("flush failed", "err", err)
 		s.recordFlushFailure(err)

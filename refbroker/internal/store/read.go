@@ -258,7 +258,7 @@ func (g *getter) isBatchFull(u unit) bool {
 // may come from the disk; recent records that this process appended are trusted.
 func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	if f == nil || u.size <= 0 || u.end() > min(g.end, f.end()) {
-		g.logDamaged(f, u, "it points to nothing in the log")
+		g.logDamaged(f, u, "the unit points outside the log")
 		return nil
 	}
 	b := f.data[u.phys-f.base : u.end()-f.base : u.end()-f.base]
@@ -266,7 +266,7 @@ func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	case !isRecord(b, u):
 		g.logDamaged(f, u, "there is no such record")
 	case queueID(b) != g.cq.id && !strings.HasPrefix(g.cq.topic, protocol.PrefixLMQ):
-		g.logDamaged(f, u, "the record is one of another queue")
+		g.logDamaged(f, u, "the record belongs to another queue")
 	case g.mayBeFromDisk(u) && !isIntactRecordOf(b, g.cq.topic):
 		g.logDamaged(f, u, "the record does not match its checksum or its topic")
 	default:
@@ -394,7 +394,7 @@ func (g *getter) handleReadError(u unit, err error) {
 	g.res.Next = u.base
 	g.s.unreadable.Add(1)
 	g.s.readErrorLog.Do(func() {
-		g.s.logger.Error("a message cannot be read, and its consumers have to wait; check the disk",
+		g.s.logger.Error("a message cannot be read, so its consumers are stalled; check the disk",
 			"topic", g.cq.topic, "queue", g.cq.id, "offset", u.base, "err", err)
 	})
 }
@@ -437,7 +437,7 @@ func (s *Store) sampleResidency(f *segment, step int64) *residencySample {
 	for i := range t.evicted {
 		in, err := f.mapping.Resident(int64(i) * step)
 		if err != nil {
-			s.logger.Warn("cannot ask what is in the page cache: the rest of the file counts as if it were", "file", f.path, "err", err)
+			s.logger.Warn("cannot query the page cache: assuming that the rest of the file is cached", "file", f.path, "err", err)
 			break
 		}
 		t.evicted[i] = !in

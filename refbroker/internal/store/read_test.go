@@ -175,8 +175,8 @@ func TestMessageWasRemoving(t *testing.T) {
 	}
 	s.settled()
 	files := *s.log.files.Load()
-	compacted := files[1:]
-	s.log.files.Store(&compacted) // the first file expired a moment ago
+	kept := files[1:]
+	s.log.files.Store(&kept) // the first file expired a moment ago
 	defer s.log.files.Store(&files)
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)

@@ -55,7 +55,7 @@ func (s *Store) recover(clean bool) error {
 	}
 	r.trusted = trusted.base
 	r.at, r.from = first.base, first.base
-	s.progress.begin("going through the log", "byte", s.log.FileEnd()-r.from)
+	s.progress.begin("scanning the log", "byte", s.log.FileEnd()-r.from)
 	if err := r.dropUnits(r.trusted); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (r *recovery) dropUnits(phys int64) error {
 // handleMissingLog moves the queues and the index out of the store if the log is missing. Java deletes them.
 func (s *Store) handleMissingLog() error {
 	if err := s.moveOrphanedDirs(append(s.queues.dirs(), s.path("index"))); err != nil {
-		return fmt.Errorf("move away what belongs to a missing commit log: %w", err)
+		return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (s *Store) checkCheckpoint() error {
 		t.logOffset, t.queueOffset = unknownOffset, unknownOffset
 		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
 			if *v < 0 || *v > latest {
-				s.logger.Warn("a time in the checkpoint is not believed, more of the log is gone through", "file", s.path("checkpoint"), "time", formatMillis(*v))
+				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log", "file", s.path("checkpoint"), "time", formatMillis(*v))
 				*v = 0
 			}
 		}
@@ -326,9 +326,9 @@ func (r *recovery) finish() error {
 	if err := s.checkpoint.write(); err != nil { // before anything replaces the truncated data
 		return err
 	}
-	c := &truncatedTail{s: s, end: r.at, reason: "There is no whole record, so the log ends there."}
+	c := &truncatedTail{s: s, end: r.at, reason: "There is no complete record, so the log ends there."}
 	if err := vfs.Guard(func() error { return c.saveDamaged(r.clean) }); err != nil {
-		return fmt.Errorf("keep what is cut off the commit log: %w", err)
+		return fmt.Errorf("save the truncated tail of the commit log: %w", err)
 	}
 	if err := s.log.truncate(c.end, c.removeSegment); err != nil {
 		return err
@@ -408,7 +408,7 @@ func (r *recovery) upgradeCheckpoint() error {
 func (r *recovery) repairQueues() (int64, error) {
 	from, err := r.dropMismatchedQueues()
 	if err == nil && r.queuesGone() {
-		r.s.logger.Warn("there are no consume queues, they are made from the whole log", "dir", r.s.queues.dir(simpleQueue))
+		r.s.logger.Warn("there are no consume queues: rebuilding them from the whole commit log", "dir", r.s.queues.dir(simpleQueue))
 		from, err = 0, r.replayFrom(0)
 	}
 	if err != nil {
@@ -419,7 +419,7 @@ func (r *recovery) repairQueues() (int64, error) {
 		if q.damage != nil {
 			damaged = append(damaged, q)
 			from = min(from, q.maxPhys)
-			r.s.logger.Warn("consume queue is damaged, its units from there on are made again from the log", q.damageAttrs()...)
+			r.s.logger.Warn("a consume queue is damaged: rebuilding its later units from the commit log", q.damageAttrs()...)
 		}
 	}
 	if len(damaged) == 0 {

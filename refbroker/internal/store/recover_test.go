@@ -531,7 +531,7 @@ func TestProgressEverySecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, text := logged()
 		p := newProgress(log)
-		p.begin("going through the log", "byte", 4000)
+		p.begin("scanning the log", "byte", 4000)
 		for i := range int64(26) {
 			p.set(100 * i)
 			time.Sleep(100 * time.Millisecond)
@@ -540,7 +540,7 @@ func TestProgressEverySecond(t *testing.T) {
 		if len(lines) != 2 {
 			t.Fatalf("%d lines: %v", len(lines), lines)
 		}
-		for i, want := range []string{`doing="going through the log" byte=1000 of=4000 percent=25`, "byte=2000 of=4000 percent=50"} {
+		for i, want := range []string{`doing="scanning the log" byte=1000 of=4000 percent=25`, "byte=2000 of=4000 percent=50"} {
 			if !strings.Contains(lines[i], want) {
 				t.Errorf("line %d: %s", i, lines[i])
 			}
@@ -579,7 +579,7 @@ func TestCheckpointFromTheFuture(t *testing.T) {
 	log, text := logged()
 	s := open(t, d.cfg, Options{Log: log})
 	s.holds(tailMessages)
-	if !strings.Contains(text.String(), "checkpoint is not believed") {
+	if !strings.Contains(text.String(), "implausible time in the checkpoint") {
 		t.Errorf("log: %s", text)
 	}
 	if err := s.Close(); err != nil {

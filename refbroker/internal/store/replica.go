@@ -17,13 +17,13 @@ import (
 // Errors of replication.
 var (
 	// ErrSlave means that the store is a slave and accepts no appends.
-	ErrSlave = errors.New("the store follows a master")
+	ErrSlave = errors.New("the store is a slave")
 	// ErrOffsetMismatch means that replicated bytes do not start at the end of the log.
-	ErrOffsetMismatch = errors.New("not the next bytes of the log")
+	ErrOffsetMismatch = errors.New("replicated bytes do not continue the log")
 	// ErrNotRecords means that replicated bytes are not commit log records.
-	ErrNotRecords = errors.New("no records of a commit log")
+	ErrNotRecords = errors.New("replicated bytes are not commit log records")
 	// ErrDiverged means that a truncation offset is not a record boundary.
-	ErrDiverged = errors.New("no record begins there")
+	ErrDiverged = errors.New("the offset is not a record boundary")
 )
 
 // The log's mode determines what it accepts.
@@ -108,7 +108,7 @@ func (s *Store) BecomeSlave() error {
 	}
 	l.mode.Store(modeDraining)
 	if err := l.drain(); err != nil {
-		return fmt.Errorf("stop taking messages: %w", err) // the next call resumes here
+		return fmt.Errorf("write the staged messages: %w", err) // the next call resumes here
 	}
 	l.framing = recordFraming{next: l.writeOffset.Load()}
 	l.mode.Store(modeSlave)
@@ -129,11 +129,11 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 		return err
 	}
 	if err := s.truncatePartialRecord(); err != nil {
-		return fmt.Errorf("cut off half a record: %w", err)
+		return fmt.Errorf("truncate a partial record: %w", err)
 	}
 	s.SetConfirmOffset(NoLimit)
 	if err := s.dispatchAll(ctx); err != nil {
-		return fmt.Errorf("bring the log into the queues: %w", err)
+		return fmt.Errorf("dispatch the log: %w", err)
 	}
 	if err := begin(s.log.writeOffset.Load()); err != nil {
 		return err
@@ -165,7 +165,7 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 		return err
 	}
 	if at, end := s.dispatcher.offset.Load(), s.log.writeOffset.Load(); at < end {
-		return fmt.Errorf("it stopped at %d, and the log ends at %d", at, end)
+		return fmt.Errorf("stopped at offset %d, but the log ends at %d", at, end)
 	}
 	return nil
 }
@@ -249,7 +249,8 @@ func (s *Store) Replicate(at int64, b []byte) error {
 // beginAt makes an empty log start at a later segment.
 func (s *Store) beginAt(at int64) error {
 	if at%s.log.fileSize != 0 {
-		return fmt.Errorf("%w: a log begins at the beginning of a file of %d bytes, not at %d; set mappedFileSizeCommitLog to the master's", ErrOffsetMismatch, s.log.fileSize, at)
+		return fmt.Errorf("%w: a log must start at a multiple of the file size %d, not at %d; "+
+"set mappedFileSizeCommitLog to the master's value", ErrOffsetMismatch, s.log.fileSize, at)
 	}
 	s.dispatcher.mu.Lock()
 	defer s.dispatcher.mu.Unlock()
@@ -279,7 +280,7 @@ func (l *commitLog) notSlaveError() error {
 	if l.closed {
 		return ErrClosed
 	}
-	return errors.New("the store does not follow a master")
+	return errors.New("the store is not a slave")
 }
 
 // replicate writes the part of b that fits in one segment, and returns its length.
@@ -293,7 +294,7 @@ func (l *commitLog) replicate(at int64, b []byte) (int64, error) {
 		return 0, l.notSlaveError()
 	}
 	if wrote := l.writeOffset.Load(); at != wrote {
-		return 0, fmt.Errorf("%w: they begin at %d, and the log ends at %d", ErrOffsetMismatch, at, wrote)
+		return 0, fmt.Errorf("%w: they start at %d, but the log ends at %d", ErrOffsetMismatch, at, wrote)
 	}
 	f, err := l.fileFor(at)
 	if err != nil {
@@ -361,8 +362,8 @@ func (r *recordFraming) advance(at int64, b []byte, fileEnd int64) error {
 		size := int64(binary.BigEndian.Uint32(r.head[:]))
 		magic := binary.BigEndian.Uint32(r.head[protocol.OffMagic:])
 		if !isValidLength(magic, size, fileEnd-r.next) {
-			return fmt.Errorf("%w: at %d there are length %d and magic code %#x, with %d bytes to the end of the file; "+
-				"if mappedFileSizeCommitLog is not the master's, set it so and delete this store", ErrNotRecords, r.next, size, magic, fileEnd-r.next)
+			return fmt.Errorf("%w: offset %d has length %d and magic code %#x, with %d bytes left in the file; "+
+				"if mappedFileSizeCommitLog differs from the master's, correct it and delete this store", ErrNotRecords, r.next, size, magic, fileEnd-r.next)
 		}
 		r.start, r.next, r.have = r.next, r.next+size, 0
 	}

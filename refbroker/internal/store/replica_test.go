@@ -121,9 +121,9 @@ func TestReplica(t *testing.T) {
 			}
 		}
 		must(t, s.Truncate(same))
-		compacted, _ := vfs.OS.ReadDir(filepath.Join(cfg.StorePathRootDir, truncatedDir))
-		if len(compacted) != 1 {
-			t.Errorf("%d cuts were kept", len(compacted))
+		saved, _ := vfs.OS.ReadDir(filepath.Join(cfg.StorePathRootDir, truncatedDir))
+		if len(saved) != 1 {
+			t.Errorf("%d cuts were kept", len(saved))
 		}
 		s.SetConfirmOffset(NoLimit)
 		must(t, s.copyLog(r, now))

@@ -85,13 +85,13 @@ func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
 			return
 		}
 		if err := c.removeOldestSegment(p.reason); err != nil {
-			c.s.logger.Error("a commit log file that expired cannot be deleted", "err", err)
+			c.s.logger.Error("cannot delete an expired commit log file", "err", err)
 			break
 		}
 	}
 	c.s.deleteOldTails(truncatedRetention(cfg, &p))
 	if deleted == 0 && p.lowSpace {
-		c.s.logger.Warn("disk space is short and no commit log file may be deleted", "because", p.reason)
+		c.s.logger.Warn("disk space is low and no commit log file may be deleted", "because", p.reason)
 	}
 	if deleted > 0 && c.onExpired != nil {
 		c.onExpired(c.s.log.minOffset())
@@ -124,7 +124,7 @@ func (c *cleaner) readDiskState() diskState {
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // deleted manually
 		case err != nil:
-			s.logger.Warn("age of a commit log file", "err", err)
+			s.logger.Warn("cannot read the age of a commit log file", "err", err)
 			return state
 		default:
 			age = state.now.Sub(info.ModTime())
@@ -225,7 +225,7 @@ func (c *cleaner) warnHeldFiles(cfg *Config) {
 	c.held = slices.DeleteFunc(c.held, func(h heldFile) bool { return h.file.refs.Load() <= 0 })
 	for _, h := range c.held {
 		if age := now.Sub(h.since); age >= ms(cfg.DestroyMapedFileIntervalForcibly) {
-			c.s.logger.Warn("a deleted commit log file is still read, its space is not free",
+			c.s.logger.Warn("a deleted commit log file still has readers, so its space is not free",
 				"file", h.file.path, "for", age.Round(time.Second), "readers", h.file.refs.Load())
 		}
 	}
@@ -238,10 +238,10 @@ func (s *Store) setDiskFull(full bool, reason string) {
 	case full && !was:
 		err := errors.New("the disk is full: " + reason)
 		s.diskFull.Store(&err)
-		s.logger.Error("messages are refused until there is disk space again", "because", reason)
+		s.logger.Error("rejecting messages until there is disk space again", "because", reason)
 	case !full && was:
 		s.diskFull.Store(nil)
-		s.logger.Info("there is disk space again, messages are taken")
+		s.logger.Info("there is disk space again: accepting messages")
 	}
 }
 
@@ -296,7 +296,7 @@ func (s *Store) dropQueue(q *queue) bool {
 }
 
 // errDispatchBlocked means that dispatch cannot write and holds its lock until it can.
-var errDispatchBlocked = errors.New("dispatch waits for space")
+var errDispatchBlocked = errors.New("dispatch is waiting for disk space")
 
 // expireQueue advances a queue's minimum to its first record at or after start, and deletes the files before
 // it.

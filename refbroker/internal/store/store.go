@@ -135,7 +135,7 @@ func (s *Store) path(name string) string { return filepath.Join(s.cfg.StorePathR
 
 func (s *Store) takeLock() error {
 	if err := vfs.MakeDirs(s.fs, s.cfg.StorePathRootDir); err != nil {
-		return fmt.Errorf("make store folder: %w", err)
+		return fmt.Errorf("create store directory: %w", err)
 	}
 	f, err := s.fs.Create(s.path("lock"))
 	if err != nil {
@@ -235,7 +235,7 @@ func (s *Store) load() (err error) {
 		return err
 	}
 	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as Java does: its disk use counts
-		return fmt.Errorf("make consume queue folder: %w", err)
+		return fmt.Errorf("create consume queue directory: %w", err)
 	}
 	return nil
 }

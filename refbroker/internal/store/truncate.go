@@ -48,7 +48,7 @@ func (s *Store) truncate(end int64) error {
 	case end == wrote:
 		return nil
 	case end > wrote || end < l.minOffset():
-		return fmt.Errorf("%w: %d, the log has %d to %d", ErrDiverged, end, l.minOffset(), wrote)
+		return fmt.Errorf("%w: %d is outside the log, which spans %d to %d", ErrDiverged, end, l.minOffset(), wrote)
 	}
 	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 && end != l.framing.lastCompleteEnd(l.writeOffset.Load()) && !l.isEndOfFileAt(end) {
 		return fmt.Errorf("%w: %d", ErrDiverged, end)
@@ -59,13 +59,13 @@ func (s *Store) truncate(end int64) error {
 	if err := s.rollBackCheckpoint(end); err != nil {
 		return err
 	}
-	c := &truncatedTail{s: s, end: end, reason: "A new master did not have what follows, so the log ends there and goes on with what the master has."}
+	c := &truncatedTail{s: s, end: end, reason: "The new master did not have the later records, so its own replace them."}
 	if err := c.saveDiverged(); err != nil {
 		return err
 	}
 	if err := s.truncateAll(c); err != nil {
 		// Only recovery can finish a partial truncation.
-		s.fail(fmt.Errorf("cut off what the master does not have: %w", err))
+		s.fail(fmt.Errorf("truncate the records that the master does not have: %w", err))
 		s.truncateFailed.Store(true)
 		return err
 	}
@@ -144,9 +144,10 @@ func (c *truncatedTail) saveDiverged() error {
 	}
 	dir := c.s.newTruncatedDir(c.end)
 	if err := c.copyTo(dir); err != nil {
-		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be kept aside in %s: %w; make room", c.records, c.end, dir, err)
+		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be saved in %s: %w; "+
+"free some disk space", c.records, c.end, dir, err)
 	}
-	c.s.logger.Warn("records that the master does not have were cut off the log", "offset", c.end, "bytes", c.bytes, "messages", c.records,
+	c.s.logger.Warn("truncated records that the master does not have", "offset", c.end, "bytes", c.bytes, "messages", c.records,
 		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir, "took", time.Since(began))
 	return nil
 }
@@ -191,7 +192,7 @@ type truncatedPart struct {
 // scan finds the nonzero bytes after the end of the log, and counts the records in them.
 func (c *truncatedTail) scan() error {
 	progress := c.s.progress
-	progress.begin("looking past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
+	progress.begin("scanning past the end of the log", "byte", max(c.s.log.FileEnd()-c.end, 0))
 	for _, f := range *c.s.log.files.Load() {
 		if f.end() <= c.end {
 			continue
@@ -279,19 +280,20 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 	s := c.s
 	dir := s.newTruncatedDir(c.end)
 	err := c.copyTo(dir)
-	level, msg := s.logger.Warn, "the log ended in bytes that are no whole record; they were cut off"
+	level, msg := s.logger.Warn, "truncated an incomplete record at the end of the log"
 	if clean {
 		level = s.logger.Error
 	}
 	if c.records > 0 {
-		level, msg = s.logger.Error, "MESSAGES WERE CUT OFF: the log is damaged, and the readable records after the damaged place were removed from it"
+		level, msg = s.logger.Error, "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
 	}
 	if err != nil && c.records > 0 {
-		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it cannot be kept aside in %s: %w; make room or mend the folder, and start again",
+		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
+"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
 			c.end, c.endFile(), c.records, dir, err)
 	}
 	if err != nil {
-		s.logger.Error("the cut bytes could not be kept", "dir", dir, "err", err)
+		s.logger.Error("cannot save the truncated bytes", "dir", dir, "err", err)
 	}
 	level(msg, "file", c.endFile(), "offset", c.end, "bytes", c.bytes, "readable", c.records,
 		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir)
@@ -351,14 +353,14 @@ func (c *truncatedTail) copyTo(dir string) error {
 
 func (c *truncatedTail) readme() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Cut off the end of the commit log on %s.\n\n", time.Now().Format(time.RFC3339))
+	fmt.Fprintf(&b, "Truncated from the end of the commit log on %s.\n\n", time.Now().Format(time.RFC3339))
 	fmt.Fprintf(&b, "At offset %d (%s): %s\n", c.end, c.endFile(), c.reason)
-	fmt.Fprintf(&b, "After it there were %d bytes that are not zero, with %d records that can be read", c.bytes, c.records)
+	fmt.Fprintf(&b, "It was followed by %d nonzero bytes, with %d readable records", c.bytes, c.records)
 	if c.records > 0 {
 		fmt.Fprintf(&b, ", stored from %s to %s", formatMillis(c.first), formatMillis(c.last))
 	}
-	b.WriteString(".\n\nThe files of commitlog are named by the offset of their first byte. Consumers do not get these\n" +
-		"messages. Whoever needs them can read them from here and send them again; then delete this folder.\n")
+	b.WriteString(".\n\nThe files in commitlog are named by the offset of their first byte. Consumers do not receive these\n" +
+		"messages. If you need them, read them from here and send them again; then delete this directory.\n")
 	return b.String()
 }
 
@@ -402,8 +404,8 @@ func (s *Store) moveOrphanedDirs(dirs []string) error {
 			return err
 		}
 	}
-	s.logger.Error("THE COMMIT LOG IS GONE: there is no file in it, so consume queues and index belong to nothing and were moved away; "+
-		"if it lies elsewhere, stop the broker and set storePathCommitLog", "log", s.cfg.StorePathCommitLog, "kept", cut)
+	s.logger.Error("THE COMMIT LOG IS GONE: its directory is empty, so the consume queues and the index were moved away; "+
+		"if the log is elsewhere, stop the broker and set storePathCommitLog", "log", s.cfg.StorePathCommitLog, "kept", cut)
 	return errors.Join(s.fs.SyncDir(filepath.Dir(cut)), s.fs.SyncDir(s.cfg.StorePathRootDir))
 }
 
@@ -443,10 +445,10 @@ func (s *Store) deleteOldTails(age time.Duration) {
 			continue
 		}
 		if err := vfs.RemoveAll(s.fs, c.dir); err != nil {
-			s.logger.Warn("what was cut off the log once cannot be deleted", "dir", c.dir, "err", err)
+			s.logger.Warn("cannot delete a saved tail of the log", "dir", c.dir, "err", err)
 			continue
 		}
-		s.logger.Info("what was cut off the log once is deleted", "dir", c.dir, "bytes", c.bytes)
+		s.logger.Info("deleted a saved tail of the log", "dir", c.dir, "bytes", c.bytes)
 	}
 }
 

@@ -132,7 +132,7 @@ func TestCutThatCannotBeKept(t *testing.T) {
 		return nil
 	})
 	_, err := tryOpen(t, d.cfg, Options{FS: full})
-	if err == nil || !strings.Contains(err.Error(), "2 readable messages after it cannot be kept") || !strings.Contains(err.Error(), "make room") {
+	if err == nil || !strings.Contains(err.Error(), "2 readable messages after it cannot be saved") || !strings.Contains(err.Error(), "free some disk space") {
 		t.Errorf("open says %v", err)
 	}
 	equal(t, bytes.Equal(d.logBytes(), before), true)

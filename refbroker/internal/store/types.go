@@ -19,7 +19,7 @@ var (
 	// ErrLocked means that another process has the store open. The text is Java's.
 	ErrLocked = errors.New("Lock failed,MQ already started")
 	// ErrStopped means that Open was aborted by Options.Stop.
-	ErrStopped = errors.New("stopped before the store was recovered, which the next start does")
+	ErrStopped = errors.New("stopped during recovery of the store; the next start will finish it")
 	// ErrClosed means that the store has been closed.
 	ErrClosed = errors.New("message store has been shut down")
 )

@@ -277,8 +277,9 @@ func (f *indexFile) overlaps(begin, end int64) bool {
 	return f.header.count > 1 && begin <= f.header.endTime && end >= f.header.beginTime
 }
 
-// ErrDamaged says that entries do not belong where they are.
-var ErrDamaged = errors.New("the index is damaged; stop the broker and delete its folder index, it is made again from the log at the next start")
+// ErrDamaged means that a query met an invalid entry.
+var ErrDamaged = errors.New("the index is damaged; stop the broker and delete its index directory, " +
+	"which the next start rebuilds from the commit log")
 
 // walkStep is how many entries a query reads before it briefly releases the lock for the writer.
 const walkStep = 256

@@ -82,7 +82,7 @@ func (x *Index) Load() error {
 	}
 	for _, e := range entries {
 		if _, err := strconv.ParseInt(e.Name(), 10, 64); err != nil || e.IsDir() {
-			x.opt.Logger.Warn("no index file", "name", e.Name())
+			x.opt.Logger.Warn("ignoring a file that is not an index file", "name", e.Name())
 			continue
 		}
 		f, err := openIndexFile(x.opt.FS, filepath.Join(x.opt.Dir, e.Name()), x.opt.Slots, x.opt.Entries)
@@ -118,7 +118,7 @@ func (x *Index) rollFile() (*indexFile, error) {
 		}
 	}
 	if err := vfs.MakeDirs(x.opt.FS, x.opt.Dir); err != nil {
-		return nil, fmt.Errorf("make index folder: %w", err)
+		return nil, fmt.Errorf("create index directory: %w", err)
 	}
 	f, err := openIndexFile(x.opt.FS, x.nextName(), x.opt.Slots, x.opt.Entries)
 	if err != nil {

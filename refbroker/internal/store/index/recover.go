@@ -50,7 +50,7 @@ func (x *Index) repairOlder() error {
 	var before header
 	for _, f := range x.files[:max(len(x.files)-1, 0)] {
 		if !f.hasValidHeader(x.log) {
-			x.opt.Logger.Warn("header of an index file is damaged, it is made again", "file", f.path)
+			x.opt.Logger.Warn("the header of an index file is damaged: rebuilding it", "file", f.path)
 			if err := errors.Join(f.rebuild(before.endPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
 				return fmt.Errorf("repair index: %w", err)
 			}
@@ -158,7 +158,7 @@ func (x *Index) truncateFrom(end int64) error {
 
 // discardDamaged deletes the newest file, so that dispatch rebuilds it from the log.
 func (x *Index) discardDamaged() error {
-	x.opt.Logger.Warn("index file is damaged, it is made again from the log", "file", x.last().path)
+	x.opt.Logger.Warn("an index file is damaged: rebuilding it from the commit log", "file", x.last().path)
 	if err := x.removeLast(); err != nil {
 		return fmt.Errorf("remove damaged index file: %w", err)
 	}
