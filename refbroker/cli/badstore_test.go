@@ -112,24 +112,24 @@ var refused = []struct {
 	want string
 }{
 	{"log file of another size", func(b *badStore) { b.write(firstLog, "short") },
-		"ROOT/" + firstLog + " has 5 bytes, and mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the folder's files were made with, or move the file away if it is not the store's"},
+		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the files were created with, or move the file away if it does not belong to this store"},
 	{"another mappedFileSizeCommitLog", func(b *badStore) { b.conf += "mappedFileSizeCommitLog=32768\n" },
-		"ROOT/" + firstLog + " has 16384 bytes, and mappedFileSizeCommitLog is 32768; set mappedFileSizeCommitLog to the size"},
+		"ROOT/" + firstLog + " has 16384 bytes, but mappedFileSizeCommitLog is 32768; set mappedFileSizeCommitLog to the size"},
 	{"another mappedFileSizeConsumeQueue", func(b *badStore) { b.conf += "mappedFileSizeConsumeQueue=2000\n" },
-		"ROOT/" + firstQueue + " has 1000 bytes, and mappedFileSizeConsumeQueue is 2000; set mappedFileSizeConsumeQueue to the size"},
+		"ROOT/" + firstQueue + " has 1000 bytes, but mappedFileSizeConsumeQueue is 2000; set mappedFileSizeConsumeQueue to the size"},
 	{"another maxIndexNum", func(b *badStore) { b.conf += "maxIndexNum=2000\n" },
-		"bytes, and with maxHashSlotNum=100 and maxIndexNum=2000 it has 40440; set them to what the index was made with, or delete the folder index, which is made again from the log"},
+		"bytes, but maxHashSlotNum=100 and maxIndexNum=2000 require 40440; set them to the values the index was created with, or delete the index directory to rebuild it from the commit log"},
 	{"foreign file in the log", func(b *badStore) { b.write("commitlog/notes.txt", "x") },
-		"ROOT/commitlog/notes.txt does not belong here: files of this folder are named by their offset, of 20 digits; move it away"},
+		"ROOT/commitlog/notes.txt does not belong here: files in this directory are named by their 20-digit offset; move it away"},
 	{"foreign file in a queue", func(b *badStore) { b.write("consumequeue/Orders/1/.swp", strings.Repeat("x", 1000)) },
-		"ROOT/consumequeue/Orders/1/.swp does not belong here: files of this folder are named by their offset, of 20 digits; move it away"},
+		"ROOT/consumequeue/Orders/1/.swp does not belong here: files in this directory are named by their 20-digit offset; move it away"},
 	{"queue file of another size", func(b *badStore) { b.write(firstQueue, "x") },
-		"ROOT/" + firstQueue + " has 1 bytes, and mappedFileSizeConsumeQueue is 1000; set mappedFileSizeConsumeQueue"},
+		"ROOT/" + firstQueue + " has 1 bytes, but mappedFileSizeConsumeQueue is 1000; set mappedFileSizeConsumeQueue"},
 	{"log file missing in the middle", func(b *badStore) { b.remove(secondLog) },
-		"ROOT/" + secondLog + " is missing between its neighbours 00000000000000000000 and 00000000000000032768; put it back from a copy, or move away what lies on one side of the gap"},
+		"ROOT/" + secondLog + " is missing between 00000000000000000000 and 00000000000000032768; restore it from a backup, or move away the files on one side of the gap"},
 	{"queue file missing in the middle", func(b *badStore) {
 		b.write("consumequeue/Orders/0/00000000000000009000", strings.Repeat("\x00", 1000))
-	}, "ROOT/consumequeue/Orders/0/00000000000000009000 does not follow on the file before it; move it away, or delete the folder ROOT/consumequeue, which is made again from the log"},
+	}, "ROOT/consumequeue/Orders/0/00000000000000009000 does not follow the previous file; move it away, or delete the directory ROOT/consumequeue to rebuild it from the commit log"},
 	{"unreadable topics.json without .bak", func(b *badStore) {
 		b.write("config/topics.json", "{\"topicConfigTable\":")
 		b.remove("config/topics.json.bak")
@@ -157,7 +157,7 @@ var refused = []struct {
 			b.t.Fatal(err)
 		}
 		b.conf += "storePathCommitLog=" + b.path("commitlog") + "," + b.path("more") + "\n"
-	}, "ROOT/more/00000000000000000000 is there a second time, as ROOT/" + firstLog + "; move the one away that does not belong to this store"},
+	}, "ROOT/more/00000000000000000000 is a duplicate of ROOT/" + firstLog + "; move away the one that does not belong to this store"},
 	{"nonsense in deleteWhen", func(b *badStore) { b.conf += "deleteWhen=4am\n" }, `deleteWhen has "4am", want hours from 00 to 23 separated by semicolons`},
 }
 
@@ -211,7 +211,7 @@ func TestDamagedStoreStarts(t *testing.T) {
 		{"no index", func(b *badStore) { b.remove("index") }, []string{"rebuilding it from the whole commit log", "dir=ROOT/index"}},
 		{"no log", func(b *badStore) { b.remove("commitlog") }, []string{"THE COMMIT LOG IS GONE", "set storePathCommitLog", "kept=ROOT/cut/"}},
 		{"unreadable topics.json with .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "{}") },
-			[]string{"ROOT/config/topics.json", "its .bak is used"}},
+			[]string{"ROOT/config/topics.json", "using its .bak"}},
 		{"checkpoint of nonsense", func(b *badStore) { b.write("checkpoint", strings.Repeat("\x7f", 4096)); b.write("abort", "1") }, []string{"store recovered"}},
 		{"empty last log file", func(b *badStore) { b.write("commitlog/00000000000000049152", "") }, nil},
 	} {
