@@ -1,10 +1,6 @@
 package compact
 
-import (
-	"encoding/binary"
-
-	"rmqbench/refbroker/protocol"
-)
+import "rmqbench/refbroker/protocol"
 
 // measure finds out what a pair of files holds, after any kind of stop.
 //
@@ -120,7 +116,7 @@ func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	if err := f.read(f.Records, s.base, s.end, size[:]); err != nil {
 		return r, false, err
 	}
-	n := int64(binary.BigEndian.Uint32(size[:]))
+	n := int64(be.Uint32(size[:]))
 	if n == 0 || s.end+n+blankSize > f.RecordsSize {
 		return r, false, nil
 	}

@@ -54,6 +54,8 @@ type unit struct {
 	offset int64
 }
 
+var be = binary.BigEndian
+
 // unitSize is the size of a unit.
 const unitSize = 46
 
@@ -71,7 +73,6 @@ func unitOf(m *protocol.Message, at int64, size int) unit {
 }
 
 func appendUnit(b []byte, u unit) []byte {
-	be := binary.BigEndian
 	b = be.AppendUint64(b, uint64(u.at))
 	b = be.AppendUint32(b, uint32(u.size))
 	b = be.AppendUint64(b, uint64(u.tags))
@@ -84,15 +85,14 @@ func appendUnit(b []byte, u unit) []byte {
 
 // lastUnit ends the units of a file.
 func lastUnit() []byte {
-	b := binary.BigEndian.AppendUint64(nil, math.MaxUint64)
+	b := be.AppendUint64(nil, math.MaxUint64)
 	b = append(b, make([]byte, 30)...)
-	b = binary.BigEndian.AppendUint32(b, math.MaxUint32)
-	return binary.BigEndian.AppendUint32(b, 0)
+	b = be.AppendUint32(b, math.MaxUint32)
+	return be.AppendUint32(b, 0)
 }
 
 // decodeUnit reads the unit at the start of b. Its size is 0 if there is none.
 func decodeUnit(b []byte) unit {
-	be := binary.BigEndian
 	return unit{
 		at: int64(be.Uint64(b)), size: int32(be.Uint32(b[8:])), tags: int64(be.Uint64(b[12:])),
 		time: int64(be.Uint64(b[20:])), offset: int64(be.Uint64(b[28:])),

@@ -1,7 +1,6 @@
 package compact
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -36,7 +35,7 @@ func (w *writer) add(m *protocol.Message, record []byte) error {
 	s := &w.segments[len(w.segments)-1]
 	u := unitOf(m, s.base+s.end, len(record))
 	w.waiting = append(w.waiting, record...)
-	binary.BigEndian.PutUint64(w.waiting[len(w.waiting)-len(record)+protocol.OffPhysicalOffset:], uint64(u.at))
+	be.PutUint64(w.waiting[len(w.waiting)-len(record)+protocol.OffPhysicalOffset:], uint64(u.at))
 	w.index = appendUnit(w.index, u)
 	s.take(&u)
 	return nil
@@ -91,8 +90,8 @@ func (w *writer) seal() error {
 		return err
 	}
 	s := &w.segments[len(w.segments)-1]
-	blank := binary.BigEndian.AppendUint32(nil, uint32(w.RecordsSize-s.end))
-	blank = binary.BigEndian.AppendUint32(blank, protocol.MagicBlank)
+	blank := be.AppendUint32(nil, uint32(w.RecordsSize-s.end))
+	blank = be.AppendUint32(blank, protocol.MagicBlank)
 	if err := w.write(w.Records, s.base, s.end, blank); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package ha
 
 import (
-	"encoding/binary"
 	"io"
 	"net"
 	"strings"
@@ -13,7 +12,6 @@ import (
 // and the real slaves are not affected.
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
-	be := binary.BigEndian
 	classic := func(end int64) []byte { return be.AppendUint64(nil, uint64(end)) }
 	for _, row := range []struct {
 		name string
@@ -93,8 +91,8 @@ func badMaster(t *testing.T, says func(conn net.Conn)) string {
 func TestBadMaster(t *testing.T) {
 	t.Parallel()
 	record := make([]byte, 200)
-	binary.BigEndian.PutUint32(record, 100)
-	binary.BigEndian.PutUint32(record[4:], 0xDAA320A7)
+	be.PutUint32(record, 100)
+	be.PutUint32(record[4:], 0xDAA320A7)
 	piece := func(f frame, auto bool, b []byte) []byte {
 		f.size = max(f.size, len(b))
 		return append(f.appendTo(nil, auto), b...)
@@ -108,20 +106,20 @@ func TestBadMaster(t *testing.T) {
 		{"no records", 0, func(end int64) []byte { return piece(frame{offset: end}, false, make([]byte, 100)) }},
 		{"text", 0, func(end int64) []byte { return []byte(strings.Repeat("HTTP/1.1 400 Bad Request\r\n", 100)) }},
 		{"a record across the end of the file", 0, func(end int64) []byte {
-			b := binary.BigEndian.AppendUint32(nil, testFileSize)
+			b := be.AppendUint32(nil, testFileSize)
 			return piece(frame{offset: end}, false, append(b, record[4:]...))
 		}},
 		{"another offset", 0, func(end int64) []byte { return piece(frame{offset: end + 1}, false, record) }},
 		{"absurd length", 0, func(end int64) []byte { return piece(frame{offset: end, size: 1 << 30}, false, nil) }},
 		{"negative length", 0, func(end int64) []byte {
 			b := piece(frame{offset: end}, false, nil)
-			binary.BigEndian.PutUint32(b[8:], 1<<31+1)
+			be.PutUint32(b[8:], 1<<31+1)
 			return b
 		}},
 		{"no handshake", 2, func(end int64) []byte { return piece(frame{offset: end, epoch: 1}, true, record) }},
 		{"absurd count of epochs", 2, func(end int64) []byte {
 			b := (&welcome{end: end}).encode()
-			binary.BigEndian.PutUint32(b[4:], 12<<24)
+			be.PutUint32(b[4:], 12<<24)
 			return b
 		}},
 		{"epochs in no order", 2, func(end int64) []byte {
@@ -213,7 +211,7 @@ func TestSilentPeers(t *testing.T) {
 		t.Fatal(err)
 	}
 	silent := dial(t, master.addr)
-	if _, err := silent.Write(binary.BigEndian.AppendUint64(nil, uint64(master.st.MaxPhysical()))); err != nil {
+	if _, err := silent.Write(be.AppendUint64(nil, uint64(master.st.MaxPhysical()))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.Copy(io.Discard, silent); err != nil { // until it is closed
@@ -233,8 +231,8 @@ func TestSilentPeers(t *testing.T) {
 func TestFirstReport(t *testing.T) {
 	t.Parallel()
 	record := make([]byte, 100)
-	binary.BigEndian.PutUint32(record, 100)
-	binary.BigEndian.PutUint32(record[4:], 0xDAA320A7)
+	be.PutUint32(record, 100)
+	be.PutUint32(record[4:], 0xDAA320A7)
 	for atOnce, want := range map[bool]uint64{true: 0, false: 100} {
 		slave := start(t, set{cfg: func(c *Config) { c.HaReportAtOnce, c.HaSendHeartbeatInterval = atOnce, 3_600_000 }})
 		first := make(chan uint64, 100)
@@ -246,7 +244,7 @@ func TestFirstReport(t *testing.T) {
 				_, _ = conn.Write(append((&frame{size: 100}).appendTo(nil, false), record...))
 				_, _ = io.ReadFull(conn, b)
 			}
-			first <- binary.BigEndian.Uint64(b)
+			first <- be.Uint64(b)
 		})
 		if err := slave.BecomeSlave(0, addr); err != nil {
 			t.Fatal(err)

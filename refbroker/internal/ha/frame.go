@@ -53,6 +53,8 @@ const (
 	maxReceived = 64 << 20
 )
 
+var be = binary.BigEndian
+
 // errProtocol means that a peer sent something that is not a frame of the protocol.
 var errProtocol = errors.New("not the replication protocol")
 
@@ -74,7 +76,6 @@ func headerSize(auto bool) int {
 }
 
 func (f *frame) appendTo(b []byte, auto bool) []byte {
-	be := binary.BigEndian
 	if !auto {
 		return be.AppendUint32(be.AppendUint64(b, uint64(f.offset)), uint32(f.size))
 	}
@@ -89,7 +90,6 @@ func (f *frame) appendTo(b []byte, auto bool) []byte {
 // decodeFrame reads a head of headerSize bytes. A Java master with an empty log sends
 // heartbeats with offset -1.
 func decodeFrame(b []byte, auto bool) (f frame, err error) {
-	be := binary.BigEndian
 	var size uint32
 	if auto {
 		if state := be.Uint32(b); state != stateTransfer {
@@ -120,7 +120,6 @@ func (h *hello) encode() []byte {
 		}
 		return 0
 	}
-	be := binary.BigEndian
 	b := be.AppendUint32(make([]byte, 0, slaveHandshake), stateHandshake)
 	b = be.AppendUint16(b, flag(h.lastFile))
 	b = be.AppendUint16(b, flag(h.learner))
@@ -128,7 +127,6 @@ func (h *hello) encode() []byte {
 }
 
 func decodeHello(b []byte) hello {
-	be := binary.BigEndian
 	return hello{be.Uint16(b[4:]) == 1, be.Uint16(b[6:]) == 1, int64(be.Uint64(b[8:]))}
 }
 
@@ -140,7 +138,6 @@ type welcome struct {
 }
 
 func (w *welcome) encode() []byte {
-	be := binary.BigEndian
 	epochs := w.epochs[max(len(w.epochs)-maxEpochs, 0):]
 	b := be.AppendUint32(make([]byte, 0, masterHandshake+epochSize*len(epochs)), stateHandshake)
 	b = be.AppendUint32(b, uint32(epochSize*len(epochs)))
@@ -154,7 +151,6 @@ func (w *welcome) encode() []byte {
 
 // decodeWelcome reads the head of the answer, and returns how many bytes of epochs follow it.
 func decodeWelcome(b []byte) (w welcome, size int, err error) {
-	be := binary.BigEndian
 	if state := be.Uint32(b); state != stateHandshake {
 		return w, 0, fmt.Errorf("%w: state %d instead of %d", errProtocol, state, stateHandshake)
 	}
@@ -167,7 +163,6 @@ func decodeWelcome(b []byte) (w welcome, size int, err error) {
 }
 
 func decodeEpochs(b []byte) ([]Epoch, error) {
-	be := binary.BigEndian
 	epochs := make([]Epoch, 0, len(b)/epochSize)
 	for ; len(b) >= epochSize; b = b[epochSize:] {
 		e := Epoch{Epoch: int32(be.Uint32(b)), Start: int64(be.Uint64(b[4:]))}

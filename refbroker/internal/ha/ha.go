@@ -44,6 +44,7 @@
 package ha
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,7 @@ import (
 	"sync/atomic"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vnet"
 )
@@ -141,12 +143,7 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
-	if opt.Log == nil {
-		opt.Log = slog.Default()
-	}
-	if opt.FS == nil {
-		opt.FS = vfs.OS
-	}
+	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
 	if opt.Settings == nil {
 		opt.Settings = func() *Config { return &cfg }
 	}
@@ -195,15 +192,13 @@ func (n *Node) grown() {
 // alive is how many brokers of the group are alive, including the master; else it is 0.
 func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 	cfg := n.cfg()
+	acks = cfg.InSyncReplicas
 	if n.opt.AutoSwitch {
 		if cfg.AllAckInSyncStateSet {
 			acks = AllAcks
-		} else {
-			acks = cfg.InSyncReplicas
 		}
 		return acks, len(n.set.now.Load().all) >= cfg.MinInSyncReplicas
 	}
-	acks = cfg.InSyncReplicas
 	if alive <= 0 {
 		return acks, true
 	}
@@ -226,7 +221,7 @@ func (n *Node) SetSyncStateSet(ids []int64, epoch int32) {
 	if n.set.set(ids, epoch) {
 		n.confirm()
 		n.acks.moved()
-		n.wakeSet()
+		task.Notify(n.setWake)
 	}
 }
 

@@ -1,12 +1,12 @@
 package ha
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"net"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -122,15 +122,10 @@ func (n *Node) leave(l *link) {
 	l.close()
 	n.mu.Lock()
 	delete(n.conns, l)
-	var links []*link
-	for _, other := range *n.links.Load() {
-		if other != l {
-			links = append(links, other)
-		}
-	}
+	links := slices.DeleteFunc(slices.Clone(*n.links.Load()), func(other *link) bool { return other == l })
 	n.links.Store(&links)
 	n.mu.Unlock()
-	n.wakeSet()
+	task.Notify(n.setWake)
 }
 
 func (l *link) close() {
@@ -183,7 +178,7 @@ func (l *link) handshake(r *reports) error {
 	if err != nil {
 		return err
 	}
-	if state := binary.BigEndian.Uint32(b); state != stateHandshake {
+	if state := be.Uint32(b); state != stateHandshake {
 		return fmt.Errorf("%w: it begins with %#x; if it is a slave, enableControllerMode must be the same on all brokers", errProtocol, b)
 	}
 	l.hello = decodeHello(b)

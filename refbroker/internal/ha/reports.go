@@ -1,7 +1,6 @@
 package ha
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -73,7 +72,6 @@ func (r *reports) next() (int64, error) {
 // parse reads all complete reports in the buffer. It skips further handshakes, which a
 // Java slave sends while it waits for the answer to the first.
 func (r *reports) parse() (ack int64, found bool, err error) {
-	be := binary.BigEndian
 	size := reportSize
 	if r.l.n.opt.AutoSwitch {
 		size = slaveReport

@@ -2,7 +2,6 @@ package ha
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 )
 
@@ -66,10 +66,7 @@ func (f *follower) setMaster(address string) {
 	if f.conn != nil {
 		f.conn.Close()
 	}
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	task.Notify(f.changed)
 }
 
 func (f *follower) master() string {
@@ -91,15 +88,13 @@ func (f *follower) run() {
 			}
 			f.complain(address, err)
 		}
-		wait := time.NewTimer(pause)
 		select {
 		case <-f.ctx.Done():
 		case <-f.changed:
 			pause = firstPause
-		case <-wait.C:
+		case <-time.After(pause):
 			pause = min(2*pause, longestWait)
 		}
-		wait.Stop()
 	}
 }
 
@@ -270,9 +265,9 @@ func (n *Node) agree(w *welcome) error {
 func (s *stream) report(end int64) error {
 	b := s.out[:0]
 	if s.auto {
-		b = binary.BigEndian.AppendUint32(b, stateTransfer)
+		b = be.AppendUint32(b, stateTransfer)
 	}
-	b = binary.BigEndian.AppendUint64(b, uint64(end))
+	b = be.AppendUint64(b, uint64(end))
 	s.spoke = time.Now()
 	s.f.lastWrite.Store(s.spoke.UnixMilli())
 	_, err := s.conn.Write(b)

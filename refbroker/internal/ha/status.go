@@ -39,10 +39,7 @@ type ClientStatus struct {
 func (n *Node) Status() Status {
 	s := Status{Master: n.leads.Load(), Connections: []SlaveStatus{}}
 	now, end := time.Now(), n.st.MaxPhysical()
-	n.mu.Lock()
-	f := n.follower
-	n.mu.Unlock()
-	if f != nil {
+	if f := n.follows(); f != nil {
 		s.Client = ClientStatus{
 			Master: f.master(), BytesPerSecond: f.received.perSecond(now), End: end,
 			LastRead: f.lastRead.Load(), LastWrite: f.lastWrite.Load(), Activated: f.active.Load(),

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"rmqbench/refbroker/internal/task"
 )
 
 // syncSet is the SyncStateSet: the ids of the replicas that have everything that consumers
@@ -115,10 +117,8 @@ func (n *Node) keepSet(stop <-chan struct{}) {
 		if want := n.wantedSet(began); want != nil {
 			if err := n.changeSet(want); err != nil {
 				n.log.Warn("the SyncStateSet could not be changed", "wanted", want, "because", err)
-				select { // do not try again at once
-				case <-stop:
+				if !task.Sleep(stop, min(ms(n.cfg().CheckSyncStateSetPeriod), time.Second)) {
 					return
-				case <-time.After(min(ms(n.cfg().CheckSyncStateSetPeriod), time.Second)):
 				}
 			}
 			if n.set.doubtful() {
@@ -202,7 +202,7 @@ func (l *link) joins(now time.Time) bool {
 func (n *Node) reported(l *link) {
 	n.confirm()
 	if !slices.Contains(n.set.now.Load().all, l.hello.id) && l.joins(time.Now()) {
-		n.wakeSet()
+		task.Notify(n.setWake)
 	}
 }
 
@@ -261,11 +261,4 @@ func (n *Node) wasMet(id int64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.met[id]
-}
-
-func (n *Node) wakeSet() {
-	select {
-	case n.setWake <- struct{}{}:
-	default:
-	}
 }

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -196,16 +197,9 @@ func (l *unitLine) text() string {
 
 // Units prints the units of the queue that Topic and Queue name.
 func (d *Dump) Units(f *Directory, to io.Writer) error {
-	kind := plainQueues
-	if exists(f.path(batchQueues, d.Topic, strconv.Itoa(int(d.Queue)))) {
-		kind = batchQueues
-	}
-	if !exists(f.path(kind, d.Topic, strconv.Itoa(int(d.Queue)))) {
-		return fmt.Errorf("topic %s has no queue %d in %s", d.Topic, d.Queue, f.Root)
-	}
-	q, err := f.openQueue(kind, d.Topic, d.Queue)
-	if err != nil {
-		return err
+	q, err := f.findQueue(d.Topic, d.Queue, batchQueues, plainQueues)
+	if q == nil {
+		return cmp.Or(err, fmt.Errorf("topic %s has no queue %d in %s", d.Topic, d.Queue, f.Root))
 	}
 	p := d.printer(to)
 	n, end := q.bounds()

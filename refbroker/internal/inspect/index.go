@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -71,7 +70,6 @@ func (f *Directory) openIndex(path string) (*IndexFile, error) {
 		file.Close()
 		return nil, err
 	}
-	be := binary.BigEndian
 	x.BeginTime, x.EndTime = int64(be.Uint64(b[:])), int64(be.Uint64(b[8:]))
 	x.BeginPhys, x.EndPhys = int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))
 	x.SlotCount, x.Count = int32(be.Uint32(b[32:])), int32(be.Uint32(b[36:]))
@@ -85,7 +83,7 @@ func (x *IndexFile) entry(n int64) (Entry, error) {
 			x.buf = make([]byte, 4096*indexUnit)
 		}
 		x.buf, x.first = x.buf[:cap(x.buf)], n
-		k, err := x.file.ReadAt(x.buf, indexHeader+4*x.slots+n*indexUnit)
+		k, err := x.file.ReadAt(x.buf, x.place(n))
 		x.buf = x.buf[:k/indexUnit*indexUnit]
 		if err != nil && !errors.Is(err, io.EOF) {
 			return Entry{}, fmt.Errorf("read index entry %d: %w", n, err)
@@ -94,7 +92,7 @@ func (x *IndexFile) entry(n int64) (Entry, error) {
 			return Entry{}, fmt.Errorf("%s ends before entry %d", x.Path, n)
 		}
 	}
-	b, be := x.buf[(n-x.first)*indexUnit:], binary.BigEndian
+	b := x.buf[(n-x.first)*indexUnit:]
 	return Entry{int32(n), int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}, nil
 }
 
@@ -142,7 +140,7 @@ func (v *verifier) indexFile(x *IndexFile, last bool) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	want := indexHeader + 4*x.slots + indexUnit*x.limit
+	want := x.place(x.limit)
 	if info.Size() == 0 && last {
 		v.found(Warning, x.Path, -1, "it is empty: a broker that ends between making a file and giving it its size leaves it so, and the next start gives it its size")
 		return false, nil
@@ -192,7 +190,7 @@ func (v *verifier) slots(x *IndexFile, heads []int32) error {
 			return err
 		}
 		for i := int64(0); i < int64(k/4) && at+i < x.slots; i++ {
-			n := int32(binary.BigEndian.Uint32(b[4*i:]))
+			n := int32(be.Uint32(b[4*i:]))
 			if n < 0 || n > x.Count {
 				n = 0
 			}

@@ -13,6 +13,8 @@
 package inspect
 
 import (
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -58,6 +60,8 @@ func (s *Settings) MoveTo(root string) {
 	}
 	s.StorePathRootDir = root
 }
+
+var be = binary.BigEndian
 
 // ErrNoStore says that a folder holds no message store.
 var ErrNoStore = errors.New("no message store")
@@ -170,7 +174,7 @@ func openSequence(dirs ...string) (sequence, error) {
 			}
 		}
 	}
-	slices.SortFunc(s.files, func(a, b piece) int { return int(min(max(a.base-b.base, -1), 1)) })
+	slices.SortFunc(s.files, func(a, b piece) int { return cmp.Compare(a.base, b.base) })
 	s.checkSizes(sizes)
 	return s, nil
 }

@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -74,10 +73,10 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	if len(head) < blankSize {
 		return false, fmt.Errorf("%w: %d bytes left in the file, no room for the blank that ends it", protocol.ErrBadRecord, len(head))
 	}
-	if binary.BigEndian.Uint32(head[protocol.OffMagic:]) == protocol.MagicBlank {
+	if be.Uint32(head[protocol.OffMagic:]) == protocol.MagicBlank {
 		return true, nil
 	}
-	size := int64(int32(binary.BigEndian.Uint32(head)))
+	size := int64(int32(be.Uint32(head)))
 	if size <= 0 || size > r.end()-at {
 		return false, fmt.Errorf("%w: size %d with %d bytes left in the file", protocol.ErrBadRecord, size, r.end()-at)
 	}
@@ -140,7 +139,7 @@ func startIn(b []byte, at int64) int {
 		if i < 0 || start+positionEnd > len(b) {
 			return -1
 		}
-		if start >= 0 && (b[start+7] == 0xA7 || b[start+7] == 0xAB) && binary.BigEndian.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
+		if start >= 0 && (b[start+7] == 0xA7 || b[start+7] == 0xAB) && be.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
 			return start
 		}
 		from += i + 1

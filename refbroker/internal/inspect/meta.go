@@ -1,13 +1,11 @@
 package inspect
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"strconv"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/protocol/fastjson"
@@ -34,7 +32,6 @@ func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 	if len(b) < 40 {
 		return c, fmt.Errorf("%s has %d bytes, want 4096: delete it while the broker is stopped, and the next start replays the whole log", f.path("checkpoint"), len(b))
 	}
-	be := binary.BigEndian
 	for i, p := range []*int64{&c.Log, &c.Queues, &c.Index, &c.MasterFlushedOffset, &c.ConfirmOffset} {
 		*p = int64(be.Uint64(b[8*i:]))
 	}
@@ -155,18 +152,12 @@ func (v *verifier) offsets() error {
 
 // queueEnd returns the offset after the last message of a queue.
 func (f *Directory) queueEnd(topic string, id int32) (int64, bool, error) {
-	for _, kind := range []string{plainQueues, batchQueues} {
-		if !exists(f.path(kind, topic, strconv.Itoa(int(id)))) {
-			continue
-		}
-		q, err := f.openQueue(kind, topic, id)
-		if err != nil {
-			return 0, false, err
-		}
-		end, err := q.endOffset()
-		return end, true, err
+	q, err := f.findQueue(topic, id, plainQueues, batchQueues)
+	if q == nil {
+		return 0, false, err
 	}
-	return 0, false, nil
+	end, err := q.endOffset()
+	return end, true, err
 }
 
 // endOffset searches the end of a queue from its last file on.

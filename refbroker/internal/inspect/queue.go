@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"math"
@@ -69,8 +68,20 @@ func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error)
 	if q.seq, err = openSequence(q.dir); err != nil {
 		return nil, err
 	}
-	q.ext, err = openSequence(f.path(extFolder, topic, name))
-	return q, err
+	if q.ext, err = openSequence(f.path(extFolder, topic, name)); err != nil {
+		return nil, err
+	}
+	return q, nil
+}
+
+// findQueue opens a queue of the first of kinds that has its directory. It returns nil if none has.
+func (f *Directory) findQueue(topic string, id int32, kinds ...string) (*queueFiles, error) {
+	for _, kind := range kinds {
+		if exists(f.path(kind, topic, strconv.Itoa(int(id)))) {
+			return f.openQueue(kind, topic, id)
+		}
+	}
+	return nil, nil
 }
 
 // eachQueue calls fn for every queue that has a folder.
@@ -142,7 +153,6 @@ func (q *queueFiles) decode(b []byte, n int64) Unit { return decodeUnit(b, n, q.
 
 // decodeUnit reads unit n of a queue. Compacted queues have the units of batch queues.
 func decodeUnit(b []byte, n int64, batch bool) Unit {
-	be := binary.BigEndian
 	u := Unit{Offset: n, Phys: int64(be.Uint64(b)), Size: int32(be.Uint32(b[8:])), Tags: int64(be.Uint64(b[12:]))}
 	if batch {
 		u.StoreTime, u.Offset, u.Count = int64(be.Uint64(b[20:])), int64(be.Uint64(b[28:])), int16(be.Uint16(b[36:]))
@@ -403,7 +413,6 @@ func (q *queueFiles) extUnit(address int64) (e Ext, ok bool, err error) {
 	if k, err := q.ext.read(head, at); err != nil || k < len(head) {
 		return e, false, err
 	}
-	be := binary.BigEndian
 	size, bits := int(int16(be.Uint16(head))), int(int16(be.Uint16(head[18:])))
 	e.Tags, e.StoreTime = int64(be.Uint64(head[2:])), int64(be.Uint64(head[10:]))
 	if size < 20 || bits < 0 || size != 20+bits {

@@ -1,9 +1,7 @@
 package inspect
 
 import (
-	"encoding/binary"
 	"errors"
-	"io"
 	"os"
 )
 
@@ -40,7 +38,7 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 		at = max(at, p.base)
 		if k, err := seq.read(b[:], at); err != nil {
 			return at, err
-		} else if k < timerUnit || binary.BigEndian.Uint32(b[12:]) == 0xCBD43194 {
+		} else if k < timerUnit || be.Uint32(b[12:]) == 0xCBD43194 {
 			at = p.base + seq.size
 			continue
 		}
@@ -57,7 +55,6 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 }
 
 func timerAt(b []byte, at int64) (Timer, bool) {
-	be := binary.BigEndian
 	t := Timer{
 		At: at, Prev: int64(be.Uint64(b[4:])), Magic: int32(be.Uint32(b[12:])), Written: int64(be.Uint64(b[16:])),
 		Phys: int64(be.Uint64(b[28:])), Size: int32(be.Uint32(b[36:])), HashCode: int32(be.Uint32(b[40:])),
@@ -96,7 +93,7 @@ func (v *verifier) wheel(first, end int64) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil {
 		return err
 	}
 	if len(b) != 0 && len(b) != wheelSize {
@@ -105,7 +102,7 @@ func (v *verifier) wheel(first, end int64) error {
 	}
 	for at := 0; at < len(b); at += wheelSlot {
 		s := b[at : at+wheelSlot]
-		last, n := int64(binary.BigEndian.Uint64(s[16:])), int32(binary.BigEndian.Uint32(s[24:]))
+		last, n := int64(be.Uint64(s[16:])), int32(be.Uint32(s[24:]))
 		if n > 0 && last >= end && last >= first {
 			v.found(v.unsettled(), path, int64(at), "slot leads to byte %d of the timer log, which ends at %d", last, end)
 		}

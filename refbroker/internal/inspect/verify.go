@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -232,14 +233,7 @@ func (v *verifier) tail(end int64) error {
 	return nil
 }
 
-func firstNonZero(b []byte) int {
-	for i, c := range b {
-		if c != 0 {
-			return i
-		}
-	}
-	return -1
-}
+func firstNonZero(b []byte) int { return slices.IndexFunc(b, func(c byte) bool { return c != 0 }) }
 
 // record checks one record against queues and index.
 func (v *verifier) record(rec *Record) error {

@@ -209,7 +209,7 @@ func (c *compaction) ingestAll(ctx context.Context) {
 			var err error
 			if more, err = c.ingest(q); err != nil {
 				c.s.logger.Error("cannot copy messages of a compacted topic, will retry; "+
-"they stay in the commit log while there is space", "topic", q.topic, "queue", q.id, "err", err)
+					"they stay in the commit log while there is space", "topic", q.topic, "queue", q.id, "err", err)
 				break
 			}
 		}

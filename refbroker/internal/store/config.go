@@ -175,7 +175,7 @@ func (c *Config) Check() error {
 	if c.StorePathCommitLog == "" {
 		if strings.Contains(c.StorePathRootDir, pathSplitter) {
 			return fmt.Errorf("storePathRootDir is %q: its comma would split the commit log path in two; "+
-"use a directory without a comma, or set storePathCommitLog", c.StorePathRootDir)
+				"use a directory without a comma, or set storePathCommitLog", c.StorePathRootDir)
 		}
 		c.StorePathCommitLog = c.StorePathRootDir + "/commitlog"
 	}
@@ -210,7 +210,7 @@ func (c *Config) Check() error {
 	}
 	if len(newLogPaths(c).write) == 0 {
 		return fmt.Errorf("storePathCommitLog is %q: all its paths are also in readOnlyCommitLogStorePaths; "+
-"at least one must be writable", c.StorePathCommitLog)
+			"at least one must be writable", c.StorePathCommitLog)
 	}
 	if _, err := parseHours(c.DeleteWhen); err != nil {
 		return err

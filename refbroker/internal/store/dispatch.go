@@ -263,7 +263,7 @@ func (p *dispatchProps) parse(properties string) {
 func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) error {
 	if !IsValidDirName(m.Topic) {
 		d.logger.Error("A MESSAGE IS IN NO QUEUE: its topic is not a valid directory name; "+
-"a Java broker accepted it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
+			"a Java broker accepted it, or the record is damaged", "topic", m.Topic, "offset", m.PhysicalOffset)
 		return nil
 	}
 	var p dispatchProps
@@ -335,7 +335,7 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	if q.checkMisplaced(u) {
 		// No checksum covers queue ID and offset, so it is unknown which record is wrong.
 		d.logger.Error("a message is not at its record's queue offset: "+
-"the queue ID or offset of this or an earlier record is damaged",
+			"the queue ID or offset of this or an earlier record is damaged",
 			"topic", q.topic, "queue", q.id, "at", q.pendingMax-1, "has", u.base, "record", u.phys)
 	}
 	if !q.touched {

@@ -250,7 +250,7 @@ func (s *Store) Replicate(at int64, b []byte) error {
 func (s *Store) beginAt(at int64) error {
 	if at%s.log.fileSize != 0 {
 		return fmt.Errorf("%w: a log must start at a multiple of the file size %d, not at %d; "+
-"set mappedFileSizeCommitLog to the master's value", ErrOffsetMismatch, s.log.fileSize, at)
+			"set mappedFileSizeCommitLog to the master's value", ErrOffsetMismatch, s.log.fileSize, at)
 	}
 	s.dispatcher.mu.Lock()
 	defer s.dispatcher.mu.Unlock()

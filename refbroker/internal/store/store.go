@@ -31,6 +31,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,12 +104,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if opt.FS == nil {
-		opt.FS = vfs.OS
-	}
-	if opt.Log == nil {
-		opt.Log = slog.Default()
-	}
+	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
 	s := &Store{cfg: cfg, fs: opt.FS, logger: opt.Log, host: opt.Host, syncMode: cfg.FlushDiskType == SyncFlush}
 	if s.settings = opt.Settings; s.settings == nil {
 		s.settings = func() *Config { return &s.cfg }

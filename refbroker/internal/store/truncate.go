@@ -145,7 +145,7 @@ func (c *truncatedTail) saveDiverged() error {
 	dir := c.s.newTruncatedDir(c.end)
 	if err := c.copyTo(dir); err != nil {
 		return fmt.Errorf("%d messages after offset %d, which the master does not have, cannot be saved in %s: %w; "+
-"free some disk space", c.records, c.end, dir, err)
+			"free some disk space", c.records, c.end, dir, err)
 	}
 	c.s.logger.Warn("truncated records that the master does not have", "offset", c.end, "bytes", c.bytes, "messages", c.records,
 		"from", formatMillis(c.first), "to", formatMillis(c.last), "kept", dir, "took", time.Since(began))
@@ -289,7 +289,7 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 	}
 	if err != nil && c.records > 0 {
 		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
-"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
+			"cannot be saved in %s: %w; free some disk space or repair the directory, and restart",
 			c.end, c.endFile(), c.records, dir, err)
 	}
 	if err != nil {

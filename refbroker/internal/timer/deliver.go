@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -158,10 +159,8 @@ func (t *Timer) finish(d *delivery, last *flushed) error {
 		if try >= attempts && !t.opt.Settings().TimerEnableRetryUntilSuccess {
 			return fmt.Errorf("store a message of %s: %s", d.realTopic, d.res.Status)
 		}
-		select {
-		case <-t.stop:
+		if !task.Sleep(t.stop, time.Duration(retryStep*t.precision/1000)*time.Millisecond) {
 			return errStopped
-		case <-time.After(time.Duration(retryStep*t.precision/1000) * time.Millisecond):
 		}
 		t.stage(d)
 		t.opt.Store.FinishAppend(&d.res)

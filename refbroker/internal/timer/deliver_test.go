@@ -236,14 +236,14 @@ func TestLateDeliveries(t *testing.T) {
 		w.putAt(start-1000, fmt.Sprint("late", i), "")
 		w.putAt(start+5000, fmt.Sprint("soon", i), "")
 	}
-	if n, err := w.timer.enqueue(); n != 20 || err != nil || w.store.awaited != 1 || w.timer.offset() != 20 {
+	if n, err := w.timer.enqueue(); n != 20 || err != nil || w.store.awaited != 1 || w.timer.place().next != 20 {
 		t.Errorf("%d messages, %v, the disk was awaited %d times", n, err, w.store.awaited)
 	}
 	w.putAt(start-1000, "late", "")
 	w.putAt(start+5000, "soon", "")
 	w.store.late, w.store.deposed = 1, w.timer.Pause
-	if _, err := w.timer.enqueue(); !errors.Is(err, errNotKept) || w.timer.offset() != 20 {
-		t.Errorf("%v, at offset %d", err, w.timer.offset())
+	if _, err := w.timer.enqueue(); !errors.Is(err, errNotKept) || w.timer.place().next != 20 {
+		t.Errorf("%v, at offset %d", err, w.timer.place().next)
 	}
 	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)

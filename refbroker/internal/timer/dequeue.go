@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
 // runDequeue delivers slot after slot.
 func (t *Timer) runDequeue() {
-	wait := time.NewTimer(0)
-	defer wait.Stop()
 	for {
 		delay, err := t.dequeue()
 		if errors.Is(err, errStopped) {
@@ -23,11 +22,8 @@ func (t *Timer) runDequeue() {
 			delay = retryMost
 			t.log.Error("a slot of the timer is not delivered yet", "retry", delay, "err", err)
 		}
-		wait.Reset(delay)
-		select {
-		case <-t.stop:
+		if !task.Sleep(t.stop, delay) {
 			return
-		case <-wait.C:
 		}
 	}
 }
@@ -36,11 +32,11 @@ func (t *Timer) runDequeue() {
 func (t *Timer) dequeue() (time.Duration, error) {
 	step := time.Duration(t.precision) * time.Millisecond
 	for {
-		if t.stopping() {
+		if task.Stopped(t.stop) {
 			return 0, errStopped
 		}
 		if t.opt.Settings().TimerStopDequeue || t.FatalError() != nil {
-			return step / 10, nil //nolint:nilerr // Broken says so itself; there is nothing to do
+			return step / 10, nil //nolint:nilerr // fail has logged it
 		}
 		if t.slot != nil && !t.leaveBehind(t.slot, 0) {
 			t.slot = nil
@@ -123,7 +119,7 @@ func (t *Timer) turnBack() {
 	t.log.Warn("the clock was set back, or a former master's was ahead; the timer follows it", "from", t.writeTime, "to", now)
 	t.wheel.each(now, func(ms int64, _ slot) {
 		if ms < read {
-			t.wheel.put(ms, slot{first: -1, last: -1})
+			t.wheel.put(ms, emptySlot)
 		}
 	})
 	t.since, t.doubtUntil = max(t.since, read), max(t.doubtUntil, t.writeTime)
@@ -294,7 +290,7 @@ var errNotKept = errors.New("the replicas do not have what was delivered last")
 // replicas: a next master goes on after its slot, and does not deliver it again.
 func (t *Timer) kept(f *flushed) error {
 	for f.pending {
-		done := make(stored, 1)
+		done := make(store.WaitChan, 1)
 		t.opt.Store.AwaitFlush(f.end, done)
 		if <-done != store.FlushSlaveTimeout {
 			break
@@ -302,16 +298,9 @@ func (t *Timer) kept(f *flushed) error {
 		if t.place().slave {
 			return errNotKept
 		}
-		select {
-		case <-t.stop:
+		if !task.Sleep(t.stop, retryFirst) {
 			return errStopped
-		case <-time.After(retryFirst):
 		}
 	}
 	return nil
 }
-
-// stored is a Waiter for one goroutine.
-type stored chan store.Status
-
-func (c stored) Stored(s store.Status) { c <- s }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -27,7 +28,7 @@ func (t *Timer) runEnqueue() {
 		case err != nil:
 			delay = pause
 			pause = min(2*pause, retryMost)
-			t.log.Warn("timer message is not put into its slot yet", "offset", t.offset(), "retry", delay, "err", err)
+			t.log.Warn("timer message is not put into its slot yet", "offset", t.place().next, "retry", delay, "err", err)
 		case n == enqueueBatch:
 			delay, pause = 0, retryFirst
 		default:
@@ -43,17 +44,11 @@ func (t *Timer) runEnqueue() {
 	}
 }
 
-func (t *Timer) offset() int64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.next
-}
-
 // enqueue deals with the next messages of the timer topic and returns how many
 // there were. After an error the one at the offset is tried again.
 func (t *Timer) enqueue() (n int, err error) {
 	if t.opt.Settings().TimerStopEnqueue || t.FatalError() != nil {
-		return 0, nil //nolint:nilerr // Broken says so itself; there is nothing to do
+		return 0, nil //nolint:nilerr // fail has logged it
 	}
 	p := t.place()
 	if least := t.opt.Store.MinOffset(Topic, 0); p.next < least {
@@ -62,7 +57,7 @@ func (t *Timer) enqueue() (n int, err error) {
 	}
 	next, seen := p.next, int64(-1)
 	var last flushed // of the messages that came too late for a slot
-	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.bound) && !t.stopping(); n++ {
+	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.bound) && !task.Stopped(t.stop); n++ {
 		phys, size, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, next)
 		if !ok {
 			break
@@ -82,15 +77,6 @@ func (t *Timer) enqueue() (n int, err error) {
 		err = nil
 	}
 	return n, err
-}
-
-func (t *Timer) stopping() bool {
-	select {
-	case <-t.stop:
-		return true
-	default:
-		return false
-	}
 }
 
 // place is where the timer is in its topic.
@@ -129,15 +115,7 @@ func (t *Timer) moveTo(p *place, next, phys int64) {
 // says what has to be waited for.
 func (t *Timer) note(phys int64, size int32, turn int, last *flushed) error {
 	var c call
-	err := t.read(phys, size, &c.m)
-	if err == nil {
-		err = c.parse()
-	}
-	if errors.Is(err, errGone) || errors.Is(err, protocol.ErrBadRecord) || errors.Is(err, errNoTimer) {
-		t.log.Error("timer message is passed over, it can never be delivered", "physical", phys, "size", size, "err", err)
-		return nil
-	}
-	if err != nil {
+	if ok, err := t.load(&unit{phys: phys, size: size}, &c); !ok {
 		return err
 	}
 	now := t.now()

@@ -94,7 +94,7 @@ func (t *Timer) remake(from int64) error {
 	var all []int64
 	t.wheel.each(from, func(ms int64, _ slot) { all = append(all, ms) })
 	for _, ms := range all {
-		t.wheel.put(ms, slot{first: -1, last: -1})
+		t.wheel.put(ms, emptySlot)
 	}
 	t.readTime, t.since, t.checkpoint.LastReadTimeMs = from, from, from
 	t.known = nil

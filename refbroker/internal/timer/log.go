@@ -321,8 +321,7 @@ func (l *unitLog) scan(pos int64, f func(pos int64, u unit) bool) (int64, error)
 		if file.base+l.fileSize <= pos {
 			continue
 		}
-		at := max(pos, file.base)
-		next, more, err := l.scanFile(file, at, f)
+		next, more, err := l.scanFile(file, max(pos, file.base), f)
 		end = next
 		if err != nil || !more {
 			return end, err

@@ -134,12 +134,19 @@ func (r *recovery) findEnd() error {
 // isTorn reports whether only the first part of a unit is there, as a crash leaves one
 // that lies on two pages: its last field that counts is the size of its message.
 func (t *Timer) isTorn(u *unit) bool {
-	var m protocol.Message
-	err := t.opt.Store.Lookup(u.phys, func(record []byte) error {
+	m, ok := t.peek(u.phys)
+	return ok && m.StoreSize != u.size && m.StoreSize != 0
+}
+
+// peek decodes the record at phys, and reports whether it is a message of the timer topic. Only the
+// numeric fields of m are valid.
+func (t *Timer) peek(phys int64) (m protocol.Message, ok bool) {
+	err := t.opt.Store.Lookup(phys, func(record []byte) error {
 		_, err := protocol.DecodeMessage(record, &m)
+		ok = m.Topic == Topic
 		return err
 	})
-	return err == nil && m.Topic == Topic && m.StoreSize != u.size && m.StoreSize != 0
+	return m, ok && err == nil
 }
 
 // revise brings the slots in line with the log: chains of slots that go beyond
@@ -155,9 +162,7 @@ func (r *recovery) revise() error {
 			w.put(ms, slot{first: -1, last: -1, magic: s.magic})
 		}
 	})
-	if from < r.t.units.min() {
-		from = r.t.units.min()
-	}
+	from = max(from, r.t.units.min())
 	var failed error
 	_, err := r.t.units.scan(from, func(pos int64, u unit) bool {
 		if u.due() >= r.t.checkpoint.LastReadTimeMs && !w.laterThan(u.due(), pos) {
@@ -237,12 +242,8 @@ const offsetSearch = 20_000
 
 // offsetOf returns the offset of a unit's message in the timer topic.
 func (t *Timer) offsetOf(u *unit) (int64, bool) {
-	var m protocol.Message
-	err := t.opt.Store.Lookup(u.phys, func(record []byte) error {
-		_, err := protocol.DecodeMessage(record, &m)
-		return err
-	})
-	if err != nil || m.Topic != Topic {
+	m, ok := t.peek(u.phys)
+	if !ok {
 		return 0, false
 	}
 	for at := m.QueueOffset; at >= 0 && at > m.QueueOffset-offsetSearch; at-- {

@@ -50,6 +50,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -57,6 +58,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
@@ -150,12 +152,7 @@ type Timer struct {
 
 // Open loads and recovers the timer of a store that is open.
 func Open(opt Options) (*Timer, error) {
-	if opt.FS == nil {
-		opt.FS = vfs.OS
-	}
-	if opt.Log == nil {
-		opt.Log = slog.Default()
-	}
+	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
@@ -231,12 +228,7 @@ func (t *Timer) Close() (err error) {
 }
 
 // NotifyArrival tells that the timer topic has a new message.
-func (t *Timer) NotifyArrival() {
-	select {
-	case t.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (t *Timer) NotifyArrival() { task.Notify(t.wakeup) }
 
 // DeleteExpired removes the files of the timer log whose messages are before the
 // start of the commit log.
@@ -266,7 +258,7 @@ func (t *Timer) SlotBefore(ms int64) int64 { return t.floor(ms - 1) }
 // twice that on, by chance between.
 func (t *Timer) IsCongested(ms int64) bool {
 	limit := t.opt.Settings().TimerCongestNumEachSlot
-	if limit >= congestNever {
+	if limit >= math.MaxInt32 {
 		return false
 	}
 	t.mu.Lock()
@@ -281,9 +273,6 @@ func (t *Timer) IsCongested(ms int64) bool {
 	}
 	return float64(rand.IntN(1000)) > float64(1000*(n-limit))/(float64(limit)+0.1)
 }
-
-// congestNever is the default of timerCongestNumEachSlot, which no slot gets to.
-const congestNever = 1<<31 - 1
 
 // FatalError tells why the timer has stopped, or nil.
 func (t *Timer) FatalError() error {
@@ -308,12 +297,7 @@ func (t *Timer) now() int64 { return t.opt.Now().UnixMilli() }
 func (t *Timer) floor(ms int64) int64 { return ms / t.precision * t.precision }
 
 func (t *Timer) runFlush() {
-	for {
-		select {
-		case <-t.stop:
-			return
-		case <-time.After(time.Duration(max(t.opt.Settings().TimerFlushIntervalMs, 1)) * time.Millisecond):
-		}
+	for task.Sleep(t.stop, time.Duration(max(t.opt.Settings().TimerFlushIntervalMs, 1))*time.Millisecond) {
 		if err := t.flush(false); err != nil {
 			t.log.Warn("the timer is not flushed yet", "err", err)
 		}
@@ -333,15 +317,7 @@ func (t *Timer) flush(final bool) error {
 		return err
 	}
 	c, moved := t.capture()
-	if moved {
-		if err := t.opt.Store.Flush(); err != nil {
-			t.mu.Lock()
-			t.delivered = true
-			t.mu.Unlock()
-			return fmt.Errorf("flush what the timer took and delivered: %w", err)
-		}
-	}
-	worked, err := t.flushFiles()
+	worked, err := t.flushFiles(moved)
 	if err != nil {
 		t.mu.Lock()
 		t.delivered = true
@@ -380,7 +356,12 @@ func (t *Timer) capture() (Checkpoint, bool) {
 
 // flushFiles makes timer log and wheel durable, of which some of what came
 // after the checkpoint was captured may be part: recovery knows how to take it.
-func (t *Timer) flushFiles() (worked bool, err error) {
+func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
+	if commitLog {
+		if err := t.opt.Store.Flush(); err != nil {
+			return false, fmt.Errorf("flush the commit log for the timer: %w", err)
+		}
+	}
 	t.mu.Lock()
 	wrote, slots := t.units.wrote, t.wheel.changes()
 	sync := t.units.syncFrom(t.flushed)

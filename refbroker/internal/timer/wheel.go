@@ -52,6 +52,8 @@ type slot struct {
 	magic       int32
 }
 
+var emptySlot = slot{first: -1, last: -1}
+
 // openWheel opens the file, making it if it is missing or empty, which fresh tells.
 func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fresh bool, err error) {
 	f, err := fsys.Create(path)
@@ -141,7 +143,7 @@ func (w *wheel) raw(ms int64) []byte {
 func (w *wheel) get(ms int64) (slot, bool) {
 	b := w.raw(ms)
 	if b == nil || int64(be.Uint64(b)) != ms/w.precision {
-		return slot{first: -1, last: -1}, false
+		return emptySlot, false
 	}
 	return decodeSlot(b), true
 }

@@ -51,10 +51,7 @@ type Disk struct {
 	ops   int64
 }
 
-const (
-	pageSize   = 4096
-	sectorSize = 512
-)
+const pageSize = 4096
 
 // NewDisk returns an empty disk. eager, from 0 to 1, is how often the system
 // writes something back unasked.
@@ -309,17 +306,18 @@ func (d *Disk) settleNames(pick func(*change) bool) {
 			kept = append(kept, c)
 			continue
 		}
-		c.settle()
+		c.applyTo(func(dir *node) map[string]*node { return dir.stable })
 	}
 	d.changes = kept
 }
 
-func (c *change) settle() {
+// applyTo makes the change in the given entry table of each directory.
+func (c *change) applyTo(table func(dir *node) map[string]*node) {
 	for i, k := range c.keys {
 		if c.nodes[i] == nil {
-			delete(k.dir.stable, k.name)
+			delete(table(k.dir), k.name)
 		} else {
-			k.dir.stable[k.name] = c.nodes[i]
+			table(k.dir)[k.name] = c.nodes[i]
 		}
 	}
 }
@@ -372,13 +370,7 @@ func (d *Disk) place(path string) (key, error) {
 
 // set makes names stand for something else.
 func (d *Disk) set(c change) {
-	for i, k := range c.keys {
-		if c.nodes[i] == nil {
-			delete(k.dir.names, k.name)
-		} else {
-			k.dir.names[k.name] = c.nodes[i]
-		}
-	}
+	c.applyTo(func(dir *node) map[string]*node { return dir.names })
 	d.changes = append(d.changes, c)
 }
 

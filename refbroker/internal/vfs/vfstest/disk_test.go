@@ -304,7 +304,7 @@ func TestCrashTearsPages(t *testing.T) {
 			mixes++
 		}
 	}
-	if len(cuts) != pageSize/sectorSize-1 || mixes < 80 {
+	if len(cuts) != pageSize/vfs.SectorSize-1 || mixes < 80 {
 		t.Errorf("%d places where a page was cut, %d mixed pages", len(cuts), mixes)
 	}
 }

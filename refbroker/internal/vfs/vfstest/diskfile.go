@@ -184,16 +184,16 @@ func (n *fileNode) crash(r *rand.Rand, keep float64) {
 
 // tear mixes a new page into an old one.
 func tear(r *rand.Rand, old, page []byte) {
-	at := r.IntN(pageSize) / sectorSize * sectorSize
+	at := r.IntN(pageSize) / vfs.SectorSize * vfs.SectorSize
 	switch r.IntN(3) {
 	case 0:
 		copy(old[:at], page[:at])
 	case 1:
 		copy(old[at:], page[at:])
 	default:
-		for s := 0; s < pageSize; s += sectorSize {
+		for s := 0; s < pageSize; s += vfs.SectorSize {
 			if r.IntN(2) == 0 {
-				copy(old[s:s+sectorSize], page[s:])
+				copy(old[s:s+vfs.SectorSize], page[s:])
 			}
 		}
 	}
@@ -289,7 +289,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	if full || dying {
 		fits = d.random.Int64N(fits + 1)
 	}
-	if cut := (off + fits) % sectorSize; dying && fits < int64(len(b)) {
+	if cut := (off + fits) % vfs.SectorSize; dying && fits < int64(len(b)) {
 		fits = max(fits-cut, 0) // nothing ends a write within a sector
 	}
 	if fits > 0 {
