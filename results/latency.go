@@ -136,10 +136,10 @@ func (l *Latency) forget(failed int64) {
 	}
 }
 
-// failed returns how many messages of an operation have no time in a latency of it (see
+// FailedCount returns how many messages of an operation have no time in a latency of it (see
 // measured), because they got no good answer. The times of requests are those of their
 // replies: a request that failed is missing there, and not among the sends.
-func (p *Phase) failed(o *Operation, from string) int64 {
+func (p *Phase) FailedCount(o *Operation, from string) int64 {
 	if from == OfErrors || o.Name != OpSend && o.Name != OpReply {
 		return 0
 	}
@@ -158,4 +158,15 @@ func (o *Operation) failures() (n int64) {
 		n += of
 	}
 	return n
+}
+
+// Histograms are sums of histograms by key.
+type Histograms map[string]*hdrhistogram.Histogram
+
+// Add merges h into the sum of key.
+func (sums Histograms) Add(key string, h *hdrhistogram.Histogram) {
+	if sums[key] == nil {
+		sums[key] = NewHistogram()
+	}
+	sums[key].Merge(h)
 }

@@ -48,14 +48,14 @@ const (
 	OfErrors     = "errors"   // failures, from the intended time
 )
 
-// timed is a latency that has a log.
-type timed struct {
-	log, op, from string
-	of            func(*Operation) *Latency
+// Timing is a latency that has a log.
+type Timing struct {
+	Log, Operation, From string
+	Of                   func(*Operation) *Latency
 }
 
-// measured are the latencies that have a log, by operation.
-var measured = []timed{
+// Timings are the latencies that have a log, by operation.
+var Timings = []Timing{
 	{LogSend, OpSend, FromIntended, func(o *Operation) *Latency { return &o.Latency }},
 	{LogSendService, OpSend, FromCall, func(o *Operation) *Latency { return &o.ServiceTime }},
 	{LogSendError, OpSend, OfErrors, func(o *Operation) *Latency { return &o.ErrorLatency }},

@@ -161,9 +161,9 @@ func forgetFailed(run *Run) {
 		p := &run.Phases[i]
 		for k := range p.Operations {
 			o := &p.Operations[k]
-			for _, m := range measured {
-				if m.op == o.Name && m.of(o).Failed == 0 {
-					m.of(o).forget(p.failed(o, m.from))
+			for _, m := range Timings {
+				if m.Operation == o.Name && m.Of(o).Failed == 0 {
+					m.Of(o).forget(p.FailedCount(o, m.From))
 				}
 			}
 		}

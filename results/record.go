@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,7 +66,7 @@ func Open(dir string) (*Record, error) {
 	if r.Run.Finished.IsZero() {
 		r.recoverPhases()
 	}
-	r.lookForLogs(false)
+	r.CheckLogs(false)
 	return r, nil
 }
 
@@ -137,7 +138,7 @@ func misfit(err error) error {
 	return fmt.Errorf("%s is a JSON %s, which it never is in such a file", cmp.Or(other.Field, "all of it"), other.Value)
 }
 
-func (r *Record) problem(format string, args ...any) {
+func (r *Record) AddProblem(format string, args ...any) {
 	if p := fmt.Sprintf(format, args...); !slices.Contains(r.Problems, p) {
 		r.Problems = append(r.Problems, p)
 	}
@@ -154,9 +155,9 @@ func (r *Record) Logs() []string {
 	return names
 }
 
-// lookForLogs makes a problem of every log that the run's figures are of, and
+// CheckLogs makes a problem of every log that the run's figures are of, and
 // that is not there. whole says that there has to be one of whole phases.
-func (r *Record) lookForLogs(whole bool) {
+func (r *Record) CheckLogs(whole bool) {
 	have, want := r.Logs(), map[string]bool{}
 	for _, p := range r.Run.Phases {
 		for _, o := range p.Operations {
@@ -170,11 +171,11 @@ func (r *Record) lookForLogs(whole bool) {
 	}
 	for _, name := range sortedKeys(want) {
 		if !slices.Contains(have, name) {
-			r.problem("The log %s.hlog is missing.", name)
+			r.AddProblem("The log %s.hlog is missing.", name)
 		}
 	}
 	if len(want) > 0 && len(r.Points) == 0 {
-		r.problem("The timeline is missing.")
+		r.AddProblem("The timeline is missing.")
 	}
 }
 
@@ -218,7 +219,7 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 		return nil
 	})
 	if err != nil {
-		r.problem("The log %s.hlog is incomplete: %v.", LogPhases, err)
+		r.AddProblem("The log %s.hlog is incomplete: %v.", LogPhases, err)
 	}
 	switch {
 	case err == nil && written: // a phase without answers has no line
@@ -230,14 +231,14 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 }
 
 // byPhase returns the sums of a log by phase.
-func (r *Record) byPhase(name string) map[string]*hdrhistogram.Histogram {
-	sums := map[string]*hdrhistogram.Histogram{}
+func (r *Record) byPhase(name string) Histograms {
+	sums := Histograms{}
 	err := r.Intervals(name, func(i Interval) error {
-		add(sums, r.PhaseOf(i), i.Histogram)
+		sums.Add(r.PhaseOf(i), i.Histogram)
 		return nil
 	})
 	if err != nil {
-		r.problem("The log %s.hlog is incomplete: %v.", name, err)
+		r.AddProblem("The log %s.hlog is incomplete: %v.", name, err)
 	}
 	return sums
 }
@@ -275,3 +276,5 @@ func (r *Record) phaseAt(ms int64) string {
 	}
 	return ""
 }
+
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // errorUnnamed stands for failures of unknown kind: if the generator died, only the
@@ -76,7 +74,7 @@ func phasesOf(points []Point) []Phase {
 		}
 	}
 	for i := range phases {
-		finishPhase(&phases[i])
+		phases[i].Finish()
 	}
 	return phases
 }
@@ -96,7 +94,8 @@ func addPoint(p *Phase, name string, op OpPoint) {
 	}
 }
 
-func finishPhase(p *Phase) {
+// Finish sorts the operations of a phase that was summed up, and computes their rates.
+func (p *Phase) Finish() {
 	slices.SortFunc(p.Operations, compareOperations)
 	p.SetRates()
 }
@@ -113,18 +112,18 @@ func compareOperations(a, b Operation) int {
 // fillLatencies sets, for each phase with samples in the logs, the latencies of
 // its operations, unless the summary has them.
 func (r *Record) fillLatencies() {
-	for _, m := range measured {
-		sums := r.byPhase(m.log)
+	for _, m := range Timings {
+		sums := r.byPhase(m.Log)
 		for i := range r.Run.Phases {
 			fillPhase(&r.Run.Phases[i], sums, m)
 		}
 	}
 }
 
-func fillPhase(p *Phase, sums map[string]*hdrhistogram.Histogram, m timed) {
+func fillPhase(p *Phase, sums Histograms, m Timing) {
 	for j := range p.Operations {
-		if o := &p.Operations[j]; o.Name == m.op && o.Group == "" && m.of(o).Count == 0 {
-			*m.of(o) = LatencyOfDue(sums[p.Name], p.failed(o, m.from))
+		if o := &p.Operations[j]; o.Name == m.Operation && o.Group == "" && m.Of(o).Count == 0 {
+			*m.Of(o) = LatencyOfDue(sums[p.Name], p.FailedCount(o, m.From))
 		}
 	}
 }
@@ -163,7 +162,7 @@ func (r *Record) recoverRefusals() {
 	for _, f := range byKey {
 		r.Run.Refusals = append(r.Run.Refusals, *f)
 	}
-	slices.SortFunc(r.Run.Refusals, compareRefusals)
+	slices.SortFunc(r.Run.Refusals, CompareRefusals)
 }
 
 // Key returns the key of the refusal in Point.Refusals: "2 [TIMEOUT_CLEAN_QUEUE]".
@@ -188,7 +187,7 @@ func addRefusal(all map[string]*Refusal, key string, n, from, to int64) {
 	f.Count, f.Last = f.Count+n, to
 }
 
-// compareRefusals orders by how frequent they are.
-func compareRefusals(a, b Refusal) int {
+// CompareRefusals orders by how frequent they are.
+func CompareRefusals(a, b Refusal) int {
 	return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Code, b.Code), strings.Compare(a.Kind, b.Kind))
 }

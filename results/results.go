@@ -115,6 +115,12 @@ const (
 	Incomplete Status = "incomplete" // interrupted, or the target died: what was measured is kept
 )
 
+// WorseThan reports whether a run with status s says less than one with status other.
+func (s Status) WorseThan(other Status) bool {
+	order := []Status{Valid, Invalid, Incomplete}
+	return max(0, slices.Index(order, s)) > max(0, slices.Index(order, other))
+}
+
 // Verdict is the judgement on the measurement itself, not on the target.
 type Verdict struct {
 	Status  Status   `json:"status"`

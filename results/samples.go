@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"cmp"
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
@@ -21,33 +22,33 @@ func (r *Record) PhaseSamples() []Sample {
 	if r.pooled != nil {
 		return r.pooled
 	}
-	whole := map[string]*hdrhistogram.Histogram{}
+	whole := Histograms{}
 	err := r.Intervals(LogPhases, func(i Interval) error {
-		add(whole, i.Tag, i.Histogram)
+		whole.Add(i.Tag, i.Histogram)
 		return nil
 	})
 	if err != nil {
-		r.problem("The log %s.hlog is incomplete: %v.", LogPhases, err)
+		r.AddProblem("The log %s.hlog is incomplete: %v.", LogPhases, err)
 	}
-	parts := map[string]map[string]*hdrhistogram.Histogram{} // log → phase → sum, of runs without that log
+	parts := map[string]Histograms{} // log → phase → sum, of runs without that log
 	var all []Sample
 	for i := range r.Run.Phases {
 		p := &r.Run.Phases[i]
 		for j := range p.Operations {
 			o := &p.Operations[j]
-			for _, m := range measured {
-				if m.op != o.Name || m.of(o).Count == 0 {
+			for _, m := range Timings {
+				if m.Operation != o.Name || m.Of(o).Count == 0 {
 					continue
 				}
-				h := whole[PhaseTag(m.log, o.Group, p.Name)]
+				h := whole[PhaseTag(m.Log, o.Group, p.Name)]
 				if h == nil && o.Group == "" {
-					if parts[m.log] == nil {
-						parts[m.log] = r.byPhase(m.log)
+					if parts[m.Log] == nil {
+						parts[m.Log] = r.byPhase(m.Log)
 					}
-					h = parts[m.log][p.Name]
+					h = parts[m.Log][p.Name]
 				}
 				if h != nil && h.TotalCount() > 0 {
-					all = append(all, Sample{p.Name, o.Group, o.Name, m.from, h})
+					all = append(all, Sample{p.Name, o.Group, o.Name, m.From, h})
 				}
 			}
 		}
@@ -102,8 +103,8 @@ func (r *Record) hasAll(samples []Sample) error {
 	for _, p := range r.Run.Phases {
 		for i := range p.Operations {
 			o := &p.Operations[i]
-			for _, m := range measured {
-				if m.op == o.Name && m.of(o).Count > 0 && sampleOf(samples, p.Name, o.Group, o.Name, m.from) < 0 {
+			for _, m := range Timings {
+				if m.Operation == o.Name && m.Of(o).Count > 0 && sampleOf(samples, p.Name, o.Group, o.Name, m.From) < 0 {
 					return fmt.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, r.Source(), p.Name)
 				}
 			}
@@ -148,7 +149,7 @@ func (r *Record) pool(other *Record, samples []Sample) {
 		sum := &r.Run.Phases[i]
 		start, end := sum.StartMillis, sum.EndMillis+span
 		p.CatchUp = nil // a time of each run: there is none of all
-		addPhase(sum, p)
+		sum.Add(p)
 		sum.StartMillis, sum.EndMillis = start, end
 	}
 	for _, s := range samples {
@@ -172,7 +173,7 @@ func (r *Record) pool(other *Record, samples []Sample) {
 	r.Run.Faults = append(r.Run.Faults, other.Run.Faults...)
 	r.Points = append(r.Points, other.Points...) // for the greatest lag
 	r.Recovered = r.Recovered || other.Recovered
-	if worse[other.Run.Verdict.Status] > worse[r.Run.Verdict.Status] {
+	if other.Run.Verdict.Status.WorseThan(r.Run.Verdict.Status) {
 		r.Run.Verdict = other.Run.Verdict
 	}
 }
@@ -181,13 +182,13 @@ func (r *Record) pool(other *Record, samples []Sample) {
 func (r *Record) fillPooled() {
 	for i := range r.Run.Phases {
 		p := &r.Run.Phases[i]
-		finishPhase(p)
+		p.Finish()
 		for j := range p.Operations {
 			o := &p.Operations[j]
-			for _, m := range measured {
-				at := sampleOf(r.pooled, p.Name, o.Group, o.Name, m.from)
-				if m.op == o.Name && at >= 0 {
-					*m.of(o) = LatencyOfDue(r.pooled[at].Histogram, p.failed(o, m.from))
+			for _, m := range Timings {
+				at := sampleOf(r.pooled, p.Name, o.Group, o.Name, m.From)
+				if m.Operation == o.Name && at >= 0 {
+					*m.Of(o) = LatencyOfDue(r.pooled[at].Histogram, p.FailedCount(o, m.From))
 				}
 			}
 		}
@@ -204,4 +205,65 @@ func (l *Ledger) add(o *Ledger) {
 	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
 	l.Consistency.add(&o.Consistency)
 	l.Groups = append(l.Groups, o.Groups...) // of each run: they say whether a loss could be seen
+}
+
+// Add adds the phase of a shard. All began it together, as far as their clocks agree: what
+// these differ by does not make it longer, or rates would be lower than they were.
+func (sum *Phase) Add(p Phase) {
+	length := max(sum.EndMillis-sum.StartMillis, p.EndMillis-p.StartMillis)
+	sum.StartMillis = min(sum.StartMillis, p.StartMillis)
+	sum.EndMillis = sum.StartMillis + length
+	sum.CatchUp = addCatchUp(sum.CatchUp, p.CatchUp)
+	for _, o := range p.Operations {
+		at := slices.IndexFunc(sum.Operations, func(q Operation) bool { return q.Name == o.Name && q.Group == o.Group })
+		if at < 0 {
+			at = len(sum.Operations)
+			sum.Operations = append(sum.Operations, Operation{Name: o.Name, Group: o.Group, Errors: map[string]int64{}})
+		}
+		s := &sum.Operations[at]
+		s.Planned, s.Count, s.Bytes = s.Planned+o.Planned, s.Count+o.Count, s.Bytes+o.Bytes
+		s.Sends, s.Completed = s.Sends+o.Sends, s.Completed+o.Completed
+		s.NegativeTime += o.NegativeTime
+		for kind, n := range o.Errors {
+			s.Errors[kind] += n
+		}
+		s.Latency = s.Latency.Plus(o.Latency)
+		s.ServiceTime = s.ServiceTime.Plus(o.ServiceTime)
+		s.ErrorLatency = s.ErrorLatency.Plus(o.ErrorLatency)
+	}
+}
+
+// Plus adds what can be added without the samples. The percentiles of
+// two cannot: they are gone, unless a log has them.
+func (a Latency) Plus(b Latency) Latency {
+	switch {
+	case a.Count == 0 && a.Failed == 0:
+		return b
+	case b.Count == 0 && b.Failed == 0:
+		return a
+	case a.Count == 0:
+		a.Min = b.Min
+	case b.Count == 0:
+		b.Min = a.Min
+	}
+	n := a.Count + b.Count
+	return Latency{
+		Count: n, Failed: a.Failed + b.Failed, Min: min(a.Min, b.Min), Max: max(a.Max, b.Max),
+		Mean: (a.Mean*float64(a.Count) + b.Mean*float64(b.Count)) / float64(max(1, n)),
+	}
+}
+
+// addCatchUp merges the times to catch up: the merged run has caught up when the last
+// shard has.
+func addCatchUp(a, b *CatchUp) *CatchUp {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	sum := &CatchUp{Backlog: a.Backlog + b.Backlog, Millis: max(a.Millis, b.Millis), Received: a.Received + b.Received, Rate: a.Rate + b.Rate}
+	if a.Millis < 0 || b.Millis < 0 {
+		sum.Millis = -1
+	} else if sum.Millis > 0 {
+		sum.Rate = PerSecond(sum.Received, millis(sum.Millis))
+	}
+	return sum
 }

@@ -22,10 +22,10 @@ func (r *Record) EachPoint(f func(Point) error) error {
 	file, err := os.Open(filepath.Join(r.Dir, TimelineFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		r.problem("The timeline is missing.")
+		r.AddProblem("The timeline is missing.")
 		return nil
 	case err != nil:
-		r.problem("The timeline is missing: %v.", err)
+		r.AddProblem("The timeline is missing: %v.", err)
 		return nil
 	}
 	defer file.Close()
@@ -40,7 +40,7 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 	for ; s.Scan(); n++ {
 		var p Point
 		if err := json.Unmarshal(s.Bytes(), &p); err != nil {
-			r.problem("Line %d of the timeline is not readable and is left out: %v.", n, err)
+			r.AddProblem("Line %d of the timeline is not readable and is left out: %v.", n, err)
 			continue
 		}
 		if err := f(p); err != nil {
@@ -48,7 +48,7 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 		}
 	}
 	if err := s.Err(); err != nil {
-		r.problem("The timeline ends early at line %d: %v.", n, err)
+		r.AddProblem("The timeline ends early at line %d: %v.", n, err)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func joined(part []Point) Point {
 			s := sum.Ops[key]
 			sum.Ops[key] = OpPoint{Planned: s.Planned + op.Planned, Count: s.Count + op.Count, Errors: s.Errors + op.Errors, Max: max(s.Max, op.Max)}
 		}
-		sum.Lag, sum.Behind = greatest(sum.Lag, p.Lag), greatest(sum.Behind, p.Behind)
+		sum.Lag, sum.Behind = MaxByKey(sum.Lag, p.Lag), MaxByKey(sum.Behind, p.Behind)
 		for name, n := range p.Nodes {
 			s := sum.Nodes[name]
 			sum.Nodes[name] = NodePoint{
@@ -126,8 +126,8 @@ func joined(part []Point) Point {
 	return sum
 }
 
-// greatest adds what is greater in b, or only there, to a, which may be nil.
-func greatest(a, b map[string]int64) map[string]int64 {
+// MaxByKey adds what is greater in b, or only there, to a, which may be nil.
+func MaxByKey(a, b map[string]int64) map[string]int64 {
 	for key, n := range b {
 		if a == nil {
 			a = map[string]int64{}

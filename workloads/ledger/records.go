@@ -34,7 +34,7 @@ func Join(recs []*results.Record) (whole results.Ledger, notes []string, err err
 	}
 	state, err := mergeStates(all...)
 	if err != nil {
-		return whole, nil, fmt.Errorf("%w: %w", results.ErrNotTogether, err)
+		return whole, nil, err
 	}
 	whole, _ = state.summarizeAsSaved()
 	for i := range whole.Groups { // the ledger's file does not have this

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/merge"
 	"rmqbench/workloads"
 	"rmqbench/workloads/judge"
 	"rmqbench/workloads/ledger"
@@ -21,7 +22,7 @@ import (
 // results.DefaultRoot if out is empty, and evaluates the thresholds on the whole load. After an error
 // no partial run is left.
 func Merge(shards []*results.Record, out string) (*results.Record, error) {
-	if err := results.Together(shards); err != nil {
+	if err := merge.Together(shards); err != nil {
 		return nil, err
 	}
 	_, err := os.Lstat(out)
@@ -57,7 +58,7 @@ func removeContents(dir string) error {
 
 // mergeInto writes the merged run with the thresholds judged on the whole of it.
 func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
-	rec, err := results.Merge(recs, out, ledger.Join)
+	rec, err := merge.Merge(recs, out, ledger.Join)
 	if err != nil {
 		return nil, err
 	}

@@ -1,14 +1,22 @@
-package results
+// Package merge combines the runs of several generators, which made one load together, into one run.
+//
+// Timelines are aligned on the target's clock. Histograms are added interval by interval and percentiles
+// are taken from the sums, so the result equals what a single generator would have recorded. Only one
+// interval of each shard's log is in memory at a time. The shards' directories are never written to.
+package merge
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"rmqbench/results"
 )
 
 // ErrNotTogether reports runs that are not the shards of one load.
@@ -20,15 +28,15 @@ var ErrNotTogether = errors.New("not the shards of one run")
 // none is averaged. The merged run is incomplete if a shard is missing or did not reach its
 // end. Merge returns ErrNotTogether for runs that do not belong together. It does not judge
 // thresholds, which the caller has to do for the whole load.
-func Merge(recs []*Record, out string, ledgers LedgerJoin) (*Record, error) {
+func Merge(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Record, error) {
 	recs = slices.Clone(recs)
 	if err := Together(recs); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(recs, func(a, b *Record) int { return cmp.Compare(a.Run.Shard.Index, b.Run.Shard.Index) })
+	slices.SortFunc(recs, func(a, b *results.Record) int { return cmp.Compare(a.Run.Shard.Index, b.Run.Shard.Index) })
 	m := newMerger(recs)
 	m.run.Started = m.start
-	w, err := Create(out, m.run)
+	w, err := results.Create(out, m.run)
 	if err != nil {
 		return nil, err
 	}
@@ -36,12 +44,12 @@ func Merge(recs []*Record, out string, ledgers LedgerJoin) (*Record, error) {
 	if err := errors.Join(err, w.Close()); err != nil {
 		return nil, fmt.Errorf("merge the runs: %w", err)
 	}
-	return Open(out)
+	return results.Open(out)
 }
 
 // LedgerJoin joins the ledgers of shards; see ledger.Join. The notes say what could not be joined, in which
 // case the merged run is incomplete.
-type LedgerJoin func([]*Record) (whole Ledger, notes []string, err error)
+type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []string, err error)
 
 // mostShards limits the number of shards that a run may claim, because each missing one
 // is named.
@@ -49,7 +57,7 @@ const mostShards = 10_000
 
 // Together checks that the runs are different shards of one load, as Merge does
 // before it writes anything.
-func Together(recs []*Record) error {
+func Together(recs []*results.Record) error {
 	if len(recs) == 0 {
 		return fmt.Errorf("%w: no run was given", ErrNotTogether)
 	}
@@ -74,7 +82,7 @@ func Together(recs []*Record) error {
 }
 
 // differs names a difference between two runs that shards of one load cannot have.
-func differs(a, b *Run) string {
+func differs(a, b *results.Run) string {
 	switch {
 	case a.Shard.Run != b.Shard.Run:
 		return fmt.Sprintf("the run that they are of (%s, %s)", a.Shard.Run, b.Shard.Run)
@@ -96,17 +104,17 @@ func differs(a, b *Run) string {
 
 // merger puts shards together.
 type merger struct {
-	recs  []*Record
-	run   *Run
+	recs  []*results.Record
+	run   *results.Run
 	start time.Time             // of the earliest shard, by the target's clock
 	shift []time.Duration       // from start until each shard began
 	grid  time.Duration         // length of an interval
 	ends  map[int]time.Duration // of the intervals of the merged run, since start
 }
 
-func newMerger(recs []*Record) *merger {
+func newMerger(recs []*results.Record) *merger {
 	first := recs[0].Run
-	m := &merger{recs: recs, grid: commonSpan(recs), run: &Run{
+	m := &merger{recs: recs, grid: commonSpan(recs), run: &results.Run{
 		Tool: first.Tool, Workload: first.Workload, Profile: first.Profile, Driver: first.Driver, Environment: first.Environment,
 		RatesByDueTime: first.RatesByDueTime,
 	}}
@@ -130,12 +138,12 @@ func newMerger(recs []*Record) *merger {
 	return m
 }
 
-func oneHost(all []Shard) bool {
-	return !slices.ContainsFunc(all, func(s Shard) bool { return s.Host != all[0].Host })
+func oneHost(all []results.Shard) bool {
+	return !slices.ContainsFunc(all, func(s results.Shard) bool { return s.Host != all[0].Host })
 }
 
 // commonSpan is the length that most intervals of the runs have.
-func commonSpan(recs []*Record) time.Duration {
+func commonSpan(recs []*results.Record) time.Duration {
 	count, best := map[int64]int{}, int64(1000)
 	for _, r := range recs {
 		for _, p := range r.Points {
@@ -180,10 +188,10 @@ func (m *merger) bounds(slot int) (from, to time.Duration) {
 }
 
 // write fills the folder of the merged run.
-func (m *merger) write(w *Writer, ledgers LedgerJoin) error {
-	whole := slices.ContainsFunc(m.recs, func(r *Record) bool { return slices.Contains(r.Logs(), LogPhases) })
+func (m *merger) write(w *results.Writer, ledgers LedgerJoin) error {
+	whole := slices.ContainsFunc(m.recs, func(r *results.Record) bool { return slices.Contains(r.Logs(), results.LogPhases) })
 	for _, r := range m.recs {
-		r.lookForLogs(whole)
+		r.CheckLogs(whole)
 	}
 	logs, err := m.mergeLogs(w)
 	if err != nil {
@@ -200,12 +208,12 @@ func (m *merger) write(w *Writer, ledgers LedgerJoin) error {
 	m.run.Nodes, m.run.Replication = m.nodes(), m.replication()
 	var notes []string
 	if m.run.Ledger, notes, err = ledgers(m.recs); err != nil {
-		return fmt.Errorf("join the ledgers: %w", err)
+		return fmt.Errorf("joining the ledgers: %w: %w", ErrNotTogether, err)
 	}
 	m.run.Verdict = m.verdict()
 	m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, m.run.Ledger.FailedChecks()...)
 	if len(notes) > 0 {
-		m.run.Verdict.Status = Incomplete
+		m.run.Verdict.Status = results.Incomplete
 		m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, notes...)
 	}
 	m.run.Finished = m.start
@@ -217,23 +225,20 @@ func (m *merger) write(w *Writer, ledgers LedgerJoin) error {
 	return w.Save(m.run)
 }
 
-// worse ranks verdicts: the higher, the less a run says.
-var worse = map[Status]int{Valid: 0, Invalid: 1, Incomplete: 2}
-
 // verdict returns the worst verdict of the shards, with the reasons of all. It is
 // incomplete if a shard is missing.
-func (m *merger) verdict() Verdict {
-	v := Verdict{Status: Valid}
+func (m *merger) verdict() results.Verdict {
+	v := results.Verdict{Status: results.Valid}
 	if missing := m.missing(); len(missing) > 0 {
-		v.Status = Incomplete
+		v.Status = results.Incomplete
 		v.Reasons = append(v.Reasons, fmt.Sprintf("%s missing of %d (%s): the load was not whole; merge again with the run of each",
 			isAre(len(missing)), m.recs[0].Run.Shard.Of, strings.Join(missing, ", ")))
 	}
 	for _, r := range m.recs {
 		if len(r.Problems) > 0 { // thresholds are judged on what is left of it
-			v.Status = Incomplete
+			v.Status = results.Incomplete
 		}
-		if worse[r.Run.Verdict.Status] > worse[v.Status] {
+		if r.Run.Verdict.Status.WorseThan(v.Status) {
 			v.Status = r.Run.Verdict.Status
 		}
 	}
@@ -274,9 +279,13 @@ func isAre(n int) string {
 func (m *merger) missing() []string {
 	var out []string
 	for i := range m.recs[0].Run.Shard.Of {
-		if !slices.ContainsFunc(m.recs, func(r *Record) bool { return r.Run.Shard.Index == i }) {
+		if !slices.ContainsFunc(m.recs, func(r *results.Record) bool { return r.Run.Shard.Index == i }) {
 			out = append(out, strconv.Itoa(i))
 		}
 	}
 	return out
 }
+
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -1,4 +1,4 @@
-package results
+package merge
 
 import (
 	"errors"
@@ -7,23 +7,25 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/results"
 )
 
 // mergedLogs is what is kept of the merged logs, which are too large to be kept
 // themselves.
 type mergedLogs struct {
-	phases map[string]map[string]*hdrhistogram.Histogram // log → phase → sum
-	points map[string]map[int]OpPoint                    // log → interval → percentiles
-	whole  map[string]*hdrhistogram.Histogram            // tag of the log of whole phases → sum
+	phases map[string]results.Histograms      // log → phase → sum
+	points map[string]map[int]results.OpPoint // log → interval → percentiles
+	whole  results.Histograms                 // tag of the log of whole phases → sum
 }
 
 // mergeLogs adds the logs of the shards, interval by interval.
-func (m *merger) mergeLogs(w *Writer) (*mergedLogs, error) {
-	out := &mergedLogs{phases: map[string]map[string]*hdrhistogram.Histogram{}, points: map[string]map[int]OpPoint{}}
+func (m *merger) mergeLogs(w *results.Writer) (*mergedLogs, error) {
+	out := &mergedLogs{phases: map[string]results.Histograms{}, points: map[string]map[int]results.OpPoint{}}
 	var names []string
 	for _, r := range m.recs {
 		for _, name := range r.Logs() {
-			if name != LogPhases && !slices.Contains(names, name) {
+			if name != results.LogPhases && !slices.Contains(names, name) {
 				names = append(names, name)
 			}
 		}
@@ -32,7 +34,7 @@ func (m *merger) mergeLogs(w *Writer) (*mergedLogs, error) {
 		return nil, err
 	}
 	for _, name := range names {
-		out.phases[name], out.points[name] = map[string]*hdrhistogram.Histogram{}, map[int]OpPoint{}
+		out.phases[name], out.points[name] = results.Histograms{}, map[int]results.OpPoint{}
 		if err := m.mergeLog(w, name, out); err != nil {
 			return nil, err
 		}
@@ -42,32 +44,32 @@ func (m *merger) mergeLogs(w *Writer) (*mergedLogs, error) {
 
 // mergeWholePhases adds the logs of whole phases, tag by tag. There are no sums if a generator
 // was killed, which then has no such log: they would lack its samples.
-func (m *merger) mergeWholePhases(w *Writer, out *mergedLogs) error {
+func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 	type bounds struct{ from, to time.Duration }
-	out.whole = map[string]*hdrhistogram.Histogram{}
-	if slices.ContainsFunc(m.recs, func(r *Record) bool { return r.Recovered }) {
+	out.whole = results.Histograms{}
+	if slices.ContainsFunc(m.recs, func(r *results.Record) bool { return r.Recovered }) {
 		return nil
 	}
 	at := map[string]bounds{}
 	for i, r := range m.recs {
-		err := r.Intervals(LogPhases, func(line Interval) error {
+		err := r.Intervals(results.LogPhases, func(line results.Interval) error {
 			from := line.Offset + m.shift[i]
 			to := from + line.End.Sub(line.Start)
 			if b, seen := at[line.Tag]; seen {
 				from, to = min(from, b.from), max(to, b.to)
 			}
 			at[line.Tag] = bounds{from, to}
-			add(out.whole, line.Tag, line.Histogram)
+			out.whole.Add(line.Tag, line.Histogram)
 			return nil
 		})
 		if err != nil {
-			r.problem("The log %s.hlog is incomplete: %v.", LogPhases, err)
+			r.AddProblem("The log %s.hlog is incomplete: %v.", results.LogPhases, err)
 		}
 	}
 	for _, tag := range sortedKeys(out.whole) {
 		h := out.whole[tag]
 		h.SetTag(tag)
-		if err := w.Interval(LogPhases, m.start.Add(at[tag].from), m.start.Add(at[tag].to), h); err != nil {
+		if err := w.Interval(results.LogPhases, m.start.Add(at[tag].from), m.start.Add(at[tag].to), h); err != nil {
 			return err
 		}
 	}
@@ -91,7 +93,7 @@ type logReader struct {
 
 // mergeLog goes through one log of all shards at once, and holds no more than
 // one interval of each.
-func (m *merger) mergeLog(w *Writer, name string, out *mergedLogs) error {
+func (m *merger) mergeLog(w *results.Writer, name string, out *mergedLogs) error {
 	var readers []*logReader
 	for i := range m.recs {
 		next, stop := iter.Pull(m.logOf(i, name))
@@ -105,10 +107,10 @@ func (m *merger) mergeLog(w *Writer, name string, out *mergedLogs) error {
 		if !any {
 			return nil
 		}
-		sums := map[string]*hdrhistogram.Histogram{}
+		sums := results.Histograms{}
 		for _, r := range readers {
 			for r.ok && r.have.slot <= slot {
-				add(sums, r.have.phase, r.have.histogram)
+				sums.Add(r.have.phase, r.have.histogram)
 				r.have, r.ok = r.next()
 			}
 		}
@@ -133,7 +135,7 @@ func nextSlot(readers []*logReader) (slot int, any bool) {
 func (m *merger) logOf(shard int, name string) iter.Seq[slotted] {
 	r := m.recs[shard]
 	return func(yield func(slotted) bool) {
-		err := r.Intervals(name, func(i Interval) error {
+		err := r.Intervals(name, func(i results.Interval) error {
 			end := i.Offset + i.End.Sub(i.Start)
 			if !yield(slotted{m.slot(shard, end), r.PhaseOf(i), i.Histogram}) {
 				return errStop
@@ -141,21 +143,14 @@ func (m *merger) logOf(shard int, name string) iter.Seq[slotted] {
 			return nil
 		})
 		if err != nil && !errors.Is(err, errStop) {
-			r.problem("The log %s.hlog is incomplete: %v.", name, err)
+			r.AddProblem("The log %s.hlog is incomplete: %v.", name, err)
 		}
 	}
 }
 
-func add(sums map[string]*hdrhistogram.Histogram, key string, h *hdrhistogram.Histogram) {
-	if sums[key] == nil {
-		sums[key] = NewHistogram()
-	}
-	sums[key].Merge(h)
-}
-
 // writeSlot writes one merged interval, a line for each phase in it.
-func (m *merger) writeSlot(w *Writer, name string, slot int, sums map[string]*hdrhistogram.Histogram, out *mergedLogs) error {
-	all := NewHistogram()
+func (m *merger) writeSlot(w *results.Writer, name string, slot int, sums results.Histograms, out *mergedLogs) error {
+	all := results.NewHistogram()
 	from, to := m.bounds(slot)
 	for _, phase := range sortedKeys(sums) {
 		h := sums[phase]
@@ -164,12 +159,15 @@ func (m *merger) writeSlot(w *Writer, name string, slot int, sums map[string]*hd
 			return err
 		}
 		all.Merge(h)
-		add(out.phases[name], phase, h)
+		out.phases[name].Add(phase, h)
 	}
 	if all.TotalCount() > 0 {
-		out.points[name][slot] = OpPoint{
-			P50: ValueAtPercentile(all, 50), P99: ValueAtPercentile(all, 99), P999: ValueAtPercentile(all, 99.9), Max: all.Max(),
+		out.points[name][slot] = results.OpPoint{
+			P50: results.ValueAtPercentile(all, 50), P99: results.ValueAtPercentile(all, 99), P999: results.ValueAtPercentile(all, 99.9), Max: all.Max(),
 		}
 	}
 	return nil
 }
+
+// errStop ends the iteration over a log.
+var errStop = errors.New("stop")
