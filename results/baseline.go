@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,10 +17,9 @@ import (
 // BaselineSchema names the format of a baseline file.
 const BaselineSchema = "rmqbench.baseline/v3"
 
-// olderBaselines are the schemas whose metrics have the same names but other definitions. In v1 they
-// include warm-ups. In v2 rates are by due time (see Run.RatesByDueTime), percentiles have another
-// rank, and counts that were not checked are 0.
-var olderBaselines = []string{"rmqbench.baseline/v1", "rmqbench.baseline/v2"}
+// olderBaselineSchema has metrics with the same names but other definitions: rates are by due time (see
+// Run.RatesByDueTime), percentiles have another rank, and counts that were not checked are 0.
+const olderBaselineSchema = "rmqbench.baseline/v2"
 
 // Baseline is what later runs are compared with: the values of several runs, one
 // for each metric and run, in a file that people read, edit and review. To exclude
@@ -400,12 +397,7 @@ const maxBaseline = 16 << 20
 // ReadBaseline reads and checks the file of a baseline. With ErrOlderBaseline it returns
 // the baseline too, from which Keep can make a successor.
 func ReadBaseline(path string) (*Baseline, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("open the baseline: %w", err)
-	}
-	defer f.Close()
-	body, err := io.ReadAll(io.LimitReader(f, maxBaseline))
+	body, err := readLimited(path, maxBaseline)
 	if err != nil {
 		return nil, fmt.Errorf("read the baseline: %w", err)
 	}
@@ -423,7 +415,7 @@ func ReadBaseline(path string) (*Baseline, error) {
 }
 
 func (b *Baseline) check() error {
-	if b.Schema != BaselineSchema && !slices.Contains(olderBaselines, b.Schema) {
+	if b.Schema != BaselineSchema && b.Schema != olderBaselineSchema {
 		return fmt.Errorf("its schema is %q, wanted %q", b.Schema, BaselineSchema)
 	}
 	if len(b.Metrics) == 0 {

@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -247,15 +245,10 @@ func (c *Capacity) Save(dir string) error {
 // ErrCapacity if the file is damaged or has another schema.
 func OpenCapacity(dir string) (*Capacity, error) {
 	path := filepath.Join(dir, CapacityFile)
-	f, err := os.Open(path)
+	body, err := readLimited(path, maxRunFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s is not the folder of a capacity search: it has no %s: %w", dir, CapacityFile, err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("open the capacity search: %w", err)
-	}
-	defer f.Close()
-	body, err := io.ReadAll(io.LimitReader(f, maxRunFile))
 	if err != nil {
 		return nil, fmt.Errorf("read the capacity search: %w", err)
 	}

@@ -125,17 +125,6 @@ func (l *Latency) NoAnswer(name string) bool {
 	return known && enough && place > l.Count
 }
 
-// forget removes the percentiles that fall among failed messages, of a latency that was
-// summarised without them.
-func (l *Latency) forget(failed int64) {
-	l.Failed = failed
-	for _, p := range l.quantiles() {
-		if l.NoAnswer(p.name) {
-			*p.us = nil
-		}
-	}
-}
-
 // FailedCount returns how many messages of an operation have no time in a latency of it (see
 // measured), because they got no good answer. The times of requests are those of their
 // replies: a request that failed is missing there, and not among the sends.

@@ -2,6 +2,7 @@ package results
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -209,5 +210,20 @@ func TestThroughputInBaselines(t *testing.T) {
 		if len(rates) != 1 || rates[0].Name != "rush.send.rate" || *rates[0].Values[0] != 400 {
 			t.Errorf("the successor of v2 with %s has the rates %+v", name, rates)
 		}
+	}
+}
+
+// Schema v1 appended a remark to the value of a setting that a broker did not take.
+func TestIgnoredSettingsOfV1(t *testing.T) {
+	t.Parallel()
+	var run Run
+	const text = `{"schema":"rmqbench.run/v1","workload":{"longWarmUp":true},
+		"profile":{"settings":{"a":"64 (asked for: much)","b":"x (not known to the broker)","c":"1"}}}`
+	if err := Decode([]byte(text), &run); err != nil {
+		t.Fatal(err)
+	}
+	want := []IgnoredSetting{{Key: "a", Requested: "much", Effective: "64"}, {Key: "b", Requested: "x", Unknown: true}}
+	if p := run.Profile; !slices.Equal(p.Ignored, want) || !maps.Equal(p.Settings, map[string]string{"a": "64", "c": "1"}) {
+		t.Errorf("%+v", p)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -75,15 +74,10 @@ func (r *Record) Save() error { return saveRun(r.Dir, &r.Run) }
 
 func readRun(path string) (Run, error) {
 	var run Run
-	f, err := os.Open(path)
+	body, err := readLimited(path, maxRunFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return run, fmt.Errorf("%s is not the folder of a run: it has no %s: %w", filepath.Dir(path), RunFile, err)
 	}
-	if err != nil {
-		return run, fmt.Errorf("open the run: %w", err)
-	}
-	defer f.Close()
-	body, err := io.ReadAll(io.LimitReader(f, maxRunFile))
 	if err != nil {
 		return run, fmt.Errorf("read the run: %w", err)
 	}
@@ -120,11 +114,7 @@ func Decode(body []byte, run *Run) error {
 		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
 	}
 	*run = normal(*run)
-	if version < 2 {
-		markRatesByDueTime(run)
-	}
-	forgetMistaken(run)
-	forgetFailed(run)
+	upgrade(run, version)
 	return nil
 }
 

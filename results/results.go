@@ -74,10 +74,7 @@ type Workload struct {
 	Seed        uint64   `json:"seed"`
 	Set         []string `json:"set"`               // --set path=value, as given
 	LeftOut     []string `json:"leftOut,omitempty"` // actions of faults that were not possible there
-	// LongWarmUp is set in older runs whose warm-up was longer than Text says, or had a higher
-	// rate, for nodes in Java. Those are warmed up before the run now.
-	LongWarmUp bool   `json:"longWarmUp,omitempty"`
-	Text       string `json:"text"`
+	Text        string   `json:"text"`
 }
 
 // SameLoad reports whether two workloads are the same, apart from the seed.
@@ -103,6 +100,18 @@ type Profile struct {
 	File     string            `json:"file,omitempty"` // as it was given; empty for one of the library
 	Kind     string            `json:"kind"`           // go, java or external
 	Settings map[string]string `json:"settings"`
+	// Ignored lists the settings that a node did not take. A run that finds one ends before its load
+	// begins; runs of schema v1 went on.
+	Ignored []IgnoredSetting `json:"ignored,omitempty"`
+}
+
+// IgnoredSetting is a setting whose effective value differs from the requested one.
+type IgnoredSetting struct {
+	Node      string `json:"node,omitempty"` // empty in runs of schema v1
+	Key       string `json:"key"`
+	Requested string `json:"requested"`
+	Effective string `json:"effective"`
+	Unknown   bool   `json:"unknown,omitempty"` // the node has no such key, so Effective is empty
 }
 
 // Status says whether the figures of a run can be relied on.

@@ -30,16 +30,3 @@ func (o *Operation) SendRate() float64 { return o.Rate * float64(o.Sends) / floa
 // ByteRate returns the throughput in payload bytes a second, at the mean message size of the
 // phase.
 func (o *Operation) ByteRate() float64 { return o.Rate * float64(o.Bytes) / float64(max(1, o.Count)) }
-
-// markRatesByDueTime upgrades a run of schema v1, which did not record in which phase an
-// operation completed. Its rates stay as they were, and are marked as not being throughput.
-func markRatesByDueTime(run *Run) {
-	run.RatesByDueTime = !run.Finished.IsZero() // the phases of a killed run are recovered from its timeline
-	for i := range run.Phases {
-		p := &run.Phases[i]
-		for k := range p.Operations {
-			o := &p.Operations[k]
-			o.Completed, o.OfferedRate = o.Count, PerSecond(o.Planned, p.Length())
-		}
-	}
-}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -229,10 +230,8 @@ func replaceFile(path string, body []byte, synced bool) error {
 	if err != nil {
 		return inPlace(err, path)
 	}
-	if _, err = f.Write(body); synced {
-		err = errors.Join(err, f.Sync())
-	}
-	err = errors.Join(err, f.Chmod(0o644), f.Close())
+	_, err = f.Write(body)
+	err = errors.Join(err, f.Sync(), f.Chmod(0o644), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -269,4 +268,14 @@ func (w *Writer) Close() error {
 		return fmt.Errorf("close the run's folder: %w", err)
 	}
 	return nil
+}
+
+// readLimited returns the first limit bytes of a file.
+func readLimited(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, limit))
 }

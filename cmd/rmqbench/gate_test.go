@@ -41,7 +41,7 @@ func TestGate(t *testing.T) {
 	foreign := file("mine.md", "my notes\n")
 	readme := file("README.md", "# How we use rmqbench\n")
 	orders := file("orders.json", strings.Replace(string(kept), `"name":"w"`, `"name":"orders"`, 1))
-	older := file("older.json", strings.Replace(string(kept), "baseline/v3", "baseline/v1", 1))
+	older := file("older.json", strings.Replace(string(kept), "baseline/v3", "baseline/v2", 1))
 	fewer := file("fewer.json", regexp.MustCompile(`(?m)^ *{"name":"rush.send.p50".*\n`).ReplaceAllString(string(kept), ""))
 	gone := file("gone.json", strings.ReplaceAll(string(kept), `"name":"rush.`, `"name":"pause.`))
 	damaged := filepath.Join(dir, "damaged")

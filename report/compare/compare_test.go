@@ -254,13 +254,12 @@ func TestCompareWarnings(t *testing.T) {
 		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
 		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},
 		{"driver", "The drivers differ (client-go / wire)", false, func(r *results.Run) { r.Driver = "wire" }},
-		{"warm-up", "The warm-ups differ (as in the workload / longer, for nodes in Java)", false, func(r *results.Run) { r.Workload.LongWarmUp = true }},
 		{"rates by due time", "counted the rates of java-5 by due time", false, func(r *results.Run) { r.RatesByDueTime = true }},
 		{"filesystem", "The filesystems", false, func(r *results.Run) { r.Environment.Filesystem = "tmpfs" }},
 		{"version", "The versions of rmqbench differ", false, func(r *results.Run) { r.Tool.Version = "v9" }},
 		{"setting", "The setting flushDiskType differs (ASYNC_FLUSH / SYNC_FLUSH)", false, func(r *results.Run) { r.Profile.Settings["flushDiskType"] = "SYNC_FLUSH" }},
-		{"setting that was not taken", "The brokers did not take a setting: readAheadCacheSize is 64 (asked for: much).", false, func(r *results.Run) {
-			r.Profile.Settings["readAheadCacheSize"] = "64 (asked for: much)"
+		{"setting that was not taken", "The brokers ignored a setting: readAheadCacheSize is 64 instead of much.", false, func(r *results.Run) {
+			r.Profile.Ignored = []results.IgnoredSetting{{Key: "readAheadCacheSize", Requested: "much", Effective: "64"}}
 		}},
 		{"invalid", "Not valid as a measurement: 1 of 1 runs of java. What they measured counts all the same", false, func(r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"too late"}}

@@ -2,7 +2,6 @@ package compare
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -242,12 +241,6 @@ func areInterleaved(sides []*variant) bool {
 func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 	return slices.Concat(
 		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios are those of the client libraries too"), func(r *results.Run) string { return r.Driver }),
-		warnIfDifferent(l, all, l.Sprintf("The warm-ups differ"), l.Sprintf("`rmqbench compare` makes them alike"), func(r *results.Run) string {
-			if r.Workload.LongWarmUp {
-				return l.Sprintf("longer, for nodes in Java")
-			}
-			return l.Sprintf("as in the workload")
-		}),
 		warnIfDifferent(l, all, l.Sprintf("The filesystems of the nodes' data differ"), l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
 		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the processors did not run equally fast"), func(r *results.Run) string { return r.Environment.Governor }),
 		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), func(r *results.Run) string {
@@ -281,18 +274,16 @@ func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 	return out
 }
 
-// notTaken finds what runs of earlier versions noted beside a setting that was not in force.
-// Such a run no longer starts.
-var notTaken = regexp.MustCompile(` \((asked for: .*|not known to the broker)\)$`)
-
 // warnIgnoredSettings names the settings that brokers did not take. Java's say nothing of a value that they
 // cannot read, and go on with their own.
 func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string) {
 	for _, g := range all {
-		settings := g.Record.Run.Profile.Settings
-		for _, key := range report.SortedKeys(settings) {
-			s := c.l.Sprintf("The brokers did not take a setting: %s is %s.", locale.Clean(key), locale.Clean(settings[key]))
-			if notTaken.MatchString(settings[key]) && !slices.Contains(out, s) {
+		for _, set := range g.Record.Run.Profile.Ignored {
+			s := c.l.Sprintf("The brokers ignored a setting: %s is %s instead of %s.", locale.Clean(set.Key), locale.Clean(set.Effective), locale.Clean(set.Requested))
+			if set.Unknown {
+				s = c.l.Sprintf("The brokers do not know the setting %s.", locale.Clean(set.Key))
+			}
+			if !slices.Contains(out, s) {
 				out = append(out, s)
 			}
 		}

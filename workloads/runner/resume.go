@@ -74,8 +74,6 @@ func SeriesDiff(own, kept *results.Run) string {
 	switch {
 	case !own.Workload.SameLoad(&kept.Workload) || own.Workload.Seed != kept.Workload.Seed:
 		return "its workload"
-	case own.Workload.LongWarmUp != kept.Workload.LongWarmUp:
-		return "its warm-up, which nodes in Java get before the run now"
 	case own.RatesByDueTime != kept.RatesByDueTime:
 		return "its rates, which an older rmqbench counted by due time"
 	case own.Profile.Name != kept.Profile.Name || own.Profile.Kind != kept.Profile.Kind:

@@ -56,26 +56,61 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 // errNotEffective means that a running node reports another value than was asked for.
 var errNotEffective = errors.New("a setting is not in force")
 
-// verifySettings compares what was asked for with what the running nodes report. It finds the
-// values that a Java node overrides, and is the only check that an external cluster allows.
-// written are the settings of the nodes that were started.
+// verifySettings compares the requested settings with those that the running nodes report, and records the
+// differences. It finds the values that a Java node overrides, and is the only check that an external
+// cluster allows. written holds the configuration files of started nodes, as NODE.KEY.
 func (r *run) verifySettings(written map[string]string, nodes []results.Node) error {
-	if r.Profile.Kind == profiles.External {
-		return verifyExternal(requiredOfExternal(r.Plan), nodes)
+	const advice = "rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')"
+	external, required := r.Profile.Kind == profiles.External, requiredOfExternal(r.Plan)
+	if external && len(required) > 0 && firstBrokerSettings(nodes) == nil {
+		return fmt.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
-	var problems []error
-	written = results.ConcealSettings(written)
+	var ignored []results.IgnoredSetting
 	for _, n := range nodes {
-		effective := results.ConcealSettings(n.Settings)
-		for _, key := range slices.Sorted(maps.Keys(effective)) {
-			want, set := written[n.Name+"."+key]
-			usersKey := set && profiles.CheckSetting(key) == nil // not an address or a path that rmqbench chose
-			if usersKey && !dependsOnRole(key, effective) && !profiles.SameValue(want, effective[key]) {
-				problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotEffective, n.Name, key, effective[key], want))
-			}
+		if !external {
+			ignored = append(ignored, ignoredSettings(n, userSettings(n, written))...)
+		} else if n.Role == profiles.RoleBroker && n.Settings != nil {
+			ignored = append(ignored, ignoredSettings(n, required)...)
 		}
 	}
+	r.result.Profile.Ignored = ignored
+	var problems []error
+	for _, s := range ignored {
+		if s.Unknown {
+			problems = append(problems, fmt.Errorf("%w: %s reports no setting %s", errNotEffective, s.Node, s.Key))
+		} else {
+			problems = append(problems, fmt.Errorf("%w: %s uses %s=%q instead of %q", errNotEffective, s.Node, s.Key, s.Effective, s.Requested))
+		}
+	}
+	if external && len(problems) > 0 {
+		problems = append(problems, errors.New(advice))
+	}
 	return errors.Join(problems...)
+}
+
+// userSettings returns the entries of a started node's configuration file that the node reports back,
+// without the addresses and paths that rmqbench chose.
+func userSettings(n results.Node, written map[string]string) map[string]string {
+	all := map[string]string{}
+	for key := range n.Settings {
+		if value, ok := written[n.Name+"."+key]; ok && profiles.CheckSetting(key) == nil {
+			all[key] = value
+		}
+	}
+	return all
+}
+
+// ignoredSettings returns the requested settings that a node does not use. Secrets are concealed on both
+// sides, and so are not compared.
+func ignoredSettings(n results.Node, requested map[string]string) (ignored []results.IgnoredSetting) {
+	requested, effective := results.ConcealSettings(requested), results.ConcealSettings(n.Settings)
+	for _, key := range slices.Sorted(maps.Keys(requested)) {
+		got, known := effective[key]
+		if !known || !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got) {
+			ignored = append(ignored, results.IgnoredSetting{Node: n.Name, Key: key, Requested: requested[key], Effective: got, Unknown: !known})
+		}
+	}
+	return ignored
 }
 
 // dependsOnRole reports whether a broker with these settings derives the value of key from its
@@ -94,34 +129,6 @@ func requiredOfExternal(plan *workloads.Plan) map[string]string {
 		delete(required, "enablePropertyFilter")
 	}
 	return required
-}
-
-func verifyExternal(required map[string]string, nodes []results.Node) error {
-	const advice = "rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')"
-	if len(required) > 0 && firstBrokerSettings(nodes) == nil {
-		return fmt.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
-	}
-	var problems []error
-	required = results.ConcealSettings(required)
-	for _, n := range nodes {
-		if n.Role != profiles.RoleBroker || n.Settings == nil {
-			continue
-		}
-		effective := results.ConcealSettings(n.Settings)
-		for _, key := range slices.Sorted(maps.Keys(required)) {
-			got, known := effective[key]
-			switch {
-			case !known:
-				problems = append(problems, fmt.Errorf("%w: broker %q reports no setting %s", errNotEffective, n.Name, key))
-			case !dependsOnRole(key, effective) && !profiles.SameValue(required[key], got):
-				problems = append(problems, fmt.Errorf("%w: broker %q uses %s=%q instead of %q", errNotEffective, n.Name, key, got, required[key]))
-			}
-		}
-	}
-	if len(problems) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w\n%s", errors.Join(problems...), advice)
 }
 
 // recordedSettings returns the settings for the record of a run: those that the nodes were given, with

@@ -45,7 +45,7 @@ func TestLibrarySettings(t *testing.T) {
 // What a running node has overridden ends the run, except for what follows from its role.
 func TestVerifySettings(t *testing.T) {
 	t.Parallel()
-	a := &run{Job: &Job{Profile: &profiles.Profile{Kind: profiles.Java}}}
+	a := &run{Job: &Job{Profile: &profiles.Profile{Kind: profiles.Java}, Plan: new(workloads.Plan)}, result: new(results.Run)}
 	written := map[string]string{"b.brokerRole": "SLAVE", "b.traceOn": "TRUE", "b.ratio": "1", "b.configStorePath": "/a", "b.timerPrecisionMs": "300"}
 	nodes := []results.Node{{Name: "b", Role: profiles.RoleBroker, Settings: map[string]string{
 		"enableControllerMode": "true", "brokerRole": "SYNC_MASTER", "traceOn": "true", "ratio": "1.0", "configStorePath": "/b", "timerPrecisionMs": "200",
@@ -53,6 +53,9 @@ func TestVerifySettings(t *testing.T) {
 	const want = `a setting is not in force: b uses timerPrecisionMs="200" instead of "300"`
 	if err := a.verifySettings(written, nodes); !errors.Is(err, errNotEffective) || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
+	}
+	if got := a.result.Profile.Ignored; len(got) != 1 || got[0] != (results.IgnoredSetting{Node: "b", Key: "timerPrecisionMs", Requested: "300", Effective: "200"}) {
+		t.Errorf("the record has the ignored settings %+v", got)
 	}
 	if got := a.recordedSettings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
 		t.Errorf("the record has the role %q, want the elected one", got)
