@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -145,100 +144,6 @@ func BaselineOf(run *Run) *Baseline {
 	}
 }
 
-// OfTarget reports whether a path of --set is a key of the target's profile, rather
-// than a value of the workload or a setting of the brokers. Some keys exist only for
-// external targets: elsewhere the workload may have a variable of that name.
-func OfTarget(path string, external bool) bool {
-	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) || strings.HasPrefix(path, "java.")
-}
-
-// targetKeys are those of any target but java.…, externalKeys those of external ones alone.
-var (
-	targetKeys   = []string{"namesrv", "maxProcs", "replicas", "accessKey", "secretKey", "tls", "tlsCA"}
-	externalKeys = []string{"cluster", "maxDisk"}
-)
-
-// whichTarget are the keys that do not say what a target is, but where, and how full its disks may be.
-var whichTarget = []string{"namesrv", "cluster", "tlsCA", "maxDisk"}
-
-// ofTarget reports whether a --set changed the target, not the workload.
-func (r *Run) ofTarget(set string) bool {
-	path, _, _ := strings.Cut(set, "=")
-	return strings.HasPrefix(path, "broker.") || OfTarget(path, r.Profile.Kind == "external")
-}
-
-// OwnSet returns the --set values that changed the workload itself, in order.
-func (r *Run) OwnSet() []string {
-	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.ofTarget)
-}
-
-// targetSettings returns the --set values that changed the target, in order. Those that
-// changed the workload are part of its hash.
-func (r *Run) targetSettings() (all []string) {
-	for _, set := range r.Workload.Set {
-		if path, _, _ := strings.Cut(set, "="); r.ofTarget(set) && !slices.Contains(whichTarget, path) {
-			all = append(all, strings.TrimPrefix(set, "broker."))
-		}
-	}
-	slices.Sort(all)
-	return all
-}
-
-// whereabouts are the settings with names, addresses and folders of nodes, which differ
-// between runs and clusters.
-var whereabouts = []string{
-	"brokerClusterName", "brokerName",
-	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "controllerAddr", "controllerDLegerPeers",
-	"storePathRootDir", "storePathCommitLog", "storePathDLedgerCommitLog", "configStorePath", "kvConfigPath", "controllerStorePath",
-}
-
-// Elected are the settings that controllers decide, in each run anew.
-var Elected = []string{"brokerId", "brokerRole"}
-
-// remarks are not settings, though nodes report them too: what Java nodes run on, and how.
-var remarks = []string{"java.machine", "java.rocketmq", "java.warmUp"}
-
-// InForce returns the settings of the target that are the same after every start.
-func (r *Run) InForce() map[string]string {
-	all := maps.Clone(r.Profile.Settings)
-	key := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] } // "broker-a.brokerId"
-	controlled := false
-	for name, value := range all {
-		controlled = controlled || key(name) == "enableControllerMode" && value == "true"
-	}
-	maps.DeleteFunc(all, func(name, _ string) bool {
-		return slices.Contains(remarks, name) || slices.Contains(whereabouts, key(name)) || controlled && slices.Contains(Elected, key(name))
-	})
-	return all
-}
-
-// otherSettings returns the settings that differ between two targets, with both values,
-// and nothing if the settings of one are unknown.
-func otherSettings(a, b map[string]string) (all [][3]string) {
-	if len(a) == 0 || len(b) == 0 {
-		return nil
-	}
-	both := maps.Clone(a)
-	maps.Copy(both, b)
-	for _, name := range slices.Sorted(maps.Keys(both)) {
-		if a[name] != b[name] {
-			all = append(all, [3]string{name, a[name], b[name]})
-		}
-	}
-	return all
-}
-
-// String is the word that files use.
-func (d Direction) String() string {
-	switch d {
-	case Lower:
-		return "lower"
-	case Higher:
-		return "higher"
-	}
-	return "neither"
-}
-
 // gated reports whether a baseline keeps a metric, because its change says something
 // about the target. The maximum and the far tail of a run say little about the next
 // run, and the service time repeats the latency.
@@ -341,15 +246,6 @@ func orNone(s string) string { return cmp.Or(s, "none") }
 // String describes the machine in a few words.
 func (m BaselineMachine) String() string {
 	return fmt.Sprintf("%s, %s, %d GiB", orNone(m.CPU), CoresOf(m.Cores, m.CPULimit), m.MemoryGiB)
-}
-
-// CoresOf names the cores of a machine: "8 cores", or "2 of 8 cores" in a container that may use
-// no more.
-func CoresOf(cores int, limit float64) string {
-	if limit > 0 && limit < float64(cores) {
-		return fmt.Sprintf("%g of %d cores", limit, cores)
-	}
-	return fmt.Sprintf("%d cores", cores)
 }
 
 // Encode returns the text of the baseline file, with one metric or run a line, so that

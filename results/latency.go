@@ -159,3 +159,22 @@ func (sums Histograms) Add(key string, h *hdrhistogram.Histogram) {
 	}
 	sums[key].Merge(h)
 }
+
+// Latency holds percentiles in microseconds, over all messages that were due. One that got no
+// good answer ranks slower than all that did: a percentile that falls among such messages is
+// nil. So is one with too few samples: p99.9 needs 1,000 of them, p99.99 10,000. Min, Mean
+// and Max are those of the good answers.
+type Latency struct {
+	Count int64   `json:"count"` // good answers
+	Min   int64   `json:"min"`
+	Mean  float64 `json:"mean"`
+	P50   *int64  `json:"p50"`
+	P90   *int64  `json:"p90"`
+	P99   *int64  `json:"p99"`
+	P999  *int64  `json:"p99.9"`
+	P9999 *int64  `json:"p99.99"`
+	Max   int64   `json:"max"`
+
+	// Failed counts errors of every Outcome: messages that were refused, had no answer in time, or were never sent.
+	Failed int64 `json:"failed,omitempty"`
+}

@@ -2,7 +2,6 @@ package results
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -41,9 +39,6 @@ type Record struct {
 
 // Source returns the archive or folder that the run was read from.
 func (r *Record) Source() string { return cmp.Or(r.Archive, r.Dir) }
-
-// ErrSchema reports a run.json that this version cannot read.
-var ErrSchema = errors.New("not a run that this rmqbench can read")
 
 // maxRunFile bounds run.json, which holds a hundred violations and a hundred
 // phases at most, and the text of a workload.
@@ -85,47 +80,6 @@ func readRun(path string) (Run, error) {
 		return run, fmt.Errorf("%s: %w", path, err)
 	}
 	return run, nil
-}
-
-// Decode reads the text of a run.json of any version up to Schema. It ignores unknown
-// fields, and returns ErrSchema for a later or an unknown schema.
-func Decode(body []byte, run *Run) error {
-	var head struct {
-		Schema string `json:"schema"`
-		Tool   struct {
-			Version string `json:"version"`
-			Commit  string `json:"commit"`
-		} `json:"tool"`
-	}
-	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
-		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
-	}
-	version, err := strconv.Atoi(strings.TrimPrefix(head.Schema, schemaName))
-	switch {
-	case !strings.HasPrefix(head.Schema, schemaName) || err != nil || version < 1:
-		return fmt.Errorf("%w: its schema is %q, wanted %q", ErrSchema, head.Schema, Schema)
-	case version > schemaVersion:
-		maker := strings.TrimSpace(strings.TrimPrefix(head.Tool.Version, "(devel)") + " " + head.Tool.Commit)
-		return fmt.Errorf("%w: its schema is %s, and this one knows up to %s; read it with rmqbench %s or a later one",
-			ErrSchema, head.Schema, Schema, cmp.Or(maker, "of the version that made it"))
-	}
-	*run = Run{}
-	if err := json.Unmarshal(body, run); err != nil {
-		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
-	}
-	*run = normal(*run)
-	upgrade(run, version)
-	return nil
-}
-
-// misfit says what is wrong with the text of a file of ours in words of that file,
-// not of this program.
-func misfit(err error) error {
-	var other *json.UnmarshalTypeError
-	if !errors.As(err, &other) {
-		return fmt.Errorf("it is damaged or cut off: %w", err)
-	}
-	return fmt.Errorf("%s is a JSON %s, which it never is in such a file", cmp.Or(other.Field, "all of it"), other.Value)
 }
 
 func (r *Record) AddProblem(format string, args ...any) {

@@ -2,12 +2,14 @@ package results
 
 import (
 	"bufio"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
@@ -181,3 +183,62 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 
 // HasLateness reports whether LateMicros is a measurement: some send was due in the interval.
 func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }
+
+// Carried returns p with 0 for percentiles that have too few samples (see MinSamples).
+func (p OpPoint) Carried() OpPoint {
+	for _, c := range []struct {
+		q  float64
+		us *int64
+	}{{50, &p.P50}, {99, &p.P99}, {99.9, &p.P999}} {
+		if p.Count < MinSamples(c.q) {
+			*c.us = 0
+		}
+	}
+	return p
+}
+
+// IsGenerator reports whether a name in Point.Nodes is that of the generator, or of one of those
+// whose runs were merged: "generator 2".
+func IsGenerator(node string) bool {
+	return node == GeneratorNode || strings.HasPrefix(node, GeneratorNode+" ")
+}
+
+// GeneratorNode is the name of the generator in Point.Nodes.
+const GeneratorNode = "generator"
+
+// Point is one line of timeline.jsonl: what happened in one interval.
+type Point struct {
+	EndMillis  int64                `json:"end"` // since Run.Started
+	SpanMillis int64                `json:"span"`
+	Phase      string               `json:"phase"`
+	Ops        map[string]OpPoint   `json:"ops"`   // OpSend, OpReceive, …: of all groups together
+	Lag        map[string]int64     `json:"lag"`   // consumer group → messages behind, -1 unknown
+	Nodes      map[string]NodePoint `json:"nodes"` // "generator" is one of them
+	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
+
+	Refusals map[string]int64 `json:"refusals,omitempty"` // "2 [TIMEOUT_CLEAN_QUEUE]" → sends turned away
+	Steal    float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
+	Backlog  int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
+	Behind   map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed
+}
+
+// OpPoint is one operation within one interval. Messages count in the interval in which
+// they completed, but Planned is by their intended time.
+type OpPoint struct {
+	Planned int64 `json:"planned"`
+	Count   int64 `json:"count"`
+	Errors  int64 `json:"errors"`
+	P50     int64 `json:"p50"` // microseconds, from the intended time; 0 when the sample is too small (see MinSamples)
+	P99     int64 `json:"p99"`
+	P999    int64 `json:"p999"`
+	Max     int64 `json:"max"`
+}
+
+// NodePoint is the use of resources by one process within one interval.
+type NodePoint struct {
+	CPU        float64 `json:"cpu"` // cores used, 1.0 = one core busy
+	RSSBytes   int64   `json:"rss"`
+	AnonBytes  int64   `json:"anon"`
+	ReadBytes  int64   `json:"read"` // from and to the block device, within the interval
+	WriteBytes int64   `json:"write"`
+}

@@ -1,10 +1,20 @@
 package results
 
 import (
+	"cmp"
+	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
+	"strconv"
+	"strings"
 )
+
+// RunSchema is the JSON Schema (draft 2020-12) of run.json, for other programs.
+//
+//go:embed run.schema.json
+var RunSchema []byte
 
 // Encode returns the text of run.json for run.
 func Encode(run *Run) ([]byte, error) {
@@ -107,19 +117,6 @@ func finitePoint(p Point) Point {
 	return p
 }
 
-// Carried returns p with 0 for percentiles that have too few samples (see MinSamples).
-func (p OpPoint) Carried() OpPoint {
-	for _, c := range []struct {
-		q  float64
-		us *int64
-	}{{50, &p.P50}, {99, &p.P99}, {99.9, &p.P999}} {
-		if p.Count < MinSamples(c.q) {
-			*c.us = 0
-		}
-	}
-	return p
-}
-
 func mapped[T any](s []T, f func(T) T) []T {
 	if s == nil {
 		return nil
@@ -152,4 +149,48 @@ func finite(v float64) float64 {
 		return -1
 	}
 	return v
+}
+
+// ErrSchema reports a run.json that this version cannot read.
+var ErrSchema = errors.New("not a run that this rmqbench can read")
+
+// Decode reads the text of a run.json of any version up to Schema. It ignores unknown
+// fields, and returns ErrSchema for a later or an unknown schema.
+func Decode(body []byte, run *Run) error {
+	var head struct {
+		Schema string `json:"schema"`
+		Tool   struct {
+			Version string `json:"version"`
+			Commit  string `json:"commit"`
+		} `json:"tool"`
+	}
+	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
+		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
+	}
+	version, err := strconv.Atoi(strings.TrimPrefix(head.Schema, schemaName))
+	switch {
+	case !strings.HasPrefix(head.Schema, schemaName) || err != nil || version < 1:
+		return fmt.Errorf("%w: its schema is %q, wanted %q", ErrSchema, head.Schema, Schema)
+	case version > schemaVersion:
+		maker := strings.TrimSpace(strings.TrimPrefix(head.Tool.Version, "(devel)") + " " + head.Tool.Commit)
+		return fmt.Errorf("%w: its schema is %s, and this one knows up to %s; read it with rmqbench %s or a later one",
+			ErrSchema, head.Schema, Schema, cmp.Or(maker, "of the version that made it"))
+	}
+	*run = Run{}
+	if err := json.Unmarshal(body, run); err != nil {
+		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
+	}
+	*run = normal(*run)
+	upgrade(run, version)
+	return nil
+}
+
+// misfit says what is wrong with the text of a file of ours in words of that file,
+// not of this program.
+func misfit(err error) error {
+	var other *json.UnmarshalTypeError
+	if !errors.As(err, &other) {
+		return fmt.Errorf("it is damaged or cut off: %w", err)
+	}
+	return fmt.Errorf("%s is a JSON %s, which it never is in such a file", cmp.Or(other.Field, "all of it"), other.Value)
 }

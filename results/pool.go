@@ -198,15 +198,6 @@ func (r *Record) fillPooled() {
 	}
 }
 
-// add adds the counts of another run.
-func (l *Ledger) add(o *Ledger) {
-	l.Sent, l.Acked, l.Failed, l.Unknown = l.Sent+o.Sent, l.Acked+o.Acked, l.Failed+o.Failed, l.Unknown+o.Unknown
-	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
-	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
-	l.Consistency.add(&o.Consistency)
-	l.Groups = append(l.Groups, o.Groups...) // of each run: they say whether a loss could be seen
-}
-
 // Add adds the phase of a shard. All began it together, as far as their clocks agree: what
 // these differ by does not make it longer, or rates would be lower than they were.
 func (sum *Phase) Add(p Phase) {

@@ -1,0 +1,375 @@
+package results
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Consistency holds the results of the checks that Jepsen's queue checker
+// (jepsen.tests.kafka) makes on offsets. A nil count means "not checked": the driver, the
+// consumer mode or the run could not tell. Each anomaly has a violation kind of the same
+// name as its count.
+type Consistency struct {
+	// OffsetMismatches counts messages that were received from another broker, queue or
+	// offset than their acknowledgement named. A message that was received from two offsets
+	// is a duplicate instead.
+	OffsetMismatches *int64 `json:"offsetMismatches"`
+	// OffsetsCompared counts the deliveries that were compared with an acknowledgement.
+	OffsetsCompared int64 `json:"offsetsCompared"`
+	// OffsetConflicts counts offsets at which two different messages were acknowledged or
+	// received.
+	OffsetConflicts *int64 `json:"offsetConflicts"`
+	// Disappeared counts messages that a consumer received and that were in no queue when
+	// the topics were read back after the run.
+	Disappeared *int64 `json:"disappeared"`
+	ConsumerOrder
+}
+
+// ConsumerOrder is the part of Consistency that also exists for each consumer group. For a
+// whole run it is the sum over the groups that were checked.
+type ConsumerOrder struct {
+	// SkippedOffsets counts offsets that consumers passed over, other than by a rewind or
+	// because retention had deleted them.
+	SkippedOffsets *int64 `json:"skippedOffsets"`
+	// BackwardSteps counts the times that a consumer fetched an offset at or below the
+	// previous one, other than after a rewind, a rebalance or a fault.
+	BackwardSteps *int64 `json:"backwardSteps"`
+}
+
+// Violation kinds of the consistency checks, and their names in thresholds.
+const (
+	KindOffsetMismatch = "offsetMismatches"
+	KindOffsetConflict = "offsetConflicts"
+	KindDisappeared    = "disappeared"
+	KindSkippedOffset  = "skippedOffsets"
+	KindBackwardStep   = "backwardSteps"
+)
+
+// ConsistencyChecks lists the names of the counts of Consistency.
+var ConsistencyChecks = []string{KindOffsetMismatch, KindOffsetConflict, KindSkippedOffset, KindBackwardStep, KindDisappeared}
+
+// Count returns the count of one of ConsistencyChecks, or nil if it was not checked.
+func (c *Consistency) Count(check string) *int64 {
+	switch check {
+	case KindOffsetMismatch:
+		return c.OffsetMismatches
+	case KindOffsetConflict:
+		return c.OffsetConflicts
+	case KindDisappeared:
+		return c.Disappeared
+	}
+	return c.ConsumerOrder.Count(check)
+}
+
+// Count returns the count of KindSkippedOffset or KindBackwardStep, or nil if it was not
+// checked.
+func (c *ConsumerOrder) Count(check string) *int64 {
+	switch check {
+	case KindSkippedOffset:
+		return c.SkippedOffsets
+	case KindBackwardStep:
+		return c.BackwardSteps
+	}
+	return nil
+}
+
+// FailedChecks returns one reason for the verdict for each check that found an anomaly. Like
+// a lost message, an anomaly is a finding about the target: the measurement stays valid.
+func (c *Consistency) FailedChecks() (reasons []string) {
+	for _, check := range ConsistencyChecks {
+		if n := c.Count(check); n != nil && *n > 0 {
+			reasons = append(reasons, fmt.Sprintf("consistency check failed: %s is %d; the ledger's violations have examples", check, *n))
+		}
+	}
+	return reasons
+}
+
+func (c *Consistency) add(o *Consistency) {
+	c.OffsetMismatches = addChecked(c.OffsetMismatches, o.OffsetMismatches)
+	c.OffsetsCompared += o.OffsetsCompared
+	c.OffsetConflicts = addChecked(c.OffsetConflicts, o.OffsetConflicts)
+	c.Disappeared = addChecked(c.Disappeared, o.Disappeared)
+	c.ConsumerOrder.Add(&o.ConsumerOrder)
+}
+
+// Add adds the counts of o. A count stays nil only if neither side was checked.
+func (c *ConsumerOrder) Add(o *ConsumerOrder) {
+	c.SkippedOffsets = addChecked(c.SkippedOffsets, o.SkippedOffsets)
+	c.BackwardSteps = addChecked(c.BackwardSteps, o.BackwardSteps)
+}
+
+// addChecked returns the sum of the counts that were checked, or nil if neither was.
+func addChecked(a, b *int64) *int64 {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	}
+	return new(*a + *b)
+}
+
+// Observation is a message at an offset, as an acknowledgement or a delivery showed it.
+// Producer and Sequence are -1 if the message is not known.
+type Observation struct {
+	Producer int    `json:"producer"`
+	Sequence int64  `json:"sequence"`
+	Broker   string `json:"broker"`
+	Queue    int    `json:"queue"`
+	Offset   int64  `json:"offset"`
+}
+
+// LedgerFile is the name of the ledger's file in a run's directory; see package workloads/ledger.
+const LedgerFile = "ledger.bin"
+
+// MaxViolations is how many violations of each kind a ledger names. It counts all of them.
+const MaxViolations = 100
+
+// Kinds of violations.
+const (
+	KindLost         = "lost"
+	KindDuplicated   = "duplicated"
+	KindOutOfOrder   = "outOfOrder"
+	KindCorrupt      = "corrupt"
+	KindForeign      = "foreign"
+	KindUnsubscribed = "unsubscribed" // ours, but the group did not subscribe to it; counted as foreign
+	KindVisible      = "visible"      // rolled back, and received nevertheless
+	KindEarly        = "early"        // received before it was due
+	KindNotReplayed  = "notReplayed"  // after the offset of a rewind, and not delivered again
+)
+
+// add adds the counts of another run.
+func (l *Ledger) add(o *Ledger) {
+	l.Sent, l.Acked, l.Failed, l.Unknown = l.Sent+o.Sent, l.Acked+o.Acked, l.Failed+o.Failed, l.Unknown+o.Unknown
+	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
+	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
+	l.Consistency.add(&o.Consistency)
+	l.Groups = append(l.Groups, o.Groups...) // of each run: they say whether a loss could be seen
+}
+
+// Ledger accounts for every message by the identity in its body.
+type Ledger struct {
+	Sent       int64       `json:"sent"`
+	Acked      int64       `json:"acked"`
+	Failed     int64       `json:"failed"`  // the broker answered with an error
+	Unknown    int64       `json:"unknown"` // no answer: stored or not, nobody knows
+	Received   int64       `json:"received"`
+	Lost       int64       `json:"lost"`       // acked, never received by some group that should have
+	Duplicated int64       `json:"duplicated"` // received again by the same group
+	OutOfOrder int64       `json:"outOfOrder"` // per key, where the workload asks for order
+	Corrupt    int64       `json:"corrupt"`    // body is not what was sent
+	Foreign    int64       `json:"foreign"`    // not of this run
+	Violations []Violation `json:"violations"` // the first hundred of each kind
+
+	// Repeated deliveries that have a cause, and so are not duplicates.
+	Retried     int64 `json:"retried"`     // the consumer had failed the message
+	Replayed    int64 `json:"replayed"`    // the group had been rewound to before it
+	Redelivered int64 `json:"redelivered"` // not yet committed when members or a broker came or went
+
+	NotReplayed     int64 `json:"notReplayed"`     // after the offset of a rewind, and not delivered again
+	Dead            int64 `json:"dead"`            // in a dead letter queue, after the consumer had failed them too often
+	Early           int64 `json:"early"`           // delivered before they were due
+	RolledBack      int64 `json:"rolledBack"`      // half messages that were rolled back
+	Visible         int64 `json:"visible"`         // rolled back, and received nevertheless
+	UnknownReceived int64 `json:"unknownReceived"` // of Unknown, received by some group: they had been stored
+	FailedReceived  int64 `json:"failedReceived"`  // of Failed, received by some group
+
+	// Left are acknowledged messages that their group had not reached when the run ended:
+	// it is unknown whether they are lost.
+	Left int64 `json:"left"`
+	// NotReached are messages after the offset of a rewind that had not come again, and
+	// that their group had not reached when the run ended.
+	NotReached int64 `json:"notReached"`
+
+	Consistency
+
+	Groups []GroupLedger `json:"groups"` // by consumer group
+
+	// NotChecked names the counts that are no result (see Coverage), for other programs that
+	// read run.json. Encode derives it; this program uses Run.Coverage.
+	NotChecked []string `json:"notChecked,omitempty"`
+}
+
+// GroupLedger is the part of the ledger about one consumer group.
+type GroupLedger struct {
+	Name        string `json:"name"`
+	Expected    int64  `json:"expected"` // acknowledged, and to be received by this group; -1: only the broker knows
+	Received    int64  `json:"received"`
+	Lost        int64  `json:"lost"`
+	Duplicated  int64  `json:"duplicated"`
+	OutOfOrder  int64  `json:"outOfOrder"`
+	Retried     int64  `json:"retried"`
+	Replayed    int64  `json:"replayed"`
+	Redelivered int64  `json:"redelivered"`
+	NotReplayed int64  `json:"notReplayed"`
+	Dead        int64  `json:"dead"`
+	Left        int64  `json:"left"`
+	NotReached  int64  `json:"notReached"`
+	Unordered   bool   `json:"unordered,omitempty"` // the order of its messages was not checked
+	ConsumerOrder
+}
+
+// Figure returns a count by its name in JSON, for one group or for all messages (""). ok is
+// false if there is no such count, or if it was not checked.
+func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
+	checked := l.Count(metric)
+	all := l.counts()
+	if group != "" {
+		i := slices.IndexFunc(l.Groups, func(g GroupLedger) bool { return g.Name == group })
+		if i < 0 {
+			return 0, false
+		}
+		g := &l.Groups[i]
+		checked = g.Count(metric)
+		all = map[string]int64{
+			"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
+			"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left, "notReached": g.NotReached,
+		}
+	}
+	if checked != nil {
+		return *checked, true
+	}
+	n, ok = all[metric]
+	return n, ok
+}
+
+// counts returns the counts of the whole run by their names in JSON.
+func (l *Ledger) counts() map[string]int64 {
+	return map[string]int64{
+		"sent": l.Sent, "acked": l.Acked, "failed": l.Failed, "unknown": l.Unknown, "received": l.Received,
+		"lost": l.Lost, "duplicated": l.Duplicated, "outOfOrder": l.OutOfOrder, "corrupt": l.Corrupt, "foreign": l.Foreign,
+		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
+		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
+		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
+	}
+}
+
+// Untold lists the consumer groups of which only the broker knows what they should have
+// received.
+func (l *Ledger) Untold() (names []string) {
+	for _, g := range l.Groups {
+		if g.Expected < 0 {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+// Violation names one message or offset that failed a check. What is not known of it is -1.
+type Violation struct {
+	Kind     string `json:"kind"`
+	Group    string `json:"group"` // consumer group that saw, or missed, it
+	Producer int    `json:"producer"`
+	Sequence int64  `json:"sequence"`
+	Broker   string `json:"broker"`
+	Queue    int    `json:"queue"`
+	Offset   int64  `json:"offset"`
+	Retry    bool   `json:"retry"` // the queue is one of the group's retry topic
+	// Earlier is what the violation contradicts, if that is known: the acknowledgement for an
+	// offset mismatch, the other message for an offset conflict, and the offset that was
+	// fetched before for a backward step.
+	Earlier Observation `json:"earlier,omitzero"`
+}
+
+// Coverage says whether a count of the ledger is a measurement. A check that never saw a
+// message leaves its count at 0, and that 0 must not be shown, exported or pass a threshold.
+type Coverage int
+
+// The coverages.
+const (
+	Checked    Coverage = iota // the count is a result
+	NotChecked                 // the run had no message that the check applies to
+	NotKnown                   // there were such messages, but the run cannot tell what became of all of them
+)
+
+// Coverage returns the coverage of a count, by its name in Ledger.Figure, for one consumer
+// group or for the whole run (""). Any name that is not listed here is a check of deliveries.
+func (r *Run) Coverage(group, metric string) Coverage {
+	l := &r.Ledger
+	count := func(name string) int64 { n, _ := l.Figure(group, name); return n }
+	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
+	all := func(f func(GroupLedger) bool) bool {
+		return len(groups) > 0 && !slices.ContainsFunc(groups, func(g GroupLedger) bool { return !f(g) })
+	}
+	switch {
+	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack"}, metric):
+		return Checked
+	case slices.Contains(ConsistencyChecks, metric):
+		if _, ok := l.Figure(group, metric); !ok {
+			return NotChecked
+		}
+		return Checked
+	case metric == "lost" && r.Shared() && r.HasConsumers():
+		return NotKnown // the consumers of another generator may have received them
+	case count(metric) > 0:
+		return Checked
+	case !r.HasConsumers():
+		return NotChecked
+	}
+	applied := count("received") > 0
+	switch metric {
+	case "received", "foreign", "left", "notReached":
+		applied = true
+	case "lost":
+		if count("left") > 0 || all(func(g GroupLedger) bool { return g.Expected < 0 }) {
+			return NotKnown
+		}
+		applied = applied || count("dead") > 0
+	case "notReplayed":
+		if count("notReached") > 0 {
+			return NotKnown
+		}
+		applied = count("replayed") > 0
+	case "outOfOrder":
+		// Older runs, which RatesByDueTime marks, do not say whether order was checked.
+		applied = !r.RatesByDueTime && slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
+	case "early":
+		applied = r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 })
+	case "visible":
+		applied = l.RolledBack > 0
+	}
+	if !applied {
+		return NotChecked
+	}
+	return Checked
+}
+
+// HasConsumers reports whether the run had a consumer group. Older runs do not list their
+// groups in the ledger.
+func (r *Run) HasConsumers() bool {
+	return len(r.Ledger.Groups) > 0 || r.Ledger.Received > 0 || r.hasOperation(func(o Operation) bool { return o.Name == OpReceive })
+}
+
+func (r *Run) hasOperation(f func(Operation) bool) bool {
+	return slices.ContainsFunc(r.Phases, func(p Phase) bool { return slices.ContainsFunc(p.Operations, f) })
+}
+
+// uncheckedCounts returns the value of Ledger.NotChecked.
+func (r *Run) uncheckedCounts() []string {
+	return slices.DeleteFunc(append(sortedKeys(r.Ledger.counts()), ConsistencyChecks...), func(name string) bool { return r.Coverage("", name) == Checked })
+}
+
+// Outcome classifies a send that was not acknowledged. Reports call the three together
+// "errors"; "failed" and "unknown" always mean the counts of the ledger.
+type Outcome string
+
+// The outcomes. The first two are Jepsen's :fail and :info.
+const (
+	OutcomeFailed  Outcome = "failed"  // answered with an error, or could not be sent
+	OutcomeUnknown Outcome = "unknown" // no response: it may have been stored
+	OutcomeDropped Outcome = "dropped" // never given to the driver, and so not in the ledger
+)
+
+// OutcomeOf returns the outcome of a key of Operation.Errors. It returns "" for the errors of
+// a recovered run, whose kinds were not recorded.
+func OutcomeOf(kind string) Outcome {
+	switch kind {
+	case "timeout", "connection lost", "no reply":
+		return OutcomeUnknown
+	case "dropped":
+		return OutcomeDropped
+	case errorUnnamed:
+		return ""
+	}
+	return OutcomeFailed
+}

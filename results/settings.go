@@ -1,0 +1,148 @@
+package results
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// OfTarget reports whether a path of --set is a key of the target's profile, rather
+// than a value of the workload or a setting of the brokers. Some keys exist only for
+// external targets: elsewhere the workload may have a variable of that name.
+func OfTarget(path string, external bool) bool {
+	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) || strings.HasPrefix(path, "java.")
+}
+
+// targetKeys are those of any target but java.…, externalKeys those of external ones alone.
+var (
+	targetKeys   = []string{"namesrv", "maxProcs", "replicas", "accessKey", "secretKey", "tls", "tlsCA"}
+	externalKeys = []string{"cluster", "maxDisk"}
+)
+
+// whichTarget are the keys that do not say what a target is, but where, and how full its disks may be.
+var whichTarget = []string{"namesrv", "cluster", "tlsCA", "maxDisk"}
+
+// ofTarget reports whether a --set changed the target, not the workload.
+func (r *Run) ofTarget(set string) bool {
+	path, _, _ := strings.Cut(set, "=")
+	return strings.HasPrefix(path, "broker.") || OfTarget(path, r.Profile.Kind == "external")
+}
+
+// OwnSet returns the --set values that changed the workload itself, in order.
+func (r *Run) OwnSet() []string {
+	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.ofTarget)
+}
+
+// targetSettings returns the --set values that changed the target, in order. Those that
+// changed the workload are part of its hash.
+func (r *Run) targetSettings() (all []string) {
+	for _, set := range r.Workload.Set {
+		if path, _, _ := strings.Cut(set, "="); r.ofTarget(set) && !slices.Contains(whichTarget, path) {
+			all = append(all, strings.TrimPrefix(set, "broker."))
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// whereabouts are the settings with names, addresses and folders of nodes, which differ
+// between runs and clusters.
+var whereabouts = []string{
+	"brokerClusterName", "brokerName",
+	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "controllerAddr", "controllerDLegerPeers",
+	"storePathRootDir", "storePathCommitLog", "storePathDLedgerCommitLog", "configStorePath", "kvConfigPath", "controllerStorePath",
+}
+
+// Elected are the settings that controllers decide, in each run anew.
+var Elected = []string{"brokerId", "brokerRole"}
+
+// remarks are not settings, though nodes report them too: what Java nodes run on, and how.
+var remarks = []string{"java.machine", "java.rocketmq", "java.warmUp"}
+
+// InForce returns the settings of the target that are the same after every start.
+func (r *Run) InForce() map[string]string {
+	all := maps.Clone(r.Profile.Settings)
+	key := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] } // "broker-a.brokerId"
+	controlled := false
+	for name, value := range all {
+		controlled = controlled || key(name) == "enableControllerMode" && value == "true"
+	}
+	maps.DeleteFunc(all, func(name, _ string) bool {
+		return slices.Contains(remarks, name) || slices.Contains(whereabouts, key(name)) || controlled && slices.Contains(Elected, key(name))
+	})
+	return all
+}
+
+// otherSettings returns the settings that differ between two targets, with both values,
+// and nothing if the settings of one are unknown.
+func otherSettings(a, b map[string]string) (all [][3]string) {
+	if len(a) == 0 || len(b) == 0 {
+		return nil
+	}
+	both := maps.Clone(a)
+	maps.Copy(both, b)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		if a[name] != b[name] {
+			all = append(all, [3]string{name, a[name], b[name]})
+		}
+	}
+	return all
+}
+
+// Concealed replaces secrets in a record.
+const Concealed = "(hidden)"
+
+// secretNames are those of settings whose values nobody else may read: of
+// RocketMQ's access control (accessKey, secretKey, initAuthenticationUser,
+// innerClientAuthenticationCredentials), of the headers of its exporters, of
+// proxies and TLS keys, and what others call the same.
+const secretNames = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig`
+
+var (
+	secretName = regexp.MustCompile(`(?i)` + secretNames)
+	// secretValue finds the values in YAML and JSON. A comma or a
+	// brace ends a plain value only before a space.
+	secretValue = regexp.MustCompile(`(?i)((?:` + secretNames + `)[\w.-]*["']?\s*[:=][ \t]*)` +
+		`(?:\(hidden\)|"(?:[^"\\]|\\.)*"|'[^']*'|(?:[^\s,}"']|[,}][^\s,}])(?:[^\n,}]|[,}][^\s,}])*)`)
+)
+
+// ConcealSettings returns settings without their secrets: values whose name, or a name
+// within them as in JSON, is that of a secret. Empty values stay.
+func ConcealSettings(all map[string]string) map[string]string {
+	out := maps.Clone(all)
+	for key, value := range all {
+		if value != "" && (secretName.MatchString(key) || secretValue.MatchString(value)) {
+			out[key] = Concealed
+		}
+	}
+	return out
+}
+
+// concealText returns YAML without its secrets.
+func concealText(text string) string {
+	return secretValue.ReplaceAllString(text, "${1}"+Concealed)
+}
+
+// ConcealSet returns a path=value without its secret.
+func ConcealSet(set string) string {
+	path, value, _ := strings.Cut(set, "=")
+	if value != "" && secretName.MatchString(path) {
+		return path + "=" + Concealed
+	}
+	return set
+}
+
+// WithoutSecrets conceals the secrets in what users set and nodes reported. Every write of
+// a run calls it, so that no caller can forget it.
+func WithoutSecrets(run Run) Run {
+	run.Profile.Settings = ConcealSettings(run.Profile.Settings)
+	run.Workload.Set = mapped(run.Workload.Set, ConcealSet)
+	run.Workload.Text = concealText(run.Workload.Text)
+	run.Nodes = mapped(run.Nodes, func(n Node) Node {
+		n.Settings = ConcealSettings(n.Settings)
+		n.Command = strings.Join(mapped(strings.Split(n.Command, " "), ConcealSet), " ")
+		return n
+	})
+	return run
+}
