@@ -85,14 +85,7 @@ func (u *user) calls() bool {
 // sleep reports false when the run has been stopped. It uses an ordinary timer: a precise
 // one occupies a processor, and there are more users than processors.
 func (u *user) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-u.p.e.stopLoad:
-		return false
-	}
+	return sleep(d, u.p.e.stopLoad)
 }
 
 // send sends the next message of the group. Its latency counts from now.

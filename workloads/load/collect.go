@@ -101,19 +101,15 @@ func (c *collector) wake(at time.Duration) time.Duration {
 
 // gather takes what the stripes hold and ends the windows that are over.
 func (c *collector) gather(now time.Duration, last bool) {
-	c.e.rec.Collect(func(phase, stream int, t *recorder.Tally) {
-		c.e.totals.At(phase, stream).Add(t)
-		c.interval.Add(t)
-		if stream < len(c.e.plan.Producers) && c.e.plan.Producers[stream].Request {
-			c.refused += t.Errors()
-		}
-		for _, w := range c.windows {
-			if w != nil {
-				w.add(phase, stream, t)
+	c.e.rec.Collect(c.add)
+	for phase := range c.e.phases {
+		for g := range c.e.plan.Consumers {
+			delayed := c.e.delayed.At(phase, g).Swap(0) // first, because these are a subset of the expected ones
+			if n := c.e.expected.At(phase, g).Swap(0); n > 0 || delayed > 0 {
+				c.add(phase, len(c.e.plan.Producers)+g, &recorder.Tally{Expected: n, Delayed: delayed, Used: true})
 			}
 		}
-	})
-	c.gatherExpected()
+	}
 	for _, w := range c.windows {
 		if w != nil {
 			w.end(now, last)
@@ -121,24 +117,16 @@ func (c *collector) gather(now time.Duration, last bool) {
 	}
 }
 
-// gatherExpected counts the messages that the consumer groups should receive.
-func (c *collector) gatherExpected() {
-	for phase := range c.e.phases {
-		for g := range c.e.plan.Consumers {
-			delayed := c.e.delayed.At(phase, g).Swap(0) // first: those are expected by then
-			n := c.e.expected.At(phase, g).Swap(0)
-			if n == 0 && delayed == 0 {
-				continue
-			}
-			stream := len(c.e.plan.Producers) + g
-			one := recorder.Tally{Expected: n, Delayed: delayed, Used: true}
-			c.e.totals.At(phase, stream).Add(&one)
-			c.interval.Add(&one)
-			for _, w := range c.windows {
-				if w != nil {
-					w.add(phase, stream, &one)
-				}
-			}
+// add adds t to the totals, the current interval and the threshold windows.
+func (c *collector) add(phase, stream int, t *recorder.Tally) {
+	c.e.totals.At(phase, stream).Add(t)
+	c.interval.Add(t)
+	if stream < len(c.e.plan.Producers) && c.e.plan.Producers[stream].Request {
+		c.refused += t.Errors()
+	}
+	for _, w := range c.windows {
+		if w != nil {
+			w.add(phase, stream, t)
 		}
 	}
 }
@@ -278,12 +266,12 @@ type demand struct {
 	told     int64        // what due returned last
 	schedule *arrival.Schedule
 	next     arrival.Arrival
-	have     bool
-	over     bool
+	more     bool // next is valid
 }
 
 func newDemand(e *engine, g int) *demand {
 	d := &demand{schedule: e.schedule(g)}
+	d.next, d.more = d.schedule.Next()
 	name := e.plan.Producers[g].Name
 	closedLoop := slices.ContainsFunc(e.phases, func(p span) bool { return hasClosedLoop(&p.Phase, name) })
 	if closedLoop || e.sharded() && e.plan.Producers[g].Ordered {
@@ -304,20 +292,10 @@ func (d *demand) until(end time.Duration) (n int64) {
 		n, d.told = now-d.told, now
 		return n
 	}
-	for {
-		if !d.have {
-			var ok bool
-			if d.next, ok = d.schedule.Next(); !ok {
-				d.over = true
-			}
-			d.have = true
-		}
-		if d.over || d.next.At >= end {
-			return n
-		}
-		d.have = false
+	for ; d.more && d.next.At < end; d.next, d.more = d.schedule.Next() {
 		n += int64(d.next.Messages)
 	}
+	return n
 }
 
 // lagPoller asks every second how far each consumer group is behind.

@@ -90,15 +90,7 @@ func (w *worker) work(factor float64, leave <-chan struct{}) {
 // rest waits while the group is paused.
 func (m *member) rest() {
 	for {
-		d := m.g.pause(m.g.e.clock.Now())
-		if d <= 0 {
-			return
-		}
-		t := time.NewTimer(d)
-		select {
-		case <-t.C:
-		case <-m.left:
-			t.Stop()
+		if d := m.g.pause(m.g.e.clock.Now()); d <= 0 || !sleep(d, m.left) {
 			return
 		}
 	}

@@ -339,12 +339,14 @@ func (e *engine) lead() time.Duration {
 
 // loadEnd is when the last arrival may be due: the start of the final drain.
 func (e *engine) loadEnd() time.Duration {
-	if n := len(e.phases); n > 0 && e.phases[n-1].Drain {
+	n := len(e.phases)
+	switch {
+	case n == 0:
+		return 0
+	case e.phases[n-1].Drain:
 		return e.phases[n-1].From
-	} else if n > 0 {
-		return e.phases[n-1].To
 	}
-	return 0
+	return e.phases[n-1].To
 }
 
 // awaitEnd returns when the run is over: everything sent and received, or its
@@ -473,7 +475,8 @@ func (e *engine) closeClients() {
 	e.clientErrors.close()
 	ctx, cancel := context.WithTimeout(context.Background(), e.closeGrace())
 	defer cancel()
-	e.awaitUsers()
+	e.calling.Lock()   // waits for users that are calling a producer; the others see that the run is over
+	e.calling.Unlock() //nolint:staticcheck // the lock is only a barrier
 	var wg sync.WaitGroup
 	for _, i := range e.instances {
 		wg.Go(func() { e.logClose("producer", i.name, i.producer.Close(ctx)) })
@@ -486,13 +489,6 @@ func (e *engine) closeClients() {
 		wg.Go(func() { g.close(ctx) })
 	}
 	wg.Wait()
-}
-
-// awaitUsers waits for users that are just calling a producer. The others see that the
-// run is over, and do not call any more.
-func (e *engine) awaitUsers() {
-	e.calling.Lock()
-	defer e.calling.Unlock()
 }
 
 // closeGrace is how long to wait for answers that are still due: as long as their timeout,

@@ -17,7 +17,7 @@ import (
 type diary struct {
 	mu     sync.Mutex
 	events []results.Event
-	faults []seenFault
+	faults []seenFault // in the order in which they ended
 	doing  sync.WaitGroup
 }
 
@@ -195,21 +195,22 @@ const (
 // awaitHistory records when the first message was delivered again, and returns when all
 // were. A group without members receives them when it has members again.
 func (e *engine) awaitHistory(g *group, r *results.Rewind, begin time.Time) {
-	for patience := historyPatience; r.Expected > r.Replayed && !isClosed(e.clientsClosed); {
+	noteFirst := func() { // only once: a later rewind resets g.replay
 		if at := g.replay.Load(); at != 0 && r.FirstMillis < 0 {
 			r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)
 		}
+	}
+	noteFirst()
+	for patience := historyPatience; r.Expected > r.Replayed && !isClosed(e.clientsClosed); {
 		if g.size() > 0 {
 			patience -= historyStep
 		}
 		if patience <= 0 {
-			return
+			break
 		}
 		e.clock.SleepUntil(e.clock.Now().Add(historyStep), e.clientsClosed)
 		_, r.Replayed = e.ledger.ReplayProgress(g.index)
-	}
-	if at := g.replay.Load(); at != 0 && r.FirstMillis < 0 {
-		r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)
+		noteFirst()
 	}
 }
 
@@ -227,6 +228,7 @@ func (d *diary) happened() ([]results.Event, []results.Fault) {
 	for i := range d.faults {
 		faults[i] = d.faults[i].Fault
 	}
+	slices.SortStableFunc(faults, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })
 	return append([]results.Event{}, d.events...), faults
 }
 

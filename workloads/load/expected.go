@@ -19,6 +19,7 @@ func Figures(plan *workloads.Plan) []results.Metric {
 			Generator:   results.Generator{Lateness: all},
 		},
 	}
+	rec.Run.Ledger.Groups = []results.GroupLedger{{Received: 1, Unordered: !asksForOrder(plan)}}
 	producers, consumers := []string{""}, []string{""}
 	for i := range plan.Producers {
 		if len(plan.Producers) > 1 { // one is all there is

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -155,14 +154,12 @@ func (e *engine) awaitRecovery(watch *failover.Watch) {
 type seenFault struct {
 	results.Fault
 	acked []ledger.SequenceSet // messages that were acknowledged by then, by producer
-	nth   int                  // its place in the order in which faults ended
 }
 
 func (d *diary) addFault(f results.Fault, acked []ledger.SequenceSet) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faults = append(d.faults, seenFault{f, acked, len(d.faults)})
-	slices.SortStableFunc(d.faults, func(a, b seenFault) int { return int(a.AtMillis - b.AtMillis) })
+	d.faults = append(d.faults, seenFault{f, acked})
 }
 
 // awaitHeir waits before a fault of a master until another replica can replace it and has

@@ -54,7 +54,8 @@ func (e *engine) readBack(ctx context.Context) {
 	}
 	// In the order in which the faults ended: a short fault within a long one is blamed for
 	// what was missing at its end.
-	for _, f := range e.diary.inOrderOfEnd() {
+	for i := range e.diary.faults {
+		f := &e.diary.faults[i]
 		if f.Unread = err != nil; f.Unread {
 			f.Notes = append(f.Notes, fmt.Sprintf("whether messages are missing is not known: %v", err))
 			continue
@@ -96,14 +97,6 @@ func (e *engine) readExtentsForSkips(ctx context.Context) {
 			e.log.Warn("reading the offset range of queues", "group", e.plan.Consumers[g].Name, "error", err)
 		}
 	}
-}
-
-func (d *diary) inOrderOfEnd() []*seenFault {
-	all := make([]*seenFault, len(d.faults))
-	for i := range d.faults {
-		all[d.faults[i].nth] = &d.faults[i]
-	}
-	return all
 }
 
 // stored returns which messages of each producer are in the topics.

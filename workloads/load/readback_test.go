@@ -38,8 +38,9 @@ func TestFaultsWithinFaults(t *testing.T) {
 	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
 	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
 	var ended, struck []string
-	for i, f := range d.inOrderOfEnd() {
-		ended, struck = append(ended, f.Action), append(struck, d.faults[i].Action)
+	_, listed := d.happened()
+	for i, f := range d.faults {
+		ended, struck = append(ended, f.Action), append(struck, listed[i].Action)
 	}
 	if ended[0] != "kill" || ended[1] != "partition" || struck[0] != "partition" || struck[1] != "kill" {
 		t.Errorf("over %v, struck %v", ended, struck)

@@ -58,18 +58,9 @@ func (r *replicaPoller) run(ctx context.Context) {
 	if r.e.admin.replication == nil {
 		return
 	}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-			pause := replicaSeek
-			if r.poll(ctx) {
-				pause = replicaEvery/2 + rand.N(replicaEvery)
-			}
-			timer.Reset(pause)
-		case <-ctx.Done():
-			return
+	for pause := time.Duration(0); sleep(pause, ctx.Done()); {
+		if pause = replicaSeek; r.poll(ctx) {
+			pause = replicaEvery/2 + rand.N(replicaEvery)
 		}
 	}
 }

@@ -76,20 +76,10 @@ func (o *sequencer) run(over <-chan struct{}) {
 		case m := <-o.ready:
 			o.e.instanceOf(m.Producer).transmit(m)
 		case <-over:
-			o.failHeld()
-			return
-		}
-	}
-}
-
-// failHeld passes the messages that still wait to their producers. These are closed by now
-// and report them as not sent, so that every message has a result.
-func (o *sequencer) failHeld() {
-	for {
-		select {
-		case m := <-o.ready:
-			o.e.instanceOf(m.Producer).transmit(m)
-		default:
+			for len(o.ready) > 0 { // the producers are closed, and report these as not sent
+				m := <-o.ready
+				o.e.instanceOf(m.Producer).transmit(m)
+			}
 			return
 		}
 	}

@@ -128,9 +128,7 @@ func (e *engine) reach(ctx context.Context) error {
 		if !errors.Is(err, driver.ErrNoBroker) {
 			return err
 		}
-		select {
-		case <-time.After(registerPoll):
-		case <-ctx.Done():
+		if !sleep(registerPoll, ctx.Done()) {
 			return err
 		}
 	}
@@ -211,9 +209,7 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 		case e.clock.Now().After(deadline):
 			return fmt.Errorf("it does not have them after %s; check that it replicates from its master", copyTimeout)
 		}
-		select {
-		case <-time.After(registerPoll):
-		case <-ctx.Done():
+		if !sleep(registerPoll, ctx.Done()) {
 			return context.Cause(ctx)
 		}
 	}
