@@ -18,7 +18,7 @@ func (e *engine) ledgerProducers() []ledger.Producer {
 		for g := range e.plan.Producers {
 			p := &e.plan.Producers[g]
 			one := ledger.Producer{Topic: p.Topic, Remote: shard != e.cfg.Shard.Index, Unordered: ordered && !p.Ordered}
-			one.MessagesPerKey, one.Steps = life(p)
+			one.MessagesPerKey, one.Steps = messagesPerKey(p)
 			for range max(1, p.Count) {
 				all = append(all, one)
 			}
@@ -27,9 +27,9 @@ func (e *engine) ledgerProducers() []ledger.Producer {
 	return all
 }
 
-// life returns how many messages each key of a group has, 0 if that is not known, and
+// messagesPerKey returns how many messages each key of a group has, 0 if that is not known, and
 // their tags.
-func life(p *workloads.Producer) (messages int, steps []string) {
+func messagesPerKey(p *workloads.Producer) (messages int, steps []string) {
 	switch p.Keys.Kind {
 	case workloads.KeySequential:
 		return 1, nil
@@ -42,7 +42,7 @@ func life(p *workloads.Producer) (messages int, steps []string) {
 	return 0, nil
 }
 
-func consumerGroups(cfg *Config) []ledger.Group {
+func ledgerGroups(cfg *Config) []ledger.Group {
 	var out []ledger.Group
 	for i := range cfg.Plan.Consumers {
 		c := &cfg.Plan.Consumers[i]
@@ -64,9 +64,9 @@ func totalQueues(plan *workloads.Plan) (n int) {
 	return n
 }
 
-// asksForOrder reports whether the ledger has to check the order of messages: some
+// checksOrder reports whether the ledger has to check the order of messages: some
 // producers send in order, or a threshold is about it.
-func asksForOrder(plan *workloads.Plan) bool {
+func checksOrder(plan *workloads.Plan) bool {
 	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }) ||
 		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
 }

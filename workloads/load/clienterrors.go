@@ -137,7 +137,7 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 // or if they got none, whatever the error. Other errors may be mere signs of overload.
 func (e *engine) judgeClientErrors(run *results.Run) (incomplete string, notes []string) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
-	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drain)
+	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)
 	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.last.Before(e.start) }) {
 		explains := behind && end.Sub(k.last) <= errorGap
 		byFault := faults && k.since.Sub(e.start) > persistentAfter

@@ -26,9 +26,9 @@ func nanosleep(d time.Duration) {
 // which have the kernel (6.12 and later) give it the processor at once when it
 // wakes up, instead of letting the running thread finish its turn of milliseconds.
 const (
-	pacerUrgency = 10
-	mostUrgent   = -20
-	pacerTurn    = 100 * time.Microsecond // the shortest there is
+	pacerNiceBoost = 10
+	minNice        = -20
+	pacerTimeSlice = 100 * time.Microsecond // the shortest there is
 )
 
 // pin locks the goroutine to its thread, removes the 50 µs by which the kernel may
@@ -44,7 +44,7 @@ func (preciseClock) pin() func() {
 	raised := err == nil && before.Policy == unix.SCHED_NORMAL
 	if raised {
 		urgent := *before
-		urgent.Nice, urgent.Runtime = max(mostUrgent, before.Nice-pacerUrgency), uint64(pacerTurn)
+		urgent.Nice, urgent.Runtime = max(minNice, before.Nice-pacerNiceBoost), uint64(pacerTimeSlice)
 		if unix.SchedSetAttr(0, &urgent, 0) != nil { // not allowed, or an older kernel
 			urgent.Nice = before.Nice
 			raised = unix.SchedSetAttr(0, &urgent, 0) == nil

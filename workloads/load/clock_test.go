@@ -6,8 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/payload"
 )
 
 // nullDriver acknowledges everything at once.
@@ -50,7 +53,7 @@ func BenchmarkPacing(b *testing.B) {
 // those that a container or the user denied them.
 func TestProcessorsThatAreAllowed(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	var own tuned
+	var own runtimeTuning
 	own.add(1, 2)
 	during := runtime.GOMAXPROCS(0)
 	own.add(-1, -2)
@@ -67,5 +70,77 @@ func TestSleepEndsWhenTheRunDoes(t *testing.T) {
 	preciseClock{}.SleepUntil(begin.Add(time.Minute), done)
 	if took := time.Since(begin); took > 10*time.Second {
 		t.Errorf("took %s", took)
+	}
+}
+
+// TestTargetsClock: a timed message is due by the clock of the broker that delivers it.
+func TestTargetsClock(t *testing.T) {
+	t.Parallel()
+	for ahead, want := range map[time.Duration]time.Duration{0: 0, ms / 2: 0, 100 * ms: 100 * ms, -3 * time.Second: -3 * time.Second} {
+		tg, plan := newTarget(), simplePlan(10, time.Second)
+		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
+		tg.ahead = ahead
+		tg.plant = func(m *driver.Message) deed {
+			id, err := payload.ReadIdentity(m.Body)
+			if got := time.Duration(m.DeliverAt.UnixMilli()-id.Due) * ms; err != nil || got != want {
+				t.Errorf("%s ahead: %v, is sent with %s more", ahead, err, got)
+			}
+			return duty
+		}
+		run(t, configOf(tg, plan), tg, func(*results.Run) {})
+	}
+}
+
+// TestClocksOfSeveralMasters: messages do not count as early because the masters'
+// clocks differ.
+func TestClocksOfSeveralMasters(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		ahead      []time.Duration // of each master, ±1 ms
+		skew, blur time.Duration
+	}{
+		{[]time.Duration{0, ms}, 0, 0},
+		{[]time.Duration{100 * ms, 102 * ms}, 100 * ms, 4 * ms},
+		{[]time.Duration{0, 100 * ms}, 0, 102 * ms},
+		{[]time.Duration{100 * ms, -200 * ms}, 0, 202 * ms},
+	} {
+		var clocks []driver.Clock
+		for _, ahead := range c.ahead {
+			clocks = append(clocks, driver.Clock{Ahead: ahead, Uncertain: ms})
+		}
+		if skew, blur := timerSkew(clocks); skew != c.skew || blur != c.blur {
+			t.Errorf("%v ahead: %v more, give or take %v", c.ahead, skew, blur)
+		}
+	}
+}
+
+// TestClocksOfGenerators: whether a message is late or early does not depend on how far the
+// clock of the generator that sent it is from that of the one that receives it.
+func TestClocksOfGenerators(t *testing.T) {
+	t.Parallel()
+	start := time.Unix(1000, 0)
+	generator := func(index int, ahead time.Duration) *engine {
+		tg := newTarget()
+		tg.ahead = ahead
+		cfg := configOf(tg, simplePlan(1, time.Second))
+		cfg.Shard = Shard{Index: index, Of: 2}
+		e, err := newEngine(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.start, e.targetClock = start, e.compareClocks(context.Background())
+		return e
+	}
+	for _, ahead := range []time.Duration{100 * ms, -100 * ms} {
+		from, to := generator(0, ahead), generator(1, 0)
+		m := driver.Message{Intended: start, DelayLevel: 1, Body: make([]byte, payload.IdentitySize)}
+		payload.StampMessage(&m, from.runID, from.delayLevels, from.targetClock.shared)
+		id, err := payload.ReadIdentity(m.Body)
+		newMember(to.groups[0], 0).recordLatency(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
+		var got recorder.Tally
+		to.rec.Collect(func(_, _ int, part *recorder.Tally) { got.Add(part) })
+		if late := got.Hist[recorder.DeliveryError]; err != nil || late.Count() != 1 || recorder.OpPoint(late).Max != 0 {
+			t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.Count(), recorder.OpPoint(late).Max, got.Negative[recorder.DeliveryError])
+		}
 	}
 }

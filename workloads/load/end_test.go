@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -221,70 +220,6 @@ func TestSinkFailureEndsTheRun(t *testing.T) {
 	})
 }
 
-func TestIsolation(t *testing.T) {
-	t.Parallel()
-	const topic, group = "rmqbench-orders-20260101T000000Z-simple-fake", "rmqbench-billing-20260101T000000Z-simple-fake"
-	for _, c := range []struct {
-		name    string
-		isolate bool
-		exists  bool
-		want    []string
-	}{
-		{"ours alone", false, false, []string{"create topic orders", "create group billing"}},
-		{"shared", true, false, []string{"create topic " + topic, "create group " + group, "delete topic " + topic, "delete group " + group}},
-		{"shared, and there before", true, true, []string{"create topic " + topic, "create group " + group}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			tg := newTarget()
-			tg.topics[topic], tg.topics[group] = c.exists, c.exists
-			cfg := configOf(tg, simplePlan(10, time.Second))
-			cfg.Isolate = c.isolate
-			run(t, cfg, tg, func(r *results.Run) {
-				if d := cmp.Diff(c.want, tg.calls); d != "" {
-					t.Errorf("calls (-want +got):\n%s", d)
-				}
-				if r.Ledger.Received != 10 {
-					t.Errorf("received %d of 10", r.Ledger.Received)
-				}
-			})
-		})
-	}
-}
-
-// TestPopRetryTopicsAreDeleted: brokers make them, and name servers would name them for ever.
-func TestPopRetryTopicsAreDeleted(t *testing.T) {
-	t.Parallel()
-	tg := newTarget()
-	cfg := configOf(tg, simplePlan(10, time.Second))
-	cfg.Isolate, cfg.Plan.Consumers[0].Mode = true, workloads.Pop
-	run(t, cfg, tg, func(*results.Run) {
-		for _, between := range []string{"_", "+"} {
-			want := "delete topic %RETRY%rmqbench-billing-" + cfg.RunID + between + "rmqbench-orders-" + cfg.RunID
-			if !slices.Contains(tg.calls, want) {
-				t.Errorf("no %q in %q", want, tg.calls)
-			}
-		}
-	})
-}
-
-func TestSetupFailureLeavesNothing(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		tg := newTarget()
-		tg.unready = true
-		cfg := configOf(tg, simplePlan(10, time.Second))
-		cfg.Isolate = true
-		_, err := Run(context.Background(), cfg)
-		if err == nil || !strings.Contains(err.Error(), "was assigned no queues within 30s") {
-			t.Errorf("error %v", err)
-		}
-		if tg.open != 0 || len(tg.calls) != 4 {
-			t.Errorf("open %d, calls %v", tg.open, tg.calls)
-		}
-	})
-}
-
 // TestEndBeforeAMemberIsBack: if a member has no queues yet when everything is
 // consumed, the run is still valid.
 func TestEndBeforeAMemberIsBack(t *testing.T) {
@@ -343,66 +278,15 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 	})
 }
 
-func TestReachingTheTarget(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		name    string
-		pings   int
-		err     error
-		within  time.Duration
-		failure string
-	}{
-		{"registers late", 20, nil, 5 * time.Second, ""},
-		{"never registers", 1 << 20, nil, registerTimeout + time.Second, "reaching the target: ping: the name server knows no master"},
-		{"is not there", 0, errors.New("connection refused"), time.Millisecond, "reaching the target: connection refused"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				tg := newTarget()
-				tg.unregistered, tg.unreachable = c.pings, c.err
-				begin := time.Now()
-				_, err := Run(context.Background(), configOf(tg, simplePlan(10, time.Second)))
-				if (err == nil) != (c.failure == "") || err != nil && err.Error() != c.failure {
-					t.Errorf("error %v, want %q", err, c.failure)
-				}
-				if took := time.Since(begin); took > c.within {
-					t.Errorf("took %s", took)
-				}
-			})
-		})
-	}
-}
-
-func TestDeathDuringSetup(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		tg := newTarget()
-		tg.unready = true
-		cfg := configOf(tg, simplePlan(10, time.Second))
-		exits := make(chan profiles.Exit, 1)
-		exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "broker-a.log"}, Err: errors.New("exit status 1")}
-		cfg.Exits = exits
-		begin := time.Now()
-		_, err := Run(context.Background(), cfg)
-		if err == nil || !strings.Contains(err.Error(), "broker-a died before the load began (exit status 1)") {
-			t.Errorf("error %v", err)
-		}
-		if took := time.Since(begin); took > time.Second || tg.open != 0 {
-			t.Errorf("took %s, %d clients left", took, tg.open)
-		}
-	})
-}
-
 // TestStandstillTakesNoPatience: if the machine was frozen for a minute, the drain does
 // not count that minute.
 func TestStandstillTakesNoPatience(t *testing.T) {
 	t.Parallel()
 	var d drain
-	for _, at := range []time.Duration{10 * time.Second, 10*time.Second + followEvery, 70 * time.Second, 70*time.Second + followEvery} {
-		d.look(at)
+	for _, at := range []time.Duration{10 * time.Second, 10*time.Second + progressInterval, 70 * time.Second, 70*time.Second + progressInterval} {
+		d.addWaitTime(at)
 	}
-	if want := 2*followEvery + longestLook; d.waited != want {
+	if want := 2*progressInterval + maxDrainStep; d.waited != want {
 		t.Errorf("the drain waited %s, want %s", d.waited, want)
 	}
 }

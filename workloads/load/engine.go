@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"log/slog"
-	"os"
 	"runtime"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,14 +23,13 @@ import (
 )
 
 const (
-	startLead     = 50 * time.Millisecond // pacers are in place before the first arrival
-	settleMembers = 300 * time.Millisecond
-	readyTimeout  = 30 * time.Second
-	lockTimeout   = 2 * time.Minute        // for orderly consumers: one that lost a queue may keep its lock for a minute
-	maxSleepers   = 32                     // pacers that have a P of their own
-	closeTimeout  = 3 * time.Second        // for consumers, and for producers beyond their own timeout
-	implicitDrain = 10 * time.Second       // for plans with consumers and without a drain phase
-	leaveAfter    = 100 * time.Millisecond // then a closing consumer's work is cut short
+	startLead        = 50 * time.Millisecond // pacers are in place before the first arrival
+	rebalanceLead    = 300 * time.Millisecond
+	readyTimeout     = 30 * time.Second
+	slowReadyTimeout = 2 * time.Minute        // for orderly consumers: one that lost a queue may keep its lock for a minute
+	closeTimeout     = 3 * time.Second        // for consumers, and for producers beyond their own timeout
+	implicitDrain    = 10 * time.Second       // for plans with consumers and without a drain phase
+	processingGrace  = 100 * time.Millisecond // then a closing consumer's work is cut short
 )
 
 // engine is one run.
@@ -41,63 +38,63 @@ type engine struct {
 	plan  *workloads.Plan
 	log   *slog.Logger
 	clock Clock
-	names names
+	names nameMapper
 	runID uint64
 
 	admin    admin
 	protocol driver.Protocol
 
-	phases  []span
+	phases  []phaseSpan
 	planned recorder.Grid[atomic.Int64] // messages of producer groups that came due
 
-	expected recorder.Grid[atomic.Int64] // deliveries to consumer groups, promised since the collector last looked
-	delayed  recorder.Grid[atomic.Int64] // of those, the ones of delayed messages
-	kept     *kept
-	rec      *recorder.Recorder
-	ledger   *ledger.Ledger
-	totals   recorder.Grid[recorder.Tally] // of streams, see recorder; only the collector touches them until it has ended
-	limits   workloads.Limits
-	usage    *sysmon.Monitor
+	expected  recorder.Grid[atomic.Int64] // deliveries to consumer groups, promised since the collector last looked
+	delayed   recorder.Grid[atomic.Int64] // of those, the ones of delayed messages
+	notYetDue *notYetDue
+	rec       *recorder.Recorder
+	ledger    *ledger.Ledger
+	totals    recorder.Grid[recorder.Tally] // of streams, see recorder; only the collector touches them until it has ended
+	limits    workloads.Limits
+	usage     *sysmon.Monitor
 
-	instances []*instance
-	byGroup   [][]*instance
-	orders    []*sequencer
-	groups    []*group
-	created   created
+	instances        []*producerInstance
+	instancesByGroup [][]*producerInstance
+	sequencers       []*sequencer
+	groups           []*consumerGroup
+	created          createdResources
 
-	levels       []time.Duration // of delayed messages, from 1 on
-	rejections   *recorder.Rejections
-	diary        diary
-	allDone      atomic.Bool // every event has happened and is over
-	faultMonitor *failover.Monitor
-	follower     *follower
-	ticks        int           // of awaitEnd
-	cut          atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
-	excused      time.Duration // when consumers were last excused for that, into the run
-	dead         deadLetters
+	delayLevels          []time.Duration // of delayed messages, from 1 on
+	rejections           *recorder.Rejections
+	events               eventLog
+	eventsDone           atomic.Bool // every event has happened and is over
+	faultMonitor         *failover.Monitor
+	catchUp              *catchUpTracker
+	ticks                int           // of awaitEnd
+	lastDisconnect       atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
+	redeliveryExpectedAt time.Duration // when consumers were last excused for that, into the run
+	deadLetters          deadLetterPoll
 
 	clientErrors *clientErrors
 	targetClock  targetClock
 	collector    *collector
 	start        time.Time
 
-	users   sync.WaitGroup // of closed loops
-	calling sync.RWMutex   // held by users while they call a producer
+	users    sync.WaitGroup // of closed loops
+	sendGate sync.RWMutex   // held by users while they call a producer
 
 	// These are closed one after the other: when the load has to stop, when no more
 	// answers come, and when nothing more is received.
 	stopLoad, producersClosed, clientsClosed chan struct{}
 	stopOnce                                 sync.Once
-	end                                      ending
+	end                                      endState
 }
 
-// ending is how a run came to its end.
-type ending struct {
-	why    string         // why the run is incomplete; set before stopLoad is closed
-	cut    time.Duration  // when it was cut short, with why
-	death  *results.Fault // of the node that ended it
-	drain  time.Duration  // when the final drain was over
-	rested bool           // consumers had received nothing for the last sharedSpell of the drain
+// endState is how a run came to its end.
+type endState struct {
+	abortReason   string         // why the run is incomplete; set before stopLoad is closed
+	abortedAt     time.Duration  // when it was cut short, with why
+	nodeDeath     *results.Fault // of the node that ended it
+	drainEnd      time.Duration  // when the final drain was over
+	consumersIdle bool           // consumers had received nothing for the last shardedDrainLinger of the drain
 
 	interference sysmon.Interference
 	consumedAll  []bool // by consumer group: it had no lag left
@@ -112,8 +109,8 @@ func sumCounters(all []atomic.Int64) (n int64) {
 	return n
 }
 
-// span is a phase with its place in the run.
-type span struct {
+// phaseSpan is a phase with its place in the run.
+type phaseSpan struct {
 	workloads.Phase
 	From, To time.Duration
 }
@@ -135,7 +132,7 @@ func newEngine(cfg Config) (*engine, error) {
 	h.Write([]byte(cfg.RunID))
 	e := &engine{
 		cfg: cfg, plan: cfg.Plan, log: cfg.Log, clock: cfg.Clock, runID: h.Sum64(),
-		names: names{isolate: cfg.Isolate, run: cfg.RunID}, limits: cfg.Plan.Limits,
+		names: nameMapper{isolate: cfg.Isolate, run: cfg.RunID}, limits: cfg.Plan.Limits,
 		stopLoad: make(chan struct{}), producersClosed: make(chan struct{}), clientsClosed: make(chan struct{}),
 	}
 	if e.limits.Interval <= 0 {
@@ -144,33 +141,33 @@ func newEngine(cfg Config) (*engine, error) {
 	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)
 	e.rejections = recorder.NewRejections(e.protocol)
 	e.clientErrors = newClientErrors(e.log, e.protocol)
-	e.phases = spans(cfg.Plan)
-	e.follower = newFollower(len(e.phases))
+	e.phases = phaseSpans(cfg.Plan)
+	e.catchUp = newCatchUpTracker(len(e.phases))
 	phases, producers, consumers := len(e.phases), len(cfg.Plan.Producers), len(cfg.Plan.Consumers)
 	e.planned = recorder.NewGrid[atomic.Int64](phases, producers)
 	e.expected, e.delayed = recorder.NewGrid[atomic.Int64](phases, consumers), recorder.NewGrid[atomic.Int64](phases, consumers)
 	e.totals = recorder.NewGrid[recorder.Tally](phases, producers+consumers)
 	e.rec = recorder.New(4*runtime.NumCPU(), phases, producers, producers+consumers)
 	e.ledger = ledger.New(ledger.Config{
-		Run: e.runID, Producers: e.ledgerProducers(), Groups: consumerGroups(&cfg), Ordered: asksForOrder(cfg.Plan),
-		Queues: totalQueues(cfg.Plan), OnExpected: e.promised,
+		Run: e.runID, Producers: e.ledgerProducers(), Groups: ledgerGroups(&cfg), Ordered: checksOrder(cfg.Plan),
+		Queues: totalQueues(cfg.Plan), OnExpected: e.countExpected,
 	})
-	e.levels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
+	e.delayLevels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
 	e.faultMonitor = e.newFaultMonitor()
-	e.kept = newKept(e.clock.Now())
+	e.notYetDue = newNotYetDue(e.clock.Now())
 	for g := range cfg.Plan.Consumers {
 		e.groups = append(e.groups, newGroup(e, g))
 	}
 	return e, nil
 }
 
-// spans puts the phases one after the other. A plan with consumers gets a drain phase at
+// phaseSpans puts the phases one after the other. A plan with consumers gets a drain phase at
 // its end if it has none, so that messages in flight do not count as lost.
-func spans(plan *workloads.Plan) []span {
-	var out []span
+func phaseSpans(plan *workloads.Plan) []phaseSpan {
+	var out []phaseSpan
 	var at time.Duration
 	add := func(p workloads.Phase) {
-		out = append(out, span{Phase: p, From: at, To: at + p.Duration})
+		out = append(out, phaseSpan{Phase: p, From: at, To: at + p.Duration})
 		at += p.Duration
 	}
 	for _, p := range plan.Phases {
@@ -204,18 +201,18 @@ func (e *engine) measuredFrom() time.Duration {
 func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	defer e.tuneRuntime()()
 	defer func() {
-		stays := e.removeCreated()
-		if stays != "" && r != nil {
-			r.Verdict.Reasons = append(r.Verdict.Reasons, stays)
-		} else if stays != "" {
-			err = fmt.Errorf("%w; %s", err, stays)
+		leftovers := e.removeCreated()
+		if leftovers != "" && r != nil {
+			r.Verdict.Reasons = append(r.Verdict.Reasons, leftovers)
+		} else if leftovers != "" {
+			err = fmt.Errorf("%w; %s", err, leftovers)
 		}
 	}()
 	if reporter, ok := e.cfg.Driver.(driver.ErrorReporter); ok {
 		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not keep all of it
 		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, clock.Now()) })
 	}
-	if err := e.prepare(ctx); err != nil {
+	if err := e.setupUnlessNodeDies(ctx); err != nil {
 		e.closeClients()
 		return nil, err
 	}
@@ -231,16 +228,16 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	for _, p := range pacers {
 		sending.Go(p.run)
 	}
-	for _, o := range e.orders {
+	for _, o := range e.sequencers {
 		acting.Go(func() { o.run(e.producersClosed) })
 	}
-	acting.Go(func() { e.act(ctx) })
+	acting.Go(func() { e.runActions(ctx) })
 	e.awaitEnd(ctx, &sending)
 	e.closeClients()
 	close(e.clientsClosed)
 	acting.Wait()
 	e.users.Wait()
-	e.lookBehind()
+	e.fetchFinalLag()
 	e.readBack(ctx)
 	e.collector.end()
 	collecting.Wait()
@@ -250,7 +247,7 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 // setStart decides when the load begins. Several generators have agreed on a start.
 func (e *engine) setStart() error {
 	now := e.clock.Now()
-	e.start = now.Add(e.lead())
+	e.start = now.Add(e.startDelay())
 	if e.cfg.Start.IsZero() {
 		return nil
 	}
@@ -262,8 +259,8 @@ func (e *engine) setStart() error {
 	return nil
 }
 
-// act does everything in the plan except sending, and returns when all of it is over.
-func (e *engine) act(ctx context.Context) {
+// runActions does everything in the plan except sending, and returns when all of it is over.
+func (e *engine) runActions(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -275,63 +272,20 @@ func (e *engine) act(ctx context.Context) {
 	}()
 	var acting sync.WaitGroup
 	for _, g := range e.groups {
-		if g.c.Churn.Period > 0 {
+		if g.spec.Churn.Period > 0 {
 			acting.Go(func() { g.churn(ctx) })
 		}
 	}
 	e.runEvents(ctx)
-	e.diary.doing.Wait()
-	e.allDone.Store(true)
+	e.events.running.Wait()
+	e.eventsDone.Store(true)
 	acting.Wait()
 }
 
-// tuneRuntime keeps garbage collection and scheduling of the generator out of the
-// measured latency. It returns a function that undoes this. Each pacer keeps a P (a
-// processor of the Go scheduler) while it sleeps, so that it runs as soon as it wakes up
-// and does not wait in a queue with the receivers. So GOMAXPROCS is raised by the number
-// of pacers, and by one more.
-func (e *engine) tuneRuntime() (undo func()) {
-	if _, real := e.clock.(preciseClock); !real {
-		return func() {}
-	}
-	sleepers := min(len(e.plan.Producers), maxSleepers)
-	tuning.add(1, sleepers)
-	return func() { tuning.add(-1, -sleepers) }
-}
-
-// tuning is shared by all runs in this process: the run that ends first must not take
-// away the Ps that the pacers of others need.
-var tuning tuned
-
-type tuned struct {
-	mu             sync.Mutex
-	runs, sleepers int
-	gc, procs      int // what they were before the first
-}
-
-func (t *tuned) add(runs, sleepers int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.runs == 0 {
-		t.gc, t.procs = debug.SetGCPercent(400), runtime.GOMAXPROCS(0)
-		if os.Getenv("GOGC") != "" { // the user has chosen
-			debug.SetGCPercent(t.gc)
-		}
-	}
-	t.runs += runs
-	t.sleepers += sleepers
-	if t.runs == 0 {
-		debug.SetGCPercent(t.gc)
-		runtime.GOMAXPROCS(t.procs)
-		return
-	}
-	runtime.GOMAXPROCS(t.procs + t.sleepers + 1) // a container may have fewer than the machine
-}
-
-func (e *engine) lead() time.Duration {
+func (e *engine) startDelay() time.Duration {
 	for _, c := range e.plan.Consumers {
 		if c.Members > 1 {
-			return startLead + settleMembers
+			return startLead + rebalanceLead
 		}
 	}
 	return startLead
@@ -355,7 +309,7 @@ func (e *engine) awaitEnd(ctx context.Context, pacers *sync.WaitGroup) {
 	sent := make(chan struct{})
 	go func() { pacers.Wait(); close(sent) }()
 	exits := e.cfg.Exits
-	tick := time.NewTicker(followEvery)
+	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	var d drain
 	for {
@@ -367,20 +321,20 @@ func (e *engine) awaitEnd(ctx context.Context, pacers *sync.WaitGroup) {
 				exits = nil
 				continue
 			}
-			e.died(exit)
+			e.abortOnNodeExit(exit)
 		case <-e.stopLoad:
 		case <-tick.C:
-			e.follow()
+			e.trackProgress()
 			if !isClosed(sent) || e.elapsed() < e.loadEnd() {
 				continue
 			}
-			over, ok := e.drained(&d)
+			over, ok := e.checkDrain(&d)
 			if !ok {
 				continue
 			}
-			e.end.drain, e.end.rested = over, over-d.came >= sharedSpell
+			e.end.drainEnd, e.end.consumersIdle = over, over-d.lastDelivery >= shardedDrainLinger
 		}
-		e.halt()
+		e.stop()
 		<-sent
 		return
 	}
@@ -395,26 +349,26 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// halt stops the load.
-func (e *engine) halt() { e.stopOnce.Do(func() { close(e.stopLoad) }) }
+// stop stops the load.
+func (e *engine) stop() { e.stopOnce.Do(func() { close(e.stopLoad) }) }
 
 // abort halts the run and says why it is incomplete.
 func (e *engine) abort(why string) {
 	e.stopOnce.Do(func() {
-		e.end.why = why
-		e.end.cut = max(0, e.elapsed())
+		e.end.abortReason = why
+		e.end.abortedAt = max(0, e.elapsed())
 		close(e.stopLoad)
 	})
 }
 
-func (e *engine) died(exit profiles.Exit) {
+func (e *engine) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(e.start)
-	e.end.death = &results.Fault{Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{}}
+	e.end.nodeDeath = &results.Fault{Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{}}
 	e.abort(fmt.Sprintf("%s died %s into the run (%s): its log is %s; what was measured until then is kept",
-		exit.Node.Name, roundDuration(at), howItEnded(exit), exit.Node.Log))
+		exit.Node.Name, roundDuration(at), exitCause(exit), exit.Node.Log))
 }
 
-func howItEnded(exit profiles.Exit) string {
+func exitCause(exit profiles.Exit) string {
 	if exit.Err == nil {
 		return "its process ended"
 	}
@@ -461,7 +415,7 @@ func (e *engine) completionPhase(due int, now time.Time) int {
 	return recorder.AfterRun
 }
 
-func (e *engine) longestTimeout() time.Duration {
+func (e *engine) maxSendTimeout() time.Duration {
 	var d time.Duration
 	for _, p := range e.plan.Producers {
 		d = max(d, p.Timeout)
@@ -475,8 +429,8 @@ func (e *engine) closeClients() {
 	e.clientErrors.close()
 	ctx, cancel := context.WithTimeout(context.Background(), e.closeGrace())
 	defer cancel()
-	e.calling.Lock()   // waits for users that are calling a producer; the others see that the run is over
-	e.calling.Unlock() //nolint:staticcheck // the lock is only a barrier
+	e.sendGate.Lock()   // waits for users that are calling a producer; the others see that the run is over
+	e.sendGate.Unlock() //nolint:staticcheck // the lock is only a barrier
 	var wg sync.WaitGroup
 	for _, i := range e.instances {
 		wg.Go(func() { e.logClose("producer", i.name, i.producer.Close(ctx)) })
@@ -494,10 +448,10 @@ func (e *engine) closeClients() {
 // closeGrace is how long to wait for answers that are still due: as long as their timeout,
 // but only briefly when the run was cut short.
 func (e *engine) closeGrace() time.Duration {
-	if e.end.why != "" || e.start.IsZero() {
+	if e.end.abortReason != "" || e.start.IsZero() {
 		return 500 * time.Millisecond
 	}
-	return e.longestTimeout() + closeTimeout
+	return e.maxSendTimeout() + closeTimeout
 }
 
 func (e *engine) logClose(what, name string, err error) {

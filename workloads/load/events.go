@@ -13,12 +13,12 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// diary records events and faults.
-type diary struct {
-	mu     sync.Mutex
-	events []results.Event
-	faults []seenFault // in the order in which they ended
-	doing  sync.WaitGroup
+// eventLog records events and faults.
+type eventLog struct {
+	mu      sync.Mutex
+	events  []results.Event
+	faults  []watchedFault // in the order in which they ended
+	running sync.WaitGroup
 }
 
 // runEvents makes each event happen at its time, in a goroutine of its own, so that an
@@ -31,39 +31,39 @@ func (e *engine) runEvents(ctx context.Context) {
 			if ev.Fault != nil {
 				lead = faultLead
 			}
-			if !e.wait(at - lead) {
+			if !e.waitUntil(at - lead) {
 				return
 			}
-			e.happen(ctx, at, ev)
+			e.applyEvent(ctx, at, ev)
 		}
 	}
 }
 
-func (e *engine) happen(ctx context.Context, at time.Duration, ev *workloads.Event) {
+func (e *engine) applyEvent(ctx context.Context, at time.Duration, ev *workloads.Event) {
 	switch {
 	case ev.Rewind != nil:
 		e.rewind(ctx, at, ev.Rewind)
 	case ev.Pause != nil:
-		e.pause(at, ev.Pause)
+		e.pauseGroup(at, ev.Pause)
 	case ev.Fault != nil:
-		e.fault(ctx, at, ev.Fault)
+		e.scheduleFault(ctx, at, ev.Fault)
 	}
 	for name, n := range ev.Members {
 		g := e.groupOf(name)
 		if at == 0 {
 			continue // the group has had these members from the start
 		}
-		e.record(at, results.Event{What: "members", Group: name}, func() (string, error) { return g.set(ctx, n) })
+		e.startEvent(at, results.Event{What: "members", Group: name}, func() (string, error) { return g.setMembers(ctx, n) })
 	}
 }
 
-// record runs do in the background and records its result.
-func (e *engine) record(at time.Duration, ev results.Event, do func() (string, error)) {
-	e.diary.doing.Go(func() { e.recorded(at, ev, do) })
+// startEvent runs do in the background and records its result.
+func (e *engine) startEvent(at time.Duration, ev results.Event, do func() (string, error)) {
+	e.events.running.Go(func() { e.runEvent(at, ev, do) })
 }
 
-// recorded runs do and records its result.
-func (e *engine) recorded(at time.Duration, ev results.Event, do func() (string, error)) {
+// runEvent runs do and records its result.
+func (e *engine) runEvent(at time.Duration, ev results.Event, do func() (string, error)) {
 	ev.AtMillis = at.Milliseconds()
 	begin := e.clock.Now()
 	text, err := do()
@@ -72,25 +72,25 @@ func (e *engine) recorded(at time.Duration, ev results.Event, do func() (string,
 	if err != nil {
 		ev.Failed, ev.Result = true, err.Error()
 	}
-	e.diary.add(ev)
+	e.events.add(ev)
 }
 
-func (d *diary) add(ev results.Event) {
+func (d *eventLog) add(ev results.Event) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.events = append(d.events, ev)
 	slices.SortStableFunc(d.events, func(a, b results.Event) int { return int(a.AtMillis - b.AtMillis) })
 }
 
-func (e *engine) groupOf(name string) *group {
-	i := slices.IndexFunc(e.groups, func(g *group) bool { return g.c.Name == name })
+func (e *engine) groupOf(name string) *consumerGroup {
+	i := slices.IndexFunc(e.groups, func(g *consumerGroup) bool { return g.spec.Name == name })
 	return e.groups[i] // the plan was checked
 }
 
-func (e *engine) pause(at time.Duration, p *workloads.Pause) {
+func (e *engine) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := e.groupOf(p.Group)
-	g.paused.Store(max(g.paused.Load(), e.start.Add(at+p.For).UnixNano())) // a longer one may not be over
-	e.diary.add(results.Event{
+	g.pausedUntil.Store(max(g.pausedUntil.Load(), e.start.Add(at+p.For).UnixNano())) // a longer one may not be over
+	e.events.add(results.Event{
 		AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds(),
 		Result: fmt.Sprintf("takes no message for %s", p.For),
 	})
@@ -107,13 +107,13 @@ func (e *engine) expectRedelivery() {
 func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewind) {
 	g := e.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
-	e.record(at, ev, func() (string, error) {
-		group, topic := e.names.of(g.c.Name), e.names.of(g.c.Topic)
+	e.startEvent(at, ev, func() (string, error) {
+		group, topic := e.names.of(g.spec.Name), e.names.of(g.spec.Topic)
 		before, err := e.admin.positions.Positions(ctx, group, topic)
 		if err != nil {
 			return "", fmt.Errorf("looking where the group stands: %w", err)
 		}
-		to, place := e.placeOf(r, at)
+		to, place := e.rewindTarget(r, at)
 		begin := e.clock.Now()
 		set, err := g.rewind(ctx, to, before)
 		if err != nil {
@@ -121,14 +121,14 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 		}
 		ev.Rewind.Queues = len(set)
 		for q, offset := range set {
-			if exact, err := e.exact(ctx, topic, q, to, offset, before[q]); err != nil {
+			if exact, err := e.isExactRewind(ctx, topic, q, to, offset, before[q]); err != nil {
 				e.log.Warn("looking whether a rewind is exact", "queue", q.ID, "error", err)
 			} else if exact {
 				ev.Rewind.Exact++
 			}
 		}
 		ev.Rewind.Expected, _ = e.ledger.ReplayProgress(g.index)
-		e.awaitHistory(g, ev.Rewind, begin)
+		e.awaitReplay(g, ev.Rewind, begin)
 		return setTo(place, len(set)), nil
 	})
 }
@@ -142,18 +142,18 @@ func setTo(place string, queues int) string {
 
 // rewind asks the brokers to set the group to another place. No member may come or go
 // meanwhile: one that leaves would commit its old offset.
-func (g *group) rewind(ctx context.Context, to driver.Place, before map[driver.Queue]driver.Position) (map[driver.Queue]int64, error) {
-	g.change.Lock()
-	defer g.change.Unlock()
-	g.replay.Store(0)
+func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[driver.Queue]driver.Position) (map[driver.Queue]int64, error) {
+	g.changeMu.Lock()
+	defer g.changeMu.Unlock()
+	g.firstReplayAt.Store(0)
 	g.e.ledger.BeginRewind(g.index, g.e.clock.Now())
-	set, err := g.e.admin.rewinder.Rewind(ctx, g.e.names.of(g.c.Name), g.e.names.of(g.c.Topic), to, g.size() > 0)
+	set, err := g.e.admin.rewinder.Rewind(ctx, g.e.names.of(g.spec.Name), g.e.names.of(g.spec.Topic), to, g.size() > 0)
 	g.e.ledger.EndRewind(g.index, set, before)
 	return set, err
 }
 
-// placeOf returns where a rewind goes, by the broker's clock, and the same in words.
-func (e *engine) placeOf(r *workloads.Rewind, at time.Duration) (driver.Place, string) {
+// rewindTarget returns where a rewind goes, by the broker's clock, and the same in words.
+func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, string) {
 	switch {
 	case r.First:
 		return driver.Place{Offset: 0}, "the first message"
@@ -162,15 +162,15 @@ func (e *engine) placeOf(r *workloads.Rewind, at time.Duration) (driver.Place, s
 	case r.Offset != nil:
 		return driver.Place{Offset: *r.Offset}, fmt.Sprintf("offset %d", *r.Offset)
 	case r.Phase != "":
-		i := slices.IndexFunc(e.phases, func(p span) bool { return p.Name == r.Phase })
+		i := slices.IndexFunc(e.phases, func(p phaseSpan) bool { return p.Name == r.Phase })
 		return driver.Place{At: e.start.Add(e.phases[i].From + e.targetClock.ahead)}, "the start of phase " + r.Phase
 	}
 	return driver.Place{At: e.start.Add(at - r.Back + e.targetClock.ahead)}, fmt.Sprintf("%s before", r.Back)
 }
 
-// exact reports whether a queue was set to exactly the right offset. For a time, that is
+// isExactRewind reports whether a queue was set to exactly the right offset. For a time, that is
 // the first message that was stored at that time or later.
-func (e *engine) exact(ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position) (bool, error) {
+func (e *engine) isExactRewind(ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position) (bool, error) {
 	switch {
 	case to.At.IsZero() && to.Offset < 0:
 		return offset >= p.Max, nil // messages may have come meanwhile
@@ -188,34 +188,34 @@ func (e *engine) exact(ctx context.Context, topic string, q driver.Queue, to dri
 }
 
 const (
-	historyPatience = 60 * time.Second // bounds the wait for history, while the group has members
-	historyStep     = 10 * time.Millisecond
+	replayTimeout      = 60 * time.Second // bounds the wait for history, while the group has members
+	replayPollInterval = 10 * time.Millisecond
 )
 
-// awaitHistory records when the first message was delivered again, and returns when all
+// awaitReplay records when the first message was delivered again, and returns when all
 // were. A group without members receives them when it has members again.
-func (e *engine) awaitHistory(g *group, r *results.Rewind, begin time.Time) {
+func (e *engine) awaitReplay(g *consumerGroup, r *results.Rewind, begin time.Time) {
 	noteFirst := func() { // only once: a later rewind resets g.replay
-		if at := g.replay.Load(); at != 0 && r.FirstMillis < 0 {
+		if at := g.firstReplayAt.Load(); at != 0 && r.FirstMillis < 0 {
 			r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)
 		}
 	}
 	noteFirst()
-	for patience := historyPatience; r.Expected > r.Replayed && !isClosed(e.clientsClosed); {
+	for timeout := replayTimeout; r.Expected > r.Replayed && !isClosed(e.clientsClosed); {
 		if g.size() > 0 {
-			patience -= historyStep
+			timeout -= replayPollInterval
 		}
-		if patience <= 0 {
+		if timeout <= 0 {
 			break
 		}
-		e.clock.SleepUntil(e.clock.Now().Add(historyStep), e.clientsClosed)
+		e.clock.SleepUntil(e.clock.Now().Add(replayPollInterval), e.clientsClosed)
 		_, r.Replayed = e.ledger.ReplayProgress(g.index)
 		noteFirst()
 	}
 }
 
-// happened returns the events and faults of the run.
-func (d *diary) happened() ([]results.Event, []results.Fault) {
+// results returns the events and faults of the run.
+func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range d.events {

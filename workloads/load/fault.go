@@ -36,30 +36,30 @@ type Effect struct {
 const (
 	probeTopic = "scout"
 	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
-	// afterFault is how long a fault is watched after it is over and every client is
+	// recoveryQuietPeriod is how long a fault is watched after it is over and every client is
 	// served.
-	afterFault = 5 * time.Second
-	// wholeWithin is how long a fault of a master waits for a replica that can take its place.
-	wholeWithin = time.Minute
-	settleStep  = 50 * time.Millisecond
+	recoveryQuietPeriod = 5 * time.Second
+	// failoverReadyTimeout is how long a fault of a master waits for a replica that can take its place.
+	failoverReadyTimeout = time.Minute
+	faultPollInterval    = 50 * time.Millisecond
 )
 
-// fault makes a fault and watches its effects. It begins faultLead before the fault is
+// scheduleFault makes a fault and watches its effects. It begins faultLead before the fault is
 // due.
-func (e *engine) fault(ctx context.Context, at time.Duration, f *faults.Fault) {
+func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
-	e.record(at, ev, func() (string, error) {
+	e.startEvent(at, ev, func() (string, error) {
 		if e.cfg.Faults == nil {
 			return "", errors.New("this target was not started by the run: nothing was done to it")
 		}
 		target, err := e.chooseTarget(ctx, f)
-		for begin := e.elapsed(); err != nil && f.ByRole() && e.elapsed()-begin < wholeWithin && e.wait(e.elapsed()+settleStep); {
+		for begin := e.elapsed(); err != nil && f.ByRole() && e.elapsed()-begin < failoverReadyTimeout && e.waitUntil(e.elapsed()+faultPollInterval); {
 			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
 			return "", err
 		}
-		waited := e.awaitHeir(ctx, &target)
+		waited := e.awaitInSyncSlave(ctx, &target)
 		if err := e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2)); err != nil {
 			return "", err
 		}
@@ -83,7 +83,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 		wg.Wait()
 		watch.Stop()
 	}
-	if !e.wait(at) {
+	if !e.waitUntil(at) {
 		stop()
 		return errTooLate
 	}
@@ -97,7 +97,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 	}
 	err = effect.Over(ctx)
 	e.expectRedelivery()
-	e.diary.doing.Go(func() {
+	e.events.running.Go(func() {
 		e.awaitRecovery(watch)
 		stop()
 		result := results.Fault{
@@ -108,7 +108,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 			result.Notes = append(result.Notes, err.Error())
 		}
 		watch.Decompose(&result, effect.At)
-		e.diary.addFault(result, e.ledger.SnapshotAcked())
+		e.events.addFault(result, e.ledger.SnapshotAcked())
 	})
 	return err
 }
@@ -117,7 +117,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 // or the old one after an outage. That master may lack some commits and does not know the members yet, so
 // queues are rebalanced until every member has registered.
 func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
-	tick := time.NewTicker(settleStep)
+	tick := time.NewTicker(faultPollInterval)
 	defer tick.Stop()
 	for wasStalled, wasPublished := false, false; ; {
 		select {
@@ -137,11 +137,11 @@ func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover
 	}
 }
 
-// awaitRecovery returns when no client has been stalled for afterFault, when the next fault is due, or when
+// awaitRecovery returns when no client has been stalled for recoveryQuietPeriod, when the next fault is due, or when
 // the run is over.
 func (e *engine) awaitRecovery(watch *failover.Watch) {
-	for quiet := e.elapsed(); e.elapsed()-quiet < afterFault; {
-		if watch.Superseded() || !e.wait(e.elapsed()+settleStep) {
+	for quiet := e.elapsed(); e.elapsed()-quiet < recoveryQuietPeriod; {
+		if watch.Superseded() || !e.waitUntil(e.elapsed()+faultPollInterval) {
 			return
 		}
 		if watch.ClientsStalled() {
@@ -150,31 +150,31 @@ func (e *engine) awaitRecovery(watch *failover.Watch) {
 	}
 }
 
-// seenFault is a fault that is no longer watched.
-type seenFault struct {
+// watchedFault is a fault that is no longer watched.
+type watchedFault struct {
 	results.Fault
 	acked []ledger.SequenceSet // messages that were acknowledged by then, by producer
 }
 
-func (d *diary) addFault(f results.Fault, acked []ledger.SequenceSet) {
+func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faults = append(d.faults, seenFault{f, acked})
+	d.faults = append(d.faults, watchedFault{f, acked})
 }
 
-// awaitHeir waits before a fault of a master until another replica can replace it and has
+// awaitInSyncSlave waits before a fault of a master until another replica can replace it and has
 // the topics of the run. It gives up after a while. The text says so, for the record.
-func (e *engine) awaitHeir(ctx context.Context, a *failover.Target) string {
+func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) string {
 	if a.Role != faults.Master || a.Controller == "" {
 		return ""
 	}
 	begin := e.elapsed()
-	for e.elapsed()-begin < wholeWithin && ctx.Err() == nil {
+	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
 		ready, alone := e.faultMonitor.CountInSyncSlaves(ctx, a)
 		if a.InSyncSlaves = ready; ready > 0 || alone {
 			break
 		}
-		if !e.wait(e.elapsed() + settleStep) {
+		if !e.waitUntil(e.elapsed() + faultPollInterval) {
 			break
 		}
 	}

@@ -13,32 +13,31 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
-	"rmqbench/workloads/load/internal/recorder"
 )
 
-// group is one consumer group of the run, with its running members.
-type group struct {
+// consumerGroup is one consumer group of the run, with its running members.
+type consumerGroup struct {
 	e     *engine
 	index int // of the plan
-	c     *workloads.Consumer
+	spec  *workloads.Consumer
 
 	firstPause, firstChurn time.Duration // after the warm-up
 
-	paused atomic.Int64 // no message is taken before this time, ns since 1970
-	replay atomic.Int64 // when a rewind first brought a message again, ns since 1970; 0: not yet
+	pausedUntil   atomic.Int64 // no message is taken before this time, ns since 1970
+	firstReplayAt atomic.Int64 // when a rewind first brought a message again, ns since 1970; 0: not yet
 
-	together int // members that begin together
+	initialMembers int // members that begin together
 
-	change  sync.Mutex // held while members come or go, one change at a time
-	mu      sync.Mutex
-	members []*member
-	started int  // members ever started
-	slow    int  // members that are slow
-	closed  bool // the run is over: no member joins any more
-	want    int  // members in all generators together
+	changeMu sync.Mutex // held while members come or go, one change at a time
+	mu       sync.Mutex
+	members  []*member
+	started  int  // members ever started
+	slow     int  // members that are slow
+	closed   bool // the run is over: no member joins any more
+	want     int  // members in all generators together
 }
 
-func newGroup(e *engine, index int) *group {
+func newGroup(e *engine, index int) *consumerGroup {
 	c := &e.plan.Consumers[index]
 	pausing, churning := 0, 0 // groups before this one
 	for _, other := range e.plan.Consumers[:index] {
@@ -49,29 +48,29 @@ func newGroup(e *engine, index int) *group {
 			churning++
 		}
 	}
-	return &group{e: e, index: index, c: c, firstPause: firstTime(c.Pause, pausing), firstChurn: firstTime(c.Churn, churning)}
+	return &consumerGroup{e: e, index: index, spec: c, firstPause: firstOccurrence(c.Pause, pausing), firstChurn: firstOccurrence(c.Churn, churning)}
 }
 
-// firstTime returns when the i-th of the groups with a periodic action first takes it: after
+// firstOccurrence returns when the i-th of the groups with a periodic action first takes it: after
 // one period for the first group, and staggered within that period for the others.
-func firstTime(every workloads.Every, i int) time.Duration {
+func firstOccurrence(every workloads.Every, i int) time.Duration {
 	return every.Period - time.Duration(random.Stagger(i)*float64(every.Period))
 }
 
-// atFirst is how many members the group has before anything is sent. An event at the very
+// membersAtStart is how many members the group has before anything is sent. An event at the very
 // start of the run decides it, if there is one.
-func (g *group) atFirst() int {
+func (g *consumerGroup) membersAtStart() int {
 	if len(g.e.phases) > 0 {
 		for _, ev := range g.e.phases[0].Events {
-			if n, ok := ev.Members[g.c.Name]; ok && ev.At == 0 {
+			if n, ok := ev.Members[g.spec.Name]; ok && ev.At == 0 {
 				return n
 			}
 		}
 	}
-	return g.c.Members
+	return g.spec.Members
 }
 
-func (g *group) size() int {
+func (g *consumerGroup) size() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.members)
@@ -79,11 +78,11 @@ func (g *group) size() int {
 
 // start starts the first members, all at once. If one orderly member came before the
 // others, it would lock all queues, and could keep them for a minute.
-func (g *group) start(ctx context.Context) error {
-	g.together = g.atFirst()
-	g.want = g.together
-	defer func() { g.together = 0 }()
-	n := g.e.share(g.together)
+func (g *consumerGroup) start(ctx context.Context) error {
+	g.initialMembers = g.membersAtStart()
+	g.want = g.initialMembers
+	defer func() { g.initialMembers = 0 }()
+	n := g.e.shardShare(g.initialMembers)
 	errs := make([]error, n)
 	var wg sync.WaitGroup
 	for i := range n {
@@ -93,12 +92,12 @@ func (g *group) start(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// set starts or closes members until all generators together have n. It returns when new
+// setMembers starts or closes members until all generators together have n. It returns when new
 // members own their queues or have left again, with a text that says what changed.
-func (g *group) set(ctx context.Context, n int) (string, error) {
-	text, came, err := g.resize(ctx, n)
+func (g *consumerGroup) setMembers(ctx context.Context, n int) (string, error) {
+	text, joined, err := g.resize(ctx, n)
 	if err == nil {
-		err = awaitReady(ctx, came)
+		err = awaitReady(ctx, joined)
 	}
 	if err != nil && isClosed(g.e.stopLoad) {
 		return text + "; the run ended before all had queues", nil
@@ -109,11 +108,11 @@ func (g *group) set(ctx context.Context, n int) (string, error) {
 // resize starts or closes members, and returns the new ones without waiting for their
 // queues: the official client may take a minute to hand over a queue, and the next change
 // must not be late.
-func (g *group) resize(ctx context.Context, n int) (text string, came []*member, err error) {
-	g.change.Lock()
-	defer g.change.Unlock()
+func (g *consumerGroup) resize(ctx context.Context, n int) (text string, joined []*member, err error) {
+	g.changeMu.Lock()
+	defer g.changeMu.Unlock()
 	have := g.size()
-	want := g.e.share(n)
+	want := g.e.shardShare(n)
 	for range max(1, n-g.want, g.want-n) { // queues change hands whenever a member comes or goes
 		g.expectRedelivery()
 	}
@@ -123,20 +122,20 @@ func (g *group) resize(ctx context.Context, n int) (text string, came []*member,
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
 		g.mu.Unlock()
-		uncommitted += g.uncommitted(m, g.leave(m))
+		uncommitted += g.describeCommitFailure(m, g.leave(m))
 	}
 	for range want - g.size() {
-		m, err := g.joinSoon(ctx)
+		m, err := g.joinWithRetry(ctx)
 		if err != nil {
 			return fmt.Sprintf("%d now, %d before", g.size(), have), nil, err
 		}
-		came = append(came, m)
+		joined = append(joined, m)
 	}
-	return fmt.Sprintf("%d now, %d before", g.size(), have) + uncommitted, came, nil
+	return fmt.Sprintf("%d now, %d before", g.size(), have) + uncommitted, joined, nil
 }
 
-// uncommitted says that a member which has left could not commit; err is why, or nil.
-func (g *group) uncommitted(m *member, err error) string {
+// describeCommitFailure says that a member which has left could not commit; err is why, or nil.
+func (g *consumerGroup) describeCommitFailure(m *member, err error) string {
 	if err == nil {
 		return ""
 	}
@@ -145,8 +144,8 @@ func (g *group) uncommitted(m *member, err error) string {
 }
 
 // join starts one member, without waiting until it owns queues.
-func (g *group) join(ctx context.Context) (*member, error) {
-	m := g.admit()
+func (g *consumerGroup) join(ctx context.Context) (*member, error) {
+	m := g.newNextMember()
 	consumer, err := g.e.cfg.Driver.NewConsumer(ctx, g.config(m))
 	if err != nil {
 		g.remove(m)
@@ -160,53 +159,53 @@ func (g *group) join(ctx context.Context) (*member, error) {
 	}
 	g.mu.Unlock()
 	if over {
-		return nil, errors.Join(errOver, g.leave(m))
+		return nil, errors.Join(errRunEnded, g.leave(m))
 	}
 	return m, nil
 }
 
-// joinSoon is join during the load, when the broker may be away: it tries again until the run is
+// joinWithRetry is join during the load, when the broker may be away: it tries again until the run is
 // over.
-func (g *group) joinSoon(ctx context.Context) (*member, error) {
+func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
 	m, err := g.join(ctx)
-	for err != nil && g.e.wait(g.e.elapsed()+time.Second) {
+	for err != nil && g.e.waitUntil(g.e.elapsed()+time.Second) {
 		m, err = g.join(ctx)
 	}
 	return m, err
 }
 
-// admit makes the next member. It is slow if the group lacks a slow one: whoever takes the
+// newNextMember makes the next member. It is slow if the group lacks a slow one: whoever takes the
 // place of a slow member is as slow.
-func (g *group) admit() *member {
+func (g *consumerGroup) newNextMember() *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := newMember(g, g.started)
 	g.started++
-	if g.slow < g.e.share(g.c.Slow.Members) {
+	if g.slow < g.e.shardShare(g.spec.Slow.Members) {
 		g.slow++
-		m.slow = g.c.Slow.Factor
+		m.slowdown = g.spec.Slow.Factor
 	}
 	return m
 }
 
 // remove takes a member out of the group.
-func (g *group) remove(m *member) {
+func (g *consumerGroup) remove(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.members = slices.DeleteFunc(g.members, func(o *member) bool { return o == m })
-	if m.slow > 1 {
+	if m.slowdown > 1 {
 		g.slow--
 	}
 }
 
-// errOver says that the run ended before a member had joined.
-var errOver = errors.New("the run ended before the member had joined")
+// errRunEnded says that the run ended before a member had joined.
+var errRunEnded = errors.New("the run ended before the member had joined")
 
-func (g *group) config(m *member) driver.ConsumerConfig {
-	c := g.c
+func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
+	c := g.spec
 	cfg := driver.ConsumerConfig{
 		Group: g.e.names.of(c.Name), Instance: m.name, Topic: g.e.names.of(c.Topic), Tags: c.Tags, SQL: c.SQL,
-		Mode: modes[c.Mode], Together: g.together, Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
+		Mode: modes[c.Mode], Together: g.initialMembers, Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
 		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible, Handle: m.handle,
 		Stagger: m.stagger,
 	}
@@ -221,13 +220,13 @@ var modes = map[workloads.Mode]driver.Mode{
 }
 
 // leave closes a member, which commits what it has done.
-func (g *group) leave(m *member) error {
+func (g *consumerGroup) leave(m *member) error {
 	g.remove(m)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	hurry := time.AfterFunc(leaveAfter, m.hurry)
+	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()
-	defer m.hurry() // stop waiting for its queues
+	defer m.cancelProcessing() // stop waiting for its queues
 	if err := m.consumer.Close(ctx); err != nil {
 		return fmt.Errorf("closing consumer %s: %w", m.name, err)
 	}
@@ -238,8 +237,8 @@ func (g *group) leave(m *member) error {
 // clients then take up to a minute to find its successor.
 func awaitReady(ctx context.Context, members []*member) error {
 	patience := readyTimeout
-	if len(members) > 0 && (members[0].g.c.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
-		patience = lockTimeout
+	if len(members) > 0 && (members[0].g.spec.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
+		patience = slowReadyTimeout
 	}
 	var refused <-chan struct{} // during the load a refusal may be due to a fault, and pass
 	if len(members) > 0 && members[0].g.e.start.IsZero() {
@@ -250,7 +249,7 @@ func awaitReady(ctx context.Context, members []*member) error {
 	for _, m := range members {
 		select {
 		case <-m.consumer.Ready():
-		case <-m.left:
+		case <-m.leaving:
 		case <-refused:
 			return m.g.e.clientErrors.firstBlocking()
 		case <-timeout.C:
@@ -268,33 +267,33 @@ func awaitReady(ctx context.Context, members []*member) error {
 
 // expectRedelivery tells the ledger that members of the group come or go, so that messages
 // may be delivered twice. Each generator calls it, also for members of the others.
-func (g *group) expectRedelivery() { g.e.ledger.ExpectRedelivery(g.index, g.e.clock.Now()) }
+func (g *consumerGroup) expectRedelivery() { g.e.ledger.ExpectRedelivery(g.index, g.e.clock.Now()) }
 
 // churn makes one member leave every Period, and another come after For, until the load is
 // over. Several generators take turns. Events of the plan do not wait for churn. It returns
 // when the last member is back.
-func (g *group) churn(ctx context.Context) {
+func (g *consumerGroup) churn(ctx context.Context) {
 	var doing sync.WaitGroup
 	defer doing.Wait()
-	every := g.c.Churn
-	for k, at := 0, g.e.measuredFrom()+g.firstChurn; at < g.e.loadEnd() && g.e.wait(at); k, at = k+1, at+every.Period {
+	every := g.spec.Churn
+	for k, at := 0, g.e.measuredFrom()+g.firstChurn; at < g.e.loadEnd() && g.e.waitUntil(at); k, at = k+1, at+every.Period {
 		if k%g.e.shards() == g.e.cfg.Shard.Index {
 			doing.Go(func() {
-				g.e.recorded(at, results.Event{What: "churn", Group: g.c.Name}, func() (string, error) { return g.replace(ctx, every.For) })
+				g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, func() (string, error) { return g.replace(ctx, every.For) })
 			})
 			continue
 		}
 		g.expectRedelivery()
 		doing.Go(func() {
-			g.e.wait(at + every.For)
+			g.e.waitUntil(at + every.For)
 			g.expectRedelivery()
 		})
 	}
 }
 
 // replace closes the oldest member, and starts another after d.
-func (g *group) replace(ctx context.Context, d time.Duration) (string, error) {
-	text, n, err := g.exchange(ctx, d)
+func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (string, error) {
+	text, n, err := g.replaceOldest(ctx, d)
 	if err == nil && n != nil {
 		err = awaitReady(ctx, []*member{n})
 	}
@@ -304,35 +303,35 @@ func (g *group) replace(ctx context.Context, d time.Duration) (string, error) {
 	return text, err
 }
 
-// exchange closes the oldest member and starts another after d. It returns the new member,
+// replaceOldest closes the oldest member and starts another after d. It returns the new member,
 // without waiting for its queues, or nil if there is none: the group may have changed
 // meanwhile, so that no member is missing.
-func (g *group) exchange(ctx context.Context, d time.Duration) (text string, came *member, err error) {
-	m, left := g.dismiss()
+func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text string, joined *member, err error) {
+	m, left := g.removeOldest()
 	if m == nil {
 		return "there was no member to leave", nil, nil
 	}
-	if !g.e.wait(g.e.elapsed() + d) {
+	if !g.e.waitUntil(g.e.elapsed() + d) {
 		return m.name + " left; the run ended before another came", nil, nil
 	}
-	g.change.Lock()
-	defer g.change.Unlock()
-	if g.size() >= g.e.share(g.want) {
+	g.changeMu.Lock()
+	defer g.changeMu.Unlock()
+	if g.size() >= g.e.shardShare(g.want) {
 		return m.name + " left; no other had to join, because the group was changed meanwhile", nil, nil
 	}
 	g.expectRedelivery()
-	n, err := g.joinSoon(ctx)
+	n, err := g.joinWithRetry(ctx)
 	if err != nil {
 		return m.name + " left", nil, err
 	}
-	return fmt.Sprintf("%s left, %s came %s later", m.name, n.name, d) + g.uncommitted(m, left), n, nil
+	return fmt.Sprintf("%s left, %s came %s later", m.name, n.name, d) + g.describeCommitFailure(m, left), n, nil
 }
 
-// dismiss closes the oldest member and returns it, nil if there is none. After an error the
+// removeOldest closes the oldest member and returns it, nil if there is none. After an error the
 // member is gone as well, but may not have committed.
-func (g *group) dismiss() (m *member, err error) {
-	g.change.Lock()
-	defer g.change.Unlock()
+func (g *consumerGroup) removeOldest() (m *member, err error) {
+	g.changeMu.Lock()
+	defer g.changeMu.Unlock()
 	g.mu.Lock()
 	if len(g.members) > 0 {
 		m = g.members[0]
@@ -346,7 +345,7 @@ func (g *group) dismiss() (m *member, err error) {
 }
 
 // close closes all members, at most until ctx ends.
-func (g *group) close(ctx context.Context) {
+func (g *consumerGroup) close(ctx context.Context) {
 	g.mu.Lock()
 	g.closed = true
 	members := slices.Clone(g.members)
@@ -354,59 +353,10 @@ func (g *group) close(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, m := range members {
 		wg.Go(func() {
-			hurry := time.AfterFunc(leaveAfter, m.hurry)
+			hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 			defer hurry.Stop()
 			g.e.logClose("consumer", m.name, m.consumer.Close(ctx))
 		})
 	}
 	wg.Wait()
-}
-
-// member is one member of a consumer group.
-type member struct {
-	g        *group
-	view     int // of the ledger
-	name     string
-	slow     float64 // factor of its processing time
-	stagger  float64 // see driver.ConsumerConfig
-	lane     recorder.Lane
-	workers  chan *worker
-	consumer driver.Consumer
-	left     chan struct{} // closed when the member must finish its current messages at once
-	hurried  sync.Once
-	replies  *random.Sampler
-	replyMu  sync.Mutex
-}
-
-func newMember(g *group, n int) *member {
-	e, c := g.e, g.c
-	threads := max(1, c.Threads)
-	m := &member{
-		g: g, view: e.ledger.SubscriberOf(g.index, e.own(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.own(n), uint32(e.runID)), slow: 1,
-		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), left: make(chan struct{}),
-		stagger: random.Stagger(g.index*c.Members + e.own(n)),
-	}
-	if c.Reply.Kind != "" {
-		m.replies = random.NewSampler(c.Reply, uint64(random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.own(n)))))
-	}
-	for t := range threads {
-		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(e.own(n)), uint64(t)))
-		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
-		w.timer.Stop()
-		m.workers <- w
-	}
-	return m
-}
-
-// hurry makes the member finish its current messages at once.
-func (m *member) hurry() { m.hurried.Do(func() { close(m.left) }) }
-
-// errFailed is the error of a consumer on a message that fails according to the plan.
-var errFailed = errors.New("the workload has this consumer fail the message")
-
-// reply is the body of a reply.
-func (m *member) reply(*driver.Received) []byte {
-	m.replyMu.Lock()
-	defer m.replyMu.Unlock()
-	return make([]byte, int(m.replies.Next()))
 }

@@ -32,7 +32,7 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 			t.Errorf("%d producers and consumers were not closed", tg.open)
 		}
 		check(r)
-		foretold := Figures(cfg.Plan)
+		foretold := PossibleMetrics(cfg.Plan)
 		for _, m := range (&results.Record{Run: *r}).Metrics() {
 			if !slices.ContainsFunc(foretold, func(f results.Metric) bool { return f.Name == m.Name }) {
 				t.Errorf("the run has a figure %s, and its plan cannot have one", m.Name)
@@ -421,12 +421,12 @@ func TestThresholds(t *testing.T) {
 func TestClockSteps(t *testing.T) {
 	t.Parallel()
 	j := newClockJumps()
-	j.compare(bothClocks())
+	j.compare(readBothClocks())
 	if j.largest != 0 {
 		t.Fatal("a step where none was")
 	}
 	j.wall = j.wall.Add(-3 * time.Second) // as if the wall clock had gained 3 s
-	j.compare(bothClocks())
+	j.compare(readBothClocks())
 	if j.largest < 2*time.Second {
 		t.Errorf("largest %s", j.largest)
 	}
@@ -466,9 +466,9 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 		}
 		e.start = time.Now()
 		time.Sleep(plan.Phases[0].Duration)
-		u := &user{p: e.pacers()[0], answered: make(chan driver.Outcome, 1)}
+		u := &user{p: e.pacers()[0], outcome: make(chan driver.Outcome, 1)}
 		u.send()
-		<-u.answered
+		<-u.outcome
 		if k := e.phaseAt(u.m.Intended.Sub(e.start)); k != u.phase {
 			t.Errorf("consumers count it in phase %d", k)
 		}
@@ -534,7 +534,7 @@ func TestNegativeTimesAreCounted(t *testing.T) {
 	s.RecordReceive(0, 0, 100, 20*time.Hour) // by a group that was away
 	var all recorder.Tally
 	r.Collect(func(_, _ int, t *recorder.Tally) { all.Add(t) })
-	op := receivedBy("", 0, &all)[0]
+	op := deliveryOperations("", 0, &all)[0]
 	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
 		t.Errorf("operation %+v", op)
 	}

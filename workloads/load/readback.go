@@ -24,13 +24,13 @@ import (
 // threshold asks for it, or if an offset conflict shows that a log was rewritten.
 
 const (
-	readBackWithin = time.Minute
-	extentsTimeout = 5 * time.Second
+	readBackTimeout    = time.Minute
+	offsetRangeTimeout = 5 * time.Second
 )
 
-// errCutShort says why a run does not read its topics back: it was cut short, and has
+// errAborted says why a run does not read its topics back: it was cut short, and has
 // to end at once.
-var errCutShort = errors.New("the run was cut short")
+var errAborted = errors.New("the run was cut short")
 
 // errExpired says why messages that are in no queue prove nothing.
 var errExpired = errors.New("retention has deleted messages of this run")
@@ -38,13 +38,13 @@ var errExpired = errors.New("retention has deleted messages of this run")
 // readBack finds the messages that have disappeared, and those that are missing after the
 // faults, which it adds to the result of the fault that lost them. It ends when ctx does.
 func (e *engine) readBack(ctx context.Context) {
-	e.diary.mu.Lock()
-	defer e.diary.mu.Unlock()
-	e.readExtentsForSkips(ctx)
-	if len(e.diary.faults) == 0 && !e.asksForDisappeared() && !e.ledger.HasConflicts() {
+	e.events.mu.Lock()
+	defer e.events.mu.Unlock()
+	e.readOffsetRangesForSkips(ctx)
+	if len(e.events.faults) == 0 && !e.checksDisappeared() && !e.ledger.HasConflicts() {
 		return
 	}
-	found, err := e.stored(ctx)
+	found, err := e.readStored(ctx)
 	e.end.readBackErr = err
 	if err == nil && len(e.plan.Consumers) > 0 {
 		e.ledger.RecordReadBack(found)
@@ -54,25 +54,25 @@ func (e *engine) readBack(ctx context.Context) {
 	}
 	// In the order in which the faults ended: a short fault within a long one is blamed for
 	// what was missing at its end.
-	for i := range e.diary.faults {
-		f := &e.diary.faults[i]
+	for i := range e.events.faults {
+		f := &e.events.faults[i]
 		if f.Unread = err != nil; f.Unread {
 			f.Notes = append(f.Notes, fmt.Sprintf("whether messages are missing is not known: %v", err))
 			continue
 		}
 		for p := range found {
-			e.nameMissing(f, p, &found[p])
+			e.recordMissing(f, p, &found[p])
 		}
 	}
 }
 
-func (e *engine) asksForDisappeared() bool {
+func (e *engine) checksDisappeared() bool {
 	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == results.KindDisappeared })
 }
 
-// readExtents tells the ledger which offsets the queues of a group still have. It returns
+// readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns
 // errExpired if retention has deleted one that the group received.
-func (e *engine) readExtents(ctx context.Context, group int) error {
+func (e *engine) readOffsetRanges(ctx context.Context, group int) error {
 	c := &e.plan.Consumers[group]
 	extents, err := e.admin.positions.Positions(ctx, e.names.of(c.Name), e.names.of(c.Topic))
 	if err == nil && e.ledger.SetOffsetRanges(group, extents) {
@@ -81,28 +81,28 @@ func (e *engine) readExtents(ctx context.Context, group int) error {
 	return err
 }
 
-// readExtentsForSkips calls readExtents for the groups that may have skipped offsets. Without
+// readOffsetRangesForSkips calls readOffsetRanges for the groups that may have skipped offsets. Without
 // a response, their skips count as having no cause.
-func (e *engine) readExtentsForSkips(ctx context.Context) {
-	if e.end.why != "" || e.end.death != nil || e.admin.positions == nil {
+func (e *engine) readOffsetRangesForSkips(ctx context.Context) {
+	if e.end.abortReason != "" || e.end.nodeDeath != nil || e.admin.positions == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, extentsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, offsetRangeTimeout)
 	defer cancel()
 	for g := range e.plan.Consumers {
 		if !e.ledger.NeedsOffsetRanges(g) {
 			continue
 		}
-		if err := e.readExtents(ctx, g); err != nil && !errors.Is(err, errExpired) {
+		if err := e.readOffsetRanges(ctx, g); err != nil && !errors.Is(err, errExpired) {
 			e.log.Warn("reading the offset range of queues", "group", e.plan.Consumers[g].Name, "error", err)
 		}
 	}
 }
 
-// stored returns which messages of each producer are in the topics.
-func (e *engine) stored(ctx context.Context) ([]ledger.SequenceSet, error) {
-	if e.end.why != "" || e.end.death != nil {
-		return nil, errCutShort
+// readStored returns which messages of each producer are in the topics.
+func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
+	if e.end.abortReason != "" || e.end.nodeDeath != nil {
+		return nil, errAborted
 	}
 	if e.admin.topics == nil {
 		return nil, errNoTopicReader
@@ -111,7 +111,7 @@ func (e *engine) stored(ctx context.Context) ([]ledger.SequenceSet, error) {
 	if n := total.Acked * int64(e.shards()); n > ledger.MaxReadBack || e.ledger.ExceedsReadBack() {
 		return nil, fmt.Errorf("%d messages are too many to be read back", max(n, total.Sent))
 	}
-	ctx, cancel := context.WithTimeout(ctx, readBackWithin)
+	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
 	defer cancel()
 	found := make([]ledger.SequenceSet, len(e.ledgerProducers()))
 	for _, t := range e.plan.Topics {
@@ -129,34 +129,34 @@ func (e *engine) stored(ctx context.Context) ([]ledger.SequenceSet, error) {
 		return found, nil
 	}
 	for g := range e.plan.Consumers { // afterwards, because retention may run during the read
-		if err := e.readExtents(ctx, g); err != nil {
+		if err := e.readOffsetRanges(ctx, g); err != nil {
 			return nil, err
 		}
 	}
 	return found, nil
 }
 
-// nameMissing records the messages of a producer that were acknowledged by the end of
+// recordMissing records the messages of a producer that were acknowledged by the end of
 // the fault and are not in found. It adds them to found, so that later faults are not
 // blamed for them as well.
-func (e *engine) nameMissing(f *seenFault, producer int, found *ledger.SequenceSet) {
-	if !e.keepsPlace(producer) {
+func (e *engine) recordMissing(f *watchedFault, producer int, found *ledger.SequenceSet) {
+	if !e.storesDirectly(producer) {
 		return
 	}
 	for from, to := range f.acked[producer].Minus(found) {
 		for seq := from; seq < to; seq++ {
 			f.MissingCount++
 			if len(f.Missing) < results.MaxViolations {
-				f.Missing = append(f.Missing, e.missing(producer, seq))
+				f.Missing = append(f.Missing, e.locateMissing(producer, seq))
 			}
 		}
 	}
 	found.Union(&f.acked[producer])
 }
 
-// keepsPlace reports whether the broker stores a producer's messages in their topic at
+// storesDirectly reports whether the broker stores a producer's messages in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
-func (e *engine) keepsPlace(producer int) bool {
+func (e *engine) storesDirectly(producer int) bool {
 	for g := range e.plan.Producers {
 		p := &e.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {
@@ -166,7 +166,7 @@ func (e *engine) keepsPlace(producer int) bool {
 	return false
 }
 
-func (e *engine) missing(producer int, seq int64) results.Missing {
+func (e *engine) locateMissing(producer int, seq int64) results.Missing {
 	m := e.ledger.Locate(producer, seq)
 	if q, offset, ok := e.faultMonitor.Locate(producer, seq); ok && q.Broker != "" {
 		m.Broker, m.Queue, m.Offset = q.Broker, int(q.ID), offset

@@ -18,13 +18,13 @@ import (
 // TestCutShortReadsNothingBack: an interrupted run ends without reading its topics.
 func TestCutShortReadsNothingBack(t *testing.T) {
 	t.Parallel()
-	e := &engine{end: ending{why: "interrupted"}}
-	if _, err := e.stored(t.Context()); !errors.Is(err, errCutShort) {
+	e := &engine{end: endState{abortReason: "interrupted"}}
+	if _, err := e.readStored(t.Context()); !errors.Is(err, errAborted) {
 		t.Errorf("error %v", err)
 	}
-	e = &engine{end: ending{death: &results.Fault{}}}
-	e.diary.addFault(results.Fault{Action: "kill"}, nil)
-	if e.readBack(t.Context()); !e.diary.faults[0].Unread {
+	e = &engine{end: endState{nodeDeath: &results.Fault{}}}
+	e.events.addFault(results.Fault{Action: "kill"}, nil)
+	if e.readBack(t.Context()); !e.events.faults[0].Unread {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -33,12 +33,12 @@ func TestCutShortReadsNothingBack(t *testing.T) {
 // although the faults are listed in the order in which they began.
 func TestFaultsWithinFaults(t *testing.T) {
 	t.Parallel()
-	var d diary
+	var d eventLog
 	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
 	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
 	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
 	var ended, struck []string
-	_, listed := d.happened()
+	_, listed := d.results()
 	for i, f := range d.faults {
 		ended, struck = append(ended, f.Action), append(struck, listed[i].Action)
 	}
@@ -80,13 +80,13 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 			l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
 			l.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body})
 		}
-		e.diary.addFault(results.Fault{Action: "kill"}, e.ledger.SnapshotAcked())
+		e.events.addFault(results.Fault{Action: "kill"}, e.ledger.SnapshotAcked())
 		e.readBack(t.Context())
 		got := l.Finish([]bool{true})
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != 1-minOffset {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &e.diary.faults[0]; f.MissingCount != int64(1-minOffset) || f.Unread != (minOffset > 0) {
+		if f := &e.events.faults[0]; f.MissingCount != int64(1-minOffset) || f.Unread != (minOffset > 0) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}

@@ -19,20 +19,20 @@ type sequencer struct {
 	ready chan *driver.Message // messages that may leave now
 
 	mu   sync.Mutex
-	keys map[uint64]*chain // keys with a message in flight
-	free []*chain
+	keys map[uint64]*keyQueue // keys with a message in flight
+	free []*keyQueue
 }
 
-// chain has the messages that wait while one of the same key is in flight.
-type chain struct{ waiting []*driver.Message }
+// keyQueue has the messages that wait while one of the same key is in flight.
+type keyQueue struct{ waiting []*driver.Message }
 
 // newSequencer returns a sequencer for at most so many messages, in flight or waiting.
-func newSequencer(e *engine, most int) *sequencer {
-	return &sequencer{e: e, ready: make(chan *driver.Message, most), keys: map[uint64]*chain{}}
+func newSequencer(e *engine, limit int) *sequencer {
+	return &sequencer{e: e, ready: make(chan *driver.Message, limit), keys: map[uint64]*keyQueue{}}
 }
 
-// enter reports whether m may leave at once. Otherwise the sequencer sends it later.
-func (o *sequencer) enter(m *driver.Message) bool {
+// acquire reports whether m may leave at once. Otherwise the sequencer sends it later.
+func (o *sequencer) acquire(m *driver.Message) bool {
 	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -44,14 +44,14 @@ func (o *sequencer) enter(m *driver.Message) bool {
 	if n := len(o.free); n > 0 {
 		c, o.free = o.free[n-1], o.free[:n-1]
 	} else {
-		c = new(chain)
+		c = new(keyQueue)
 	}
 	o.keys[key] = c
 	return true
 }
 
-// leave records that the result of m is known, and lets the next message of its key go.
-func (o *sequencer) leave(m *driver.Message) {
+// release records that the result of m is known, and lets the next message of its key go.
+func (o *sequencer) release(m *driver.Message) {
 	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -74,11 +74,11 @@ func (o *sequencer) run(over <-chan struct{}) {
 	for {
 		select {
 		case m := <-o.ready:
-			o.e.instanceOf(m.Producer).transmit(m)
+			o.e.instanceOf(m.Producer).send(m)
 		case <-over:
 			for len(o.ready) > 0 { // the producers are closed, and report these as not sent
 				m := <-o.ready
-				o.e.instanceOf(m.Producer).transmit(m)
+				o.e.instanceOf(m.Producer).send(m)
 			}
 			return
 		}

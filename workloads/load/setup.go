@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	cleanupTimeout  = 5 * time.Second
-	cleanupStep     = 100 * time.Millisecond // added for each topic or group
-	registerTimeout = 40 * time.Second
-	registerPoll    = 100 * time.Millisecond
-	// copyTimeout is how long a slave may take to copy new topics. Java's do so once a minute at worst.
-	copyTimeout = 2 * time.Minute
-	// maxUnanswered is how many requests in a row a slave may fail before it is taken to be down.
-	maxUnanswered = 3
+	cleanupTimeout    = 5 * time.Second
+	cleanupStep       = 100 * time.Millisecond // added for each topic or group
+	registerTimeout   = 40 * time.Second
+	setupPollInterval = 100 * time.Millisecond
+	// topicSyncTimeout is how long a slave may take to copy new topics. Java's do so once a minute at worst.
+	topicSyncTimeout = 2 * time.Minute
+	// maxFailedQueries is how many requests in a row a slave may fail before it is taken to be down.
+	maxFailedQueries = 3
 )
 
-// names maps topics and groups of the plan to their names on the target.
-type names struct {
+// nameMapper maps topics and groups of the plan to their names on the target.
+type nameMapper struct {
 	isolate bool
 	run     string
 }
@@ -36,7 +36,7 @@ type names struct {
 // maxName keeps %RETRY% and %DLQ% topics of a group within RocketMQ's limit of 127 bytes.
 const maxName = 110
 
-func (n names) of(name string) string {
+func (n nameMapper) of(name string) string {
 	if !n.isolate {
 		return name
 	}
@@ -54,18 +54,18 @@ func (n names) of(name string) string {
 	return string(out)
 }
 
-// created lists the topics and groups that this run has created on the target.
-type created struct{ topics, groups []string }
+// createdResources lists the topics and groups that this run has created on the target.
+type createdResources struct{ topics, groups []string }
 
-// prepare calls setup, and gives up when a node dies meanwhile.
-func (e *engine) prepare(ctx context.Context) error {
+// setupUnlessNodeDies calls setup, and gives up when a node dies meanwhile.
+func (e *engine) setupUnlessNodeDies(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
 		case exit, ok := <-e.cfg.Exits:
 			if ok {
-				cancel(fmt.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, howItEnded(exit), exit.Node.Log))
+				cancel(fmt.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log))
 			}
 		case <-ctx.Done():
 		}
@@ -83,7 +83,7 @@ func (e *engine) prepare(ctx context.Context) error {
 // setup creates topics and groups and starts all consumers. When these own their queues, it
 // starts the producers. Nothing is sent yet.
 func (e *engine) setup(ctx context.Context) error {
-	if err := e.reach(ctx); err != nil {
+	if err := e.awaitTarget(ctx); err != nil {
 		return fmt.Errorf("reaching the target: %w", err)
 	}
 	for _, t := range e.plan.Topics {
@@ -115,9 +115,9 @@ func (e *engine) setup(ctx context.Context) error {
 	return e.startProducers(ctx)
 }
 
-// reach returns when the target answers. It waits for brokers that have not registered yet;
+// awaitTarget returns when the target answers. It waits for brokers that have not registered yet;
 // any other error ends it at once.
-func (e *engine) reach(ctx context.Context) error {
+func (e *engine) awaitTarget(ctx context.Context) error {
 	if e.admin.pinger == nil {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (e *engine) reach(ctx context.Context) error {
 		if !errors.Is(err, driver.ErrNoBroker) {
 			return err
 		}
-		if !sleep(registerPoll, ctx.Done()) {
+		if !sleep(setupPollInterval, ctx.Done()) {
 			return err
 		}
 	}
@@ -178,7 +178,7 @@ func (e *engine) awaitReplicas(ctx context.Context) error {
 	if err != nil { // controllers may be silent while the name servers have named the replicas
 		e.log.Warn("looking for replicas", "error", err)
 	}
-	deadline := e.clock.Now().Add(copyTimeout)
+	deadline := e.clock.Now().Add(topicSyncTimeout)
 	for _, g := range roles.Groups {
 		for _, r := range g.Replicas {
 			if g.Master == "" || r.Address == g.Master {
@@ -203,13 +203,13 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 		switch {
 		case has:
 			return nil
-		case unanswered == maxUnanswered:
+		case unanswered == maxFailedQueries:
 			e.log.Warn("a replica does not tell its topics, and is not waited for", "address", addr, "error", err)
 			return nil
 		case e.clock.Now().After(deadline):
-			return fmt.Errorf("it does not have them after %s; check that it replicates from its master", copyTimeout)
+			return fmt.Errorf("it does not have them after %s; check that it replicates from its master", topicSyncTimeout)
 		}
-		if !sleep(registerPoll, ctx.Done()) {
+		if !sleep(setupPollInterval, ctx.Done()) {
 			return context.Cause(ctx)
 		}
 	}
@@ -234,67 +234,11 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 	return nil
 }
 
-// targetClock is how the target's time differs from this machine's.
-type targetClock struct {
-	ahead, unsure time.Duration // of the first master, ± unsure
-	// Timed messages are sent with a time by the target's clock, which is skew ahead of
-	// ours (timedBy). A message that comes less than blur too early may be on time.
-	skew, blur time.Duration
-	// shared is added to the due times in identities if other generators may read them: those
-	// are by the target's clock then.
-	shared time.Duration
-}
-
-// compareClocks measures how far the target's clocks differ from this machine's.
-// Several generators compare theirs through the target's first broker. Not every target
-// offers this.
-func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
-	if e.admin.clocks == nil {
-		return c
-	}
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	clocks, err := e.admin.clocks.Clocks(ctx)
-	if err != nil {
-		e.log.Info("the target does not tell its time", "error", err)
-	}
-	if len(clocks) > 0 {
-		c.ahead, c.unsure = clocks[0].Ahead, clocks[0].Uncertain
-		c.skew, c.blur = timedBy(clocks)
-	}
-	if e.sharded() { // the other's clock is known as well as this one
-		c.shared, c.blur = c.ahead, c.blur+2*c.unsure
-	}
-	return c
-}
-
-// timedBy returns skew, which is added to the delivery times of timed messages because the
-// target's clock is ahead by that much, and blur: a message that comes up to blur too early
-// counts as on time. Any master may deliver any message. So if the masters' clocks differ,
-// the times are those of this machine's clock.
-func timedBy(clocks []driver.Clock) (skew, blur time.Duration) {
-	first, ours := clocks[0], true
-	skew = first.Ahead.Round(time.Millisecond)
-	for _, c := range clocks {
-		ours = ours && c.Ahead.Abs() <= c.Uncertain
-		if (c.Ahead - first.Ahead).Abs() > c.Uncertain+first.Uncertain {
-			skew = 0
-		}
-	}
-	if ours { // no clock differs measurably from this machine's
-		return 0, 0
-	}
-	for _, c := range clocks {
-		blur = max(blur, (c.Ahead-skew).Abs()+c.Uncertain+time.Millisecond)
-	}
-	return skew, blur
-}
-
 // removeCreated deletes what this run created on a target that others use as well, and says
 // what it could not delete. It has its own timeout, because the context of the run may have
 // ended. Topics are deleted first: brokers find the retry topics of popping by the groups
 // that have offsets in a topic.
-func (e *engine) removeCreated() (stays string) {
+func (e *engine) removeCreated() (leftovers string) {
 	left := slices.Concat(e.created.topics, e.created.groups)
 	switch {
 	case !e.names.isolate || len(left) == 0:
@@ -302,7 +246,7 @@ func (e *engine) removeCreated() (stays string) {
 	case e.sharded(): // other generators may still need them
 		return "what this run created stays on the cluster, for other shards may still need it; remove it when all have ended: " + strings.Join(left, ", ")
 	}
-	topics := slices.Concat(e.created.topics, e.popRetries())
+	topics := slices.Concat(e.created.topics, e.popRetryTopics())
 	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic), e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
 		return ""
@@ -310,8 +254,8 @@ func (e *engine) removeCreated() (stays string) {
 	return "what this run created could not all be removed from the cluster; remove it with mqadmin: " + strings.Join(left, ", ")
 }
 
-// popRetries returns the retry topics that brokers may have created for the groups that pop.
-func (e *engine) popRetries() (names []string) {
+// popRetryTopics returns the retry topics that brokers may have created for the groups that pop.
+func (e *engine) popRetryTopics() (names []string) {
 	for _, c := range e.plan.Consumers {
 		if c.Mode == workloads.Pop {
 			names = append(names, e.protocol.PopRetryTopics(e.names.of(c.Name), e.names.of(c.Topic))...)
@@ -359,7 +303,7 @@ func (e *engine) startProducers(ctx context.Context) error {
 		number += e.cfg.Shard.Index * max(1, p.Count)
 	}
 	for g := range e.plan.Producers {
-		var group []*instance
+		var group []*producerInstance
 		for n := range max(1, e.plan.Producers[g].Count) {
 			i, err := e.startProducer(ctx, g, number, n)
 			if err != nil {
@@ -369,22 +313,22 @@ func (e *engine) startProducers(ctx context.Context) error {
 			group = append(group, i)
 			number++
 		}
-		e.byGroup = append(e.byGroup, group)
+		e.instancesByGroup = append(e.instancesByGroup, group)
 	}
 	return nil
 }
 
-func (e *engine) startProducer(ctx context.Context, g, number, n int) (*instance, error) {
+func (e *engine) startProducer(ctx context.Context, g, number, n int) (*producerInstance, error) {
 	p := &e.plan.Producers[g]
-	i := newInstance(e, g, number, e.own(n))
+	i := newProducerInstance(e, g, number, e.globalIndex(n))
 	producer, err := e.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
-		Group: e.names.of("producer-" + p.Name), Instance: i.name, Topic: i.topic, MaxInFlight: max(1, p.MaxInFlight) + mostUsers(e.plan, p.Name),
-		Timeout: p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.done, Stagger: random.Stagger(number),
+		Group: e.names.of("producer-" + p.Name), Instance: i.name, Topic: i.topic, MaxInFlight: max(1, p.MaxInFlight) + maxUsers(e.plan, p.Name),
+		Timeout: p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.handleResult, Stagger: random.Stagger(number),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting producer %s: %w", i.name, err)
 	}
 	i.producer = producer
-	i.gatherer, _ = producer.(driver.BufferedProducer)
+	i.buffered, _ = producer.(driver.BufferedProducer)
 	return i, nil
 }

@@ -2,11 +2,9 @@ package load
 
 import (
 	"os"
-	"slices"
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
 )
@@ -15,7 +13,7 @@ import (
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
-		Phases: []results.Phase{}, Refusals: e.rejections.List(), Shard: e.shard(),
+		Phases: []results.Phase{}, Refusals: e.rejections.List(), Shard: e.shardResult(),
 	}
 	for i := range e.phases {
 		if p, ok := e.phaseResult(i); ok {
@@ -23,15 +21,15 @@ func (e *engine) summary() *results.Run {
 		}
 	}
 	run.Ledger = e.ledger.Finish(e.end.consumedAll)
-	e.collector.keepLedger(true)
-	e.keepPhases()
-	run.Events, run.Faults = e.diary.happened()
-	if e.end.death != nil {
-		run.Faults = append(run.Faults, *e.end.death)
+	e.collector.saveLedger(true)
+	e.writePhaseHistograms()
+	run.Events, run.Faults = e.events.results()
+	if e.end.nodeDeath != nil {
+		run.Faults = append(run.Faults, *e.end.nodeDeath)
 	}
 	run.Nodes, run.Replication = e.usage.Nodes(), e.collector.slaves.summary()
 	run.Generator, e.end.interference = e.usage.Generator(), e.usage.Interference()
-	all, judged := e.merged()
+	all, judged := e.sumPhases()
 	run.Generator.Lateness = results.LatencyOf(all.Hist[recorder.Lateness].Export())
 	run.Generator.Dropped = all.Outcomes[driver.Dropped]
 	run.Thresholds = e.thresholds(run)
@@ -39,57 +37,30 @@ func (e *engine) summary() *results.Run {
 	return run
 }
 
-// Workload returns what identifies a plan in the record of its run. set has the values of
-// --set.
-func Workload(p *workloads.Plan, set []string) results.Workload {
-	return results.Workload{
-		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,
-		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text,
-	}
-}
-
 // bounds returns when a phase began and ended in this run.
 func (e *engine) bounds(i int) (from, to time.Duration) {
 	p := &e.phases[i]
 	from, to = p.From, p.To
-	if e.end.why != "" {
-		return min(from, e.end.cut), min(to, e.end.cut)
+	if e.end.abortReason != "" {
+		return min(from, e.end.abortedAt), min(to, e.end.abortedAt)
 	}
 	if p.Drain && i == len(e.phases)-1 {
-		to = max(from, min(to, e.end.drain))
+		to = max(from, min(to, e.end.drainEnd))
 	}
 	return from, to
-}
-
-// hasClosedLoop reports whether a phase has senders that wait for their answers: those
-// of one producer group or, with "", of any.
-func hasClosedLoop(p *workloads.Phase, producer string) bool {
-	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
-		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)
-	})
-}
-
-// Planned returns the phases of a load that has not begun. They are written before the run,
-// so that the results have them even if the generator is killed.
-func Planned(plan *workloads.Plan) (all []results.Phase) {
-	for i := range plan.Phases {
-		p := &plan.Phases[i]
-		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: hasClosedLoop(p, "")})
-	}
-	return all
 }
 
 // phaseResult sums up one phase; ok is false for one that never began.
 func (e *engine) phaseResult(i int) (results.Phase, bool) {
 	from, to := e.bounds(i)
 	total := recorder.SumTallies(e.totals.Phase(i))
-	if e.end.why != "" && from >= e.end.cut && !total.Used {
+	if e.end.abortReason != "" && from >= e.end.abortedAt && !total.Used {
 		return results.Phase{}, false
 	}
 	p := e.phases[i]
 	out := results.Phase{
 		Name: p.Name, StartMillis: from.Milliseconds(), EndMillis: to.Milliseconds(), Warmup: p.Warmup,
-		Closed: hasClosedLoop(&p.Phase, ""), Operations: []results.Operation{}, CatchUp: e.follower.phases[i],
+		Closed: hasClosedLoop(&p.Phase, ""), Operations: []results.Operation{}, CatchUp: e.catchUp.phases[i],
 	}
 	if planned := sumCounters(e.planned.Phase(i)); planned > 0 || !p.Drain {
 		out.Operations = append(out.Operations, e.sendOperations(i, planned, total)...)
@@ -112,16 +83,16 @@ func (e *engine) sendOperations(i int, planned int64, total *recorder.Tally) []r
 			continue
 		}
 		if !p.Request {
-			groups = append(groups, e.sentBy(p.Name, n, t, t.Errors()))
+			groups = append(groups, e.sendOperation(p.Name, n, t, t.Errors()))
 			continue
 		}
 		requested.Add(t)
 		requests += n
-		groups = append(groups, e.sentBy(p.Name, n, t, 0), e.repliedTo(p.Name, n, t))
+		groups = append(groups, e.sendOperation(p.Name, n, t, 0), e.replyOperation(p.Name, n, t))
 	}
-	out := []results.Operation{e.sentBy("", planned, total, total.Errors()-requested.Errors())}
+	out := []results.Operation{e.sendOperation("", planned, total, total.Errors()-requested.Errors())}
 	if requests > 0 || requested.Completed.Acked > 0 {
-		out = append(out, e.repliedTo("", requests, requested))
+		out = append(out, e.replyOperation("", requests, requested))
 	}
 	if len(e.plan.Producers) > 1 {
 		out = append(out, groups...)
@@ -129,9 +100,9 @@ func (e *engine) sendOperations(i int, planned int64, total *recorder.Tally) []r
 	return out
 }
 
-// sentBy returns the sends of a group. failed is how many of them have no latency because
+// sendOperation returns the sends of a group. failed is how many of them have no latency because
 // they failed: requests have none in any case, but that of their replies.
-func (e *engine) sentBy(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
+func (e *engine) sendOperation(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(e.protocol),
 		Completed: t.Completed.Acked, Bytes: t.AckedBytes, Sends: t.Sends,
@@ -141,8 +112,8 @@ func (e *engine) sentBy(group string, planned int64, t *recorder.Tally, failed i
 	}
 }
 
-// repliedTo returns the replies to requests.
-func (e *engine) repliedTo(group string, planned int64, t *recorder.Tally) results.Operation {
+// replyOperation returns the replies to requests.
+func (e *engine) replyOperation(group string, planned int64, t *recorder.Tally) results.Operation {
 	n, failed := t.Hist[recorder.ReplyLatency].Count(), t.Errors()
 	return results.Operation{
 		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(e.protocol), Completed: t.Completed.Acked,
@@ -154,19 +125,19 @@ func (e *engine) repliedTo(group string, planned int64, t *recorder.Tally) resul
 // receiveOperations returns what consumers received of the messages of a phase: in total
 // and, if there are several consumer groups, for each.
 func (e *engine) receiveOperations(i int, total *recorder.Tally) []results.Operation {
-	out := receivedBy("", total.Expected, total)
+	out := deliveryOperations("", total.Expected, total)
 	for g := range e.plan.Consumers {
 		t := e.totals.At(i, len(e.plan.Producers)+g)
 		if len(e.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
-			out = append(out, receivedBy(e.plan.Consumers[g].Name, t.Expected, t)...)
+			out = append(out, deliveryOperations(e.plan.Consumers[g].Name, t.Expected, t)...)
 		}
 	}
 	return out
 }
 
-// receivedBy returns a receive operation and, if messages were delayed, a delivery
+// deliveryOperations returns a receive operation and, if messages were delayed, a delivery
 // operation.
-func receivedBy(group string, expected int64, t *recorder.Tally) []results.Operation {
+func deliveryOperations(group string, expected int64, t *recorder.Tally) []results.Operation {
 	receive := results.Operation{
 		Name: results.OpReceive, Group: group, Planned: expected, Count: t.Received, Errors: map[string]int64{},
 		Completed: t.Completed.Received, Bytes: t.ReceivedBytes, Latency: results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
@@ -182,8 +153,8 @@ func receivedBy(group string, expected int64, t *recorder.Tally) []results.Opera
 	}}
 }
 
-// merged adds up all phases, and separately those that count, without warm-up.
-func (e *engine) merged() (all, judged *recorder.Tally) {
+// sumPhases adds up all phases, and separately those that count, without warm-up.
+func (e *engine) sumPhases() (all, judged *recorder.Tally) {
 	all, judged = new(recorder.Tally), new(recorder.Tally)
 	e.totals.Each(func(i, _ int, t *recorder.Tally) {
 		all.Add(t)
@@ -210,14 +181,14 @@ func (e *engine) streamsOf(op, group string) []bool {
 	return out
 }
 
-// shard says which part of the load this generator made, nil when it made all of it.
-func (e *engine) shard() *results.Shard {
+// shardResult says which part of the load this generator made, nil when it made all of it.
+func (e *engine) shardResult() *results.Shard {
 	if !e.sharded() {
 		return nil
 	}
 	host, _ := os.Hostname() // "" when it has none
 	return &results.Shard{
 		Index: e.cfg.Shard.Index, Of: e.cfg.Shard.Of, Run: e.cfg.RunID, Start: e.start.UTC().Round(0), Host: host,
-		ClockAheadUs: e.targetClock.ahead.Microseconds(), ClockUncertain: e.targetClock.unsure.Microseconds(),
+		ClockAheadUs: e.targetClock.ahead.Microseconds(), ClockUncertain: e.targetClock.uncertainty.Microseconds(),
 	}
 }

@@ -16,9 +16,9 @@ import (
 
 // thresholds holds the run to all thresholds of its plan.
 func (e *engine) thresholds(run *results.Run) []results.Threshold {
-	out, whole := []results.Threshold{}, e.judged(run)
+	out, whole := []results.Threshold{}, e.judgeCase(run)
 	for i, t := range e.plan.Thresholds {
-		if w := e.collector.windows[i]; w != nil && !neverCame(whole, t) {
+		if w := e.collector.windows[i]; w != nil && !failsOnMissing(whole, t) {
 			out = append(out, w.result())
 			continue
 		}
@@ -27,9 +27,9 @@ func (e *engine) thresholds(run *results.Run) []results.Threshold {
 	return out
 }
 
-// neverCame reports whether consumers got so few messages that a threshold on them fails. Those
+// failsOnMissing reports whether consumers got so few messages that a threshold on them fails. Those
 // that never came are in none of its windows.
-func neverCame(whole *judge.Case, t workloads.Threshold) bool {
+func failsOnMissing(whole *judge.Case, t workloads.Threshold) bool {
 	if t.Op != results.OpReceive && t.Op != results.OpDelivery {
 		return false
 	}
@@ -37,7 +37,7 @@ func neverCame(whole *judge.Case, t workloads.Threshold) bool {
 	return math.IsInf(v, 1)
 }
 
-func (e *engine) judged(run *results.Run) *judge.Case {
+func (e *engine) judgeCase(run *results.Run) *judge.Case {
 	return &judge.Case{Plan: e.plan, Run: run, Samples: e.samples}
 }
 
@@ -50,11 +50,11 @@ func (e *engine) samples(op, group string, keep func(phase string) bool) *hdrhis
 			all.Add(t)
 		}
 	})
-	return summed(op, all).Times
+	return sumOf(op, all).Times
 }
 
-// summed returns what was measured of an operation.
-func summed(op string, t *recorder.Tally) *judge.Sum {
+// sumOf returns what was measured of an operation.
+func sumOf(op string, t *recorder.Tally) *judge.Sum {
 	switch op {
 	case results.OpSend:
 		return &judge.Sum{Times: t.Hist[recorder.SendLatency].Export(), Count: t.Outcomes[driver.Acked], Completed: t.Completed.Acked, Failed: t.Errors()}
@@ -83,19 +83,19 @@ type window struct {
 	next     time.Duration  // its end
 	tally    recorder.Tally // of the current stretch
 
-	judged bool // there was a stretch with samples
-	worst  float64
-	shown  string        // worst, as text
-	when   time.Duration // end of the worst stretch
+	hasSamples bool // there was a stretch with samples
+	worst      float64
+	worstText  string        // worst, as text
+	worstEnd   time.Duration // end of the worst stretch
 
-	limit  time.Duration // of the generator's lateness
-	missed bool          // in some stretch the target failed
-	blamed string        // what blame says, if only the generator failed so far
+	limit        time.Duration // of the generator's lateness
+	targetMissed bool          // in some stretch the target failed
+	generatorLag string        // what blame says, if only the generator failed so far
 }
 
-// shortestWindow is the least length of a window. It bounds how often the stripes are
+// minWindow is the least length of a window. It bounds how often the stripes are
 // emptied.
-const shortestWindow = 10 * time.Millisecond
+const minWindow = 10 * time.Millisecond
 
 // newWindows makes the windows of the plan's thresholds; nil for those without windows.
 func (e *engine) newWindows() []*window {
@@ -111,7 +111,7 @@ func (e *engine) newWindows() []*window {
 }
 
 func (e *engine) newWindow(t workloads.Threshold) *window {
-	t.Window = max(t.Window, shortestWindow)
+	t.Window = max(t.Window, minWindow)
 	w := &window{Threshold: t, streams: e.streamsOf(t.Op, t.Group), phases: make([]bool, len(e.phases)), from: -1, limit: e.limits.LatenessP99}
 	for i, p := range e.plan.Producers {
 		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // its times are those of replies
@@ -153,7 +153,7 @@ func (w *window) end(at time.Duration, last bool) {
 		return
 	}
 	if at > w.began && !(counted && (last && at < w.next || w.next > w.to)) {
-		w.judge(at)
+		w.evaluate(at)
 	}
 	w.tally.Reset()
 	w.began = at
@@ -162,25 +162,25 @@ func (w *window) end(at time.Duration, last bool) {
 	}
 }
 
-func (w *window) judge(at time.Duration) {
-	s := summed(w.Op, &w.tally)
-	s.Planned, s.Span = completed(&w.tally), min(at, w.to)-w.began
+func (w *window) evaluate(at time.Duration) {
+	s := sumOf(w.Op, &w.tally)
+	s.Planned, s.Span = countOutcomes(&w.tally), min(at, w.to)-w.began
 	if w.Metric == "count" {
 		s.Count = s.Completed
 	}
 	v, ok := s.Figure(w.Metric)
-	if ok && !w.Holds(v) && !w.missed {
-		w.blamed = w.blame()
-		w.missed = w.blamed == ""
+	if ok && !w.Holds(v) && !w.targetMissed {
+		w.generatorLag = w.explainGeneratorLag()
+		w.targetMissed = w.generatorLag == ""
 	}
-	if ok && (!w.judged || w.IsWorse(v, w.worst)) {
-		w.judged, w.worst, w.shown, w.when = true, v, s.Shown(w.Threshold, v), min(at, w.began+w.Window)
+	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
+		w.hasSamples, w.worst, w.worstText, w.worstEnd = true, v, s.Shown(w.Threshold, v), min(at, w.began+w.Window)
 	}
 }
 
-// blame says that the current stretch misses a limit on times only because the generator was
+// explainGeneratorLag says that the current stretch misses a limit on times only because the generator was
 // late: from the calls, the limit held. Otherwise it returns "".
-func (w *window) blame() string {
+func (w *window) explainGeneratorLag() string {
 	service, there := map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
 		return ""
@@ -195,9 +195,9 @@ func (w *window) blame() string {
 		w.Text, late.Round(100*time.Microsecond), w.limit)
 }
 
-// blamed lists the thresholds that failed only because of the generator. There are none if the
+// missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the
 // target missed one as well, which the verdict must not hide.
-func (e *engine) blamed(run *results.Run) (out []string) {
+func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
 	for i, t := range run.Thresholds {
 		if t.Passed {
 			continue
@@ -206,11 +206,11 @@ func (e *engine) blamed(run *results.Run) (out []string) {
 		if w == nil { // all of its phases are one stretch
 			w = e.newWindow(e.plan.Thresholds[i])
 			e.totals.Each(w.add)
-			w.blamed = w.blame()
+			w.generatorLag = w.explainGeneratorLag()
 		}
 		switch {
-		case w.blamed != "":
-			out = append(out, w.blamed)
+		case w.generatorLag != "":
+			out = append(out, w.generatorLag)
 		case !t.Counted(): // those count in any case
 			return nil
 		}
@@ -218,9 +218,9 @@ func (e *engine) blamed(run *results.Run) (out []string) {
 	return out
 }
 
-// completed returns how many sends and requests ended in a stretch, successfully or not.
+// countOutcomes returns how many sends and requests ended in a stretch, successfully or not.
 // Messages that consumers have not received do not count: they may be on their way.
-func completed(t *recorder.Tally) (n int64) {
+func countOutcomes(t *recorder.Tally) (n int64) {
 	for _, o := range t.Outcomes {
 		n += o
 	}
@@ -229,9 +229,9 @@ func completed(t *recorder.Tally) (n int64) {
 
 // result returns the result of the threshold: that of its worst stretch.
 func (w *window) result() results.Threshold {
-	if !w.judged {
+	if !w.hasSamples {
 		return results.Threshold{Expression: w.Text, Actual: "no samples"}
 	}
-	where := fmt.Sprintf(" in the %s until %s", w.Window, roundDuration(w.when))
-	return results.Threshold{Expression: w.Text, Actual: w.shown + where, Passed: w.Holds(w.worst)}
+	where := fmt.Sprintf(" in the %s until %s", w.Window, roundDuration(w.worstEnd))
+	return results.Threshold{Expression: w.Text, Actual: w.worstText + where, Passed: w.Holds(w.worst)}
 }

@@ -66,7 +66,7 @@ func twoGroups(thresholds ...workloads.Threshold) *engine {
 	plan.Thresholds = thresholds
 	plan.Phases = append([]workloads.Phase{{Name: "warm", Duration: 5 * time.Second, Warmup: true}}, plan.Phases...)
 	plan.Producers = append(plan.Producers, workloads.Producer{Name: "web"})
-	return &engine{plan: plan, phases: spans(plan)}
+	return &engine{plan: plan, phases: phaseSpans(plan)}
 }
 
 // TestWindowBounds: windows begin with their phase and have its messages and
@@ -105,11 +105,11 @@ func TestWindowBounds(t *testing.T) {
 	sample(1, 1, 1, 20*time.Millisecond)
 	end(17*time.Second, false)
 	end(18*time.Second, true)
-	if w := windows[0]; !w.judged || w.worst < 19_900 || w.worst > 20_100 || w.when != 17*time.Second {
-		t.Errorf("longest is %g µs at %s", w.worst, w.when)
+	if w := windows[0]; !w.hasSamples || w.worst < 19_900 || w.worst > 20_100 || w.worstEnd != 17*time.Second {
+		t.Errorf("longest is %g µs at %s", w.worst, w.worstEnd)
 	}
-	if w := windows[1]; !w.judged || w.worst != 5 || w.when != 13*time.Second {
-		t.Errorf("fewest are %g at %s", w.worst, w.when)
+	if w := windows[1]; !w.hasSamples || w.worst != 5 || w.worstEnd != 13*time.Second {
+		t.Errorf("fewest are %g at %s", w.worst, w.worstEnd)
 	}
 }
 

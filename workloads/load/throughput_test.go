@@ -190,7 +190,7 @@ phases: {load: {duration: 40s, arrivals: 1/s}}`)
 	for at := 10 * time.Second; at < 40*time.Second; at += step {
 		paused := 0
 		for i, g := range e.groups {
-			if g.pause(e.start.Add(at)) > 0 {
+			if g.remainingPause(e.start.Add(at)) > 0 {
 				paused++
 				pausedFor[i] += step
 			}

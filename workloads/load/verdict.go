@@ -12,16 +12,17 @@ import (
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/load/internal/sysmon"
 )
 
 // verdict judges whether the run is valid as a measurement. Warm-up does not count.
 func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdict {
 	v := results.Verdict{Status: results.Valid, Reasons: []string{}}
-	if e.end.why != "" {
+	if e.end.abortReason != "" {
 		v.Status = results.Incomplete
-		v.Reasons = append(v.Reasons, e.end.why)
+		v.Reasons = append(v.Reasons, e.end.abortReason)
 	}
-	if e.end.why == "" && e.collector.sinkErr != nil {
+	if e.end.abortReason == "" && e.collector.sinkErr != nil {
 		v.Status = results.Incomplete
 		v.Reasons = append(v.Reasons, fmt.Sprintf("the last of the results could not be written (%v): make room or choose another --out", e.collector.sinkErr))
 	}
@@ -31,7 +32,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 		v.Reasons = append(v.Reasons, refused)
 	}
 	faults, notes := e.judgeMachine(tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99))
-	for _, reason := range append(e.faultsOfMeasurement(judged, run), faults...) {
+	for _, reason := range append(e.invalidatingReasons(judged, run), faults...) {
 		if v.Status == results.Valid {
 			v.Status = results.Invalid
 		}
@@ -43,8 +44,8 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 	return v
 }
 
-// faultsOfMeasurement lists what makes the figures unusable.
-func (e *engine) faultsOfMeasurement(t *recorder.Tally, run *results.Run) []string {
+// invalidatingReasons lists what makes the figures unusable.
+func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []string {
 	var out []string
 	add := func(reason string) {
 		if reason != "" {
@@ -54,13 +55,13 @@ func (e *engine) faultsOfMeasurement(t *recorder.Tally, run *results.Run) []stri
 	if late := tooLate(t.Hist[recorder.Lateness].Export(), e.limits.LatenessP99); late != "" {
 		add(late)
 	} else {
-		out = append(out, e.blamed(run)...) // it may have been late for a short time
+		out = append(out, e.missedByGeneratorLag(run)...) // it may have been late for a short time
 	}
 	add(tooManyDrops(t.Outcomes[driver.Dropped], e.plannedJudged(), e.limits.DropShare))
 	add(steppedClock(e.collector.jumps.largest))
-	e.diary.mu.Lock()
-	defer e.diary.mu.Unlock()
-	for _, ev := range e.diary.events {
+	e.events.mu.Lock()
+	defer e.events.mu.Unlock()
+	for _, ev := range e.events.events {
 		if ev.Failed {
 			add(fmt.Sprintf("what the workload was to do did not happen: %s of %s%s at %s: %s",
 				ev.What, ev.Group, ev.Target, roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Result))
@@ -78,9 +79,9 @@ func (e *engine) plannedJudged() (n int64) {
 	return n
 }
 
-// measured reports whether a time of the run counts: it is neither in the warm-up nor
+// isMeasured reports whether a time of the run counts: it is neither in the warm-up nor
 // in the drain.
-func (e *engine) measured(at time.Duration) bool {
+func (e *engine) isMeasured(at time.Duration) bool {
 	p := &e.phases[e.phaseAt(at)]
 	return !p.Warmup && !p.Drain
 }
@@ -139,7 +140,7 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 		if t.Op == "" || e.sharded() { // all generators together may have enough samples
 			continue
 		}
-		if reason := notJudged(t.Text, t.Metric, e.judged(run).Sum(t).Samples()); reason != "" {
+		if reason := fewSamplesNote(t.Text, t.Metric, e.judgeCase(run).Sum(t).Samples()); reason != "" {
 			out = append(out, reason)
 		}
 	}
@@ -149,12 +150,12 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 	if !e.sharded() { // the merged run has them for all generators
 		out = append(out, run.Ledger.FailedChecks()...)
 	}
-	if err := e.end.readBackErr; err != nil && e.asksForDisappeared() {
+	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
 		out = append(out, fmt.Sprintf("whether messages are missing is not known: %v", err))
 	}
 	for g, p := range e.plan.Producers {
 		if !slices.ContainsFunc(e.plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(e.plan, g, &ph) != nil }) {
-			out = append(out, neverAsked(p.Name))
+			out = append(out, idleProducerNote(p.Name))
 		}
 	}
 	return out
@@ -177,9 +178,9 @@ func (e *engine) notesOnPhase(i int) []string {
 	return out
 }
 
-// notJudged says that there are too few samples for the percentile of a threshold. It
+// fewSamplesNote says that there are too few samples for the percentile of a threshold. It
 // returns "" if there are enough, or none at all.
-func notJudged(text, metric string, samples int64) string {
+func fewSamplesNote(text, metric string, samples int64) string {
 	q, ok := results.Percentile(metric)
 	if !ok || samples == 0 || samples >= results.MinSamples(q) {
 		return ""
@@ -188,6 +189,147 @@ func notJudged(text, metric string, samples int64) string {
 		text, metric, results.MinSamples(q), samples)
 }
 
-func neverAsked(producer string) string {
+func idleProducerNote(producer string) string {
 	return fmt.Sprintf("producer %s was never asked to send: no phase has arrivals for it", producer)
+}
+
+// How much the machine may disturb a measurement until the verdict says so.
+const (
+	// saturatedShare of the intervals may have no processor time left. A start or a garbage
+	// collection fills one now and then, under any load.
+	saturatedShare = 0.10
+	// stealNoteShare is the stolen share of all processor time that is mentioned. With one
+	// part in twenty, percentiles from p95 on may be caused by the hypervisor.
+	stealNoteShare = 0.05
+	// stealBurstShare is the stolen share of one interval that is mentioned: one core out of
+	// four.
+	stealBurstShare = 0.25
+	// stealInvalidShare is the stolen share of all processor time that makes the run invalid: no
+	// figure says anything about the target then.
+	stealInvalidShare = 0.25
+	// untimedLateness is a limit of lateness so high that the run cannot be meant to measure times.
+	untimedLateness = time.Second
+	// limitReached is the share of a limit of the machine from which on it counts as
+	// reached: limits differ by some percent from one measurement to the next.
+	limitReached = 0.90
+	// minRateSpan is how long a phase must last for its rates to be compared with limits.
+	minRateSpan = time.Second
+)
+
+// judgeMachine returns how the machine disturbed the measurement: faults that make it
+// invalid, and notes. late is not empty when the generator was late. With a test's own
+// clock, the machine has no influence on the run.
+func (e *engine) judgeMachine(late string) (faults, notes []string) {
+	put := func(reason string, fault bool) {
+		switch {
+		case reason == "":
+		case fault:
+			faults = append(faults, reason)
+		default:
+			notes = append(notes, reason)
+		}
+	}
+	if _, real := e.clock.(preciseClock); real {
+		m := &e.end.interference.CPU
+		put(gcPauseReason(e.end.interference.GC, e.end.interference.Span, e.limits.LatenessP99), true)
+		put(saturationReason(m), late != "")
+		put(stealReason(m), late != "" || m.StealShare() >= stealInvalidShare && e.limits.LatenessP99 < untimedLateness)
+	}
+	for _, reason := range e.limitsReached() {
+		put(reason, false)
+	}
+	return faults, notes
+}
+
+// gcPauseReason says that the garbage collector stopped the generator for longer than it may be
+// late. Answers that came meanwhile look slower by that much.
+func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) string {
+	if limit <= 0 || p.Longest <= limit {
+		return ""
+	}
+	return fmt.Sprintf("garbage collection stopped the generator for up to %s (limit %s; %d collections, %.2f%% of the time): give it more memory (GOGC), lower the rate, or use --driver wire",
+		p.Longest.Round(10*time.Microsecond), limit, p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds()))
+}
+
+// saturationReason says that the machine had no processor time left.
+func saturationReason(u *sysmon.CPUUsage) string {
+	if u.Intervals == 0 || float64(u.Saturated)/float64(u.Intervals) <= saturatedShare {
+		return ""
+	}
+	return fmt.Sprintf("figures include waiting for a processor: all of them were busy in %d of %d intervals (%.0f%% busy on average): lower the rate, or give generator and target machines of their own",
+		u.Saturated, u.Intervals, 100*u.BusyShare())
+}
+
+// stealReason says that the hypervisor gave processor time to other machines.
+func stealReason(u *sysmon.CPUUsage) string {
+	if u.StealShare() < stealNoteShare && u.MaxSteal < stealBurstShare {
+		return ""
+	}
+	return fmt.Sprintf("the hypervisor took %.1f%% of the processor time away, up to %.0f%% in an interval: run on a machine whose processors are not shared",
+		100*u.StealShare(), 100*u.MaxSteal)
+}
+
+// limitsReached says that the load reached a limit of the machine, if the limits were
+// measured. They do not apply to a target on other machines.
+func (e *engine) limitsReached() []string {
+	if e.cfg.Calibration == nil || !e.isLocalTarget() {
+		return nil
+	}
+	var sends, bytes peakRate
+	for i := range e.phases {
+		p := &e.phases[i]
+		from, to := e.bounds(i)
+		if p.Warmup || p.Drain || to-from < minRateSpan {
+			continue
+		}
+		t := recorder.SumTallies(e.totals.Phase(i))
+		sends.observe(p.Name, results.PerSecond(t.Completed.Sends, to-from))
+		bytes.observe(p.Name, results.PerSecond(t.Completed.Bytes, to-from))
+	}
+	return atLimits(e.cfg.Calibration, sends, bytes)
+}
+
+// peakRate is the highest rate of all phases.
+type peakRate struct {
+	phase string
+	rate  float64
+}
+
+func (p *peakRate) observe(phase string, rate float64) {
+	if rate > p.rate {
+		*p = peakRate{phase, rate}
+	}
+}
+
+// atLimits compares the highest rates with the limits of the machine.
+func atLimits(c *results.Calibration, sends, bytes peakRate) []string {
+	var out []string
+	if s := shareOfLimit(sends.rate, c.LoopbackPerSec); s > 0 {
+		out = append(out, fmt.Sprintf("phase %s made %.0f sends a second, %.0f%% of what this machine's loopback takes (%.0f): the machine was measured, not the broker; lower the rate, or use larger machines",
+			sends.phase, sends.rate, 100*s, c.LoopbackPerSec))
+	}
+	if s := shareOfLimit(bytes.rate, c.AppendBytesSec); s > 0 {
+		out = append(out, fmt.Sprintf("phase %s stored %.1f MB a second, %.0f%% of what this machine's disk takes (%.1f): the disk was measured, not the broker; lower the rate, or use a faster disk",
+			bytes.phase, bytes.rate/1e6, 100*s, c.AppendBytesSec/1e6))
+	}
+	return out
+}
+
+// shareOfLimit returns the share of a limit that a rate is, if the limit counts as reached, and
+// else 0.
+func shareOfLimit(rate, limit float64) float64 {
+	if limit <= 0 || rate/limit < limitReached {
+		return 0
+	}
+	return rate / limit
+}
+
+// isLocalTarget reports whether the target runs on this machine.
+func (e *engine) isLocalTarget() bool {
+	for _, n := range e.nodes() {
+		if n.PID > 0 {
+			return true
+		}
+	}
+	return false
 }

@@ -32,18 +32,18 @@ func check(t *testing.T, name, got string, words ...string) {
 }
 
 // lates is a histogram of n times at micros and one at most.
-func lates(n int64, micros, most int64) *hdrhistogram.Histogram {
+func lates(n int64, micros, limit int64) *hdrhistogram.Histogram {
 	h := results.NewHistogram()
 	_ = h.RecordValues(micros, n)
-	_ = h.RecordValue(most)
+	_ = h.RecordValue(limit)
 	return h
 }
 
 // recorded is the same as the recorder keeps it.
-func recorded(n int64, micros, most int64) *recorder.Histogram {
+func recorded(n int64, micros, limit int64) *recorder.Histogram {
 	var t recorder.Tally
 	t.Record(recorder.Lateness, time.Duration(micros)*time.Microsecond, n)
-	t.Record(recorder.Lateness, time.Duration(most)*time.Microsecond, 1)
+	t.Record(recorder.Lateness, time.Duration(limit)*time.Microsecond, 1)
 	return t.Hist[recorder.Lateness]
 }
 
@@ -79,17 +79,17 @@ func TestSteppedClock(t *testing.T) {
 func TestLongPause(t *testing.T) {
 	t.Parallel()
 	const limit = 10 * time.Millisecond
-	check(t, "on the limit", longPause(sysmon.GCPauses{Cycles: 3, Paused: 12 * time.Millisecond, Longest: limit}, time.Second, limit))
-	check(t, "beyond", longPause(sysmon.GCPauses{Cycles: 3, Paused: 15 * time.Millisecond, Longest: 11 * time.Millisecond}, time.Second, limit),
+	check(t, "on the limit", gcPauseReason(sysmon.GCPauses{Cycles: 3, Paused: 12 * time.Millisecond, Longest: limit}, time.Second, limit))
+	check(t, "beyond", gcPauseReason(sysmon.GCPauses{Cycles: 3, Paused: 15 * time.Millisecond, Longest: 11 * time.Millisecond}, time.Second, limit),
 		"up to 11ms", "limit 10ms", "3 collections, 1.50% of the time", "GOGC")
-	check(t, "no limit", longPause(sysmon.GCPauses{Longest: time.Second}, time.Second, 0))
+	check(t, "no limit", gcPauseReason(sysmon.GCPauses{Longest: time.Second}, time.Second, 0))
 }
 
 func TestBusyMachine(t *testing.T) {
 	t.Parallel()
-	check(t, "no interval", busyMachine(&sysmon.CPUUsage{}))
-	check(t, "on the limit", busyMachine(&sysmon.CPUUsage{Intervals: 20, Saturated: 2}))
-	check(t, "beyond", busyMachine(&sysmon.CPUUsage{Intervals: 20, Saturated: 3, Times: sysmon.CPUTimes{Idle: 25, Total: 100}}),
+	check(t, "no interval", saturationReason(&sysmon.CPUUsage{}))
+	check(t, "on the limit", saturationReason(&sysmon.CPUUsage{Intervals: 20, Saturated: 2}))
+	check(t, "beyond", saturationReason(&sysmon.CPUUsage{Intervals: 20, Saturated: 3, Times: sysmon.CPUTimes{Idle: 25, Total: 100}}),
 		"busy in 3 of 20 intervals (75% busy on average)", "figures include waiting for a processor")
 }
 
@@ -98,10 +98,10 @@ func TestStolen(t *testing.T) {
 	use := func(steal, worst float64) *sysmon.CPUUsage {
 		return &sysmon.CPUUsage{Times: sysmon.CPUTimes{Steal: steal, Total: 100}, Intervals: 10, MaxSteal: worst}
 	}
-	check(t, "little", stolen(use(4.9, 0.24)))
-	check(t, "on average", stolen(use(5, 0.06)), "took 5.0%", "up to 6% in an interval")
-	check(t, "in a burst", stolen(use(1, 0.25)), "took 1.0%", "up to 25%")
-	check(t, "nothing known", stolen(&sysmon.CPUUsage{}))
+	check(t, "little", stealReason(use(4.9, 0.24)))
+	check(t, "on average", stealReason(use(5, 0.06)), "took 5.0%", "up to 6% in an interval")
+	check(t, "in a burst", stealReason(use(1, 0.25)), "took 1.0%", "up to 25%")
+	check(t, "nothing known", stealReason(&sysmon.CPUUsage{}))
 
 	e := &engine{clock: preciseClock{}}
 	e.end.interference.CPU = *use(30, 0.4)
@@ -127,12 +127,12 @@ func TestAtLimits(t *testing.T) {
 
 func TestNotJudged(t *testing.T) {
 	t.Parallel()
-	check(t, "enough", notJudged("x", "p99.9", 1000))
-	check(t, "too few", notJudged("rush.send.p99.9 <= 5ms", "p99.9", 999), "threshold rush.send.p99.9 <= 5ms was not judged: p99.9 needs 1000 samples and there are 999")
-	check(t, "p99", notJudged("x", "p99", 99), "needs 100 samples")
-	check(t, "p50", notJudged("x", "p50", 1))
-	check(t, "no sample", notJudged("x", "p99", 0))
-	check(t, "not a percentile", notJudged("x", "max", 1))
+	check(t, "enough", fewSamplesNote("x", "p99.9", 1000))
+	check(t, "too few", fewSamplesNote("rush.send.p99.9 <= 5ms", "p99.9", 999), "threshold rush.send.p99.9 <= 5ms was not judged: p99.9 needs 1000 samples and there are 999")
+	check(t, "p99", fewSamplesNote("x", "p99", 99), "needs 100 samples")
+	check(t, "p50", fewSamplesNote("x", "p50", 1))
+	check(t, "no sample", fewSamplesNote("x", "p99", 0))
+	check(t, "not a percentile", fewSamplesNote("x", "max", 1))
 }
 
 // judgedEngine is an engine that has sent so many messages in each of a warm-up
@@ -173,7 +173,7 @@ func TestVerdict(t *testing.T) {
 	}{
 		{"nothing to say", nil, nil, results.Valid, ""},
 		{"interrupted", nil, func(e *engine) {
-			e.end.why = "interrupted"
+			e.end.abortReason = "interrupted"
 			e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
 		}, results.Incomplete, "could not keep"},
 		{"late in the warm-up", nil, func(e *engine) {
@@ -224,7 +224,7 @@ func TestVerdict(t *testing.T) {
 			for _, name := range []string{"d", "b", "a", "c"} {
 				p.Producers = append(p.Producers, workloads.Producer{Name: name, Topic: "orders"})
 			}
-		}, nil, results.Valid, neverAsked("d") + "\n" + neverAsked("b") + "\n" + neverAsked("a") + "\n" + neverAsked("c")},
+		}, nil, results.Valid, idleProducerNote("d") + "\n" + idleProducerNote("b") + "\n" + idleProducerNote("a") + "\n" + idleProducerNote("c")},
 		{"closed loop", func(p *workloads.Plan, _ *Config) { p.Phases[1].Arrivals[0].Process = workloads.Closed }, nil, results.Valid, "phase rush is a closed loop"},
 		{"closed loop in the warm-up", func(p *workloads.Plan, _ *Config) {
 			p.Phases[0].Arrivals = []workloads.Arrivals{{Producer: p.Producers[0].Name, Process: workloads.Closed, Concurrency: 1}}
@@ -244,7 +244,7 @@ func TestVerdict(t *testing.T) {
 			if tt.engine != nil {
 				tt.engine(e)
 			}
-			_, judged := e.merged()
+			_, judged := e.sumPhases()
 			v := e.verdict(judged, &results.Run{})
 			got := strings.Join(v.Reasons, "\n")
 			if v.Status != tt.status || !strings.Contains(got, tt.reason) || (tt.reason == "") != (got == "") {
@@ -302,7 +302,7 @@ func TestEarlyDeliveriesCount(t *testing.T) {
 	var got recorder.Tally
 	got.Record(recorder.DeliveryError, -time.Millisecond, 1)
 	got.Record(recorder.DeliveryError, time.Millisecond, 2)
-	if s := summed(results.OpDelivery, &got); s.Count != 3 {
+	if s := sumOf(results.OpDelivery, &got); s.Count != 3 {
 		t.Errorf("%d deliveries, want 3", s.Count)
 	}
 }
@@ -312,7 +312,7 @@ func TestGarbageAsTheUserSays(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(77))
 	for env, want := range map[string]int{"": 400, "77": 77} {
 		t.Setenv("GOGC", env)
-		var own tuned
+		var own runtimeTuning
 		own.add(1, 0)
 		got := debug.SetGCPercent(77)
 		own.add(-1, 0)

@@ -12,6 +12,18 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
+// TestLongWritesAreRare: a ledger that takes long to write is written less often.
+func TestLongWritesAreRare(t *testing.T) {
+	t.Parallel()
+	for took, want := range map[time.Duration]time.Duration{0: ledgerSaveInterval, 100 * ms: ledgerSaveInterval, time.Second: 20 * time.Second} {
+		if got := ledgerSaveDelay(took); got != want {
+			t.Errorf("after %s comes the next one %s later, want %s", took, got, want)
+		}
+	}
+}
+
+const ms = time.Millisecond
+
 // TestPointsTellRefusals: refusals are on the timeline of a run, and so are the requests
 // that had no reply: a run whose generator is killed has them from nowhere else.
 func TestPointsTellRefusals(t *testing.T) {

@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -15,36 +14,34 @@ import (
 )
 
 const (
-	lagInterval = time.Second
-	lagTimeout  = 2 * time.Second
-	unknownLag  = -1
+	lagTimeout = 2 * time.Second
 )
 
 // collector turns what the stripes hold into one Point per interval, passes it to the
 // sink and the live view, and keeps the totals. During the run nothing else touches the
 // totals.
 type collector struct {
-	e      *engine
-	quit   chan struct{}
-	demand []*demand
-	lag    *lagPoller
-	slaves *replicaPoller
-	jumps  clockJumps
-	last   time.Duration // end of the last interval
+	e       *engine
+	quit    chan struct{}
+	planned []*plannedCounter
+	lag     *lagPoller
+	slaves  *replicaPoller
+	jumps   clockJumps
+	last    time.Duration // end of the last interval
 
-	interval recorder.Tally // of the current interval
-	refused  int64          // requests that failed in it
-	windows  []*window      // by threshold; nil for those of a whole phase
-	sinkErr  error
-	total    struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
+	interval       recorder.Tally // of the current interval
+	failedRequests int64          // requests that failed in it
+	windows        []*window      // by threshold; nil for those of a whole phase
+	sinkErr        error
+	total          struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
 
-	saveLedger time.Time // not before
+	nextLedgerSave time.Time // not before
 }
 
 func newCollector(e *engine) *collector {
 	c := &collector{e: e, quit: make(chan struct{}), jumps: newClockJumps(), windows: e.newWindows()}
 	for g := range e.plan.Producers {
-		c.demand = append(c.demand, newDemand(e, g))
+		c.planned = append(c.planned, newPlannedCounter(e, g))
 	}
 	c.lag, c.slaves = newLagPoller(e), newReplicaPoller(e)
 	return c
@@ -71,26 +68,26 @@ func (c *collector) run() {
 				c.e.usage.Sample(false)
 				next = interval
 			}
-			c.gather(now, false)
+			c.collect(now, false)
 			if now >= next {
 				c.flush(now)
 			}
 			for next <= now {
 				next += interval
 			}
-			timer.Reset(c.wake(next) - c.e.elapsed())
+			timer.Reset(c.nextWakeup(next) - c.e.elapsed())
 		case <-c.quit:
 			now := max(c.last+time.Millisecond, c.e.elapsed())
-			c.gather(now, true)
+			c.collect(now, true)
 			c.flush(now)
 			return
 		}
 	}
 }
 
-// wake returns the time of the next thing to do: the end of the interval, or of a window
+// nextWakeup returns the time of the next thing to do: the end of the interval, or of a window
 // that ends earlier.
-func (c *collector) wake(at time.Duration) time.Duration {
+func (c *collector) nextWakeup(at time.Duration) time.Duration {
 	for _, w := range c.windows {
 		if w != nil {
 			at = min(at, w.next)
@@ -99,8 +96,8 @@ func (c *collector) wake(at time.Duration) time.Duration {
 	return at
 }
 
-// gather takes what the stripes hold and ends the windows that are over.
-func (c *collector) gather(now time.Duration, last bool) {
+// collect takes what the stripes hold and ends the windows that are over.
+func (c *collector) collect(now time.Duration, last bool) {
 	c.e.rec.Collect(c.add)
 	for phase := range c.e.phases {
 		for g := range c.e.plan.Consumers {
@@ -122,7 +119,7 @@ func (c *collector) add(phase, stream int, t *recorder.Tally) {
 	c.e.totals.At(phase, stream).Add(t)
 	c.interval.Add(t)
 	if stream < len(c.e.plan.Producers) && c.e.plan.Producers[stream].Request {
-		c.refused += t.Errors()
+		c.failedRequests += t.Errors()
 	}
 	for _, w := range c.windows {
 		if w != nil {
@@ -134,12 +131,12 @@ func (c *collector) add(phase, stream int, t *recorder.Tally) {
 // flush closes the interval that ends at end.
 func (c *collector) flush(end time.Duration) {
 	t := &c.interval
-	defer func() { t.Reset(); c.refused = 0 }()
-	c.jumps.look()
+	defer func() { t.Reset(); c.failedRequests = 0 }()
+	c.jumps.check()
 	p := c.point(t, end)
 	c.write(p, t, end)
 	c.last = end
-	c.keepLedger(false)
+	c.saveLedger(false)
 	if c.e.cfg.Progress != nil {
 		c.e.cfg.Progress(c.snapshot(p, t))
 	}
@@ -149,12 +146,12 @@ func (c *collector) point(t *recorder.Tally, end time.Duration) results.Point {
 	p := results.Point{
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
-		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.Sample(c.e.measured((c.last + end) / 2)),
+		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.Sample(c.e.isMeasured((c.last + end) / 2)),
 		LateMicros: recorder.OpPoint(t.Hist[recorder.Lateness]).Max, Refusals: c.e.rejections.Take(), Behind: c.slaves.take(),
 	}
 	send, reply := recorder.OpPoint(t.Hist[recorder.SendLatency]), recorder.OpPoint(t.Hist[recorder.ReplyLatency])
-	send.Count, send.Errors, reply.Errors = t.Outcomes[driver.Acked], t.Errors(), c.refused
-	for g, d := range c.demand {
+	send.Count, send.Errors, reply.Errors = t.Outcomes[driver.Acked], t.Errors(), c.failedRequests
+	for g, d := range c.planned {
 		n := d.until(end)
 		send.Planned += n
 		if c.e.plan.Producers[g].Request {
@@ -197,37 +194,39 @@ func (c *collector) write(p results.Point, t *recorder.Tally, end time.Duration)
 		}
 	}
 	if c.sinkErr != nil {
-		c.unwritten(end, c.sinkErr)
+		c.abortOnWriteError(end, c.sinkErr)
 	}
 }
 
-// unwritten ends the run, at a time of it, because results could not be written.
-func (c *collector) unwritten(at time.Duration, err error) {
+// abortOnWriteError ends the run, at a time of it, because results could not be written.
+func (c *collector) abortOnWriteError(at time.Duration, err error) {
 	c.sinkErr = err
 	c.e.abort(fmt.Sprintf("results could not be written %s into the run (%v): make room or choose another --out; what was written until then is kept",
 		roundDuration(at), err))
 }
 
 const (
-	ledgerEvery = 5 * time.Second // the ledger's file is written, or less often:
-	ledgerShare = 20              // one part in so many of the time may go into that
+	ledgerSaveInterval = 5 * time.Second // the ledger's file is written, or less often:
+	ledgerSaveFactor   = 20              // one part in so many of the time may go into that
 )
 
-// ledgerPause is how long to wait before the ledger is written again, after a write that
+// ledgerSaveDelay is how long to wait before the ledger is written again, after a write that
 // took so long. Consumers have to wait for parts of a write, and it takes longer as the
 // ledger grows.
-func ledgerPause(took time.Duration) time.Duration { return max(ledgerEvery, ledgerShare*took) }
+func ledgerSaveDelay(took time.Duration) time.Duration {
+	return max(ledgerSaveInterval, ledgerSaveFactor*took)
+}
 
-// keepLedger writes the ledger's file now and then.
-func (c *collector) keepLedger(last bool) {
+// saveLedger writes the ledger's file now and then.
+func (c *collector) saveLedger(last bool) {
 	now := c.e.clock.Now()
-	if c.e.cfg.Ledger == "" || !last && now.Before(c.saveLedger) {
+	if c.e.cfg.Ledger == "" || !last && now.Before(c.nextLedgerSave) {
 		return
 	}
 	err := c.e.ledger.Save(c.e.cfg.Ledger, now)
-	c.saveLedger = now.Add(ledgerPause(c.e.clock.Since(now)))
+	c.nextLedgerSave = now.Add(ledgerSaveDelay(c.e.clock.Since(now)))
 	if err != nil && c.sinkErr == nil {
-		c.unwritten(c.last, err)
+		c.abortOnWriteError(c.last, err)
 	}
 }
 
@@ -248,7 +247,7 @@ func (c *collector) snapshot(p results.Point, t *recorder.Tally) results.Snapsho
 		}
 	})
 	s.Ledger, _ = c.e.ledger.Counts()
-	s.Ordered = asksForOrder(c.e.plan)
+	s.Ordered = checksOrder(c.e.plan)
 	op := p.Ops[results.OpSend]
 	c.total.Planned += op.Planned
 	c.total.Acked += op.Count
@@ -258,22 +257,22 @@ func (c *collector) snapshot(p results.Point, t *recorder.Tally) results.Snapsho
 	return s
 }
 
-// demand counts the planned messages of a producer group, interval by interval. It takes
+// plannedCounter counts the planned messages of a producer group, interval by interval. It takes
 // them from the schedule. Where the schedule does not know them (in a closed loop, or when
 // several generators share the keys), it counts the messages that came due.
-type demand struct {
+type plannedCounter struct {
 	due      func() int64 // how many have come due; nil: the schedule knows
-	told     int64        // what due returned last
+	lastDue  int64        // what due returned last
 	schedule *arrival.Schedule
 	next     arrival.Arrival
 	more     bool // next is valid
 }
 
-func newDemand(e *engine, g int) *demand {
-	d := &demand{schedule: e.schedule(g)}
+func newPlannedCounter(e *engine, g int) *plannedCounter {
+	d := &plannedCounter{schedule: e.schedule(g)}
 	d.next, d.more = d.schedule.Next()
 	name := e.plan.Producers[g].Name
-	closedLoop := slices.ContainsFunc(e.phases, func(p span) bool { return hasClosedLoop(&p.Phase, name) })
+	closedLoop := slices.ContainsFunc(e.phases, func(p phaseSpan) bool { return hasClosedLoop(&p.Phase, name) })
 	if closedLoop || e.sharded() && e.plan.Producers[g].Ordered {
 		d.due = func() (n int64) {
 			for i := range e.phases {
@@ -286,10 +285,10 @@ func newDemand(e *engine, g int) *demand {
 }
 
 // until returns how many messages are planned before end and were not counted yet.
-func (d *demand) until(end time.Duration) (n int64) {
+func (d *plannedCounter) until(end time.Duration) (n int64) {
 	if d.due != nil {
 		now := d.due()
-		n, d.told = now-d.told, now
+		n, d.lastDue = now-d.lastDue, now
 		return n
 	}
 	for ; d.more && d.next.At < end; d.next, d.more = d.schedule.Next() {
@@ -298,100 +297,41 @@ func (d *demand) until(end time.Duration) (n int64) {
 	return n
 }
 
-// lagPoller asks every second how far each consumer group is behind.
-type lagPoller struct {
-	e  *engine
-	mu sync.Mutex
-	at map[string]int64
-}
-
-func newLagPoller(e *engine) *lagPoller {
-	l := &lagPoller{e: e, at: map[string]int64{}}
-	for _, c := range e.plan.Consumers {
-		if !c.Broadcast {
-			l.at[c.Name] = unknownLag
-		}
-	}
-	return l
-}
-
-func (l *lagPoller) run(ctx context.Context) {
-	if l.e.admin.lag == nil {
+// writePhaseHistograms writes the histograms of whole phases, for all groups together and for each.
+// They cannot be computed from the intervals: an interval has the results that came in it,
+// which may belong to an earlier phase.
+func (e *engine) writePhaseHistograms() {
+	if e.cfg.Out == nil || e.collector.sinkErr != nil {
 		return
 	}
-	tick := time.NewTicker(lagInterval)
-	defer tick.Stop()
-	for {
-		l.poll(ctx)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	for i := range e.phases {
+		e.writePhaseHistogram(i, "", recorder.SumTallies(e.totals.Phase(i)))
+		for g, p := range e.plan.Producers {
+			if len(e.plan.Producers) > 1 {
+				e.writePhaseHistogram(i, p.Name, e.totals.At(i, g))
+			}
+		}
+		for g, c := range e.plan.Consumers {
+			if len(e.plan.Consumers) > 1 {
+				e.writePhaseHistogram(i, c.Name, e.totals.At(i, len(e.plan.Producers)+g))
+			}
+		}
+	}
+}
+
+// writePhaseHistogram writes the histograms of one phase and group.
+func (e *engine) writePhaseHistogram(i int, group string, t *recorder.Tally) {
+	from, to := e.bounds(i)
+	to = max(to, from+time.Millisecond)
+	for m, h := range t.Hist {
+		if h.Count() == 0 {
+			continue
+		}
+		whole := h.Export()
+		whole.SetTag(results.PhaseTag(recorder.LogNames[m], group, e.phases[i].Name))
+		if err := e.cfg.Out.Interval(results.LogPhases, e.start.Add(from), e.start.Add(to), whole); err != nil {
+			e.collector.sinkErr = err
 			return
 		}
-	}
-}
-
-// poll asks for all groups at the same time, so that a slow answer delays no other.
-func (l *lagPoller) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for _, c := range l.e.plan.Consumers {
-		if c.Broadcast {
-			continue // its members keep their own offsets
-		}
-		all.Go(func() {
-			n, err := l.e.admin.lag.Lag(ctx, l.e.names.of(c.Name), l.e.names.of(c.Topic))
-			if err != nil {
-				n = unknownLag
-			}
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			l.at[c.Name] = n
-		})
-	}
-	all.Wait()
-}
-
-func (l *lagPoller) values() map[string]int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.at)
-}
-
-// clockJumps finds jumps of the wall clock by comparing it with the monotonic clock.
-type clockJumps struct {
-	wall, mono time.Time
-	largest    time.Duration // 0: there was none
-}
-
-// jumpTolerance is how far the wall clock may drift within one interval without a jump.
-const jumpTolerance = 20 * time.Millisecond
-
-func newClockJumps() clockJumps {
-	now := bothClocks()
-	return clockJumps{wall: now.Round(0), mono: now}
-}
-
-// bothClocks returns the time with readings of both clocks that were taken together. Go
-// reads first the wall clock and then the monotonic clock. If the thread had to wait for a
-// processor in between, that would look like a jump, so they are read again.
-func bothClocks() time.Time {
-	for before := time.Now(); ; {
-		now := time.Now()
-		if now.Sub(before) < jumpTolerance/2 {
-			return now
-		}
-		before = now
-	}
-}
-
-func (j *clockJumps) look() { j.compare(bothClocks()) }
-
-func (j *clockJumps) compare(now time.Time) {
-	step := now.Round(0).Sub(j.wall) - now.Sub(j.mono)
-	j.wall, j.mono = now.Round(0), now
-	if step.Abs() > max(jumpTolerance, j.largest.Abs()) {
-		j.largest = step
 	}
 }

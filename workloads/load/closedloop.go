@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"rmqbench/workloads"
-	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
 )
@@ -21,25 +20,25 @@ const unsentPause = 10 * time.Millisecond
 
 // user is one user of a closed loop.
 type user struct {
-	p        *pacer
-	phase    int
-	m        driver.Message
-	think    *random.Sampler // nil: does not think
-	delay    time.Duration   // of its first send: a part of a think time, so that users are out of step
-	answered chan driver.Outcome
+	p       *pacer
+	phase   int
+	m       driver.Message
+	think   *random.Sampler // nil: does not think
+	delay   time.Duration   // of its first send: a part of a think time, so that users are out of step
+	outcome chan driver.Outcome
 }
 
-// closedLoops starts the users of every closed phase of the group.
-func (p *pacer) closedLoops(loops *sync.WaitGroup) {
+// startUsers starts the users of every closed phase of the group.
+func (p *pacer) startUsers(loops *sync.WaitGroup) {
 	for k := range p.e.phases {
 		for _, a := range p.e.phases[k].Arrivals {
 			if a.Process != workloads.Closed || a.Producer != p.e.plan.Producers[p.group].Name {
 				continue
 			}
-			for n := range p.e.share(a.Concurrency) {
-				u := &user{p: p, phase: k, answered: make(chan driver.Outcome, 1)}
+			for n := range p.e.shardShare(a.Concurrency) {
+				u := &user{p: p, phase: k, outcome: make(chan driver.Outcome, 1)}
 				if a.Think.Kind != "" {
-					own := p.e.own(n)
+					own := p.e.globalIndex(n)
 					u.think = random.NewSampler(a.Think, uint64(random.NewStream(p.e.plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))))
 					u.delay = time.Duration(random.Stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
 				}
@@ -55,9 +54,9 @@ func (u *user) run() {
 	if !u.sleep(e.phases[u.phase].From + u.delay - e.elapsed()) {
 		return
 	}
-	for e.elapsed() < e.phases[u.phase].To && u.calls() {
+	for e.elapsed() < e.phases[u.phase].To && u.sendUnlessStopped() {
 		select {
-		case o := <-u.answered:
+		case o := <-u.outcome:
 			if o == driver.Unsent {
 				_ = u.sleep(unsentPause)
 			}
@@ -70,11 +69,11 @@ func (u *user) run() {
 	}
 }
 
-// calls sends the user's next message. It reports false when the run has been stopped,
+// sendUnlessStopped sends the user's next message. It reports false when the run has been stopped,
 // because producers may then be closing.
-func (u *user) calls() bool {
-	u.p.e.calling.RLock()
-	defer u.p.e.calling.RUnlock()
+func (u *user) sendUnlessStopped() bool {
+	u.p.e.sendGate.RLock()
+	defer u.p.e.sendGate.RUnlock()
 	if isClosed(u.p.e.stopLoad) {
 		return false
 	}
@@ -96,12 +95,12 @@ func (u *user) send() {
 	e.planned.At(u.phase, p.group).Add(int64(a.Messages))
 	i, free := p.fill(&u.m, a, u)
 	if free {
-		i.transmit(&u.m)
+		i.send(&u.m)
 	}
 }
 
-// mostUsers is the largest number of users that a producer group has at a time.
-func mostUsers(plan *workloads.Plan, name string) (n int) {
+// maxUsers is the largest number of users that a producer group has at a time.
+func maxUsers(plan *workloads.Plan, name string) (n int) {
 	for i := range plan.Phases {
 		for _, a := range plan.Phases[i].Arrivals {
 			if a.Producer == name {
@@ -110,22 +109,4 @@ func mostUsers(plan *workloads.Plan, name string) (n int) {
 		}
 	}
 	return n
-}
-
-// nextClosed returns the next send of a closed loop. As in the schedule, this generator
-// sends every Of-th message or, if keys are kept in order, those whose keys it owns.
-func (s *source) nextClosed() arrival.Arrival {
-	first := arrival.FirstClosed(s.e.plan, s.group)
-	for {
-		s.mu.Lock()
-		n := first + s.looped
-		s.looped++
-		s.mu.Unlock()
-		if s.order == nil {
-			n = first + (n-first)*int64(s.e.shards()) + int64(s.e.cfg.Shard.Index)
-		}
-		if a := (arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.mine(a.Index) {
-			return a
-		}
-	}
 }

@@ -1,14 +1,16 @@
 package load
 
 import (
+	"slices"
+
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
 
-// Figures lists the figures that a run of the plan can have, without their values. It
+// PossibleMetrics lists the figures that a run of the plan can have, without their values. It
 // includes those that depend on events, such as a node that died or a group that never
 // caught up.
-func Figures(plan *workloads.Plan) []results.Metric {
+func PossibleMetrics(plan *workloads.Plan) []results.Metric {
 	one := int64(1)
 	all := results.Latency{Count: 1, P50: &one, P90: &one, P99: &one, P999: &one, P9999: &one}
 	rec := results.Record{
@@ -19,7 +21,7 @@ func Figures(plan *workloads.Plan) []results.Metric {
 			Generator:   results.Generator{Lateness: all},
 		},
 	}
-	rec.Run.Ledger.Groups = []results.GroupLedger{{Received: 1, Unordered: !asksForOrder(plan)}}
+	rec.Run.Ledger.Groups = []results.GroupLedger{{Received: 1, Unordered: !checksOrder(plan)}}
 	producers, consumers := []string{""}, []string{""}
 	for i := range plan.Producers {
 		if len(plan.Producers) > 1 { // one is all there is
@@ -60,4 +62,31 @@ func Figures(plan *workloads.Plan) []results.Metric {
 		rec.Run.Faults = append(rec.Run.Faults, results.Fault{Action: string(f.Action), Gap: gaps})
 	}
 	return rec.Metrics()
+}
+
+// Workload returns what identifies a plan in the record of its run. set has the values of
+// --set.
+func Workload(p *workloads.Plan, set []string) results.Workload {
+	return results.Workload{
+		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,
+		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text,
+	}
+}
+
+// hasClosedLoop reports whether a phase has senders that wait for their answers: those
+// of one producer group or, with "", of any.
+func hasClosedLoop(p *workloads.Phase, producer string) bool {
+	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
+		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)
+	})
+}
+
+// Planned returns the phases of a load that has not begun. They are written before the run,
+// so that the results have them even if the generator is killed.
+func Planned(plan *workloads.Plan) (all []results.Phase) {
+	for i := range plan.Phases {
+		p := &plan.Phases[i]
+		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: hasClosedLoop(p, "")})
+	}
+	return all
 }

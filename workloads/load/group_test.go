@@ -1,0 +1,151 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+)
+
+// TestSlowMembersComeBack: a group keeps its number of slow members while members leave and
+// others come. That is the number in all generators together.
+func TestSlowMembersComeBack(t *testing.T) {
+	t.Parallel()
+	for index, want := range []int{1, 0} { // by generator
+		synctest.Test(t, func(t *testing.T) {
+			plan := simplePlan(10, time.Second)
+			plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
+			cfg := configOf(newTarget(), plan)
+			cfg.Shard = Shard{Index: index, Of: 2}
+			e, err := newEngine(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			g := e.groups[0]
+			err = g.start(context.Background())
+			for range 3 {
+				slow := 0
+				for _, m := range g.members {
+					if m.slowdown > 1 {
+						slow++
+					}
+				}
+				if err != nil || slow != want {
+					t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
+				}
+				_, left := g.removeOldest()
+				_, joined := g.join(context.Background())
+				err = errors.Join(left, joined)
+			}
+			g.close(context.Background())
+		})
+	}
+}
+
+// TestLeavingWithoutCommit: members leave when the plan says so, even if they cannot commit.
+func TestLeavingWithoutCommit(t *testing.T) {
+	t.Parallel()
+	tg, plan := newTarget(), simplePlan(10, 2*time.Second)
+	tg.commits = errors.New("no answer")
+	plan.Consumers[0].Members = 3
+	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
+	run(t, configOf(tg, plan), tg, func(r *results.Run) {
+		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 now, 3 before; billing-") || r.Verdict.Status != results.Valid {
+			t.Errorf("events %+v, %+v", r.Events, r.Verdict)
+		}
+	})
+}
+
+// TestPausesOverlap: a short pause does not end a long one.
+func TestPausesOverlap(t *testing.T) {
+	t.Parallel()
+	e, err := newEngine(configOf(newTarget(), simplePlan(1, time.Second)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.start = time.Unix(1000, 0)
+	e.pauseGroup(time.Second, &workloads.Pause{Group: "billing", For: 20 * time.Second})
+	e.pauseGroup(2*time.Second, &workloads.Pause{Group: "billing", For: time.Second})
+	if left := e.groups[0].remainingPause(e.start.Add(10 * time.Second)); left != 11*time.Second {
+		t.Errorf("%s of the pause are left", left)
+	}
+}
+
+// TestEventsDuringChurn: events happen at their time even while a member is away. That
+// member does not come back if its place is taken.
+func TestEventsDuringChurn(t *testing.T) {
+	t.Parallel()
+	tg, plan := newTarget(), simplePlan(10, 5*time.Second)
+	plan.Consumers[0].Members = 2
+	plan.Consumers[0].Churn = workloads.Every{Period: 3 * time.Second, For: 1900 * ms}
+	plan.Phases[0].Events = []workloads.Event{{At: 3500 * ms, Members: map[string]int{"billing": 1}}}
+	run(t, configOf(tg, plan), tg, func(r *results.Run) {
+		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result != "1 now, 1 before" ||
+			!strings.Contains(r.Events[0].Result, "the group was changed meanwhile") {
+			t.Errorf("events %+v", r.Events)
+		}
+	})
+}
+
+// TestMembersComeWhileABrokerIsAway: they join when it is back, and may wait long for their queues.
+func TestMembersComeWhileABrokerIsAway(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		away    int
+		unready bool
+		took    int64 // seconds
+		result  string
+	}{
+		{5, false, 5, "3 now, 1 before"},
+		{0, true, 70, "3 now, 1 before; the run ended before all had queues"},
+	} {
+		tg, plan := newTarget(), simplePlan(10, 62*time.Second)
+		plan.Phases[0].Events = []workloads.Event{{At: 2 * time.Second, Members: map[string]int{"billing": 3}}}
+		cfg, begun := configOf(tg, plan), sync.Once{}
+		cfg.Progress = func(results.Snapshot) {
+			begun.Do(func() {
+				tg.mu.Lock()
+				defer tg.mu.Unlock()
+				tg.away, tg.unready = c.away, c.unready
+			})
+		}
+		run(t, cfg, tg, func(r *results.Run) {
+			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result != c.result || r.Verdict.Status != results.Valid {
+				t.Errorf("events %+v, %+v", r.Events, r.Verdict)
+			}
+		})
+	}
+}
+
+// TestBrokersRestartedByOthers: what comes again after a connection broke is no duplicate, even if the
+// plan has no fault.
+func TestBrokersRestartedByOthers(t *testing.T) {
+	t.Parallel()
+	for _, restarted := range []bool{false, true} {
+		tg, want := newTarget(), [2]int64{1, 0}
+		if restarted {
+			want = [2]int64{0, 1}
+		}
+		tg.plant = func(m *driver.Message) deed {
+			switch {
+			case restarted && m.Sequence == 100:
+				return unsent
+			case m.Sequence == 400: // three seconds later
+				return duplicate
+			}
+			return duty
+		}
+		run(t, configOf(tg, simplePlan(100, 5*time.Second)), tg, func(r *results.Run) {
+			if got := [2]int64{r.Ledger.Duplicated, r.Ledger.Redelivered}; got != want {
+				t.Errorf("restarted: %v; duplicated and redelivered are %v, want %v", restarted, got, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,165 @@
+package load
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/payload"
+)
+
+// handle accounts for a message, records its latency, and then works on it for as long
+// as the plan says. It returns an error when the plan says that this message fails.
+func (m *member) handle(r *driver.Received) error {
+	m.awaitResume()
+	now := m.g.e.clock.Now()
+	failed := m.recordDelivery(r, now)
+	w := <-m.workers
+	w.work(m.slowdown, m.leaving)
+	m.workers <- w
+	if failed {
+		return errPlannedFailure
+	}
+	return nil
+}
+
+// recordDelivery tells ledger and recorder about a delivery. failed reports whether the plan
+// says that this consumer fails on it.
+func (m *member) recordDelivery(r *driver.Received, now time.Time) (failed bool) {
+	e := m.g.e
+	id, d := e.ledger.RecordDelivery(m.subscriber, r)
+	switch d {
+	case ledger.Foreign:
+		return false
+	case ledger.First:
+		m.recordLatency(id, r, now)
+		e.faultMonitor.RecordDelivery(m.g.index, id.Intended, r, now)
+	case ledger.Replayed:
+		m.g.firstReplayAt.CompareAndSwap(0, now.UnixNano())
+	}
+	if m.g.spec.Fail.Share > 0 && payload.ShouldFail(m.g.spec.Fail, e.plan.Seed, m.g.index, id, r.Attempt) {
+		e.ledger.RecordHandlerFailure(m.subscriber, id)
+		return true
+	}
+	return false
+}
+
+// recordLatency records the first delivery of a message: the time since it should have been sent
+// or, for a delayed message, the difference from when it was due.
+func (m *member) recordLatency(id payload.Identity, r *driver.Received, now time.Time) {
+	e := m.g.e
+	at := time.Duration(id.Intended - e.start.UnixNano())
+	phase := e.phaseAt(at)
+	completedIn := e.completionPhase(phase, now)
+	if id.Due == 0 {
+		m.lane.RecordReceive(phase, completedIn, len(r.Body), now.Sub(e.start)-at)
+		return
+	}
+	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano()) + e.targetClock.shared
+	if late < -e.targetClock.tolerance {
+		e.ledger.RecordEarly(m.subscriber, id, r)
+	}
+	m.lane.RecordDelayed(phase, completedIn, len(r.Body), late)
+}
+
+// worker simulates the processing of messages by sleeping. Sleeps end late, so each one
+// is shortened by what the last one took too long. That keeps the rate right.
+type worker struct {
+	sampler   *random.Sampler
+	timer     *time.Timer
+	overslept time.Duration
+}
+
+func (w *worker) work(factor float64, leave <-chan struct{}) {
+	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
+	if d <= 0 || d <= w.overslept {
+		w.overslept -= max(0, d)
+		return
+	}
+	begin := time.Now()
+	w.timer.Reset(d - w.overslept)
+	select {
+	case <-w.timer.C:
+	case <-leave:
+		w.timer.Stop()
+	}
+	w.overslept += time.Since(begin) - d
+}
+
+// awaitResume waits while the group is paused.
+func (m *member) awaitResume() {
+	for {
+		if d := m.g.remainingPause(m.g.e.clock.Now()); d <= 0 || !sleep(d, m.leaving) {
+			return
+		}
+	}
+}
+
+// remainingPause returns how much longer the group is paused, by an event or by its regular
+// pauses.
+func (g *consumerGroup) remainingPause(now time.Time) time.Duration {
+	d := time.Unix(0, g.pausedUntil.Load()).Sub(now)
+	every := g.spec.Pause
+	if every.Period <= 0 {
+		return d
+	}
+	at := now.Sub(g.e.start) - g.e.measuredFrom() - g.firstPause
+	if at >= 0 && at%every.Period < every.For && now.Sub(g.e.start) < g.e.loadEnd() {
+		d = max(d, every.For-at%every.Period)
+	}
+	return d
+}
+
+// member is one member of a consumer group.
+type member struct {
+	g           *consumerGroup
+	subscriber  int // of the ledger
+	name        string
+	slowdown    float64 // factor of its processing time
+	stagger     float64 // see driver.ConsumerConfig
+	lane        recorder.Lane
+	workers     chan *worker
+	consumer    driver.Consumer
+	leaving     chan struct{} // closed when the member must finish its current messages at once
+	leavingOnce sync.Once
+	replies     *random.Sampler
+	replyMu     sync.Mutex
+}
+
+func newMember(g *consumerGroup, n int) *member {
+	e, c := g.e, g.spec
+	threads := max(1, c.Threads)
+	m := &member{
+		g: g, subscriber: e.ledger.SubscriberOf(g.index, e.globalIndex(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.globalIndex(n), uint32(e.runID)), slowdown: 1,
+		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), leaving: make(chan struct{}),
+		stagger: random.Stagger(g.index*c.Members + e.globalIndex(n)),
+	}
+	if c.Reply.Kind != "" {
+		m.replies = random.NewSampler(c.Reply, uint64(random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.globalIndex(n)))))
+	}
+	for t := range threads {
+		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(e.globalIndex(n)), uint64(t)))
+		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		w.timer.Stop()
+		m.workers <- w
+	}
+	return m
+}
+
+// cancelProcessing makes the member finish its current messages at once.
+func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving) }) }
+
+// errPlannedFailure is the error of a consumer on a message that fails according to the plan.
+var errPlannedFailure = errors.New("the workload has this consumer fail the message")
+
+// reply is the body of a reply.
+func (m *member) reply(*driver.Received) []byte {
+	m.replyMu.Lock()
+	defer m.replyMu.Unlock()
+	return make([]byte, int(m.replies.Next()))
+}

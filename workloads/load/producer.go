@@ -1,0 +1,224 @@
+package load
+
+import (
+	"fmt"
+	"math"
+	"sync"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/payload"
+)
+
+// nextClosed returns the next send of a closed loop. As in the schedule, this generator
+// sends every Of-th message or, if keys are kept in order, those whose keys it owns.
+func (s *source) nextClosed() arrival.Arrival {
+	first := arrival.FirstClosed(s.e.plan, s.group)
+	for {
+		s.mu.Lock()
+		n := first + s.closedLoopSends
+		s.closedLoopSends++
+		s.mu.Unlock()
+		if s.sequencer == nil {
+			n = first + (n-first)*int64(s.e.shards()) + int64(s.e.cfg.Shard.Index)
+		}
+		if a := (arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.ownsMessage(a.Index) {
+			return a
+		}
+	}
+}
+
+// producerInstance is one producer with its own connection and its slots in flight.
+type producerInstance struct {
+	e          *engine
+	name       string
+	topic      string
+	number     int // over all producer groups, and over all shards
+	group      int // of the plan
+	pool       *messagePool
+	lane       recorder.Lane
+	producer   driver.Producer
+	buffered   driver.BufferedProducer // nil if the driver cannot send several messages together
+	needsFlush bool                    // it is in pacer.gathered; only the pacer uses this
+	sequencer  *sequencer              // nil if keys are not kept in order
+	sequence   int64                   // of the next message; guarded by source.mu
+}
+
+// messagePool are the messages that may be in flight. The one that came back last is used first:
+// its memory is still in the processor's cache, and there are only as many bodies as were
+// ever needed at once.
+type messagePool struct {
+	local []*driver.Message // the pacer's own stock, refilled with several at a time, so that it rarely needs the lock
+
+	mu        sync.Mutex
+	free      []*driver.Message
+	uncreated int // not made yet
+}
+
+// refillSize is how many messages are moved to near at a time.
+const refillSize = 32
+
+// get returns a message, nil when all are in flight. Only the pacer calls it.
+func (s *messagePool) get() *driver.Message {
+	if len(s.local) == 0 && !s.refill() {
+		return nil
+	}
+	m := s.local[len(s.local)-1]
+	s.local = s.local[:len(s.local)-1]
+	return m
+}
+
+func (s *messagePool) refill() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.free); n > 0 {
+		from := max(0, n-refillSize)
+		s.local, s.free = append(s.local, s.free[from:]...), s.free[:from]
+		return true
+	}
+	if s.uncreated == 0 {
+		return false
+	}
+	s.uncreated--
+	s.local = append(s.local, new(driver.Message))
+	return true
+}
+
+func (s *messagePool) put(m *driver.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = append(s.free, m)
+}
+
+func newProducerInstance(e *engine, g, number, n int) *producerInstance {
+	p := &e.plan.Producers[g]
+	return &producerInstance{
+		e: e, name: fmt.Sprintf("%s-%d-%08x", p.Name, n, uint32(e.runID)), topic: e.names.of(p.Topic),
+		number: number, group: g, pool: &messagePool{uncreated: max(1, p.MaxInFlight)}, lane: e.rec.Lane(number, g),
+	}
+}
+
+// send gives m to the driver.
+func (i *producerInstance) send(m *driver.Message) {
+	m.Called = i.e.now()
+	i.producer.Send(m)
+}
+
+// handleResult receives the result of a send, from any goroutine.
+func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
+	now := i.e.now()
+	if n := i.e.ledger.RecordResult(m, &r); n > 0 {
+		i.e.trackNotYetDue(m, n, now)
+	}
+	i.lane.RecordResult(m, &r, now, i.e.completionPhase(m.Phase, now))
+	if r.Code != 0 && r.Outcome != driver.Acked {
+		i.e.rejections.Add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
+	}
+	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
+		i.e.lastDisconnect.Store(now.UnixNano())
+		if r.Remark != "" {
+			i.e.clientErrors.add(driver.ClientError{Op: opSend, Text: r.Remark}, now)
+		}
+	}
+	i.e.faultMonitor.RecordResult(m, &r, now)
+	if i.sequencer != nil {
+		i.sequencer.release(m)
+	}
+	if u, ok := m.Token.(*user); ok {
+		u.outcome <- r.Outcome // has room: a user waits for one answer at a time
+		return
+	}
+	i.pool.put(m)
+}
+
+// source makes the messages of one producer group and says which producer sends them. Only
+// the pacer uses it, except in phases with a closed loop.
+type source struct {
+	e         *engine
+	group     int
+	batch     int // messages per send
+	lane      recorder.Lane
+	instances []*producerInstance
+	keyed     bool // messages of a key go to one queue
+	sequencer *sequencer
+
+	mu              sync.Mutex
+	generator       *payload.Generator
+	closedLoopSends int64 // messages made for closed loops
+}
+
+func newSource(e *engine, g int, instances []*producerInstance) *source {
+	p := &e.plan.Producers[g]
+	s := &source{
+		e: e, group: g, batch: arrival.BatchSize(e.plan, g), instances: instances, generator: payload.NewGenerator(e.plan, g),
+		keyed: e.routesByKey(g), lane: e.rec.PacerLane(g),
+	}
+	if p.Ordered {
+		s.sequencer = newSequencer(e, len(instances)*max(1, p.MaxInFlight)+maxUsers(e.plan, p.Name))
+		for _, i := range instances {
+			i.sequencer = s.sequencer
+		}
+	}
+	return s
+}
+
+// routesByKey reports whether messages with the same key go to one queue: if the plan asks for
+// order.
+func (e *engine) routesByKey(g int) bool {
+	p := &e.plan.Producers[g]
+	return p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != ""
+}
+
+// ownsMessage reports whether this generator sends a message of a group that keeps keys in order:
+// all messages of a key are sent by the same generator.
+func (s *source) ownsMessage(index int64) bool {
+	if s.sequencer == nil || !s.e.sharded() {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.e.shards()) == uint64(s.e.cfg.Shard.Index)
+}
+
+// fill makes the messages of arrival a in m. It returns which instance sends them, and
+// whether they may leave at once. The sequence numbers of a key and the order in which its
+// messages leave are decided under the same lock.
+func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m.Intended = s.e.start.Add(a.At)
+	s.generator.Fill(m, a.Index, s.batch)
+	i = s.instanceFor(a.Number)
+	if s.sequencer != nil {
+		i = s.instances[s.generator.Owner(m.Key)]
+	}
+	m.Queue = -1
+	if s.keyed {
+		m.Queue = int32(payload.KeyHash(m.Key) & math.MaxInt32) // of all brokers together: the driver knows how many there are
+	}
+	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topic, i.number, i.sequence, a.Phase, token
+	i.sequence += int64(m.Messages())
+	payload.StampMessage(m, s.e.runID, s.e.delayLevels, s.e.targetClock.shared)
+	if !m.DeliverAt.IsZero() {
+		m.DeliverAt = m.DeliverAt.Add(s.e.targetClock.skew)
+	}
+	s.e.ledger.RecordSend(m)
+	return i, s.sequencer == nil || s.sequencer.acquire(m)
+}
+
+// poolFor returns the slots of the instance that will send an arrival.
+func (s *source) poolFor(a arrival.Arrival) *messagePool {
+	if s.sequencer == nil {
+		return s.instanceFor(a.Number).pool
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.instances[s.generator.Owner(s.generator.Key(a.Index))].pool
+}
+
+// instanceFor returns the instance that makes the n-th send of the group.
+func (s *source) instanceFor(n int64) *producerInstance {
+	return s.instances[n/int64(s.e.shards())%int64(len(s.instances))]
+}
