@@ -58,9 +58,10 @@ func (r *Request) recycle() {
 		r.fields = r.Fields[:0]
 	}
 	if r.scratchSize > maxScratch {
-		r.Scratch, r.scratchSize = nil, 0
+		clear(r.scratch[:])
+		r.scratchSize = 0
 	}
-	r.Command, r.response, r.Conn = protocol.Command{}, protocol.Command{}, nil
+	r.Command, r.response, r.Conn, r.Held = protocol.Command{}, protocol.Command{}, nil, false
 	requestPools[r.class].Put(r)
 }
 

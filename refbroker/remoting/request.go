@@ -22,10 +22,10 @@ type Request struct {
 	protocol.Command
 	// Arrived is when the bytes were read.
 	Arrived time.Time
-	// Scratch is for the handler. It keeps its value when the Request is recycled, so
-	// a handler can decode headers into the same memory again and again.
-	Scratch any
+	// Held is set by a handler that has kept the request waiting for messages (long polling).
+	Held bool
 
+	scratch  [4]any // see Scratch
 	response protocol.Command
 	fields   protocol.Fields // memory for Fields
 	frame    []byte
@@ -46,6 +46,22 @@ const (
 	answered        // Reply was called
 )
 
+// Scratch returns the value of type T that r keeps for its handler, a zero one at first. The value
+// survives when r is recycled, so a handler can decode into the same memory again and again.
+func Scratch[T any](r *Request) *T {
+	for i, kept := range &r.scratch {
+		if v, ok := kept.(*T); ok {
+			return v
+		}
+		if kept == nil {
+			v := new(T)
+			r.scratch[i] = v
+			return v
+		}
+	}
+	return new(T) // more types than slots: still correct, but not reused
+}
+
 // Response returns an empty response to fill in and pass to Reply. It is part of r,
 // which saves an allocation.
 func (r *Request) Response() *protocol.Command {
@@ -57,6 +73,13 @@ func (r *Request) Response() *protocol.Command {
 // opaque, flag, encoding, language and version. It copies everything before it
 // returns. To a one-way request it sends nothing.
 func (r *Request) Reply(resp *protocol.Command) { r.reply(resp, nil, nil) }
+
+// ReplyJSON responds with success and the JSON form of body.
+func (r *Request) ReplyJSON(body any) {
+	resp := r.Response()
+	resp.Body = protocol.Marshal(body)
+	r.Reply(resp)
+}
 
 // ReplySegments answers r with a body made of segs. Large segments are written without
 // a copy. release, if not nil, is called after they are written or the connection has

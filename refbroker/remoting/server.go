@@ -59,7 +59,7 @@ func (s *Server) Handles(code protocol.RequestCode) bool {
 }
 
 // Handle sets the handler of a request code. Without an option it runs on the server's
-// own pool. Call it before Listen.
+// own pool. Call it before the first request is read.
 func (s *Server) Handle(code protocol.RequestCode, h Handler, opts ...RouteOption) {
 	s.routes.handle(code, h, opts...)
 }
