@@ -171,7 +171,7 @@ func TestAccessOfNodes(t *testing.T) {
 	second := startWith(t, g.join(guarded, hour))
 	first.inSync(2)
 	first.as("node").send("T", 0, "m", "")
-	eventually(t, "the topic at the slave", func() bool { return second.b.topics.get("T") != nil })
+	eventually(t, "the topic at the slave", func() bool { return second.b.tables.Topics.Get("T") != nil })
 	first.kill()
 	eventually(t, "another master", func() bool { return second.leads() })
 	second.as("node").holds([]string{"m"})

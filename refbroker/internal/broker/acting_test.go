@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/role"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -37,10 +38,10 @@ func TestActingMaster(t *testing.T) {
 	master.send("T", 0, "timed", props("TIMER_DELIVER_MS", number(due.UnixMilli())))
 	master.send("T", 0, "half", props("TRAN_MSG", "true", "PGROUP", "P", "UNIQ_KEY", protocol.NewUniqKey()))
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.topics.get("T") != nil && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
-	if v := slave.b.acting.view.Load(); v == nil || v.least != masterID || v.alive != 2 {
-		t.Errorf("the slave sees %+v", v)
+	if minID, alive := slave.b.role.MemberGroup(); minID != protocol.MasterID || alive != 2 {
+		t.Errorf("the slave sees lowest id %d, %d alive", minID, alive)
 	}
 	if got := slave.pop("G", "T"); got.code != protocol.RespServiceNotAvailable {
 		t.Errorf("a pop from the slave of a living master: code %d %s", got.code, got.remark)
@@ -76,7 +77,10 @@ func TestActingMaster(t *testing.T) {
 	}
 
 	master = startWith(t, cfg)
-	eventually(t, "the slave follows again", func() bool { return master.b.ha.Status().InSync == 1 && slave.b.acting.view.Load().least == masterID })
+	eventually(t, "the slave follows again", func() bool {
+		minID, _ := slave.b.role.MemberGroup()
+		return master.b.ha.Status().InSync == 1 && minID == protocol.MasterID
+	})
 	master.send("T", 0, "last", "")
 	if all := master.pullAll("T", 0, 1); string(all[0].Body) != "last" {
 		t.Errorf("the master delivers %s again", all[0].Body)
@@ -94,24 +98,24 @@ func TestMasterLostByNames(t *testing.T) {
 	master := startPeer(t, of(names, acting))
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); acting(c) }))
 	master.send("T", 0, "one", "")
-	master.b.groups.find("reader")
+	master.b.tables.Groups.GetOrCreate("reader")
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.topics.get("T") != nil && slave.b.groups.get("reader") != nil
+		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("reader") != nil
 	})
-	if resp, err := master.c.Invoke(t.Context(), names.Addr().String(), master.b.identified(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
+	if resp, err := master.c.Invoke(t.Context(), names.Addr().String(), master.b.registrar.NewCommand(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
-	eventually(t, "the slave acts", func() bool { return slave.b.upstream.acts() })
+	eventually(t, "the slave acts", func() bool { return slave.b.role.ActingMaster() })
 
 	slave.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
 	if got := slave.pull(pullHeader("reader", "T", 0, 1, 500*time.Millisecond, "*")); got.code != protocol.RespPullNotFound {
 		t.Errorf("a pull after the last message: code %d", got.code)
 	}
-	if at := slave.b.offsets.query(offsetKey{"T", "reader"}, 0); at != 1 {
+	if at := slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 0); at != 1 {
 		t.Errorf("the offset on the slave is %d, want 1", at)
 	}
-	if v := master.b.acting.view.Load(); v == nil || v.alive != 2 {
-		t.Errorf("the master sees %+v, want itself and the slave alive", v)
+	if _, alive := master.b.role.MemberGroup(); alive != 2 {
+		t.Errorf("the master sees %d alive, want itself and the slave alive", alive)
 	}
 }
 
@@ -142,24 +146,22 @@ func TestPopActingMaster(t *testing.T) {
 		c.Beside = func() []string { return []string{other.b.Addr()} }
 	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
-	master.b.groups.find("G")
+	master.b.tables.Groups.GetOrCreate("G")
 	master.sendAll("T", "a1", "a2", "b3", "b4")
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxOffset("T", 3) == 1 && slave.b.topics.get("T") != nil && slave.b.groups.get("G") != nil
+		return slave.b.store.MaxOffset("T", 3) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("G") != nil
 	})
 	master.kill()
-	eventually(t, "the slave acts", func() bool { return slave.b.popping.revivers.Load() != nil })
+	eventually(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
 
-	began := time.Now()
 	slave.popAll("G", "T", 4, func(m *protocol.Message, info *protocol.PopInfo) {
 		if m.Body[0] == 'a' {
 			slave.ok(protocol.CodeAckMessage, ackFields("G", "T", info), nil)
 		}
 	}, "invisibleTime", "1000")
-	ackedLate := time.Since(began) >= time.Second // then acknowledged messages may be redelivered too
 	other.revived("%RETRY%G_T", 2)
 	other.popAll("G", "T", 2, func(m *protocol.Message, info *protocol.PopInfo) {
-		if m.Body[0] != 'b' && !ackedLate || info.Retry == protocol.PopNormal || m.ReconsumeTimes != 1 {
+		if m.Body[0] != 'b' || info.Retry == protocol.PopNormal || m.ReconsumeTimes != 1 {
 			t.Errorf("%s comes again, delivered %d times before, %s", m.Body, m.ReconsumeTimes, info)
 		}
 	})
@@ -181,18 +183,18 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 		actsSoon(c)
 		c.Beside = func() []string { return []string{other.b.Addr()} }
 	}))
-	master.b.groups.find("G")
+	master.b.tables.Groups.GetOrCreate("G")
 	master.send("T", 0, "again", "")
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.topics.get("T") != nil && slave.b.groups.get("G") != nil
+		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("G") != nil
 	})
 	master.kill()
-	eventually(t, "the slave acts", func() bool { return slave.b.popping.revivers.Load() != nil })
+	eventually(t, "the slave acts", func() bool { return slave.b.pop.ReviveLags() != nil })
 	slave.popAll("G", "T", 1, func(*protocol.Message, *protocol.PopInfo) {}, "invisibleTime", "1000")
 	if got := third.until("%RETRY%G_T", 1); string(got[0].Body) != "again" {
 		t.Errorf("%s comes again", got[0].Body)
 	}
-	if other.b.topics.get("%RETRY%G_T") != nil {
+	if other.b.tables.Topics.Get("%RETRY%G_T") != nil {
 		t.Error("a retry topic is where nobody looks for it")
 	}
 }
@@ -222,7 +224,7 @@ func TestAckDuringPromotion(t *testing.T) {
 	slaveOf(&cfg)
 	cfg.NamesrvAddr, cfg.EnableSlaveActingMaster, cfg.EnableRemoteEscape = at.String(), true, true
 	p = startWith(t, cfg)
-	p.b.acting.view.Store(&view{least: 1, alive: 1})
+	p.b.role.SetMemberGroup(1, 1)
 	acked := make(chan error, 1)
 	ack := &protocol.Command{Code: protocol.CodeAckMessage, Fields: ackFields("G", "T", &got.info[0])}
 	err = p.c.GoTimeout(p.b.Addr(), ack, time.Minute, func(_ *protocol.Command, err error) { acked <- err })
@@ -230,11 +232,11 @@ func TestAckDuringPromotion(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-asked
-	slave := p.b.term.Load()
-	p.b.term.Store(newTerm(true, masterID, 0))
+	slave := p.b.role.Tenure()
+	p.b.role.SetTenure(role.NewTenure(true, protocol.MasterID))
 	close(answer)
 	if err := <-acked; err != nil {
 		t.Error(err)
 	}
-	p.b.term.Store(slave)
+	p.b.role.SetTenure(slave)
 }

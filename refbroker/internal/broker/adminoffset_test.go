@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -23,7 +23,7 @@ func TestResetOffset(t *testing.T) {
 		p.send("T", 1, "m", "")
 	}
 	all := p.pullAll("T", 1, 4)
-	p.b.groups.find("g")
+	p.b.tables.Groups.GetOrCreate("g")
 	other := p.goPull(pullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that no reset is about
 	reset := func(kv ...string) *protocol.Command {
 		return p.call(protocol.CodeInvokeBrokerToResetOffset, fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
@@ -51,7 +51,7 @@ func TestResetOffset(t *testing.T) {
 		if got := <-waiting; got.code != 21 || got.h.NextBeginOffset != tc.want {
 			t.Errorf("%s: waiting pull got code %d, next %d; want 21, %d", tc.name, got.code, got.h.NextBeginOffset, tc.want)
 		}
-		if at := p.b.offsets.query(offsetKey{"T", "g"}, 1); at != tc.want {
+		if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 1); at != tc.want {
 			t.Errorf("%s: committed %d, want %d", tc.name, at, tc.want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestResetOnTheClientsSide(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.UseServerSideResetOffset = false })
 	p.send("T", 0, "m", "")
 	p.pullAll("T", 0, 1)
-	p.b.groups.find("g")
+	p.b.tables.Groups.GetOrCreate("g")
 	f := fields("topic", "T", "group", "g", "timestamp", "-1", "isForce", "true")
 	if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody online: code %d %s", resp.Status, resp.Remark)
@@ -101,7 +101,7 @@ func TestResetOnTheClientsSide(t *testing.T) {
 	if got := <-told; !strings.Contains(got, `{"brokerName":"broker-t","queueId":0,"topic":"T"}:1`) {
 		t.Errorf("consumer was told %s", got)
 	}
-	p.b.offsets.commit(offsetKey{"T", "g"}, 0, 0)
+	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 0)
 	f.Set("isForce", "false")
 	p.ok(protocol.CodeInvokeBrokerToResetOffset, f, nil)
 	if got := <-told; !strings.Contains(got, `"queueId":0,"topic":"T"}:0`) {
@@ -134,7 +134,7 @@ func TestConsumeStats(t *testing.T) {
 	if list.TotalDiff != 3 || list.TotalInflightDiff != 3 || list.BrokerAddr != p.b.Addr() {
 		t.Errorf("broker: diff %d, in flight %d, %s", list.TotalDiff, list.TotalInflightDiff, list.BrokerAddr)
 	}
-	p.b.topics.get("T").stat.puts.read(time.Now())
+	p.b.tables.Topics.Get("T").Stats.SampleMeters(time.Now())
 	var topics protocol.TopicStatsTable
 	if err := protocol.Unmarshal(p.ok(protocol.CodeGetTopicStatsInfo, fields("topic", "T"), nil).Body, &topics); err != nil {
 		t.Fatal(err)
@@ -162,7 +162,7 @@ func TestConsumeStats(t *testing.T) {
 			t.Errorf("request %d: %s has no %s", code, got, want)
 		}
 	}
-	p.b.offsets.commit(offsetKey{"T", "behind"}, 0, -1)
+	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "behind"}, 0, -1)
 	correction := p.ok(protocol.CodeQueryCorrectionOffset, fields("topic", "T", "compareGroup", "behind"), nil)
 	if want := `"0":9223372036854775807`; !strings.Contains(string(correction.Body), want) {
 		t.Errorf("correction for a group that is behind: %s has no %s", correction.Body, want)
@@ -182,7 +182,7 @@ func TestConsumeStats(t *testing.T) {
 		}
 	}
 	p.ok(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "copy", "topic", "T", "offline", "true"), nil)
-	if at := p.b.offsets.query(offsetKey{"T", "copy"}, 0); at != 2 {
+	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "copy"}, 0); at != 2 {
 		t.Errorf("copied offset %d, want 2", at)
 	}
 }
@@ -194,7 +194,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	p := startPeer(t)
 	for _, topic := range []string{"Left", "Heard", "Pulled"} {
 		p.send(topic, 0, "m", "")
-		p.b.offsets.commit(offsetKey{topic, "g"}, 0, 1)
+		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: topic, Group: "g"}, 0, 1)
 	}
 	p.pull(pullHeader("g", "Pulled", 0, 0, 0, "*"))
 	m := p.member()
@@ -223,7 +223,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	check("a list", fields("consumerGroup", "g", "topicList", "Left;Heard"), "Heard", "Left")
 	for offline, want := range map[string]int64{"false": -1, "true": 1} {
 		p.call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
-		if at := p.b.offsets.query(offsetKey{"Left", offline}, 0); at != want {
+		if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "Left", Group: offline}, 0); at != want {
 			t.Errorf("offset of a topic that was left, copied with offline=%s: %d, want %d", offline, at, want)
 		}
 	}
@@ -239,13 +239,13 @@ func TestDeleteTopic(t *testing.T) {
 		p.send("T", 0, "m", "")
 		p.send(retry, 0, "m", "")
 		p.pullAll("T", 0, 1)
-		p.b.offsets.commit(offsetKey{"T", "g"}, 0, 1)
+		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
 		p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
-		if gone := p.b.topics.get(retry) == nil; gone != (clear == "true") {
+		if gone := p.b.tables.Topics.Get(retry) == nil; gone != (clear == "true") {
 			t.Errorf("with clearRetryTopicWhenDeleteTopic=%s the retry topic is gone: %t", clear, gone)
 		}
 	}
-	if p.b.topics.get("T") != nil || p.b.store.MaxOffset("T", 0) != 0 || p.b.offsets.query(offsetKey{"T", "g"}, 0) != -1 {
+	if p.b.tables.Topics.Get("T") != nil || p.b.store.MaxOffset("T", 0) != 0 || p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0) != -1 {
 		t.Error("something of the topic is left")
 	}
 	for _, name := range []string{"", "TBW102", "rmq_sys_x"} {
@@ -288,7 +288,7 @@ func TestTopicAttributes(t *testing.T) {
 			t.Errorf("%s: code %d %s, want %d", tc.change, resp.Status, resp.Remark, tc.code)
 		}
 		if tc.want != nil {
-			if diff := cmp.Diff(tc.want, p.b.topics.get("T").Attributes); diff != "" {
+			if diff := cmp.Diff(tc.want, p.b.tables.Topics.Get("T").Attributes); diff != "" {
 				t.Errorf("%s: %s", tc.change, diff)
 			}
 		}
@@ -303,7 +303,7 @@ func TestTopicAttributes(t *testing.T) {
 		t.Errorf("list: code %d", code)
 	}
 	want := map[string]string{"message.type": "FIFO", "cleanup.policy": "DELETE"}
-	if diff := cmp.Diff(want, p.b.topics.get("T").Attributes); diff != "" {
+	if diff := cmp.Diff(want, p.b.tables.Topics.Get("T").Attributes); diff != "" {
 		t.Errorf("list: %s", diff)
 	}
 	for change, code := range map[string]protocol.ResponseCode{`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter} {
@@ -324,7 +324,7 @@ func TestTopicList(t *testing.T) {
 	for _, list := range []string{`{"topicName":"A"}`, `{"topicName":"A"},{"topicName":"B"}`} {
 		p.ok(protocol.CodeUpdateAndCreateTopicList, nil, []byte(`{"topicConfigList":[`+list+`]}`))
 	}
-	if p.b.topics.get("B") == nil {
+	if p.b.tables.Topics.Get("B") == nil {
 		t.Error("B is missing")
 	}
 }
@@ -376,7 +376,7 @@ func TestGroupNames(t *testing.T) {
 	for name, want := range map[string]protocol.ResponseCode{"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1} {
 		c := protocol.NewSubscriptionGroupConfig(name)
 		resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &c)
-		if resp.Status != want || (p.b.groups.get(name) != nil) != (want == 0) {
+		if resp.Status != want || (p.b.tables.Groups.Get(name) != nil) != (want == 0) {
 			t.Errorf("%q: code %d %s, want %d", name, resp.Status, resp.Remark, want)
 		}
 	}
@@ -397,7 +397,7 @@ func TestGroupAttributes(t *testing.T) {
 			t.Errorf("%s: code %d %q", code.Name(), resp.Status, resp.Remark)
 		}
 	}
-	if p.b.groups.get("odd") != nil || p.b.groups.get("plain") != nil {
+	if p.b.tables.Groups.Get("odd") != nil || p.b.tables.Groups.Get("plain") != nil {
 		t.Error("a group was stored")
 	}
 }
@@ -450,7 +450,7 @@ func TestConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(body.ConnectionSet) != 1 || body.ConnectionSet[0].ClientID != "a" || body.ConnectionSet[0].Language != protocol.LanguageGo ||
-		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" || body.ConsumeType != consumePassively {
+		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" || body.ConsumeType != clients.ConsumePassively {
 		t.Errorf("%+v", body)
 	}
 	if resp := p.call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Status != protocol.RespConsumerNotOnline {
@@ -462,53 +462,6 @@ func TestConnections(t *testing.T) {
 	}
 	if got := string(p.ok(protocol.CodeGetAllProducerInfo, nil, nil).Body); !strings.Contains(got, `"P":[{"clientId":"p"`) {
 		t.Errorf("all producers %s", got)
-	}
-}
-
-// TestMeter checks the rates of the last minute, hour and day.
-func TestMeter(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var m meter
-		m.read(time.Now())
-		if m.minute != nil {
-			t.Error("nothing was counted, but it is read")
-		}
-		m.add(5) // before the first reading
-		m.read(time.Now())
-		first := &protocol.BrokerStatsItem{Sum: 5, TPS: 0.5, AvgPt: 5}
-		if diff := cmp.Diff(first, m.data().StatsMinute); diff != "" || m.data().StatsDay.Sum != 5 {
-			t.Error(diff, m.data().StatsDay)
-		}
-		for range 400 { // 4000 s with 10 events, worth 5 each, a second
-			for range 100 {
-				m.add(5)
-			}
-			time.Sleep(minuteStep)
-			m.read(time.Now())
-		}
-		d := m.data()
-		want := protocol.BrokerStatsData{
-			StatsMinute: &protocol.BrokerStatsItem{Sum: 2500, TPS: 50, AvgPt: 5},   // of the last 50 s
-			StatsHour:   &protocol.BrokerStatsItem{Sum: 170000, TPS: 50, AvgPt: 5}, // of the last 3400 s
-			StatsDay:    &protocol.BrokerStatsItem{Sum: 200005, TPS: 200005.0 / 7600, AvgPt: 5},
-		}
-		if diff := cmp.Diff(&want, d); diff != "" {
-			t.Error(diff)
-		}
-	})
-}
-
-// TestDays turns the totals over at midnight.
-func TestDays(t *testing.T) {
-	t.Parallel()
-	var d days
-	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.Local)
-	for i, total := range []int64{10, 20, 30} {
-		d.turn(noon.AddDate(0, 0, i), total, 2*total)
-	}
-	if today, yesterday := d.mornings(); today != (dayTotals{30, 60}) || yesterday != (dayTotals{20, 40}) {
-		t.Errorf("today %v, yesterday %v", today, yesterday)
 	}
 }
 

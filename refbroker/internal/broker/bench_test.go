@@ -4,16 +4,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
-	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -179,104 +173,3 @@ func BenchmarkPop(b *testing.B) {
 		}
 	}
 }
-
-// BenchmarkReconnect ends the connections of 10,000 consumers in 5,000 groups one after the other, and has each join again.
-func BenchmarkReconnect(b *testing.B) {
-	c := newClients(time.Now, func(string, []*remoting.Conn) {})
-	join := func(i int) *remoting.Conn {
-		conn := &remoting.Conn{}
-		c.register(client{id: fmt.Sprint(i), conn: conn}, &protocol.ConsumerData{GroupName: fmt.Sprint("group-", i/2)}, 0, false, true)
-		return conn
-	}
-	conns := make([]*remoting.Conn, 10_000)
-	for i := range conns {
-		conns[i] = join(i)
-	}
-	for i := 0; b.Loop(); i = (i + 1) % len(conns) {
-		c.gone(conns[i])
-		conns[i] = join(i)
-	}
-}
-
-// BenchmarkProducer chooses one of 1,000 producers to ask about a transaction.
-func BenchmarkProducer(b *testing.B) {
-	c := newClients(time.Now, func(string, []*remoting.Conn) {})
-	for i := range 1000 {
-		c.registerProducer("group", client{id: fmt.Sprint("client-", i), conn: &remoting.Conn{}})
-	}
-	for b.Loop() {
-		if c.producer("group", anyClient) == nil {
-			b.Fatal("nobody")
-		}
-	}
-}
-
-// BenchmarkCreateTopics has 100 clients create topics at the same time, in a broker with 5,000.
-func BenchmarkCreateTopics(b *testing.B) {
-	cfg := testConfig(storetest.TempDir(b))
-	t := newTopics(vfs.OS, func() *Config { return &cfg })
-	t.update(slices.Collect(maps.Values(numberedTopics(0, 5000)))...)
-	b.ResetTimer()
-	var wg sync.WaitGroup
-	for client := range 100 {
-		wg.Go(func() {
-			for i := client; i < b.N; i += 100 {
-				t.update(protocol.NewTopicConfig(fmt.Sprint("new-", i)))
-			}
-		})
-	}
-	wg.Wait()
-}
-
-// BenchmarkCommitDuringCopy commits offsets while a table of 50,000 pairs of topic and group is copied for its file.
-func BenchmarkCommitDuringCopy(b *testing.B) {
-	cfg := testConfig(storetest.TempDir(b))
-	o := newOffsets(vfs.OS, &cfg)
-	for i := range 50_000 {
-		o.commit(offsetKey{"T", fmt.Sprint("group-", i)}, 0, 1)
-	}
-	var over atomic.Bool
-	var wg sync.WaitGroup
-	began := make(chan struct{})
-	wg.Go(func() {
-		o.file()
-		for close(began); !over.Load(); {
-			o.file()
-		}
-	})
-	<-began
-	for b.Loop() {
-		o.commit(offsetKey{"T", "group-1"}, 0, 2)
-	}
-	over.Store(true)
-	wg.Wait()
-}
-
-// BenchmarkPopWaits has a message wake a pop of each group. Then all wait again.
-func BenchmarkPopWaits(b *testing.B) {
-	br := benchBroker(b)
-	for _, groups := range []int{1000, 5000} {
-		b.Run(fmt.Sprint(groups), func(b *testing.B) {
-			w := newPopWaits(br.popping, false)
-			for i := range groups {
-				patientPoller{w, popLook{p: br.popping, k: offsetKey{"T", fmt.Sprint("group-", i)}, queue: -1}}.Wake()
-			}
-			for b.Loop() {
-				w.arrived(&store.Arrival{Topic: "T"})
-				w.ready.Wait()
-			}
-			w.close()
-		})
-	}
-}
-
-// patientPoller waits again whenever it is woken.
-type patientPoller struct {
-	w    *popWaits
-	look popLook
-}
-
-func (x patientPoller) Wake()                      { x.w.hold(x, x.look, time.Now().Add(time.Hour), 1) }
-func (x patientPoller) request() *remoting.Request { return &remoting.Request{Conn: &remoting.Conn{}} }
-func (x patientPoller) filter() any                { return nil }
-func (x patientPoller) wants(*store.Arrival) bool  { return true }

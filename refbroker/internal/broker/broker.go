@@ -7,61 +7,104 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/acl"
+	"rmqbench/refbroker/internal/broker/admin"
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/delay"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/broker/pop"
+	"rmqbench/refbroker/internal/broker/pull"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/broker/replica"
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/broker/send"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/internal/broker/txn"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/timer"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
-// Broker is one broker. Make it with New, then call Start and, at the end, Close.
+// Config holds a broker's settings; see package config.
+type Config = config.Config
+
+// RoleSlave is the value of Config.BrokerRole for a slave.
+const RoleSlave = config.RoleSlave
+
+// ErrTopology means that the broker's settings or store conflict with the other brokers or the
+// controllers. Nothing was changed, and the message says what to do.
+var ErrTopology = replica.ErrTopology
+
+// DefaultConfig returns Java's defaults.
+func DefaultConfig() Config { return config.Default() }
+
+// Broker serves the remoting protocol on top of one Store (Java: BrokerController). Create it with
+// New, then call Start and, at the end, Close. It is safe for concurrent use after Start returns.
 type Broker struct {
-	core
+	cfg *conf.Live[Config]
+	log *slog.Logger
+	fs  vfs.FS
 
-	// The pieces.
-	admin        *administration
-	access       *accessControl
-	membership   *membership
-	popping      *popping
-	transactions *transactions
-	cold         *coldReads
-	routes       *routes
-	upstream     *upstream
-	acting       *acting
-	replicas     *replicas // nil without controllers
+	// Parts that New creates.
+	tables  *meta.Tables
+	stats   *stats.Stats
+	metrics *stats.Metrics // nil without an exporter
+	role    *role.State
+	acl     *acl.Manager
+	client  peers.Client
+	pools   config.Pools
 
-	// The role.
-	changing   sync.Mutex  // held while the role changes
-	masterRole string      // ASYNC_MASTER or SYNC_MASTER: the role when the broker is master
-	promoting  atomic.Bool // the master's services are starting; clients still see a slave
-	leaving    atomic.Bool // the broker is handing over to another master
+	// Parts that Start creates, in this order. After a failed start the later ones are nil.
+	identity  *replica.Identity // nil without controllers
+	store     *store.Store
+	registrar *peers.Registrar
+	routes    *peers.Routes
+	writer    *put.Writer
+	delay     *delay.Service
+	timer     *timer.Timer // nil with timerWheelEnable=false
+	clients   *clients.Manager
+	txn       *txn.Service
+	pop       *pop.Processor
+	pull      *pull.Processor
+	send      *send.Processor
+	replica   *replica.Service
+	admin     *admin.Processor
+	exporter  *exporter.Exporter
+	ha        *ha.Node
 
-	// What serves requests.
-	pools     pools
+	roleMu     sync.Mutex // held while the role changes
+	masterRole string     // the value of brokerRole while the broker is master
+
 	transport remoting.ServerOptions
 	server    *remoting.Server // all requests
 	vip       *remoting.Server // all requests except pulls and pops; its port is two below the main one
 	listen    netip.AddrPort
-	exporter  *exporter.Exporter
+	addr      string // advertised to clients
+	storeHost netip.AddrPort
+	orphaned  chan struct{} // wakes dropOrphanedPolls
 
-	orphaned chan struct{} // signals dropOrphanedPolls
+	cleanAfter   time.Duration // see store.Options
+	topologyWait time.Duration // how long Start looks for brokers that conflict with this one
+	roleWait     time.Duration // how long Start waits for a role from the controllers
 
-	cleanAfter    time.Duration // see store.Options
-	roleWait      time.Duration // how long Start waits for a role from the controllers
-	handOverWait  time.Duration // limits a handover
-	configVersion atomic.Int64  // how often the settings were changed at run time
-
-	// The start and the end.
+	running   bool          // the store has started, so Close saves the tables
 	ready     chan struct{} // closed when requests may be served
-	open      sync.Once
+	readyOnce sync.Once     // closes ready
 	stop      chan struct{}
-	once      sync.Once
+	stopOnce  sync.Once // closes stop
 	wg        sync.WaitGroup
 	killed    bool
 	killError error
@@ -72,13 +115,13 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if log == nil {
 		log = slog.Default()
 	}
-	if err := cfg.check(); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if err := checkFrames(&cfg, log); err != nil {
+	if err := checkFrameLimit(&cfg, log); err != nil {
 		return nil, err
 	}
-	if cfg.hidden() {
+	if cfg.AdvertisesLoopback() {
 		log.Info("only this machine reaches the broker; for others set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
 	transport := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
@@ -89,69 +132,37 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+	credentials, _ := cfg.Access.Credentials() // validated above
 	b := &Broker{
-		core:         core{live: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS, now: time.Now},
-		transport:    transport,
-		pools:        newPools(&cfg),
-		roleWait:     bootWait,
-		handOverWait: handOverWait,
-		orphaned:     make(chan struct{}, 1),
-		ready:        make(chan struct{}),
-		stop:         make(chan struct{}),
+		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS,
+		acl: acl.New(&cfg, log), pools: config.NewPools(&cfg), masterRole: cfg.BrokerRole,
+		transport: transport, roleWait: startupTimeout, topologyWait: 500 * time.Millisecond,
+		orphaned: make(chan struct{}, 1), ready: make(chan struct{}), stop: make(chan struct{}),
 	}
-	b.live.Check = checkNext(&cfg)
-	b.access = newAccessControl(&cfg, log)
+	b.cfg.Check = config.UpdateCheck(&cfg)
+	if b.tables, err = meta.New(b.fs, b.cfg.Get, log, func(names ...string) { b.registrar.RegisterTopics(names...) }); err != nil {
+		return nil, err
+	}
+	b.stats, b.role = stats.New(b.tables.Topics.IsSystem), role.New(b.cfg)
 	if cfg.Metrics.On() {
-		b.metrics = newMetrics(b)
+		b.metrics = stats.NewMetrics(b.tables.Topics.IsSystem)
 	}
-	b.topics = newTopics(b.fs, b.config)
-	b.stats = newStats(b.topics.isSystem)
-	b.groups = newGroups(b.fs, b.config)
-	b.offsets = newOffsets(b.fs, &cfg)
-	b.modes, b.locks = newRequestModes(b.fs, &cfg), newQueueLocks(time.Now)
-	b.popping = newPopping(b, &cfg)
-	b.offsets.before = b.popping.flushPopped
-	b.cold = newColdReads(&b.core)
-	b.admin = &administration{core: &b.core, access: b.access, popping: b.popping}
-	b.topics.failed, b.groups.failed, b.modes.failed = b.logUnsaved, b.logUnsaved, b.logUnsaved
-	b.groups.topicsFull = func() bool { return b.topics.count() >= maxTopics }
-	b.membership = &membership{core: &b.core}
-	b.clients = newClients(time.Now, b.membership.notifyMembers)
-	if b.filters, err = newConsumerFilters(b.fs, b.config, log); err != nil {
-		return nil, err
-	}
-	b.clients.left = b.filters.unregister
-	if b.schedule, err = newSchedule(b.fs, &cfg, log); err != nil {
-		return nil, err
-	}
-	b.schedule.count = b.countDue
-	b.masterRole = cfg.BrokerRole
 	if cfg.EnableControllerMode {
-		b.masterRole, b.replicas = RoleSyncMaster, newReplicas(b, &cfg)
+		b.masterRole = config.RoleSyncMaster
 	}
-	b.term.Store(newTerm(false, cfg.BrokerID, 0))
-	b.transactions = newTransactions(b)
-	who, _ := cfg.Access.Credentials() // checked
-	b.client = caller{remoting.NewClient(remoting.ClientOptions{Log: log, Timeout: 3 * time.Second, TLS: encrypted, Credentials: who})}
-	b.names = &nameServers{
-		log: log, client: b.client.Client, request: b.registration, answered: b.registered,
-		leave:  func() *protocol.Command { return b.identified(protocol.CodeUnregisterBroker) },
-		locate: b.locator(),
-		who:    func() string { return b.Name() + "/" + number(b.term.Load().id) },
-		period: time.Duration(cfg.RegisterNameServerPeriod) * time.Millisecond, timeout: registerTimeout(&cfg),
-	}
-	b.names.apart.Store(true) // until the broker has a role
-	b.upstream = newUpstream(&b.core)
-	b.acting = &acting{core: &b.core, upstream: b.upstream, beginDuties: b.beginDuties, viewWakeup: make(chan struct{}, 1)}
-	b.upstream.acts = b.acting.acts
-	b.routes = newRoutes(b)
-	b.topics.changed = b.names.changed
-	b.serve()
+	b.client = peers.Client{Client: remoting.NewClient(remoting.ClientOptions{Log: log, Timeout: peers.Timeout, TLS: encrypted, Credentials: credentials})}
+	b.newServers()
 	return b, nil
 }
 
-// checkFrames warns if no frame can have the longest message that the settings allow.
-func checkFrames(cfg *Config, log *slog.Logger) error {
+// Name returns brokerName.
+func (b *Broker) Name() string { return b.cfg.Get().BrokerName }
+
+// Addr returns the address that the broker advertises to clients.
+func (b *Broker) Addr() string { return b.addr }
+
+// checkFrameLimit warns if no frame can have the longest message that the settings allow.
+func checkFrameLimit(cfg *Config, log *slog.Logger) error {
 	longest, err := remoting.FrameLimit()
 	if err == nil && cfg.MaxMessageSize > longest {
 		log.Warn("maxMessageSize is more than a frame can have: connections that bring longer messages are closed; "+
@@ -160,16 +171,9 @@ func checkFrames(cfg *Config, log *slog.Logger) error {
 	return err
 }
 
-func registerTimeout(cfg *Config) time.Duration {
-	return time.Duration(max(cfg.RegisterBrokerTimeoutMills, 100)) * time.Millisecond
-}
-
-// Addr returns the address that the broker advertises to clients.
-func (b *Broker) Addr() string { return b.addr }
-
 // User returns the user with a name, or nil if there is none.
 func (b *Broker) User(ctx context.Context, name string) (*auth.User, error) {
-	return b.access.user(ctx, name)
+	return b.acl.User(ctx, name)
 }
 
 // Start recovers the store, opens the ports and registers with the name servers. It waits for
@@ -186,131 +190,184 @@ func (b *Broker) StartContext(ctx context.Context) error {
 	return nil
 }
 
-// bootWait is how long the start waits for name servers.
-const bootWait = 3 * time.Second
+// startupTimeout is how long the start waits for name servers.
+const startupTimeout = 3 * time.Second
 
 func (b *Broker) start(ctx context.Context) error {
-	cfg := b.config()
+	cfg := b.cfg.Get()
 	if err := b.bind(cfg); err != nil {
 		return err
 	}
-	if b.replicas != nil {
-		if err := b.replicas.identify(); err != nil {
-			return err
-		}
-	}
-	if err := b.load(); err != nil {
+	if err := b.openStore(ctx, cfg); err != nil {
 		return err
 	}
-	settings := cfg.Storage
-	settings.AccessMessageInMemoryMaxRatio = cfg.inMemory()
-	s, err := store.Open(settings, store.Options{
-		FS:              b.fs,
-		Log:             b.log,
-		Host:            b.storeHost,
-		Slave:           cfg.BrokerRole == RoleSlave,
-		Rebuild:         cfg.BrokerRole == RoleSlave,
-		RequireConfirm:  cfg.EnableControllerMode,
-		Settings:        func() *Storage { return &b.config().Storage },
-		FirstCleanDelay: b.cleanAfter,
-		OnExpired:       b.expired,
-		OnArrival:       b.arrived,
-		BitMap:          b.filters.bitMap,
-		IsBatchTopic:    b.upstream.batchQueue,
-		CompactedTopics: b.topics.compacted,
-		FetchCompacted:  b.olderMessages,
-		Stop:            ctx.Done(),
-	})
-	if err != nil {
+	if err := b.acl.CreateInitialUsers(cfg); err != nil {
 		return err
 	}
-	b.store, b.schedule.store = s, outlet{s, b}
-	if b.replicas != nil && b.replicas.id.Load() != 0 && !s.StoppedCleanly() {
-		b.replicas.unverified.Store(true)
-	}
-	if err := b.access.prepare(cfg); err != nil {
+	if err := b.createParts(cfg); err != nil {
 		return err
 	}
-	if b.replicas != nil {
-		if err := b.replicas.checkEpochs(s); err != nil {
-			return err
-		}
-	}
-	b.holds = newHolds(s, b.config)
-	if err := b.openTimer(); err != nil {
+	if err := errors.Join(b.delay.Load(), b.pop.LoadOrderInfo()); err != nil {
 		return err
 	}
-	if err := s.Start(); err != nil {
+	b.setHandlers()
+	if err := b.store.Start(); err != nil {
 		return err
 	}
 	if b.timer != nil {
 		b.timer.Start()
 	}
-	b.started = time.Now()
+	b.running = true
 	if err := b.startExporter(cfg); err != nil {
 		return err
 	}
-	b.loops(cfg)
-	return b.takeRole(cfg)
+	b.startTasks(cfg)
+	return b.startRole(cfg)
 }
 
-// load reads the files of the folder config.
-func (b *Broker) load() error {
-	if err := b.fs.MkdirAll(b.config().configDir()); err != nil {
+// openStore reads the tables and recovers the store, which accepts no writes yet.
+func (b *Broker) openStore(ctx context.Context, cfg *Config) (err error) {
+	if cfg.EnableControllerMode {
+		if b.identity, err = replica.LoadIdentity(b.fs, cfg); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(b.tables.Load(), b.acl.Load(cfg)); err != nil {
 		return err
 	}
-	if err := checkFolder(b.fs, b.config().configDir()); err != nil {
+	settings := cfg.Storage
+	settings.AccessMessageInMemoryMaxRatio = cfg.InMemoryRatio()
+	b.store, err = store.Open(settings, store.Options{
+		FS:              b.fs,
+		Log:             b.log,
+		Host:            b.storeHost,
+		Slave:           cfg.BrokerRole == config.RoleSlave,
+		Rebuild:         cfg.BrokerRole == config.RoleSlave,
+		RequireConfirm:  cfg.EnableControllerMode,
+		Settings:        func() *config.Storage { return &b.cfg.Get().Storage },
+		FirstCleanDelay: b.cleanAfter,
+		OnExpired:       b.onLogExpired,
+		OnArrival:       b.onArrival,
+		BitMap:          b.tables.Filters.BitMap,
+		IsBatchTopic:    b.isBatchTopic,
+		CompactedTopics: b.tables.Topics.CompactedTopics,
+		FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
+			return b.replica.FetchCompacted(topic, queue, offset)
+		},
+		Stop: ctx.Done(),
+	})
+	if err != nil || b.identity == nil {
 		return err
 	}
-	return errors.Join(b.topics.load(), b.groups.load(), b.offsets.load(), b.schedule.load(), b.modes.load(), b.filters.load(), b.popping.orders.load(),
-		b.access.load(b.config()))
+	return b.identity.CheckStore(b.store, cfg)
 }
 
-// arrived is called by the store's dispatch for every message.
-func (b *Broker) arrived(a store.Arrival) {
-	b.schedule.arrived(a)
-	if a.Topic == topicTimer && b.timer != nil {
+// createParts creates the parts that need the store, each after those that it uses.
+func (b *Broker) createParts(cfg *Config) (err error) {
+	t, started := b.tables, time.Now()
+	b.registrar = peers.NewRegistrar(peers.Deps{
+		Config: b.cfg, Log: b.log, Client: b.client, Topics: t.Topics, Role: b.role, Addr: b.addr,
+		Stop: b.stop,
+	})
+	b.routes = peers.NewRoutes(b.registrar)
+	b.writer = put.New(put.Deps{
+		Config: b.cfg, Log: b.log, Store: b.store, Topics: t.Topics, Stats: b.stats, Metrics: b.metrics,
+		Role: b.role, Client: b.client, Routes: b.routes,
+	})
+	if b.delay, err = delay.New(b.fs, cfg, b.log, b.writer.Bridge(), b.writer.CountDelivered); err != nil {
+		return err
+	}
+	if err := b.openTimer(); err != nil {
+		return err
+	}
+	b.clients = clients.New(clients.Deps{
+		Config: b.cfg, Log: b.log, Topics: t.Topics, Groups: t.Groups, Filters: t.Filters, Modes: t.Modes,
+		Client: b.client, Registrar: b.registrar, Routes: b.routes,
+	})
+	b.txn = txn.New(txn.Deps{
+		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
+		Offsets: t.Offsets, Metrics: b.metrics, Role: b.role, ACL: b.acl,
+		Clients: b.clients.Registry, Writer: b.writer, Delay: b.delay, StoreHost: b.storeHost,
+	})
+	b.pop = pop.New(pop.Deps{
+		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
+		Groups: t.Groups, Offsets: t.Offsets, Filters: t.Filters, Stats: b.stats, Metrics: b.metrics,
+		Role: b.role, Client: b.client, Routes: b.routes, Clients: b.clients.Registry, Writer: b.writer,
+		StoreHost: b.storeHost, Started: started, OnHold: b.checkOrphaned,
+	})
+	b.pull = pull.New(pull.Deps{
+		Config: b.cfg, Log: b.log, Store: b.store, Topics: t.Topics, Groups: t.Groups, Offsets: t.Offsets,
+		Filters: t.Filters, Stats: b.stats, Role: b.role, Routes: b.routes, Clients: b.clients.Registry,
+		Stop: b.stop, OnHold: b.checkOrphaned,
+	})
+	b.send = send.New(send.Deps{
+		Config: b.cfg, Log: b.log, Store: b.store, Timer: b.timer, Topics: t.Topics, Groups: t.Groups,
+		Stats: b.stats, Metrics: b.metrics, Role: b.role, ACL: b.acl, Registrar: b.registrar,
+		Clients: b.clients.Registry, Locks: b.clients.Locks, Writer: b.writer, Delay: b.delay,
+		Txn: b.txn, StoreHost: b.storeHost,
+	})
+	b.replica = replica.New(replica.Deps{
+		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
+		Groups: t.Groups, Offsets: t.Offsets, Modes: t.Modes, Role: b.role, ACL: b.acl,
+		Client: b.client, Registrar: b.registrar, Delay: b.delay, Identity: b.identity, Transitions: b,
+		Addr: b.addr, Stop: b.stop,
+	})
+	b.admin = admin.New(admin.Deps{
+		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
+		Groups: t.Groups, Offsets: t.Offsets, Filters: t.Filters, Modes: t.Modes, Stats: b.stats,
+		Metrics: b.metrics, Role: b.role, ACL: b.acl, Registrar: b.registrar, Clients: b.clients.Registry,
+		Locks: b.clients.Locks, Delay: b.delay, Txn: b.txn, Pop: b.pop,
+		Pull: b.pull, Pools: &b.pools, Addr: b.addr, Started: started,
+	})
+	return nil
+}
+
+// isBatchTopic tells dispatch whether a topic has batch consume queues. During recovery there is
+// no master to query.
+func (b *Broker) isBatchTopic(topic string) bool {
+	if b.replica == nil {
+		return b.tables.Topics.HasBatchQueues(topic)
+	}
+	return b.replica.IsBatchTopic(topic)
+}
+
+// onArrival is called by the store's dispatch for every message.
+func (b *Broker) onArrival(a store.Arrival) {
+	if b.admin == nil { // the store is recovering
+		return
+	}
+	b.delay.OnArrival(a)
+	if a.Topic == meta.TopicTimer && b.timer != nil {
 		b.timer.NotifyArrival()
 	}
-	if b.holds != nil { // not while the store recovers
-		b.holds.arrived(a)
-		b.popping.arrived(a)
-	}
+	b.pull.OnArrival(a)
+	b.pop.OnArrival(a)
 }
 
-// loops starts the periodic tasks.
-func (b *Broker) loops(cfg *Config) {
-	b.wg.Go(func() { b.holds.watch(b.stop) })
+// startTasks starts the periodic tasks.
+func (b *Broker) startTasks(cfg *Config) {
+	b.wg.Go(b.pull.Run)
 	b.wg.Go(b.dropOrphanedPolls)
-	b.every(time.Duration(max(cfg.FlushConsumerOffsetInterval, 1))*time.Millisecond, func() { b.logUnsaved("consumer offsets", b.offsets.save()) })
-	b.every(time.Duration(max(cfg.FlushDelayOffsetInterval, 1))*time.Millisecond, func() { b.logUnsaved("delay offsets", b.schedule.save()) })
-	b.every(saveFiltersEvery, func() {
-		b.logUnsaved("consumer filters", b.filters.save())
-		b.logUnsaved("pops in order", b.popping.orders.save())
+	b.every(protocol.Millis(max(cfg.FlushConsumerOffsetInterval, 1)), func() { meta.LogUnsaved(b.log, "consumer offsets", b.tables.Offsets.Save(b.store.Flush)) })
+	b.every(protocol.Millis(max(cfg.FlushDelayOffsetInterval, 1)), func() { meta.LogUnsaved(b.log, "delay offsets", b.delay.Save()) })
+	b.every(meta.FilterSaveInterval, func() {
+		meta.LogUnsaved(b.log, "consumer filters", b.tables.Filters.Save())
+		meta.LogUnsaved(b.log, "pops in order", b.pop.SaveOrderInfo())
 	})
-	b.every(time.Hour, b.popping.orders.clean)
-	b.every(coldPeriod, b.cold.turn)
-	b.every(protectPeriod, b.stopSlowGroups)
-	b.every(time.Hour, b.cleanMappings)
-	b.every(noticePeriod, b.membership.tellChanged)
+	b.every(time.Hour, b.pop.CleanOrderInfo)
+	b.every(clients.NotifyInterval, b.clients.FlushNotifications)
 	b.every(10*time.Second, func() {
-		b.clients.expire(time.Duration(b.config().ChannelExpiredTimeout) * time.Millisecond)
+		b.clients.Registry.Expire(time.Now().Add(-protocol.Millis(b.cfg.Get().ChannelExpiredTimeout)))
 	})
-	b.every(time.Second, func() { b.stats.second(b.now(), b.store.Stats().PutDistribution) })
-	b.every(time.Duration(max(cfg.TransactionMetricInterval, 1))*time.Millisecond, func() {
-		b.logUnsaved("transaction metrics", b.transactions.metrics.Save())
+	b.every(time.Second, func() { b.stats.Sample(time.Now(), b.store.Stats().PutDistribution) })
+	b.every(protocol.Millis(max(cfg.TransactionMetricInterval, 1)), func() {
+		meta.LogUnsaved(b.log, "transaction metrics", b.txn.Counts.Save())
 	})
-	b.every(minuteStep, func() {
-		now := b.now()
-		b.meters(func(m *meter) { m.read(now) })
+	b.every(stats.MeterInterval, func() {
+		now := time.Now()
+		b.stats.SampleMeters(now)
+		b.tables.Topics.Each(func(t *meta.Topic) { t.Stats.SampleMeters(now) })
 	})
-}
-
-// logUnsaved logs that something was not saved, if err is not nil.
-func (b *Broker) logUnsaved(what string, err error) {
-	if err != nil {
-		b.log.Error(what+" are not saved", "err", err)
-	}
 }
 
 // every calls f at an interval until the broker stops.
@@ -322,7 +379,7 @@ func (b *Broker) every(interval time.Duration, f func()) {
 // get no answer, and name servers and controllers are not told. Only the files are
 // closed properly.
 func (b *Broker) Kill() error {
-	b.once.Do(func() {
+	b.stopOnce.Do(func() {
 		b.killed = true
 		b.client.Close()
 		err := errors.Join(b.server.Close(), b.vip.Close())
@@ -334,41 +391,43 @@ func (b *Broker) Kill() error {
 // Close unregisters the broker, answers the requests that it has accepted, and closes the store.
 func (b *Broker) Close() error {
 	var err error
-	b.once.Do(func() { err = b.close() })
+	b.stopOnce.Do(func() { err = b.close() })
 	return err
 }
 
-// closeWait limits each step of Close that depends on other nodes.
-const closeWait = 2 * time.Second
+// shutdownTimeout limits each step of Close that depends on other nodes.
+const shutdownTimeout = 2 * time.Second
 
 func (b *Broker) close() error {
-	if b.replicas != nil && b.ha != nil && !b.killed {
-		b.replicas.handOver()
+	complete := b.admin != nil // all parts exist
+	if complete && !b.killed {
+		b.replica.HandOver()
 	}
 	close(b.stop)
-	if b.replicas != nil {
-		b.replicas.leave()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), closeWait)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	b.names.close(ctx)
-	b.open.Do(func() { close(b.ready) })
-	if b.holds != nil {
-		b.holds.close()
+	if complete {
+		b.replica.Disconnect()
+		b.registrar.Close(ctx)
 	}
-	b.popping.close()
+	b.readyOnce.Do(func() { close(b.ready) })
+	if complete {
+		b.pull.Close()
+		b.pop.Close()
+	}
 	for _, s := range []*remoting.Server{b.server, b.vip} {
 		if err := s.Shutdown(ctx); err != nil {
 			b.log.Warn("requests were cut off", "err", err)
 		}
 	}
-	b.changing.Lock()
-	b.term.Load().end()
-	b.changing.Unlock()
+	b.roleMu.Lock()
+	b.role.Tenure().End()
+	b.roleMu.Unlock()
 	b.wg.Wait()
 	var err error
-	if !b.started.IsZero() {
-		err = b.transactions.close()
+	if b.running {
+		b.replica.Wait()
+		err = b.txn.Close()
 	}
 	if b.timer != nil {
 		err = errors.Join(err, b.timer.Close())
@@ -380,61 +439,56 @@ func (b *Broker) close() error {
 	return errors.Join(err, b.exporter.Close(), b.closeStore()) // the last metrics are read from the store
 }
 
-// serve makes the servers, and sets their handlers.
-func (b *Broker) serve() {
-	b.server, b.vip = remoting.NewServer(b.transport), remoting.NewServer(b.transport)
-	for _, s := range []*remoting.Server{b.server, b.vip} {
-		s.OnConnect(func(c *remoting.Conn) {
-			select {
-			case <-b.ready:
-				c.OnClose(func() { b.checkOrphaned(c) })
-			case <-c.Done():
-			}
-		})
-		b.route(s)
-		if b.metrics != nil {
-			s.OnAnswer(b.metrics.answered)
-		}
-		if b.access.on() {
-			s.Guard(b.access.allowed)
-		}
-	}
-	pull, lite := remoting.On(b.pools.pull), remoting.On(b.pools.litePull)
-	b.server.Handle(protocol.CodePullMessage, b.pull, pull, remoting.Recycled())
-	b.server.Handle(protocol.CodeLitePullMessage, b.pull, lite, remoting.Recycled())
-	b.server.Handle(protocol.CodePopMessage, b.popping.pop, pull, remoting.Recycled())
-	b.server.Handle(protocol.CodePeekMessage, b.popping.peek, pull)
-	b.server.Handle(protocol.CodeNotification, b.popping.notification, pull)
-	b.server.Handle(protocol.CodePollingInfo, b.popping.pollingInfo, pull)
+// startExporter exports the metrics, if the settings ask for it.
+func (b *Broker) startExporter(cfg *Config) (err error) {
+	b.exporter, err = exporter.Start(&cfg.Metrics, config.BareHost(cfg.BrokerIP1), prometheus.Labels{
+		"otel_scope_name": stats.ScopeName, "cluster": cfg.BrokerClusterName, "node_type": "broker", "node_id": cfg.BrokerName,
+	}, b.log, b.admin)
+	return err
 }
 
-// route sets the handlers of the requests that both ports serve.
-func (b *Broker) route(s *remoting.Server) {
-	p := &b.pools
-	for code, h := range map[protocol.RequestCode]remoting.Handler{
-		protocol.CodeSendMessage: b.send, protocol.CodeSendMessageV2: b.send, protocol.CodeSendBatchMessage: b.send,
-		protocol.CodeAckMessage: b.popping.ackHandler((*ackCall).ackMessage), protocol.CodeBatchAckMessage: b.popping.ackHandler((*ackCall).ackBatch),
-		protocol.CodeChangeMessageInvisibleTime: b.popping.ackHandler((*ackCall).changeInvisible),
-		protocol.CodeUpdateConsumerOffset:       b.updateConsumerOffset, // in the order in which the client sends them, because a later offset may be smaller
-	} {
-		s.Handle(code, h, remoting.Inline())
+// openTimer opens the timer of the store, unless it is off.
+func (b *Broker) openTimer() (err error) {
+	if !b.cfg.Get().TimerWheelEnable {
+		return nil
 	}
-	for pool, handlers := range map[*remoting.Pool]map[protocol.RequestCode]remoting.Handler{
-		p.send: {protocol.CodeConsumerSendMsgBack: b.sendBack, protocol.CodeRecallMessage: b.recall},
-		p.consumers: {
-			protocol.CodeGetConsumerListByGroup: b.membership.consumerList,
-			protocol.CodeQueryConsumerOffset:    b.queryConsumerOffset,
-		},
-		p.query:        {protocol.CodeQueryMessage: b.queryMessage, protocol.CodeViewMessageByID: b.viewMessage},
-		p.heartbeat:    {protocol.CodeHeartBeat: b.membership.heartbeat},
-		p.clients:      {protocol.CodeUnregisterClient: b.membership.unregisterClient, protocol.CodeCheckClientConfig: b.membership.checkClientConfig},
-		p.balance:      {protocol.CodeQueryAssignment: b.queryAssignment, protocol.CodeSetMessageRequestMode: b.setRequestMode},
-		p.transactions: {protocol.CodeEndTransaction: b.endTransaction},
-		p.replies:      {protocol.CodeSendReplyMessage: b.sendReply, protocol.CodeSendReplyMessageV2: b.sendReply},
-		p.admin:        b.adminHandlers(),
-	} {
-		for code, h := range handlers {
-			s.Handle(code, h, remoting.On(pool))
-		}
+	b.timer, err = timer.Open(timer.Options{
+		FS: b.fs, Log: b.log, Root: b.cfg.Get().StorePathRootDir, Store: b.writer.Bridge(),
+		Settings:    func() *timer.Settings { return &b.cfg.Get().Settings },
+		OnDelivered: b.writer.CountDelivered,
+		OnEnqueued:  b.metrics.CountTimerEnqueue,
+		OnDequeued:  b.metrics.CountTimerDequeue,
+		Slave:       true, // until the first term begins
+		Retention:   func() int64 { return int64(b.cfg.Get().FileReservedTime) * 3600_000 },
+	})
+	return err
+}
+
+// onLogExpired is called when files of the commit log were removed.
+func (b *Broker) onLogExpired(minPhysical int64) {
+	if b.timer != nil {
+		b.timer.DeleteExpired(minPhysical)
 	}
 }
+
+// closeStore writes the tables and closes the store. After a crash, the log has to be
+// compared with the replicas. If that has not happened yet, the next start has to do it.
+func (b *Broker) closeStore() error {
+	if b.store == nil {
+		return nil
+	}
+	var err error
+	if b.running {
+		err = errors.Join(b.tables.Offsets.Save(b.store.Flush), b.delay.Save(), b.tables.Filters.Save(), b.pop.SaveOrderInfo())
+	}
+	if b.identity != nil && b.identity.Unverified() {
+		b.store.KeepAbortFile()
+	}
+	return errors.Join(err, b.store.Close())
+}
+
+// Known reports whether the name servers know this broker as the master of its name.
+func (b *Broker) Known(ctx context.Context) bool { return b.registrar.RegisteredMaster(ctx) == b.addr }
+
+// Parts returns the parts whose own tests need them inside a started broker.
+func (b *Broker) Parts() (*pop.Processor, *replica.Service) { return b.pop, b.replica }

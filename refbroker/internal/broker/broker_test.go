@@ -80,8 +80,8 @@ func startWith(t *testing.T, cfg Config) *peer {
 		t.Fatal(err)
 	}
 	p := newPeer(t, b)
-	if b.replicas != nil { // the start does not wait for it for ever
-		eventually(t, "a role", func() bool { return b.replicas.hasRole() && (b.isSlave() || b.replicas.lease.holds()) })
+	if b.role.ControllerMode() { // the start does not wait for it for ever
+		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
 }
@@ -315,7 +315,7 @@ func TestRestart(t *testing.T) {
 	p.close()
 
 	p = startWith(t, cfg)
-	if c := p.b.topics.get("T"); c == nil || c.WriteQueueNums != 4 {
+	if c := p.b.tables.Topics.Get("T"); c == nil || c.WriteQueueNums != 4 {
 		t.Fatalf("topic after restart: %+v", c)
 	}
 	resp := p.ok(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0"), nil)
@@ -341,20 +341,20 @@ func TestBackupOfTopics(t *testing.T) {
 	p.send("T", 0, "m", "")
 	p.send("U", 0, "m", "")
 	p.close()
-	path := filepath.Join(cfg.configDir(), "topics.json")
+	path := filepath.Join(cfg.ConfigDir(), "topics.json")
 	if err := p.b.fs.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	p = startWith(t, cfg)
-	if p.b.topics.get("T") == nil {
+	if p.b.tables.Topics.Get("T") == nil {
 		t.Error("topic T is not in the backup")
 	}
 	p.close()
-	if err := vfs.RemoveAll(p.b.fs, cfg.configDir()); err != nil {
+	if err := vfs.RemoveAll(p.b.fs, cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
 	p = startWith(t, cfg)
-	if made := p.b.topics.get("T"); made == nil || made.ReadQueueNums != cfg.DefaultTopicQueueNums {
+	if made := p.b.tables.Topics.Get("T"); made == nil || made.ReadQueueNums != cfg.DefaultTopicQueueNums {
 		t.Errorf("without any file, topic T is %+v", made)
 	}
 }
@@ -464,5 +464,14 @@ func TestPorts(t *testing.T) {
 		if resp.Status != tc.want {
 			t.Errorf("code %d on the VIP port: %d %s, want %d", tc.code, resp.Status, resp.Remark, tc.want)
 		}
+	}
+}
+
+func number[T int | int32 | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
+
+// awaitDispatch waits until all messages in the log are in their queues.
+func (b *Broker) awaitDispatch() {
+	for end := b.store.MaxPhysical(); b.store.Stats().Dispatched < end; {
+		time.Sleep(time.Millisecond)
 	}
 }

@@ -4,11 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -74,7 +75,7 @@ func TestMembership(t *testing.T) {
 	if got := p.consumers("g"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("consumers %v", got)
 	}
-	if c := p.b.topics.get("%RETRY%g"); c == nil || c.ReadQueueNums != 1 {
+	if c := p.b.tables.Topics.Get("%RETRY%g"); c == nil || c.ReadQueueNums != 1 {
 		t.Errorf("retry topic %+v", c)
 	}
 	p.beat(b.c, "b", "g", "CLUSTERING", sub("T")...) // nothing new: nobody is told
@@ -107,11 +108,11 @@ func TestGatheredNotices(t *testing.T) {
 	a, b := p.member(), p.member()
 	p.beat(a.c, "a", "g", "CLUSTERING")
 	p.beat(b.c, "b", "g", "CLUSTERING")
-	p.b.membership.tellChanged()
+	p.b.clients.FlushNotifications()
 	a.told(t, "g")
 	b.told(t, "g")
 	p.beat(a.c, "a", "h", "CLUSTERING")
-	p.b.membership.tellChanged()
+	p.b.clients.FlushNotifications()
 	a.told(t, "h") // and nothing before it
 }
 
@@ -120,8 +121,8 @@ func TestBroadcastIsNotTold(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	a, b := p.member(), p.member()
-	p.beat(a.c, "a", "bc", broadcasting)
-	p.beat(b.c, "b", "bc", broadcasting)
+	p.beat(a.c, "a", "bc", clients.ModelBroadcasting)
+	p.beat(b.c, "b", "bc", clients.ModelBroadcasting)
 	p.beat(a.c, "a", "g", "CLUSTERING")
 	a.told(t, "g") // and nothing before it
 }
@@ -133,7 +134,7 @@ func TestHeartbeatFingerprint(t *testing.T) {
 	beat := func(fingerprint int32, withoutSub bool, subs ...protocol.SubscriptionData) string {
 		resp := p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
 			ClientID: "a", HeartbeatFingerprint: fingerprint, WithoutSub: withoutSub,
-			ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g", ConsumeType: consumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs}},
+			ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g", ConsumeType: clients.ConsumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs}},
 		})
 		if v, _ := resp.Fields.Get("IS_SUPPORT_HEART_BEAT_V2"); v != "true" || resp.Version != protocol.Version {
 			t.Errorf("answer %v, version %d", resp.Fields, resp.Version)
@@ -147,7 +148,7 @@ func TestHeartbeatFingerprint(t *testing.T) {
 	if diff := cmp.Diff([]string{"true", "false", "false", "true", "true"}, got); diff != "" {
 		t.Error(diff)
 	}
-	if s, _, _ := p.b.clients.subscriptionOf("g", "T"); s == nil {
+	if s, _, _ := p.b.clients.Registry.Subscription("g", "T"); s == nil {
 		t.Error("a heartbeat without subscriptions took them away")
 	}
 }
@@ -158,11 +159,11 @@ func TestHeartbeatExpiry(t *testing.T) {
 	p := startPeer(t)
 	a := p.member()
 	p.beat(a.c, "a", "g", "CLUSTERING")
-	p.b.clients.expire(3 * time.Minute)
+	p.b.clients.Registry.Expire(time.Now().Add(-3 * time.Minute))
 	if got := p.consumers("g"); len(got) != 1 {
 		t.Fatalf("expired too early: %v", got)
 	}
-	p.b.clients.expire(-time.Minute) // as if it were a minute later
+	p.b.clients.Registry.Expire(time.Now().Add(time.Minute)) // as if it were a minute later
 	if got := p.consumers("g"); len(got) != 0 {
 		t.Errorf("still there: %v", got)
 	}
@@ -174,36 +175,15 @@ func TestEndedConsumer(t *testing.T) {
 	p := startPeer(t)
 	a := p.member()
 	p.beat(a.c, "a", "ended", "CLUSTERING")
-	p.b.clients.mu.Lock()
-	var conn *remoting.Conn
-	for of, c := range p.b.clients.consumers["ended"].clients {
-		conn, c.seen = of, c.seen.Add(-time.Hour)
-	}
-	p.b.clients.mu.Unlock()
+	conn, between := p.b.clients.Registry.Consumers("ended")[0].Conn, time.Now()
 	p.beat(a.c, "a", "g", "CLUSTERING")
-	p.b.clients.expire(30 * time.Minute)
+	p.b.clients.Registry.Expire(between)
 	if ended, left := p.consumers("ended"), p.consumers("g"); len(ended) != 0 || len(left) != 1 || conn.Closed() {
 		t.Errorf("members %v of the group whose consumer has ended, %v of the other; closed: %t", ended, left, conn.Closed())
 	}
-	p.b.clients.expire(-time.Minute) // as if the others had been silent, too
+	p.b.clients.Registry.Expire(time.Now().Add(time.Minute)) // as if the others had been silent, too
 	if !conn.Closed() {
 		t.Error("a connection without heartbeats stays")
-	}
-}
-
-// TestNewerSubscriptionWins keeps the filter with the largest version.
-func TestNewerSubscriptionWins(t *testing.T) {
-	t.Parallel()
-	g := &consumerGroup{subscriptions: map[string]*subscription{}}
-	for _, tc := range []struct {
-		version int64
-		expr    string
-		want    string
-	}{{5, "A", "A"}, {4, "B", "A"}, {5, "C", "A"}, {6, "D", "D"}} {
-		g.subscribe([]protocol.SubscriptionData{{Topic: "T", SubString: tc.expr, SubVersion: tc.version}})
-		if got := g.subscriptions["T"].SubString; got != tc.want {
-			t.Errorf("after version %d: %s, want %s", tc.version, got, tc.want)
-		}
 	}
 }
 
@@ -220,7 +200,7 @@ func TestTagFilter(t *testing.T) {
 		{" A || B||", []string{"A", "B"}, []string{"C", ""}},
 		{"标签", []string{"标签"}, []string{"A"}},
 	} {
-		s := parseSubscription("T", tc.expression, "", time.Now())
+		s := meta.ParseSubscription("T", tc.expression, "", time.Now())
 		for _, tag := range tc.match {
 			if !s.MatchUnit(protocol.TagsCode(tag), nil) {
 				t.Errorf("%q does not let %q through", tc.expression, tag)
@@ -233,47 +213,10 @@ func TestTagFilter(t *testing.T) {
 		}
 	}
 	// client-go hashes the bytes of a tag, Java its UTF-16: the tag itself counts too.
-	s := newSubscription(protocol.SubscriptionData{Topic: "T", SubString: "标签", TagsSet: []string{"标签"}, CodeSet: []int32{1}})
+	s := meta.NewSubscription(protocol.SubscriptionData{Topic: "T", SubString: "标签", TagsSet: []string{"标签"}, CodeSet: []int32{1}})
 	if !s.MatchUnit(protocol.TagsCode("标签"), nil) {
 		t.Error("a tag that is not ASCII is kept from client-go")
 	}
-}
-
-// TestLockExpiry lets a lock pass to another client when it was not renewed.
-func TestLockExpiry(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		l := newQueueLocks(time.Now)
-		q := []queueKey{{"T", "b", 0}, {"T", "b", 1}}
-		steps := []struct {
-			after  time.Duration
-			client string
-			want   int
-		}{
-			{0, "a", 2}, {0, "b", 0}, {59 * time.Second, "a", 2}, {59 * time.Second, "b", 0}, {2 * time.Second, "b", 2}, {0, "a", 0},
-		}
-		for i, s := range steps {
-			time.Sleep(s.after)
-			if got, _ := l.lock("g", s.client, q); len(got) != s.want {
-				t.Errorf("step %d: %s holds %d queues, want %d", i, s.client, len(got), s.want)
-			}
-		}
-		if !l.held("g") || l.held("h") {
-			t.Error("held is wrong")
-		}
-		l.unlock("g", "a", q) // not a's
-		if got, _ := l.lock("g", "a", q); len(got) != 0 {
-			t.Error("another's lock was given back")
-		}
-		l.unlock("g", "b", q)
-		if got, _ := l.lock("g", "a", q); len(got) != 2 {
-			t.Error("locks were not given back")
-		}
-		time.Sleep(lockLife + time.Second)
-		if l.held("g") {
-			t.Error("expired locks are held")
-		}
-	})
 }
 
 func TestLockRequests(t *testing.T) {
@@ -309,7 +252,7 @@ func TestStrictLocks(t *testing.T) {
 	strict := func(c *Config) { c.LockInStrictMode, c.TotalReplicas = true, 2 }
 	master := startPeer(t, of(names, strict))
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); strict(c) }))
-	eventually(t, "the name server to know both", func() bool { return len(master.b.upstream.others(t.Context())) == 1 })
+	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
 		body := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t"}}}
@@ -327,37 +270,6 @@ func TestStrictLocks(t *testing.T) {
 	eventually(t, "a has the lock", func() bool { return ask(master, protocol.CodeLockBatchMQ, "a", false) == 1 })
 	if b := ask(slave, protocol.CodeLockBatchMQ, "b", true); b != 0 {
 		t.Error("the slave gives the lock to b too")
-	}
-}
-
-func TestAllocation(t *testing.T) {
-	t.Parallel()
-	queues := appendQueues(nil, "T", "b", 5)
-	ids := func(qs []protocol.MessageQueue) (n []int32) {
-		for _, q := range qs {
-			n = append(n, q.QueueID)
-		}
-		return n
-	}
-	members := []string{"a", "b", "c"}
-	for _, tc := range []struct {
-		name   string
-		member string
-		share  allocator
-		want   []int32
-	}{
-		{"first", "a", shareEvenly, []int32{0, 1}}, {"second", "b", shareEvenly, []int32{2, 3}}, {"third", "c", shareEvenly, []int32{4}},
-		{"stranger", "d", shareEvenly, nil}, {"circle", "b", shareByCircle, []int32{1, 4}},
-	} {
-		if diff := cmp.Diff(tc.want, ids(tc.share(tc.member, queues, members))); diff != "" {
-			t.Errorf("%s: %s", tc.name, diff)
-		}
-	}
-	if diff := cmp.Diff([]int32{-1}, ids(sharePop(shareEvenly, "a", queues, members, -1))); diff != "" {
-		t.Error(diff)
-	}
-	if diff := cmp.Diff([]int32{4, 0, 1}, ids(sharePop(shareEvenly, "c", queues, members, 1))); diff != "" {
-		t.Error(diff)
 	}
 }
 
@@ -387,32 +299,21 @@ func TestQueryAssignment(t *testing.T) {
 	if got := askFor("%LMQ%x", "a", "CLUSTERING"); got != light {
 		t.Errorf("light message queue: %s, want %s", got, light)
 	}
-	if got := strings.Count(ask("a", broadcasting), `"queueId"`); got != 4 {
+	if got := strings.Count(ask("a", clients.ModelBroadcasting), `"queueId"`); got != 4 {
 		t.Errorf("broadcast got %d queues, want 4", got)
 	}
-	p.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: modePop, PopShareQueueNum: -1})
+	p.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
 	if got := ask("a", "CLUSTERING"); !strings.Contains(got, `"queueId":-1`) || !strings.Contains(got, `"mode":"POP"`) {
 		t.Errorf("pop: %s", got)
 	}
-	resp := p.call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: modePop})
+	resp := p.call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
 	if resp.Status != protocol.RespNoPermission {
 		t.Errorf("retry topic: code %d", resp.Status)
 	}
 	p.send("U", 0, "m", "")
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("namesrvAddr=127.0.0.1:1\n")) // where nobody listens, and no test can
-	if got := askFor("U", "a", broadcasting); got != "{}" {
+	if got := askFor("U", "a", clients.ModelBroadcasting); got != "{}" {
 		t.Errorf("nobody knows where else the topic is, but: %s", got)
-	}
-	routes := p.b.routes
-	<-routes.refresh("U") // a question that is on its way forgets the topic when it ends
-	routes.mu.Lock()
-	routes.known["U"] = &knownRoute{queues: appendQueues(nil, "U", "broker-t", 1)}
-	routes.mu.Unlock()
-	if asked := routes.refresh("U"); asked != nil {
-		<-asked
-	}
-	if routes.refresh("U") != nil || len(routes.queues("U", false)) != 1 {
-		t.Error("each question waits for name servers that are away")
 	}
 }
 
@@ -430,42 +331,31 @@ func TestHeartbeatOfClientCPP(t *testing.T) {
 		t.Fatal(err)
 	}
 	names := []string{got.ConsumeType, got.MessageModel, got.ConsumeFromWhere}
-	if diff := cmp.Diff([]string{consumePassively, broadcasting, "CONSUME_FROM_LAST_OFFSET"}, names); diff != "" {
+	if diff := cmp.Diff([]string{clients.ConsumePassively, clients.ModelBroadcasting, "CONSUME_FROM_LAST_OFFSET"}, names); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// TestClientsForgotten: any producer of a group may be asked about a transaction, and nothing is left of
-// connections that have ended.
-func TestClientsForgotten(t *testing.T) {
+// TestFiltersOfClients marks a group's filters as dead when its last member goes.
+func TestFiltersOfClients(t *testing.T) {
 	t.Parallel()
-	c := newClients(time.Now, func(string, []*remoting.Conn) {})
-	asked := map[*remoting.Conn]bool{}
-	for _, id := range []string{"a", "b", "c"} {
-		conn := &remoting.Conn{}
-		asked[conn] = false
-		for _, group := range []string{"g", "h"} {
-			c.registerProducer(group, client{id: id, conn: conn})
-			c.register(client{id: id, conn: conn}, &protocol.ConsumerData{GroupName: group}, 0, false, true)
-		}
+	p := startPeer(t)
+	a, b := p.member(), p.member()
+	for _, model := range []string{"CLUSTERING", clients.ModelBroadcasting} {
+		p.beat(a.c, "a", model, model, sqlSub("T", "a > 1", 5))
+		p.beat(b.c, "b", model, model, sqlSub("T", "a > 1", 5))
 	}
-	for range 1000 {
-		asked[c.producer("g", anyClient)] = true
+	dead := func(group string) bool { return p.b.tables.Filters.Get("T", group).Dead }
+	leave := fields("clientID", "a", "consumerGroup", "CLUSTERING")
+	if _, err := a.c.Invoke(t.Context(), p.b.Addr(), &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: leave}); err != nil {
+		t.Fatal(err)
 	}
-	for conn, was := range asked {
-		if !was {
-			t.Error("a producer is never asked")
-		}
-		c.unregister("h", conn, true)
-		c.unregisterProducer("g", conn)
-		if c.producer("h", anyClient) == nil || len(c.ids("g")) == 0 {
-			t.Error("a client has left more than it said")
-		}
-		c.gone(conn)
+	if dead("CLUSTERING") {
+		t.Error("dead with a member left")
 	}
-	if n := len(c.consumers) + len(c.producers) + len(c.replies) + len(c.watched) + len(c.joined); n > 0 {
-		t.Errorf("%d entries are left", n)
+	a.c.Close()
+	b.c.Close()
+	for _, group := range []string{"CLUSTERING", clients.ModelBroadcasting} {
+		eventually(t, "the filter of "+group+" is dead", func() bool { return dead(group) })
 	}
 }
-
-func anyClient(*client) bool { return true }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -43,26 +42,6 @@ func TestCompactedTopic(t *testing.T) {
 	for i := sent - keys; i < sent; i++ {
 		if key := fmt.Sprint("k", i%keys); newest[key] != fmt.Sprint("value ", i) {
 			t.Errorf("%s is %q", key, newest[key])
-		}
-	}
-}
-
-// TestOlderIn: a new slave does not take an answer without messages for the end of the queue.
-func TestOlderIn(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		code             protocol.ResponseCode
-		next, most, want int64
-	}{
-		{protocol.RespPullNotFound, 7, 7, store.NoLimit},
-		{protocol.RespPullNotFound, 7, 9, 7}, // it cannot read its disk
-		{protocol.RespPullOffsetMoved, 8, 9, 8},
-		{protocol.RespPullOffsetMoved, 0, 0, store.NoLimit},
-	} {
-		resp := &protocol.Command{Status: row.code, Fields: fields("suggestWhichBrokerId", "0", "minOffset", "0",
-			"nextBeginOffset", number(row.next), "maxOffset", number(row.most))}
-		if _, next, err := olderIn(resp, 7); next != row.want || err != nil {
-			t.Errorf("%+v: goes on at %d, %v", row, next, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -38,7 +39,7 @@ func TestRefusedSettings(t *testing.T) {
 			t.Errorf("%s: code %d %s", tc.setting, resp.Status, resp.Remark)
 		}
 	}
-	if _, err := os.Stat(path); !os.IsNotExist(err) || !p.b.config().TraceOn {
+	if _, err := os.Stat(path); !os.IsNotExist(err) || !p.b.cfg.Get().TraceOn {
 		t.Errorf("a refused change is kept: %v", err)
 	}
 }
@@ -50,7 +51,7 @@ func TestTimerPrecisionAtRunTime(t *testing.T) {
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerPrecisionMs=0\n"))
 	at := time.Now().UnixMilli()/1000*1000 + 60_900
 	p.send("T", 0, "m", props(protocol.PropTimerDeliverMs, strconv.FormatInt(at, 10)))
-	m := p.pullAll(topicTimer, 0, 1)[0]
+	m := p.pullAll(meta.TopicTimer, 0, 1)[0]
 	if out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs); out != strconv.FormatInt(at-900, 10) {
 		t.Errorf("message for %d has the slot %s", at, out)
 	}

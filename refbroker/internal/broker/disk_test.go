@@ -78,7 +78,7 @@ func TestFullDiskRemark(t *testing.T) {
 		t.Errorf("remark %q, want %q", remark, want)
 	}
 	// The figures are those of the moment, whenever the cleaner looked last.
-	if err := os.Mkdir(filepath.Join(p.b.config().StorePathRootDir, "index"), 0o755); err != nil {
+	if err := os.Mkdir(filepath.Join(p.b.cfg.Get().StorePathRootDir, "index"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if remark, want := until(protocol.RespServiceNotAvailable).Remark, before+"CL:  0.95 CQ:  0.95 INDEX:  0.95"+after; remark != want {
@@ -99,7 +99,7 @@ func TestDiskInfo(t *testing.T) {
 	}
 	for key, want := range map[string]string{
 		"commitLogDiskRatio": "1.0", "consumeQueueDiskRatio": "1.0",
-		"commitLogDiskRatio_" + p.b.config().StorePathRootDir + "/commitlog": "1.0",
+		"commitLogDiskRatio_" + p.b.cfg.Get().StorePathRootDir + "/commitlog": "1.0",
 		"commitLogDirCapacity": "Total : 1.1 KiB, Free : 100 B.",
 	} {
 		if got := table.Table[key]; got != want {
@@ -121,9 +121,9 @@ func TestDeleteByHand(t *testing.T) {
 		}
 	}
 	p.send("Old", 0, "x", "")
-	idle, busy := offsetKey{"Old", "G"}, offsetKey{"T", "G"}
-	p.b.offsets.commit(idle, 0, 1)
-	p.b.offsets.commit(busy, 0, 7)
+	idle, busy := protocol.TopicGroup{Topic: "Old", Group: "G"}, protocol.TopicGroup{Topic: "T", Group: "G"}
+	p.b.tables.Offsets.Commit(idle, 0, 1)
+	p.b.tables.Offsets.Commit(busy, 0, 7)
 	for range 40 {
 		p.send("T", 0, strings.Repeat("x", 8<<10), "")
 	}
@@ -141,7 +141,7 @@ func TestDeleteByHand(t *testing.T) {
 		t.Errorf("topics %v", topics)
 	}
 	// The first new message of Old has offset 0.
-	if a, b := p.b.offsets.query(idle, 0), p.b.offsets.query(busy, 0); a != 0 || b != 7 {
+	if a, b := p.b.tables.Offsets.Query(idle, 0), p.b.tables.Offsets.Query(busy, 0); a != 0 || b != 7 {
 		t.Errorf("the group goes on at %d and %d, want 0 and 7", a, b)
 	}
 }

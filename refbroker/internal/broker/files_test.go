@@ -1,19 +1,13 @@
 package broker
 
 import (
-	"errors"
-	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
-	"rmqbench/refbroker/internal/task"
-	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -82,48 +76,48 @@ var javaFiles = map[string]string{
 func TestJavaFiles(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	if err := os.MkdirAll(cfg.configDir(), 0o755); err != nil {
+	if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range javaFiles {
-		if err := os.WriteFile(filepath.Join(cfg.configDir(), name), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, whose := range []string{"Java's", "own"} {
 		p := startWith(t, cfg)
 		b := p.b
-		u, g := b.topics.get("U"), b.groups.get("G")
-		mode, _ := b.modes.get("T", "G")
-		k := offsetKey{"T", "G"}
-		if u == nil || !u.Order || u.TopicFilterType != protocol.MultiTag || u.Attributes == nil || b.topics.get("T").ReadQueueNums != 3 {
+		u, g := b.tables.Topics.Get("U"), b.tables.Groups.Get("G")
+		mode, _ := b.tables.Modes.Get("T", "G")
+		k := protocol.TopicGroup{Topic: "T", Group: "G"}
+		if u == nil || !u.Order || u.TopicFilterType != protocol.MultiTag || u.Attributes == nil || b.tables.Topics.Get("T").ReadQueueNums != 3 {
 			t.Errorf("%s topics: U is %+v", whose, u)
 		}
-		if g == nil || g.RetryMaxTimes != 5 || b.groups.mayRead("G", "T") || !b.groups.mayRead("G", "U") {
+		if g == nil || g.RetryMaxTimes != 5 || b.tables.Groups.MayRead("G", "T") || !b.tables.Groups.MayRead("G", "U") {
 			t.Errorf("%s groups: G is %+v", whose, g)
 		}
-		if a, c, d := b.offsets.query(k, 0), b.offsets.query(k, 1), b.offsets.query(offsetKey{"T", "G@broadcast"}, 0); a != 5 || c != 7 || d != 2 {
+		if a, c, d := b.tables.Offsets.Query(k, 0), b.tables.Offsets.Query(k, 1), b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "G@broadcast"}, 0); a != 5 || c != 7 || d != 2 {
 			t.Errorf("%s offsets %d, %d, %d", whose, a, c, d)
 		}
-		if mode.Mode != modePop || mode.PopShareQueueNum != 2 {
+		if mode.Mode != meta.ModePop || mode.PopShareQueueNum != 2 {
 			t.Errorf("%s request modes: %+v", whose, mode)
 		}
 		// Every file is written anew, in our own form.
-		b.offsets.commit(k, 1, 7)
-		b.groups.update(*g)
-		b.topics.update(u.TopicConfig)
-		b.schedule.moved(1)
-		if err := b.modes.set(mode); err != nil {
+		b.tables.Offsets.Commit(k, 1, 7)
+		b.tables.Groups.Update(*g)
+		b.tables.Topics.Update(u.TopicConfig)
+		b.delay.AdvanceTo(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 1}})
+		if err := b.tables.Modes.Set(mode); err != nil {
 			t.Error(err)
 		}
 		p.close()
 	}
 	for name := range javaFiles {
-		text, err := os.ReadFile(filepath.Join(cfg.configDir(), name))
+		text, err := os.ReadFile(filepath.Join(cfg.ConfigDir(), name))
 		if err != nil || text[0] != '{' || !strings.Contains(string(text), "\n\t\"") {
 			t.Errorf("%s: %v\n%s", name, err, text)
 		}
-		if _, err := os.Stat(filepath.Join(cfg.configDir(), name+".bak")); err != nil {
+		if _, err := os.Stat(filepath.Join(cfg.ConfigDir(), name+".bak")); err != nil {
 			t.Error(err)
 		}
 	}
@@ -134,10 +128,10 @@ func TestBadConfigFile(t *testing.T) {
 	t.Parallel()
 	for name := range javaFiles {
 		cfg := testConfig(storetest.TempDir(t))
-		if err := os.MkdirAll(cfg.configDir(), 0o755); err != nil {
+		if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(cfg.configDir(), name), []byte(`{"broken":`), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte(`{"broken":`), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		b, err := New(cfg, testLog(t))
@@ -176,93 +170,22 @@ func TestSettingsThatCannotWork(t *testing.T) {
 	}
 }
 
-// TestTopicsInRocksDB: a folder whose topics Java has kept in RocksDB is not taken for a new one,
-// until Java has exported them. A topics.json from before that time does not count.
-func TestTopicsInRocksDB(t *testing.T) {
-	t.Parallel()
-	for _, folder := range []string{"topics", "rdb"} {
-		dir := storetest.TempDir(t)
-		write := func(name string) {
-			path := filepath.Join(dir, name)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte("{}"), 0o644)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := checkFolder(vfs.OS, dir); err != nil {
-			t.Errorf("a new folder: %v", err)
-		}
-		write(filepath.Join(folder, "CURRENT"))
-		if err := checkFolder(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) || !strings.Contains(err.Error(), "in RocksDB") {
-			t.Errorf("%s: %v", folder, err)
-		}
-		write("topics.json")
-		if err := checkFolder(vfs.OS, dir); err != nil {
-			t.Errorf("%s, exported: %v", folder, err)
-		}
-		before := time.Now().Add(-time.Hour)
-		if err := os.Chtimes(filepath.Join(dir, "topics.json"), before, before); err != nil {
-			t.Fatal(err)
-		}
-		if err := checkFolder(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) {
-			t.Errorf("%s, with files from before: %v", folder, err)
-		}
-	}
-}
-
-// TestOffsetsAreSavedInTurn: the check of transactions saves the offsets, too. Whoever saves last,
-// the file has what was committed last.
-func TestOffsetsAreSavedInTurn(t *testing.T) {
+// TestFilterSettings refuses a bloom filter that cannot be, as Java does.
+func TestFilterSettings(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	if err := vfs.OS.MkdirAll(cfg.configDir()); err != nil {
-		t.Fatal(err)
+	if err := cfg.Validate(); err != nil || cfg.BitMapLengthConsumeQueueExt != 112 {
+		t.Errorf("%v, bitMapLengthConsumeQueueExt=%d, want 112", err, cfg.BitMapLengthConsumeQueueExt)
 	}
-	o, k := newOffsets(vfs.OS, &cfg), offsetKey{"T", "g"}
-	var savers sync.WaitGroup
-	for queue := range int32(4) {
-		savers.Go(func() {
-			for at := range int64(50) {
-				o.commit(k, queue, at)
-				if err := o.save(); err != nil {
-					t.Error(err)
-					return
-				}
-			}
-		})
-	}
-	savers.Wait()
-	saved := newOffsets(vfs.OS, &cfg)
-	if err := saved.load(); err != nil {
-		t.Fatal(err)
-	}
-	if got, want := saved.committedOf(k), o.committedOf(k); !maps.Equal(got, want) {
-		t.Errorf("the file has %v, want %v", got, want)
-	}
-}
-
-// TestCommitDuringCopy: a commit waits until one entry of the table is copied, not until all are.
-func TestCommitDuringCopy(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t.TempDir())
-	o, first, committed := newOffsets(vfs.OS, &cfg), offsetKey{"T", "1"}, make(chan struct{})
-	o.commit(first, 0, 1)
-	o.commit(offsetKey{"T", "2"}, 0, 1)
-	turn := 0
-	for range task.RangeLocked(o.mu.RLocker(), o.committed) {
-		if turn++; turn == 2 {
-			if got := o.committed[first][0]; got != 2 {
-				t.Errorf("the offset is %d when the second entry is copied", got)
-			}
-			break
-		}
-		go func() {
-			o.commit(first, 0, 2)
-			close(committed)
-		}()
-		for o.mu.TryRLock() { // until the commit waits for the lock
-			o.mu.RUnlock()
-			runtime.Gosched()
+	for _, change := range []func(*Config){
+		func(c *Config) { c.MaxErrorRateOfBloomFilter = 0 },
+		func(c *Config) { c.MaxErrorRateOfBloomFilter = 100 },
+		func(c *Config) { c.ExpectConsumerNumUseFilter = 0 },
+	} {
+		cfg := testConfig(storetest.TempDir(t))
+		change(&cfg)
+		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "maxErrorRateOfBloomFilter") {
+			t.Errorf("%v", err)
 		}
 	}
-	<-committed
 }

@@ -147,7 +147,7 @@ func TestFlowControl(t *testing.T) {
 			var got string
 			eventually(t, "a call during which the test does not stall", func() bool {
 				began := time.Now()
-				got = p.b.flowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: began.Add(-tc.waited)})
+				got = p.b.writer.FlowControl(&remoting.Request{Conn: &remoting.Conn{}, Arrived: began.Add(-tc.waited)})
 				return time.Since(began) < 5*time.Millisecond
 			})
 			close(release)

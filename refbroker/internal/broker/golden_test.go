@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/protocol/fastjson"
@@ -34,10 +35,10 @@ func goldenConfig(t *testing.T, which string) Config {
 		p.send("T", 0, "x", "DELAY\x011\x02")
 	}
 	p.close()
-	if err := os.RemoveAll(cfg.configDir()); err != nil {
+	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(cfg.configDir(), os.DirFS(filepath.Join(goldenConfigs, which))); err != nil {
+	if err := os.CopyFS(cfg.ConfigDir(), os.DirFS(filepath.Join(goldenConfigs, which))); err != nil {
 		t.Fatal(err)
 	}
 	return cfg
@@ -63,16 +64,17 @@ func readJSON(t *testing.T, path string) (v any) {
 func (p *peer) change() {
 	p.t.Helper()
 	b := p.b
-	b.topics.update(protocol.NewTopicConfig("New"))
-	if _, err := b.topics.setMapping(protocol.NewTopicConfig("NewStatic"), &statictopic.Mapping{}, false); err != nil {
+	b.tables.Topics.Update(protocol.NewTopicConfig("New"))
+	if _, err := b.tables.Topics.SetMapping(protocol.NewTopicConfig("NewStatic"), &statictopic.Mapping{}, false); err != nil {
 		p.t.Error(err)
 	}
-	b.groups.update(protocol.NewSubscriptionGroupConfig("New"))
-	b.groups.forbid("New", "T", false)
-	b.offsets.commit(offsetKey{"T", "New"}, 0, 1)
-	b.filters.register("New", []protocol.SubscriptionData{{Topic: "T", SubString: "a = 'x'", ExpressionType: "SQL92", SubVersion: 2}})
-	b.schedule.moved(int(b.schedule.step))
-	if err := b.modes.set(protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "New", Mode: modePop}); err != nil {
+	b.tables.Groups.Update(protocol.NewSubscriptionGroupConfig("New"))
+	b.tables.Groups.SetReadable("New", "T", false)
+	b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "New"}, 0, 1)
+	b.tables.Filters.Register("New", []protocol.SubscriptionData{{Topic: "T", SubString: "a = 'x'", ExpressionType: "SQL92", SubVersion: 2}})
+	b.delay.AdvanceTo(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 1}})
+	b.delay.SyncFromMaster(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 0}}) // as before, but unsaved
+	if err := b.tables.Modes.Set(protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "New", Mode: meta.ModePop}); err != nil {
 		p.t.Error(err)
 	}
 }
@@ -97,13 +99,13 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 			if strings.HasSuffix(name, ".bak") {
 				continue
 			}
-			before, after := readJSON(t, file), readJSON(t, filepath.Join(cfg.configDir(), name))
+			before, after := readJSON(t, file), readJSON(t, filepath.Join(cfg.ConfigDir(), name))
 			for _, what := range lost(before, after, "$") {
 				t.Errorf("%s/%s lost %s", which, name, what)
 			}
 			if !cmp.Equal(before, after) {
 				rewritten++
-				if bak := lost(before, readJSON(t, filepath.Join(cfg.configDir(), name+".bak")), "$"); bak != nil {
+				if bak := lost(before, readJSON(t, filepath.Join(cfg.ConfigDir(), name+".bak")), "$"); bak != nil {
 					t.Errorf("%s/%s.bak lost %s", which, name, bak)
 				}
 			}
@@ -181,7 +183,7 @@ func TestBackups(t *testing.T) {
 			t.Run(name+" "+row.file+" bak "+row.bak, func(t *testing.T) {
 				t.Parallel()
 				cfg := goldenConfig(t, "plain")
-				path := filepath.Join(cfg.configDir(), name)
+				path := filepath.Join(cfg.ConfigDir(), name)
 				content, err := os.ReadFile(path)
 				if err == nil {
 					err = os.WriteFile(path+".bak", content, 0o644)

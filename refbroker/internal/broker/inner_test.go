@@ -12,7 +12,7 @@ import (
 func TestInnerBatch(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.b.topics.update(protocol.TopicConfig{
+	p.b.tables.Topics.Update(protocol.TopicConfig{
 		TopicName: "B", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"queue.type": "BatchCQ"},
 	})
 	send := func(uniq string, n int) protocol.SendMessageResponseHeader {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -20,7 +21,7 @@ func TestLightQueueOffsets(t *testing.T) {
 	}
 	p := startWith(t, cfg)
 	p.send("T", 0, "x", "")
-	p.b.groups.find("G")
+	p.b.tables.Groups.GetOrCreate("G")
 	commit(p, "G", "T", "1")
 	if code := commit(p, "%LMQ%g", "%LMQ%a", "7"); code != protocol.RespSubscriptionGroupNotExist {
 		t.Errorf("without enableLmq: code %d", code)
@@ -37,12 +38,12 @@ func TestLightQueueOffsets(t *testing.T) {
 	if resp := p.trySend(sendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("send to a queue without a possible name: code %d", resp.Status)
 	}
-	p.b.topics.update(protocol.NewTopicConfig("%LMQ%a"))
-	p.b.groups.update(protocol.NewSubscriptionGroupConfig("%LMQ%g"))
+	p.b.tables.Topics.Update(protocol.NewTopicConfig("%LMQ%a"))
+	p.b.tables.Groups.Update(protocol.NewSubscriptionGroupConfig("%LMQ%g"))
 	p.close()
 
 	var f protocol.ConsumerOffsetTable
-	text, err := os.ReadFile(filepath.Join(cfg.configDir(), "lmqConsumerOffset.json"))
+	text, err := os.ReadFile(filepath.Join(cfg.ConfigDir(), "lmqConsumerOffset.json"))
 	if err != nil || protocol.Unmarshal(text, &f) != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
@@ -51,31 +52,19 @@ func TestLightQueueOffsets(t *testing.T) {
 	}
 	p = startWith(t, cfg)
 	b := p.b
-	for k, want := range map[offsetKey]int64{
-		{"%LMQ%a", "%LMQ%g"}: 7, {"T", "%LMQ%g"}: 8, {"%LMQ%a", "G"}: 9, {"T", "G"}: 1,
-		{"%LMQ%a%b@c", "%LMQ%g@@@1"}: 5, {"%LMQ%a%b@c", "G"}: 6, // names of MQTT's topics and clients
+	for k, want := range map[protocol.TopicGroup]int64{
+		{Topic: "%LMQ%a", Group: "%LMQ%g"}: 7, {Topic: "T", Group: "%LMQ%g"}: 8, {Topic: "%LMQ%a", Group: "G"}: 9, {Topic: "T", Group: "G"}: 1,
+		{Topic: "%LMQ%a%b@c", Group: "%LMQ%g@@@1"}: 5, {Topic: "%LMQ%a%b@c", Group: "G"}: 6, // names of MQTT's topics and clients
 	} {
-		if got := b.offsets.query(k, 0); got != want || b.offsets.committedOf(k)[0] != want || b.offsets.ofGroup(k.group)[k.topic][0] != want {
+		if got := b.tables.Offsets.Query(k, 0); got != want || b.tables.Offsets.Committed(k)[0] != want || b.tables.Offsets.OfGroup(k.Group)[k.Topic][0] != want {
 			t.Errorf("%v: %d, want %d", k, got, want)
 		}
 	}
-	if all, _ := b.topics.snapshot(); b.topics.get("%LMQ%a") == nil || all["%LMQ%a"].TopicName != "" || len(b.groups.snapshot().SubscriptionGroupTable) != len(defaultGroups)+1 {
+	if all, _ := b.tables.Topics.Snapshot(); b.tables.Topics.Get("%LMQ%a") == nil || all["%LMQ%a"].TopicName != "" || len(b.tables.Groups.Snapshot().SubscriptionGroupTable) != len(meta.DefaultGroups)+1 {
 		t.Error("a light message queue is among topics and groups")
 	}
-	b.offsets.drop(func(k offsetKey) bool { return k.group == "%LMQ%g" })
-	if at := b.offsets.query(offsetKey{"T", "%LMQ%g"}, 0); at != -1 {
+	b.tables.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Group == "%LMQ%g" })
+	if at := b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "%LMQ%g"}, 0); at != -1 {
 		t.Errorf("dropped offset: %d", at)
-	}
-}
-
-// TestLightQueuesCountTogether: the statistics do not grow with each light message queue.
-func TestLightQueuesCountTogether(t *testing.T) {
-	t.Parallel()
-	s := newStats(func(string) bool { return false })
-	for _, k := range []offsetKey{{"%LMQ%a", "G"}, {"%LMQ%b", "G"}, {"T", "G"}} {
-		s.gotMessages(k, 1, 1, true)
-	}
-	if n := s.find(offsetKey{"%LMQ%c", "G"}).nums.sum.Load(); n != 2 || len(s.gets) != 2 {
-		t.Errorf("%d messages of light queues in %d entries, want 2 in 2", n, len(s.gets))
 	}
 }

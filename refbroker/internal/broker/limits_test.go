@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -59,12 +58,6 @@ func TestExtremeTimes(t *testing.T) {
 	p.pop("ordered", "T", "order", "true", "invisibleTime", huge)
 	if got := p.pop("ordered", "T", "order", "true"); len(got.messages) > 0 {
 		t.Error("a message that is held for ever is delivered again at once")
-	}
-	if got := immunityTime(huge, 6000); got < (365 * 24 * time.Hour).Milliseconds() {
-		t.Errorf("the largest immunity time is %d ms", got)
-	}
-	if now := time.Now(); !popEnd(now, now.UnixMilli(), math.MaxInt64).After(now) {
-		t.Error("the longest poll does not wait")
 	}
 }
 

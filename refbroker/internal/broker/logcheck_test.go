@@ -3,10 +3,12 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"rmqbench/refbroker/internal/controller"
@@ -40,7 +42,7 @@ func newOutage(t *testing.T, n int) *outage {
 		o.peers[0].send("T", 0, body, "")
 	}
 	for _, p := range o.peers {
-		eventually(t, "the topic on each replica", func() bool { return p.b.topics.get("T") != nil })
+		eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
 	}
 	return o
 }
@@ -62,9 +64,9 @@ func (o *outage) crash(replicas ...int) {
 // crashAll kills all replicas without a change of the SyncStateSet, and waits until the group has no master.
 func (o *outage) crashAll() {
 	for _, p := range o.peers[1:] {
-		p.b.replicas.id.Store(0) // no more heartbeats, so that it is not elected; it still replicates
+		p.b.replica.MuteHeartbeats() // no more heartbeats, so that it is not elected; it still replicates
 		eventually(o.t, "a slave is considered dead", func() bool {
-			p.b.replicas.leave()
+			p.b.replica.Disconnect()
 			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.Alive && r.BrokerAddress == p.b.addr })
 		})
 	}
@@ -107,7 +109,8 @@ type warnings struct {
 }
 
 func (w warnings) Enabled(context.Context, slog.Level) bool { return true }
-func (w warnings) WithAttrs([]slog.Attr) slog.Handler       { return w }
+
+func (w warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
 
 func (w warnings) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == w.message {
@@ -119,7 +122,7 @@ func (w warnings) Handle(_ context.Context, r slog.Record) error {
 // restart starts a replica again. It returns when the replica has a role, or has decided to wait.
 func (o *outage) restart(i int) *peer {
 	o.t.Helper()
-	waits := warnings{slog.DiscardHandler, logNotElectable, make(chan struct{}, 1)}
+	waits := warnings{slog.DiscardHandler, "this replica may have lost messages and cannot be elected yet", make(chan struct{}, 1)}
 	b, err := New(o.configs[i], slog.New(waits))
 	if err != nil {
 		o.t.Fatal(err)
@@ -130,7 +133,7 @@ func (o *outage) restart(i int) *peer {
 	}
 	o.peers[i] = newPeer(o.t, b)
 	eventually(o.t, "a role, or a reason to wait", func() bool {
-		return b.replicas.hasRole() || len(waits.seen) > 0 || b.replicas.id.Load() > int64(len(o.configs)) // a new id is not in the set
+		return b.replica.HasRole() || len(waits.seen) > 0 || b.identity.ID() > int64(len(o.configs)) // a new id is not in the set
 	})
 	return o.peers[i]
 }
@@ -254,5 +257,9 @@ func TestReplicaNeverReturns(t *testing.T) {
 
 func (o *outage) awaitFlushMark(p *peer) {
 	_, epoch := p.b.ha.SyncStateSet()
-	eventually(o.t, "the flush mark", func() bool { return p.b.replicas.loadFlushMark().SetEpoch == epoch })
+	eventually(o.t, "the flush mark", func() bool {
+		text, _ := os.ReadFile(filepath.Join(p.b.cfg.Get().StorePathRootDir, "syncStateSetCheckpoint"))
+		return strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d,`, epoch)) ||
+			strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d}`, epoch))
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/pull"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -33,7 +35,7 @@ func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan proto
 }
 
 func (p *peer) heldPolls() int {
-	return int(p.b.holds.count.Load() + p.b.popping.popWaits.count.Load() + p.b.popping.popNotices.count.Load())
+	return int(p.b.pull.HeldCount() + p.b.pop.HeldCount())
 }
 
 // wantReleased closes the peer's client, and waits until nothing is left in the budget.
@@ -77,12 +79,12 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.send("T", 0, "m", "")
-	const n = 4 * crowdedQueue
+	const n = 4 * pull.CrowdedQueue
 	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", "T", 1, 0, time.Hour, "never")})
 	eventually(t, "pulls held or refused", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
-	if most := crowdedQueue + p.b.config().PullThreads; held < crowdedQueue || held > most {
-		t.Fatalf("%d pulls are held, want %d to %d", held, crowdedQueue, most)
+	if most := pull.CrowdedQueue + p.b.cfg.Get().PullThreads; held < pull.CrowdedQueue || held > most {
+		t.Fatalf("%d pulls are held, want %d to %d", held, pull.CrowdedQueue, most)
 	}
 	if code := <-codes; code != protocol.RespSystemBusy {
 		t.Errorf("the others get code %d", code)
@@ -123,7 +125,7 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	beat := protocol.HeartbeatData{ClientID: "c"}
-	for i := range maxGroups + 1 {
+	for i := range clients.MaxGroupsPerConn + 1 {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
 	}
 	if resp := p.call(protocol.CodeHeartBeat, nil, &beat); resp.Status != protocol.RespSystemError {
@@ -132,9 +134,9 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	beat.ProducerDataSet = beat.ProducerDataSet[:1000]
 	p.ok(protocol.CodeHeartBeat, nil, &beat)
 	p.beat(p.c, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
-	conn := p.b.clients.replyTo("c")
+	conn := p.b.clients.Registry.ReplyConn("c")
 	eventually(t, "only the groups charged", func() bool { return conn.Owed() == 0 && conn.Account().Held() < 1<<20 })
-	if held := conn.Account().Held(); held < 1000*memberCost+100_000 {
+	if held := conn.Account().Held(); held < 1000*clients.MemberCost+100_000 {
 		t.Errorf("the connection is charged %d bytes", held)
 	}
 	p.wantReleased()

@@ -7,9 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/exporter/exportertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -100,8 +101,9 @@ func TestMetricsOfGroups(t *testing.T) {
 	p := startPeer(t, quickTimer, byHand, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	p.send("T", 0, "one", "")
 	p.send("T", 0, "two", "")
-	p.beat(p.c, "c1", "B", broadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
-	p.popDue(2)
+	p.beat(p.c, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
+	p.b.awaitDispatch()
+	p.popAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {}, "queueId", "0", "invisibleTime", "1")
 	p.revived("%RETRY%G_T", 2)
 	if again := p.pop("G", "T"); len(again.messages) != 2 {
 		t.Fatalf("%q come again, want both", again.bodies())
@@ -126,7 +128,7 @@ func TestMetricsOfGroups(t *testing.T) {
 		}
 	}
 	for _, m := range got["rocketmq_consumer_lag_messages"].Metric {
-		if slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return isRetryTopic(l.GetValue()) }) {
+		if slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return meta.IsRetryTopic(l.GetValue()) }) {
 			t.Errorf("a retry topic has a value of its own: %v", m)
 		}
 	}
@@ -143,45 +145,12 @@ func TestMetricsOfAnyName(t *testing.T) {
 		t.Errorf("send back: %d %s", resp.Status, resp.Remark)
 	}
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
-	p.send(topicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
+	p.send(meta.TopicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	got := exportertest.Ask(t, p.b.exporter.Addr())
 	for _, name := range []string{"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total"} {
 		if n := got.Value(name, "topic=\uFFFD"); n != 1 {
 			t.Errorf("%s is %v, want 1", name, n)
-		}
-	}
-}
-
-// TestLatenciesInSeconds: whole ones, and none below zero.
-func TestLatenciesInSeconds(t *testing.T) {
-	t.Parallel()
-	m := newMetrics(nil)
-	for _, ms := range []int64{-1500, -500, 61_900} {
-		m.timed("T", ms)
-		m.transactionEnded("T", protocol.SysFlagCommit, ms)
-		m.transactionEnded("T", protocol.SysFlagRollback, ms)
-	}
-	for _, c := range []struct {
-		name   string
-		has    *prometheus.HistogramVec
-		bounds []float64
-	}{
-		{"delays", m.delays, []float64{60, 600, 3600, 43200, 86400, 259200}},
-		{"commits", m.commits, []float64{5, 60, 600, 3600, 43200, 86400}},
-	} {
-		all := make(chan prometheus.Metric, 1)
-		c.has.Collect(all)
-		var got dto.Metric
-		if err := (<-all).Write(&got); err != nil {
-			t.Fatal(err)
-		}
-		var bounds []float64
-		for _, b := range got.Histogram.Bucket {
-			bounds = append(bounds, b.GetUpperBound())
-		}
-		if n, sum := got.Histogram.GetSampleCount(), got.Histogram.GetSampleSum(); n != 2 || sum != 61 || !slices.Equal(bounds, c.bounds) {
-			t.Errorf("%s: %d with the sum %v, bounds %v", c.name, n, sum, bounds)
 		}
 	}
 }
@@ -197,7 +166,7 @@ func TestLagOfSubscribedTags(t *testing.T) {
 	p.beat(p.c, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "a", TagsSet: []string{"a"}})
 	lag := func(settings string) int64 {
 		p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte(settings))
-		return p.b.wanted(offsetKey{"T", "G"}, 0, 0, 25)
+		return p.b.admin.EstimateMatches(protocol.TopicGroup{Topic: "T", Group: "G"}, 0, 0, 25)
 	}
 	for _, tc := range []struct {
 		settings string

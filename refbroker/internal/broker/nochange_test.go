@@ -21,7 +21,8 @@ func TestNothingToChange(t *testing.T) {
 	}
 	p.ok(protocol.CodeAuthCreateACL, nil, acl("Default", "Topic:a", "Topic:b"))
 	p.ok(protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:a"), nil) // as Java's mqadmin sends it
-	if left := p.b.access.users.Find("ann").Policies[0].Entries; len(left) != 1 {
+	ann, _ := p.b.User(t.Context(), "ann")
+	if left := ann.Policies[0].Entries; len(left) != 1 {
 		t.Errorf("entries of the default policy after one of two was deleted: %v", left)
 	}
 	light := protocol.NewSubscriptionGroupConfig("%LMQ%g")

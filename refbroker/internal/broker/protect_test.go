@@ -15,18 +15,18 @@ func TestSlowGroups(t *testing.T) {
 	}
 	p.pullAll("T", 0, 20)
 	for group, at := range map[string]string{"slow": "1", "quick": "19"} {
-		p.b.groups.find(group)
+		p.b.tables.Groups.GetOrCreate(group)
 		p.beat(p.c, "c-"+group, group, "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*"})
 		p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
 	}
 	may := func() [2]bool {
-		return [2]bool{p.b.groups.get("slow").ConsumeEnable, p.b.groups.get("quick").ConsumeEnable}
+		return [2]bool{p.b.tables.Groups.Get("slow").ConsumeEnable, p.b.tables.Groups.Get("quick").ConsumeEnable}
 	}
-	if p.b.stopSlowGroups(); may() != [2]bool{true, true} {
+	if p.b.pull.DisableSlowGroups(); may() != [2]bool{true, true} {
 		t.Error("groups are stopped without the setting")
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("disableConsumeIfConsumerReadSlowly=true\n"))
-	if p.b.stopSlowGroups(); may() != [2]bool{false, true} {
+	if p.b.pull.DisableSlowGroups(); may() != [2]bool{false, true} {
 		t.Errorf("slow and quick may consume: %v", may())
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -54,12 +54,12 @@ func TestPullRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.send("T", 0, "m", "")
-	p.b.topics.update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
+	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
 	off := protocol.NewSubscriptionGroupConfig("off")
 	off.ConsumeEnable = false
-	p.b.groups.update(off)
+	p.b.tables.Groups.Update(off)
 	p.beat(p.c, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
-	p.b.groups.forbid("joined", "U", false)
+	p.b.tables.Groups.SetReadable("joined", "U", false)
 	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
 		h := pullHeader(group, topic, 0, 0, 0, "")
 		h.SysFlag, h.SubVersion = 0, version
@@ -127,7 +127,7 @@ func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protoco
 	resp, err := c.Invoke(context.Background(), p.b.Addr(), &protocol.Command{
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
 		Body: protocol.Marshal(&protocol.HeartbeatData{ClientID: id, ConsumerDataSet: []protocol.ConsumerData{{
-			GroupName: group, ConsumeType: consumePassively, MessageModel: model, SubscriptionDataSet: subs,
+			GroupName: group, ConsumeType: clients.ConsumePassively, MessageModel: model, SubscriptionDataSet: subs,
 		}}}),
 	})
 	if err != nil || resp.Status != 0 {
@@ -168,7 +168,7 @@ func kept(resp *protocol.Command) *protocol.Command {
 // held waits until the broker holds n pulls.
 func (p *peer) held(n int64) {
 	p.t.Helper()
-	eventually(p.t, "pulls held", func() bool { return p.b.holds.count.Load() == n })
+	eventually(p.t, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
 }
 
 // TestLongPoll holds a pull until its message comes, whatever else comes.
@@ -234,41 +234,20 @@ func TestPiggyBackCommit(t *testing.T) {
 	p := startPeer(t)
 	p.send("T", 0, "m", "")
 	p.pullAll("T", 0, 1)
-	k := offsetKey{"T", "g"}
+	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	h := pullHeader("g", "T", 0, 0, 0, "*")
 	h.CommitOffset = 1
 	p.pull(h)
-	if at := p.b.offsets.query(k, 0); at != -1 {
+	if at := p.b.tables.Offsets.Query(k, 0); at != -1 {
 		t.Errorf("committed %d without being asked to", at)
 	}
 	h.SysFlag |= protocol.PullCommitOffset
 	p.pull(h)
-	if at := p.b.offsets.query(k, 0); at != 1 {
+	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
 		t.Errorf("committed %d, want 1", at)
 	}
-	if at := p.b.offsets.queryPull(k, 0); at != 1 {
+	if at := p.b.tables.Offsets.PullOffset(k, 0); at != 1 {
 		t.Errorf("pull offset %d, want 1", at)
-	}
-}
-
-// TestCommitDuringPull: a consumer commits an offset while a pull of its own, which has brought an
-// older one, still reads messages. The later offset stays.
-func TestCommitDuringPull(t *testing.T) {
-	t.Parallel()
-	p := startPeer(t, withSQL, func(c *Config) { c.FilterSupportRetry = true })
-	p.sendNumbers("%RETRY%g", 1)
-	k := offsetKey{"%RETRY%g", "g"}
-	h := inline(k.topic, "n = 0")
-	h.SysFlag, h.CommitOffset = h.SysFlag|protocol.PullCommitOffset, 1
-	p.b.filters.mu.Lock() // the pull needs it for the message that it reads
-	readOn := sync.OnceFunc(p.b.filters.mu.Unlock)
-	defer readOn()
-	answer := p.goPull(h)
-	eventually(t, "the first offset", func() bool { return p.b.offsets.query(k, 0) == 1 })
-	p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", k.group, "topic", k.topic, "queueId", "0", "commitOffset", "5"), nil)
-	readOn()
-	if got := <-answer; got.code != 0 || p.b.offsets.query(k, 0) != 5 {
-		t.Errorf("after the pull, with code %d, the group is at %d, want 5", got.code, p.b.offsets.query(k, 0))
 	}
 }
 
@@ -280,9 +259,9 @@ func TestResetIsPulledOnce(t *testing.T) {
 		p.send("T", 0, "m", "")
 	}
 	p.pullAll("T", 0, 3)
-	k := offsetKey{"T", "g"}
-	p.b.groups.find("g")
-	p.b.offsets.setReset(k, 0, 1)
+	k := protocol.TopicGroup{Topic: "T", Group: "g"}
+	p.b.tables.Groups.GetOrCreate("g")
+	p.b.tables.Offsets.SetReset(k, 0, 1)
 	commit := p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
 	if commit.Remark != "Offset has been previously reset" {
 		t.Errorf("commit during a reset: %q", commit.Remark)
@@ -292,7 +271,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 	if got := p.pull(first); got.code != 21 || got.remark != "OFFSET_RESET" || got.h.NextBeginOffset != 1 {
 		t.Errorf("first pull: code %d %s, next %d", got.code, got.remark, got.h.NextBeginOffset)
 	}
-	if at := p.b.offsets.query(k, 0); at != 1 {
+	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
 		t.Errorf("after the first pull the group is at %d: what it had consumed before the reset counts", at)
 	}
 	if got := p.pull(pullHeader("g", "T", 0, 1, 0, "*")); got.code != 0 || len(got.messages) != 2 {
@@ -318,7 +297,7 @@ func TestTopicMadeAgain(t *testing.T) {
 	if got := p.pull(pullHeader("g", "T", 0, next, 0, "*")); got.code != 21 || got.h.NextBeginOffset != 0 {
 		t.Errorf("pull from %d: code %d %s, next %d, want 0", next, got.code, got.remark, got.h.NextBeginOffset)
 	}
-	if at := p.b.offsets.query(offsetKey{"T", "g"}, 0); at > 0 {
+	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0); at > 0 {
 		t.Errorf("the group is at %d of the new topic", at)
 	}
 }

@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/admin"
+	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/namesrv"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
 )
 
 func startNames(t *testing.T) *namesrv.NameServer {
@@ -76,54 +77,21 @@ func TestRegistration(t *testing.T) {
 		}
 		began = time.Now()
 	}
-	knows(protocol.TopicAutoCreate, bootWait)
+	knows(protocol.TopicAutoCreate, startupTimeout)
 	p.send("T", 0, "m", "")
-	knows("T", routeWait)
+	knows("T", peers.RouteWait)
 	p.ok(protocol.CodeUpdateAndCreateTopic, fields("topic", "U", "defaultTopic", "TBW102", "readQueueNums", "3",
 		"writeQueueNums", "5", "perm", "4", "topicFilterType", "SINGLE_TAG", "order", "false"), nil)
-	knows("U", adminRouteWait)
+	knows("U", admin.RouteWait)
 	want := protocol.QueueData{BrokerName: "broker-t", ReadQueueNums: 3, WriteQueueNums: 5, Perm: 4}
 	for i, n := range []*namesrv.NameServer{one, two} {
 		if got := p.route(n, "U"); !slices.Equal(got, []protocol.QueueData{want}) {
 			t.Errorf("name server %d: %+v, want %+v", i, got, want)
 		}
 	}
-	checkOldQueues(t, p, one, two)
 	p.close()
 	p = &peer{t: t, b: p.b, c: p.member().c}
 	eventually(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
-}
-
-// checkOldQueues: a client that asks for the queues of a topic gets the current ones,
-// unless another one has asked recently.
-func checkOldQueues(t *testing.T, p *peer, names ...*namesrv.NameServer) {
-	t.Helper()
-	routes := p.b.routes
-	ask := func(age time.Duration) (waits bool, queues int) {
-		routes.mu.Lock()
-		if known := routes.known["T"]; known != nil {
-			known.at = time.Now().Add(-age)
-		}
-		routes.mu.Unlock()
-		asked := routes.refresh("T")
-		if asked != nil {
-			<-asked
-		}
-		return asked != nil, len(routes.queues("T", false))
-	}
-	eventually(t, "the queues", func() bool { _, n := ask(0); return n == 4 })
-	p.ok(protocol.CodeUpdateAndCreateTopic, fields("topic", "T", "defaultTopic", "TBW102", "readQueueNums", "9",
-		"writeQueueNums", "9", "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false"), nil)
-	for _, n := range names {
-		eventually(t, "nine queues at a name server", func() bool { all := p.route(n, "T"); return len(all) == 1 && all[0].ReadQueueNums == 9 })
-	}
-	if waits, queues := ask(0); waits || queues != 4 {
-		t.Errorf("asked just now: waits %t, %d queues", waits, queues)
-	}
-	eventually(t, "the queues of now for who asks after an hour", func() bool { waits, queues := ask(time.Hour); return waits && queues == 9 })
-	if waits, queues := ask(40 * time.Second); waits || queues != 9 {
-		t.Errorf("asked last 40 s ago: waits %t, %d queues", waits, queues)
-	}
 }
 
 // TestZone: clients that want brokers of their zone alone find those. It sets the
@@ -183,7 +151,7 @@ func TestBlackHoleNameServer(t *testing.T) {
 		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
 		c.RegisterBrokerTimeoutMills = 600_000 // who waits for the hole is late for everything below
 	})
-	if d := time.Since(began); d > bootWait+time.Minute {
+	if d := time.Since(began); d > startupTimeout+time.Minute {
 		t.Errorf("started after %s", d)
 	}
 	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
@@ -230,23 +198,6 @@ func hangUp(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// TestNameServerHangsUp: a name server that ends each connection is not called again without a pause.
-func TestNameServerHangsUp(t *testing.T) {
-	t.Parallel()
-	client := remoting.NewClient(remoting.ClientOptions{})
-	n := &nameServers{client: client, timeout: time.Minute, request: func([]string) *protocol.Command {
-		return &protocol.Command{Code: protocol.CodeRegisterBroker}
-	}}
-	l := &link{n: n, addr: hangUp(t), wakeup: make(chan struct{}, 1), all: true}
-	if err := l.register(t.Context()); err == nil {
-		t.Error("it has registered the broker")
-	}
-	client.Close() // waits until all have learned of the end of the connection
-	if len(l.wakeup) > 0 {
-		t.Error("the next attempt comes at once")
-	}
-}
-
 // TestOtherNameServers changes namesrvAddr while the broker runs.
 func TestOtherNameServers(t *testing.T) {
 	t.Parallel()
@@ -277,7 +228,7 @@ func TestNameServersOfAddressServer(t *testing.T) {
 	eventually(t, "registered with the one that is listed", func() bool { return p.route(one, protocol.TopicAutoCreate) != nil })
 	list.Store(one.Addr().String() + ";" + two.Addr().String() + "\n")
 	eventually(t, "registered with the next", func() bool { return p.route(two, protocol.TopicAutoCreate) != nil })
-	if got, want := p.b.names.addresses(), []string{one.Addr().String(), two.Addr().String()}; !slices.Equal(got, want) {
+	if got, want := p.b.registrar.Addresses(), []string{one.Addr().String(), two.Addr().String()}; !slices.Equal(got, want) {
 		t.Errorf("registered with %v, want %v", got, want)
 	}
 }
@@ -303,41 +254,6 @@ func TestAddressServer(t *testing.T) {
 	}
 }
 
-// TestNameServersOfDNS: the broker uses all addresses of a name. If a name is not found,
-// its last addresses stay, and those of the others too.
-func TestNameServersOfDNS(t *testing.T) {
-	t.Parallel()
-	find := func(_ context.Context, host string) ([]string, error) {
-		if host != "names" {
-			return nil, &net.DNSError{Name: host, IsNotFound: true}
-		}
-		return []string{"10.0.0.1", "fd00::5"}, nil
-	}
-	n, stop := &nameServers{log: testLog(t)}, make(chan struct{})
-	n.apart.Store(true)
-	known := map[string][]string{"gone:9876": {"10.0.0.2:9876"}, "names:9876": {"10.0.0.3:9876"}}
-	for _, tc := range []struct {
-		named string
-		dns   bool
-		want  []string
-	}{
-		{"names:9876", false, []string{"names:9876"}},
-		{"names:9876", true, []string{"10.0.0.1:9876", "[fd00::5]:9876"}},
-		{"none:9876;names:9876;gone:9876", true, []string{"10.0.0.1:9876", "[fd00::5]:9876", "10.0.0.2:9876"}},
-		{"gone:9876", true, []string{"10.0.0.2:9876"}},
-		{"none:9876", true, []string{"10.0.0.2:9876"}}, // those of before
-	} {
-		c := Config{NamesrvAddr: tc.named, LocateSettings: LocateSettings{ByDNS: tc.dns}}
-		n.locate = func(ctx context.Context) ([]string, error) { return c.locate(ctx, find, known) }
-		n.update(stop)
-		if got := n.addresses(); !slices.Equal(got, tc.want) {
-			t.Errorf("%s: registered with %v, want %v", tc.named, got, tc.want)
-		}
-	}
-	close(stop)
-	n.wg.Wait()
-}
-
 // TestRegisteredPermission: topics are registered without the rights that the broker does not have.
 func TestRegisteredPermission(t *testing.T) {
 	t.Parallel()
@@ -351,35 +267,17 @@ func TestRegisteredPermission(t *testing.T) {
 	}
 }
 
-// TestChangeWhileRegistering: a topic that changes while another one is registered is
-// registered with it: their table's new version would hide it from then on.
-func TestChangeWhileRegistering(t *testing.T) {
-	t.Parallel()
-	n, told := &nameServers{}, []string(nil)
-	l := &link{n: n, wakeup: make(chan struct{}, 1)}
-	n.links = []*link{l}
-	n.request = func(names []string) *protocol.Command {
-		if told = names; len(names) == 1 {
-			n.changed("Y")
-		}
-		return nil
-	}
-	if _, change := l.command([]string{"X"}, 0); change != 1 || !slices.Equal(told, []string{"X", "Y"}) {
-		t.Errorf("change %d with %v", change, told)
-	}
-}
-
 // TestLongRegistration: a registration that is too long for a frame is compressed.
 func TestLongRegistration(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.b.topics.mu.Lock()
+	var long []protocol.TopicConfig
 	for digit := range 9 {
-		p.b.topics.place(protocol.NewTopicConfig(strings.Repeat(strconv.Itoa(digit), 1<<20)))
+		long = append(long, protocol.NewTopicConfig(strings.Repeat(strconv.Itoa(digit), 1<<20)))
 	}
-	p.b.topics.mu.Unlock()
-	all, _ := p.b.topics.snapshot()
-	cmd := p.b.registration(nil)
+	p.b.tables.Topics.Update(long...)
+	all, _ := p.b.tables.Topics.Snapshot()
+	cmd := p.b.registrar.RegisterCommand(nil)
 	got, err := protocol.DecodeRegisterBrokerBody(cmd.Body, protocol.Version)
 	if err != nil {
 		t.Fatal(err)

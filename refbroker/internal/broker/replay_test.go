@@ -52,7 +52,7 @@ func TestReplayedNodeRequest(t *testing.T) {
 	if strings.Contains(string(got.Body), "root-secret") {
 		t.Errorf("a replayed getUser shows the password: %s", got.Body)
 	}
-	node, _ := p.b.config().Access.Credentials()
+	node, _ := p.b.cfg.Get().Access.Credentials()
 	if err := node.Unseal(got); err != nil || !strings.Contains(string(got.Body), "root-secret") {
 		t.Errorf("the node cannot read the password: %q, %v", got.Body, err)
 	}

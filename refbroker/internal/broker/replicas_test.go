@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -67,7 +66,7 @@ func (g *group) join(change ...func(*Config)) Config {
 	return cfg
 }
 
-func (p *peer) leads() bool { return !p.b.isSlave() }
+func (p *peer) leads() bool { return p.b.role.IsMaster() }
 
 // inSync waits until the master's set has n replicas.
 func (p *peer) inSync(n int) {
@@ -118,7 +117,9 @@ func TestFailover(t *testing.T) {
 		old.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", fmt.Sprint(sent)), nil)
 		end := old.close
 		if kill {
-			eventually(t, "offset on the slave", func() bool { return next.b.offsets.query(offsetKey{"T", "TOOLS_CONSUMER"}, 0) == int64(sent) })
+			eventually(t, "offset on the slave", func() bool {
+				return next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0) == int64(sent)
+			})
 			end = old.kill
 		}
 		began := time.Now()
@@ -129,14 +130,14 @@ func TestFailover(t *testing.T) {
 		ending.Wait()
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
 		next.holds(numbered(0, sent))
-		if at := next.b.offsets.query(offsetKey{"T", "TOOLS_CONSUMER"}, 0); at != int64(sent) && (kill || took < aliveWait) { // else the new one may have given up asking
+		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) && (kill || took < 200*time.Millisecond) { // else the new one may have given up asking
 			t.Errorf("kill=%v: the group's offset is %d, want %d", kill, at, sent)
 		}
 		next.send("T", 0, fmt.Sprint("m", sent), "")
 		sent++
 		eventually(t, "the name server knows the new master", func() bool {
-			members, err := next.b.upstream.members(t.Context(), g.names.Addr().String())
-			return err == nil && members.BrokerAddrs[masterID] == next.b.Addr()
+			members, err := next.b.registrar.MemberGroup(t.Context(), g.names.Addr().String())
+			return err == nil && members.BrokerAddrs[protocol.MasterID] == next.b.Addr()
 		})
 		peers[leader] = startWith(t, configs[leader])
 		leader = 1 - leader
@@ -149,108 +150,6 @@ func (p *peer) kill() {
 	if err := p.b.Kill(); err != nil {
 		p.t.Error(err)
 	}
-}
-
-// TestControllersOfDNS: one name stands for all controllers. One that is not found any more stays
-// as long as it answers.
-func TestControllersOfDNS(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	p := startWith(t, g.join(func(c *Config) {
-		c.ControllersByDNS, c.LocateInterval = true, time.Hour.Milliseconds()
-		c.ControllerAddr = fmt.Sprintf("localhost:%d", g.controller.Addr().Port())
-	}))
-	r, here := p.b.replicas, g.controller.Addr().String()
-	known := func() (all []string) {
-		for _, l := range r.controllers() {
-			all = append(all, l.addr)
-		}
-		return all
-	}
-	if got := known(); !slices.Equal(got, []string{here}) || !p.leads() {
-		t.Fatalf("the controllers are %v, want %s", got, here)
-	}
-	r.meet([]string{"127.0.0.1:1"})
-	if got := known(); !slices.Equal(got, []string{here, "127.0.0.1:1"}) {
-		t.Errorf("with another address there are %v", got)
-	}
-	r.meet([]string{here})
-	eventually(t, "the address that does not answer is forgotten", func() bool { return slices.Equal(known(), []string{here}) })
-
-	find := func(_ context.Context, host string) ([]string, error) {
-		return map[string][]string{"both": {"fd00::1", "10.0.0.2", "10.0.0.1"}, "new": {"fd00::1"}}[host], nil
-	}
-	c := Config{RoleSettings: RoleSettings{ControllerAddr: "both:1;new:1;both:1"}, LocateSettings: LocateSettings{ControllersByDNS: true}}
-	got, err := c.locateControllers(t.Context(), find, map[string][]string{})
-	if want := []string{"10.0.0.1:1", "10.0.0.2:1", "[fd00::1]:1"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("found %v, %v, want %v", got, err, want)
-	}
-}
-
-// TestServiceOfControllers: controllerAddr has a single address, which leads to any of three controllers, as a
-// service of Kubernetes does.
-func TestServiceOfControllers(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	follower := remoting.NewServer(remoting.ServerOptions{})
-	service, err := follower.Listen("127.0.0.1:0")
-	own, err2 := follower.Listen("127.0.0.1:0")
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
-	answerWith(follower, map[protocol.RequestCode]protocol.Header{
-		protocol.CodeBrokerHeartbeat:           nil,
-		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
-	})
-	p := startWith(t, g.join(func(c *Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
-	p.send("T", 0, "m", "")
-	eventually(t, "only the controllers themselves get heartbeats", func() bool {
-		return !slices.ContainsFunc(p.b.replicas.controllers(), func(l *controllerLink) bool { return l.addr == service.String() })
-	})
-}
-
-// TestOtherControllers changes controllerAddr while the broker runs.
-func TestOtherControllers(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	p := startWith(t, g.join(func(c *Config) { c.LocateInterval = 10 }))
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "controllerAddr=127.0.0.1:1;%s\n", g.controller.Addr()))
-	eventually(t, "heartbeats to both", func() bool { return len(p.b.replicas.controllers()) == 2 })
-}
-
-// TestControllerHangsUp: a controller that ends each connection is not called again without a pause.
-func TestControllerHangsUp(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
-	cfg.EnableControllerMode, cfg.ControllerAddr = true, hangUp(t)
-	b, err := New(cfg, testLog(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := &controllerLink{r: b.replicas, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
-	if err := l.beat(t.Context()); err == nil {
-		t.Error("it has answered")
-	}
-	if err := b.Close(); err != nil { // waits until all have learned of the end of the connection
-		t.Error(err)
-	}
-	if len(l.wakeup) > 0 || len(b.replicas.wakeup) > 0 {
-		t.Error("the next heartbeat comes at once")
-	}
-}
-
-// TestRestartInTurn: a master that is stopped right after its replica has come back lets it catch up.
-func TestRestartInTurn(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	old, next := startWith(t, g.join()), startWith(t, g.join())
-	old.send("T", 0, "m0", "")
-	eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
-	old.b.handOverWait = time.Minute // the replica may be slow to catch up
-	old.close()
-	eventually(t, "another master", next.leads)
-	next.holds(numbered(0, 1))
 }
 
 // TestMasterWithoutADisk: a master whose disk fails has a replica elected. It follows that one, but
@@ -282,7 +181,7 @@ func TestMasterWithoutADisk(t *testing.T) {
 		t.Error("a message was acknowledged that is not on the disk")
 	}
 	eventually(t, "another master", next.leads)
-	eventually(t, "the old one follows", b.isSlave)
+	eventually(t, "the old one follows", func() bool { return !b.role.IsMaster() })
 	next.holds(numbered(0, 1))
 	next.send("T", 0, "m1", "")
 	next.inSync(1)
@@ -313,7 +212,7 @@ func TestFence(t *testing.T) {
 	if got := p.sendBack(&m, "g", 3); got.Status != protocol.RespSystemError {
 		t.Errorf("a message that was sent back, and that the next master may lack: code %d", got.Status)
 	}
-	p.b.replicas.lease.sends(0) // it has run out
+	p.b.role.Lease().BeforeHeartbeat(0) // it has run out
 	eventually(t, "the fence", func() bool {
 		resp := p.trySend(sendHeader("T", 0, ""), "m")
 		return resp.Status == protocol.RespServiceNotAvailable && strings.Contains(resp.Remark, "lost its controllers")
@@ -353,7 +252,7 @@ func TestRefusedFolders(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := b.Start(); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), tc.want) {
+			if err := b.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("started: %v", err)
 			}
 			if opened := b.store != nil; opened != (name == "lost epochs") {
@@ -380,7 +279,7 @@ func TestCopiedFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Start(); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "broker id 1 lives at "+master.b.Addr()) {
+	if err := b.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "broker id 1 lives at "+master.b.Addr()) {
 		t.Errorf("started: %v", err)
 	}
 	if !master.leads() {
@@ -404,7 +303,7 @@ func TestDoubtOutlivesAStop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Start(); err == nil || b.started.IsZero() {
+	if err := b.Start(); err == nil || !b.running {
 		t.Fatalf("the start ended with %v", err)
 	}
 	for _, clean := range []bool{false, true} {
@@ -428,29 +327,29 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			never := func(c *Config) { c.SlaveSyncInterval = time.Hour.Milliseconds() }
 			configs := []Config{g.join(never), g.join(never)}
 			old := startWith(t, configs[0])
-			old.b.topics.ensure("First", 1, protocol.PermRead|protocol.PermWrite, false, 0)
+			old.b.tables.Topics.Ensure("First", 1, protocol.PermRead|protocol.PermWrite, false, 0)
 			next := startWith(t, configs[1])
 			old.inSync(2)
-			eventually(t, "the only copy", func() bool { return next.b.topics.get("First") != nil })
+			eventually(t, "the only copy", func() bool { return next.b.tables.Topics.Get("First") != nil })
 			c, m := protocol.NewTopicConfig("New"), &statictopic.Mapping{HostedQueues: map[int32][]statictopic.Part{11: {{QueueID: 11, BrokerName: old.b.Name()}}}}
 			c.ReadQueueNums, c.WriteQueueNums, m.BrokerName = 12, 12, old.b.Name()
-			if _, err := old.b.topics.setMapping(c, m, false); err != nil {
+			if _, err := old.b.tables.Topics.SetMapping(c, m, false); err != nil {
 				t.Fatal(err)
 			}
 			old.send("New", 11, "m0", "")
 			eventually(t, "the message on the replica", func() bool { return next.b.store.MaxOffset("New", 11) == 1 })
-			eventually(t, "its topic", func() bool { return next.b.topics.get("New") != nil })
+			eventually(t, "its topic", func() bool { return next.b.tables.Topics.Get("New") != nil })
 			if !heard { // as if the master had died before it answered
-				next.b.topics.remove("New")
-				next.b.topics.miss("New")
+				next.b.tables.Topics.Remove("New")
+				next.b.tables.Topics.MarkUnresolved("New")
 			}
 			old.kill()
 			eventually(t, "another master", next.leads)
-			made := next.b.topics.get("New")
+			made := next.b.tables.Topics.Get("New")
 			if made == nil || made.WriteQueueNums != 12 {
 				t.Fatalf("the topic is %+v", made)
 			}
-			if heard && made.mapping == nil {
+			if heard && made.Mapping == nil {
 				t.Error("the topic is not static any more")
 			}
 			again := startWith(t, configs[0])
@@ -460,27 +359,6 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 				t.Errorf("got %q", got[0].Body)
 			}
 		})
-	}
-}
-
-// TestForgottenReplica: controllers that do not know a replica have lost their
-// metadata, or are others; the broker names the files that are concerned.
-func TestForgottenReplica(t *testing.T) {
-	t.Parallel()
-	p := startWith(t, startGroup(t).join())
-	r := p.b.replicas
-	r.id.Store(77)
-	unknown := r.register(t.Context())
-	r.deciding.Lock()
-	r.epoch = -1 // as after a start
-	r.deciding.Unlock()
-	older := r.take(&protocol.MasterInfo{MasterBrokerID: 5}, &protocol.SyncStateSet{})
-	for _, err := range []error{unknown, older} {
-		for _, want := range []string{"brokerIdentity says that this broker has the id 77", "controllerAddr", "restore", "epochFileCheckpoint"} {
-			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%v, want %q", err, want)
-			}
-		}
 	}
 }
 
@@ -532,11 +410,11 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	before := master.b.store.MaxPhysical()
 	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
 	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if next, _ := master.b.schedule.offset(1); next != 0 {
+		if next, _ := master.b.delay.Progress(1); next != 0 {
 			t.Fatal("it counts as delivered before all in sync have it")
 		}
 	}
 	master.b.ha.SetSyncStateSet(set, epoch+2)
-	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.schedule.offset(1); return next == 1 })
+	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.delay.Progress(1); return next == 1 })
 	master.holds([]string{"later"})
 }

@@ -6,8 +6,9 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -124,8 +125,8 @@ func TestReplyAnswers(t *testing.T) {
 	renamed.beat("other", "P")
 	gone := p.requester("gone", 0, "P")
 	gone.c.Close()
-	eventually(t, "its connection is gone", func() bool { return p.b.clients.replyTo("gone") == nil })
-	large := make([]byte, p.b.config().MaxMessageSize+1)
+	eventually(t, "its connection is gone", func() bool { return p.b.clients.Registry.ReplyConn("gone") == nil })
+	large := make([]byte, p.b.cfg.Get().MaxMessageSize+1)
 	for _, tc := range []struct {
 		name, body string
 		h          *protocol.SendMessageRequestHeader
@@ -165,10 +166,10 @@ func TestReplyAnswers(t *testing.T) {
 	if resp := p.reply(false, replyHeader("leaves"), "b"); resp.Status != 1 {
 		t.Errorf("to a client without producers: %d %q", resp.Status, resp.Remark)
 	}
-	p.b.clients.mu.RLock()
-	defer p.b.clients.mu.RUnlock()
-	if n := len(p.b.clients.replies); n != 3 {
-		t.Errorf("%d clients can get replies, want 3: %v", n, p.b.clients.replies)
+	for id, want := range map[string]bool{"takes": true, "refuses": true, "other": true, "leaves": false, "renamed": false, "gone": false} {
+		if got := p.b.clients.Registry.ReplyConn(id) != nil; got != want {
+			t.Errorf("client %s can get replies: %t", id, got)
+		}
 	}
 }
 

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/admin"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -63,7 +66,7 @@ func TestSendBack(t *testing.T) {
 	if dead.ReconsumeTimes != 2 || topic != "T" || delay != "0" {
 		t.Errorf("dead letter: reconsumed %d, RETRY_TOPIC %s, DELAY %s", dead.ReconsumeTimes, topic, delay)
 	}
-	if c := p.b.topics.get("%DLQ%g"); c.ReadQueueNums != 1 || c.Perm != 6 {
+	if c := p.b.tables.Topics.Get("%DLQ%g"); c.ReadQueueNums != 1 || c.Perm != 6 {
 		t.Errorf("topic of dead letters %+v", c.TopicConfig)
 	}
 
@@ -71,10 +74,10 @@ func TestSendBack(t *testing.T) {
 	g.RetryQueueNums = 4
 	p.ok(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g)
 	p.sendBack(&m, "g", 1)
-	if c := p.b.topics.get("%RETRY%g"); c.ReadQueueNums != 4 || c.WriteQueueNums != 4 {
+	if c := p.b.tables.Topics.Get("%RETRY%g"); c.ReadQueueNums != 4 || c.WriteQueueNums != 4 {
 		t.Errorf("a group of four retry queues has %+v", c.TopicConfig)
 	}
-	g.RetryQueueNums = mostQueues + 1
+	g.RetryQueueNums = admin.MaxQueues + 1
 	if resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g); resp.Status == 0 {
 		t.Error("a group has more retry queues than a topic may have")
 	}
@@ -86,7 +89,7 @@ func TestSendBackRefusals(t *testing.T) {
 	none := protocol.NewSubscriptionGroupConfig("none")
 	none.RetryQueueNums = 0
 	long := strings.Repeat("g", protocol.MaxGroupName-len(protocol.PrefixRetry))
-	p.b.groups.update(none, protocol.NewSubscriptionGroupConfig(long), protocol.NewSubscriptionGroupConfig("g"), protocol.NewSubscriptionGroupConfig("reader"),
+	p.b.tables.Groups.Update(none, protocol.NewSubscriptionGroupConfig(long), protocol.NewSubscriptionGroupConfig("g"), protocol.NewSubscriptionGroupConfig("reader"),
 		protocol.NewSubscriptionGroupConfig("of/Java")) // which checks no name
 	p.send("T", 0, "m", "")
 	m := p.pullAll("T", 0, 1)[0]
@@ -96,7 +99,7 @@ func TestSendBackRefusals(t *testing.T) {
 	if resp := p.sendBack(&m, "of/Java", 0); resp.Status != 1 {
 		t.Errorf("group without a possible retry topic: code %d", resp.Status)
 	}
-	if resp := p.sendBack(&m, "none", 0); resp.Status != 0 || p.b.topics.get("%RETRY%none") != nil {
+	if resp := p.sendBack(&m, "none", 0); resp.Status != 0 || p.b.tables.Topics.Get("%RETRY%none") != nil {
 		t.Errorf("group without retries: code %d", resp.Status)
 	}
 	if resp := p.sendBack(&protocol.Message{PhysicalOffset: 1 << 40}, "g", 0); resp.Status != 1 || !strings.Contains(resp.Remark, "look message by offset failed") {
@@ -109,7 +112,7 @@ func TestSendBackRefusals(t *testing.T) {
 	if resp := p.sendBack(&m, long, -1); resp.Status != 0 {
 		t.Fatalf("group with the longest name: code %d %s", resp.Status, resp.Remark)
 	}
-	p.pullAll(dlqTopic(long), 0, 1)
+	p.pullAll(meta.DLQTopic(long), 0, 1)
 }
 
 // TestSendToRetryTopic goes to the dead letter queue when tried too often, or
@@ -122,7 +125,7 @@ func TestSendToRetryTopic(t *testing.T) {
 	if resp := p.trySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
-	p.b.locks.lock("ordered", "c1", []queueKey{{"T", "broker-t", 0}})
+	p.ok(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
 	h = sendHeader("%RETRY%ordered", 0, "")
 	if resp := p.trySend(h, "ordered"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
@@ -201,32 +204,11 @@ func TestDelayAcrossRestart(t *testing.T) {
 	if string(all[0].Body) != "before" || string(all[1].Body) != "waits" {
 		t.Errorf("got %s, %s", all[0].Body, all[1].Body)
 	}
-	if next, end := p.b.schedule.offset(0); next != 1 || end != 1 {
+	if next, end := p.b.delay.Progress(0); next != 1 || end != 1 {
 		t.Errorf("level 1 is at %d of %d", next, end)
 	}
 	if end := p.b.store.MaxOffset("T", 0); end != 2 {
 		t.Errorf("%d messages, want 2", end)
-	}
-}
-
-// TestRestoreOfForeignRecords skips records that do not name their own topic.
-func TestRestoreOfForeignRecords(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		props string
-		ok    bool
-	}{
-		{props("REAL_TOPIC", "T", "REAL_QID", "3"), true},
-		{props("REAL_TOPIC", "T"), false},
-		{props("REAL_QID", "3"), false},
-		{props("REAL_TOPIC", "T", "REAL_QID", "-1"), false},
-		{props("REAL_TOPIC", protocol.TopicHalf, "REAL_QID", "0"), false},
-		{props("REAL_TOPIC", protocol.TopicSchedule, "REAL_QID", "0"), false},
-	} {
-		m := protocol.Message{Topic: protocol.TopicSchedule, Properties: tc.props}
-		if got := restore(&m); got != tc.ok || got && (m.Topic != "T" || m.QueueID != 3) {
-			t.Errorf("%q: %t, %s-%d", tc.props, got, m.Topic, m.QueueID)
-		}
 	}
 }
 
@@ -240,16 +222,28 @@ func TestStatusCodes(t *testing.T) {
 		store.PropertiesSizeExceeded: 13, store.PageCacheBusy: 2, store.UnknownError: 1, store.InSyncReplicasNotEnough: 1,
 	}
 	for status, code := range want {
-		got, stored := storedCode(status)
+		got, stored := put.StoredCode(status)
 		remark := ""
 		if !stored {
-			got, remark = p.b.refusal(status)
+			got, remark = p.b.writer.Rejection(status)
 		}
 		if got != code || stored == (remark != "") {
 			t.Errorf("%s: code %d %q, want %d", status, got, remark, code)
 		}
 	}
-	if _, remark := p.b.refusal(store.ServiceNotAvailable); !strings.Contains(remark, "the broker's disk is full [CL: ") {
+	if _, remark := p.b.writer.Rejection(store.ServiceNotAvailable); !strings.Contains(remark, "the broker's disk is full [CL: ") {
 		t.Errorf("remark %q", remark)
+	}
+}
+
+// TestDelayedBeforeReplicas: a delayed message is found before all replicas have it.
+func TestDelayedBeforeReplicas(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.b.store.SetConfirmOffset(0)
+	defer p.b.store.SetConfirmOffset(store.NoLimit)
+	res := p.b.store.Append(&protocol.Message{Topic: protocol.TopicSchedule, Body: []byte("x"), BornHost: p.b.storeHost})
+	if err := p.b.writer.Bridge().Lookup(res.PhysicalOffset, func([]byte) error { return nil }); err != nil {
+		t.Error(err)
 	}
 }

@@ -78,23 +78,3 @@ func TestSettingsForTools(t *testing.T) {
 		}
 	}
 }
-
-// TestPutTimes compares with what Java's findPutMessageEntireTimePX returns.
-func TestPutTimes(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		times putTimes
-		share float64
-		want  float64
-	}{
-		{putTimes{}, 0.99, 0},
-		{putTimes{100}, 0.99, 0},
-		{putTimes{50, 50}, 0.99, 9.8},
-		{putTimes{0, 90, 10}, 0.95, 30},
-		{putTimes{12: 5}, 0.99, 10_000},
-	} {
-		if got := row.times.quantile(row.share); got != row.want {
-			t.Errorf("%v of %v is %v, want %v", row.share, row.times, got, row.want)
-		}
-	}
-}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestSendRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
-	p.b.topics.update(
+	p.b.tables.Topics.Update(
 		protocol.TopicConfig{TopicName: "C", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"cleanup.policy": "COMPACTION"}},
 		protocol.TopicConfig{TopicName: "Closed", ReadQueueNums: 2, WriteQueueNums: 0, Perm: 6},
 		protocol.TopicConfig{TopicName: "NoTemplate", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6},
@@ -83,7 +84,7 @@ func TestSendBeforeAllowed(t *testing.T) {
 func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
-	p.b.topics.update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
+	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
 	if resp := p.trySend(sendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
 		t.Errorf("ordered topic: code %d %q", resp.Status, resp.Remark)
 	}
@@ -106,7 +107,7 @@ func TestAutoCreatedTopics(t *testing.T) {
 		h := sendHeader(tc.topic, -1, "")
 		h.DefaultTopic, h.DefaultTopicQueueNums = tc.template, tc.asked
 		p.trySend(h, "b")
-		c := p.b.topics.get(tc.topic)
+		c := p.b.tables.Topics.Get(tc.topic)
 		if c == nil || c.WriteQueueNums != tc.queues || c.ReadQueueNums != tc.queues || c.Perm != 6 {
 			t.Errorf("%s: %+v, want %d queues", tc.topic, c, tc.queues)
 		}
@@ -266,9 +267,9 @@ func TestSyncFlush(t *testing.T) {
 func TestWaitProperty(t *testing.T) {
 	t.Parallel()
 	for value, alone := range map[string]bool{"true": false, "True": false, "false": true, "False": true, "0": true} {
-		var p sendProps
-		if p.read(props("WAIT", value)); p.alone != alone {
-			t.Errorf("WAIT=%s: waits for nobody: %v", value, p.alone)
+		var p put.Properties
+		if p.Parse(props("WAIT", value)); p.NoWait != alone {
+			t.Errorf("WAIT=%s: waits for nobody: %v", value, p.NoWait)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/internal/namesrv"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -32,36 +34,38 @@ func slaveOf(c *Config) { c.BrokerRole, c.BrokerID, c.SlaveReadEnable = RoleSlav
 func TestSlave(t *testing.T) {
 	t.Parallel()
 	names := startNames(t)
-	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = RoleSyncMaster, 2 }))
+	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	for _, body := range []string{"one", "two", "three"} {
 		master.send("T", 1, body, "")
 	}
-	if _, err := master.b.topics.setMapping(protocol.NewTopicConfig("Static"), &statictopic.Mapping{}, false); err != nil {
+	if _, err := master.b.tables.Topics.SetMapping(protocol.NewTopicConfig("Static"), &statictopic.Mapping{}, false); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a static topic on the slave", func() bool {
-		static := slave.b.topics.get("Static")
-		return static != nil && static.mapping != nil
+		static := slave.b.tables.Topics.Get("Static")
+		return static != nil && static.Mapping != nil
 	})
 	master.pullAll("T", 1, 3)
 	eventually(t, "messages from the master", func() bool {
-		records, next, err := slave.b.olderMessages("T", 1, 1)
+		records, next, err := slave.b.replica.FetchCompacted("T", 1, 1)
 		size, _ := protocol.RecordSize(records)
 		return err == nil && next == 3 && len(records) > size && size > 0
 	})
-	if records, next, err := slave.b.olderMessages("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
+	if records, next, err := slave.b.replica.FetchCompacted("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
 		t.Errorf("after the last message: %d bytes, go on at %d, %v", len(records), next, err)
 	}
 	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
 	master.send("T2", 0, "m", "")
 	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
 	eventually(t, "offsets on the slave", func() bool {
-		return slave.b.offsets.query(offsetKey{"T", "reader"}, 1) == 2 && slave.b.offsets.query(offsetKey{"T2", "reader"}, 0) == 1
+		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 && slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
 	})
 	master.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
-	eventually(t, "no offset of a deleted topic on the slave", func() bool { return slave.b.offsets.query(offsetKey{"T2", "reader"}, 0) == -1 })
+	eventually(t, "no offset of a deleted topic on the slave", func() bool {
+		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == -1
+	})
 	if got := slave.trySend(sendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
 		t.Errorf("a send to the slave: code %d %s", got.Status, got.Remark)
 	}
@@ -94,7 +98,7 @@ func (p *peer) inMemory() int {
 // queue 1 and none in queue 2. Its master may have them.
 func (p *peer) correctsNoOffset() {
 	p.t.Helper()
-	eventually(p.t, "the master's end", func() bool { return !p.b.upstream.leader.lives.Load() })
+	eventually(p.t, "the master's end", func() bool { return !p.b.role.MasterReachable() })
 	for _, row := range []struct {
 		queue    int32
 		at, next int64
@@ -119,7 +123,7 @@ func (p *peer) correctsNoOffset() {
 func TestForgottenTopic(t *testing.T) {
 	t.Parallel()
 	names := startNames(t)
-	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = RoleSyncMaster, 2 }))
+	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.send("T", 0, "stays", "")
@@ -142,22 +146,24 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	names := startNames(t)
 	cfg := testConfig(storetest.TempDir(t))
 	ownAddress(&cfg)
-	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), RoleSyncMaster, 2
+	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), config.RoleSyncMaster, 2
 	master := startWith(t, cfg)
 	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.send("T", 0, "m", "")
 	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
-	offset := func() int64 { return slave.b.offsets.query(offsetKey{"T", "TOOLS_CONSUMER"}, 0) }
+	offset := func() int64 {
+		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0)
+	}
 	eventually(t, "everything on the slave", func() bool { return offset() == 1 && slave.b.store.MaxOffset("T", 0) == 1 })
 	master.close()
 
-	if err := os.RemoveAll(cfg.configDir()); err != nil {
+	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
 	master = startWith(t, cfg)
-	if at := master.b.offsets.query(offsetKey{"T", "TOOLS_CONSUMER"}, 0); master.b.topics.get("T") == nil || at != 1 {
-		t.Errorf("without its tables the master has topic %v and offset %d", master.b.topics.get("T"), at)
+	if at := master.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); master.b.tables.Topics.Get("T") == nil || at != 1 {
+		t.Errorf("without its tables the master has topic %v and offset %d", master.b.tables.Topics.Get("T"), at)
 	}
 	master.close()
 
@@ -167,26 +173,8 @@ func TestMasterWithoutItsStore(t *testing.T) {
 		began := time.Now().UnixMilli()
 		eventually(t, "the slave has told the master where its log ends", func() bool { return slave.b.ha.Status().Client.LastWrite > began })
 	}
-	if slave.b.topics.get("T") == nil || slave.b.store.MaxOffset("T", 0) != 1 || offset() != 1 {
-		t.Errorf("the slave has topic %v, %d messages and offset %d", slave.b.topics.get("T"), slave.b.store.MaxOffset("T", 0), offset())
-	}
-}
-
-// TestOldMasterWithoutItsStore: a new master takes no tables from the old one if that has lost its
-// store, and begun anew at the same address.
-func TestOldMasterWithoutItsStore(t *testing.T) {
-	t.Parallel()
-	g := startGroup(t)
-	p, empty := startWith(t, g.join()), startWith(t, g.join(func(c *Config) { c.BrokerName = "broker-e" }))
-	p.send("T", 0, "m", "")
-	eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
-	u := p.b.upstream
-	u.leader.mu.Lock()
-	u.leader.checked = empty.b.Addr()
-	u.leader.mu.Unlock()
-	u.lastTables()
-	if p.b.topics.get("T") == nil || p.b.store.MaxOffset("T", 0) != 1 {
-		t.Errorf("the new master has topic %v, and %d messages", p.b.topics.get("T"), p.b.store.MaxOffset("T", 0))
+	if slave.b.tables.Topics.Get("T") == nil || slave.b.store.MaxOffset("T", 0) != 1 || offset() != 1 {
+		t.Errorf("the slave has topic %v, %d messages and offset %d", slave.b.tables.Topics.Get("T"), slave.b.store.MaxOffset("T", 0), offset())
 	}
 }
 
@@ -194,7 +182,7 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 // answer says that no slave has it.
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = RoleSyncMaster, 2, 50 })
+	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 50 })
 	if got := p.trySend(sendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
 		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
@@ -229,14 +217,13 @@ func TestLeavingMaster(t *testing.T) {
 	eventually(t, "the message on a replica", func() bool { return other.b.store.MaxPhysical() >= end })
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who leads already, and copies nothing any more
-	p.b.leaving.Store(true)
-	defer p.b.leaving.Store(false)
-	kept := make(stored, 1)
-	p.b.ha.AwaitAcks(end, p.b.enough(0), kept)
+	p.b.role.BeginHandover()
+	kept := make(put.StatusChan, 1)
+	p.b.ha.AwaitAcks(end, p.b.role.EffectiveAcks(0), kept)
 	if got := <-kept; got != store.FlushSlaveTimeout {
 		t.Errorf("the successor lacks the message, and it is answered with %s", got)
 	}
-	if p.b.kept(store.FlushSlaveTimeout) {
+	if p.b.role.CanAck(store.FlushSlaveTimeout) {
 		t.Error("the successor may lack a recall, and it is acknowledged")
 	}
 	if got := p.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Status != protocol.RespServiceNotAvailable {
@@ -249,7 +236,7 @@ func TestLeavingMaster(t *testing.T) {
 func TestSendBackHoldsNoWorker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, fine, func(c *Config) {
-		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout, c.SendMessageThreads = RoleSyncMaster, 2, 600_000, 1
+		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout, c.SendMessageThreads = config.RoleSyncMaster, 2, 600_000, 1
 		c.RecallMessageEnable, c.BrokerFastFailureEnable = true, false
 	})
 	timed := p.send("T", 0, "timed", props(protocol.PropWait, "false", protocol.PropTimerDelaySec, "1000"))
@@ -273,53 +260,6 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 	eventually(t, "both that were sent back", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 2) == 2 })
 }
 
-// TestForeignMaster: a slave copies nothing from the master of another group, and does not
-// get into the routes of another cluster. If only the address of the master seems wrong,
-// the slave starts.
-func TestForeignMaster(t *testing.T) {
-	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, ownAddress))
-	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
-	cfg := testConfig(storetest.TempDir(t))
-	slaveOf(&cfg)
-	cfg.NamesrvAddr, cfg.BrokerClusterName = names.Addr().String(), "another"
-	foreign, err := New(cfg, testLog(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	foreign.upstream.rivalWait = time.Minute
-	if err := foreign.Start(); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
-		t.Errorf("started: %v", err)
-	}
-	master.send("T", 0, "m", "")
-	resp, err := master.c.Invoke(t.Context(), names.Addr().String(), &protocol.Command{ // as if it had another one's address by now
-		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
-		Fields: fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.haAddr),
-	})
-	if err != nil || resp.Status != protocol.RespSuccess {
-		t.Fatal(resp, err)
-	}
-	startPeer(t, of(names, func(c *Config) { c.BrokerName = "own" }))
-	slaves := []*peer{
-		startPeer(t, of(names, func(c *Config) { slaveOf(c); c.BrokerName, c.HaMasterAddress = "own", master.b.haAddr })),
-		startPeer(t, func(c *Config) { slaveOf(c); c.BrokerClusterName, c.HaMasterAddress = "another", master.b.haAddr }),
-		startPeer(t, of(names, func(c *Config) { slaveOf(c); c.BrokerName = "gone" })),
-	}
-	for _, slave := range slaves {
-		eventually(t, "the word that the master is another group's", func() bool {
-			err := slave.b.upstream.seekLeader(t.Context())
-			return err != nil && strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster, this slave is of ")
-		})
-	}
-	time.Sleep(50 * time.Millisecond) // what must not happen has time to
-	for _, slave := range slaves {
-		if end := slave.b.store.MaxPhysical(); end != 0 || slave.b.topics.get("T") != nil {
-			t.Errorf("the slave has copied %d bytes", end)
-		}
-	}
-}
-
 // TestSecondMaster: a broker does not start as a second master of a name, until the first
 // one has stopped.
 func TestSecondMaster(t *testing.T) {
@@ -333,10 +273,30 @@ func TestSecondMaster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	second.upstream.rivalWait = time.Minute
+	second.topologyWait = time.Minute
 	if err := second.Start(); err == nil || !strings.Contains(err.Error(), "has a master already, at "+first.b.Addr()) {
 		t.Errorf("started: %v", err)
 	}
 	first.close()
 	startWith(t, cfg)
+}
+
+// TestSlaveOfAnotherCluster: a slave does not start, and so stays out of the routes, if the master
+// with its name belongs to another cluster.
+func TestSlaveOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	names := startNames(t)
+	master := startPeer(t, of(names, ownAddress))
+	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
+	cfg := testConfig(storetest.TempDir(t))
+	slaveOf(&cfg)
+	cfg.NamesrvAddr, cfg.BrokerClusterName = names.Addr().String(), "another"
+	foreign, err := New(cfg, testLog(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	foreign.topologyWait = time.Minute
+	if err := foreign.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
+		t.Errorf("started: %v", err)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/filter"
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 )
@@ -78,7 +79,11 @@ func TestSQLPull(t *testing.T) {
 			t.Errorf("%s: code %d %s, %q; want %d, %q", tc.name, got.code, got.remark, bodies, tc.code, tc.bodies)
 		}
 	}
-	p.b.filters.set("T", "joined", p.b.filters.get("T", "joined").alive(4))
+	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} { // removes the filter, then adds an old one
+		if err := p.b.tables.Filters.Register("joined", []protocol.SubscriptionData{s}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	if got := p.pull(heard("joined", "T", 0, 5, 0)); got.code != protocol.RespFilterDataNotLatest {
 		t.Errorf("filter of an older version: code %d %s, want 28", got.code, got.remark)
 	}
@@ -163,7 +168,7 @@ func TestBitMapsOfPulls(t *testing.T) {
 	p := startPeer(t, withSQL, func(c *Config) { c.EnableCalcFilterBitMap, c.EnableConsumeQueueExt = true, true })
 	p.beat(p.c, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
 	p.beat(p.c, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
-	born := max(p.b.filters.get("T", "even").BornTime, p.b.filters.get("T", "odd").BornTime)
+	born := max(p.b.tables.Filters.Get("T", "even").BornTime, p.b.tables.Filters.Get("T", "odd").BornTime)
 	eventually(t, "a later millisecond", func() bool { return time.Now().UnixMilli() > born+1 })
 	p.sendNumbers("T", 4)
 	for group, want := range map[string][]string{"even": {"m0", "m2"}, "odd": {"m1", "m3"}} {
@@ -171,9 +176,9 @@ func TestBitMapsOfPulls(t *testing.T) {
 			t.Errorf("%s: code %d, %v, want %v", group, got.code, got.bodies(), want)
 		}
 		// The bits alone say so, too: a filter that lets every record through.
-		d := *p.b.filters.get("T", group)
-		d.compiled, _ = filter.Compile("TRUE")
-		f := &sqlFilter{topic: "T", data: &d, filters: p.b.filters}
+		d := *p.b.tables.Filters.Get("T", group)
+		d.Compiled, _ = filter.Compile("TRUE")
+		f := &meta.SQLFilter{Topic: "T", Data: &d, Filters: p.b.tables.Filters}
 		var res store.GetResult
 		p.b.store.Get(store.GetQuery{Topic: "T", MaxMessages: 32, Filter: f}, &res)
 		if res.Messages != 2 {
@@ -203,58 +208,6 @@ func (p *peer) tellsUnits(group string, want []string) {
 	}
 }
 
-// TestMatchUnit trusts bits only where dispatch had computed them for the group.
-func TestMatchUnit(t *testing.T) {
-	t.Parallel()
-	filters, err := newConsumerFilters(nil, func() *Config { c := DefaultConfig(); return &c }, testLog(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	compiled, err := filter.Compile("a = 1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	positions := filters.bloom.Of("G#T")
-	set, none := make([]byte, 14), make([]byte, 14)
-	filters.bloom.Set(set, positions)
-	data := func(change func(*filterData)) *filterData {
-		d := &filterData{compiled: compiled}
-		d.BornTime, d.BloomFilterData = 100, &protocol.BloomFilterData{BitNum: 112, BitPos: positions}
-		if change != nil {
-			change(d)
-		}
-		return d
-	}
-	for _, tc := range []struct {
-		name string
-		data *filterData
-		ext  *store.ExtUnit
-		want bool
-	}{
-		{"hit", data(nil), &store.ExtUnit{StoreTime: 101, BitMap: set}, true},
-		{"miss", data(nil), &store.ExtUnit{StoreTime: 101, BitMap: none}, false},
-		{"before the group", data(nil), &store.ExtUnit{StoreTime: 100, BitMap: none}, true},
-		{"no extension", data(nil), nil, true},
-		{"no bits", data(nil), &store.ExtUnit{StoreTime: 101}, true},
-		{"shorter bits", data(nil), &store.ExtUnit{StoreTime: 101, BitMap: none[:13]}, true},
-		{"longer bits", data(nil), &store.ExtUnit{StoreTime: 101, BitMap: make([]byte, 15)}, true},
-		{"no filter", nil, &store.ExtUnit{StoreTime: 101, BitMap: none}, true},
-		{"no expression", data(func(d *filterData) { d.compiled = nil }), &store.ExtUnit{StoreTime: 101, BitMap: none}, true},
-		{"no positions", data(func(d *filterData) { d.BloomFilterData = nil }), &store.ExtUnit{StoreTime: 101, BitMap: none}, true},
-		{"other positions", data(func(d *filterData) {
-			d.BloomFilterData = &protocol.BloomFilterData{BitNum: 112, BitPos: positions[:2]}
-		}), &store.ExtUnit{StoreTime: 101, BitMap: none}, true},
-		{"other size", data(func(d *filterData) {
-			d.BloomFilterData = &protocol.BloomFilterData{BitNum: 104, BitPos: positions}
-		}), &store.ExtUnit{StoreTime: 101, BitMap: none[:13]}, true},
-	} {
-		f := &sqlFilter{topic: "T", data: tc.data, filters: filters}
-		if got := f.MatchUnit(0, tc.ext); got != tc.want {
-			t.Errorf("%s: %v", tc.name, got)
-		}
-	}
-}
-
 // TestFilterOfRetries: if the settings say so, messages in a retry topic are filtered by
 // the filter for their original topic.
 func TestFilterOfRetries(t *testing.T) {
@@ -278,7 +231,7 @@ func TestFilterOfRetries(t *testing.T) {
 	for topic, want := range map[string]string{
 		"%RETRY%g": "g", "%RETRY%g+T": "g", "%RETRY%g_T": "g_T", "%RETRY%g+": "g+", "%RETRY%g+T+": "g", "%RETRY%a+b+c": "a+b+c",
 	} {
-		if got := groupOfRetry(topic); got != want {
+		if got := meta.GroupOfRetryTopic(topic); got != want {
 			t.Errorf("%s is of group %s, want %s", topic, got, want)
 		}
 	}

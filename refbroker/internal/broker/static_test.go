@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/namesrv"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -147,8 +150,8 @@ func TestStaticTopic(t *testing.T) {
 	pulled(10_000, protocol.RespSuccess, 10_001, 10_000, 1)
 	s.checkFigures(a, b)
 	s.checkLate(a, b, half)
-	b.b.cleanMappings()
-	m := &b.b.topics.get("T").mapping.Mapping
+	b.b.pull.CleanMappings()
+	m := &b.b.tables.Topics.Get("T").Mapping.Mapping
 	if len(statictopic.Led(m, 0)) != 1 || len(statictopic.Led(m, 1)) != 2 {
 		t.Errorf("after cleaning %+v, want one part of queue 0, whose first part has no messages, and both of queue 1", m.HostedQueues)
 	}
@@ -158,7 +161,7 @@ func TestStaticTopic(t *testing.T) {
 	if err := s.names.Close(); err != nil {
 		t.Error(err)
 	}
-	b.b.routes.doubt("broker-a")
+	b.b.routes.InvalidateMaster("broker-a")
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 }
 
@@ -183,9 +186,7 @@ func TestSilentPart(t *testing.T) {
 	}
 	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset} {
 		eventually(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
-			b.b.routes.mu.Lock()
-			b.b.routes.masters["broker-a"] = knownMaster{addr.String(), time.Now().Add(time.Hour)}
-			b.b.routes.mu.Unlock()
+			b.b.routes.CacheMaster("broker-a", addr.String(), time.Now().Add(time.Hour))
 			answer := make(chan protocol.ResponseCode, 1)
 			go func() { answer <- b.call(code, about("T"), nil).Status }()
 			r := <-asked
@@ -206,14 +207,14 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 	}
 	s.tell("broker-a", "broker-b")
 	a.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("enableRemoteEscape=true\n"))
-	if addr, queue, err := a.b.elsewhere(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() || queue != 2 || err != nil {
+	if addr, queue, err := a.b.writer.EscapeTarget(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() || queue != 2 || err != nil {
 		t.Errorf("a message for another broker goes to queue %d of %s, want 2 of %s: %v", queue, addr, b.b.Addr(), err)
 	}
-	a.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: modePop, PopShareQueueNum: -1})
+	a.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
 	for group, want := range map[string]string{"pulls": statictopic.LogicalBroker, "pops": "broker-a"} {
 		eventually(t, "queues of "+want, func() bool {
 			resp := a.ok(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
-				Topic: "T", ConsumerGroup: group, ClientID: "c", StrategyName: "AVG", MessageModel: broadcasting,
+				Topic: "T", ConsumerGroup: group, ClientID: "c", StrategyName: "AVG", MessageModel: clients.ModelBroadcasting,
 			})
 			return strings.Contains(string(resp.Body), want)
 		})
@@ -226,17 +227,17 @@ func TestMappingFile(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	p := startWith(t, cfg)
-	path := p.b.topics.mappings.path
+	path := filepath.Join(p.b.cfg.Get().ConfigDir(), "topicQueueMapping.json")
 	if err := os.Mkdir(path, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.b.topics.setMapping(protocol.NewTopicConfig("T"), &statictopic.Mapping{}, false); err != nil {
+	if _, err := p.b.tables.Topics.SetMapping(protocol.NewTopicConfig("T"), &statictopic.Mapping{}, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	p.b.topics.update(protocol.NewTopicConfig("U"))
+	p.b.tables.Topics.Update(protocol.NewTopicConfig("U"))
 	if _, err := os.Stat(path); err != nil {
 		t.Error(err)
 	}
@@ -255,7 +256,7 @@ func TestMappingFile(t *testing.T) {
 func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponseHeader) {
 	s.t.Helper()
 	late := protocol.Message{Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.storeHost, BornTimestamp: time.Now().UnixMilli()}
-	if res := (outlet{a.b.store, a.b}).Append(&late); res.Status != store.PutOK {
+	if res := a.b.writer.Bridge().Append(&late); res.Status != store.PutOK {
 		s.t.Errorf("a delayed message: %s", res.Status)
 	}
 	if resp := a.end(half, protocol.SysFlagCommit); resp.Status != protocol.RespSuccess {
@@ -305,7 +306,7 @@ func (s *pair) checkFigures(a, b *peer) {
 		physical int64
 	}{{2, a, 2}, {10_001, b, 1}} {
 		b.ok(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1", "commitOffset", number(c.offset)), nil)
-		if got := c.at.b.offsets.query(offsetKey{"T", "g"}, 1); got != c.physical {
+		if got := c.at.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 1); got != c.physical {
 			s.t.Errorf("%s has offset %d, want %d", c.at.b.Name(), got, c.physical)
 		}
 		if got := b.figure(protocol.CodeQueryConsumerOffset, "queueId", "1"); got != c.offset {
@@ -337,8 +338,8 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 	eventually(t, "some messages", func() bool { return acked.Load() > 100 })
 	s.move()
 	next := s.brokers["broker-a"]
-	old, err := a.b.topics.setMapping(next.TopicConfig, next.MappingDetail, false)
-	if err != nil || !a.b.queued(old) {
+	old, err := a.b.tables.Topics.SetMapping(next.TopicConfig, next.MappingDetail, false)
+	if err != nil || !a.b.admin.AwaitDispatch(old) {
 		t.Fatalf("messages are not in the queue in time, or %v", err)
 	}
 	end := a.b.store.MaxOffset("T", 0)

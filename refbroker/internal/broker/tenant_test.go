@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/txn"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -40,10 +43,14 @@ func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
 func (p *peer) askAbout(h protocol.SendMessageResponseHeader) {
 	p.t.Helper()
 	var half protocol.Message
-	if err := p.b.transactions.lookHalf(p.place(h), &half); err != nil {
+	err := p.b.store.Lookup(p.place(h), func(record []byte) error {
+		_, err := protocol.DecodeMessage(slices.Clone(record), &half)
+		return err
+	})
+	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.b.askProducer(&half)
+	p.b.txn.CheckProducer(&half)
 }
 
 // TestCheckedTransactionNeedsOnlyPub: Java's producer copies the topic of a check into its
@@ -140,13 +147,13 @@ func TestRecordOfOtherTenant(t *testing.T) {
 			t.Errorf("%s: code %d %s", code.Name(), got.Status, got.Remark)
 		}
 	}
-	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, topicTimer} {
+	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, meta.TopicTimer} {
 		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", topic, 0, 0, 0, "*")}
 		if got := eve.invoke(pull); got.Status != protocol.RespNoPermission {
 			t.Errorf("pull from %s: code %d %s", topic, got.Status, got.Remark)
 		}
 	}
-	skip := fields("topic", protocol.TopicHalf, "consumerGroup", groupTransactions, "queueId", "0", "commitOffset", "1")
+	skip := fields("topic", protocol.TopicHalf, "consumerGroup", txn.SystemGroup, "queueId", "0", "commitOffset", "1")
 	if got := eve.call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("moving the offset of the transaction check: code %d %s", got.Status, got.Remark)
 	}
@@ -159,9 +166,9 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 	p := startPeer(t, guarded)
 	bob, eve := p.tenant("bob", "Allow Pub Topic:pay"), p.tenant("eve", "Allow Pub Topic:own")
 	own := bob.joinProducers("bob")
-	conn := p.b.clients.replyTo("bob")
+	conn := p.b.clients.Registry.ReplyConn("bob")
 	stolen := eve.joinProducers("bob")
-	if p.b.clients.replyTo("bob") != conn {
+	if p.b.clients.Registry.ReplyConn("bob") != conn {
 		t.Error("replies go to the other tenant")
 	}
 	half := bob.half("pay", "m")

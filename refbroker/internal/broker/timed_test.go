@@ -24,7 +24,8 @@ func TestLaterOverFailover(t *testing.T) {
 	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
 	eventually(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
 	eventually(t, "the slave knows that", func() bool {
-		return slave.b.schedule.levels[0].next.Load() == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+		next, _ := slave.b.delay.Progress(0)
+		return next == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
 	send("late", "2", 8*time.Second)
 	master.kill()

@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/pop"
+	"rmqbench/refbroker/internal/broker/txn"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -52,7 +55,7 @@ func TestTransaction(t *testing.T) {
 	if first.TransactionID != "uniq" || first.QueueID != 0 || second.QueueOffset != 1 {
 		t.Errorf("answers %+v, %+v", first, second)
 	}
-	if n := p.b.transactions.metrics.Get("T"); n != 2 {
+	if n := p.b.txn.Counts.Get("T"); n != 2 {
 		t.Errorf("%d transactions are open, want 2", n)
 	}
 	for _, step := range []struct {
@@ -81,7 +84,7 @@ func TestTransaction(t *testing.T) {
 	eventually(t, "records of both ends", func() bool {
 		ends = ""
 		for _, m := range p.pullAll(protocol.TopicOpHalf, 0, int(max(p.b.store.MaxOffset(protocol.TopicOpHalf, 0), 1))) {
-			if tag, _ := protocol.Property(m.Properties, protocol.PropTags); tag == opTag {
+			if tag, _ := protocol.Property(m.Properties, protocol.PropTags); tag == txn.OpTag {
 				ends += string(m.Body)
 			}
 		}
@@ -90,13 +93,15 @@ func TestTransaction(t *testing.T) {
 	if ends != "0,1," {
 		t.Errorf("records of ends: %q", ends)
 	}
-	if n, m := p.b.store.MaxOffset("T", 0), p.b.transactions.metrics.Get("T"); n != 1 || m != 0 {
+	if n, m := p.b.store.MaxOffset("T", 0), p.b.txn.Counts.Get("T"); n != 1 || m != 0 {
 		t.Errorf("%d messages in the topic, %d transactions are open", n, m)
 	}
 	if got := p.runtimeInfo()["msgPutTotalTodayNow"]; got != "1" {
 		t.Errorf("%s messages put today, want 1: those of the broker's own topics do not count", got)
 	}
-	if all, users := p.b.stats.get.sum.Load(), p.b.stats.userGet.sum.Load(); users == 0 || users >= all {
+	var all, users int64
+	p.b.stats.EachConsumed(func(_ protocol.TopicGroup, messages, _ int64) { all += messages })
+	if users, _ = strconv.ParseInt(p.runtimeInfo()["msgGetTotalTodayNow"], 10, 64); users == 0 || users >= all {
 		t.Errorf("%d messages got, %d of them by users", all, users)
 	}
 }
@@ -117,7 +122,7 @@ func TestEndBeforeReplicas(t *testing.T) {
 // it again.
 func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = RoleSyncMaster, 2, 1000 })
+	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 1000 })
 	h := p.half("T", "once", protocol.PropWait, "false")
 	first := make(chan protocol.ResponseCode, 1)
 	go func() { first <- p.end(h, protocol.SysFlagCommit).Status }()
@@ -137,7 +142,7 @@ func TestEndTwiceAtOnce(t *testing.T) {
 func TestCheckBesideCommits(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {
-		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = RoleSyncMaster, 2, 600_000
+		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 600_000
 		c.TransactionTimeOut, c.TransactionCheckInterval, c.EndTransactionThreads = 1, 3_600_000, 1
 		c.FlushConsumerOffsetInterval = 3_600_000 // only the check saves how far it got
 	})
@@ -155,15 +160,8 @@ func TestCheckBesideCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the commits", func() bool { return p.b.store.MaxOffset("T", 0) == 2 })
-	eventually(t, "that the check may look", func() bool {
-		free := p.b.transactions.ending.TryLock()
-		if free {
-			p.b.transactions.ending.Unlock()
-		}
-		return free
-	})
 	eventually(t, "a copy of the open one", func() bool {
-		p.b.transactions.check(t.Context().Done())
+		p.b.txn.CheckNow(t.Context().Done())
 		return p.b.store.MaxOffset(protocol.TopicHalf, 0) > 3
 	})
 	if s := p.b.store.Stats(); s.Flushed != p.b.store.MaxPhysical() {
@@ -194,9 +192,9 @@ func TestFewerQueues(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, quick, fine)
 	p.send("T", 0, "makes the topic", "")
-	c := p.b.topics.get("T").TopicConfig
+	c := p.b.tables.Topics.Get("T").TopicConfig
 	c.ReadQueueNums = 2 // four are written still; nothing can come due before this
-	p.b.topics.update(c)
+	p.b.tables.Topics.Update(c)
 	p.send("T", 3, "delayed", props(protocol.PropDelay, "1"))
 	p.send("T", 3, "timed", props(protocol.PropTimerDelayMs, "900"))
 	h := p.send("T", 3, "committed", props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"))
@@ -294,8 +292,8 @@ func checkedByTest(c *Config) {
 // check looks at the open transactions, once.
 func (p *peer) check() {
 	time.Sleep(3 * time.Millisecond) // younger ones are left for the next time
-	p.b.transactions.check(nil)
-	p.b.awaitDispatch(nil)
+	p.b.txn.CheckNow(nil)
+	p.b.awaitDispatch()
 }
 
 // givenUp checks until n half messages are given up, and returns them.
@@ -325,7 +323,7 @@ func TestTransactionCheck(t *testing.T) {
 		p.half("T", body)
 	}
 	p.check()
-	eventually(t, "the end of two transactions", func() bool { return p.b.transactions.metrics.Get("T") == 1 })
+	eventually(t, "the end of two transactions", func() bool { return p.b.txn.Counts.Get("T") == 1 })
 	given := p.givenUp(1)[0]
 	times, _ := protocol.Property(given.Properties, protocol.PropTransactionChecks)
 	if string(given.Body) != "never knows" || times != "4" {
@@ -347,7 +345,7 @@ func TestTransactionCheck(t *testing.T) {
 	if n := p.b.store.MaxOffset("T", 0); n != 1 {
 		t.Errorf("%d messages were committed", n)
 	}
-	if n := p.b.transactions.metrics.Get("T"); n != 0 {
+	if n := p.b.txn.Counts.Get("T"); n != 0 {
 		t.Errorf("%d transactions are open", n)
 	}
 	p.resumed(&given, asked)
@@ -378,7 +376,7 @@ func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
 		p.t.Errorf("given up again after %s checks", times)
 	}
 	p.settled()
-	if n := p.b.transactions.metrics.Get("T"); n != 0 {
+	if n := p.b.txn.Counts.Get("T"); n != 0 {
 		p.t.Errorf("%d transactions are open after another check", n)
 	}
 	if resp := resume(&p.until("T", 1)[0]); resp.Status != protocol.RespSystemError {
@@ -412,7 +410,7 @@ func (p *peer) settled() {
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicOpHalf} {
 		eventually(p.t, "the check to get through "+topic, func() bool {
 			p.check()
-			return p.b.offsets.query(offsetKey{topic, groupTransactions}, 0) == p.b.store.MaxOffset(topic, 0)
+			return p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: txn.SystemGroup}, 0) == p.b.store.MaxOffset(topic, 0)
 		})
 	}
 }
@@ -483,8 +481,8 @@ func TestLostLog(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	checkedByTest(&cfg)
 	p := startWith(t, cfg)
-	for _, k := range []offsetKey{{protocol.TopicHalf, groupTransactions}, {protocol.TopicOpHalf, groupTransactions}, {p.b.popping.pops.revive, reviveGroup}} {
-		p.b.offsets.commit(k, 0, 5000)
+	for _, k := range []protocol.TopicGroup{{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}, {Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}} {
+		p.b.tables.Offsets.Commit(k, 0, 5000)
 	}
 	p.close()
 	for _, folder := range []string{"commitlog", "consumequeue", "index"} {
@@ -493,7 +491,7 @@ func TestLostLog(t *testing.T) {
 		}
 	}
 	p = startWith(t, cfg)
-	if at := p.b.offsets.query(offsetKey{p.b.popping.pops.revive, reviveGroup}, 0); at != -1 {
+	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}, 0); at != -1 {
 		t.Errorf("popped messages count as done up to %d", at)
 	}
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })

@@ -83,7 +83,7 @@ func TestOwnRefusals(t *testing.T) {
 	t.Parallel()
 	codes := responseCodes(t)
 	found := 0
-	for _, file := range []string{"send.go", "inner.go", "sendprops.go", "flow.go", "transaction.go"} {
+	for _, file := range []string{"send/send.go", "put/writer.go", "txn/service.go"} {
 		tree := parse(t, "../../../refbroker/internal/broker/"+file)
 		ast.Inspect(tree, func(n ast.Node) bool {
 			ret, ok := n.(*ast.ReturnStmt)
@@ -106,7 +106,7 @@ func TestOwnRefusals(t *testing.T) {
 		t.Errorf("only %d refusals were found in the source", found)
 	}
 	busy := regexp.MustCompile(`(?i)remark\w+ += "([^"]+)"`)
-	for _, file := range []string{"internal/broker/flow.go", "remoting/remoting.go"} {
+	for _, file := range []string{"internal/broker/put/writer.go", "remoting/remoting.go"} {
 		text, err := os.ReadFile(filepath.Join("../../../refbroker", file))
 		if err != nil {
 			t.Fatal(err)

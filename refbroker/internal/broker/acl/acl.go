@@ -1,0 +1,328 @@
+package acl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Manager decides who may do what, and handles the requests about users and their rights.
+type Manager struct {
+	log           *slog.Logger
+	users         auth.Users
+	gate          *auth.Gate // nil: access control is off
+	authenticates bool       // requests come from whom they name
+}
+
+func New(cfg *config.Config, log *slog.Logger) *Manager {
+	a := &Manager{log: log, authenticates: cfg.Access.Authentication}
+	a.gate = auth.NewGate(&cfg.Access, cfg.BrokerClusterName, a.User, log)
+	return a
+}
+
+// Handlers are the requests about users and their rights, by code.
+func (a *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
+		protocol.CodeAuthCreateUser: a.createUser,
+		protocol.CodeAuthUpdateUser: a.updateUser,
+		protocol.CodeAuthDeleteUser: a.deleteUser,
+		protocol.CodeAuthGetUser:    a.getUser,
+		protocol.CodeAuthListUser:   a.listUsers,
+		protocol.CodeAuthCreateACL:  a.grant,
+		protocol.CodeAuthUpdateACL:  a.grant,
+		protocol.CodeAuthDeleteACL:  a.revoke,
+		protocol.CodeAuthGetACL:     a.getACL,
+		protocol.CodeAuthListACL:    a.listACLs,
+	}
+}
+
+// Load reads the users and their rights.
+func (a *Manager) Load(cfg *config.Config) error {
+	return a.users.Load(filepath.Join(cfg.ConfigDir(), "users.json"))
+}
+
+// CreateInitialUsers creates the users that the settings name.
+func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
+	if err := a.users.Prepare(&cfg.Access, conf.RocketMQHome()); err != nil {
+		return err
+	}
+	if cfg.Access.Authentication && len(a.users.List("")) == 0 {
+		a.log.Warn("authenticationEnabled is true and there is no user: all clients are refused; name a user in initAuthenticationUser")
+	}
+	if cfg.Access.Authorization && !cfg.Access.Authentication {
+		a.log.Warn("authorizationEnabled is true without authenticationEnabled: a client gets the rights of any user that it names, without a password")
+	}
+	return nil
+}
+
+// User returns the user with a name, or nil if there is none.
+func (a *Manager) User(_ context.Context, name string) (*auth.User, error) {
+	return a.users.Find(name), nil
+}
+
+// Enabled reports whether requests need rights.
+func (a *Manager) Enabled() bool { return a.gate != nil }
+
+// Check returns an error if a request must be refused. Name servers and controllers cannot
+// sign their requests, so these are let through. The broker does not believe them: it only asks
+// back, see roleChanged.
+func (a *Manager) Check(r *remoting.Request) error {
+	if r.Code == protocol.CodeNotifyBrokerRoleChanged || r.Code == protocol.CodeNotifyMinBrokerIDChange {
+		return nil
+	}
+	return a.gate.Check(context.Background(), &r.Command, r.Conn.Remote().Addr())
+}
+
+// Authorize returns an auth.Refusal if the sender of a request lacks a permission that depends on
+// the message that the request refers to.
+func (a *Manager) Authorize(r *remoting.Request, need auth.Need) error {
+	if !a.Enabled() {
+		return nil
+	}
+	return a.gate.CheckFound(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
+}
+
+// ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the
+// message in it. Every handler that takes such an offset goes through resolve: it proves that a
+// record was stored there (else store.ErrNotFound), and that the sender has the permission that
+// need returns for it (else an auth.Refusal).
+func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Need) ([]byte, *protocol.Message, error) {
+	var record []byte
+	m := new(protocol.Message)
+	err := s.LookupUntrusted(phys, func(found []byte) (err error) {
+		record = slices.Clone(found)
+		_, err = protocol.DecodeMessage(record, m)
+		return err
+	})
+	if err == nil {
+		err = a.Authorize(r, need(m))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return record, m, nil
+}
+
+// ResolveMsgID is resolve for an offset message id.
+func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Need) (record []byte, m *protocol.Message, err error) {
+	_, phys, err := protocol.ParseOffsetMsgID(id)
+	if err == nil {
+		record, m, err = a.ResolveOffset(s, r, phys, need)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("msgId %q: %w", id, err)
+	}
+	return record, m, nil
+}
+
+// ReadBy returns the permission for reading a message, for resolve. group may be empty.
+func ReadBy(group string) func(*protocol.Message) auth.Need {
+	return func(m *protocol.Message) auth.Need { return auth.Found(m, group) }
+}
+
+// MayCheckTransaction reports whether a producer may be asked about a half message of a topic. Any user can
+// join a producer group, and a check carries the message.
+func (a *Manager) MayCheckTransaction(user string, addr netip.Addr, topic string) bool {
+	return !a.Enabled() || a.gate.MayEnd(context.Background(), user, addr, topic)
+}
+
+// RejectIfDenied refuses a request if err is a refusal of resolve, and reports whether it is.
+func RejectIfDenied(r *remoting.Request, err error) bool {
+	no := auth.Refusal("")
+	if !errors.As(err, &no) {
+		return false
+	}
+	r.Error(protocol.RespNoPermission, string(no))
+	return true
+}
+
+// isFromSuperuser reports whether a request comes from a superuser. Without authentication, a request
+// that names no user counts as one.
+func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
+	if a.authenticates {
+		return a.gate.ProvenSuper(context.Background(), &r.Command) != nil
+	}
+	name, _ := r.Fields.Get(protocol.FieldAccessKey)
+	by := a.users.Find(name)
+	return name == "" || by != nil && by.IsSuper()
+}
+
+// superOnly is the answer to an ordinary user who tries to change or to create a superuser.
+const superOnly = auth.Refusal("The super user can only be update by super user")
+
+// createUser handles AUTH_CREATE_USER.
+func (a *Manager) createUser(r *remoting.Request) {
+	if info, ok := a.decodeUser(r, "The super user can only be create by super user"); ok {
+		a.respond(r, a.users.Create(info))
+	}
+}
+
+// updateUser handles AUTH_UPDATE_USER.
+func (a *Manager) updateUser(r *remoting.Request) {
+	info, ok := a.decodeUser(r, string(superOnly))
+	if !ok {
+		return
+	}
+	if old := a.users.Find(info.Username); old != nil && old.IsSuper() && !a.isFromSuperuser(r) {
+		a.respond(r, superOnly)
+		return
+	}
+	a.respond(r, a.users.Update(info))
+}
+
+// decodeUser reads the user in a request. If there is none, or if the sender must not make it a
+// superuser, userGiven answers with an error, and ok is false.
+func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protocol.UserInfo, ok bool) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := strings.Clone(f.StringOr("username", ""))
+	if name == "" {
+		r.Error(protocol.RespInvalidParameter, "The username is blank")
+		return info, false
+	}
+	if err := protocol.UnmarshalRequest(r.Body, &info); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return info, false
+	}
+	info.Username = name
+	if strings.EqualFold(info.UserType, "Super") && !a.isFromSuperuser(r) {
+		r.Error(protocol.RespSystemError, notSuper)
+		return info, false
+	}
+	return info, true
+}
+
+// deleteUser handles AUTH_DELETE_USER.
+func (a *Manager) deleteUser(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.StringOr("username", "")
+	if old := a.users.Find(name); old != nil && old.IsSuper() && !a.isFromSuperuser(r) {
+		a.respond(r, superOnly)
+		return
+	}
+	a.respond(r, a.users.Delete(name))
+}
+
+// respond answers a request that changes users or their rights.
+func (a *Manager) respond(r *remoting.Request, err error) {
+	var refused auth.Refusal
+	switch {
+	case err == nil:
+		r.Reply(r.Response())
+	case errors.As(err, &refused):
+		r.Error(protocol.RespNoPermission, string(refused))
+	default:
+		a.log.Error("users could not be changed", "err", err)
+		r.Error(protocol.RespSystemError, "An system error occurred, please try again later.")
+	}
+}
+
+// replyUsers responds with body, which points to users. Only superusers, such as proxies, see the
+// passwords, and encrypted if the request is bound. Without authentication everybody sees them: anybody
+// could create a superuser, and a proxy that checks clients in the broker's place may be unknown here.
+func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, body any) {
+	var reader *auth.User
+	if a.authenticates {
+		if reader = a.gate.ProvenSuper(context.Background(), &r.Command); reader == nil {
+			for i := range users {
+				users[i].Password = ""
+			}
+		}
+	}
+	resp := r.Response()
+	resp.Body = protocol.Marshal(body)
+	if _, bound := r.BoundAt(); bound && reader != nil {
+		if err := resp.Seal(reader.Password); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
+	}
+	r.Reply(resp)
+}
+
+// getUser handles AUTH_GET_USER. The answer for a user who does not exist is empty.
+func (a *Manager) getUser(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.StringOr("username", "")
+	user := a.users.Find(name)
+	switch {
+	case protocol.IsBlank(name):
+		r.Error(protocol.RespInvalidParameter, "The username is blank")
+	case user == nil:
+		r.Reply(r.Response())
+	default:
+		one := []protocol.UserInfo{user.UserInfo}
+		a.replyUsers(r, one, &one[0])
+	}
+}
+
+// listUsers handles AUTH_LIST_USER.
+func (a *Manager) listUsers(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	var all []protocol.UserInfo
+	for _, user := range a.users.List(f.StringOr("filter", "")) {
+		all = append(all, user.UserInfo)
+	}
+	if len(all) == 0 {
+		r.Reply(r.Response())
+		return
+	}
+	a.replyUsers(r, all, all)
+}
+
+// replyList answers with a list, and with nothing instead of an empty one, as Java does.
+func replyList[T any](r *remoting.Request, all []T) {
+	if len(all) == 0 {
+		r.Reply(r.Response())
+		return
+	}
+	r.ReplyJSON(all)
+}
+
+// grant handles AUTH_CREATE_ACL and AUTH_UPDATE_ACL, which do the same.
+func (a *Manager) grant(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	var list protocol.ACLInfo
+	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil || len(list.Policies) == 0 {
+		r.Error(protocol.RespSystemError, "The body of acl is null")
+		return
+	}
+	if list.Subject == "" {
+		list.Subject = strings.Clone(f.StringOr("subject", ""))
+	}
+	a.respond(r, a.users.Grant(list.Subject, list.Policies))
+}
+
+// revoke handles AUTH_DELETE_ACL.
+func (a *Manager) revoke(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	a.respond(r, a.users.Revoke(f.StringOr("subject", ""), f.StringOr("policyType", ""), f.StringOr("resource", "")))
+}
+
+// getACL handles AUTH_GET_ACL.
+func (a *Manager) getACL(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	list, err := a.users.ACL(f.StringOr("subject", ""))
+	if err != nil || list == nil {
+		a.respond(r, err)
+		return
+	}
+	r.ReplyJSON(list)
+}
+
+// listACLs handles AUTH_LIST_ACL.
+func (a *Manager) listACLs(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	replyList(r, a.users.ACLs(f.StringOr("subjectFilter", ""), f.StringOr("resourceFilter", "")))
+}

@@ -1,0 +1,134 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// updateGroup handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
+func (p *Processor) updateGroup(r *remoting.Request) {
+	var c protocol.SubscriptionGroupConfig
+	if err := protocol.UnmarshalRequest(r.Body, &c); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.storeGroups(r, c)
+}
+
+// updateGroupList handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST.
+func (p *Processor) updateGroupList(r *remoting.Request) {
+	var list protocol.SubscriptionGroupList
+	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.storeGroups(r, list.GroupConfigList...)
+}
+
+// storeGroups stores all of the groups, or none if one of them cannot be stored.
+func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.SubscriptionGroupConfig) {
+	for i := range all {
+		if remark := checkGroup(&all[i]); remark != "" {
+			r.Error(protocol.RespSystemError, remark)
+			return
+		}
+		if meta.LMQGroup(all[i].GroupName, p.Config.Get()) != nil {
+			r.Error(protocol.RespInvalidParameter, "the group["+all[i].GroupName+"] is of a light message queue, and has no settings")
+			return
+		}
+	}
+	if err := p.Groups.Admit(0, all...); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.Groups.Update(all...)
+	r.Reply(r.Response())
+}
+
+// checkGroup returns why a group cannot be stored, or "". The name must be possible in the
+// name of a folder, because the group's topics have it in theirs; otherwise administrators
+// may use names that clients may not. Attributes are changes ("+key", "-key"), and RocketMQ
+// 5.3 has no keys for groups.
+func checkGroup(c *protocol.SubscriptionGroupConfig) string {
+	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.IsValidDirName(name) {
+		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"
+	}
+	if c.RetryQueueNums > MaxQueues {
+		return fmt.Sprintf("the retry topic of the group[%s] would have %d queues, want %d at most", c.GroupName, c.RetryQueueNums, MaxQueues)
+	}
+	if changes := slices.Sorted(maps.Keys(c.Attributes)); len(changes) > 0 {
+		return "unsupported key: " + strings.TrimLeft(changes[0], "+-")
+	}
+	return ""
+}
+
+// allGroups handles GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
+func (p *Processor) allGroups(r *remoting.Request) {
+	table := p.Groups.Snapshot()
+	page, fields := meta.Page(meta.GroupPaging, r.Fields, table.DataVersion, table.SubscriptionGroupTable)
+	table.SubscriptionGroupTable = page
+	replyPage(r, fields, &table)
+}
+
+// groupConfig handles GET_SUBSCRIPTIONGROUP_CONFIG.
+func (p *Processor) groupConfig(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.String("group")
+	g := p.Groups.GetOrCreate(name)
+	if g == nil {
+		r.Error(protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(name, "No group in this broker. group: "+name))
+		return
+	}
+	r.ReplyJSON(g)
+}
+
+// deleteGroup handles DELETE_SUBSCRIPTIONGROUP.
+func (p *Processor) deleteGroup(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.String("groupName")
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.Groups.Remove(name)
+	p.Locks.DropGroup(name)
+	p.Pop.DropQueues(func(k protocol.TopicGroup) bool { return k.Group == name })
+	if f.BoolOr("cleanOffset", false) {
+		p.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Group == name })
+		p.Pop.DropOrderInfo(func(k protocol.TopicGroup) bool { return k.Group == name })
+	}
+	if p.Config.Get().AutoDeleteUnusedStats {
+		p.Stats.Drop(func(k protocol.TopicGroup) bool { return k.Group == name })
+	}
+	p.Log.Info("subscription group deleted", "group", name, "by", r.Conn.Remote())
+	r.Reply(r.Response())
+}
+
+// forbidGroup handles UPDATE_AND_GET_GROUP_FORBIDDEN.
+func (p *Processor) forbidGroup(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	group, topic := f.String("group"), f.String("topic")
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if _, ok := f.Fields.Get("readable"); ok {
+		if !f.Bool("readable") && p.Groups.MayRead(group, topic) {
+			if err := p.Groups.Admit(config.PairSize(topic, group)); err != nil {
+				r.Error(protocol.RespSystemError, err.Error())
+				return
+			}
+		}
+		p.Groups.SetReadable(strings.Clone(group), strings.Clone(topic), f.Bool("readable"))
+	}
+	readable := p.Groups.MayRead(group, topic)
+	r.ReplyJSON(&protocol.GroupForbidden{Topic: topic, Group: group, Readable: &readable})
+}

@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Describe implements prometheus.Collector. It describes nothing, because the series depend on the
+// topics and groups.
+func (p *Processor) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector: it writes the recorded metrics, and the gauges that it
+// reads from the broker's parts. Deps.Metrics must not be nil.
+func (p *Processor) Collect(ch chan<- prometheus.Metric) {
+	p.Metrics.Collect(ch)
+	s := scrape{ch, p}
+	s.store()
+	s.node()
+	s.connections()
+	s.deliveries()
+	s.lags()
+	s.transactions()
+	s.timer()
+	s.revive()
+}
+
+// scrape writes one answer to Prometheus.
+type scrape struct {
+	ch chan<- prometheus.Metric
+	p  *Processor
+}
+
+// write writes one value. labels are names and values alternately.
+func (s scrape) write(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
+	s.ch <- exporter.Value(kind, "rocketmq_"+name, help, value, labels...)
+}
+
+func (s scrape) gauge(name, help string, value int64, labels ...string) {
+	s.write(prometheus.GaugeValue, name, help, float64(value), labels...)
+}
+
+func (s scrape) store() {
+	st := s.p.Store.Stats()
+	disk := []string{"storage_type", "local", "storage_medium", "disk"}
+	if u, err := s.p.FS.Usage(s.p.Config.Get().StorePathRootDir); err == nil {
+		s.gauge("storage_size_bytes", "Used of the partition of the store.", u.Used, disk...)
+	}
+	s.gauge("storage_flush_behind_bytes", "Written and not yet on disk.", st.CommitLogMax-st.Flushed, disk...)
+	s.gauge("storage_dispatch_behind_bytes", "In the log and not yet in the queues.", st.DispatchBehind, disk...)
+	if st.EarliestStoreTime > 0 {
+		s.gauge("storage_message_reserve_time_milliseconds", "Age of the first message of the log.", time.Now().UnixMilli()-st.EarliestStoreTime, disk...)
+	}
+}
+
+func (s scrape) node() {
+	p := s.p.Pools
+	s.gauge("broker_permission", "What clients may do: 2 write, 4 read.", int64(s.p.Config.Get().BrokerPermission))
+	topics, _ := s.p.Topics.Snapshot()
+	s.gauge("topic_number", "Topics.", int64(len(topics)))
+	s.gauge("consumer_group_number", "Subscription groups.", int64(len(s.p.Groups.Names())))
+	for name, pool := range map[string]*remoting.Pool{
+		"send": nil, "async_put": nil, "ack": nil, // handled as they are read, so none ever waits
+		"pull": p.Pull, "lite_pull": p.LitePull, "query_message": p.Query, "client_manager": p.ClientManage, "heartbeat": p.Heartbeat,
+		"consumer_manager": p.ConsumerManage, "admin": p.Admin, "transaction": p.EndTransaction, "reply": p.Reply,
+	} {
+		waiting := 0
+		if pool != nil {
+			waiting = pool.Len()
+		}
+		s.gauge("processor_watermark", "Requests that wait for their processor.", int64(waiting), "processor", name)
+	}
+}
+
+func (s scrape) connections() {
+	for p, n := range s.p.Clients.CountByKind() {
+		labels := []string{"language", p.Language, "version", p.Version, "protocol_type", "remoting"}
+		if p.Mode == "" {
+			s.gauge("producer_connections", "Producers connected.", n, labels...)
+			continue
+		}
+		labels = append(labels, "consumer_group", p.Group, "consume_mode", p.Mode, "is_system", strconv.FormatBool(stats.IsSystemGroup(p.Group)))
+		s.gauge("consumer_connections", "Consumers connected.", n, labels...)
+	}
+}
+
+// deliveries writes how many messages groups got, from the statistics that mqadmin shows too. As in
+// Java, what is pulled from retry topics and dead letter queues does not count, and messages that a
+// group pops again count under the topic that they were sent to.
+func (s scrape) deliveries() {
+	type series struct {
+		protocol.TopicGroup
+		retry string // is_retry, which only pops have
+	}
+	type counts struct{ nums, bytes int64 }
+	all := map[series]counts{}
+	pops := s.p.Pop.Consumers()
+	s.p.Stats.EachConsumed(func(k protocol.TopicGroup, nums, bytes int64) {
+		one := series{TopicGroup: k}
+		switch {
+		case pops[k]:
+			one = series{protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}, strconv.FormatBool(meta.IsRetryTopic(k.Topic))}
+		case meta.IsRetryOrDLQTopic(k.Topic):
+			return
+		}
+		sum := all[one] // there may be retry topics of both versions
+		all[one] = counts{sum.nums + nums, sum.bytes + bytes}
+	})
+	for one, sum := range all {
+		labels := s.consumerLabels(one.TopicGroup)
+		if one.retry != "" {
+			labels = append(labels, "is_retry", one.retry)
+		}
+		s.write(prometheus.CounterValue, "messages_out_total", "Messages that consumers got.", float64(sum.nums), labels...)
+		s.write(prometheus.CounterValue, "throughput_out_total", "Bytes that consumers got.", float64(sum.bytes), labels...)
+	}
+}
+
+// consumerLabels are the labels of a group on a topic.
+func (s scrape) consumerLabels(k protocol.TopicGroup) []string {
+	return []string{
+		"topic", k.Topic, "consumer_group", k.Group,
+		"is_system", strconv.FormatBool(s.p.Topics.IsSystem(k.Topic) || stats.IsSystemGroup(k.Group)),
+	}
+}
+
+func (s scrape) transactions() {
+	for topic, n := range s.p.Txn.Counts.All() {
+		s.gauge("half_messages", "Half messages whose transaction has not ended.", n.Count, "topic", topic)
+	}
+}
+
+func (s scrape) timer() {
+	if s.p.Timer == nil {
+		return
+	}
+	st := s.p.Timer.State()
+	disk := []string{"storage_type", "local", "storage_medium", "disk"}
+	s.gauge("timer_enqueue_lag", "Messages that the timer has not noted yet.", st.QueueBehind, disk...)
+	s.gauge("timer_enqueue_latency_milliseconds", "Age of the message that it noted last.", st.EnqueueBehind.Milliseconds(), disk...)
+	s.gauge("timer_dequeue_latency_milliseconds", "Seconds, in spite of the name: age of the messages that it delivers now.", int64(st.ReadBehind/time.Second), disk...)
+	for topic, n := range s.p.Timer.Metrics().All() {
+		s.gauge("timing_messages", "Messages that wait for their time.", n.Count, append(disk, "topic", topic)...)
+	}
+}
+
+// revive writes how far the readers of the revive topic are behind. A slave has none.
+// Metrics about records that Java's broker keeps in memory for a while are 0, because this
+// broker writes them at once.
+func (s scrape) revive() {
+	s.gauge("pop_offset_buffer_size", "Offsets of pops that wait in memory.", 0)
+	s.gauge("pop_checkpoint_buffer_size", "Checkpoints of pops that wait in memory.", 0)
+	for _, v := range s.p.Pop.ReviveLags() {
+		queue := number(v.Queue)
+		s.gauge("pop_revive_lag_milliseconds", "Records of the revive topic that are not read yet.", v.Records, "queue_id", queue)
+		s.gauge("pop_revive_latency_milliseconds", "How long the first messages that have to come again are overdue.", v.Millis, "queue_id", queue)
+	}
+}

@@ -1,0 +1,337 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
+)
+
+// updateTopic handles UPDATE_AND_CREATE_TOPIC. It answers when the name servers know the
+// topic, unless they cannot be reached.
+func (p *Processor) updateTopic(r *remoting.Request) {
+	c, ok := p.decodeTopic(r)
+	if !ok {
+		return
+	}
+	if err := p.Topics.Admit(nil, c); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.Topics.Update(c)
+	p.Log.Info("topic updated", "topic", meta.DescribeTopic(&c), "by", r.Conn.Remote())
+	p.Registrar.Await(RouteWait)
+	r.Reply(r.Response())
+}
+
+// decodeTopic returns the topic in the fields of a request. If it cannot be created or
+// changed like that, topicInRequest answers with an error, and ok is false.
+func (p *Processor) decodeTopic(r *remoting.Request) (c protocol.TopicConfig, ok bool) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	c = protocol.NewTopicConfig(f.String("topic"))
+	c.ReadQueueNums, c.WriteQueueNums = f.Int32("readQueueNums"), f.Int32("writeQueueNums")
+	c.Perm, c.TopicSysFlag = f.Int32("perm"), f.Int32Or("topicSysFlag", 0)
+	c.TopicFilterType = f.StringOr("topicFilterType", protocol.SingleTag)
+	c.Order = f.BoolOr("order", false)
+	c.Attributes = attributeChanges(f.StringOr("attributes", ""))
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return c, false
+	}
+	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag { // Java's name servers cannot read other types
+		r.Error(protocol.RespSystemError, "topicFilterType = ["+c.TopicFilterType+"] value invalid")
+		return c, false
+	}
+	if code, remark := p.checkTopic(&c); code != protocol.RespSuccess {
+		r.Error(code, remark)
+		return c, false
+	}
+	if err := p.alterAttributes(&c); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return c, false
+	}
+	return c, true
+}
+
+// RouteWait is how long the answer to an administrator waits for the name servers.
+const RouteWait = 3 * time.Second
+
+// checkTopic returns the code and the reason if a topic cannot be created or changed as
+// requested. Its attributes are still in the form of changes.
+func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, string) {
+	if remark := meta.TopicNameRemark(c.TopicName); remark != "" {
+		return protocol.RespInvalidParameter, remark
+	}
+	if p.Config.Get().ValidateSystemTopic && p.Topics.IsSystem(c.TopicName) {
+		return protocol.RespInvalidParameter, "The topic[" + c.TopicName + "] is conflict with system topic."
+	}
+	if meta.LMQTopic(c.TopicName, p.Config.Get()) != nil {
+		return protocol.RespInvalidParameter, "the topic[" + c.TopicName + "] is a light message queue, which has no settings"
+	}
+	if c.ReadQueueNums < 0 || c.WriteQueueNums < 0 || c.Perm < 0 {
+		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] has a negative setting: %s", c.TopicName, meta.DescribeTopic(c))
+	}
+	if n := max(c.ReadQueueNums, c.WriteQueueNums); n > MaxQueues {
+		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] would have %d queues, want %d at most", c.TopicName, n, MaxQueues)
+	}
+	if c.Attributes["+message.type"] == "MIXED" && !p.Config.Get().EnableMixedMessageType {
+		return protocol.RespInvalidParameter, "MIXED message type is not supported."
+	}
+	return protocol.RespSuccess, ""
+}
+
+// MaxQueues is how many queues a topic may have on a broker. There is a limit because some
+// answers have an entry for each queue.
+const MaxQueues = 1 << 16
+
+// topicAttributes are the attributes that topics may have, with their allowed values (nil:
+// any), and whether they may be changed later.
+var topicAttributes = map[string]struct {
+	changeable bool
+	values     []string
+}{
+	"queue.type":     {false, []string{"BatchCQ", "SimpleCQ"}},
+	"cleanup.policy": {false, []string{"DELETE", meta.PolicyCompaction}},
+	"message.type":   {true, []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "MIXED"}},
+	"reserve.time":   {true, nil},
+}
+
+// attributeChanges reads changes that are written "+key=value,-key".
+func attributeChanges(text string) map[string]string {
+	changes := map[string]string{}
+	for item := range strings.SplitSeq(text, ",") {
+		if item = protocol.Trim(item); item != "" {
+			key, value, _ := strings.Cut(item, "=")
+			changes[key] = strings.Clone(value)
+		}
+	}
+	return changes
+}
+
+// alterAttributes applies the changes in the attributes of c ("+key" with a value, or
+// "-key") to the topic's present attributes, and puts the result into c.
+func (p *Processor) alterAttributes(c *protocol.TopicConfig) error {
+	now := map[string]string{}
+	old := p.Topics.Get(c.TopicName)
+	if old != nil {
+		maps.Copy(now, old.Attributes)
+	}
+	for change, value := range c.Attributes {
+		key := strings.TrimLeft(change, "+-")
+		kind, known := topicAttributes[key]
+		_, adds := c.Attributes["+"+key]
+		_, removes := c.Attributes["-"+key]
+		_, has := now[key]
+		switch {
+		case !known:
+			return fmt.Errorf("unsupported key: %s", key)
+		case adds && removes:
+			return fmt.Errorf("alter duplication key. key: %s", key)
+		case removes && !has:
+			return fmt.Errorf("attempt to delete a nonexistent key: %s", key)
+		case old != nil && !kind.changeable:
+			return fmt.Errorf("attempt to update an unchangeable attribute. key: %s", key)
+		case change == "-"+key:
+			delete(now, key)
+		case change != "+"+key:
+			return fmt.Errorf("add/alter/delete attribute should start with + or -: %s", change)
+		case value == "":
+			return fmt.Errorf("add/alter attribute format is wrong: %s", change)
+		case kind.values != nil && !slices.Contains(kind.values, value):
+			return fmt.Errorf("value is not in set: %v", kind.values)
+		default:
+			now[key] = value
+		}
+	}
+	c.Attributes = now
+	return nil
+}
+
+// updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Java's broker does nothing if one of the topics
+// is already as requested.
+func (p *Processor) updateTopicList(r *remoting.Request) {
+	var body protocol.TopicConfigList
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	for i := range body.TopicConfigList {
+		if code, remark := p.checkTopic(&body.TopicConfigList[i]); code != protocol.RespSuccess {
+			r.Error(code, remark)
+			return
+		}
+	}
+	for i := range body.TopicConfigList {
+		if err := p.alterAttributes(&body.TopicConfigList[i]); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
+	}
+	if err := p.Topics.Admit(nil, body.TopicConfigList...); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.Topics.Update(body.TopicConfigList...)
+	p.Registrar.Await(RouteWait)
+	r.Reply(r.Response())
+}
+
+// deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's
+// mqadmin sends it to all masters of a cluster and stops at the first error. So does deleteGroup.
+func (p *Processor) deleteTopic(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.StringOr("topic", "")
+	switch {
+	case protocol.IsBlank(name):
+		r.Error(protocol.RespInvalidParameter, "The specified topic is blank.")
+		return
+	case p.Config.Get().ValidateSystemTopic && p.Topics.IsSystem(name):
+		r.Error(protocol.RespInvalidParameter, "The topic["+name+"] is conflict with system topic.")
+		return
+	}
+	names := []string{name}
+	if p.Config.Get().ClearPopRetryTopics {
+		for _, group := range p.Offsets.GroupsOf(name) { // the retry topics for pops
+			names = append(names, protocol.PopTopic(protocol.PopRetryV2, name, group))
+			retry := protocol.PopTopic(protocol.PopRetryV1, name, group)
+			if !p.sharesRetryTopic(protocol.TopicGroup{Topic: name, Group: group}) {
+				names = append(names, retry)
+			} else if p.Topics.Get(retry) != nil { // it stays for the others, and this group skips what it has there
+				p.Offsets.Commit(protocol.TopicGroup{Topic: retry, Group: group}, 0, p.Store.MaxOffset(retry, 0))
+			}
+		}
+	}
+	var failed error
+	for _, n := range names {
+		failed = errors.Join(failed, p.dropTopic(n))
+	}
+	if failed != nil {
+		r.Error(protocol.RespSystemError, "the topic is deleted, but its queues are not: "+failed.Error())
+		return
+	}
+	p.Log.Info("topic deleted", "topic", name, "by", r.Conn.Remote())
+	r.Reply(r.Response())
+}
+
+// dropTopic deletes a topic with its queues and offsets.
+func (p *Processor) dropTopic(name string) error {
+	if !p.Topics.Remove(name) {
+		return nil
+	}
+	p.Pop.DropQueues(func(k protocol.TopicGroup) bool { return k.Topic == name })
+	var online []string
+	if p.Config.Get().UseServerSideResetOffset {
+		online = p.Clients.GroupsOf(name)
+	}
+	p.Offsets.DropTopic(name, online)
+	p.Pop.DropOrderInfo(func(k protocol.TopicGroup) bool { return k.Topic == name })
+	if p.Config.Get().AutoDeleteUnusedStats {
+		p.Stats.Drop(func(k protocol.TopicGroup) bool { return k.Topic == name })
+	}
+	return p.Store.DeleteTopic(name)
+}
+
+// allTopics handles GET_ALL_TOPIC_CONFIG.
+func (p *Processor) allTopics(r *remoting.Request) {
+	mappings, mappingVersion := p.Topics.Mappings() // first: a slave looks at this version only once, and has to know the topics by then
+	all, version := p.Topics.Snapshot()
+	page, fields := meta.Page(meta.TopicPaging, r.Fields, version, all)
+	maps.DeleteFunc(mappings, func(name string, _ protocol.TopicQueueMappingDetail) bool { _, has := page[name]; return !has })
+	replyPage(r, fields, &protocol.TopicConfigTable{
+		DataVersion: version, TopicConfigTable: page, MappingDataVersion: &mappingVersion, TopicQueueMappingDetailMap: mappings,
+	})
+}
+
+// topicConfig handles GET_TOPIC_CONFIG.
+func (p *Processor) topicConfig(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	name := f.String("topic")
+	t := p.Topics.Get(name)
+	if t == nil {
+		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+name)
+		return
+	}
+	answer := protocol.TopicConfigAndMapping{TopicConfig: t.TopicConfig}
+	if t.Mapping != nil && f.BoolOr("lo", false) {
+		answer.MappingDetail = &t.Mapping.Mapping
+	}
+	r.ReplyJSON(&answer)
+}
+
+// systemTopicList handles GET_SYSTEM_TOPIC_LIST_FROM_BROKER.
+func (p *Processor) systemTopicList(r *remoting.Request) {
+	r.ReplyJSON(&protocol.TopicList{TopicList: p.Topics.SystemTopics()})
+}
+
+// updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. When it answers, all messages that
+// were sent by the old mapping are in their queues. So a consumer that has come to the end of a
+// part has all of it.
+func (p *Processor) updateStaticTopic(r *remoting.Request) {
+	c, ok := p.decodeTopic(r)
+	if !ok {
+		return
+	}
+	var next statictopic.Mapping
+	err := protocol.UnmarshalRequest(r.Body, &next)
+	if err == nil && (next.Topic != c.TopicName || next.BrokerName != p.Config.Get().BrokerName) {
+		err = fmt.Errorf("the mapping is of topic %s on broker %s, want %s on %s", next.Topic, next.BrokerName, c.TopicName, p.Config.Get().BrokerName)
+	}
+	if err == nil {
+		err = p.Topics.Admit(&next, c)
+	}
+	var old *meta.Mapping
+	if err == nil {
+		f := protocol.FieldReader{Fields: r.Fields}
+		old, err = p.Topics.SetMapping(c, &next, f.BoolOr("force", false))
+	}
+	if err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	p.Log.Info("static topic updated", "topic", meta.DescribeTopic(&c), "epoch", next.Epoch, "by", r.Conn.Remote())
+	p.Registrar.Await(RouteWait)
+	if old != nil && !p.AwaitDispatch(old) {
+		p.Log.Warn("messages of a static topic are not in their queues yet: consumers may miss them if their queue has moved", "topic", c.TopicName)
+	}
+	p.Pull.WakeTopic(c.TopicName) // consumers that wait look for the new leaders
+	r.Reply(r.Response())
+}
+
+// dispatchTimeout is how long an administrator waits for messages to come into their queues.
+const dispatchTimeout = 3 * time.Second
+
+// AwaitDispatch waits until all messages that were sent by an old mapping are in their queues. It
+// returns false if that takes too long.
+func (p *Processor) AwaitDispatch(old *meta.Mapping) bool {
+	deadline := time.Now().Add(dispatchTimeout)
+	for end := int64(-1); ; time.Sleep(time.Millisecond) {
+		if end < 0 && old.PendingSends() == 0 {
+			end = p.Store.MaxPhysical()
+		}
+		if end >= 0 && p.Store.Stats().Dispatched >= end {
+			return true
+		}
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+}
+
+// sharesRetryTopic reports whether the POP retry topic of a group and topic has the same name as
+// the retry topic of another group that exists.
+func (p *Processor) sharesRetryTopic(k protocol.TopicGroup) bool {
+	name := k.Group + "_" + k.Topic
+	for i := range len(name) {
+		if name[i] == '_' && i != len(k.Group) && p.Groups.Get(name[:i]) != nil && p.Topics.Get(name[i+1:]) != nil {
+			return true
+		}
+	}
+	return p.Offsets.Query(protocol.TopicGroup{Topic: meta.RetryTopic(name), Group: name}, 0) >= 0 // any send to the topic creates a group of that name
+}

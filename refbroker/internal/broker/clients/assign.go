@@ -1,0 +1,177 @@
+package clients
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// setRequestMode handles SET_MESSAGE_REQUEST_MODE.
+func (m *Manager) setRequestMode(r *remoting.Request) {
+	var mode protocol.MessageRequestMode
+	if err := protocol.UnmarshalRequest(r.Body, &mode); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if meta.IsRetryTopic(mode.Topic) {
+		r.Error(protocol.RespNoPermission, "retry topic is not allowed to set mode")
+		return
+	}
+	if mode.Mode != meta.ModePull && mode.Mode != meta.ModePop {
+		r.Error(protocol.RespInvalidParameter, "the mode is neither PULL nor POP")
+		return
+	}
+	if m.Topics.Get(mode.Topic) == nil {
+		r.Error(protocol.RespTopicNotExist, "topic["+mode.Topic+"] not exist")
+		return
+	}
+	if m.Groups.GetOrCreate(mode.ConsumerGroup) == nil {
+		r.Error(protocol.RespSubscriptionGroupNotExist, m.Groups.MissingRemark(mode.ConsumerGroup, "subscription group does not exist"))
+		return
+	}
+	if err := m.Modes.Set(mode); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	r.Reply(r.Response())
+}
+
+// queryAssignment handles QUERY_ASSIGNMENT: the broker, instead of the consumers themselves,
+// shares the queues of a topic among the consumers of a group. If the broker does not know the
+// queues yet, the request waits for the name servers, without blocking a worker.
+func (m *Manager) queryAssignment(r *remoting.Request) {
+	var q protocol.QueryAssignmentBody
+	if err := protocol.UnmarshalRequest(r.Body, &q); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	asked := m.Routes.Refresh(q.Topic)
+	if asked == nil {
+		m.replyAssignment(r, &q)
+		return
+	}
+	go func() {
+		select {
+		case <-asked:
+		case <-time.After(routeLookupWait):
+		}
+		m.replyAssignment(r, &q)
+	}()
+}
+
+// routeLookupWait is how long a request waits for the name servers. After a second, a client would
+// conclude that the broker does not support QUERY_ASSIGNMENT.
+const routeLookupWait = 500 * time.Millisecond
+
+func (m *Manager) replyAssignment(r *remoting.Request, q *protocol.QueryAssignmentBody) {
+	mode, ok := m.Modes.Get(q.Topic, q.ConsumerGroup)
+	if !ok {
+		mode = m.defaultMode(q.Topic)
+	}
+	result := protocol.AssignmentResult{}
+	if queues, ok := m.assign(q, &mode); ok {
+		list := []protocol.MessageQueueAssignment{}
+		for i := range queues {
+			list = append(list, protocol.MessageQueueAssignment{MessageQueue: &queues[i], Mode: mode.Mode})
+		}
+		result.MessageQueueAssignments = &list
+	}
+	r.ReplyJSON(&result)
+}
+
+func (m *Manager) defaultMode(topic string) protocol.MessageRequestMode {
+	cfg := m.Config.Get()
+	if cfg.DefaultMessageRequestMode == meta.ModePop && !meta.IsRetryTopic(topic) {
+		return protocol.MessageRequestMode{Mode: meta.ModePop, PopShareQueueNum: cfg.DefaultPopShareQueueNum}
+	}
+	return protocol.MessageRequestMode{Mode: meta.ModePull}
+}
+
+// assign returns the queues of one client. If ok is false, the client keeps the queues that it has.
+func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.MessageRequestMode) ([]protocol.MessageQueue, bool) {
+	everybody := strings.EqualFold(q.MessageModel, ModelBroadcasting)
+	var queues []protocol.MessageQueue
+	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !everybody { // name servers do not know light queues
+		queues = peers.AppendQueues(nil, q.Topic, m.Config.Get().BrokerName, 1)
+	} else if queues = m.Routes.Queues(q.Topic, mode.Mode == meta.ModePop); queues == nil {
+		return nil, false
+	}
+	if everybody || !m.Config.Get().ServerLoadBalancerEnable {
+		return queues, true
+	}
+	share := allocators[q.StrategyName]
+	members := m.Registry.ConsumerIDs(q.ConsumerGroup)
+	if share == nil || len(members) == 0 {
+		return nil, false
+	}
+	if mode.Mode == meta.ModePop {
+		return allocatePop(share, q.ClientID, queues, members, int(mode.PopShareQueueNum)), true
+	}
+	return share(q.ClientID, queues, members), true
+}
+
+// allocator returns the queues of one member. queues and members are sorted.
+type allocator func(member string, queues []protocol.MessageQueue, members []string) []protocol.MessageQueue
+
+var allocators = map[string]allocator{"AVG": allocateAveragely, "AVG_BY_CIRCLE": allocateByCircle}
+
+// allocateAveragely gives each member a run of adjacent queues. If the numbers do not divide
+// evenly, the first members get one more.
+func allocateAveragely(member string, queues []protocol.MessageQueue, members []string) []protocol.MessageQueue {
+	at := slices.Index(members, member)
+	if at < 0 {
+		return nil
+	}
+	each, rest := len(queues)/len(members), len(queues)%len(members)
+	from := at*each + min(at, rest)
+	size := each
+	if at < rest {
+		size++
+	}
+	return slices.Clone(queues[from : from+size])
+}
+
+// allocateByCircle gives each member one queue after the other, in turn.
+func allocateByCircle(member string, queues []protocol.MessageQueue, members []string) []protocol.MessageQueue {
+	at := slices.Index(members, member)
+	if at < 0 {
+		return nil
+	}
+	var mine []protocol.MessageQueue
+	for i := at; i < len(queues); i += len(members) {
+		mine = append(mine, queues[i])
+	}
+	return mine
+}
+
+// allocatePop lets a member pop from its own queues, and from those of the next members, as many as
+// sharing says. Without a limit it may pop from any queue of each broker.
+func allocatePop(share allocator, member string, queues []protocol.MessageQueue, members []string, sharing int) []protocol.MessageQueue {
+	if sharing <= 0 || sharing >= len(members)-1 {
+		var any []protocol.MessageQueue
+		for _, q := range queues {
+			q.QueueID = -1
+			if !slices.Contains(any, q) {
+				any = append(any, q)
+			}
+		}
+		return any
+	}
+	at := slices.Index(members, member)
+	if at < 0 {
+		return nil
+	}
+	if len(members) > len(queues) {
+		return []protocol.MessageQueue{queues[at%len(queues)]}
+	}
+	var mine []protocol.MessageQueue
+	for i := range sharing + 1 {
+		mine = append(mine, share(members[(at+i)%len(members)], queues, members)...)
+	}
+	return mine
+}

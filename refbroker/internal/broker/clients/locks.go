@@ -1,0 +1,246 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// LockTTL is how long a queue lock is valid after its owner has taken or renewed it: Java's
+// rocketmq.broker.rebalance.lockMaxLiveTime.
+const LockTTL = 60 * time.Second
+
+// lockSweepInterval is the minimum time between two sweeps of the locks.
+const lockSweepInterval = 10 * time.Second
+
+// QueueLocks are the locks of ordered consumers on queues. They are only in memory: after a
+// restart the consumers take them again.
+type QueueLocks struct {
+	now func() time.Time
+
+	mu     sync.Mutex
+	groups map[string]map[queueKey]lockHolder
+	size   int // estimated bytes; released locks count until the next sweep
+	swept  time.Time
+}
+
+// queueKey names a queue of any broker.
+type queueKey struct {
+	topic, broker string
+	id            int32
+}
+
+type lockHolder struct {
+	client  string
+	renewed time.Time
+}
+
+func newQueueLocks(now func() time.Time) *QueueLocks {
+	return &QueueLocks{now: now, groups: map[string]map[queueKey]lockHolder{}}
+}
+
+func (h lockHolder) expired(now time.Time) bool { return now.Sub(h.renewed) > LockTTL }
+
+// Estimated bytes in memory of a group's map and of a lock, without their strings.
+const groupLocksSize, lockSize = 800, 200
+
+func (q queueKey) size(client string) int {
+	return lockSize + len(q.topic) + len(q.broker) + len(client)
+}
+
+// lock takes or renews the locks on those queues that no other client holds, and returns
+// these queues. If maxLockBytes has kept out some of them, it also returns errLockLimit.
+func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueKey, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.now()
+	if now.Sub(l.swept) >= lockSweepInterval {
+		l.sweep(now)
+	}
+	held := l.groups[group]
+	for _, q := range queues {
+		growth := q.size(client)
+		if h, ok := held[q]; ok {
+			if h.client != client && !h.expired(now) {
+				continue
+			}
+			growth -= q.size(h.client)
+		} else if held == nil {
+			growth += groupLocksSize + len(group)
+		}
+		if l.size+growth > config.MaxLockBytes {
+			err = ErrLockLimit
+			continue
+		}
+		if held == nil {
+			held = map[queueKey]lockHolder{}
+			l.groups[strings.Clone(group)] = held
+		}
+		l.size += growth
+		held[q] = lockHolder{client: client, renewed: now}
+		got = append(got, q)
+	}
+	return got, err
+}
+
+// sweep removes expired locks and computes size again. It builds new maps, because a map keeps
+// the memory of deleted entries. The caller holds mu.
+func (l *QueueLocks) sweep(now time.Time) {
+	groups, size := map[string]map[queueKey]lockHolder{}, 0
+	for group, held := range l.groups {
+		valid := map[queueKey]lockHolder{}
+		for q, h := range held {
+			if !h.expired(now) {
+				valid[q] = h
+				size += q.size(h.client)
+			}
+		}
+		if len(valid) > 0 {
+			groups[group] = valid
+			size += groupLocksSize + len(group)
+		}
+	}
+	l.groups, l.size, l.swept = groups, size, now
+}
+
+// unlock releases the locks that client holds on queues.
+func (l *QueueLocks) unlock(group, client string, queues []queueKey) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	held := l.groups[group]
+	for _, q := range queues {
+		if held[q].client == client {
+			delete(held, q)
+		}
+	}
+	if len(held) == 0 {
+		delete(l.groups, group)
+	}
+}
+
+// HasLocks reports whether any client of a group holds a lock, which means that the group
+// consumes in order.
+func (l *QueueLocks) HasLocks(group string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.now()
+	for _, h := range l.groups[group] {
+		if !h.expired(now) {
+			return true
+		}
+	}
+	return false
+}
+
+// DropGroup removes all locks of a group.
+func (l *QueueLocks) DropGroup(group string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.groups, group)
+}
+
+// lockQueues handles LOCK_BATCH_MQ: it answers with the queues that the client holds now.
+func (m *Manager) lockQueues(r *remoting.Request) {
+	var body protocol.LockBatchBody
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
+	if err != nil && len(got) == 0 { // otherwise the client has to learn which locks it holds
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	held := []protocol.MessageQueue{}
+	for _, q := range got {
+		held = append(held, protocol.MessageQueue{Topic: q.topic, BrokerName: q.broker, QueueID: q.id})
+	}
+	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
+		held = m.lockOnQuorum(body, held)
+	}
+	r.ReplyJSON(&protocol.LockBatchResult{LockOKMQSet: held})
+}
+
+// replicaLockTimeout is how long a consumer waits for the locks of the other replicas.
+const replicaLockTimeout = time.Second
+
+// lockOnQuorum asks the other replicas for the locks that the client has got here, and returns
+// those that most of totalReplicas have given. A new master is likely to be one of them, so it
+// gives no queue to a second consumer while the first one still works on it.
+func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.MessageQueue) []protocol.MessageQueue {
+	quorum := m.Config.Get().TotalReplicas/2 + 1
+	if quorum <= 1 || len(held) == 0 {
+		return held
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
+	defer cancel()
+	body.OnlyThisBroker, body.MQSet = true, held
+	others := m.Registrar.OtherReplicas(ctx)
+	answers := make(chan []protocol.MessageQueue)
+	for _, addr := range others {
+		go func() { answers <- m.lockAt(ctx, addr, &body) }()
+	}
+	locks := map[protocol.MessageQueue]int{}
+	for range others {
+		for _, q := range <-answers {
+			locks[q]++
+		}
+	}
+	return slices.DeleteFunc(held, func(q protocol.MessageQueue) bool { return 1+locks[q] < quorum })
+}
+
+// lockAt returns the queues that the client now holds at another broker, none if that does not answer.
+func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBatchBody) []protocol.MessageQueue {
+	resp, err := m.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeLockBatchMQ, Body: protocol.Marshal(body)})
+	var result protocol.LockBatchResult
+	if err == nil {
+		err = protocol.Unmarshal(resp.Body, &result)
+	}
+	if err != nil {
+		m.Log.Debug("a replica gives no locks", "err", err)
+	}
+	return result.LockOKMQSet
+}
+
+// unlockQueues handles UNLOCK_BATCH_MQ.
+func (m *Manager) unlockQueues(r *remoting.Request) {
+	var body protocol.LockBatchBody
+	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	m.Locks.unlock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
+	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
+		m.unlockOthers(body)
+	}
+	r.Reply(r.Response())
+}
+
+// unlockOthers gives the locks of the other replicas back.
+func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
+	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
+	defer cancel()
+	body.OnlyThisBroker = true
+	for _, addr := range m.Registrar.OtherReplicas(ctx) {
+		if err := m.Client.Oneway(addr, &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: protocol.Marshal(&body)}); err != nil {
+			m.Log.Debug("a replica keeps its locks until they expire", "err", err)
+		}
+	}
+}
+
+func queueKeys(set []protocol.MessageQueue) []queueKey {
+	keys := make([]queueKey, len(set))
+	for i, q := range set {
+		keys[i] = queueKey{q.Topic, q.BrokerName, q.QueueID}
+	}
+	return keys
+}
+
+var ErrLockLimit = fmt.Errorf("the broker has reached its limit of %d MiB for queue locks; retry when unused locks have expired", config.MaxLockBytes>>20)

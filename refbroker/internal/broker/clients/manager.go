@@ -1,0 +1,230 @@
+package clients
+
+import (
+	"log/slog"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Deps is what a Manager uses.
+type Deps struct {
+	Config    *conf.Live[config.Config]
+	Log       *slog.Logger
+	Topics    *meta.Topics
+	Groups    *meta.Groups
+	Filters   *meta.Filters
+	Modes     *meta.RequestModes
+	Client    peers.Client
+	Registrar *peers.Registrar
+	Routes    *peers.Routes
+}
+
+// Manager serves the requests with which clients join and leave groups, lock queues and get queues
+// assigned. It notifies consumers when the members of their group change.
+type Manager struct {
+	Deps
+	Registry *Registry
+	Locks    *QueueLocks
+	pending  sync.Map // groups whose consumers have not been notified of a change yet
+}
+
+// New returns a Manager without clients.
+func New(d Deps) *Manager {
+	m := &Manager{Deps: d, Locks: newQueueLocks(time.Now)}
+	m.Registry = newRegistry(time.Now, m.notifyMembers)
+	m.Registry.onGroupEmpty = d.Filters.Unregister
+	return m
+}
+
+// Handlers returns the request handlers by code.
+func (m *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
+		protocol.CodeHeartBeat:              m.heartbeat,
+		protocol.CodeUnregisterClient:       m.unregisterClient,
+		protocol.CodeCheckClientConfig:      m.checkClientConfig,
+		protocol.CodeGetConsumerListByGroup: m.consumerList,
+		protocol.CodeQueryAssignment:        m.queryAssignment,
+		protocol.CodeSetMessageRequestMode:  m.setRequestMode,
+		protocol.CodeLockBatchMQ:            m.lockQueues,
+		protocol.CodeUnlockBatchMQ:          m.unlockQueues,
+	}
+}
+
+// heartbeat handles HEART_BEAT, which adds a client to its groups. A heartbeat with a
+// fingerprint may leave out the subscriptions. The answer says whether the broker last saw
+// another fingerprint. If the heartbeat has created retry topics, the answer waits until
+// the name servers know them. Other heartbeats do not wait for that.
+func (m *Manager) heartbeat(r *remoting.Request) {
+	var data protocol.HeartbeatData
+	if err := protocol.UnmarshalRequest(r.Body, &data); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if max(len(data.ConsumerDataSet)+len(data.ProducerDataSet), m.Registry.groupCount(r.Conn)) > MaxGroupsPerConn {
+		r.Error(protocol.RespSystemError, "a connection may be in at most "+strconv.Itoa(MaxGroupsPerConn)+" groups")
+		return
+	}
+	user, _ := r.Fields.Get(protocol.FieldAccessKey)
+	member := Member{ID: data.ClientID, User: strings.Clone(user), Conn: r.Conn, Language: r.Language, Version: r.Version, lastHeartbeat: time.Now()}
+	changed, created := data.HeartbeatFingerprint == 0, false
+	refusal := "" // reported at the end, so that the client stays in its other groups
+	for i := range data.ConsumerDataSet {
+		other, isNew, err := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
+		if err != nil {
+			refusal = "group " + data.ConsumerDataSet[i].GroupName + ": " + err.Error()
+		}
+		changed, created = changed || other, created || isNew
+	}
+	for _, p := range data.ProducerDataSet {
+		m.Registry.registerProducer(p.GroupName, member)
+	}
+	resp := r.Response()
+	if refusal != "" {
+		resp.Status, resp.Remark = protocol.RespSystemError, refusal
+	}
+	resp.Fields = protocol.Fields{
+		{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"},
+		{Key: "IS_SUB_CHANGE", Value: strconv.FormatBool(changed)},
+	}
+	if !created {
+		r.Reply(resp)
+		return
+	}
+	go func() {
+		m.Registrar.Await(peers.RouteWait)
+		r.Reply(resp)
+	}()
+}
+
+// joinConsumers adds a client to a consumer group, and creates the group's retry topic.
+// changed says whether the group's last heartbeat had another fingerprint, created whether
+// the topic is new. err names the limit that has kept out the group or one of its filters.
+func (m *Manager) joinConsumers(member Member, data *protocol.HeartbeatData, c *protocol.ConsumerData) (changed, created bool, err error) {
+	if m.Config.Get().RejectPullConsumerEnable && c.ConsumeType == consumeActively {
+		return false, false, nil
+	}
+	last, known := m.Registry.fingerprintOf(c.GroupName)
+	keep := data.HeartbeatFingerprint != 0 && data.WithoutSub
+	// A restarted broker does not know the group's subscriptions. A client that has left them
+	// out then has to send them again.
+	changed = known && last != data.HeartbeatFingerprint || !known && keep
+	g := m.Groups.GetOrCreate(c.GroupName)
+	if g == nil {
+		return changed, false, m.Groups.LimitError(c.GroupName)
+	}
+	ordered := false
+	for i := range c.SubscriptionDataSet {
+		t := m.Topics.Get(c.SubscriptionDataSet[i].Topic)
+		ordered = ordered || t != nil && t.Order
+	}
+	_, created = m.Topics.EnsureRetryTopic(g, ordered, meta.UnitSysFlag(false, c.UnitMode))
+	notify := g.NotifyConsumerIDsChangedEnable
+	if !keep { // before the subscriptions, because pulls with a subscription look for its filter
+		err = m.Filters.Register(c.GroupName, c.SubscriptionDataSet)
+	}
+	if m.Registry.register(member, c, data.HeartbeatFingerprint, keep, notify) {
+		m.Log.Debug("consumer group changed", "group", c.GroupName, "client", member.ID, "remote", member.Conn.Remote())
+	}
+	return changed, created, err
+}
+
+// unregisterClient handles UNREGISTER_CLIENT.
+func (m *Manager) unregisterClient(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	if group := f.StringOr("producerGroup", ""); group != "" {
+		m.Registry.unregisterProducer(group, r.Conn)
+	}
+	if group := f.StringOr("consumerGroup", ""); group != "" {
+		notify := true
+		if g := m.Groups.GetOrCreate(group); g != nil {
+			notify = g.NotifyConsumerIDsChangedEnable
+		}
+		m.Registry.unregister(group, r.Conn, notify)
+	}
+	r.Reply(r.Response())
+}
+
+// checkClientConfig handles CHECK_CLIENT_CONFIG.
+func (m *Manager) checkClientConfig(r *remoting.Request) {
+	var body protocol.CheckClientBody
+	if len(r.Body) > 0 {
+		if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
+	}
+	s := body.SubscriptionData
+	switch {
+	case s == nil || meta.IsTagType(s.ExpressionType):
+	case !m.Config.Get().EnablePropertyFilter:
+		r.Error(protocol.RespSystemError, meta.NoFilterRemark(s.ExpressionType))
+		return
+	default:
+		if _, err := meta.CompileFilter(s.ExpressionType, s.SubString); err != nil {
+			r.Error(protocol.RespSubscriptionParseFailed, err.Error())
+			return
+		}
+	}
+	r.Reply(r.Response())
+}
+
+// notifyMembers tells the consumers of a group that its members have changed, so that they
+// share the queues again. With realTimeNotifyConsumerChange=false it tells them once for
+// all changes within noticePeriod.
+func (m *Manager) notifyMembers(group string, conns []*remoting.Conn) {
+	switch cfg := m.Config.Get(); {
+	case !cfg.NotifyConsumerIDsChanged:
+	case cfg.RealTimeNotifyChange:
+		m.sendNotifications(group, conns)
+	default:
+		m.pending.Store(group, nil)
+	}
+}
+
+const NotifyInterval = 15 * time.Second
+
+// FlushNotifications tells consumers about the changes that notifyMembers has gathered.
+func (m *Manager) FlushNotifications() {
+	m.pending.Range(func(group, _ any) bool {
+		m.pending.Delete(group)
+		var conns []*remoting.Conn
+		for _, c := range m.Registry.Consumers(group.(string)) {
+			conns = append(conns, c.Conn)
+		}
+		m.sendNotifications(group.(string), conns)
+		return true
+	})
+}
+
+func (m *Manager) sendNotifications(group string, conns []*remoting.Conn) {
+	cmd := &protocol.Command{
+		Code:   protocol.CodeNotifyConsumerIDsChanged,
+		Fields: protocol.Fields{{Key: "consumerGroup", Value: group}},
+	}
+	for _, conn := range conns {
+		if err := conn.Oneway(cmd); err != nil {
+			m.Log.Debug("consumer not told about its group", "group", group, "err", err)
+		}
+	}
+}
+
+// consumerList handles GET_CONSUMER_LIST_BY_GROUP.
+func (m *Manager) consumerList(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	group := f.String("consumerGroup")
+	ids := m.Registry.ConsumerIDs(group)
+	if len(ids) == 0 {
+		r.Error(protocol.RespSystemError, "no consumer for this group, "+group)
+		return
+	}
+	r.ReplyJSON(&protocol.ConsumerList{ConsumerIDList: ids})
+}

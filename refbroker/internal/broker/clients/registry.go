@@ -1,0 +1,667 @@
+package clients
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Values of heartbeats.
+const (
+	ConsumePassively  = "CONSUME_PASSIVELY"
+	consumeActively   = "CONSUME_ACTIVELY"
+	ModelBroadcasting = "BROADCASTING"
+)
+
+// Member is a connected client, as a member of one group.
+type Member struct {
+	ID            string
+	User          string // access key of its heartbeat; empty if that is not signed
+	Conn          *remoting.Conn
+	Language      protocol.Language
+	Version       int32
+	lastHeartbeat time.Time // of the last heartbeat
+}
+
+// consumerGroup holds the consumers of a group and their subscriptions. All members should have
+// the same subscriptions; those of the last heartbeat count.
+type consumerGroup struct {
+	name             string
+	consumeType      string
+	messageModel     string
+	consumeFromWhere string
+	subscriptions    map[string]*meta.Subscription
+	clients          map[*remoting.Conn]*Member
+	fingerprint      int32
+
+	payer *remoting.Conn // the member whose account is charged cost bytes for subscriptions
+	cost  int64
+}
+
+// Registry are all producers and consumers that have sent a heartbeat.
+//
+// When the members or the subscribed topics of a group change, notify is called with the
+// connections of the group. The lock is not held then.
+type Registry struct {
+	now          func() time.Time
+	notify       func(group string, conns []*remoting.Conn)
+	onGroupEmpty func(group string) // called when a group has lost its last member; may be nil
+
+	mu            sync.RWMutex
+	consumers     map[string]*consumerGroup
+	producers     map[string]map[*remoting.Conn]*Member
+	replies       map[string]*Member                         // by client id of a producer: who gets the replies to it
+	lastHeartbeat map[*remoting.Conn]time.Time               // the last heartbeat on each; gone is called when one of these ends
+	memberships   map[*remoting.Conn]map[membership]int64    // the groups of each connection, with what its account is charged for them
+	producing     map[producerID]int                         // in how many producer groups
+	inline        map[protocol.TopicGroup]*meta.Subscription // subscriptions from pull requests, not from heartbeats
+	inlineBytes   int                                        // estimated memory of inline
+}
+
+// membership is a group of a connection. When thousands of connections end at once, there is no time to look
+// for each of them in thousands of groups, because pulls need the lock too.
+type membership struct {
+	group    string
+	producer bool
+}
+
+// producerID is a client id on a connection.
+type producerID struct {
+	conn *remoting.Conn
+	id   string
+}
+
+// Memory that members count against the budget, in bytes, without the texts.
+const (
+	MemberCost       = 768 // with a group of its own
+	subscriptionCost = 384
+	tagCost          = 48
+)
+
+// MaxGroupsPerConn limits the groups of one connection, and so the work under mu when it ends.
+const MaxGroupsPerConn = 10_000
+
+func newRegistry(now func() time.Time, notify func(string, []*remoting.Conn)) *Registry {
+	return &Registry{
+		now: now, notify: notify, consumers: map[string]*consumerGroup{},
+		producers: map[string]map[*remoting.Conn]*Member{}, replies: map[string]*Member{},
+		lastHeartbeat: map[*remoting.Conn]time.Time{}, memberships: map[*remoting.Conn]map[membership]int64{},
+		producing: map[producerID]int{},
+		inline:    map[protocol.TopicGroup]*meta.Subscription{},
+	}
+}
+
+// inlineTTL is how long the subscription of a pull request is kept for the statistics.
+const inlineTTL = 10 * time.Minute
+
+// maxCachedExpression is the length of the longest expression that is kept, in bytes. A longer one
+// lives only as long as its request, which the memory budget covers.
+const maxCachedExpression = 8 << 10
+
+// recordHeartbeat records a heartbeat. If it is the first one on its connection, the caller has to make sure that gone
+// is called when the connection ends. The caller holds mu.
+func (t *Registry) recordHeartbeat(c *Member) (first bool) {
+	_, known := t.lastHeartbeat[c.Conn]
+	t.lastHeartbeat[c.Conn] = c.lastHeartbeat
+	return !known
+}
+
+// addMembership notes a group of a connection. The caller holds mu.
+func (t *Registry) addMembership(c *Member, g membership) {
+	if t.memberships[c.Conn] == nil {
+		t.memberships[c.Conn] = map[membership]int64{}
+	}
+	cost := int64(MemberCost + len(g.group) + len(c.ID) + len(c.User))
+	c.Conn.Account().Release(t.memberships[c.Conn][g])
+	c.Conn.Account().Charge(cost)
+	t.memberships[c.Conn][g] = cost
+}
+
+// groupCount returns in how many groups a connection is.
+func (t *Registry) groupCount(conn *remoting.Conn) int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.memberships[conn])
+}
+
+// chargeTo moves the cost of the group's subscriptions to a member, or releases it if payer is nil.
+func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
+	if g.payer != nil {
+		g.payer.Account().Release(g.cost)
+	}
+	if g.payer, g.cost = payer, 0; payer == nil {
+		return
+	}
+	for _, s := range g.subscriptions {
+		g.cost += int64(subscriptionCost + len(s.Topic) + len(s.SubString) + len(s.ExpressionType) + tagCost*len(s.CodeSet))
+		for _, tag := range s.TagsSet {
+			g.cost += int64(tagCost + len(tag))
+		}
+	}
+	payer.Account().Charge(g.cost)
+}
+
+// removeMembership is the opposite of join. The caller holds mu.
+func (t *Registry) removeMembership(conn *remoting.Conn, g membership) {
+	conn.Account().Release(t.memberships[conn][g])
+	delete(t.memberships[conn], g)
+	if len(t.memberships[conn]) == 0 {
+		delete(t.memberships, conn)
+	}
+}
+
+// register adds a member to a consumer group, and reports whether it is new or the group's topics
+// have changed. With keepSubscriptions, an empty data.SubscriptionDataSet changes nothing.
+func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint int32, keepSubscriptions, notify bool) bool {
+	t.mu.Lock()
+	g := t.consumers[data.GroupName]
+	if g == nil {
+		g = &consumerGroup{
+			name: data.GroupName, subscriptions: map[string]*meta.Subscription{},
+			clients: map[*remoting.Conn]*Member{},
+		}
+		t.consumers[g.name] = g
+	}
+	g.consumeType, g.messageModel, g.consumeFromWhere = data.ConsumeType, data.MessageModel, data.ConsumeFromWhere
+	g.fingerprint = fingerprint
+	old := g.clients[c.Conn]
+	g.clients[c.Conn] = &c
+	t.addMembership(&c, membership{g.name, false})
+	changed := old == nil
+	if !keepSubscriptions {
+		changed = g.subscribe(data.SubscriptionDataSet) || changed
+		g.chargeTo(c.Conn)
+	}
+	watch := t.recordHeartbeat(&c)
+	var told []*remoting.Conn
+	if changed && notify && data.MessageModel != ModelBroadcasting {
+		told = g.conns()
+	}
+	t.mu.Unlock()
+	if watch {
+		c.Conn.OnClose(func() { t.removeConn(c.Conn) })
+	}
+	if told != nil {
+		t.notify(data.GroupName, told)
+	}
+	return changed
+}
+
+// subscribe makes subs the subscriptions of the group, and reports whether the set of topics has
+// changed. It replaces a subscription only by one with a larger version.
+func (g *consumerGroup) subscribe(subs []protocol.SubscriptionData) bool {
+	changed := false
+	wanted := make(map[string]bool, len(subs))
+	for i := range subs {
+		wanted[subs[i].Topic] = true
+		old := g.subscriptions[subs[i].Topic]
+		if old == nil || subs[i].SubVersion > old.SubVersion {
+			g.subscriptions[subs[i].Topic] = meta.NewSubscription(subs[i])
+		}
+		changed = changed || old == nil
+	}
+	for topic := range g.subscriptions {
+		if !wanted[topic] {
+			delete(g.subscriptions, topic)
+			changed = true
+		}
+	}
+	return changed
+}
+
+func (g *consumerGroup) conns() []*remoting.Conn {
+	return slices.AppendSeq(make([]*remoting.Conn, 0, len(g.clients)), maps.Keys(g.clients))
+}
+
+// registerProducer adds a member to a producer group.
+func (t *Registry) registerProducer(group string, c Member) {
+	t.mu.Lock()
+	members := t.producers[group]
+	if members == nil {
+		members = map[*remoting.Conn]*Member{}
+	}
+	if old := members[c.Conn]; old != nil && old.ID != c.ID {
+		t.leaveProducers(group, c.Conn)
+	}
+	if members[c.Conn] == nil {
+		t.producing[producerID{c.Conn, c.ID}]++
+	}
+	t.producers[group], members[c.Conn] = members, &c
+	t.addMembership(&c, membership{group, true})
+	if owner := t.replies[c.ID]; owner == nil || owner.User == c.User { // another user must not take over the id
+		t.replies[c.ID] = &c
+	}
+	watch := t.recordHeartbeat(&c)
+	t.mu.Unlock()
+	if watch {
+		c.Conn.OnClose(func() { t.removeConn(c.Conn) })
+	}
+}
+
+// ReplyConn returns the connection for replies to a client: the one of its last heartbeat as a
+// producer, or nil if it has no producer.
+func (t *Registry) ReplyConn(id string) *remoting.Conn {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if c := t.replies[id]; c != nil {
+		return c.Conn
+	}
+	return nil
+}
+
+// leaveProducers removes a connection from a producer group. A client that is in no group any
+// more gets no replies. The caller holds mu.
+func (t *Registry) leaveProducers(group string, conn *remoting.Conn) {
+	members := t.producers[group]
+	c := members[conn]
+	if c == nil {
+		return
+	}
+	delete(members, conn)
+	t.removeMembership(conn, membership{group, true})
+	if len(members) == 0 {
+		delete(t.producers, group)
+	}
+	who := producerID{conn, c.ID}
+	if t.producing[who]--; t.producing[who] > 0 {
+		return
+	}
+	delete(t.producing, who)
+	if owner := t.replies[c.ID]; owner != nil && owner.Conn == conn {
+		delete(t.replies, c.ID)
+	}
+}
+
+// unregister removes a connection from a consumer group.
+func (t *Registry) unregister(group string, conn *remoting.Conn, notify bool) {
+	t.mu.Lock()
+	g := t.consumers[group]
+	conns, removed := t.leaveConsumers(g, conn)
+	model := ""
+	if g != nil {
+		model = g.messageModel
+	}
+	t.mu.Unlock()
+	if removed && len(conns) == 0 {
+		t.notifyEmpty(group)
+	}
+	if removed && notify && model != ModelBroadcasting {
+		t.notify(group, conns)
+	}
+}
+
+// leaveConsumers removes a connection from a group, and returns the remaining ones. The caller holds mu.
+func (t *Registry) leaveConsumers(g *consumerGroup, conn *remoting.Conn) (left []*remoting.Conn, removed bool) {
+	if g == nil || g.clients[conn] == nil {
+		return nil, false
+	}
+	delete(g.clients, conn)
+	t.removeMembership(conn, membership{g.name, false})
+	if len(g.clients) == 0 {
+		delete(t.consumers, g.name)
+	}
+	left = g.conns()
+	if len(left) == 0 {
+		g.chargeTo(nil)
+	} else if g.payer == conn {
+		g.chargeTo(left[0])
+	}
+	return left, true
+}
+
+// unregisterProducer removes a connection from a producer group.
+func (t *Registry) unregisterProducer(group string, conn *remoting.Conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.leaveProducers(group, conn)
+}
+
+// removeConn removes a connection that has ended from all groups.
+func (t *Registry) removeConn(conn *remoting.Conn) {
+	t.mu.Lock()
+	delete(t.lastHeartbeat, conn)
+	t.mu.Unlock()
+	t.removeWhere(conn, func(*Member) bool { return true })
+}
+
+// removeWhere removes a connection from the groups in which ended is true for it.
+func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
+	type change struct {
+		group string
+		left  []*remoting.Conn
+	}
+	var changes []change
+	var over []string
+	t.mu.Lock()
+	for in := range t.memberships[conn] {
+		if in.producer {
+			if ended(t.producers[in.group][conn]) {
+				t.leaveProducers(in.group, conn)
+			}
+			continue
+		}
+		g := t.consumers[in.group]
+		if !ended(g.clients[conn]) {
+			continue
+		}
+		left, _ := t.leaveConsumers(g, conn)
+		if len(left) == 0 {
+			over = append(over, g.name)
+		}
+		if g.messageModel != ModelBroadcasting {
+			changes = append(changes, change{g.name, left})
+		}
+	}
+	t.mu.Unlock()
+	t.notifyEmpty(over...)
+	for _, c := range changes {
+		t.notify(c.group, c.left)
+	}
+}
+
+// notifyEmpty calls left for groups that have lost their last member.
+func (t *Registry) notifyEmpty(groups ...string) {
+	if t.onGroupEmpty == nil {
+		return
+	}
+	for _, group := range groups {
+		t.onGroupEmpty(group)
+	}
+}
+
+// Expire removes members without a heartbeat for the time life. If no other group has had a heartbeat on their
+// connection either, it is closed. Otherwise the client still uses it: client-go does not tell when one of several
+// consumers or producers in a process has ended, and the others would wait for answers until their time is over.
+func (t *Registry) Expire(limit time.Time) {
+	var late, silent []*remoting.Conn
+	t.mu.Lock()
+	now := t.now()
+	for _, g := range t.consumers {
+		late = appendExpired(late, g.clients, limit)
+	}
+	for _, members := range t.producers {
+		late = appendExpired(late, members, limit)
+	}
+	for _, conn := range late {
+		if t.lastHeartbeat[conn].Before(limit) {
+			silent = append(silent, conn)
+		}
+	}
+	for k, s := range t.inline {
+		if now.Sub(s.Created) > inlineTTL {
+			delete(t.inline, k)
+			t.inlineBytes -= inlineSize(k, s)
+		}
+	}
+	t.mu.Unlock()
+	for _, conn := range silent {
+		conn.Close()
+	}
+	for _, conn := range late {
+		t.removeWhere(conn, func(c *Member) bool { return c.lastHeartbeat.Before(limit) })
+	}
+}
+
+func appendExpired(late []*remoting.Conn, members map[*remoting.Conn]*Member, limit time.Time) []*remoting.Conn {
+	for conn, c := range members {
+		if c.lastHeartbeat.Before(limit) {
+			late = append(late, conn)
+		}
+	}
+	return late
+}
+
+// ConsumerIDs returns the client ids of a consumer group, sorted.
+func (t *Registry) ConsumerIDs(group string) []string {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	if g == nil {
+		return nil
+	}
+	var ids []string
+	for _, c := range g.clients {
+		ids = append(ids, c.ID)
+	}
+	slices.SortFunc(ids, protocol.CompareUTF16)
+	return slices.Compact(ids)
+}
+
+// FindConsumer returns the member of a consumer group with a client id. groupOnline says whether
+// the group has members.
+func (t *Registry) FindConsumer(group, id string) (c Member, ok, groupOnline bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	if g == nil {
+		return Member{}, false, false
+	}
+	for _, c := range g.clients {
+		if c.ID == id {
+			return *c, true, true
+		}
+	}
+	return Member{}, false, true
+}
+
+// Subscription returns a group's subscription of a topic, from its heartbeats, or nil if there is
+// none. It also returns the group's message model. ok says whether the group is online.
+func (t *Registry) Subscription(group, topic string) (s *meta.Subscription, model string, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	if g == nil {
+		return nil, "", false
+	}
+	return g.subscriptions[topic], g.messageModel, true
+}
+
+// InlineSubscription returns the subscription for a pull request that has its own expression, or
+// nil if the expression is wrong. It is kept for the next request with the same expression.
+func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind string) *meta.Subscription {
+	t.mu.RLock()
+	s := t.inline[k]
+	now := t.now()
+	t.mu.RUnlock()
+	if s != nil && s.RawExpression == expression && s.RawType == kind && now.Sub(s.Created) < inlineTTL/2 {
+		return s
+	}
+	if meta.IsTagType(kind) && meta.HasOnlySeparators(expression) || !meta.IsTagType(kind) && expression == "" {
+		return nil
+	}
+	s = meta.ParseSubscription(strings.Clone(k.Topic), strings.Clone(expression), strings.Clone(kind), now)
+	if len(expression)+len(kind) > maxCachedExpression {
+		return s
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if growth := inlineSize(k, s) - inlineSize(k, t.inline[k]); !config.Exceeds(t.inlineBytes, growth, config.MaxCachedSubscriptionBytes) {
+		t.inline[k.Clone()] = s
+		t.inlineBytes += growth
+	}
+	return s
+}
+
+// inlineSize estimates the memory of a cached subscription, which may be nil.
+func inlineSize(k protocol.TopicGroup, s *meta.Subscription) int {
+	switch {
+	case s == nil:
+		return 0
+	case s.InlineFilter != nil:
+		return subscriptionCost + meta.FilterSize(k.Topic, k.Group, s.RawExpression)
+	}
+	return subscriptionCost + 2*len(k.Topic) + len(k.Group) + len(s.RawExpression) + len(s.RawType) + tagCost*len(s.TagsSet)
+}
+
+// fingerprintOf returns the fingerprint of a group's last heartbeat.
+func (t *Registry) fingerprintOf(group string) (int32, bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if g := t.consumers[group]; g != nil {
+		return g.fingerprint, true
+	}
+	return 0, false
+}
+
+// Subscriptions returns what the groups that are online subscribe to.
+func (t *Registry) Subscriptions() []protocol.TopicGroup {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	var all []protocol.TopicGroup
+	for name, g := range t.consumers {
+		for topic := range g.subscriptions {
+			all = append(all, protocol.TopicGroup{Topic: topic, Group: name})
+		}
+	}
+	return all
+}
+
+// GroupsOf returns the online groups that subscribe to a topic.
+func (t *Registry) GroupsOf(topic string) []string {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	var names []string
+	for name, g := range t.consumers {
+		if g.subscriptions[topic] != nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// MayConsume reports whether a group may be consuming a topic. It does if its heartbeats or its
+// pulls subscribe to the topic. It also may if its heartbeats name no topic at all, as those of
+// consumers that choose their queues themselves.
+func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[k.Group]
+	return g == nil || len(g.subscriptions) == 0 || g.subscriptions[k.Topic] != nil || t.inline[k] != nil ||
+		meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] != nil
+}
+
+// ConsumerConnection describes a consumer group and its members.
+func (t *Registry) ConsumerConnection(group string) (body protocol.ConsumerConnection, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	if g == nil {
+		return body, false
+	}
+	body = protocol.ConsumerConnection{
+		ConnectionSet: describeConnections(g.clients), SubscriptionTable: map[string]protocol.SubscriptionData{},
+		ConsumeType: g.consumeType, MessageModel: g.messageModel, ConsumeFromWhere: g.consumeFromWhere,
+	}
+	for topic, s := range g.subscriptions {
+		body.SubscriptionTable[topic] = s.SubscriptionData
+	}
+	return body, true
+}
+
+// IsPushGroup reports whether a group has push consumers, whose client library decides when to pull.
+func (t *Registry) IsPushGroup(group string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	return g != nil && g.consumeType == ConsumePassively
+}
+
+func describeConnections(members map[*remoting.Conn]*Member) []protocol.Connection {
+	all := []protocol.Connection{}
+	for conn, c := range members {
+		all = append(all, protocol.Connection{
+			ClientID: c.ID, ClientAddr: conn.Remote().String(), Language: c.Language, Version: c.Version,
+		})
+	}
+	slices.SortFunc(all, func(a, b protocol.Connection) int {
+		return strings.Compare(a.ClientID+a.ClientAddr, b.ClientID+b.ClientAddr)
+	})
+	return all
+}
+
+// Consumers returns the members of a consumer group.
+func (t *Registry) Consumers(group string) []Member {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	g := t.consumers[group]
+	if g == nil {
+		return nil
+	}
+	var all []Member
+	for _, c := range g.clients {
+		all = append(all, *c)
+	}
+	slices.SortFunc(all, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
+	return all
+}
+
+// PickProducer returns the connection of a random member of a producer group for which allowed is
+// true, or nil if there is none.
+func (t *Registry) PickProducer(group string, allowed func(*Member) bool) *remoting.Conn {
+	t.mu.RLock()
+	members := slices.Collect(maps.Values(t.producers[group]))
+	t.mu.RUnlock()
+	if members = slices.DeleteFunc(members, func(c *Member) bool { return !allowed(c) }); len(members) == 0 {
+		return nil
+	}
+	return members[rand.IntN(len(members))].Conn
+}
+
+// Kind classifies connected clients for the metrics. Group and Mode are empty for producers.
+type Kind struct{ Group, Mode, Language, Version string }
+
+// CountByKind returns how many group members of each kind are connected.
+func (t *Registry) CountByKind() map[Kind]int64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	count := map[Kind]int64{}
+	of := func(group, mode string, c *Member) Kind {
+		return Kind{group, mode, strings.ToLower(c.Language.String()), strings.ToLower(protocol.VersionName(c.Version))}
+	}
+	for _, members := range t.producers {
+		for _, c := range members {
+			count[of("", "", c)]++
+		}
+	}
+	for name, g := range t.consumers {
+		mode := "pull"
+		if g.consumeType == ConsumePassively {
+			mode = "push"
+		}
+		for _, c := range g.clients {
+			count[of(name, mode, c)]++
+		}
+	}
+	return count
+}
+
+// ProducerConnections returns the members of a producer group.
+func (t *Registry) ProducerConnections(group string) []protocol.Connection {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return describeConnections(t.producers[group])
+}
+
+// ProducerTable returns the members of all producer groups.
+func (t *Registry) ProducerTable() *protocol.ProducerTable {
+	table := protocol.ProducerTable{Data: map[string][]protocol.ProducerInfo{}}
+	t.mu.RLock()
+	for group, members := range t.producers {
+		for c := range maps.Values(members) {
+			table.Data[group] = append(table.Data[group], protocol.ProducerInfo{
+				ClientID: c.ID, RemoteIP: c.Conn.Remote().String(), Language: c.Language, Version: c.Version,
+				LastUpdateTimestamp: c.lastHeartbeat.UnixMilli(),
+			})
+		}
+	}
+	t.mu.RUnlock()
+	return &table
+}

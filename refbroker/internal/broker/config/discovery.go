@@ -1,0 +1,113 @@
+package config
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+
+	"rmqbench/refbroker/internal/conf"
+)
+
+// LocateSettings say how the broker finds name servers and controllers other than by the addresses
+// in namesrvAddr and controllerAddr.
+type LocateSettings struct {
+	ByDNS             bool   `conf:"fetchNameSrvAddrByDnsLookup"`     // all addresses of the names in namesrvAddr
+	ControllersByDNS  bool   `conf:"fetchControllerAddrByDnsLookup"`  // all addresses of the names in controllerAddr
+	ByAddressServer   bool   `conf:"fetchNamesrvAddrByAddressServer"` // if namesrvAddr is empty
+	LocateInterval    int64  `conf:"fetchNamesrvAddrInterval"`        // ms between two look-ups of any kind
+	AddressServer     string `conf:"rmqAddressServerDomain"`          // host or host:port
+	AddressServerPage string `conf:"rmqAddressServerSubGroup"`        // the page with the list
+
+	// What Java takes from the options of its JVM. They count where the two above are empty.
+	DomainOption   string `conf:"rocketmq.namesrv.domain"`
+	SubgroupOption string `conf:"rocketmq.namesrv.domain.subgroup"`
+}
+
+func defaultLocateSettings() LocateSettings {
+	return LocateSettings{LocateInterval: 10_000, DomainOption: "jmenv.tbsite.net", SubgroupOption: "nsaddr"}
+}
+
+// ListedAt returns the address server, and its page with the name servers.
+func (s *LocateSettings) ListedAt() (server, page string) {
+	return cmp.Or(s.AddressServer, s.DomainOption), cmp.Or(s.AddressServerPage, s.SubgroupOption)
+}
+
+// FindNameServers returns the name servers, and an error if some were not found; for known see each.
+func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
+	named := splitAddresses(c.NamesrvAddr)
+	switch {
+	case len(named) == 0 && c.ByAddressServer:
+		server, page := c.ListedAt()
+		return conf.AskAddressServer(ctx, server, page)
+	case !c.ByDNS:
+		return named, nil
+	}
+	return find.resolveAll(ctx, named, known)
+}
+
+// FindControllers returns the controllers, each once, and an error if some were not found; for
+// known see each.
+func (c *Config) FindControllers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
+	all := c.controllerAddrs()
+	var err error
+	if c.ControllersByDNS {
+		all, err = Resolver(find.preferIPv4).resolveAll(ctx, all, known)
+	}
+	slices.Sort(all)
+	return slices.Compact(all), err
+}
+
+// Resolver returns the addresses of a host.
+type Resolver func(ctx context.Context, host string) ([]string, error)
+
+// preferIPv4 returns only the IPv4 addresses of a host that has both kinds. A master needs the
+// answers of most controllers, so each has to count once.
+func (resolve Resolver) preferIPv4(ctx context.Context, host string) ([]string, error) {
+	all, err := resolve(ctx, host)
+	if v4 := slices.DeleteFunc(slices.Clone(all), func(ip string) bool { return strings.Contains(ip, ":") }); len(v4) > 0 {
+		all = v4
+	}
+	return all, err
+}
+
+// resolveAll returns all addresses of the names in a list of host:port, and an error if some were not
+// found. known has the last addresses of each name, which are used while the name is not found.
+func (resolve Resolver) resolveAll(ctx context.Context, named []string, known map[string][]string) ([]string, error) {
+	found, errs := make([][]string, len(named)), make([]error, len(named))
+	var wg sync.WaitGroup
+	for i, addr := range named { // concurrently, so that a slow look-up does not delay the others
+		wg.Go(func() { found[i], errs[i] = resolve.resolve(ctx, addr) })
+	}
+	wg.Wait()
+	var all []string
+	for i, addr := range named {
+		if errs[i] == nil {
+			known[addr] = found[i]
+		}
+		all = append(all, known[addr]...)
+	}
+	return all, errors.Join(errs...)
+}
+
+// resolve returns all addresses of host:port.
+func (resolve Resolver) resolve(ctx context.Context, addr string) ([]string, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	ips, err := resolve(ctx, host)
+	var all []string
+	for _, ip := range ips {
+		all = append(all, net.JoinHostPort(ip, port))
+	}
+	return all, err
+}
+
+// IsStandalone reports whether the settings name no name server.
+func (c *Config) IsStandalone() bool {
+	return len(splitAddresses(c.NamesrvAddr)) == 0 && !c.ByAddressServer
+}

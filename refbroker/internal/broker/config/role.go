@@ -1,0 +1,145 @@
+package config
+
+import (
+	"fmt"
+	"math"
+	"net"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/protocol"
+)
+
+// Replication is the part of the settings that package ha reads.
+type Replication = ha.Config
+
+// RoleSettings holds the settings about the roles in a group of brokers: first those of
+// Java's BrokerConfig and MessageStoreConfig, with their Java names, then our own.
+type RoleSettings struct {
+	HaMasterAddress string `conf:"haMasterAddress" important:"true"` // only for slaves, host:port; empty: ask the name servers
+
+	EnableDLegerCommitLog      bool   `conf:"enableDLegerCommitLog"` // refused
+	EnableControllerMode       bool   `conf:"enableControllerMode" important:"true"`
+	ControllerAddr             string `conf:"controllerAddr" important:"true"` // host:port, separated by ;
+	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after which controllers take a broker for dead
+	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // between heartbeats to controllers, and with acting masters to name servers
+	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // how often the controller is asked who is master
+	BrokerElectionPriority     int32  `conf:"brokerElectionPriority"`          // among equal candidates the lowest wins
+	StorePathBrokerIdentity    string `conf:"storePathBrokerIdentity"`         // default <root>/brokerIdentity
+
+	EnableSlaveActingMaster     bool  `conf:"enableSlaveActingMaster"`
+	EnableRemoteEscape          bool  `conf:"enableRemoteEscape"` // an acting master stores its messages on other brokers, not only on those in its container
+	SkipPreOnline               bool  `conf:"skipPreOnline"`      // a master that comes back does not ask the acting master
+	BrokerNotActiveTimeout      int64 `conf:"brokerNotActiveTimeoutMillis"`
+	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"` // how often the name servers are asked which brokers are alive
+	CompatibleWithOldNameSrv    bool  `conf:"compatibleWithOldNameSrv"`    // send QUERY_DATA_VERSION as heartbeat
+
+	LockInStrictMode bool `conf:"lockInStrictMode"` // a consumer in order needs the locks of most of the totalReplicas
+	TotalReplicas    int  `conf:"totalReplicas"`
+
+	// SlaveSyncInterval is how often a slave copies its master's tables: topics, groups,
+	// offsets and the timer's state. Java does that every 10 s with controllers, and every
+	// minute without.
+	SlaveSyncInterval int64 `conf:"slaveSyncInterval"`
+	// AskMasterForHaAddress makes a slave ask its master for the HA address. Java's slave
+	// waits for the answer to its next registration, up to 30 s.
+	AskMasterForHaAddress bool `conf:"askMasterForHaAddress"`
+	// HandOverOnShutdown makes a master hand over to another one before it stops.
+	HandOverOnShutdown bool `conf:"handOverOnShutdown"`
+	// FenceWithoutControllers makes a master stop acknowledging messages as soon as the
+	// controllers may have elected another one.
+	FenceWithoutControllers bool `conf:"fenceWithoutControllers"`
+}
+
+func defaultRoleSettings() RoleSettings {
+	return RoleSettings{
+		ControllerHeartbeatTimeout: 10_000, BrokerHeartbeatInterval: 1000, SyncBrokerMetadataPeriod: 5000,
+		BrokerElectionPriority: math.MaxInt32,
+		BrokerNotActiveTimeout: 10_000, SyncBrokerMemberGroupPeriod: 1000, CompatibleWithOldNameSrv: true, TotalReplicas: 1,
+		SlaveSyncInterval: 3000, AskMasterForHaAddress: true, HandOverOnShutdown: true, FenceWithoutControllers: true,
+	}
+}
+
+// setInitialRole sets the role and the id with which the broker starts.
+func (c *Config) setInitialRole() error {
+	switch {
+	case c.EnableControllerMode:
+		c.BrokerRole, c.BrokerID = RoleSlave, -1 // until a controller says so
+	case c.BrokerRole != RoleSlave:
+		c.BrokerID = protocol.MasterID
+	case c.BrokerID <= 0:
+		return fmt.Errorf("brokerId is %d, a slave's must be greater than 0", c.BrokerID)
+	}
+	return nil
+}
+
+// InMemoryRatio returns what share of the machine's memory, in percent, is taken to hold the end
+// of the log. As in Java it is less on a slave.
+func (c *Config) InMemoryRatio() int {
+	if c.BrokerRole == RoleSlave && !c.EnableControllerMode {
+		return max(c.AccessMessageInMemoryMaxRatio-10, 0)
+	}
+	return c.AccessMessageInMemoryMaxRatio
+}
+
+// validateRole returns an error for the first wrong setting about roles.
+func (c *Config) validateRole() error {
+	if c.EnableDLegerCommitLog {
+		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, and the broker would be alone; " +
+			"leave it out and set enableControllerMode=true and controllerAddr, for masters that are replaced, or brokerRole and brokerId")
+	}
+	if err := c.Replication.Check(); err != nil {
+		return err
+	}
+	if c.EnableControllerMode && len(c.controllerAddrs()) == 0 {
+		return fmt.Errorf("enableControllerMode is true and controllerAddr is empty, want the controllers as host:port;host:port")
+	}
+	for _, a := range append(c.controllerAddrs(), c.StaticHAMaster()...) {
+		if _, _, err := net.SplitHostPort(a); err != nil {
+			return fmt.Errorf("controllerAddr or haMasterAddress has %q, want host:port: %w", a, err)
+		}
+	}
+	for _, v := range []struct {
+		key string
+		n   int64
+	}{
+		{"controllerHeartBeatTimeoutMills", c.ControllerHeartbeatTimeout}, {"brokerHeartbeatInterval", c.BrokerHeartbeatInterval},
+		{"syncBrokerMetadataPeriod", c.SyncBrokerMetadataPeriod}, {"slaveSyncInterval", c.SlaveSyncInterval},
+		{"syncBrokerMemberGroupPeriod", c.SyncBrokerMemberGroupPeriod},
+	} {
+		if v.n < 1 {
+			return fmt.Errorf("%s is %d, want at least 1", v.key, v.n)
+		}
+	}
+	return nil
+}
+
+// ControllerHeartbeatInterval returns the interval of heartbeats to controllers. It is at most a
+// third of the time after which they take the broker for dead.
+func (c *Config) ControllerHeartbeatInterval() time.Duration {
+	return time.Duration(max(min(c.BrokerHeartbeatInterval, c.ControllerHeartbeatTimeout/3), 1)) * time.Millisecond
+}
+
+// controllerAddrs returns the addresses of the controllers.
+func (c *Config) controllerAddrs() []string { return splitAddresses(c.ControllerAddr) }
+
+// StaticHAMaster returns haMasterAddress, if it is set. As in Java, a text with less than 6
+// characters does not count.
+func (c *Config) StaticHAMaster() []string {
+	if len(c.HaMasterAddress) < 6 {
+		return nil
+	}
+	return []string{c.HaMasterAddress}
+}
+
+// splitAddresses splits a list at its semicolons.
+func splitAddresses(list string) []string {
+	var all []string
+	for a := range strings.SplitSeq(list, ";") {
+		if a = protocol.Trim(a); a != "" {
+			all = append(all, a)
+		}
+	}
+	return all
+}

@@ -1,0 +1,390 @@
+package delay
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// Service delivers messages with a delay level. They wait in the topic
+// SCHEDULE_TOPIC_XXXX, which has a queue for each level. Its consume queues hold the time
+// of delivery in place of the tags code. All messages in a queue have the same delay, so
+// they are due in their order. For each level, a goroutine sleeps until the next message is
+// due, and stores it once more under its own topic.
+//
+// A level moves past a message only after it is stored, so that none is lost. Java also
+// skips messages that could not be stored. The offsets are written to delayOffset.json from
+// time to time, so after a crash some messages are delivered twice.
+type Service struct {
+	fs          vfs.FS
+	path        string
+	versionStep int64
+	store       Store
+	log         *slog.Logger
+	count       func(topic string, res *store.PutResult)
+
+	levels    []level
+	mu        sync.Mutex // of version, steps and dirty
+	version   protocol.DataVersion
+	delivered int64
+	dirty     bool
+
+	loaded map[int32]int64 // the content of the file, including levels that no longer exist
+}
+
+// Store is what the schedule needs of a store.
+type Store interface {
+	MinOffset(topic string, queue int32) int64
+	MaxOffset(topic string, queue int32) int64
+	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
+	Lookup(phys int64, f func(record []byte) error) error
+	Append(m *protocol.Message) store.PutResult
+	AwaitFlush(end int64, w store.Waiter)
+	Flush() error
+}
+
+// level is a delay level with its queue; level 1 has queue 0.
+type level struct {
+	delay  time.Duration
+	next   atomic.Int64  // offset in the queue
+	wakeup chan struct{} // a message has come
+}
+
+const (
+	maxBatch      = 64 // messages stored before their flush is waited for
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
+)
+
+func New(fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult)) (*Service, error) {
+	delays, err := conf.DelayLevels(cfg.MessageDelayLevel)
+	if err != nil {
+		return nil, err
+	}
+	s := &Service{
+		fs: fs, path: filepath.Join(cfg.ConfigDir(), "delayOffset.json"), log: log, store: messages, count: count,
+		versionStep: max(cfg.DelayOffsetVersionStep, 1), levels: make([]level, len(delays)),
+		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
+	}
+	for i := range s.levels {
+		s.levels[i].delay, s.levels[i].wakeup = delays[i], make(chan struct{}, 1)
+	}
+	return s, nil
+}
+
+func (s *Service) MaxLevel() int { return len(s.levels) }
+
+// Divert changes the topic and queue of a message to those of its level, and adds
+// properties with the original ones. It only appends to properties.
+func (s *Service) Divert(m *protocol.Message, properties []byte, delayLevel int) []byte {
+	properties = protocol.AppendProperty(properties, protocol.PropRealTopic, m.Topic)
+	var number [12]byte
+	queue := strconv.AppendInt(number[:0], int64(m.QueueID), 10)
+	properties = protocol.AppendProperty(properties, protocol.PropRealQueueID, protocol.UnsafeString(queue))
+	m.Topic, m.QueueID = protocol.TopicSchedule, int32(delayLevel-1)
+	return properties
+}
+
+// OnArrival wakes the level of a message. It is called by the store's dispatch.
+func (s *Service) OnArrival(a store.Arrival) {
+	if a.Topic == protocol.TopicSchedule && int(a.Queue) < len(s.levels) {
+		task.Notify(s.levels[a.Queue].wakeup)
+	}
+}
+
+// Run delivers messages, from the offsets in the file on, until stop is closed.
+func (s *Service) Run(stop <-chan struct{}) {
+	var levels sync.WaitGroup
+	defer levels.Wait()
+	for i := range s.levels {
+		s.clampOffset(i)
+		levels.Go(func() { s.runLevel(i, stop) })
+	}
+}
+
+// clampOffset corrects the offset of a level if it is outside its queue.
+func (s *Service) clampOffset(i int) {
+	l := &s.levels[i]
+	least, most := s.store.MinOffset(protocol.TopicSchedule, int32(i)), s.store.MaxOffset(protocol.TopicSchedule, int32(i))
+	if at := l.next.Load(); at < least || at > most {
+		s.log.Warn("saved offset of a delay level is outside its queue; delivery starts at the nearest message", "level", i+1, "saved", at, "min", least, "max", most)
+		l.next.Store(max(least, min(at, most)))
+	}
+}
+
+// runLevel delivers the messages of one level.
+func (s *Service) runLevel(i int, stop <-chan struct{}) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	failures := 0
+	for {
+		wait, err := s.deliverDue(i, stop)
+		if err != nil {
+			failures++
+			wait = min(minRetryDelay<<min(failures-1, 10), maxRetryDelay)
+			s.log.Warn("delayed message is not delivered yet", "level", i+1, "offset", s.levels[i].next.Load(), "retry", wait, "err", err)
+		} else {
+			failures = 0
+		}
+		timer.Reset(wait)
+		wakeup := s.levels[i].wakeup
+		if wait > 0 && err != nil {
+			wakeup = nil
+		}
+		select {
+		case <-stop:
+			return
+		case <-wakeup:
+		case <-timer.C:
+		}
+	}
+}
+
+// idleWait is how long a level without messages sleeps, unless a new message wakes it.
+const idleWait = time.Minute
+
+// deliverDue stores the messages that are due, waits until disk and replicas have them, and
+// returns the time until the next one is due.
+func (s *Service) deliverDue(i int, stop <-chan struct{}) (time.Duration, error) {
+	l := &s.levels[i]
+	for !task.Stopped(stop) {
+		d := delivery{s: s, level: i, at: l.next.Load()}
+		err := d.run()
+		if d.pending && !s.awaitDurable(d.end, stop) {
+			return 0, nil // the next master delivers them
+		}
+		if d.at > l.next.Load() {
+			l.next.Store(d.at)
+			s.countProgress(d.count)
+		}
+		if err != nil || d.wait > 0 {
+			return d.wait, err
+		}
+	}
+	return 0, nil
+}
+
+// stopGrace is how long a stopped level waits until the replicas have its last messages.
+const stopGrace = 200 * time.Millisecond
+
+// awaitDurable waits until the log up to end is on disk, or cannot be written for now, and on the
+// replicas. It returns false if the level is stopped before the replicas have it.
+func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
+	for {
+		done := make(put.StatusChan, 1)
+		s.store.AwaitFlush(end, done)
+		status := store.FlushSlaveTimeout
+		select {
+		case status = <-done:
+		case <-stop:
+			select {
+			case status = <-done:
+			case <-time.After(stopGrace):
+			}
+		}
+		if status != store.FlushSlaveTimeout {
+			return true
+		}
+		select {
+		case <-stop:
+			return false
+		case <-time.After(minRetryDelay):
+		}
+	}
+}
+
+func (s *Service) countProgress(by int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dirty = true
+	before := s.delivered / s.versionStep
+	if s.delivered += int64(by); s.delivered/s.versionStep != before {
+		s.version.Next(s.version.StateVersion, time.Now().UnixMilli())
+	}
+}
+
+// delivery stores a run of due messages of one level.
+type delivery struct {
+	s     *Service
+	level int
+	at    int64 // offset of the next message
+	count int
+
+	end     int64 // of the last record
+	pending bool  // disk or replicas may not have it yet
+	wait    time.Duration
+}
+
+func (d *delivery) run() error {
+	delay := d.s.levels[d.level].delay
+	for d.count < maxBatch {
+		phys, size, due, ok := d.s.store.ConsumeQueueUnit(protocol.TopicSchedule, int32(d.level), d.at)
+		if !ok {
+			if least := d.s.store.MinOffset(protocol.TopicSchedule, int32(d.level)); d.at < least {
+				d.at = least // expired with its file
+				continue
+			}
+			d.wait = idleWait
+			return nil
+		}
+		now := time.Now()
+		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack { // if it is longer, the clock was set back, and the message is due
+			d.wait = wait
+			return nil
+		}
+		if err := d.deliver(phys, size); err != nil {
+			return err
+		}
+		d.at++
+		d.count++
+	}
+	return nil
+}
+
+// deliver stores one message under its own topic. It skips records that are not valid messages.
+func (d *delivery) deliver(phys int64, size int32) error {
+	var m protocol.Message
+	var res store.PutResult
+	found := false
+	err := d.s.store.Lookup(phys, func(record []byte) error {
+		if _, err := protocol.DecodeMessage(record, &m); err != nil {
+			return err
+		}
+		if !restoreTopic(&m) {
+			return nil
+		}
+		found = true
+		res = d.s.store.Append(&m)
+		return nil
+	})
+	switch {
+	case err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, protocol.ErrBadRecord):
+		return fmt.Errorf("read the message at %d: %w", phys, err)
+	case err != nil || !found:
+		d.s.log.Error("delayed message cannot be read and is skipped",
+			"level", d.level+1, "offset", d.at, "physical", phys, "size", size, "err", err)
+		return nil
+	}
+	switch _, ok := put.StoredCode(res.Status); {
+	case res.Status == store.MessageIllegal || res.Status == store.PropertiesSizeExceeded:
+		d.s.log.Error("delayed message can never be stored and is skipped",
+			"level", d.level+1, "offset", d.at, "topic", m.Topic, "status", res.Status)
+		return nil
+	case !ok:
+		return fmt.Errorf("store a message of %s: %s", m.Topic, res.Status)
+	}
+	d.end = max(d.end, res.End)
+	d.pending = d.pending || res.Pending
+	d.s.count(m.Topic, &res)
+	return nil
+}
+
+// restoreTopic gives a message of the schedule topic its own topic and queue back. As in
+// Java, its properties stay as they are. restore returns false if the message has no
+// topic of its own.
+func restoreTopic(m *protocol.Message) bool {
+	topic, ok := protocol.Property(m.Properties, protocol.PropRealTopic)
+	if !ok || topic == protocol.TopicHalf || topic == protocol.TopicSchedule {
+		return false
+	}
+	queue, _ := protocol.Property(m.Properties, protocol.PropRealQueueID)
+	id, err := strconv.ParseInt(queue, 10, 32)
+	if err != nil || id < 0 {
+		return false
+	}
+	m.Topic, m.QueueID = strings.Clone(topic), int32(id)
+	m.PreparedTransactionOffset = 0
+	return true
+}
+
+// Progress returns the offset of a level's delivery, and the end of its queue.
+func (s *Service) Progress(levelIndex int) (next, end int64) {
+	return s.levels[levelIndex].next.Load(), s.store.MaxOffset(protocol.TopicSchedule, int32(levelIndex))
+}
+
+// Snapshot returns the offsets in the form of delayOffset.json.
+func (s *Service) Snapshot() protocol.DelayOffsetTable {
+	s.mu.Lock()
+	version := s.version
+	s.mu.Unlock()
+	f := protocol.DelayOffsetTable{DataVersion: &version, OffsetTable: map[int32]int64{}}
+	maps.Copy(f.OffsetTable, s.loaded)
+	for i := range s.levels {
+		at, n := s.levels[i].next.Load(), int32(i+1)
+		if _, known := s.loaded[n]; at > 0 || known {
+			f.OffsetTable[n] = at
+		}
+	}
+	return f
+}
+
+// Save writes the file if anything was delivered since the last time. The delivered
+// messages must be on disk before it. Otherwise, if the machine crashes and the log loses
+// them, they would not be delivered again.
+func (s *Service) Save() error {
+	return jsonfile.SaveIfDirty(&s.mu, &s.dirty, func() error {
+		f := s.Snapshot()
+		if err := s.store.Flush(); err != nil {
+			return err
+		}
+		return jsonfile.Save(s.fs, s.path, &f)
+	})
+}
+
+// Load reads the file.
+func (s *Service) Load() error {
+	return jsonfile.Load(s.fs, s.path, func(f *protocol.DelayOffsetTable) {
+		s.loaded = f.OffsetTable
+		for n, at := range f.OffsetTable {
+			if n >= 1 && int(n) <= len(s.levels) {
+				s.levels[n-1].next.Store(at)
+			}
+		}
+		if f.DataVersion != nil {
+			s.version = *f.DataVersion
+		}
+	})
+}
+
+// SyncFromMaster sets the offsets of the delay levels to the master's.
+func (s *Service) SyncFromMaster(f *protocol.DelayOffsetTable) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n, at := range f.OffsetTable {
+		if n >= 1 && int(n) <= len(s.levels) && s.levels[n-1].next.Swap(at) != at {
+			s.dirty = true
+		}
+	}
+	if f.DataVersion != nil {
+		s.version = *f.DataVersion
+	}
+}
+
+// AdvanceTo moves the delay levels forward to the offsets of a broker that has delivered in
+// this one's place.
+func (s *Service) AdvanceTo(f *protocol.DelayOffsetTable) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n, at := range f.OffsetTable {
+		if n >= 1 && int(n) <= len(s.levels) && s.levels[n-1].next.Load() < at {
+			s.levels[n-1].next.Store(at)
+			s.dirty = true
+		}
+	}
+}

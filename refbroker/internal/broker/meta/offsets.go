@@ -1,0 +1,389 @@
+package meta
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// Offsets are the positions of consumer groups.
+//
+//	committed  what a group says it has consumed: consumerOffset.json
+//	pulled     where its next pull starts; for statistics, in memory only
+//	reset      where an operator or the end of a topic sent it: answers queries, hides commits, and is
+//	           taken by the next pull; in memory only
+//	light      committed offsets of light message queues, see lightqueue.go; nil
+//	           without enableLmq
+type Offsets struct {
+	fs          vfs.FS
+	path        string
+	versionStep int64 // how many commits make a new version of the data
+
+	needsFlush atomic.Bool // see RequireLogFlush
+
+	saving sync.Mutex // held by save, so that no older copy takes the place of a newer one
+
+	mu        sync.RWMutex
+	committed map[protocol.TopicGroup]map[int32]int64
+	pulled    map[protocol.TopicGroup]map[int32]int64
+	reset     map[protocol.TopicGroup]map[int32]int64
+	lmq       map[protocol.TopicGroup]int64
+	version   protocol.DataVersion
+	commits   int64
+	dirty     bool
+
+	committedCount, pulledCount int         // offsets in committed and in pulled
+	full                        atomic.Bool // see admit; written under mu
+}
+
+func newOffsets(fs vfs.FS, cfg *config.Config) *Offsets {
+	o := &Offsets{
+		fs:          fs,
+		path:        filepath.Join(cfg.ConfigDir(), offsetFile),
+		versionStep: max(cfg.ConsumerOffsetVersionStep, 1),
+		committed:   map[protocol.TopicGroup]map[int32]int64{},
+		pulled:      map[protocol.TopicGroup]map[int32]int64{},
+		reset:       map[protocol.TopicGroup]map[int32]int64{},
+		version:     protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
+	}
+	if cfg.EnableLmq {
+		o.path, o.lmq = filepath.Join(cfg.ConfigDir(), lmqOffsetFile), map[protocol.TopicGroup]int64{}
+	}
+	return o
+}
+
+// putOffset stores an offset, and reports whether the table had none for the queue.
+func putOffset(table map[protocol.TopicGroup]map[int32]int64, k protocol.TopicGroup, queue int32, offset int64) (added bool) {
+	queues := table[k]
+	if queues == nil {
+		queues = map[int32]int64{}
+		table[k.Clone()] = queues
+	}
+	had := len(queues)
+	queues[queue] = offset
+	return len(queues) > had
+}
+
+// putCommitted stores a committed offset. The caller holds mu.
+func (o *Offsets) putCommitted(k protocol.TopicGroup, queue int32, offset int64) {
+	if putOffset(o.committed, k, queue, offset) {
+		o.committedCount++
+		o.updateFull()
+	}
+}
+
+// Commit stores the offset of a group in a queue, even if it is smaller than the last one.
+func (o *Offsets) Commit(k protocol.TopicGroup, queue int32, offset int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.dirty = true
+	if o.isLMQ(k) {
+		o.lmq[k.Clone()] = offset
+		o.updateFull()
+		return
+	}
+	o.putCommitted(k, queue, offset)
+	if o.commits++; o.commits%o.versionStep == 0 {
+		o.version.Next(o.version.StateVersion, time.Now().UnixMilli())
+	}
+}
+
+// SetPullOffset stores where the next pull of a group starts.
+func (o *Offsets) SetPullOffset(k protocol.TopicGroup, queue int32, next int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if putOffset(o.pulled, k, queue, next) {
+		o.pulledCount++
+		o.updateFull()
+	}
+}
+
+// Query returns the pending reset of a queue, else the committed offset, else -1.
+func (o *Offsets) Query(k protocol.TopicGroup, queue int32) int64 {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	if at, ok := o.reset[k][queue]; ok {
+		return at
+	}
+	if at, ok := o.lmq[k]; ok {
+		return at
+	}
+	if at, ok := o.committed[k][queue]; ok {
+		return at
+	}
+	return -1
+}
+
+// PullOffset returns where the next pull of a queue starts. If that is unknown, it returns
+// the result of query.
+func (o *Offsets) PullOffset(k protocol.TopicGroup, queue int32) int64 {
+	o.mu.RLock()
+	at, ok := o.pulled[k][queue]
+	o.mu.RUnlock()
+	if ok {
+		return at
+	}
+	return o.Query(k, queue)
+}
+
+// SetReset makes the next pull of a queue start at offset.
+func (o *Offsets) SetReset(k protocol.TopicGroup, queue int32, offset int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	putOffset(o.reset, k, queue, offset)
+	o.putCommitted(k, queue, offset)
+	o.dirty = true
+	o.version.Next(o.version.StateVersion, time.Now().UnixMilli())
+}
+
+// HasReset reports whether a reset waits for the next pull of a queue.
+func (o *Offsets) HasReset(k protocol.TopicGroup, queue int32) bool {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	_, ok := o.reset[k][queue]
+	return ok
+}
+
+// TakeReset returns the pending reset of a queue and removes it.
+func (o *Offsets) TakeReset(k protocol.TopicGroup, queue int32) (int64, bool) {
+	o.mu.RLock()
+	none := len(o.reset) == 0
+	o.mu.RUnlock()
+	if none {
+		return 0, false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	at, ok := o.reset[k][queue]
+	if ok {
+		delete(o.reset[k], queue)
+		if len(o.reset[k]) == 0 {
+			delete(o.reset, k)
+		}
+	}
+	return at, ok
+}
+
+// OfGroup returns the committed offsets of a group by topic.
+func (o *Offsets) OfGroup(group string) map[string]map[int32]int64 {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	topics := map[string]map[int32]int64{}
+	for k, queues := range o.committed {
+		if k.Group == group {
+			topics[k.Topic] = maps.Clone(queues)
+		}
+	}
+	for k, at := range o.lmq {
+		if k.Group == group {
+			topics[k.Topic] = map[int32]int64{0: at}
+		}
+	}
+	return topics
+}
+
+// GroupsOf returns the groups that have committed offsets of a topic.
+func (o *Offsets) GroupsOf(topic string) []string {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	var groups []string
+	for k := range o.committed {
+		if k.Topic == topic && !strings.Contains(k.Group, "@") {
+			groups = append(groups, k.Group)
+		}
+	}
+	return groups
+}
+
+// Committed returns the committed offsets of a group on a topic.
+func (o *Offsets) Committed(k protocol.TopicGroup) map[int32]int64 {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	if at, ok := o.lmq[k]; ok {
+		return map[int32]int64{0: at}
+	}
+	return maps.Clone(o.committed[k])
+}
+
+// Clone copies the offsets of the group from for a topic to the group to, and reports whether there were any.
+func (o *Offsets) Clone(topic, from, to string) (copied bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	queues, ok := o.committed[protocol.TopicGroup{Topic: topic, Group: from}]
+	if !ok {
+		return false
+	}
+	k := protocol.TopicGroup{Topic: topic, Group: to}.Clone()
+	o.committedCount += len(queues) - len(o.committed[k])
+	o.committed[k] = maps.Clone(queues)
+	o.updateFull()
+	o.dirty = true
+	return true
+}
+
+// Drop removes the offsets that match.
+func (o *Offsets) Drop(match func(protocol.TopicGroup) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	had := len(o.committed) + len(o.lmq)
+	for _, table := range []map[protocol.TopicGroup]map[int32]int64{o.committed, o.pulled, o.reset} {
+		maps.DeleteFunc(table, func(k protocol.TopicGroup, _ map[int32]int64) bool { return match(k) })
+	}
+	maps.DeleteFunc(o.lmq, func(k protocol.TopicGroup, _ int64) bool { return match(k) })
+	o.dirty = o.dirty || len(o.committed)+len(o.lmq) < had
+	o.recount()
+}
+
+// DropTopic removes the offsets of a deleted topic. Online groups keep pulling from their
+// old offsets. So if the topic is created again, the broker sends their next pull to its
+// first message.
+func (o *Offsets) DropTopic(name string, online []string) {
+	o.mu.RLock()
+	begin := map[protocol.TopicGroup]map[int32]int64{}
+	for _, group := range online {
+		k := protocol.TopicGroup{Topic: name, Group: group}
+		for queue, next := range o.pulled[k] {
+			if next > 0 {
+				putOffset(begin, k, queue, 0)
+			}
+		}
+	}
+	o.mu.RUnlock()
+	o.Drop(func(k protocol.TopicGroup) bool { return k.Topic == name })
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.reset) < config.MaxOffsetPairs { // no other table counts these entries
+		maps.Copy(o.reset, begin)
+	}
+}
+
+// RestartQueue sets the offsets in a queue that begins at offset 0 again: at their old ones, groups would
+// miss its first messages. Online groups keep pulling from them, as in dropTopic.
+func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for k, at := range o.committed {
+		if k.Topic != topic || at[queue] <= 0 {
+			continue
+		}
+		at[queue], o.dirty = 0, true
+		if slices.Contains(online, k.Group) {
+			putOffset(o.reset, k, queue, 0)
+		}
+	}
+	for k := range o.lmq {
+		if k.Topic == topic {
+			o.lmq[k], o.dirty = 0, true
+		}
+	}
+}
+
+// Snapshot returns the committed offsets in the form of the file. Some may be newer than the version.
+func (o *Offsets) Snapshot() protocol.ConsumerOffsetTable {
+	version := o.Version()
+	f := protocol.ConsumerOffsetTable{DataVersion: &version, OffsetTable: map[string]map[int32]int64{}}
+	for k, queues := range task.RangeLocked(o.mu.RLocker(), o.committed) {
+		f.OffsetTable[k.String()] = maps.Clone(queues)
+	}
+	f.LmqOffsetTable = o.lmqTable()
+	return f
+}
+
+// Save writes the file if anything has changed since the last time.
+func (o *Offsets) Save(flushLog func() error) error {
+	o.saving.Lock()
+	defer o.saving.Unlock()
+	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error {
+		f := o.Snapshot()
+		if o.needsFlush.Swap(false) { // after the copy, so that the flush covers all of it
+			if err := flushLog(); err != nil {
+				o.needsFlush.Store(true)
+				return err
+			}
+		}
+		return jsonfile.Save(o.fs, o.path, &f)
+	})
+}
+
+// load reads the file. If the broker had no light message queues before, the offsets are in
+// the other file.
+func (o *Offsets) load() error {
+	found, err := o.loadFrom(o.path)
+	if err == nil && !found && o.lmq != nil {
+		_, err = o.loadFrom(filepath.Join(filepath.Dir(o.path), offsetFile))
+	}
+	return err
+}
+
+func (o *Offsets) loadFrom(path string) (found bool, err error) {
+	err = jsonfile.Load(o.fs, path, func(f *protocol.ConsumerOffsetTable) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		found = true
+		for name, queues := range f.OffsetTable {
+			if k, ok := protocol.ParseTopicGroup(name); ok && queues != nil {
+				o.committed[k] = queues
+			}
+		}
+		o.mergeLMQ(f.LmqOffsetTable)
+		o.recount()
+		if f.DataVersion != nil {
+			o.version = *f.DataVersion
+		}
+	})
+	return found, err
+}
+
+// RequireLogFlush makes the next Save flush the commit log first. Call it before committing an
+// offset that is only safe once certain records, such as POP checkpoints, are on disk.
+func (o *Offsets) RequireLogFlush() { o.needsFlush.Store(true) }
+
+// IsFull reports whether the table has reached a limit, so that Admit may fail.
+func (o *Offsets) IsFull() bool { return o.full.Load() }
+
+// SyncFromMaster replaces the table by the master's. It does not keep other offsets: they belong to deleted
+// topics or groups, and would skip messages if a new one got the same name.
+func (o *Offsets) SyncFromMaster(f *protocol.ConsumerOffsetTable) {
+	if f.OffsetTable != nil {
+		o.Drop(func(k protocol.TopicGroup) bool {
+			_, has := f.OffsetTable[k.String()]
+			_, light := f.LmqOffsetTable[k.String()]
+			return !has && !light
+		})
+	}
+	o.Merge(f)
+}
+
+// Merge adds another broker's offsets, and keeps those that the other broker does not have.
+func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for name, queues := range f.OffsetTable {
+		k, ok := protocol.ParseTopicGroup(name)
+		if !ok || queues == nil || maps.Equal(o.committed[k], queues) {
+			continue
+		}
+		o.committed[k], o.dirty = queues, true
+	}
+	o.mergeLMQ(f.LmqOffsetTable)
+	o.recount()
+	if f.DataVersion != nil && *f.DataVersion != o.version {
+		o.version, o.dirty = *f.DataVersion, true
+	}
+}
+
+func (o *Offsets) Version() protocol.DataVersion {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.version
+}

@@ -1,0 +1,153 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+)
+
+// Subscription is a subscription with its filter.
+type Subscription struct {
+	protocol.SubscriptionData
+	codes   map[int32]struct{} // codes of the wanted tags; nil: all messages
+	Created time.Time
+
+	RawExpression, RawType string      // only for a subscription in a pull request: as the client wrote them
+	InlineFilter           *FilterData // only for such a one by SQL92: its filter, nil if it does not compile
+}
+
+func NewSubscription(d protocol.SubscriptionData) *Subscription {
+	s := &Subscription{SubscriptionData: d, Created: time.Now()}
+	if d.ClassFilterMode || d.SubString == "*" || !IsTagType(d.ExpressionType) {
+		return s
+	}
+	s.codes = make(map[int32]struct{}, len(d.TagsSet))
+	for _, code := range d.CodeSet {
+		s.codes[code] = struct{}{}
+	}
+	for _, tag := range d.TagsSet { // not CodeSet: for tags that are not ASCII, client-go's codes differ from Java's
+		s.codes[protocol.JavaHash(tag)] = struct{}{}
+	}
+	return s
+}
+
+// ParseSubscription makes a subscription from an expression. "*" and "" mean all messages;
+// otherwise the expression has tags, separated by ||.
+func ParseSubscription(topic, expression, kind string, now time.Time) *Subscription {
+	d := protocol.SubscriptionData{
+		Topic: topic, SubString: expression, SubVersion: now.UnixMilli(),
+		ExpressionType: cmp.Or(kind, protocol.ExpressionTag),
+	}
+	var inline *FilterData
+	switch {
+	case !IsTagType(kind):
+		if compiled, err := CompileFilter(kind, expression); err == nil {
+			inline = &FilterData{Compiled: compiled} // without bits, because stored messages may not have its bits yet
+		}
+	case expression == "" || expression == "*":
+		d.SubString = "*"
+	default:
+		d.TagsSet = protocol.SplitTags(expression)
+		d.RecomputeCodes()
+	}
+	s := NewSubscription(d)
+	s.Created, s.RawExpression, s.RawType, s.InlineFilter = now, expression, kind, inline
+	return s
+}
+
+func IsTagType(kind string) bool { return kind == "" || kind == protocol.ExpressionTag }
+
+// MatchesAll reports whether the subscription wants all messages.
+func (s *Subscription) MatchesAll() bool { return s.codes == nil }
+
+// MatchUnit reports whether a tags code belongs to a subscribed tag. Different tags may have the
+// same code, so consumers compare the text again.
+func (s *Subscription) MatchUnit(tagsCode int64, _ *store.ExtUnit) bool {
+	if s.codes == nil {
+		return true
+	}
+	_, ok := s.codes[int32(tagsCode)]
+	return ok
+}
+
+// MatchRecord is always true: the broker compares only the codes of tags.
+func (s *Subscription) MatchRecord([]byte) bool { return true }
+
+// SQLFilter selects messages by an expression over their properties.
+type SQLFilter struct {
+	Topic    string      // the topic in the pull request
+	Data     *FilterData // nil: all messages
+	Filters  *Filters
+	ForRetry bool // for a retry topic: use the filter for the original topic
+}
+
+// MatchUnit uses the bits that dispatch has computed for the message. A missing bit means
+// that the filter does not accept the message, but only if the group already existed then,
+// and the bit maps had the same layout.
+func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
+	d := f.Data
+	if d == nil || d.Compiled == nil || d.BloomFilterData == nil {
+		return true
+	}
+	bits := d.BloomFilterData
+	if ext == nil || ext.StoreTime <= d.BornTime || len(ext.BitMap) == 0 || len(ext.BitMap)*8 != bits.BitNum ||
+		!f.Filters.bloom.Valid(bits.BitNum, bits.BitPos) {
+		return true
+	}
+	return f.Filters.bloom.Has(ext.BitMap, bits.BitPos)
+}
+
+// MatchRecord evaluates the expression. A record that cannot be read counts as one
+// without properties.
+func (f *SQLFilter) MatchRecord(record []byte) bool {
+	properties, _ := protocol.RecordProperties(record)
+	return f.matchProperties(properties)
+}
+
+func (f *SQLFilter) matchProperties(properties string) bool {
+	d := f.Data
+	if f.ForRetry && IsRetryTopic(f.Topic) {
+		topic, _ := protocol.Property(properties, protocol.PropRetryTopic)
+		d = f.Filters.Get(topic, GroupOfRetryTopic(f.Topic))
+	}
+	return d == nil || d.Compiled == nil || d.Compiled.Match(properties)
+}
+
+// MatchArrival reports whether the filter may accept an arrived message.
+func (f *SQLFilter) MatchArrival(a *store.Arrival) bool {
+	return f.MatchUnit(a.TagsCode, a.Ext) && (a.Properties == "" || f.matchProperties(a.Properties))
+}
+
+// HasOnlySeparators reports whether an expression has only separators and no tags. Java fails on that.
+func HasOnlySeparators(expression string) bool {
+	return expression != "" && strings.ReplaceAll(expression, "||", "") == ""
+}
+
+// StoreFilter is the filter of a subscription for units of a consume queue.
+func (t *Filters) StoreFilter(s *Subscription, data *FilterData) store.Filter {
+	if IsTagType(s.ExpressionType) || s.ClassFilterMode {
+		return s
+	}
+	return &SQLFilter{Topic: s.Topic, Data: data, Filters: t}
+}
+
+// Describe returns a filter in the form of the file. d may be nil.
+func (d *FilterData) Describe() string {
+	if d == nil {
+		return "null"
+	}
+	var pretty bytes.Buffer
+	if err := json.Indent(&pretty, protocol.Marshal(&d.ConsumerFilterData), "", "\t"); err != nil {
+		return err.Error()
+	}
+	return pretty.String()
+}
+
+func NoFilterRemark(kind string) string {
+	return "The broker does not support consumer to filter message by " + kind
+}

@@ -1,0 +1,82 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/vfs"
+)
+
+// Tables are the broker's persistent tables.
+type Tables struct {
+	Topics  *Topics
+	Groups  *Groups
+	Offsets *Offsets
+	Filters *Filters
+	Modes   *RequestModes
+}
+
+// New returns tables that hold only the system topics and groups; call Load to read the files.
+// onTopicChange is called with the topics that the name servers must learn of, and must not block.
+func New(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, onTopicChange func(names ...string)) (*Tables, error) {
+	filters, err := newConsumerFilters(fs, cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	topics := newTopics(fs, cfg, log, onTopicChange)
+	return &Tables{topics, newGroups(fs, cfg, log, topics), newOffsets(fs, cfg()), filters, newRequestModes(fs, cfg(), log)}, nil
+}
+
+// Load creates the config directory if necessary, and reads the tables from it. A missing file is
+// not an error.
+func (t *Tables) Load() error {
+	fs, dir := t.Topics.fs, t.Topics.cfg().ConfigDir()
+	if err := fs.MkdirAll(dir); err != nil {
+		return err
+	}
+	if err := checkNoRocksDB(fs, dir); err != nil {
+		return err
+	}
+	return errors.Join(t.Topics.load(), t.Groups.load(), t.Offsets.load(), t.Modes.load(), t.Filters.load())
+}
+
+// LogUnsaved logs err, unless it is nil, as a failure to write the file with what.
+func LogUnsaved(log *slog.Logger, what string, err error) {
+	if err != nil {
+		log.Error(what+" are not saved", "err", err)
+	}
+}
+
+// checkNoRocksDB returns an error if Java keeps the topics of this folder in RocksDB. The settings need
+// not say so, for example if they are new. A newer topics.json means that Java has exported the
+// topics; an older one is from before they went to RocksDB, which writes CURRENT at each start.
+func checkNoRocksDB(fsys vfs.FS, dir string) error {
+	saved := time.Time{}
+	for _, file := range []string{"topics.json", "topics.json.bak"} {
+		if info, err := fsys.Stat(filepath.Join(dir, file)); err == nil && info.ModTime().After(saved) {
+			saved = info.ModTime()
+		}
+	}
+	for _, name := range []string{"topics", "rdb"} { // of storeType=defaultRocksDB and configManagerVersion=v2
+		if info, err := fsys.Stat(filepath.Join(dir, name, "CURRENT")); err == nil && info.ModTime().After(saved) {
+			return fmt.Errorf("%w: %s has the topics of a Java broker in RocksDB, which this broker does not read; "+
+				"run it with Java, or set storePathRootDir to another folder", vfs.ErrRepairable, filepath.Join(dir, name))
+		}
+	}
+	return nil
+}
+
+// CanStartAtZero reports whether a new group may start at offset 0 of a queue. It may if the
+// first message is still there, and recent enough to be in memory.
+func CanStartAtZero(s *store.Store, topic string, queue int32) bool {
+	if s.MinOffset(topic, queue) > 0 {
+		return false
+	}
+	phys, _, _, ok := s.ConsumeQueueUnit(topic, queue, 0)
+	return !ok || s.InMemory(phys)
+}

@@ -1,0 +1,563 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// Topic is the configuration of a topic. It never changes, but is replaced by a new one.
+type Topic struct {
+	protocol.TopicConfig
+	Compacted bool     // messages need keys
+	BatchCQ   bool     // its queues count the messages inside batches
+	Mapping   *Mapping // nil: it is not static
+	Stats     *stats.Topic
+}
+
+// Topics is the table of topics and its file topics.json.
+//
+// When a call that changes the table returns, the change is in memory and in the file, and
+// changed was called to register it with the name servers. Reading never waits for the file.
+type Topics struct {
+	fs       vfs.FS
+	path     string
+	revive   string
+	cfg      func() *config.Config
+	onChange func(names ...string)
+	log      *slog.Logger
+
+	changing task.Batcher[func() (names []string, changed bool)] // held during a change, until the file is written
+
+	mu           sync.RWMutex
+	table        map[string]*Topic
+	version      protocol.DataVersion
+	system       map[string]bool
+	unresolved   []string // see miss
+	anyCompacted bool     // there was a topic with cleanup.policy=COMPACTION
+
+	lost atomic.Bool // there was no file at the start, and no other broker's table since; see restore
+
+	mappings mappingFile // of static topics
+}
+
+func newTopics(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, changed func(names ...string)) *Topics {
+	t := &Topics{
+		fs: fs, path: filepath.Join(cfg().ConfigDir(), "topics.json"), cfg: cfg,
+		onChange: changed, revive: prefixReviveLog + cfg().BrokerClusterName, log: log,
+		table: map[string]*Topic{}, system: map[string]bool{},
+		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()}, mappings: newMappings(cfg()),
+	}
+	t.addSystemTopics()
+	return t
+}
+
+func newTopic(c protocol.TopicConfig, stat *stats.Topic) *Topic {
+	c.TopicName = strings.Clone(c.TopicName)
+	if c.Attributes == nil {
+		c.Attributes = map[string]string{}
+	}
+	if stat == nil {
+		stat = &stats.Topic{}
+	}
+	return &Topic{
+		TopicConfig: c, Stats: stat,
+		Compacted: c.Attributes["cleanup.policy"] == PolicyCompaction, BatchCQ: c.Attributes["queue.type"] == "BatchCQ",
+	}
+}
+
+// addSystemTopics adds the topics that all brokers have. Their settings in the file, which
+// is read later, override these.
+func (t *Topics) addSystemTopics() {
+	cfg := t.cfg()
+	const rw = protocol.PermRead | protocol.PermWrite
+	add := func(name string, queues, perm int32) {
+		c := protocol.NewTopicConfig(name)
+		c.ReadQueueNums, c.WriteQueueNums, c.Perm = queues, queues, perm
+		t.table[name] = newTopic(c, nil)
+		t.system[name] = true
+	}
+	inherit := func(enabled bool) int32 {
+		if enabled {
+			return rw | protocol.PermInherit
+		}
+		return protocol.PermInherit
+	}
+	add(protocol.TopicSelfTest, 1, rw)
+	if cfg.AutoCreateTopicEnable {
+		add(protocol.TopicAutoCreate, cfg.DefaultTopicQueueNums, inherit(true))
+	}
+	add(protocol.TopicBenchmark, 1024, rw)
+	add(cfg.BrokerClusterName, 16, inherit(cfg.ClusterTopicEnable))
+	add(cfg.BrokerName, 1, inherit(cfg.BrokerTopicEnable))
+	add(protocol.TopicOffsetMoved, 1, rw)
+	add(protocol.TopicSchedule, 18, rw)
+	if cfg.TraceTopicEnable {
+		add(cfg.MsgTraceTopicName, 1, rw)
+	}
+	add(cfg.BrokerClusterName+protocol.SuffixReplyTopic, 1, rw)
+	add(t.revive, cfg.ReviveQueueNum, rw)
+	add(protocol.PrefixMembers+cfg.BrokerName, 1, protocol.PermInherit)
+	add(protocol.TopicHalf, 1, rw)
+	add(protocol.TopicOpHalf, 1, rw)
+	if cfg.TimerWheelEnable {
+		add(TopicTimer, 1, rw)
+	}
+	for _, name := range []string{protocol.TopicAutoCreate, protocol.TopicTrace, protocol.TopicMaxChecks, protocol.TopicCheckpoint} {
+		t.system[name] = true
+	}
+}
+
+// IsSystem reports whether a topic is the broker's own.
+func (t *Topics) IsSystem(name string) bool {
+	return t.system[name] || strings.HasPrefix(name, protocol.PrefixSystemTopic)
+}
+
+// SystemTopics lists the names that are reserved.
+func (t *Topics) SystemTopics() []string { return slices.Sorted(maps.Keys(t.system)) }
+
+// Get returns a topic, nil if there is none.
+func (t *Topics) Get(name string) *Topic {
+	t.mu.RLock()
+	found := t.table[name]
+	t.mu.RUnlock()
+	if found == nil {
+		return LMQTopic(name, t.cfg())
+	}
+	return found
+}
+
+// HasBatchQueues reports whether a topic has batch consume queues.
+func (t *Topics) HasBatchQueues(name string) bool {
+	topic := t.Get(name)
+	return topic != nil && topic.BatchCQ
+}
+
+// change calls f, which changes the table, and returns the names of the topics to register.
+// If f reports a change, the table gets a new version and is saved.
+func (t *Topics) change(f func() (names []string, changed bool)) {
+	all := t.changing.Join(f)
+	defer t.changing.Unlock()
+	var names []string
+	changed := false
+	t.mu.Lock()
+	for _, f := range all {
+		more, did := f()
+		names, changed = append(names, more...), changed || did
+	}
+	if changed {
+		t.version.Next(t.version.StateVersion, time.Now().UnixMilli())
+	}
+	t.mu.Unlock()
+	if !changed {
+		return
+	}
+	t.save()
+	if len(names) > 0 {
+		t.onChange(names...)
+	}
+}
+
+// CreateFromTemplate creates a topic to which a client sends. The client names another
+// topic as template. isNew is false if the topic already exists. made is nil if the
+// template does not exist or does not allow it.
+func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32) (made *Topic, isNew bool) {
+	t.change(func() ([]string, bool) {
+		if made = t.table[name]; made != nil {
+			return nil, false
+		}
+		parent := t.table[template]
+		if parent == nil || parent.Perm&protocol.PermInherit == 0 {
+			return nil, false
+		}
+		if template == protocol.TopicAutoCreate && !t.cfg().AutoCreateTopicEnable {
+			return nil, false
+		}
+		c := protocol.NewTopicConfig(name)
+		c.WriteQueueNums = max(0, min(queues, parent.WriteQueueNums))
+		c.ReadQueueNums = c.WriteQueueNums
+		c.Perm = parent.Perm &^ protocol.PermInherit
+		c.TopicSysFlag, c.TopicFilterType = sysFlag, parent.TopicFilterType
+		made, isNew = t.place(c), true
+		return []string{made.TopicName}, true
+	})
+	return made, isNew
+}
+
+// Ensure returns a topic. If it does not exist, ensure creates it with the given number of
+// queues, and isNew is true. An existing topic only gets the given order.
+func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int32) (made *Topic, isNew bool) {
+	if old := t.Get(name); old != nil && old.Order == order {
+		return old, false
+	}
+	t.change(func() ([]string, bool) {
+		c := protocol.NewTopicConfig(name)
+		c.ReadQueueNums, c.WriteQueueNums, c.Perm, c.TopicSysFlag = queues, queues, perm, sysFlag
+		old := t.table[name]
+		if old != nil {
+			c = old.TopicConfig
+		}
+		isNew = old == nil
+		c.Order = order
+		made = t.place(c)
+		return []string{made.TopicName}, true
+	})
+	return made, isNew
+}
+
+// EnsureRetryTopic returns the retry topic of a group, with the number of queues in the group's
+// configuration. isNew says whether it was created.
+func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order bool, sysFlag int32) (made *Topic, isNew bool) {
+	made, isNew = t.Ensure(RetryTopic(g.GroupName), g.RetryQueueNums, protocol.PermRead|protocol.PermWrite, order, sysFlag)
+	if made.ReadQueueNums >= g.RetryQueueNums {
+		return made, isNew
+	}
+	t.change(func() ([]string, bool) {
+		old := t.table[made.TopicName]
+		if old == nil || old.ReadQueueNums >= g.RetryQueueNums {
+			return nil, false
+		}
+		c := old.TopicConfig
+		c.ReadQueueNums, c.WriteQueueNums = g.RetryQueueNums, max(c.WriteQueueNums, g.RetryQueueNums)
+		made = t.place(c)
+		return []string{made.TopicName}, true
+	})
+	return made, isNew
+}
+
+// ReadableQueue returns the queue for a message that was sent some time ago. If the topic now
+// has fewer queues, and nobody would read the original one, it returns another.
+func (t *Topics) ReadableQueue(name string, queue int32) int32 {
+	if queue == 0 || t.IsSystem(name) {
+		return queue
+	}
+	if now := t.Get(name); now != nil && now.ReadQueueNums > 0 {
+		return queue % now.ReadQueueNums
+	}
+	return queue
+}
+
+// Update creates or replaces topics.
+func (t *Topics) Update(all ...protocol.TopicConfig) {
+	t.change(func() (names []string, changed bool) {
+		for _, c := range all {
+			if LMQTopic(c.TopicName, t.cfg()) == nil {
+				names = append(names, t.place(c).TopicName)
+			}
+		}
+		return names, len(names) > 0
+	})
+}
+
+// place puts a topic into the table. The caller holds mu.
+func (t *Topics) place(c protocol.TopicConfig) *Topic {
+	old := t.table[c.TopicName]
+	if old == nil {
+		old = &Topic{}
+	}
+	n := newTopic(c, old.Stats)
+	n.Mapping = old.Mapping
+	t.anyCompacted = t.anyCompacted || n.Compacted
+	t.table[n.TopicName] = n
+	return n
+}
+
+// Remove deletes a topic and reports whether it was there.
+func (t *Topics) Remove(name string) (removed bool) {
+	t.change(func() ([]string, bool) {
+		old := t.table[name]
+		if removed = old != nil; removed && old.Mapping != nil {
+			t.mappings.changed()
+		}
+		delete(t.table, name)
+		return nil, removed
+	})
+	return removed
+}
+
+// SetOrdered makes the topics ordered that a name server lists. As in Java, the others
+// stay as they are.
+func (t *Topics) SetOrdered(ordered map[string]string) {
+	if len(ordered) == 0 {
+		return
+	}
+	t.change(func() (names []string, changed bool) {
+		for name := range ordered {
+			if old := t.table[name]; old != nil && !old.Order {
+				c := old.TopicConfig
+				c.Order = true
+				names = append(names, t.place(c).TopicName)
+			}
+		}
+		return names, len(names) > 0
+	})
+}
+
+// Snapshot returns all topics and the version of the table.
+func (t *Topics) Snapshot() (map[string]protocol.TopicConfig, protocol.DataVersion) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	all := make(map[string]protocol.TopicConfig, len(t.table))
+	for name, n := range t.table {
+		all[name] = n.TopicConfig
+	}
+	return all, t.version
+}
+
+// Select returns the named topics, as far as they exist, and the version of the table.
+func (t *Topics) Select(names []string) (map[string]protocol.TopicConfig, protocol.DataVersion) {
+	t.changing.Lock() // so that changed has been called for all changes up to this version
+	defer t.changing.Unlock()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	found := map[string]protocol.TopicConfig{}
+	for _, name := range names {
+		if n := t.table[name]; n != nil {
+			found[name] = n.TopicConfig
+		}
+	}
+	return found, t.version
+}
+
+// Each calls f with every topic.
+func (t *Topics) Each(f func(*Topic)) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, n := range t.table {
+		f(n)
+	}
+}
+
+// NextVersion gives the table a new version, for changes outside it.
+func (t *Topics) NextVersion() {
+	t.change(func() ([]string, bool) { return nil, true })
+}
+
+// save writes the files.
+func (t *Topics) save() {
+	t.saveMappings()
+	all, version := t.Snapshot()
+	file := protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}
+	if err := jsonfile.Save(t.fs, t.path, &file); err != nil {
+		LogUnsaved(t.log, "topics", err)
+	}
+}
+
+// load reads the files.
+func (t *Topics) load() error {
+	t.lost.Store(true)
+	err := jsonfile.Load(t.fs, t.path, func(file *protocol.TopicConfigTable) {
+		t.lost.Store(false)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for name, c := range file.TopicConfigTable {
+			c.TopicName = name
+			t.place(c)
+		}
+		t.version = file.DataVersion
+	})
+	return errors.Join(err, t.loadMappings())
+}
+
+// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. The store asks once a
+// second: brokers without such topics do not go through the table.
+func (t *Topics) CompactedTopics() []string {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if !t.anyCompacted {
+		return nil
+	}
+	var names []string
+	for name, topic := range t.table {
+		if topic.Compacted {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// DescribeTopic writes a topic like Java's TopicConfig.toString, for remarks.
+func DescribeTopic(c *protocol.TopicConfig) string {
+	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=%s, topicSysFlag=%d, order=%t, attributes=%s]",
+		c.TopicName, c.ReadQueueNums, c.WriteQueueNums, describePerm(c.Perm), c.TopicFilterType, c.TopicSysFlag, c.Order, describeMap(c.Attributes))
+}
+
+func describePerm(perm int32) string {
+	s := []byte("---")
+	for i, bit := range []int32{protocol.PermRead, protocol.PermWrite, protocol.PermInherit} {
+		if perm&bit != 0 {
+			s[i] = "RWX"[i]
+		}
+	}
+	return string(s)
+}
+
+// describeMap writes a map like Java's AbstractMap.toString, but sorted.
+func describeMap(m map[string]string) string {
+	var s strings.Builder
+	s.WriteByte('{')
+	for i, k := range slices.Sorted(maps.Keys(m)) {
+		if i > 0 {
+			s.WriteString(", ")
+		}
+		s.WriteString(k + "=" + m[k])
+	}
+	s.WriteByte('}')
+	return s.String()
+}
+
+// Bits of a topic's system flag.
+const (
+	flagUnit    int32 = 1
+	flagUnitSub int32 = 2
+)
+
+func UnitSysFlag(unit, unitSub bool) int32 {
+	flag := int32(0)
+	if unit {
+		flag |= flagUnit
+	}
+	if unitSub {
+		flag |= flagUnitSub
+	}
+	return flag
+}
+
+func IllegalQueueRemark(t *Topic, queue int32, consumer fmt.Stringer) string {
+	return fmt.Sprintf("queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d] consumer:[%s]",
+		queue, t.TopicName, t.ReadQueueNums, consumer)
+}
+
+// topicSize returns the length of a topic's free-form settings.
+func topicSize(c *protocol.TopicConfig) int {
+	size := len(c.TopicFilterType)
+	for _, value := range c.Attributes {
+		size += len(value)
+	}
+	return size
+}
+
+// PolicyCompaction is the cleanup.policy of topics that keep the last message of each key, and in time only that.
+const PolicyCompaction = "COMPACTION"
+
+// ReviveTopic returns the name of the topic that holds POP checkpoints and acknowledgements.
+func (t *Topics) ReviveTopic() string { return t.revive }
+
+// IsOrphan reports whether consume queues under this name belong to no topic. System topics and
+// light message queues are never orphans.
+func (t *Topics) IsOrphan(name string) bool {
+	return t.Get(name) == nil && !t.IsSystem(name) && !strings.HasPrefix(name, protocol.PrefixLMQ)
+}
+
+// TakeLost reports, once, that topics.json was missing at startup and that no other broker's
+// table has been copied since.
+func (t *Topics) TakeLost() bool { return t.lost.Swap(false) }
+
+func (t *Topics) HasVersion(v Versions) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
+}
+
+// SyncFromMaster replaces the table by the master's. gone are the topics in known that the master
+// no longer has; known was read before the master was asked. turned are the topics whose
+// queues have another kind than this broker thought.
+func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (gone, turned []string) {
+	t.changing.Lock()
+	defer t.changing.Unlock()
+	t.mu.Lock()
+	if t.version == f.DataVersion || len(f.TopicConfigTable) == 0 {
+		t.mu.Unlock()
+		return nil, nil
+	}
+	for name := range t.table {
+		if _, has := f.TopicConfigTable[name]; !has && known[name] && !t.system[name] {
+			gone = append(gone, name)
+			delete(t.table, name)
+		}
+	}
+	t.unresolved = slices.DeleteFunc(t.unresolved, func(name string) bool { _, has := f.TopicConfigTable[name]; return has })
+	for name, c := range f.TopicConfigTable {
+		old := t.table[name]
+		c.TopicName = name
+		if t.place(c).BatchCQ != (old != nil && old.BatchCQ) {
+			turned = append(turned, name)
+		}
+	}
+	t.version = f.DataVersion
+	t.mu.Unlock()
+	t.lost.Store(false)
+	t.save()
+	return gone, turned
+}
+
+// SetEpoch sets the version of the table to the epoch of a new master.
+func (t *Topics) SetEpoch(epoch int64) {
+	t.changing.Lock()
+	defer t.changing.Unlock()
+	t.mu.Lock()
+	t.version.Next(epoch, time.Now().UnixMilli())
+	t.mu.Unlock()
+	t.save()
+}
+
+// AddFromMaster adds a topic of the master, if it does not exist yet.
+func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
+	t.changing.Lock()
+	defer t.changing.Unlock()
+	t.mu.Lock()
+	isNew := t.table[c.TopicName] == nil
+	if isNew {
+		made := t.place(c.TopicConfig)
+		if c.MappingDetail != nil {
+			made.Mapping = &Mapping{Mapping: *c.MappingDetail}
+			t.mappings.changed()
+		}
+	}
+	t.mu.Unlock()
+	if isNew {
+		t.save()
+	}
+}
+
+// MarkUnresolved records a topic about which the master did not answer.
+func (t *Topics) MarkUnresolved(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unresolved = append(t.unresolved, name)
+}
+
+// TakeUnresolved returns the topics recorded by miss, and removes them from the list.
+func (t *Topics) TakeUnresolved() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := t.unresolved
+	t.unresolved = nil
+	return all
+}
+
+// Names returns the names of all topics.
+func (t *Topics) Names() map[string]bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	all := make(map[string]bool, len(t.table))
+	for name := range t.table {
+		all[name] = true
+	}
+	return all
+}

@@ -1,0 +1,549 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"iter"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Deps is what a Registrar uses.
+type Deps struct {
+	Config *conf.Live[config.Config]
+	Log    *slog.Logger
+	Client Client
+	Topics *meta.Topics
+	Role   *role.State
+	Addr   string          // the broker's advertised address
+	Stop   <-chan struct{} // closed when the broker stops
+}
+
+// Registrar keeps the broker registered with all name servers. Each has its own
+// goroutine, which registers all topics at the start and from time to time, and changed
+// topics at once. If a name server does not answer, it tries again every second. If the
+// connection ends, it registers everything again at once, because the name server may
+// have restarted.
+type Registrar struct {
+	Deps
+	request func(names []string) *protocol.Command // builds REGISTER_BROKER; nil names mean all topics
+	period  time.Duration
+	timeout time.Duration
+
+	refreshing sync.Mutex // before mu
+	resolve    config.Resolver
+	resolved   map[string][]string // last addresses of each DNS name; guarded by locating
+
+	mu        sync.Mutex
+	links     []*nameServerLink // replaced as a whole
+	wg        sync.WaitGroup
+	suspended atomic.Bool // the broker has no role yet, and must not be registered
+}
+
+// NewRegistrar returns a Registrar without name servers. Refresh finds them, and AnnounceRole
+// allows the first registration.
+func NewRegistrar(d Deps) *Registrar {
+	cfg := d.Config.Get()
+	n := &Registrar{
+		Deps: d, resolve: net.DefaultResolver.LookupHost, resolved: map[string][]string{},
+		period:  protocol.Millis(cfg.RegisterNameServerPeriod),
+		timeout: protocol.Millis(max(cfg.RegisterBrokerTimeoutMills, 100)),
+	}
+	n.request = n.RegisterCommand
+	n.suspended.Store(true)
+	return n
+}
+
+// nameServerLink is one name server.
+type nameServerLink struct {
+	registrar *Registrar
+	addr      string
+	wakeup    chan struct{}
+	cancel    context.CancelFunc
+
+	mu        sync.Mutex
+	all       bool     // all topics are to be registered
+	names     []string // changed topics
+	requested uint64   // number of the last change
+	done      uint64   // number of the last change that was registered
+	failed    uint64   // number of the last change that was tried in vain
+	waiting   []waiter
+	joining   bool           // the next registration of all topics tells a new role
+	conn      *remoting.Conn // of the last registration
+	watcher   ConnWatcher
+}
+
+// waiter waits for a change to be registered or to fail.
+type waiter struct {
+	change uint64
+	done   chan<- struct{}
+}
+
+const registerRetry = time.Second
+
+// errNoNameServer means that the settings name no name server.
+var errNoNameServer = errors.New("no name server")
+
+// setAddresses keeps the broker registered with these name servers, until stop is closed. It does
+// not unregister from earlier ones, which forget the broker after a while.
+func (n *Registrar) setAddresses(addrs []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if task.Stopped(n.Stop) {
+		return
+	}
+	var links []*nameServerLink
+	for _, addr := range addrs {
+		if findLink(links, addr) != nil {
+			continue
+		}
+		l := findLink(n.links, addr)
+		if l == nil {
+			l = n.startLink(addr)
+		}
+		links = append(links, l)
+	}
+	for _, l := range n.links {
+		if findLink(links, l.addr) == nil {
+			l.cancel()
+		}
+	}
+	n.links = links
+}
+
+func findLink(links []*nameServerLink, addr string) *nameServerLink {
+	for _, l := range links {
+		if l.addr == addr {
+			return l
+		}
+	}
+	return nil
+}
+
+func (n *Registrar) startLink(addr string) *nameServerLink {
+	l := &nameServerLink{registrar: n, addr: addr, wakeup: make(chan struct{}, 1), all: true, requested: 1, joining: true}
+	ctx, cancel := task.Until(n.Stop)
+	l.cancel = cancel
+	n.wg.Go(func() {
+		defer cancel()
+		l.run(ctx)
+	})
+	return l
+}
+
+func (n *Registrar) currentLinks() []*nameServerLink {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.links
+}
+
+// RegisterTopics registers topics. It does not wait.
+func (n *Registrar) RegisterTopics(names ...string) {
+	for _, l := range n.currentLinks() {
+		l.mu.Lock()
+		l.requested++
+		l.names = append(l.names, names...)
+		l.mu.Unlock()
+		task.Notify(l.wakeup)
+	}
+}
+
+// RegisterAll registers all topics, without waiting.
+func (n *Registrar) RegisterAll() {
+	for _, l := range n.currentLinks() {
+		l.mu.Lock()
+		l.requested++
+		l.all = true
+		l.mu.Unlock()
+		task.Notify(l.wakeup)
+	}
+}
+
+// AnnounceRole registers the broker, with all topics, after it has got a role.
+func (n *Registrar) AnnounceRole() {
+	n.suspended.Store(false)
+	for _, l := range n.currentLinks() {
+		l.mu.Lock()
+		l.joining = true
+		l.mu.Unlock()
+	}
+	n.RegisterAll()
+}
+
+// Await waits until all name servers know the changes so far. It does not wait for those
+// where the registration has failed, and not longer than limit.
+func (n *Registrar) Await(limit time.Duration) {
+	links := n.currentLinks()
+	done := make(chan struct{}, len(links))
+	for _, l := range links {
+		l.addWaiter(done)
+	}
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for range links {
+		select {
+		case <-done:
+		case <-timer.C:
+			return
+		}
+	}
+}
+
+// addWaiter makes the link write to done when it has tried to register the changes so far.
+func (l *nameServerLink) addWaiter(done chan<- struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if max(l.done, l.failed) >= l.requested {
+		done <- struct{}{}
+		return
+	}
+	l.waiting = append(l.waiting, waiter{l.requested, done})
+}
+
+func (l *nameServerLink) run(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	failing := false
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.wakeup:
+		case <-timer.C:
+			l.mu.Lock()
+			l.all = true
+			l.mu.Unlock()
+		}
+		if l.registrar.suspended.Load() {
+			continue
+		}
+		err := l.register(ctx)
+		wait := l.registrar.period
+		if err != nil {
+			wait = registerRetry
+		}
+		l.logResult(err, &failing)
+		timer.Reset(wait)
+	}
+}
+
+// logResult logs the first failure, the first success after it, and the registration of a new role.
+func (l *nameServerLink) logResult(err error, failing *bool) {
+	switch {
+	case err != nil && !*failing && !errors.Is(err, context.Canceled):
+		l.registrar.Log.Warn("registration with name server failed, will try again", "address", l.addr, "err", err)
+	case err == nil && l.takeJoined() || *failing && err == nil:
+		l.registrar.Log.Info("registered with name server", "address", l.addr, "broker", fmt.Sprint(l.registrar.Config.Get().BrokerName, "/", l.registrar.Role.BrokerID()))
+	}
+	*failing = err != nil
+}
+
+// takeJoined reports whether the last successful registration told a new role.
+func (l *nameServerLink) takeJoined() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	was := l.joining && !l.all // if all is set, there was another new role meanwhile
+	l.joining = l.joining && !was
+	return was
+}
+
+// register tells the name server what has changed since the last success.
+func (l *nameServerLink) register(ctx context.Context) error {
+	l.mu.Lock()
+	names, change := l.names, l.requested
+	if l.all {
+		names = nil
+	}
+	whole := l.all
+	l.all, l.names = false, nil
+	l.mu.Unlock()
+	if !whole && len(names) == 0 {
+		return nil
+	}
+	cmd, change := l.buildCommand(names, change)
+	err := l.send(ctx, cmd)
+	if !whole && protocol.IsResponseError(err) { // the name server may have forgotten the broker
+		err = l.send(ctx, l.registrar.request(nil))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		l.all, l.failed = true, change
+	} else {
+		l.done = change
+	}
+	l.wakeWaiters()
+	return err
+}
+
+// buildCommand makes the registration of the named topics, and of those that change while it is
+// being made. These must be in it because it has the version of the whole table, and a name
+// server ignores a second registration with the same version.
+func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.Command, uint64) {
+	for {
+		cmd := l.registrar.request(names)
+		l.mu.Lock()
+		late := l.names
+		if names == nil || len(late) == 0 {
+			l.mu.Unlock()
+			return cmd, change
+		}
+		names, change, l.names = append(names, late...), l.requested, nil
+		l.mu.Unlock()
+	}
+}
+
+// wakeWaiters wakes those who wait for changes that the link has tried to register. The caller holds mu.
+func (l *nameServerLink) wakeWaiters() {
+	kept := l.waiting[:0]
+	for _, w := range l.waiting {
+		if max(l.done, l.failed) >= w.change {
+			w.done <- struct{}{}
+		} else {
+			kept = append(kept, w)
+		}
+	}
+	l.waiting = kept
+}
+
+func (l *nameServerLink) send(ctx context.Context, cmd *protocol.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, l.registrar.timeout)
+	defer cancel()
+	conn, err := l.connect(ctx)
+	if err != nil {
+		return err
+	}
+	resp, err := conn.Invoke(ctx, cmd)
+	if err != nil {
+		return fmt.Errorf("register with %s: %w", l.addr, err)
+	}
+	if err := resp.Err(); err != nil {
+		return fmt.Errorf("register with %s: refused with %w", l.addr, err)
+	}
+	l.watcher.Watch(conn, func() {
+		l.mu.Lock()
+		l.all = true
+		l.mu.Unlock()
+		task.Notify(l.wakeup)
+	})
+	l.registrar.handleResponse(resp)
+	return nil
+}
+
+// connect returns the last connection, or a new one.
+func (l *nameServerLink) connect(ctx context.Context) (*remoting.Conn, error) {
+	if l.conn != nil && !l.conn.Closed() {
+		return l.conn, nil
+	}
+	conn, err := l.registrar.Client.Dial(ctx, l.addr)
+	if err != nil {
+		return nil, fmt.Errorf("register with %s: %w", l.addr, err)
+	}
+	l.conn = conn
+	return conn, nil
+}
+
+// Close unregisters the broker, but takes no longer than ctx allows. The links must have
+// been stopped.
+func (n *Registrar) Close(ctx context.Context) {
+	links := n.currentLinks()
+	n.wg.Wait()
+	var leaving sync.WaitGroup
+	for _, l := range links {
+		if l.conn == nil || l.conn.Closed() {
+			continue
+		}
+		leaving.Go(func() {
+			if _, err := l.conn.Invoke(ctx, n.NewCommand(protocol.CodeUnregisterBroker)); err != nil {
+				n.Log.Debug("not unregistered", "address", l.addr, "err", err)
+			}
+		})
+	}
+	leaving.Wait()
+}
+
+// maxUncompressedBody is the longest body of a registration that fits into a frame as it is. Longer ones
+// are compressed. Name servers then do not learn order and topicSysFlag of the topics.
+const maxUncompressedBody = protocol.MaxFrame - 64<<10
+
+// RegisterCommand makes a REGISTER_BROKER command for the named topics, nil for all.
+func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
+	cfg := n.Config.Get()
+	var all map[string]protocol.TopicConfig
+	var version protocol.DataVersion
+	if names == nil || cfg.EnableSingleTopicRegister { // with this setting Java's broker leaves the other topics as they are; so does a registration of all topics
+		all, version = n.Topics.Snapshot()
+	} else {
+		all, version = n.Topics.Select(names)
+	}
+	for name, c := range all { // remove the rights that the whole broker does not have
+		c.Perm &= cfg.BrokerPermission | protocol.PermInherit
+		all[name] = c
+	}
+	table := protocol.RegisterBrokerBody{
+		FilterServerList: []string{},
+		TopicConfigs: protocol.TopicConfigTable{
+			DataVersion: version, TopicConfigTable: all, MappingDataVersion: &protocol.DataVersion{},
+			TopicQueueMappingDetailMap: map[string]protocol.TopicQueueMappingDetail{},
+			TopicQueueMappingInfoMap:   n.Topics.MappingInfos(all),
+		},
+	}
+	body, compressed := table.Encode(cfg.CompressedRegister), cfg.CompressedRegister
+	if !compressed && len(body) > maxUncompressedBody {
+		body, compressed = table.Encode(true), true
+	}
+	cmd := n.NewCommand(protocol.CodeRegisterBroker)
+	cmd.Body = body
+	cmd.Fields.Set("haServerAddr", n.Role.HAAddr())
+	cmd.Fields.Set("enableActingMaster", strconv.FormatBool(cfg.EnableSlaveActingMaster))
+	if cfg.EnableSlaveActingMaster {
+		cmd.Fields.Set("heartbeatTimeoutMillis", fmt.Sprint(cfg.BrokerNotActiveTimeout))
+	}
+	if cfg.Zone != "" {
+		cmd.Fields.Set("__ZONE_NAME", cfg.Zone)
+	}
+	cmd.Fields.Set("compressed", strconv.FormatBool(compressed))
+	cmd.Fields.Set("bodyCrc32", strconv.FormatInt(int64(crc32.ChecksumIEEE(body)&0x7fffffff), 10))
+	return cmd
+}
+
+// NewCommand makes a command with the fields that identify this broker.
+func (n *Registrar) NewCommand(code protocol.RequestCode) *protocol.Command {
+	cfg := n.Config.Get()
+	return &protocol.Command{
+		Code: code,
+		Fields: protocol.Fields{
+			{Key: "brokerName", Value: cfg.BrokerName},
+			{Key: "brokerAddr", Value: n.Addr},
+			{Key: "clusterName", Value: cfg.BrokerClusterName},
+			{Key: "brokerId", Value: strconv.FormatInt(n.Role.BrokerID(), 10)},
+		},
+	}
+}
+
+// handleResponse handles the answer to a registration. On a master it lists the ordered topics.
+// On a slave it has the address of the master.
+func (n *Registrar) handleResponse(resp *protocol.Command) {
+	if !n.Role.IsMaster() {
+		var r protocol.RegisterBrokerResponseHeader
+		_ = r.Decode(resp.Fields) // has no errors
+		n.Role.Master().Report(strings.Clone(r.MasterAddr), strings.Clone(r.HAServerAddr), n.Config.Get().EnableControllerMode)
+		return
+	}
+	if len(resp.Body) == 0 {
+		return
+	}
+	var order protocol.KVTable
+	if err := protocol.Unmarshal(resp.Body, &order); err != nil {
+		n.Log.Warn("answer of a name server cannot be read", "err", err)
+		return
+	}
+	n.Topics.SetOrdered(order.Table)
+}
+
+// Refresh finds the current name servers and registers with them. If it finds none, the
+// earlier ones stay.
+func (n *Registrar) Refresh() {
+	n.refreshing.Lock()
+	defer n.refreshing.Unlock()
+	ctx, cancel := task.Until(n.Stop)
+	defer cancel()
+	ctx, cancel = context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	addrs, err := n.Config.Get().FindNameServers(ctx, n.resolve, n.resolved)
+	if err != nil {
+		n.Log.Warn("name servers not found", "err", err)
+		if len(addrs) == 0 {
+			return
+		}
+	}
+	n.setAddresses(addrs)
+}
+
+// Addresses returns the current name servers.
+func (n *Registrar) Addresses() []string {
+	var all []string
+	for _, l := range n.currentLinks() {
+		all = append(all, l.addr)
+	}
+	return all
+}
+
+// SendHeartbeats sends heartbeats to the name servers, so that they notice the end of the broker within
+// brokerNotActiveTimeoutMillis.
+func (n *Registrar) SendHeartbeats() {
+	cfg := n.Config.Get()
+	cmd := n.NewCommand(protocol.CodeBrokerHeartbeat)
+	if cfg.CompatibleWithOldNameSrv {
+		_, version := n.Topics.Select(nil)
+		cmd.Code, cmd.Body = protocol.CodeQueryDataVersion, protocol.Marshal(&version)
+	}
+	for _, ns := range n.Addresses() {
+		if err := n.Client.Oneway(ns, cmd); err != nil {
+			n.Log.Debug("name server gets no heartbeat", "address", ns, "err", err)
+		}
+	}
+}
+
+// MemberGroup asks a name server for the brokers of this one's name.
+func (n *Registrar) MemberGroup(ctx context.Context, nameServer string) (*protocol.BrokerMemberGroup, error) {
+	cfg := n.Config.Get()
+	var body protocol.BrokerMemberGroupBody
+	err := n.Client.Query(ctx, nameServer, protocol.CodeGetBrokerMemberGroup, protocol.Fields{
+		{Key: "clusterName", Value: cfg.BrokerClusterName}, {Key: "brokerName", Value: cfg.BrokerName},
+	}, &body)
+	if err == nil && body.BrokerMemberGroup == nil {
+		err = errors.New("no group")
+	}
+	return body.BrokerMemberGroup, err
+}
+
+// OtherReplicas returns the addresses of the other living brokers of this one's name.
+func (n *Registrar) OtherReplicas(ctx context.Context) []string {
+	for g := range n.MemberGroups(ctx) {
+		return slices.DeleteFunc(slices.Collect(maps.Values(g.BrokerAddrs)), func(addr string) bool { return addr == n.Addr })
+	}
+	return nil
+}
+
+// RegisteredMaster returns the address of the master that a name server knows.
+func (n *Registrar) RegisteredMaster(ctx context.Context) string {
+	for g := range n.MemberGroups(ctx) {
+		if g.BrokerAddrs[protocol.MasterID] != "" {
+			return g.BrokerAddrs[protocol.MasterID]
+		}
+	}
+	return ""
+}
+
+// RouteWait is how long an answer waits for the name servers to know a topic.
+const RouteWait = time.Second
+
+// MemberGroups yields the brokers of this broker's name as each name server lists them. It skips
+// name servers that fail, and queries the next one only if the loop continues.
+func (n *Registrar) MemberGroups(ctx context.Context) iter.Seq[*protocol.BrokerMemberGroup] {
+	return func(yield func(*protocol.BrokerMemberGroup) bool) {
+		for _, addr := range n.Addresses() {
+			if g, err := n.MemberGroup(ctx, addr); err == nil && !yield(g) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,359 @@
+package pop
+
+import (
+	"fmt"
+	"math/bits"
+	"strconv"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// ackCall is the state of a request that acknowledges popped messages, or changes when they
+// are visible again. Like a sendCall it is recycled with its Request, and several requests
+// of a connection are written to the log together.
+type ackCall struct {
+	ackState
+
+	// The rest is written anew before it is read. Buffers keep their memory.
+	key    QueueKey
+	info   protocol.PopInfo
+	ack    protocol.PopAck
+	ck     protocol.PopCheckpoint
+	record reviveRecord
+	stored []store.PutResult
+}
+
+// ackState is the part of an ackCall that begins anew with each request.
+type ackState struct {
+	p        *Processor
+	r        *remoting.Request
+	detached bool         // runs outside the connection's reader; does not change with the role
+	status   store.Status // the first error
+	out      protocol.Fields
+}
+
+// checkpointLead is how long before the messages become visible again their checkpoint
+// arrives in the revive topic, ms. So it is there before their acknowledgements.
+const checkpointLead = 1000
+
+// ackHandler makes a handler from f. f may write records for the revive topic with put. It
+// returns a code and, if that is not success, the reason.
+func (p *Processor) ackHandler(f func(*ackCall) (code protocol.ResponseCode, remark string)) remoting.Handler {
+	return func(r *remoting.Request) {
+		c := remoting.Scratch[ackCall](r)
+		c.ackState, c.stored = ackState{p: p, r: r, detached: !p.Role.IsMaster()}, c.stored[:0]
+		if c.detached { // its records are sent to another broker, which takes time
+			go c.run(f)
+			return
+		}
+		c.run(f)
+	}
+}
+
+func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark string)) {
+	code, remark := protocol.RespServiceNotAvailable, c.p.rejectReason()
+	if remark == "" {
+		code, remark = f(c)
+	}
+	switch {
+	case code != protocol.RespSuccess:
+		for i := range c.stored {
+			c.p.Store.FinishAppend(&c.stored[i])
+		}
+		c.r.Error(code, remark)
+	case c.detached:
+		c.Finish()
+	default:
+		c.r.Conn.AfterBatch(c)
+	}
+}
+
+// writeRecord writes a record that arrives in the revive topic at the time due, ms.
+func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
+	if c.status != store.PutOK {
+		return
+	}
+	var res store.PutResult
+	if res.Status = c.record.build(c.p, queue, due, tag, what); res.Status == store.PutOK {
+		if c.detached {
+			res = c.p.Writer.Bridge().Append(&c.record.m)
+		} else {
+			res = c.p.Store.BeginAppend(&c.record.m)
+		}
+	}
+	c.p.Metrics.CountReviveWrite(tag, c.ack.Group, c.ack.Topic, res.Status)
+	if _, ok := put.StoredCode(res.Status); !ok {
+		c.status = res.Status
+		return
+	}
+	c.stored = append(c.stored, res)
+}
+
+// Finish waits until the disk and the required replicas have the records, and then answers.
+func (c *ackCall) Finish() {
+	var last store.PutResult
+	for i := range c.stored {
+		res := &c.stored[i]
+		c.p.Store.FinishAppend(res)
+		if _, ok := put.StoredCode(res.Status); !ok && c.status == store.PutOK {
+			c.status = res.Status
+		}
+		last = *res
+	}
+	if c.status == store.PutOK && (last.Pending || c.p.Role.ControllerMode() && last.End > 0) {
+		c.p.Writer.Bridge().AwaitFlush(last.End, c)
+		return
+	}
+	c.Stored(c.status)
+}
+
+// Stored is called when the disk and the required replicas have the records, or too late.
+// If a record is lost, its messages are only delivered again.
+func (c *ackCall) Stored(store.Status) {
+	switch {
+	case c.status != store.PutOK:
+		code, remark := c.p.Writer.Rejection(c.status)
+		c.r.Error(code, remark)
+	case !c.p.Role.MayAck():
+		c.r.Error(protocol.RespServiceNotAvailable, c.p.Role.FenceReason())
+	default:
+		resp := c.r.Response()
+		resp.Fields = c.out
+		c.r.Reply(resp)
+	}
+}
+
+// ackMessage handles ACK_MESSAGE.
+func (c *ackCall) ackMessage() (protocol.ResponseCode, string) {
+	f := protocol.FieldReader{Fields: c.r.Fields}
+	if code, remark := c.decodeTarget(&f); code != protocol.RespSuccess {
+		return code, remark
+	}
+	c.p.Stats.CountAcks(c.key.TopicGroup, 1)
+	if c.info.ReviveQueueID == orderedReviveQueue {
+		return c.ackOrdered(c.info.QueueOffset, c.info.StartOffset, c.info.PopTime)
+	}
+	c.ackOne()
+	if c.info.PopTime >= c.p.Started.UnixMilli() {
+		c.p.releaseInFlight(c.key, 1)
+	}
+	return protocol.RespSuccess, ""
+}
+
+// ackOne acknowledges the message that c.info names.
+func (c *ackCall) ackOne() {
+	c.ack.AckOffset, c.ack.AckOffsets = c.info.QueueOffset, c.ack.AckOffsets[:0]
+	c.writeRecord(c.info.ReviveQueueID, c.info.PopTime+c.info.InvisibleTime, protocol.TagPopAck, &c.ack)
+}
+
+// decodeTarget reads which message a request is about, and finds its queue. The topic in the
+// request is the one that holds the message, which may be a retry topic.
+func (c *ackCall) decodeTarget(f *protocol.FieldReader) (code protocol.ResponseCode, remark string) {
+	topic, group, queue, offset := f.String("topic"), f.String("consumerGroup"), f.Int32("queueId"), f.Int64("offset")
+	text := f.String("extraInfo")
+	err := f.Err()
+	if err == nil {
+		c.info, err = protocol.ParsePopInfo(text)
+	}
+	if err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	if code, remark = c.resolveQueue(topic, group, queue, c.info.ReviveQueueID); code != protocol.RespSuccess {
+		return code, remark
+	}
+	if least, most := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < least || offset >= most {
+		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d", topic, queue, offset, least, most)
+	}
+	c.info.QueueID, c.info.QueueOffset = queue, offset
+	c.ack = protocol.PopAck{
+		BrokerName: c.info.BrokerName, Group: c.key.Group, Topic: c.key.Topic, QueueID: queue,
+		PopTime: c.info.PopTime, StartOffset: c.info.StartOffset, AckOffsets: c.ack.AckOffsets[:0],
+	}
+	return protocol.RespSuccess, ""
+}
+
+// resolveQueue sets c.key. Its strings stay valid after the request.
+func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protocol.ResponseCode, string) {
+	t, g := c.p.Topics.Get(topic), c.p.Groups.GetOrCreate(group)
+	switch {
+	case t == nil:
+		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
+	case queue < 0 || queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0: // it may have been taken away since the pop
+		return protocol.RespMessageIllegal, meta.IllegalQueueRemark(t, queue, c.r.Conn.Remote())
+	case g == nil:
+		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, meta.NoGroupRemark(group))
+	case revive != orderedReviveQueue && (revive < 0 || revive >= c.p.reviveQueues()):
+		return protocol.RespMessageIllegal, fmt.Sprintf("there is no revive queue %d", revive)
+	}
+	if revive == orderedReviveQueue { // creates state and an offset for the queue
+		if err := c.p.admit(t, g.GroupName, queue); err != nil {
+			return protocol.RespSystemError, err.Error()
+		}
+	}
+	c.key = QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, queue}
+	return protocol.RespSuccess, ""
+}
+
+// ackOrdered acknowledges a message of a pop in order that began at start. The group's offset
+// moves to the first message that is not acknowledged.
+func (c *ackCall) ackOrdered(offset, start, popTime int64) (protocol.ResponseCode, string) {
+	p, k := c.p, c.key
+	q := p.queues.queue(k)
+	q.order.Lock()
+	defer q.order.Unlock()
+	at := p.Offsets.Query(k.TopicGroup, k.Queue)
+	if at < 0 { // only the last master knew the offset
+		at = start
+	}
+	if offset < at {
+		return protocol.RespSuccess, ""
+	}
+	next := p.orders.ack(k, offset, popTime, at)
+	switch next {
+	case orderUnknown:
+		return protocol.RespMessageIllegal, fmt.Sprintf("offset is illegal, key:%s@%s@%d, old:%d, commit:%d, next:%d, %s",
+			k.Topic, k.Group, k.Queue, at, offset, next, c.r.Conn.Remote())
+	case orderStale:
+		return protocol.RespSuccess, ""
+	default:
+		if !p.Offsets.HasReset(k.TopicGroup, k.Queue) {
+			p.Offsets.Commit(k.TopicGroup, k.Queue, next)
+		}
+	}
+	p.releaseInFlight(k, 1)
+	if !p.orders.isBlocked(k, "", next) {
+		p.heldPops.wakeQueue(k)
+	}
+	return protocol.RespSuccess, ""
+}
+
+// ackBatch handles BATCH_ACK_MESSAGE, messages of any number of pops.
+func (c *ackCall) ackBatch() (protocol.ResponseCode, string) {
+	var body protocol.BatchAckBody
+	if len(c.r.Body) > 0 {
+		if err := protocol.UnmarshalRequest(c.r.Body, &body); err != nil {
+			return protocol.RespSystemError, err.Error()
+		}
+	}
+	if len(body.Acks) == 0 {
+		return protocol.RespNoMessage, ""
+	}
+	code, remark := protocol.RespSuccess, ""
+	for i := range body.Acks { // an error in one must not keep the others from being acknowledged
+		if bad, why := c.ackPop(&body.Acks[i], body.BrokerName); bad != protocol.RespSuccess {
+			code, remark = bad, why
+		}
+	}
+	return code, remark
+}
+
+// ackPop acknowledges messages of one pop. It ignores messages that the queue does not
+// have, and pops from topics that no longer exist.
+func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.ResponseCode, string) {
+	retry, err := strconv.ParseInt(a.Retry, 10, 32)
+	if err != nil || retry < 0 || retry > int64(protocol.PopRetryV2) {
+		return protocol.RespSystemError, fmt.Sprintf("retry of a batch is %q, want 0, 1 or 2", a.Retry)
+	}
+	topic := protocol.PopTopic(int32(retry), a.Topic, a.ConsumerGroup)
+	if code, remark := c.resolveQueue(topic, a.ConsumerGroup, a.QueueID, a.ReviveQueueID); code == protocol.RespTopicNotExist {
+		return protocol.RespSuccess, ""
+	} else if code != protocol.RespSuccess {
+		return code, remark
+	}
+	offsets, ok := batchOffsets(a, c.p.Store.MinOffset(topic, a.QueueID), c.p.Store.MaxOffset(topic, a.QueueID))
+	if !ok {
+		return protocol.RespMessageIllegal, fmt.Sprintf("a pop has %d messages at most", protocol.MaxPopMessages)
+	}
+	c.p.Stats.CountAcks(c.key.TopicGroup, int64(len(offsets)))
+	if a.ReviveQueueID == orderedReviveQueue {
+		code, remark := protocol.RespSuccess, ""
+		for _, offset := range offsets {
+			if bad, why := c.ackOrdered(offset, a.StartOffset, a.PopTime); bad != protocol.RespSuccess {
+				code, remark = bad, why
+			}
+		}
+		return code, remark
+	}
+	if len(offsets) == 0 {
+		return protocol.RespSuccess, ""
+	}
+	c.ack = protocol.PopAck{
+		AckOffset: -1, AckOffsets: offsets, BrokerName: broker, Group: c.key.Group, Topic: c.key.Topic, QueueID: a.QueueID,
+		PopTime: a.PopTime, StartOffset: a.StartOffset,
+	}
+	c.writeRecord(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime), protocol.TagPopBatchAck, &c.ack)
+	if a.PopTime >= c.p.Started.UnixMilli() {
+		c.p.releaseInFlight(c.key, int64(len(offsets)))
+	}
+	return protocol.RespSuccess, ""
+}
+
+// batchOffsets returns the offsets of a batch that are at least least and below most. ok is
+// false if the batch has more messages than a pop can have.
+func batchOffsets(a *protocol.BatchAck, least, most int64) (offsets []int64, ok bool) {
+	count := 0
+	for i, b := range a.BitSet {
+		if count += bits.OnesCount8(b); count > protocol.MaxPopMessages {
+			return nil, false
+		}
+		for ; b != 0; b &= b - 1 {
+			if at := a.StartOffset + int64(i*8+bits.TrailingZeros8(b)); at >= least && at < most {
+				offsets = append(offsets, at)
+			}
+		}
+	}
+	return offsets, true
+}
+
+// changeInvisible handles CHANGE_MESSAGE_INVISIBLETIME. The message gets a checkpoint of
+// its own, and is acknowledged in the old one.
+func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
+	f := protocol.FieldReader{Fields: c.r.Fields}
+	invisible := protocol.ClampMillis(f.Int64("invisibleTime"))
+	if code, remark := c.decodeTarget(&f); code != protocol.RespSuccess {
+		return code, remark
+	}
+	now, info := time.Now().UnixMilli(), &c.info
+	if info.ReviveQueueID == orderedReviveQueue {
+		c.setChangeResponse(info.PopTime, now+invisible-info.PopTime)
+		c.changeOrdered(now + invisible)
+		return protocol.RespSuccess, ""
+	}
+	now = max(now, info.PopTime+1) // a pop is identified by its time and its first message, so the new time must differ
+	c.ck = protocol.PopCheckpoint{
+		BrokerName: info.BrokerName, Group: c.key.Group, Topic: c.key.Topic, QueueID: info.QueueID, StartOffset: info.QueueOffset,
+		Num: 1, Diffs: append(c.ck.Diffs[:0], 0), PopTime: now, InvisibleTime: invisible, ReviveTime: now + invisible,
+		LogEnd: c.p.Store.MaxPhysical(),
+	}
+	c.p.Stats.CountCheckpoint(c.key.TopicGroup)
+	c.writeRecord(info.ReviveQueueID, c.ck.Due()-checkpointLead, protocol.TagPopCheckpoint, &c.ck)
+	c.p.Stats.CountAcks(c.key.TopicGroup, 1)
+	c.ackOne()
+	c.setChangeResponse(now, invisible)
+	return protocol.RespSuccess, ""
+}
+
+// setChangeResponse puts the message's new times into the answer. The client has to acknowledge
+// it with them.
+func (c *ackCall) setChangeResponse(popTime, invisible int64) {
+	c.out = protocol.Fields{
+		{Key: "popTime", Value: fmt.Sprint(popTime)}, {Key: "invisibleTime", Value: fmt.Sprint(invisible)},
+		{Key: "reviveQid", Value: fmt.Sprint(c.info.ReviveQueueID)},
+	}
+}
+
+// changeOrdered changes when a message that was popped in order is delivered again.
+func (c *ackCall) changeOrdered(at int64) {
+	k := c.key
+	q := c.p.queues.queue(k)
+	q.order.Lock()
+	defer q.order.Unlock()
+	if c.info.QueueOffset >= c.p.Offsets.Query(k.TopicGroup, k.Queue) {
+		c.p.orders.setVisibleTime(k, c.info.QueueOffset, c.info.PopTime, at)
+	}
+}

@@ -1,0 +1,300 @@
+package pop
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/jsonfile"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// orderInfoTable are the last pops in order of each queue, with the file consumerOrderInfo.json
+// (Java's ConsumerOrderInfoManager). Slaves do not copy it: a new master begins at the
+// first message that is not acknowledged.
+type orderInfoTable struct {
+	fs        vfs.FS
+	path      string
+	now       func() time.Time
+	exists    func(QueueKey) bool
+	onExpired func(QueueKey) // called when a pop no longer blocks its queue because its time is over
+
+	mu     sync.Mutex
+	table  map[QueueKey]*protocol.PopOrder
+	timers map[QueueKey]*time.Timer
+	dirty  bool
+	closed bool
+}
+
+// orderInfoTTL is how long a pop is remembered, as in Java.
+const orderInfoTTL = 24 * time.Hour
+
+func newOrderInfoTable(fs vfs.FS, cfg *config.Config) *orderInfoTable {
+	return &orderInfoTable{
+		fs: fs, path: filepath.Join(cfg.ConfigDir(), "consumerOrderInfo.json"), now: time.Now,
+		exists: func(QueueKey) bool { return true }, onExpired: func(QueueKey) {},
+		table: map[QueueKey]*protocol.PopOrder{}, timers: map[QueueKey]*time.Timer{},
+	}
+}
+
+// isBlocked reports whether a queue is blocked by its last pop: messages of it are neither
+// acknowledged nor has their time passed. The same attempt may be repeated, and is not
+// blocked. A pop before at, the group's offset, does not block: its messages were
+// acknowledged at another master, or after the file was written.
+func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	p := o.table[k]
+	return p != nil && p.Offset(len(p.Offsets)-1) >= at && (attempt == "" || p.AttemptID != attempt) && o.blockedUntil(p) > o.now().UnixMilli()
+}
+
+// blockedUntil returns when the last unacknowledged message is delivered again, ms, or 0 if all
+// are acknowledged. The caller holds mu.
+func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
+	last := int64(0)
+	for i := range p.Offsets {
+		if p.Acked&(1<<i) == 0 {
+			last = max(last, p.Visible(i))
+		}
+	}
+	return last
+}
+
+// recordPop stores a pop, and appends to text how often its messages were delivered before. It
+// appends an entry for each such message, and one with the smallest number, for clients
+// that read only that.
+func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte) []byte {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	old := o.table[k]
+	p := &protocol.PopOrder{
+		AttemptID: strings.Clone(h.AttemptID), InvisibleTime: h.InvisibleTime, LastConsume: o.now().UnixMilli(), PopTime: popTime, Offsets: slices.Clone(offsets),
+	}
+	for i := range p.Offsets[1:] {
+		p.Offsets[i+1] -= p.Offsets[0]
+	}
+	if old != nil {
+		p.Delivered = deliveryCounts(old, p)
+	}
+	o.table[k], o.dirty = p, true
+	o.armTimer(k, p)
+	return appendDeliveryCounts(text, k, p)
+}
+
+// deliveryCounts returns how often the messages of p were delivered before, by offset. A
+// repeated attempt counts once.
+func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
+	if old.AttemptID != "" && old.AttemptID == p.AttemptID {
+		return old.Delivered
+	}
+	count := map[int64]int32{}
+	for i := range p.Offsets {
+		for j := range old.Offsets {
+			if at := p.Offset(i); at == old.Offset(j) {
+				count[at] = old.Delivered[at] + 1
+			}
+		}
+	}
+	return count
+}
+
+func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte {
+	least := int32(0)
+	for i := range p.Offsets {
+		at := p.Offset(i)
+		n := p.Delivered[at]
+		if i == 0 || n < least {
+			least = n
+		}
+		if n > 0 {
+			text = appendNumber(append(appendPopMark(text), " qo"...), 0, int64(k.Queue))
+			text = appendNumber(appendNumber(text, '%', at), ' ', int64(n))
+		}
+	}
+	return appendNumber(appendPopQueue(text, protocol.PopNormal, k.Queue), ' ', int64(least))
+}
+
+// appendPopMark begins an entry for a message from the topic itself, not from a retry topic.
+func appendPopMark(text []byte) []byte {
+	if len(text) > 0 {
+		text = append(text, ';')
+	}
+	return append(text, '0')
+}
+
+// Results of ack that are not an offset.
+const (
+	orderUnknown int64 = -1 // the message is not part of the last pop
+	orderStale   int64 = -2 // the message was popped again since
+)
+
+// ack acknowledges a message, and returns the offset of the first one that is not
+// acknowledged. at is the group's offset so far.
+func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	p := o.table[k]
+	switch {
+	case p == nil || p.PopTime < popTime: // it was popped from another master, or after the file was written
+		o.remove(k)
+		if offset == at {
+			return at + 1
+		}
+		return at // earlier ones may not be acknowledged; this one is delivered again with them
+	case p.PopTime > popTime:
+		return orderStale
+	}
+	next, found := p.Offset(len(p.Offsets)-1)+1, false
+	for i := len(p.Offsets) - 1; i >= 0; i-- {
+		at := p.Offset(i)
+		if at == offset {
+			p.Acked |= 1 << i
+			found = true
+		}
+		if p.Acked&(1<<i) == 0 {
+			next = at
+		}
+	}
+	if !found {
+		return orderUnknown
+	}
+	o.dirty = true
+	o.armTimer(k, p)
+	return next
+}
+
+// setVisibleTime changes when a message is delivered again, to the time at, ms.
+func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	p := o.table[k]
+	if p == nil || p.PopTime != popTime {
+		return
+	}
+	known := false
+	for i := range p.Offsets {
+		known = known || p.Offset(i) == offset
+	}
+	if !known {
+		return
+	}
+	if p.NextVisible == nil {
+		p.NextVisible = map[int64]int64{}
+	}
+	p.NextVisible[offset], o.dirty = at, true
+	o.armTimer(k, p)
+}
+
+// forget removes the last pop of a queue, which then continues at the group's offset.
+func (o *orderInfoTable) forget(k QueueKey) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.remove(k)
+}
+
+// drop removes the last pops of the queues that match.
+func (o *orderInfoTable) drop(match func(protocol.TopicGroup) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for k := range o.table {
+		if match(k.TopicGroup) {
+			o.remove(k)
+		}
+	}
+}
+
+func (o *orderInfoTable) remove(k QueueKey) {
+	if o.table[k] != nil {
+		delete(o.table, k)
+		o.dirty = true
+	}
+	if t := o.timers[k]; t != nil {
+		t.Stop()
+		delete(o.timers, k)
+	}
+}
+
+// armTimer sets the timer that calls free when the queue is no longer blocked. The caller holds mu.
+func (o *orderInfoTable) armTimer(k QueueKey, p *protocol.PopOrder) {
+	if t := o.timers[k]; t != nil {
+		t.Stop()
+		delete(o.timers, k)
+	}
+	if left := o.blockedUntil(p) - o.now().UnixMilli(); left > 0 && !o.closed {
+		o.timers[k] = time.AfterFunc(protocol.Millis(left), func() { o.onExpired(k) })
+	}
+}
+
+// close ends the timers.
+func (o *orderInfoTable) close() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.closed = true
+	for _, t := range o.timers {
+		t.Stop()
+	}
+}
+
+// clean removes old pops, and those of queues that no longer exist.
+func (o *orderInfoTable) clean() {
+	o.mu.Lock()
+	keys := make([]QueueKey, 0, len(o.table))
+	for k := range o.table {
+		keys = append(keys, k)
+	}
+	o.mu.Unlock()
+	limit := o.now().Add(-orderInfoTTL).UnixMilli()
+	for _, k := range keys {
+		exists := o.exists(k)
+		o.mu.Lock()
+		if p := o.table[k]; p != nil && (!exists || p.LastConsume < limit) {
+			o.remove(k)
+		}
+		o.mu.Unlock()
+	}
+}
+
+// save writes the file if something changed.
+func (o *orderInfoTable) save() error {
+	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error { return jsonfile.Save(o.fs, o.path, o.snapshot()) })
+}
+
+// snapshot returns the content of the file.
+func (o *orderInfoTable) snapshot() *protocol.PopOrderTable {
+	f := &protocol.PopOrderTable{Table: map[string]map[int32]*protocol.PopOrder{}}
+	for k, p := range task.RangeLocked(&o.mu, o.table) {
+		queues := f.Table[k.String()]
+		if queues == nil {
+			queues = map[int32]*protocol.PopOrder{}
+			f.Table[k.String()] = queues
+		}
+		now := *p
+		now.NextVisible = maps.Clone(p.NextVisible)
+		queues[k.Queue] = &now
+	}
+	return f
+}
+
+// load reads the file.
+func (o *orderInfoTable) load() error {
+	return jsonfile.Load(o.fs, o.path, func(f *protocol.PopOrderTable) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		for name, queues := range f.Table {
+			key, ok := protocol.ParseTopicGroup(name)
+			for queue, p := range queues {
+				if ok && p != nil && len(p.Offsets) > 0 && len(p.Offsets) <= 64 {
+					k := QueueKey{key, queue}
+					o.table[k] = p
+					o.armTimer(k, p)
+				}
+			}
+		}
+	})
+}

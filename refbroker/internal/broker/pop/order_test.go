@@ -1,0 +1,127 @@
+package pop
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/protocol"
+)
+
+// TestPopInOrder: nobody gets more messages of a queue until those that were popped are
+// acknowledged.
+func TestPopInOrder(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(storetest.TempDir(t))
+	p := startWith(t, cfg)
+	for i := range 4 {
+		p.send("T", 1, fmt.Sprint("m", i), "")
+	}
+	p.pullAll("T", 1, 4)
+	pop := func(more ...string) *popped {
+		t.Helper()
+		return p.pop("G", "T", append([]string{"order", "true", "maxMsgNums", "2", "queueId", "1"}, more...)...)
+	}
+	first := pop("attemptId", "one")
+	if fmt.Sprint(first.bodies(), first.h.ReviveQueueID, " ", first.h.OrderCountInfo) != "[m0 m1] 999 0 1 0" {
+		t.Fatalf("first pop: %q, %+v", first.bodies(), first.h)
+	}
+	if got := pop("attemptId", "two"); got.code != protocol.RespPollingTimeout {
+		t.Errorf("while they are held: code %d, %q", got.code, got.bodies())
+	}
+	again := pop("attemptId", "one")
+	if fmt.Sprint(again.bodies(), " ", again.h.OrderCountInfo) != "[m0 m1] 0 1 0" {
+		t.Errorf("the same attempt: %q, %+v", again.bodies(), again.h)
+	}
+	p.ok(protocol.CodeAckMessage, ackFields("G", "T", &first.info[0]), nil) // of a pop that was made again: nothing happens
+	q := p.b.pop.queues.queue(QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1})
+	q.mu.Lock() // as somebody does who pops and waits for the disk: no connection waits with him
+	slow := time.AfterFunc(time.Minute, q.mu.Unlock)
+	p.ok(protocol.CodeAckMessage, ackFields("G", "T", &again.info[0]), nil)
+	p.ok(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", &again.info[1], "invisibleTime", "60000"), nil)
+	if !slow.Stop() {
+		t.Fatal("an acknowledgement in order held up its connection")
+	}
+	q.mu.Unlock()
+	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "G"}, 1); at != 1 {
+		t.Errorf("the group is at %d after its first message, want 1", at)
+	}
+	p.close()
+
+	p = startWith(t, cfg) // knows what is held
+	if got := pop(); got.code != protocol.RespPollingTimeout {
+		t.Errorf("after a restart: code %d, %q", got.code, got.bodies())
+	}
+	waiting := p.goPop(popFields("G", "T", "order", "true", "pollTime", "60000", "maxMsgNums", "2", "queueId", "1"))
+	p.popsWait(1)
+	p.ok(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", &again.info[1], "invisibleTime", "300"), nil)
+	got := <-waiting
+	if fmt.Sprint(got.bodies(), " ", got.h.OrderCountInfo) != "[m1 m2] 0 qo1%1 1;0 1 0" {
+		t.Errorf("when its time is over: %q, %+v", got.bodies(), got.h)
+	}
+	waiting = p.goPop(popFields("G", "T", "order", "true", "pollTime", "60000"))
+	p.popsWait(1)
+	for i := range got.info {
+		p.ok(protocol.CodeAckMessage, ackFields("G", "T", &got.info[i]), nil)
+	}
+	if got := <-waiting; fmt.Sprint(got.bodies()) != "[m3]" {
+		t.Errorf("when they are done: %q", got.bodies())
+	}
+	p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
+	p.send("T", 1, "anew", "")
+	p.b.awaitDispatch()
+	if got := pop(); fmt.Sprint(got.bodies()) != "[anew]" {
+		t.Errorf("from a topic that was deleted and made again: %q", got.bodies())
+	}
+}
+
+// TestPopInOrderElsewhere acknowledges messages that were popped from another master.
+// Earlier pops from this master do not block the queue.
+func TestPopInOrderElsewhere(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	for i := range 8 {
+		p.send("T", 1, fmt.Sprint("m", i), "")
+	}
+	p.pullAll("T", 1, 8)
+	k := QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1}
+	pop := func(want string) *popped {
+		t.Helper()
+		got := p.pop("G", "T", "order", "true", "maxMsgNums", "3", "queueId", "1")
+		if fmt.Sprint(got.bodies()) != want {
+			t.Fatalf("code %d %s, %q; want %s", got.code, got.remark, got.bodies(), want)
+		}
+		return got
+	}
+	ack := func(got *popped, i int, want int64) {
+		t.Helper()
+		p.ok(protocol.CodeAckMessage, ackFields("G", "T", &got.info[i]), nil)
+		if at := p.b.tables.Offsets.Query(k.TopicGroup, 1); at != want {
+			t.Errorf("the group is at %d after %s, want %d", at, got.messages[i].Body, want)
+		}
+	}
+	got := pop("[m0 m1 m2]")
+	old := *p.b.pop.orders.table[k]
+	old.PopTime--
+	p.b.pop.orders.forget(k) // a new master does not know of it
+	ack(got, 2, 0)           // not before the others
+	ack(got, 0, 1)
+	p.b.tables.Offsets.Drop(func(protocol.TopicGroup) bool { return true }) // nor where the group was
+	ack(got, 1, 0)
+	ack(got, 0, 1)
+	ack(got, 1, 2)
+	ack(got, 2, 3)
+
+	remember := func(order protocol.PopOrder) {
+		p.b.pop.orders.mu.Lock()
+		defer p.b.pop.orders.mu.Unlock()
+		p.b.pop.orders.table[k] = &order
+	}
+	remember(old) // master again, it has its own of last time
+	got = pop("[m3 m4 m5]")
+	old.Offsets = []int64{3, 1, 2}
+	remember(old) // or of one that was popped again since
+	ack(got, 0, 4)
+	pop("[m4 m5 m6]")
+}

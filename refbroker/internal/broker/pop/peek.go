@@ -1,0 +1,158 @@
+package pop
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// decodeTarget finds the topic and the group of a request. If that fails, or f lacks a field,
+// it answers with an error.
+func (p *Processor) decodeTarget(r *remoting.Request, f *protocol.FieldReader) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, queue int32, ok bool) {
+	topic, group := f.String("topic"), f.String("consumerGroup")
+	queue = f.Int32("queueId")
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return nil, nil, 0, false
+	}
+	t, g, code, remark := p.resolveTarget(r, topic, group, queue)
+	if code != protocol.RespSuccess {
+		r.Error(code, remark)
+	}
+	return t, g, queue, code == protocol.RespSuccess
+}
+
+// peek handles PEEK_MESSAGE: it answers with the messages that a pop would return, without
+// popping them.
+func (p *Processor) peek(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	most := f.Int32("maxMsgNums")
+	t, g, queue, ok := p.decodeTarget(r, &f)
+	if !ok {
+		return
+	}
+	c := peekCall{p: p, group: g.GroupName, limit: min(int(most), protocol.MaxPopMessages), body: newPopBody()}
+	if queue >= 0 {
+		c.peekQueue(t, queue)
+	} else {
+		c.peekTopic(t)
+	}
+	for _, version := range p.Config.Get().RetryTopicVersions() {
+		if retry := p.Topics.Get(protocol.PopTopic(version, t.TopicName, g.GroupName)); retry != nil {
+			c.peekTopic(retry)
+		}
+	}
+	resp := r.Response()
+	resp.Header = &protocol.PopMessageResponseHeader{RestNum: c.rest}
+	if resp.Remark = store.Found.String(); c.body.messages == 0 {
+		c.body.release()
+		resp.Status, resp.Remark = protocol.RespPullNotFound, store.NoMessageInQueue.String()
+		r.Reply(resp)
+		return
+	}
+	c.body.reply(r, resp)
+}
+
+// peekCall collects the messages for a peek.
+type peekCall struct {
+	p     *Processor
+	group string
+	limit int
+	rest  int64
+	body  *popBody
+}
+
+func (c *peekCall) peekTopic(t *meta.Topic) {
+	from := rand.Int32N(max(1, t.ReadQueueNums))
+	for i := range t.ReadQueueNums {
+		c.peekQueue(t, (from+i)%t.ReadQueueNums)
+	}
+}
+
+func (c *peekCall) peekQueue(t *meta.Topic, id int32) {
+	k := protocol.TopicGroup{Topic: t.TopicName, Group: c.group}
+	at := max(c.p.Offsets.Query(k, id), c.p.Store.MinOffset(k.Topic, id), 0)
+	c.rest += max(0, c.p.Store.MaxOffset(k.Topic, id)-at)
+	if c.body.messages >= c.limit {
+		return
+	}
+	res := c.body.next()
+	c.p.Store.Get(store.GetQuery{
+		Group: k.Group, Topic: k.Topic, Queue: id, Offset: at, MaxMessages: c.limit - c.body.messages, MaxBytes: maxResponseBytes,
+		Filter: new(meta.RetryFilter).Restrict(c.p.Groups, nil, k.Topic, k.Group),
+	}, res)
+	if res.Status != store.Found || !c.body.fits(res) {
+		c.body.dropLast()
+		return
+	}
+	c.p.Stats.CountGet(k, int64(res.Messages), int64(res.Bytes), true)
+	c.body.add(res)
+	c.body.segments = append(c.body.segments, res.Segments...)
+}
+
+// notificationCall is a request that waits until there is something to pop for a group.
+type notificationCall struct {
+	r        *remoting.Request
+	probe    messageProbe
+	deadline time.Time
+	runs     int
+}
+
+// notification handles NOTIFICATION.
+func (p *Processor) notification(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	now, wait, born := time.Now(), f.Int64("pollTime"), f.Int64Or("bornTime", 0)
+	t, g, queue, ok := p.decodeTarget(r, &f)
+	if !ok {
+		return
+	}
+	if born == 0 {
+		born = now.UnixMilli()
+	}
+	c := &notificationCall{r: r, deadline: pollDeadline(now, born, wait), probe: messageProbe{
+		p: p, k: protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, queue: max(queue, -1), order: f.BoolOr("order", false), attempt: f.StringOr("attemptId", ""),
+	}}
+	c.Wake()
+}
+
+// Wake answers, or continues to wait.
+func (c *notificationCall) Wake() {
+	c.runs++
+	has := c.probe.hasMessages()
+	full := false
+	if !has {
+		code := c.probe.p.heldNotifications.hold(c, c.probe, c.deadline, c.runs)
+		if code == protocol.RespSuccess {
+			return
+		}
+		full = code == protocol.RespPollingFull
+	}
+	resp := c.r.Response()
+	resp.Fields = protocol.Fields{{Key: "hasMsg", Value: strconv.FormatBool(has)}, {Key: "pollingFull", Value: strconv.FormatBool(full)}}
+	c.r.Reply(resp)
+}
+
+func (c *notificationCall) filter() any { return nil }
+
+func (c *notificationCall) request() *remoting.Request { return c.r }
+
+// matches is true for every message: the request names no filter.
+func (c *notificationCall) matches(*store.Arrival) bool { return true }
+
+// pollingInfo handles POLLING_INFO: how many pops of a group wait for a queue.
+func (p *Processor) pollingInfo(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	t, g, queue, ok := p.decodeTarget(r, &f)
+	if !ok {
+		return
+	}
+	resp := r.Response()
+	resp.Fields = protocol.Fields{{Key: "pollingNum", Value: fmt.Sprint(p.heldPops.waiting(QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, max(queue, -1)}))}}
+	r.Reply(resp)
+}

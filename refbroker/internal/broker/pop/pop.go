@@ -1,0 +1,436 @@
+package pop
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// admit returns an error if popping from a queue of t, or from all of them if queue is negative,
+// would add to a full table of offsets or of POP state.
+func (p *Processor) admit(t *meta.Topic, group string, queue int32) error {
+	k, first, last := protocol.TopicGroup{Topic: t.TopicName, Group: group}, queue, queue
+	if !p.Offsets.IsFull() && !p.queues.full.Load() {
+		return p.Offsets.Admit(k, queue)
+	}
+	if queue < 0 {
+		first, last = 0, t.ReadQueueNums-1
+	}
+	for id := first; id <= last; id++ {
+		if err := p.Offsets.Admit(k, id); err != nil {
+			return err
+		}
+		if p.queues.full.Load() && p.queues.find(QueueKey{k, id}) == nil {
+			return errPopLimit
+		}
+	}
+	return nil
+}
+
+// admitRetryTopic returns an error if a group that has not popped from a queue yet could need a new
+// retry topic while the topic table is full. The reviver cannot reject: it would lose messages.
+func (p *Processor) admitRetryTopic(k protocol.TopicGroup, queue int32) error {
+	if p.Topics.Count() < config.MaxTopics || meta.IsRetryTopic(k.Topic) || p.queues.find(QueueKey{k, max(queue, 0)}) != nil {
+		return nil
+	}
+	for _, version := range p.Config.Get().RetryTopicVersions() {
+		if p.Topics.Get(protocol.PopTopic(version, k.Topic, k.Group)) != nil {
+			return nil
+		}
+	}
+	return meta.ErrTopicTableFull
+}
+
+// decodeHeader reads the header of POP_MESSAGE, and sets missing fields to their defaults.
+func decodeHeader(h *protocol.PopMessageRequestHeader, fields protocol.Fields, now int64) error {
+	err := h.Decode(fields)
+	h.QueueID = max(h.QueueID, -1)
+	h.InvisibleTime, h.PollTime, h.BornTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime), protocol.ClampMillis(h.BornTime)
+	if h.BornTime == 0 {
+		h.BornTime = now
+	}
+	if h.Expression == "" { // all messages, whatever the type of the expression
+		h.ExpressionType = ""
+	}
+	return err
+}
+
+// popCall is the state of one pop, even while it waits for messages. Like a pullCall it is
+// recycled with its Request.
+type popCall struct {
+	popState
+
+	// The rest is written anew before it is read. Buffers keep their memory.
+	h                       protocol.PopMessageRequestHeader
+	busy                    []busyQueue
+	body                    *popBody
+	status                  store.Status // the error if messages were there but could not be popped
+	starts, offsets, counts []byte       // the texts in out
+	name, props             []byte
+	ck                      protocol.PopCheckpoint
+	record                  reviveRecord
+}
+
+// popState is the part of a popCall that begins anew with each request.
+type popState struct {
+	p           *Processor
+	r           *remoting.Request
+	topic       *meta.Topic
+	group       *protocol.SubscriptionGroupConfig
+	selected    store.Filter // nil: all messages
+	sql         meta.SQLFilter
+	retryFilter meta.RetryFilter
+	deadline    time.Time // until when it may wait
+	runs        int       // how often it ran since it last moved an offset
+	out         protocol.PopMessageResponseHeader
+}
+
+// popBody holds the popped messages until they are written to the connection.
+type popBody struct {
+	results  []store.GetResult
+	used     int
+	segments [][]byte
+	text     []byte // messages that were changed, and so are not sent from the log
+	messages int
+	bytes    int
+	release  func()
+}
+
+// maxResponseBytes limits the messages in one answer. The rest of the frame is for the header, and
+// for the properties that messages from retry topics get.
+const maxResponseBytes = protocol.MaxFrame - 1<<20
+
+var popBodies sync.Pool
+
+func newPopBody() *popBody {
+	if p, ok := popBodies.Get().(*popBody); ok {
+		return p
+	}
+	p := &popBody{}
+	p.release = func() {
+		for i := range p.results[:p.used] {
+			p.results[i].Release()
+		}
+		clear(p.segments)
+		p.used, p.segments, p.text, p.messages, p.bytes = 0, p.segments[:0], p.text[:0], 0, 0
+		popBodies.Put(p)
+	}
+	return p
+}
+
+// reply answers r with the messages.
+func (b *popBody) reply(r *remoting.Request, resp *protocol.Command) {
+	r.SegmentsOnHeap(3 * len(b.text)) // segments also point into the arrays that text has outgrown
+	for i := range b.results[:b.used] {
+		r.SegmentsOnHeap(b.results[i].Copied)
+	}
+	r.ReplySegments(resp, b.segments, b.release)
+}
+
+// next returns an empty result.
+func (b *popBody) next() *store.GetResult {
+	if b.used == len(b.results) {
+		b.results = append(b.results, store.GetResult{})
+	}
+	b.used++
+	return &b.results[b.used-1]
+}
+
+// dropLast removes the last result, whose messages are not used.
+func (b *popBody) dropLast() {
+	b.used--
+	b.results[b.used].Release()
+}
+
+// fits reports whether there is room for the messages of one more queue. A result has at
+// least one message, however large it is.
+func (b *popBody) fits(res *store.GetResult) bool {
+	return b.messages == 0 || b.bytes+res.Bytes <= maxResponseBytes
+}
+
+// add counts the messages of a result.
+func (b *popBody) add(res *store.GetResult) {
+	b.messages += res.Messages
+	b.bytes += res.Bytes
+}
+
+// pop handles POP_MESSAGE.
+func (p *Processor) pop(r *remoting.Request) {
+	c := remoting.Scratch[popCall](r)
+	now := time.Now()
+	c.popState = popState{p: p, r: r}
+	if err := decodeHeader(&c.h, r.Fields, now.UnixMilli()); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if code, remark := c.validate(now.UnixMilli()); code != protocol.RespSuccess {
+		c.reply(code, remark)
+		return
+	}
+	c.deadline = pollDeadline(now, c.h.BornTime, c.h.PollTime)
+	c.run()
+}
+
+// timeoutMargin is how long before its deadline a waiting pop is answered, ms.
+const timeoutMargin = 50
+
+// pollDeadline returns until when a request may wait. born is in ms since 1970, wait in ms.
+func pollDeadline(now time.Time, born, wait int64) time.Time {
+	left := min(protocol.ClampMillis(born)+protocol.ClampMillis(wait)-now.UnixMilli(), protocol.ClampMillis(wait), time.Hour.Milliseconds()) - timeoutMargin
+	return now.Add(protocol.Millis(left))
+}
+
+// resolve finds the topic, the group, and the filter for the messages that are wanted.
+func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
+	c.topic, c.group, code, remark = c.p.resolveTarget(c.r, c.h.Topic, c.h.ConsumerGroup, c.h.QueueID)
+	if code != protocol.RespSuccess {
+		return code, remark
+	}
+	if err := c.p.admitRetryTopic(c.key(), c.h.QueueID); err != nil && !c.h.Order {
+		return protocol.RespSystemError, err.Error()
+	}
+	return c.subscribe()
+}
+
+// validate refuses a request that is late or wrong in itself, or for a broker without a timer.
+func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
+	cfg, h := c.p.Config.Get(), &c.h
+	switch {
+	case now-h.BornTime-h.PollTime > 500:
+		return protocol.RespPollingTimeout, "the broker[" + cfg.BrokerIP1 + "] pop message is timeout too much"
+	case h.MaxMsgNums > protocol.MaxPopMessages || h.MaxMsgNums < 1:
+		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d", cfg.BrokerIP1, h.MaxMsgNums, protocol.MaxPopMessages)
+	case len(h.AttemptID) > config.MaxAttemptID:
+		return protocol.RespInvalidParameter, fmt.Sprintf("the attempt id has %d bytes, want at most %d", len(h.AttemptID), config.MaxAttemptID)
+	case c.p.Timer == nil || !cfg.TimerWheelEnable:
+		return protocol.RespSystemError, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden because timerWheelEnable is false"
+	case len(protocol.PrefixRetry)+len(h.ConsumerGroup)+1+len(h.Topic) > protocol.MaxGroupName:
+		return protocol.RespInvalidParameter, fmt.Sprintf("the names of group %s and topic %s are too long for a retry topic", h.ConsumerGroup, h.Topic)
+	}
+	return protocol.RespSuccess, ""
+}
+
+// resolveTarget finds topic and group of a request of the POP family, or says why it is refused.
+func (p *Processor) resolveTarget(r *remoting.Request, name, group string, queue int32) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, code protocol.ResponseCode, remark string) {
+	cfg := p.Config.Get()
+	if cfg.BrokerPermission&protocol.PermRead == 0 {
+		return nil, nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden"
+	}
+	t = p.Topics.Get(name)
+	switch {
+	case t == nil:
+		return nil, nil, protocol.RespTopicNotExist, meta.NoTopicRemark(name)
+	case t.Perm&protocol.PermRead == 0:
+		return nil, nil, protocol.RespNoPermission, "the topic[" + name + "] peeking message is forbidden"
+	case queue >= t.ReadQueueNums:
+		return nil, nil, protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote())
+	}
+	g = p.Groups.GetOrCreate(group)
+	switch {
+	case g == nil:
+		return nil, nil, protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(group, meta.NoGroupRemark(group))
+	case !g.ConsumeEnable:
+		return nil, nil, protocol.RespNoPermission, "subscription group no permission, " + group
+	}
+	if err := p.admit(t, group, queue); err != nil {
+		return nil, nil, protocol.RespSystemError, err.Error()
+	}
+	return t, g, protocol.RespSuccess, ""
+}
+
+// subscribe makes a filter of the request's expression.
+func (c *popCall) subscribe() (protocol.ResponseCode, string) {
+	sub := c.p.Clients.InlineSubscription(c.key(), c.h.Expression, c.h.ExpressionType)
+	if sub == nil || !meta.IsTagType(sub.ExpressionType) && sub.InlineFilter == nil {
+		return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
+	}
+	c.selected = nil
+	if !meta.IsTagType(sub.ExpressionType) {
+		c.sql = meta.SQLFilter{Topic: c.topic.TopicName, Data: sub.InlineFilter, Filters: c.p.Filters}
+		c.selected = &c.sql
+	} else if !sub.MatchesAll() {
+		c.selected = sub
+	}
+	return protocol.RespSuccess, ""
+}
+
+// key returns the topic and the group. Its strings stay valid after the request.
+func (c *popCall) key() protocol.TopicGroup {
+	return protocol.TopicGroup{Topic: c.topic.TopicName, Group: c.group.GroupName}
+}
+
+func (c *popCall) isFull() bool { return c.body.messages >= int(c.h.MaxMsgNums) }
+
+// run looks for messages, and then answers or waits. When a waiting pop is woken, run is
+// called again. Meanwhile the topic may have got more queues, or the group may have been
+// forbidden to consume.
+func (c *popCall) run() {
+	if c.r.Conn.Closed() { // the client would not get the messages, and they would be invisible for a while
+		c.r.Ignore()
+		return
+	}
+	if code, remark := c.resolve(); code != protocol.RespSuccess {
+		c.reply(code, remark)
+		return
+	}
+	if remark := c.p.rejectReason(); remark != "" {
+		c.reply(protocol.RespServiceNotAvailable, remark)
+		return
+	}
+	c.runs++
+	c.begin()
+	c.collect()
+	c.popBusyQueues()
+	if c.body.messages > 0 {
+		c.replyFound()
+		return
+	}
+	c.body.release()
+	if c.status != store.PutOK {
+		code, remark := c.p.Writer.Rejection(c.status)
+		c.reply(code, remark)
+		return
+	}
+	look := messageProbe{p: c.p, k: c.key(), queue: c.h.QueueID, order: c.h.Order, attempt: c.h.AttemptID}
+	if code := c.p.heldPops.hold(c, look, c.deadline, c.runs); code != protocol.RespSuccess {
+		c.p.Stats.CountGet(c.key(), 0, 0, false)
+		c.reply(code, store.NoMessageInQueue.String())
+	}
+}
+
+// Wake is called when there may be messages for a waiting pop, or its time is over.
+func (c *popCall) Wake() {
+	c.r.Held = true
+	c.run()
+}
+
+func (c *popCall) request() *remoting.Request { return c.r }
+
+// filter identifies the filter of the client. The members of a group have the same one.
+func (c *popCall) filter() any {
+	switch f := c.selected.(type) {
+	case *meta.SQLFilter:
+		return f.Data
+	case *meta.Subscription:
+		return f
+	}
+	return nil
+}
+
+// matches reports whether the client may want an arrived message.
+func (c *popCall) matches(a *store.Arrival) bool {
+	switch f := c.selected.(type) {
+	case *meta.SQLFilter:
+		return f.MatchArrival(a)
+	case *meta.Subscription:
+		return f.MatchUnit(a.TagsCode, a.Ext)
+	}
+	return true
+}
+
+// rejectReason returns why messages cannot be popped from this broker, or "". A slave that acts
+// as master allows it if other brokers can store its checkpoints.
+func (p *Processor) rejectReason() string {
+	switch {
+	case p.Role.IsMaster():
+		return p.Role.FenceReason()
+	case !p.Writer.CanEscape() || !p.Role.ActingMaster():
+		return "this broker is a slave, which hands out no messages by POP"
+	}
+	return ""
+}
+
+func (c *popCall) begin() {
+	revive := orderedReviveQueue
+	if !c.h.Order {
+		revive = int32(c.p.queues.nextReviveQueue.Add(1) % uint32(c.p.reviveQueues()))
+	}
+	c.body, c.status = newPopBody(), store.PutOK
+	c.starts, c.offsets, c.counts = c.starts[:0], c.offsets[:0], c.counts[:0]
+	c.out = protocol.PopMessageResponseHeader{PopTime: time.Now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
+}
+
+// orderedReviveQueue is in the place of the revive queue for pops in order, which have no checkpoint.
+const orderedReviveQueue int32 = 999
+
+// collect pops from the queues. The retry topics normally come last. But in a share of the
+// calls (popFromRetryProbability) they come first, so that their messages are not delayed
+// for ever.
+func (c *popCall) collect() {
+	chance := rand.Int32N(100)
+	early := int(chance) < c.p.Config.Get().PopFromRetry
+	if early && !c.h.Order {
+		c.popRetryTopics(chance)
+	}
+	if c.h.QueueID >= 0 {
+		c.popQueue(c.topic, c.h.QueueID, protocol.PopNormal)
+	} else {
+		c.popTopic(c.topic, protocol.PopNormal)
+	}
+	if !early && !c.h.Order && !c.isFull() {
+		c.popRetryTopics(chance)
+	}
+}
+
+// popRetryTopics pops from one of the group's retry topics for c.topic. It does not mix them,
+// because clients cannot tell their messages apart.
+func (c *popCall) popRetryTopics(chance int32) {
+	versions, before := c.p.Config.Get().RetryTopicVersions(), c.body.messages
+	for i := range versions {
+		version := versions[(int(chance)+i)%len(versions)]
+		c.name = protocol.AppendPopRetryTopic(c.name[:0], version, c.topic.TopicName, c.group.GroupName)
+		if t := c.p.Topics.Get(protocol.UnsafeString(c.name)); t != nil && c.body.messages == before {
+			// The broker creates retry topics with one queue. Further ones count against the limits.
+			if t.ReadQueueNums <= 1 || c.p.admit(t, c.group.GroupName, -1) == nil {
+				c.popTopic(t, version)
+			} else {
+				c.popQueue(t, 0, version)
+			}
+		}
+	}
+}
+
+// popTopic begins with any of the queues: if all have many messages, the answer is full before
+// the others have their turn.
+func (c *popCall) popTopic(t *meta.Topic, retry int32) {
+	from := rand.Int32N(max(1, t.ReadQueueNums))
+	for i := range t.ReadQueueNums {
+		c.popQueue(t, (from+i)%t.ReadQueueNums, retry)
+	}
+}
+
+// replyFound answers with the messages. If more are left, it wakes the next waiting request.
+func (c *popCall) replyFound() {
+	if c.out.RestNum > 0 {
+		c.p.heldPops.wakeOne(QueueKey{c.key(), c.h.QueueID})
+	}
+	c.out.StartOffsetInfo, c.out.MsgOffsetInfo, c.out.OrderCountInfo = protocol.UnsafeString(c.starts), protocol.UnsafeString(c.offsets), protocol.UnsafeString(c.counts)
+	resp := c.r.Response()
+	resp.Remark, resp.Header = store.Found.String(), &c.out
+	c.body.reply(c.r, resp)
+}
+
+// reply answers without messages, but with the header, which clients need in any case.
+func (c *popCall) reply(code protocol.ResponseCode, remark string) {
+	resp := c.r.Response()
+	resp.Status, resp.Remark, resp.Header = code, remark, &c.out
+	c.r.Reply(resp)
+}
+
+// appendNumber appends a separator, unless it is the first, and a number.
+func appendNumber(dst []byte, separator byte, n int64) []byte {
+	if separator != 0 {
+		dst = append(dst, separator)
+	}
+	return strconv.AppendInt(dst, n, 10)
+}
+
+var errPopLimit = fmt.Errorf("the broker has reached its limit of %d queues that groups pop from; delete unused topics or groups", config.MaxPopQueues)

@@ -1,0 +1,385 @@
+package pop
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+)
+
+// queueTable are the queues that groups pop from, retry topics included.
+type queueTable struct {
+	reviveQueues int32 // reviveQueueNum at the start
+
+	mu     sync.RWMutex
+	queues map[QueueKey]*queueState
+	full   atomic.Bool // queues has maxPopQueues entries; written under mu
+
+	nextReviveQueue atomic.Uint32 // counts pops, to use the revive queues in turn
+}
+
+// QueueKey is a queue of a topic from which a group pops. Queue -1 means any queue.
+type QueueKey struct {
+	protocol.TopicGroup
+	Queue int32
+}
+
+// queueState is the state of a queue. mu is held while messages are taken from it, so that no
+// two pops get the same.
+type queueState struct {
+	mu       sync.Mutex
+	order    sync.Mutex   // guards the last pop in order together with the offset; never held while the disk is read
+	inFlight atomic.Int64 // messages that were popped since the start and are not acknowledged
+}
+
+func newQueueTable(cfg *config.Config) *queueTable {
+	return &queueTable{reviveQueues: cfg.ReviveQueueNum, queues: map[QueueKey]*queueState{}}
+}
+
+func (t *queueTable) find(k QueueKey) *queueState {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.queues[k]
+}
+
+func (t *queueTable) queue(k QueueKey) *queueState {
+	if q := t.find(k); q != nil {
+		return q
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	q := t.queues[k]
+	if q == nil {
+		q = &queueState{}
+		t.queues[QueueKey{k.TopicGroup.Clone(), k.Queue}] = q
+		t.full.Store(len(t.queues) >= config.MaxPopQueues)
+	}
+	return q
+}
+
+// consumers returns the groups that have popped, each with a topic that it popped from, which may be one
+// of its retry topics.
+func (t *queueTable) consumers() map[protocol.TopicGroup]bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	groups := map[protocol.TopicGroup]bool{}
+	for k := range t.queues {
+		groups[k.TopicGroup] = true
+	}
+	return groups
+}
+
+// inFlight returns how many messages of a queue are in flight.
+func (t *queueTable) inFlight(k QueueKey) int64 {
+	if q := t.find(k); q != nil {
+		return q.inFlight.Load()
+	}
+	return 0
+}
+
+// overThreshold reports whether a group has to acknowledge messages of a queue before it gets more.
+func (t *queueTable) overThreshold(k QueueKey, cfg *config.Config) bool {
+	return cfg.PopThresholdEnable && t.inFlight(k) > cfg.PopThreshold
+}
+
+// resetInFlight resets the messages in flight, when the broker becomes master again. They have
+// ended at other masters.
+func (t *queueTable) resetInFlight() {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, q := range t.queues {
+		q.inFlight.Store(0)
+	}
+}
+
+// releaseInFlight counts messages as no longer in flight, and wakes requests that may now get others.
+func (p *Processor) releaseInFlight(k QueueKey, messages int64) {
+	q := p.queues.find(k)
+	if q == nil {
+		return
+	}
+	left := q.inFlight.Add(-messages)
+	if left < 0 {
+		q.inFlight.Store(0)
+	}
+	if cfg := p.Config.Get(); cfg.PopThresholdEnable && left <= cfg.PopThreshold && left+messages > cfg.PopThreshold {
+		p.heldPops.wakeQueue(k)
+		p.heldNotifications.wakeQueue(k)
+	}
+}
+
+// drop removes the queues that match, and waits until nobody pops from them any more.
+func (t *queueTable) drop(match func(protocol.TopicGroup) bool) {
+	t.mu.Lock()
+	var gone []*queueState
+	maps.DeleteFunc(t.queues, func(k QueueKey, q *queueState) bool {
+		if !match(k.TopicGroup) {
+			return false
+		}
+		gone = append(gone, q)
+		return true
+	})
+	t.full.Store(len(t.queues) >= config.MaxPopQueues)
+	t.mu.Unlock()
+	for _, q := range gone {
+		q.mu.Lock()
+		q.mu.Unlock() //nolint:staticcheck // the last pop, which held it, moves no offset after this
+	}
+}
+
+// busyQueue is a queue from which another request is popping.
+type busyQueue struct {
+	topic     *meta.Topic
+	id, retry int32
+}
+
+// popQueue pops from one queue of the topic or of a retry topic. If the queue is busy, it
+// is tried last, because the other request may have to wait for the disk.
+func (c *popCall) popQueue(t *meta.Topic, id, retry int32) {
+	k := QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: c.group.GroupName}, id}
+	if c.isFull() && c.countRemaining(k) {
+		return
+	}
+	q := c.p.queues.queue(k)
+	if !q.mu.TryLock() {
+		c.busy = append(c.busy, busyQueue{t, id, retry})
+		return
+	}
+	c.popLockedQueue(k, q, retry)
+}
+
+// popBusyQueues pops from the queues that were busy, but only while there are no other messages
+// for the answer.
+func (c *popCall) popBusyQueues() {
+	for _, one := range c.busy {
+		k := QueueKey{protocol.TopicGroup{Topic: one.topic.TopicName, Group: c.group.GroupName}, one.id}
+		if c.body.messages > 0 && c.countRemaining(k) {
+			continue
+		}
+		q := c.p.queues.queue(k)
+		q.mu.Lock()
+		c.popLockedQueue(k, q, one.retry)
+	}
+	clear(c.busy)
+	c.busy = c.busy[:0]
+}
+
+// countRemaining adds the messages that are left in a queue to the answer. It returns false if
+// the group has no offset in the queue yet.
+func (c *popCall) countRemaining(k QueueKey) bool {
+	at := c.p.Offsets.Query(k.TopicGroup, k.Queue)
+	if at >= 0 && !(c.h.Order && c.p.orders.isBlocked(k, c.h.AttemptID, at)) {
+		c.out.RestNum += max(0, c.p.Store.MaxOffset(k.Topic, k.Queue)-at)
+	}
+	return at >= 0
+}
+
+// popLockedQueue pops from a queue and unlocks it.
+func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
+	defer q.mu.Unlock()
+	p, cfg, id := c.p, c.p.Config.Get(), k.Queue
+	if p.Topics.Get(k.Topic) == nil { // deleted meanwhile: it may come back, without offsets
+		return
+	}
+	at := c.startOffset(k, q, retry)
+	if c.h.Order && p.orders.isBlocked(k, c.h.AttemptID, at) {
+		return // nobody may have its messages now
+	}
+	if c.h.Order {
+		q.inFlight.Store(0)
+	}
+	if c.isFull() || p.queues.overThreshold(k, cfg) {
+		c.out.RestNum += max(0, p.Store.MaxOffset(k.Topic, id)-at)
+		return
+	}
+	res := c.body.next()
+	at = c.read(k, at, res)
+	switch {
+	case res.Status != store.Found:
+		if res.Next > at { // messages that the group does not want, or that have expired
+			p.Offsets.Commit(k.TopicGroup, id, res.Next)
+			c.runs = 0
+		}
+		defer c.body.dropLast()
+	case !c.body.fits(res):
+		c.out.RestNum += int64(res.Messages)
+		defer c.body.dropLast()
+	case c.claim(k, q, at, res):
+		q.inFlight.Add(int64(res.Messages))
+		c.addToResponse(k, at, retry, res)
+	default:
+		c.out.RestNum += int64(res.Messages)
+	}
+	c.out.RestNum += max(0, res.Max-res.Next)
+}
+
+// startOffset returns the offset where a pop begins: the one to which an operator has reset the
+// group, else the one after the group's last message, else the first one for a new group.
+func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
+	if at, reset := c.p.applyReset(k, q); reset {
+		return at
+	}
+	at := c.p.Offsets.Query(k.TopicGroup, k.Queue)
+	if at < 0 {
+		at = c.initialOffset(k, retry)
+		c.p.Offsets.Commit(k.TopicGroup, k.Queue, at)
+	}
+	return at
+}
+
+// applyReset moves a group to the offset that an operator has set, if there is one.
+func (p *Processor) applyReset(k QueueKey, q *queueState) (at int64, reset bool) {
+	q.order.Lock()
+	defer q.order.Unlock()
+	if at, reset = p.Offsets.TakeReset(k.TopicGroup, k.Queue); reset {
+		p.orders.forget(k)
+		q.inFlight.Store(0)
+		p.Offsets.Commit(k.TopicGroup, k.Queue, at)
+	}
+	return at, reset
+}
+
+// initialOffset returns where a group without an offset begins. As in Java, it begins with the last
+// message, or with the first one if all messages are still in memory.
+func (c *popCall) initialOffset(k QueueKey, retry int32) int64 {
+	s := c.p.Store
+	if c.h.InitMode == protocol.PopFromMin || retry != protocol.PopNormal {
+		return max(0, s.MinOffset(k.Topic, k.Queue))
+	}
+	if c.p.Config.Get().PopInitInMemory && meta.CanStartAtZero(s, k.Topic, k.Queue) {
+		return 0
+	}
+	return max(0, s.MaxOffset(k.Topic, k.Queue)-1)
+}
+
+// read reads messages from the store. If there is nothing at the offset at, it continues at
+// the nearest one, and returns that.
+func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
+	q := store.GetQuery{
+		Group: k.Group, Topic: k.Topic, Queue: k.Queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
+		MaxBytes: maxResponseBytes, Filter: c.retryFilter.Restrict(c.p.Groups, c.selected, k.Topic, k.Group),
+	}
+	c.p.Store.Get(q, res)
+	switch res.Status {
+	case store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
+		if res.Next != at {
+			at, q.Offset = res.Next, res.Next
+			c.p.Offsets.Commit(k.TopicGroup, k.Queue, at)
+			c.p.Store.Get(q, res)
+		}
+	}
+	return at
+}
+
+// claim gives the messages to the client. For a pop in order, it blocks the queue until they
+// are acknowledged or their time is over. For others, it writes a checkpoint.
+func (c *popCall) claim(k QueueKey, q *queueState, at int64, res *store.GetResult) bool {
+	if c.h.Order {
+		return c.claimOrdered(k, q, at, res)
+	}
+	if status := c.writeCheckpoint(k, at, res.Offsets); status != store.PutOK {
+		c.status = status
+		return false
+	}
+	c.p.Offsets.RequireLogFlush()
+	c.p.Offsets.Commit(k.TopicGroup, k.Queue, res.Next)
+	return true
+}
+
+// claimOrdered returns false if the last client has acknowledged some of the messages, or
+// asked for more time, while they were being read.
+func (c *popCall) claimOrdered(k QueueKey, q *queueState, at int64, res *store.GetResult) bool {
+	q.order.Lock()
+	defer q.order.Unlock()
+	if c.p.Offsets.Query(k.TopicGroup, k.Queue) != at || c.p.orders.isBlocked(k, c.h.AttemptID, at) {
+		return false
+	}
+	c.counts = c.p.orders.recordPop(k, &c.h, c.out.PopTime, res.Offsets, c.counts)
+	return true
+}
+
+// writeCheckpoint writes the checkpoint of a pop.
+func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.Status {
+	ck := &c.ck
+	*ck = protocol.PopCheckpoint{
+		BrokerName: c.p.Config.Get().BrokerName, Group: k.Group, Topic: k.Topic, QueueID: k.Queue, StartOffset: at, Num: int32(len(offsets)),
+		PopTime: c.out.PopTime, InvisibleTime: c.h.InvisibleTime, ReviveTime: c.out.PopTime + c.h.InvisibleTime, Diffs: ck.Diffs[:0],
+		LogEnd: c.p.Store.MaxPhysical(),
+	}
+	for _, offset := range offsets {
+		ck.Diffs = append(ck.Diffs, int32(offset-at))
+	}
+	c.p.Stats.CountCheckpoint(c.key())
+	return c.p.putCheckpoint(&c.record, c.out.ReviveQueueID, ck)
+}
+
+// addToResponse adds the messages to the answer.
+func (c *popCall) addToResponse(k QueueKey, at int64, retry int32, res *store.GetResult) {
+	c.p.Stats.CountGet(k.TopicGroup, int64(res.Messages), int64(res.Bytes), true)
+	c.starts = appendNumber(appendPopQueue(c.starts, retry, k.Queue), ' ', at)
+	c.offsets = appendPopQueue(c.offsets, retry, k.Queue)
+	separator := byte(' ')
+	for _, offset := range res.Offsets {
+		c.offsets = appendNumber(c.offsets, separator, offset)
+		separator = ','
+	}
+	c.body.add(res)
+	if retry == protocol.PopNormal || c.p.Config.Get().PopActualRetryTopic {
+		c.body.segments = append(c.body.segments, res.Segments...)
+		return
+	}
+	info := protocol.PopInfo{
+		StartOffset: at, PopTime: c.out.PopTime, InvisibleTime: c.h.InvisibleTime, ReviveQueueID: c.out.ReviveQueueID,
+		Retry: retry, BrokerName: c.p.Config.Get().BrokerName, QueueID: k.Queue,
+	}
+	for _, segment := range res.Segments {
+		c.rewriteTopic(segment, &info)
+	}
+}
+
+// appendPopQueue appends "retry queue" to a list that semicolons separate.
+func appendPopQueue(dst []byte, retry, queue int32) []byte {
+	if len(dst) > 0 {
+		dst = append(dst, ';')
+	}
+	return appendNumber(appendNumber(dst, 0, int64(retry)), ' ', int64(queue))
+}
+
+// rewriteTopic changes the topic of messages from a retry topic to the one in the request, and
+// adds a property that says where they are. If a message has no room for that, it stays as
+// it is: clients know the name of the retry topic too.
+func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
+	body := c.body
+	for len(records) > 0 {
+		var m protocol.Message
+		n, err := protocol.DecodeMessage(records, &m)
+		if err != nil {
+			body.segments = append(body.segments, records)
+			return
+		}
+		from := len(body.text)
+		c.props = c.props[:0]
+		protocol.EachProperty(m.Properties, func(name, value string) bool {
+			if name != protocol.PropOriginGroup { // consumers may pass their properties on
+				c.props = protocol.AppendProperty(c.props, name, value)
+			}
+			return true
+		})
+		if _, has := protocol.Property(m.Properties, protocol.PropPopCK); !has {
+			info.QueueOffset = m.QueueOffset
+			c.name = info.Append(c.name[:0])
+			c.props = protocol.AppendProperty(c.props, protocol.PropPopCK, protocol.UnsafeString(c.name))
+		}
+		m.Topic, m.Version, m.Properties = c.topic.TopicName, 0, protocol.UnsafeString(c.props)
+		if body.text = protocol.AppendMessage(body.text, &m); len(body.text) > from {
+			body.segments = append(body.segments, body.text[from:])
+		} else {
+			body.segments = append(body.segments, records[:n])
+		}
+		records = records[n:]
+	}
+}

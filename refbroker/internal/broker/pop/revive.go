@@ -1,0 +1,499 @@
+package pop
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+)
+
+// ReviveGroup is the group of the revivers. Its offset in a queue is that of the last
+// checkpoint that is finished.
+const ReviveGroup = "CID_RMQ_SYS_REVIVE_GROUP"
+
+// reviveQueues returns how many queues of the revive topic are in use. topics.json keeps the number
+// of the first start, but Java's broker goes by reviveQueueNum, and may have left records in more.
+func (p *Processor) reviveQueues() int32 {
+	queues := max(1, p.queues.reviveQueues)
+	if t := p.Topics.Get(p.Topics.ReviveTopic()); t != nil {
+		queues = max(queues, t.ReadQueueNums)
+	}
+	return queues
+}
+
+// reviver reads a queue of the revive topic, and delivers again the messages that were not
+// acknowledged (Java's PopReviveService, which reads each part of the queue several times).
+//
+// It keeps the checkpoints that are not due yet, with their acknowledgements. When no more
+// acknowledgements can come for the first one, it puts the messages that are left into the
+// retry topic, and moves the group's offset past the checkpoint. After a crash, some
+// messages may be delivered twice.
+type reviver struct {
+	p          *Processor
+	queue      int32
+	next       int64 // offset of the next record to read
+	seen       int64 // all records not read yet were due after this time, ms
+	maxPending int   // how many points to keep in memory, if the first can be finished without reading more
+	pending    []*pendingCheckpoint
+	byKey      map[reviveKey]*pendingCheckpoint
+	res        store.GetResult
+	text       []byte
+	note       reviveRecord
+
+	read   atomic.Int64 // a copy of next for the metrics
+	behind atomic.Int64 // how long the first checkpoint is overdue, ms
+}
+
+type pendingCheckpoint struct {
+	protocol.PopCheckpoint
+	at int64 // in the queue
+}
+
+// reviveKey identifies a pop.
+type reviveKey struct {
+	topic, group, broker string
+	queue                int32
+	start, popTime       int64
+}
+
+// reviveMargin is how long after its invisible time a message is delivered again at the
+// earliest, ms. Until then an acknowledgement still counts.
+const reviveMargin = 2000
+
+// maxPendingCheckpoints is the value of reviver.most. The checkpoints need some ten megabytes.
+const maxPendingCheckpoints = 20_000
+
+// runRevive delivers messages again that were not acknowledged, until stop is closed.
+func (p *Processor) runRevive(stop <-chan struct{}) {
+	all := make([]*reviver, p.reviveQueues())
+	for queue := range all {
+		all[queue] = p.newReviver(int32(queue))
+	}
+	p.revivers.Store(&all)
+	defer p.revivers.Store(nil)
+	var running sync.WaitGroup
+	for _, v := range all { // concurrently, because one may have to wait for another broker
+		running.Go(func() { v.loop(stop) })
+	}
+	running.Wait()
+}
+
+func (v *reviver) loop(stop <-chan struct{}) {
+	p := v.p
+	for {
+		select {
+		case <-stop:
+			return
+		case <-time.After(protocol.Millis(max(p.Config.Get().ReviveInterval, 1))):
+		}
+		if err := v.run(p.settledTime(stop), stop); err != nil {
+			p.Log.Warn("messages that were not acknowledged cannot be delivered again yet", "queue", v.queue, "offset", v.next, "err", err)
+		}
+	}
+}
+
+func (p *Processor) newReviver(queue int32) *reviver {
+	topic := p.Topics.ReviveTopic()
+	next := p.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: ReviveGroup}, queue) + 1
+	next = max(0, p.Store.MinOffset(topic, queue), min(next, p.Store.MaxOffset(topic, queue)))
+	return &reviver{p: p, queue: queue, next: next, maxPending: maxPendingCheckpoints, byKey: map[reviveKey]*pendingCheckpoint{}}
+}
+
+// settledTime returns a time, ms. All messages that were stored so far, and are due before that
+// time, are in their own queues. settled waits for the timer, as long as that takes.
+func (p *Processor) settledTime(stop <-chan struct{}) int64 {
+	now := time.Now().UnixMilli()
+	p.awaitDispatch(stop)
+	end := p.Store.MaxOffset(meta.TopicTimer, 0)
+	for p.Timer.Progress().LastTimerQueueOffset < end && task.Sleep(stop, 2*time.Millisecond) {
+	}
+	read := p.Timer.Progress().LastReadTimeMs
+	p.awaitDispatch(stop)
+	return min(now, read)
+}
+
+// awaitDispatch waits until all messages in the log are in their queues.
+func (c *Processor) awaitDispatch(stop <-chan struct{}) {
+	for end := c.Store.MaxPhysical(); c.Store.Stats().Dispatched < end && task.Sleep(stop, 2*time.Millisecond); {
+	}
+}
+
+// run reads new records and finishes due checkpoints. All records that are due before
+// settled are in the queue.
+func (v *reviver) run(settled int64, stop <-chan struct{}) error {
+	more, err := v.readNew(stop)
+	if err != nil {
+		return err
+	}
+	if more {
+		settled = min(settled, v.seen)
+	}
+	done := int64(-1)
+	for len(v.pending) > 0 && !task.Stopped(stop) { // after stop, settled may be wrong, and another master continues
+		p := v.pending[0]
+		if p.Due()+reviveMargin >= settled {
+			break
+		}
+		if err = v.revive(&p.PopCheckpoint); err != nil {
+			break
+		}
+		done = p.at
+		delete(v.byKey, p.key())
+		v.pending = v.pending[1:]
+	}
+	behind := int64(0)
+	if len(v.pending) > 0 {
+		behind = max(0, time.Now().UnixMilli()-v.pending[0].Due())
+	} else {
+		done = v.next - 1
+	}
+	v.behind.Store(behind)
+	k := protocol.TopicGroup{Topic: v.p.Topics.ReviveTopic(), Group: ReviveGroup}
+	if done > v.p.Offsets.Query(k, v.queue) {
+		v.p.Offsets.RequireLogFlush()
+		v.p.Offsets.Commit(k, v.queue, done)
+	}
+	return err
+}
+
+// canDeferReading reports whether reading can wait, because there are many checkpoints, and all
+// acknowledgements for the first of them are known.
+func (v *reviver) canDeferReading() bool {
+	return len(v.pending) >= v.maxPending && v.pending[0].Due()+reviveMargin < v.seen
+}
+
+// readNew reads new records. more says whether some are left.
+func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
+	topic := v.p.Topics.ReviveTopic()
+	defer v.res.Release()
+	for v.next < v.p.Store.MaxOffset(topic, v.queue) {
+		if v.canDeferReading() || task.Stopped(stop) {
+			return true, nil
+		}
+		v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: topic, Queue: v.queue, Offset: v.next, MaxMessages: max(1, v.maxPending/20)}, &v.res)
+		if v.res.Status != store.Found && v.res.Next <= v.next {
+			return true, fmt.Errorf("read the revive topic at %d: %s", v.next, v.res.Status)
+		}
+		at := 0
+		for _, segment := range v.res.Segments {
+			err := protocol.DecodeMessages(segment, func(m *protocol.Message) error {
+				v.handleRecord(m, v.res.Offsets[at])
+				at++
+				return nil
+			})
+			if err != nil {
+				v.p.Log.Error("record of the revive topic cannot be read", "queue", v.queue, "offset", v.next, "err", err)
+			}
+		}
+		v.next = v.res.Next
+		v.read.Store(v.next)
+	}
+	return false, nil
+}
+
+// handleRecord handles one record. An acknowledgement without a checkpoint belongs to one that is finished.
+func (v *reviver) handleRecord(m *protocol.Message, at int64) {
+	tag, _ := protocol.Property(m.Properties, protocol.PropTags)
+	v.text = append(v.text[:0], m.Body...) // decoding changes it
+	var err error
+	switch tag {
+	case protocol.TagPopCheckpoint:
+		p := &pendingCheckpoint{at: at}
+		if err = p.Decode(v.text); err != nil {
+			break
+		}
+		if p.BrokerName == "" {
+			p.BrokerName = v.p.Config.Get().BrokerName
+		}
+		if v.seen = max(v.seen, p.Due()-checkpointLead); v.byKey[p.key()] == nil {
+			v.pending, v.byKey[p.key()] = append(v.pending, p), p
+			v.p.Metrics.CountReviveRead(tag, p.Group, p.Topic, v.queue)
+		}
+	case protocol.TagPopAck, protocol.TagPopBatchAck:
+		var a protocol.PopAck
+		if err = a.Decode(v.text); err == nil {
+			v.p.Metrics.CountReviveRead(tag, a.Group, a.Topic, v.queue)
+			v.ack(&a)
+		}
+	}
+	if err != nil {
+		v.p.Log.Error("record of the revive topic is skipped", "queue", v.queue, "offset", at, "err", err)
+	}
+}
+
+func (v *reviver) ack(a *protocol.PopAck) {
+	if a.BrokerName == "" {
+		a.BrokerName = v.p.Config.Get().BrokerName
+	}
+	p := v.byKey[reviveKey{a.Topic, a.Group, a.BrokerName, a.QueueID, a.StartOffset, a.PopTime}]
+	if p == nil {
+		return
+	}
+	if len(a.AckOffsets) == 0 {
+		p.Ack(a.AckOffset)
+	}
+	for _, offset := range a.AckOffsets {
+		p.Ack(offset)
+	}
+}
+
+func (p *pendingCheckpoint) key() reviveKey {
+	return reviveKey{p.Topic, p.Group, p.BrokerName, p.QueueID, p.StartOffset, p.PopTime}
+}
+
+// revive delivers again the messages of a checkpoint that were not acknowledged. Messages
+// for which that fails get a new checkpoint, so that they do not delay others. If revive
+// returns an error, the checkpoint is tried again.
+func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
+	p := v.p
+	lacks := p.isRemoteTopic(ck)
+	if !lacks && (p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil || p.Groups.GetOrCreate(ck.Group) == nil) {
+		return nil // deleted meanwhile
+	}
+	var failed error
+	for i := range int(ck.Num) {
+		if ck.Done(i) {
+			continue
+		}
+		err := v.reviveOne(ck, ck.Offset(i))
+		if err == nil {
+			ck.BitMap |= 1 << i
+			continue
+		}
+		failed = err
+		if errors.Is(err, errUnreachable) || lacks || !p.Role.IsMaster() { // the other messages would fail too, and take as long
+			break
+		}
+	}
+	if failed != nil {
+		return v.postpone(ck, failed)
+	}
+	return nil
+}
+
+// reviveDelays are the waits, as in Java, before the next attempts for messages that could
+// not be read or stored.
+var reviveDelays = [...]time.Duration{
+	10 * time.Second, 20 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
+	6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
+}
+
+// postpone writes a later checkpoint for the messages that are not done.
+func (v *reviver) postpone(ck *protocol.PopCheckpoint, why error) error {
+	p := v.p
+	attempts, _ := strconv.Atoi(ck.Attempts) // "" counts as 0
+	attempts = max(attempts, 0)
+	about := []any{"broker", ck.BrokerName, "topic", ck.Topic, "group", ck.Group, "queue", ck.QueueID, "offset", ck.StartOffset, "attempts", attempts + 1, "err", why}
+	if attempts >= len(reviveDelays) && p.Config.Get().SkipCheckpointAtLast {
+		p.Log.Error("messages that were not acknowledged are given up", about...)
+		return nil
+	}
+	later := *ck
+	later.BitMap, later.Num, later.Diffs = 0, 0, nil
+	for i := range int(ck.Num) {
+		if ck.Done(i) {
+			continue
+		}
+		if later.Num == 0 {
+			later.StartOffset = ck.Offset(i)
+		}
+		later.Num++
+		later.Diffs = append(later.Diffs, int32(ck.Offset(i)-later.StartOffset))
+	}
+	later.Attempts = strconv.Itoa(attempts + 1)
+	wait := reviveDelays[min(attempts, len(reviveDelays)-1)]
+	later.InvisibleTime = time.Now().Add(wait).UnixMilli() - ck.PopTime
+	later.ReviveTime = later.Due()
+	if status := p.putCheckpoint(&v.note, v.queue, &later); status != store.PutOK {
+		return fmt.Errorf("%w; store their checkpoint once more: %s", why, status)
+	}
+	p.Log.Warn("messages that were not acknowledged cannot be delivered again yet", about...)
+	return nil
+}
+
+// reviveOne puts a message into the group's retry topic, if it is still there.
+func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
+	if ck.BrokerName == v.p.Config.Get().BrokerName {
+		return v.reviveLocal(ck, offset)
+	}
+	m, err := v.p.fetchMessage(ck, offset)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return nil
+	case err != nil:
+		return fmt.Errorf("message at %d of %s: %w", offset, ck.BrokerName, err)
+	}
+	return v.putRetry(ck, m)
+}
+
+// reviveLocal is reviveOne for a message of this broker.
+func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
+	defer v.res.Release()
+	v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: ck.Topic, Queue: ck.QueueID, Offset: offset, MaxMessages: 1}, &v.res)
+	if v.res.Status == store.OffsetFoundNull && v.res.Next == offset { // it is there
+		return fmt.Errorf("message at %d: the disk cannot read it", offset)
+	}
+	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
+		v.p.Log.Info("message that was not acknowledged is no longer in its queue", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
+		return nil
+	}
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(v.res.Segments[0], &m); err != nil {
+		return fmt.Errorf("message at %d: %w", offset, err)
+	}
+	if ck.LogEnd > 0 && m.PhysicalOffset >= ck.LogEnd { // another message: the topic was deleted and created again
+		return nil
+	}
+	return v.putRetry(ck, &m)
+}
+
+// putRetry stores a message in the group's retry topic.
+func (v *reviver) putRetry(ck *protocol.PopCheckpoint, m *protocol.Message) error {
+	p := v.p
+	m.Topic, m.QueueID, m.Version, m.PreparedTransactionOffset = p.ensureRetryTopic(ck), 0, 0, 0
+	m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
+	m.BornHost, m.StoreHost = p.StoreHost, p.StoreHost
+	before := m.Properties
+	m.Properties = protocol.SetProperty(before, protocol.PropOriginGroup, ck.Group)
+	if _, ok := protocol.Property(before, protocol.PropFirstPopTime); !ok {
+		m.Properties = protocol.SetProperty(m.Properties, protocol.PropFirstPopTime, fmt.Sprint(ck.PopTime))
+	}
+	appendRetry := p.Writer.Bridge().Append
+	if p.isRemoteTopic(ck) {
+		appendRetry = func(m *protocol.Message) store.PutResult {
+			return p.sendRetry(meta.OriginalTopic(ck.Topic, ck.Group), m)
+		}
+	}
+	res := appendRetry(m)
+	if res.Status == store.PropertiesSizeExceeded && m.Properties != before { // there is no room for the new properties
+		m.Properties = protocol.RemoveProperty(before, protocol.PropOriginGroup)
+		res = appendRetry(m)
+	}
+	p.Metrics.CountRevival(ck.Group, ck.Topic, res.Status)
+	if _, ok := put.StoredCode(res.Status); !ok {
+		return fmt.Errorf("store a message of %s: %s", m.Topic, res.Status)
+	}
+	p.Writer.CountStored(m.Topic, &res)
+	if ck.PopTime >= p.Started.UnixMilli() {
+		p.releaseInFlight(QueueKey{protocol.TopicGroup{Topic: ck.Topic, Group: ck.Group}, ck.QueueID}, 1)
+	}
+	return nil
+}
+
+// ensureRetryTopic returns the retry topic for the messages of a checkpoint, and creates it if
+// it does not exist and consumers look for it here.
+func (p *Processor) ensureRetryTopic(ck *protocol.PopCheckpoint) string {
+	name := ck.Topic
+	if !meta.IsRetryTopic(name) {
+		version := protocol.PopRetryV1
+		if p.Config.Get().RetryTopicV2 {
+			version = protocol.PopRetryV2
+		}
+		name = protocol.PopTopic(int32(version), ck.Topic, ck.Group)
+	}
+	if p.Topics.Get(name) == nil && p.Role.IsMaster() && !p.isRemoteTopic(ck) {
+		p.Topics.Ensure(name, 1, protocol.PermRead|protocol.PermWrite, false, 0)
+		if k := (protocol.TopicGroup{Topic: name, Group: ck.Group}); p.Offsets.Query(k, 0) < 0 {
+			p.Offsets.Commit(k, 0, 0)
+		}
+	}
+	return name
+}
+
+// When messages are popped from a slave that acts as master, a broker of another name
+// stores the checkpoints. If messages have to be delivered again, that broker fetches them
+// from the slave, and puts them into its own retry topics. If it does not have their first topic,
+// consumers would not look for them there, so it sends them to a master that has it.
+
+// errUnreachable means that another broker is needed, but cannot be reached.
+var errUnreachable = errors.New("the other broker cannot be reached")
+
+// fetchMessage gets a message from the broker that has it.
+func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*protocol.Message, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
+	defer cancel()
+	route, err := p.Routes.Fetch(ctx, ck.Topic)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
+	}
+	addr := ""
+	if route != nil {
+		for _, d := range route.BrokerDatas {
+			if ids := slices.Sorted(maps.Keys(d.BrokerAddrs)); d.BrokerName == ck.BrokerName && len(ids) > 0 {
+				addr = d.BrokerAddrs[ids[0]] // the master, or the slave that acts as master
+			}
+		}
+	}
+	if addr == "" {
+		return nil, fmt.Errorf("%w: no name server knows %s with topic %s", errUnreachable, ck.BrokerName, ck.Topic)
+	}
+	resp, err := p.Client.Invoke(ctx, addr, &protocol.Command{
+		Code: protocol.CodePullMessage,
+		Header: &protocol.PullMessageRequestHeader{
+			ConsumerGroup: fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Config.Get().BrokerName, p.Role.BrokerID()), Topic: ck.Topic, QueueID: ck.QueueID,
+			QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+		},
+	})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
+	case resp.Status == protocol.RespPullNotFound, resp.Status == protocol.RespPullOffsetMoved:
+		return nil, store.ErrNotFound
+	case resp.Status != protocol.RespSuccess:
+		return nil, resp.Err()
+	}
+	m := &protocol.Message{}
+	if _, err := protocol.DecodeMessage(resp.Body, m); err != nil {
+		return nil, err
+	}
+	if m.QueueOffset != offset {
+		return nil, store.ErrNotFound
+	}
+	return m, nil
+}
+
+// isRemoteTopic reports whether a checkpoint is about a topic that only other brokers have.
+func (p *Processor) isRemoteTopic(ck *protocol.PopCheckpoint) bool {
+	return ck.BrokerName != p.Config.Get().BrokerName && p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil
+}
+
+// sendRetry stores a message for a retry topic on a master that has the first topic of the message.
+func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult {
+	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
+	defer cancel()
+	route, err := p.Routes.Fetch(ctx, topic)
+	addr := ""
+	if route != nil {
+		all, _ := p.Routes.OtherMasters(route)
+		addr, _ = p.Routes.WritableQueue(all, topic, route)
+	}
+	switch {
+	case err != nil:
+	case addr == "":
+		err = fmt.Errorf("no master has topic %s", topic)
+	default:
+		err = p.Writer.SendTo(ctx, addr, 0, m)
+	}
+	if err != nil {
+		p.Log.Warn("message that comes again cannot be stored by another broker yet", "topic", m.Topic, "err", err)
+		return store.PutResult{Status: store.ServiceNotAvailable}
+	}
+	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
+}
+
+// ReviveNow makes one pass over a revive queue, for tests that set a long reviveInterval.
+func (p *Processor) ReviveNow(queue int32) error {
+	return p.newReviver(queue).run(p.settledTime(nil), nil)
+}

@@ -1,0 +1,319 @@
+package pull
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+const (
+	coldInterval  = 5 * time.Second
+	coldHoldTime  = 3 * time.Second // how long a pull is held
+	coldReaderTTL = time.Minute     // a group is forgotten this long after its last cold read
+)
+
+// coldReads slows down groups that read much of what is on disk only: a disk that is busy with
+// them delays everybody else. It counts what each group reads in a period. Once that is more than
+// the group's limit, or all groups together are over theirs, each further pull of such messages
+// has to wait, until the next period begins. As in Java this is about pulls, not about pops.
+type coldReads struct {
+	Deps
+	holds *heldPulls
+
+	mu       sync.Mutex
+	readers  map[string]protocol.ColdReads // by group
+	total    int64                         // bytes of all groups in this period
+	limits   map[string]int64              // bytes in a period, from administrators
+	adapted  map[string]int64              // the same for other groups, from adapt
+	headroom []float64                     // what all groups could have read more in the last periods, see trend
+}
+
+// throttle answers or holds a pull of a group that is over its limit. If it returns false the pull
+// goes on, and what it reads is counted.
+func (c *coldReads) throttle(p *pullCall) bool {
+	group := p.key.Group
+	if p.topic.Compacted || isExemptFromColdLimit(group) {
+		return false
+	}
+	if c.isOverLimit(group) && c.startsCold(p) {
+		switch {
+		case c.Clients.IsPushGroup(group): // the client waits some seconds after an error
+			p.r.Error(protocol.RespSystemBusy, "This consumer group is reading cold data. It has been flow control")
+			return true
+		case !p.woken && p.r.MayHold():
+			c.holds.pause(p, coldHoldTime)
+			return true
+		}
+		p.h.MaxMsgNums = 1
+	}
+	p.filter = &coldCounter{p.filter, c, group}
+	return false
+}
+
+// isExemptFromColdLimit reports whether a group is one of the system's or of its tools.
+func isExemptFromColdLimit(group string) bool {
+	switch group {
+	case "DEFAULT_CONSUMER", "SCHEDULE_CONSUMER", "__MONITOR_CONSUMER":
+		return true
+	}
+	return meta.IsSystemGroup(group) || slices.Contains(meta.DefaultGroups, group)
+}
+
+// startsCold reports whether the first message of a pull is on disk only.
+func (c *coldReads) startsCold(p *pullCall) bool {
+	phys, _, _, ok := c.Store.ConsumeQueueUnit(p.key.Topic, p.h.QueueID, p.h.QueueOffset)
+	return ok && c.Store.IsCold(phys)
+}
+
+// isOverLimit reports whether a group may not read more in this period.
+func (c *coldReads) isOverLimit(group string) bool {
+	cfg := c.Config.Get()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g, ok := c.readers[group]
+	return ok && (g.ColdAcc >= c.limit(cfg, group) || c.total >= cfg.GlobalColdReadThreshold)
+}
+
+// limit returns the limit of a group. The caller holds mu.
+func (c *coldReads) limit(cfg *config.Config, group string) int64 {
+	for _, table := range []map[string]int64{c.limits, c.adapted} {
+		if n, ok := table[group]; ok {
+			return n
+		}
+	}
+	return cfg.CgColdReadThreshold
+}
+
+// coldCounter selects messages as another filter does, and counts the bytes that come from the
+// disk for that. Messages that the filter refuses count, too.
+type coldCounter struct {
+	other store.Filter // nil: all messages
+	reads *coldReads
+	group string
+}
+
+// MatchUnit asks the other filter.
+func (f *coldCounter) MatchUnit(tags int64, ext *store.ExtUnit) bool {
+	return f.other == nil || f.other.MatchUnit(tags, ext)
+}
+
+// MatchRecord counts the record, and asks the other filter.
+func (f *coldCounter) MatchRecord(record []byte) bool {
+	if f.reads.Store.IsCold(int64(binary.BigEndian.Uint64(record[protocol.OffPhysicalOffset:]))) {
+		f.reads.count(f.group, int64(len(record)))
+	}
+	return f.other == nil || f.other.MatchRecord(record)
+}
+
+func (c *coldReads) count(group string, bytes int64) {
+	now := time.Now().UnixMilli()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g, ok := c.readers[group]
+	if !ok {
+		g.CreateTimeMills = now
+	}
+	g.ColdAcc += bytes
+	g.LastColdReadTimeMills = now
+	c.readers[group] = g
+	c.total += bytes
+}
+
+// endInterval ends a period: limits adapt, if the settings want that, and all counts begin anew.
+func (c *coldReads) endInterval() {
+	cfg, forget := c.Config.Get(), time.Now().Add(-coldReaderTTL).UnixMilli()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cfg.ColdCtrStrategyEnable {
+		c.adapt(cfg)
+	} else {
+		clear(c.adapted)
+	}
+	for group, g := range c.readers {
+		if g.LastColdReadTimeMills <= forget {
+			delete(c.readers, group)
+			delete(c.adapted, group)
+			continue
+		}
+		g.ColdAcc = 0
+		c.readers[group] = g
+	}
+	c.total = 0
+}
+
+// adapt raises the limits of the groups that have reached them by a half, or lowers the three
+// highest by a fifth. It leaves those from administrators alone.
+func (c *coldReads) adapt(cfg *config.Config) {
+	trend := c.trend(cfg)
+	if trend > 0 && c.total <= cfg.GlobalColdReadThreshold {
+		for group, g := range c.readers {
+			limit := c.limit(cfg, group)
+			if _, set := c.limits[group]; !set && g.ColdAcc >= limit {
+				c.adapted[group] = limit + limit/2
+			}
+		}
+	}
+	if trend < 0 {
+		highest := slices.SortedFunc(maps.Keys(c.adapted), func(a, b string) int { return cmp.Compare(c.adapted[b], c.adapted[a]) })
+		for _, group := range highest[:min(len(highest), 3)] {
+			c.adapted[group] = max(c.adapted[group]*4/5, cfg.CgColdReadThreshold)
+		}
+	}
+}
+
+// trend says whether limits may rise (above 0) or have to fall (below 0). Without
+// usePIDColdCtrStrategy only the period that ends counts. With it this is a PID controller, with
+// Java's weights, which holds all groups together at four fifths of their threshold: it looks at
+// the room left below that in this period, in the last ten, and at its change.
+func (c *coldReads) trend(cfg *config.Config) float64 {
+	if !cfg.UsePIDColdCtrStrategy {
+		return float64(cfg.GlobalColdReadThreshold - c.total)
+	}
+	const periods = 10
+	c.headroom = append(c.headroom, 0.8*float64(cfg.GlobalColdReadThreshold)-float64(c.total))
+	if len(c.headroom) < periods {
+		return 0
+	}
+	c.headroom = c.headroom[len(c.headroom)-periods:]
+	sum := 0.0
+	for _, room := range c.headroom {
+		sum += room
+	}
+	last, before := c.headroom[periods-1], c.headroom[periods-2]
+	return 0.5*last + 0.3*sum + 0.2*(last-before)
+}
+
+// updateLimits handles UPDATE_COLD_DATA_FLOW_CTR_CONFIG, whose body has lines group=bytes. If a
+// limit is not a number, none is set.
+func (c *coldReads) updateLimits(r *remoting.Request) {
+	p, err := conf.Parse("request of "+r.Conn.Remote().String(), r.Body)
+	if err != nil {
+		r.Error(protocol.RespSystemError, "string2Properties error")
+		return
+	}
+	limits := map[string]int64{}
+	for _, e := range p.Entries {
+		if limits[e.Key], err = strconv.ParseInt(e.Value, 10, 64); err != nil {
+			r.Error(protocol.RespInvalidParameter, fmt.Sprintf("the limit of group %s is %q, want a number of bytes", e.Key, e.Value))
+			return
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	size := 0
+	for group := range c.limits {
+		size += config.EntryCost + len(group)
+	}
+	for group := range limits {
+		if _, known := c.limits[group]; !known {
+			size += config.EntryCost + len(group)
+		}
+	}
+	if size > config.MaxDetailBytes {
+		r.Error(protocol.RespSystemError, errColdLimit.Error())
+		return
+	}
+	for group, limit := range limits {
+		c.limits[strings.Clone(group)] = limit
+		delete(c.adapted, group)
+	}
+	r.Reply(r.Response())
+}
+
+// removeLimit handles REMOVE_COLD_DATA_FLOW_CTR_CONFIG: the body is a group.
+func (c *coldReads) removeLimit(r *remoting.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.limits[string(r.Body)]; !ok {
+		r.Error(protocol.RespQueryNotFound, fmt.Sprintf("group %.255s has no limit of cold reads", r.Body))
+		return
+	}
+	delete(c.limits, string(r.Body))
+	r.Reply(r.Response())
+}
+
+// getInfo handles GET_COLD_DATA_FLOW_CTR_INFO. As in Java, adapted limits have a suffix.
+func (c *coldReads) getInfo(r *remoting.Request) {
+	cfg := c.Config.Get()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	limits := maps.Clone(c.limits)
+	for group, n := range c.adapted {
+		limits[group+"||adaptive"] = n
+	}
+	r.ReplyJSON(&protocol.ColdReadInfo{
+		RuntimeTable: c.readers, ConfigTable: limits,
+		CgColdReadThreshold: cfg.CgColdReadThreshold, GlobalColdReadThreshold: cfg.GlobalColdReadThreshold, GlobalAcc: c.total,
+	})
+}
+
+// setReadAhead handles SET_COMMITLOG_READ_MODE. Only mode 0 exists, in which the operating system
+// decides how far it reads ahead. Mode 1, no reading ahead, is not supported.
+func setReadAhead(r *remoting.Request) {
+	switch mode, _ := r.Fields.Get("READ_AHEAD_MODE"); mode {
+	case "0":
+		resp := r.Response()
+		resp.Remark = "set commitlog readahead mode success, mode: 0"
+		r.Reply(resp)
+	case "1":
+		r.Error(protocol.RespSystemError, "set commitlog readahead mode failed: this broker cannot switch it off")
+	default:
+		r.Error(protocol.RespInvalidParameter, "set commitlog readahead mode param value error")
+	}
+}
+
+// slowGroupCheckInterval is how often the broker looks for groups that are too far behind, as in Java.
+const slowGroupCheckInterval = 3 * time.Minute
+
+// DisableSlowGroups is for disableConsumeIfConsumerReadSlowly: groups that are too far behind may not
+// consume any more, because reading old messages from the disk slows down all others. An
+// administrator may allow them again.
+func (p *Processor) DisableSlowGroups() {
+	cfg := p.Config.Get()
+	if !cfg.DisableSlowGroups || !p.Role.IsMaster() {
+		return
+	}
+	for _, k := range p.Clients.Subscriptions() {
+		g := p.Groups.Get(k.Group)
+		if g == nil || !g.ConsumeEnable {
+			continue
+		}
+		if behind := p.bytesBehind(k); behind > cfg.ConsumerFallBehindThreshold {
+			stopped := *g
+			stopped.ConsumeEnable = false
+			p.Groups.Update(stopped)
+			p.Log.Warn("a group is more than consumerFallbehindThreshold behind, and may not consume any more; to allow it again, use mqadmin updateSubGroup -s true",
+				"group", k.Group, "topic", k.Topic, "bytes", behind)
+		}
+	}
+}
+
+// bytesBehind returns how far the next message that a group will pull is from the end of the log.
+func (p *Processor) bytesBehind(k protocol.TopicGroup) int64 {
+	t := p.Topics.Get(k.Topic)
+	if t == nil {
+		return 0
+	}
+	most := int64(0)
+	for id := range t.ReadQueueNums {
+		if next, _, _, ok := p.Store.ConsumeQueueUnit(k.Topic, id, p.Offsets.PullOffset(k, id)); ok {
+			most = max(most, p.Store.MaxPhysical()-next)
+		}
+	}
+	return most
+}
+
+var errColdLimit = fmt.Errorf("the broker has reached its limit of %d MiB for cold read thresholds; remove unused ones", config.MaxDetailBytes>>20)

@@ -1,0 +1,300 @@
+package pull
+
+import (
+	"container/heap"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+)
+
+// heldPulls are the pull requests that wait for messages.
+//
+// A request is in queues and in due until it is taken out and runs again. That happens when
+// a message arrives that its filter wants, when its time is over, or when the check every
+// holdRecheck finds messages in its queue. One that is paused is only in due, because no message
+// ends its wait. Only the goroutine that takes a request out may run it, so it runs once.
+//
+// The store's dispatch, which serves all topics, needs mu. So taking a request out does not depend
+// on how many wait for its queue, and an arrival evaluates at most crowdedQueue filters.
+type heldPulls struct {
+	store interface{ MaxOffset(string, int32) int64 }
+	cfg   func() *config.Config
+
+	count  atomic.Int64 // how many requests wait; while it is 0, arrivals cost nothing
+	mu     sync.Mutex
+	queues map[queueKey][]*pullCall
+	due    deadlines
+	closed bool
+	alarm  chan struct{}
+
+	ready task.WakeList[*pullCall]
+}
+
+type queueKey struct {
+	topic string
+	queue int32
+}
+
+// deadlines is a heap of requests. The one with the earliest deadline is at the top.
+type deadlines []*pullCall
+
+func (d deadlines) Len() int { return len(d) }
+
+func (d deadlines) Less(i, j int) bool { return d[i].deadline < d[j].deadline }
+
+func (d deadlines) Swap(i, j int) {
+	d[i], d[j] = d[j], d[i]
+	d[i].due, d[j].due = i, j
+}
+
+func (d *deadlines) Push(c any) {
+	c.(*pullCall).due = len(*d)
+	*d = append(*d, c.(*pullCall))
+}
+
+func (d *deadlines) Pop() any {
+	last := len(*d) - 1
+	c := (*d)[last]
+	(*d)[last] = nil
+	*d = (*d)[:last]
+	return c
+}
+
+const (
+	recheckInterval = 5 * time.Second
+	deadlineTick    = 20 * time.Millisecond // a request is answered at most this late after its deadline
+	// If more than crowdedQueue requests wait for a queue, a message wakes them whatever their
+	// filters, and a connection that has more than as many unanswered requests may add none.
+	CrowdedQueue = 256
+)
+
+func newHeldPulls(s *store.Store, cfg func() *config.Config) *heldPulls {
+	return &heldPulls{store: s, cfg: cfg, queues: map[queueKey][]*pullCall{}, alarm: make(chan struct{}, 1)}
+}
+
+// hold keeps a request until there is something for it. The request may be
+// answered before hold returns.
+func (h *heldPulls) hold(c *pullCall) {
+	wait := protocol.Millis(c.h.SuspendTimeoutMillis)
+	if cfg := h.cfg(); !cfg.LongPollingEnable {
+		wait = time.Duration(cfg.ShortPollingTimeMills) * time.Millisecond
+	}
+	wait = min(max(wait, 0), time.Hour)
+	key := queueKey{c.key.Topic, c.h.QueueID}
+	offset := c.h.QueueOffset
+	h.add(c, wait, &key)
+	// A message that arrived between the last look into the queue and now has woken nobody.
+	if end := h.store.MaxOffset(key.topic, key.queue); end > offset {
+		h.wakeBefore(key, end)
+	}
+}
+
+// isCrowded reports whether crowdedQueue or more requests wait for a queue.
+func (h *heldPulls) isCrowded(key queueKey) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.queues[key]) >= CrowdedQueue
+}
+
+// wakeBefore wakes the requests for a queue whose offset is before end.
+func (h *heldPulls) wakeBefore(key queueKey, end int64) {
+	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
+}
+
+// pause keeps a request for a time, whatever arrives meanwhile.
+func (h *heldPulls) pause(c *pullCall, wait time.Duration) { h.add(c, wait, nil) }
+
+// add puts a request into due and, unless key is nil, into a queue. If nothing may wait any
+// more, it runs at once.
+func (h *heldPulls) add(c *pullCall, wait time.Duration, key *queueKey) {
+	c.deadline = time.Now().Add(wait).UnixNano()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed {
+		h.ready.Add(c)
+		return
+	}
+	h.count.Add(1)
+	if c.slot = -1; key != nil {
+		c.slot = len(h.queues[*key])
+		h.queues[*key] = append(h.queues[*key], c)
+	}
+	heap.Push(&h.due, c)
+	if h.due[0] == c {
+		task.Notify(h.alarm)
+	}
+}
+
+// remove takes out a request that waits. The caller holds mu.
+func (h *heldPulls) remove(c *pullCall) {
+	heap.Remove(&h.due, c.due)
+	h.count.Add(-1)
+	if c.slot < 0 {
+		return
+	}
+	key := queueKey{c.key.Topic, c.h.QueueID}
+	waiting := h.queues[key]
+	last := len(waiting) - 1
+	waiting[c.slot], waiting[last].slot = waiting[last], c.slot
+	waiting[last] = nil
+	if h.queues[key] = waiting[:last]; last == 0 {
+		delete(h.queues, key)
+	}
+}
+
+// dropOrphans takes out the requests whose connection has ended. Waking them ends them.
+func (h *heldPulls) dropOrphans() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var orphans []*pullCall
+	for _, c := range h.due {
+		if c.r.Conn.Closed() {
+			orphans = append(orphans, c)
+		}
+	}
+	for _, c := range orphans {
+		h.remove(c)
+	}
+	h.ready.Add(orphans...)
+}
+
+// takeIf takes out the requests for a queue that match.
+func (h *heldPulls) takeIf(key queueKey, match func(*pullCall) bool) []*pullCall {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.takeLocked(key, match)
+}
+
+func (h *heldPulls) takeLocked(key queueKey, match func(*pullCall) bool) []*pullCall {
+	waiting := h.queues[key]
+	var taken []*pullCall
+	kept := waiting[:0]
+	for _, c := range waiting {
+		if match(c) {
+			heap.Remove(&h.due, c.due)
+			taken = append(taken, c)
+		} else {
+			c.slot = len(kept)
+			kept = append(kept, c)
+		}
+	}
+	clear(waiting[len(kept):])
+	switch {
+	case len(taken) == 0:
+	case len(kept) == 0:
+		delete(h.queues, key)
+	default:
+		h.queues[key] = kept
+	}
+	h.count.Add(-int64(len(taken)))
+	return taken
+}
+
+// onArrival wakes the requests that want a message. The store's dispatch calls it, so it only
+// passes them to other goroutines.
+func (h *heldPulls) onArrival(a store.Arrival) {
+	if h.count.Load() == 0 {
+		return
+	}
+	key := queueKey{a.Topic, a.Queue}
+	h.mu.Lock()
+	crowded := len(h.queues[key]) > CrowdedQueue
+	taken := h.takeLocked(key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.matches(&a)) })
+	h.mu.Unlock()
+	h.ready.Add(taken...)
+}
+
+// wakeGroup runs the requests of a group for a queue again, after its offset was reset.
+func (h *heldPulls) wakeGroup(key queueKey, group string) {
+	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return c.key.Group == group })...)
+}
+
+// wakeTopic runs all requests for a topic again.
+func (h *heldPulls) wakeTopic(topic string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for key := range h.queues {
+		if key.topic == topic {
+			h.ready.Add(h.takeLocked(key, func(*pullCall) bool { return true })...)
+		}
+	}
+}
+
+// run answers requests whose deadline has passed, until stop is closed.
+func (h *heldPulls) run(stop <-chan struct{}) {
+	timer := time.NewTimer(recheckInterval)
+	defer timer.Stop()
+	recheck := time.Now().Add(recheckInterval)
+	for {
+		select {
+		case <-stop:
+			return
+		case <-h.alarm:
+		case <-timer.C:
+		}
+		now := time.Now()
+		if !now.Before(recheck) {
+			recheck = now.Add(recheckInterval)
+			h.recheck()
+		}
+		over, next := h.takeExpired(now)
+		h.ready.Add(over...)
+		timer.Reset(max(min(max(next, deadlineTick), time.Until(recheck)), 0))
+	}
+}
+
+// takeExpired takes out the requests whose deadline has passed, and returns the time to the
+// next deadline. It does not look at the others: there may be very many, and the store's
+// dispatch waits for the lock.
+func (h *heldPulls) takeExpired(now time.Time) (over []*pullCall, next time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for len(h.due) > 0 {
+		c := h.due[0]
+		if left := c.deadline - now.UnixNano(); left > 0 {
+			return over, time.Duration(left)
+		}
+		h.remove(c)
+		over = append(over, c)
+	}
+	return over, recheckInterval
+}
+
+// recheck wakes the requests whose queue has messages after their offset.
+func (h *heldPulls) recheck() {
+	for key, limit := range h.maxOffsets() {
+		h.wakeBefore(key, limit)
+	}
+}
+
+// maxOffsets returns the end of each queue for which requests wait. It asks the store without
+// holding the lock, because the store calls arrived.
+func (h *heldPulls) maxOffsets() map[queueKey]int64 {
+	h.mu.Lock()
+	limits := make(map[queueKey]int64, len(h.queues))
+	for key := range h.queues {
+		limits[key] = 0
+	}
+	h.mu.Unlock()
+	for key := range limits {
+		limits[key] = h.store.MaxOffset(key.topic, key.queue)
+	}
+	return limits
+}
+
+// close answers all waiting requests. After it no request waits.
+func (h *heldPulls) close() {
+	h.mu.Lock()
+	h.closed = true
+	h.ready.Add(h.due...)
+	h.count.Add(-int64(len(h.due)))
+	h.due = nil
+	clear(h.queues)
+	h.mu.Unlock()
+	h.ready.Wait()
+}

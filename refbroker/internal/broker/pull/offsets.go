@@ -1,0 +1,153 @@
+package pull
+
+import (
+	"strings"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
+)
+
+// updateConsumerOffset handles UPDATE_CONSUMER_OFFSET.
+func (p *Processor) updateConsumerOffset(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	k := protocol.TopicGroup{Topic: f.String("topic"), Group: f.String("consumerGroup")}
+	queue, offset := f.Int32("queueId"), f.Int64("commitOffset")
+	history, ok := p.resolveHistory(r, k.Topic, queue)
+	if !ok {
+		return
+	}
+	if history != nil && f.Err() == nil {
+		part := history.At(offset)
+		if part.BrokerName != p.Config.Get().BrokerName {
+			go p.commitRemote(r, k, part, statictopic.Physical(part, offset)) // the reader of the connection must not wait for it
+			return
+		}
+		queue, offset = part.QueueID, statictopic.Physical(part, offset)
+	}
+	t := p.Topics.Get(k.Topic)
+	switch {
+	case p.Groups.Get(k.Group) == nil:
+		r.Error(protocol.RespSubscriptionGroupNotExist, "Group "+k.Group+" not exist!")
+	case t == nil:
+		r.Error(protocol.RespTopicNotExist, "Topic "+k.Topic+" not exist!")
+	case f.Err() != nil:
+		r.Error(protocol.RespInvalidParameter, f.Err().Error()+", topic is "+k.Topic)
+	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 && p.Store.MaxOffset(k.Topic, queue) <= 0:
+		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote())) // a queue that the topic once had is accepted
+	case p.Config.Get().UseServerSideResetOffset && p.Offsets.HasReset(k, queue):
+		resp := r.Response()
+		resp.Remark = "Offset has been previously reset"
+		r.Reply(resp)
+	default:
+		if err := p.Offsets.Admit(k, queue); err != nil {
+			r.Error(protocol.RespSystemError, err.Error())
+			return
+		}
+		p.Offsets.Commit(k, queue, offset)
+		r.Reply(r.Response())
+	}
+}
+
+// queryConsumerOffset handles QUERY_CONSUMER_OFFSET. A group without an offset starts at 0
+// if the first message of the queue is still there, see fromTheStart.
+func (p *Processor) queryConsumerOffset(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	k := protocol.TopicGroup{Topic: f.String("topic"), Group: f.String("consumerGroup")}
+	queue := f.Int32("queueId")
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	history, ok := p.resolveHistory(r, k.Topic, queue)
+	switch {
+	case !ok:
+		return
+	case len(history) == 1 && history[0].LogicOffset == 0: // its offsets are the physical ones
+		queue = history[0].QueueID
+	case history != nil:
+		go p.replyLogicalCommitted(r, k, history) // others must not wait for the brokers that have the parts
+		return
+	}
+	at := p.Offsets.Query(k, queue)
+	if at < 0 {
+		switch {
+		case !f.BoolOr("setZeroIfNotFound", true):
+			r.Error(protocol.RespQueryNotFound, "Not found, do not set to zero, maybe this group boot first")
+			return
+		case !meta.CanStartAtZero(p.Store, k.Topic, queue):
+			r.Error(protocol.RespQueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
+			return
+		}
+		at = 0
+	}
+	replyOffset(r, at)
+}
+
+// offsetHeader is the header of answers with one offset.
+type offsetHeader struct {
+	key   string
+	value int64
+}
+
+func (h *offsetHeader) AppendTo(e *protocol.FieldEncoder) { e.Int(h.key, h.value) }
+
+func replyOffset(r *remoting.Request, offset int64) { replyNumber(r, "offset", offset) }
+
+func replyNumber(r *remoting.Request, key string, n int64) {
+	resp := r.Response()
+	resp.Header = &offsetHeader{key, n}
+	r.Reply(resp)
+}
+
+// offsetQuery is a number about a queue that clients ask for.
+type offsetQuery struct {
+	code  protocol.RequestCode // of the request
+	ms    int64                // SEARCH_OFFSET_BY_TIMESTAMP: the time
+	upper bool                 // … and whether it is the upper boundary
+}
+
+// responseField returns the name of the field with the answer.
+func (q *offsetQuery) responseField() string {
+	if q.code == protocol.CodeGetEarliestMsgStoreTime {
+		return "timestamp"
+	}
+	return "offset"
+}
+
+// queryLocal returns a figure of a queue on this broker.
+func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 {
+	switch f.code {
+	case protocol.CodeGetMaxOffset:
+		return p.Store.MaxOffset(topic, queue)
+	case protocol.CodeGetMinOffset:
+		return p.Store.MinOffset(topic, queue)
+	case protocol.CodeGetEarliestMsgStoreTime:
+		return p.Store.EarliestTime(topic, queue)
+	}
+	return p.Store.OffsetByTime(topic, queue, f.ms, f.upper)
+}
+
+// queryQueueOffset handles GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME and
+// SEARCH_OFFSET_BY_TIMESTAMP.
+func (p *Processor) queryQueueOffset(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	topic, queue := f.String("topic"), f.Int32("queueId")
+	asked := offsetQuery{code: r.Code}
+	if r.Code == protocol.CodeSearchOffsetByTimestamp {
+		asked.ms, asked.upper = f.Int64("timestamp"), strings.EqualFold(f.StringOr("boundaryType", "LOWER"), "UPPER")
+	}
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	history, ok := p.resolveHistory(r, topic, queue)
+	switch {
+	case !ok:
+	case history != nil:
+		go p.queryLogicalQueue(r, asked, topic, history) // see queryConsumerOffset
+	default:
+		replyNumber(r, asked.responseField(), p.queryLocal(&asked, topic, queue))
+	}
+}

@@ -1,0 +1,388 @@
+package pull
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
+)
+
+// Values of PullMessageResponse.ForbiddenType.
+const (
+	forbiddenBroker       int32 = 1
+	forbiddenGroup        int32 = 2
+	forbiddenTopic        int32 = 3
+	forbiddenBroadcast    int32 = 4
+	forbiddenSubscription int32 = 5
+)
+
+// pullCall is the state of one pull request, even while it waits for messages. It is
+// recycled with its Request, so nothing may refer to it after the answer.
+type pullCall struct {
+	pullState
+
+	// The rest is written anew before it is read.
+	h   protocol.PullMessageRequestHeader
+	out protocol.PullMessageResponseHeader
+}
+
+// pullState is the part of a pullCall that begins anew with each request.
+type pullState struct {
+	p           *Processor
+	r           *remoting.Request
+	topic       *meta.Topic
+	group       *protocol.SubscriptionGroupConfig
+	sub         *meta.Subscription
+	sql         meta.SQLFilter   // for a subscription by expression
+	retryFilter meta.RetryFilter // for a retry topic
+	filter      store.Filter     // selects the messages; nil for all
+	key         protocol.TopicGroup
+	woken       bool // second pass: it does not wait again, nor commit
+
+	logical int32               // the number of a logical queue
+	history statictopic.History // its parts; nil for a physical one
+	part    *statictopic.Part   // the one that is read; h has its queue and offsets
+
+	deadline int64 // ns since 1970, while it is held
+	due      int   // its index in holds.due
+	slot     int   // its index in its list in holds.queues; -1: paused
+}
+
+// pullBody holds the result of a Get until it is written to the connection.
+type pullBody struct {
+	res     store.GetResult
+	release func()
+}
+
+var pullBodies sync.Pool
+
+func newPullBody() *pullBody {
+	if p, ok := pullBodies.Get().(*pullBody); ok {
+		return p
+	}
+	p := &pullBody{}
+	p.release = func() {
+		p.res.Release()
+		pullBodies.Put(p)
+	}
+	return p
+}
+
+// pull handles PULL_MESSAGE and LITE_PULL_MESSAGE.
+func (p *Processor) pull(r *remoting.Request) {
+	c := remoting.Scratch[pullCall](r)
+	c.pullState = pullState{p: p, r: r}
+	if !p.Role.IsMaster() && !p.Config.Get().SlaveReadEnable {
+		r.Error(protocol.RespSystemBusy, "[REJECTREQUEST]system busy, start flow control for a while")
+		return
+	}
+	if err := c.h.Decode(r.Fields); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	c.run()
+}
+
+// run looks for messages, and then answers or waits. When a waiting pull is woken, run is
+// called once more.
+func (c *pullCall) run() {
+	c.out = protocol.PullMessageResponseHeader{}
+	if code, remark := c.resolve(); code != protocol.RespSuccess {
+		resp := c.r.Response()
+		resp.Status, resp.Remark = code, remark
+		if c.out.ForbiddenType != 0 {
+			resp.Header = &c.out
+		}
+		c.r.Reply(resp)
+		return
+	}
+	if c.isRemotePart() {
+		go c.forward() // other pulls must not wait for that broker
+		return
+	}
+	c.filter = c.retryFilter.Restrict(c.p.Groups, c.storeFilter(), c.key.Topic, c.key.Group)
+	if c.p.Config.Get().ColdDataFlowControlEnable && c.p.cold.throttle(c) {
+		return
+	}
+	body := newPullBody()
+	c.read(&body.res)
+	c.respond(body)
+}
+
+// Wake is called when there may be messages for a waiting pull, or its time is over.
+func (c *pullCall) Wake() {
+	if c.r.Conn.Closed() { // reading might consume an offset reset that nobody would get
+		c.r.Ignore()
+		return
+	}
+	c.woken, c.r.Held = true, true
+	c.run()
+}
+
+// resolve finds the group, the topic, the part of a static topic, and the subscription. It
+// refuses what Java refuses, in Java's order.
+func (c *pullCall) resolve() (protocol.ResponseCode, string) {
+	h := &c.h
+	if code, remark := c.checkBroker(); code != protocol.RespSuccess {
+		return code, remark
+	}
+	c.group, c.topic = c.p.Groups.GetOrCreate(h.ConsumerGroup), c.p.Topics.Get(h.Topic) // find may create the group
+	if code, remark := c.checkAccess(); code != protocol.RespSuccess {
+		return code, remark
+	}
+	if c.topic.Mapping != nil && !c.woken {
+		if code, remark := c.toPart(); code != protocol.RespSuccess {
+			return code, remark
+		}
+	}
+	if (h.QueueID < 0 || h.QueueID >= c.topic.ReadQueueNums) && !c.isRemotePart() {
+		return protocol.RespInvalidParameter, meta.IllegalQueueRemark(c.topic, h.QueueID, c.r.Conn.Remote())
+	}
+	c.key = protocol.TopicGroup{Topic: c.topic.TopicName, Group: c.group.GroupName}
+	if err := c.p.Offsets.Admit(c.key, h.QueueID); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	return c.resolveSubscription()
+}
+
+// checkBroker refuses pulls that the settings forbid.
+func (c *pullCall) checkBroker() (protocol.ResponseCode, string) {
+	cfg := c.p.Config.Get()
+	if cfg.BrokerPermission&protocol.PermRead == 0 {
+		return c.forbid(forbiddenBroker, fmt.Sprintf("the broker[%s] pulling message is forbidden", cfg.BrokerIP1))
+	}
+	if c.r.Code == protocol.CodeLitePullMessage && !cfg.LitePullMessageEnable {
+		return c.forbid(forbiddenBroker, "the broker["+cfg.BrokerIP1+"] for lite pull consumer is forbidden")
+	}
+	return protocol.RespSuccess, ""
+}
+
+// checkAccess refuses a group or a topic that is missing, or may not be read.
+func (c *pullCall) checkAccess() (protocol.ResponseCode, string) {
+	switch h := &c.h; {
+	case c.group == nil:
+		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(h.ConsumerGroup, meta.NoGroupRemark(h.ConsumerGroup))
+	case !c.group.ConsumeEnable:
+		return c.forbid(forbiddenGroup, "subscription group no permission, "+h.ConsumerGroup)
+	case c.topic == nil:
+		return protocol.RespTopicNotExist, meta.NoTopicRemark(h.Topic)
+	case c.topic.Perm&protocol.PermRead == 0:
+		return c.forbid(forbiddenTopic, "the topic["+h.Topic+"] pulling message is forbidden")
+	}
+	return protocol.RespSuccess, ""
+}
+
+func (c *pullCall) forbid(kind int32, remark string) (protocol.ResponseCode, string) {
+	c.out.ForbiddenType = kind
+	return protocol.RespNoPermission, remark
+}
+
+// resolveSubscription finds the subscription, in the request or in the heartbeats.
+func (c *pullCall) resolveSubscription() (protocol.ResponseCode, string) {
+	h := &c.h
+	cfg := c.p.Config.Get()
+	c.sql = meta.SQLFilter{Topic: h.Topic, Filters: c.p.Filters, ForRetry: cfg.FilterSupportRetry}
+	if h.SysFlag&protocol.PullSubscription != 0 {
+		if c.sub = c.p.Clients.InlineSubscription(c.key, h.Subscription, h.ExpressionType); c.sub == nil {
+			return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
+		}
+		c.sql.Data = c.sub.InlineFilter
+	} else if code, remark := c.findRegisteredSubscription(); code != protocol.RespSuccess {
+		return code, remark
+	}
+	if !meta.IsTagType(c.sub.ExpressionType) && !cfg.EnablePropertyFilter {
+		return protocol.RespSystemError, meta.NoFilterRemark(c.sub.ExpressionType)
+	}
+	return protocol.RespSuccess, ""
+}
+
+// findRegisteredSubscription finds the subscription in the heartbeats.
+func (c *pullCall) findRegisteredSubscription() (protocol.ResponseCode, string) {
+	h := &c.h
+	sub, model, online := c.p.Clients.Subscription(h.ConsumerGroup, h.Topic)
+	switch {
+	case !online:
+		return protocol.RespSubscriptionNotExist, "the consumer's group info not exist" + meta.SeeFAQ
+	case model == clients.ModelBroadcasting && !c.group.ConsumeBroadcastEnable:
+		return c.forbid(forbiddenBroadcast, "the consumer group["+h.ConsumerGroup+"] can not consume by broadcast way")
+	case !c.p.Groups.MayRead(h.ConsumerGroup, h.Topic):
+		return c.forbid(forbiddenSubscription, "the consumer group["+h.ConsumerGroup+"] is forbidden for topic["+h.Topic+"]")
+	case sub == nil:
+		return protocol.RespSubscriptionNotExist, "the consumer's subscription not exist" + meta.SeeFAQ
+	case sub.SubVersion < h.SubVersion:
+		return protocol.RespSubscriptionNotLatest, "the consumer's subscription not latest"
+	}
+	c.sub = sub
+	return c.resolveFilter()
+}
+
+// resolveFilter finds the filter for a subscription from the heartbeats.
+func (c *pullCall) resolveFilter() (protocol.ResponseCode, string) {
+	if meta.IsTagType(c.sub.ExpressionType) {
+		return protocol.RespSuccess, ""
+	}
+	switch c.sql.Data = c.p.Filters.Get(c.h.Topic, c.h.ConsumerGroup); {
+	case c.sql.Data == nil:
+		return protocol.RespFilterDataNotExist, "The broker's consumer filter data is not exist!Your expression may be wrong!"
+	case c.sql.Data.ClientVersion < c.h.SubVersion:
+		return protocol.RespFilterDataNotLatest, "the consumer's consumer filter data not latest"
+	}
+	return protocol.RespSuccess, ""
+}
+
+// bySQL reports whether the messages are selected by an expression.
+func (c *pullCall) bySQL() bool {
+	return !meta.IsTagType(c.sub.ExpressionType) && !c.sub.ClassFilterMode
+}
+
+// matches reports whether the client may want an arrived message.
+func (c *pullCall) matches(a *store.Arrival) bool {
+	if c.bySQL() {
+		return c.sql.MatchArrival(a)
+	}
+	return c.sub.MatchUnit(a.TagsCode, a.Ext)
+}
+
+// storeFilter returns what selects the messages in the store, nil if the client wants all of them.
+func (c *pullCall) storeFilter() store.Filter {
+	switch {
+	case c.bySQL():
+		return &c.sql
+	case !c.sub.MatchesAll():
+		return c.sub
+	}
+	return nil
+}
+
+// read commits the offset in the request, and reads messages from the store. After an operator has
+// reset the group's offset it does neither: the offsets in the request are old ones.
+func (c *pullCall) read(res *store.GetResult) {
+	h := &c.h
+	if c.p.Config.Get().UseServerSideResetOffset {
+		if at, ok := c.p.Offsets.TakeReset(c.key, h.QueueID); ok {
+			res.Status, res.Next, res.SuggestSlave = store.OffsetReset, at, false
+			res.Min = c.p.Store.MinOffset(c.key.Topic, h.QueueID)
+			res.Max = c.p.Store.MaxOffset(c.key.Topic, h.QueueID)
+			return
+		}
+	}
+	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 { // now: while the disk is read, the client may commit a later offset
+		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
+	}
+	q := store.GetQuery{
+		Group: c.key.Group, Topic: c.key.Topic, Queue: h.QueueID, Offset: h.QueueOffset, MaxMessages: int(h.MaxMsgNums), Filter: c.filter,
+	}
+	began := time.Now()
+	c.p.Store.Get(q, res)
+	c.p.Stats.ObserveGetTime(time.Since(began))
+}
+
+// pullCode returns the response code for a status. moved says whether the request had an offset.
+func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
+	switch s {
+	case store.Found:
+		return protocol.RespSuccess
+	case store.NoMatchedMessage, store.MessageWasRemoving:
+		return protocol.RespPullRetryImmediately
+	case store.NoMatchedLogicQueue, store.NoMessageInQueue:
+		if moved {
+			return protocol.RespPullOffsetMoved
+		}
+		return protocol.RespPullNotFound
+	case store.OffsetFoundNull, store.OffsetOverflowOne:
+		return protocol.RespPullNotFound
+	}
+	return protocol.RespPullOffsetMoved
+}
+
+// respond replies with what was found, or holds the request if there is nothing
+// and the client can wait.
+func (c *pullCall) respond(body *pullBody) {
+	res, h := &body.res, &c.h
+	code := pullCode(res.Status, h.QueueOffset != 0)
+	if !c.p.Role.IsMaster() {
+		code = c.slaveResponseCode(res, code)
+	}
+	c.out = protocol.PullMessageResponseHeader{
+		NextBeginOffset: res.Next, MinOffset: res.Min, MaxOffset: res.Max,
+		TopicSysFlag: c.topic.TopicSysFlag, GroupSysFlag: c.group.GroupSysFlag,
+		SuggestWhichBrokerID: c.suggestBroker(res.SuggestSlave),
+	}
+	if c.part != nil {
+		code = c.toLogical(code, c.p.Role.IsMaster() && res.Status != store.OffsetReset)
+	}
+	c.p.Offsets.SetPullOffset(c.key, h.QueueID, res.Next)
+	if code == protocol.RespPullNotFound && !c.woken && h.SysFlag&protocol.PullSuspend != 0 {
+		body.release()
+		c.hold()
+		return
+	}
+	c.p.Stats.CountGet(c.key, int64(res.Messages), int64(res.Bytes), code == protocol.RespSuccess)
+	resp := c.r.Response()
+	resp.Status, resp.Remark, resp.Header = code, res.Status.String(), &c.out
+	if code != protocol.RespSuccess {
+		body.release()
+		c.r.Reply(resp)
+		return
+	}
+	c.r.SegmentsOnHeap(res.Copied)
+	c.r.ReplySegments(resp, res.Segments, body.release)
+}
+
+// hold holds a pull that has found nothing, or refuses it if its connection holds too many.
+// Clients pause after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would ask again at once.
+func (c *pullCall) hold() {
+	conn := c.r.Conn
+	if !c.r.MayHold() || conn.Owed() > CrowdedQueue && c.p.holds.isCrowded(queueKey{c.key.Topic, c.h.QueueID}) {
+		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
+		return
+	}
+	b := c.p // c may be answered and recycled before hold returns
+	b.holds.hold(c)
+	b.OnHold(conn)
+}
+
+const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
+
+// slaveResponseCode returns the code with which a slave answers. The master may have messages
+// that the slave lacks. So the slave does not correct a consumer's offset, unless
+// offsetCheckInSlave says so. A consumer that is ahead of the slave is sent to the master,
+// or has to wait if there is none.
+//
+// One that has read everything waits here. If it was sent to a master that has just come back, it
+// would ask this slave again and again, until it has learnt the new route after up to half a minute.
+func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.ResponseCode) protocol.ResponseCode {
+	serves := c.p.Role.MasterReachable()
+	if c.p.Config.Get().OffsetCheckInSlave || !serves && res.Status == store.OffsetTooSmall {
+		return code
+	}
+	switch res.Status {
+	case store.NoMessageInQueue, store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
+		res.Next = c.h.QueueOffset
+	}
+	switch {
+	case code != protocol.RespPullOffsetMoved:
+		return code
+	case serves && !res.SuggestSlave:
+		return protocol.RespPullRetryImmediately // the client asks the master next
+	}
+	return protocol.RespPullNotFound
+}
+
+// suggestBroker returns the id of the broker that the client should ask next.
+func (c *pullCall) suggestBroker(slow bool) int64 {
+	cfg := c.p.Config.Get()
+	switch {
+	case cfg.SlaveReadEnable && slow:
+		return c.group.WhichBrokerWhenConsumeSlowly
+	case cfg.SlaveReadEnable && c.p.Role.IsMaster():
+		return c.group.BrokerID
+	}
+	return protocol.MasterID
+}

@@ -1,0 +1,335 @@
+package pull
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
+)
+
+// toPart directs a pull from a logical queue to the part that has its offset.
+func (c *pullCall) toPart() (protocol.ResponseCode, string) {
+	h, m := &c.h, c.topic.Mapping
+	if meta.PhysicalOnly(c.r.Fields) {
+		return protocol.RespSuccess, ""
+	}
+	c.logical, c.history = h.QueueID, statictopic.Led(&m.Mapping, h.QueueID)
+	if c.part = c.history.At(h.QueueOffset); c.part == nil {
+		return meta.NotLeader(m, h.QueueID)
+	}
+	if c.history.At(h.CommitOffset) == c.part {
+		h.CommitOffset = statictopic.Physical(c.part, h.CommitOffset)
+	} else {
+		h.SysFlag &^= protocol.PullCommitOffset // the offset also comes in a request of its own
+	}
+	h.QueueID, h.QueueOffset = c.part.QueueID, statictopic.Physical(c.part, h.QueueOffset)
+	return protocol.RespSuccess, ""
+}
+
+// isRemotePart reports whether another broker has the part.
+func (c *pullCall) isRemotePart() bool {
+	return c.part != nil && c.part.BrokerName != c.p.Config.Get().BrokerName
+}
+
+// forward answers the pull with what the broker has that has the part. That one does not hold the
+// pull: there are no new messages in an old part.
+func (c *pullCall) forward() {
+	h := c.h
+	h.SysFlag = h.SysFlag&^(protocol.PullSuspend|protocol.PullCommitOffset) | protocol.PullSubscription
+	h.Subscription, h.ExpressionType = c.sub.SubString, c.sub.ExpressionType // the consumer may not have told that broker
+	h.BrokerName = ""                                                        // askPart names it
+	resp, err := c.p.Routes.CallPartOwner(c.key.Topic, c.part, &protocol.Command{Code: protocol.CodePullMessage, Header: &h})
+	if resp == nil || c.out.Decode(resp.Fields) != nil { // refusals have other fields
+		c.r.Error(protocol.RespSystemError, fmt.Sprintf("pull from %s, which has these messages: %v", c.part.BrokerName, err))
+		return
+	}
+	code := c.toLogical(resp.Status, true)
+	if code == protocol.RespPullNotFound && c.retryLater() {
+		return
+	}
+	answer := c.r.Response()
+	answer.Status, answer.Remark = code, resp.Remark
+	c.out.SuggestWhichBrokerID = c.suggestBroker(false)
+	answer.Header, answer.Body = &c.out, resp.Body
+	c.r.Reply(answer)
+}
+
+// undecidedRetryDelay is how long a consumer waits before the broker looks again whether it is decided
+// where the next part begins.
+const undecidedRetryDelay = 100 * time.Millisecond
+
+// retryLater runs the pull again after a pause. It returns false if the consumer does not want to wait.
+func (c *pullCall) retryLater() bool {
+	h := &c.h
+	if h.SysFlag&protocol.PullSuspend == 0 || h.SuspendTimeoutMillis <= 0 {
+		return false
+	}
+	select {
+	case <-c.p.Stop:
+		return false
+	case <-c.r.Conn.Done():
+		return false
+	case <-time.After(undecidedRetryDelay):
+	}
+	h.SuspendTimeoutMillis -= undecidedRetryDelay.Milliseconds()
+	h.SysFlag &^= protocol.PullCommitOffset // toPart has translated that offset
+	h.QueueID, h.QueueOffset = c.logical, statictopic.Logical(c.part, h.QueueOffset)
+	c.history, c.part = nil, nil
+	c.run()
+	return true
+}
+
+// toLogical changes the answer of the part to one of the logical queue, and returns its code.
+// whole says that the broker has all messages of the part. If not, the consumer is not sent on
+// to the next one.
+func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.ResponseCode {
+	a := statictopic.Pull{Code: code, Next: c.out.NextBeginOffset, Min: c.out.MinOffset, Max: c.out.MaxOffset}
+	if whole {
+		a = c.history.Answer(c.part, c.h.QueueOffset, a)
+	} else {
+		a = c.history.Translate(c.part, a)
+	}
+	c.out.NextBeginOffset, c.out.MinOffset, c.out.MaxOffset = a.Next, a.Min, a.Max
+	c.out.OffsetDelta = statictopic.Logical(c.part, 0) // of the offsets in the messages
+	return a.Code
+}
+
+// The offset that a group has committed is at the broker with the part that the offset is in.
+// So it stays right when the queue moves, and old messages are still to be consumed.
+
+// resolveHistory returns the history of the logical queue that a request names, with at least one
+// part that has a beginning. It is nil if the queue is a physical one. If another broker leads
+// the queue, historyOf answers with an error, and ok is false.
+func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int32) (h statictopic.History, ok bool) {
+	t := p.Topics.Get(topic)
+	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
+		return nil, true
+	}
+	if h = statictopic.Led(&t.Mapping.Mapping, queue); h.At(0) == nil {
+		r.Error(meta.NotLeader(t.Mapping, queue))
+		return nil, false
+	}
+	return h, true
+}
+
+// queryLogicalQueue answers a request for a figure of a logical queue.
+func (p *Processor) queryLogicalQueue(r *remoting.Request, f offsetQuery, topic string, h statictopic.History) {
+	part := h.At(0)
+	var n int64
+	var err error
+	switch f.code {
+	case protocol.CodeGetMaxOffset:
+		part = h.At(math.MaxInt64)
+	case protocol.CodeSearchOffsetByTimestamp:
+		part, err = p.partAt(topic, h, f.ms)
+	}
+	if err == nil {
+		n, err = p.queryPart(&f, topic, part)
+	}
+	if err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if f.code != protocol.CodeGetEarliestMsgStoreTime {
+		n = statictopic.Logical(part, n)
+	}
+	replyNumber(r, f.responseField(), n)
+}
+
+// partAt returns the part in which a message of a time would be: the last one with a message
+// that is not newer, or the first.
+func (p *Processor) partAt(topic string, h statictopic.History, ms int64) (*statictopic.Part, error) {
+	found := h.At(0)
+	for part := h.Next(found); part != nil; part = h.Next(part) {
+		began, err := p.queryPart(&offsetQuery{code: protocol.CodeGetEarliestMsgStoreTime}, topic, part)
+		if err != nil {
+			return nil, err
+		}
+		if began >= 0 && began <= ms {
+			found = part
+		}
+	}
+	return found, nil
+}
+
+// queryPart returns a figure of a part, in the part's offsets.
+func (p *Processor) queryPart(f *offsetQuery, topic string, part *statictopic.Part) (int64, error) {
+	if part.BrokerName == p.Config.Get().BrokerName {
+		return p.queryLocal(f, topic, part.QueueID), nil
+	}
+	cmd := &protocol.Command{Code: f.code, Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)}}}
+	if f.code == protocol.CodeSearchOffsetByTimestamp {
+		boundary := "LOWER"
+		if f.upper {
+			boundary = "UPPER"
+		}
+		cmd.Fields = append(cmd.Fields, protocol.Field{Key: "timestamp", Value: fmt.Sprint(f.ms)}, protocol.Field{Key: "boundaryType", Value: boundary})
+	}
+	resp, err := p.Routes.CallPartOwner(topic, part, cmd)
+	if err != nil {
+		return 0, err
+	}
+	answer := protocol.FieldReader{Fields: resp.Fields}
+	n := answer.Int64(f.responseField())
+	return n, answer.Err()
+}
+
+// commitRemote answers a commit in a part that another broker has.
+func (p *Processor) commitRemote(r *remoting.Request, k protocol.TopicGroup, part *statictopic.Part, offset int64) {
+	if err := p.commitIn(k, part, offset); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	r.Reply(r.Response())
+}
+
+// commitIn commits an offset of a group in a part, in the part's offsets.
+func (p *Processor) commitIn(k protocol.TopicGroup, part *statictopic.Part, offset int64) error {
+	if part.BrokerName == p.Config.Get().BrokerName {
+		p.Offsets.Commit(k, part.QueueID, offset)
+		return nil
+	}
+	_, err := p.Routes.CallPartOwner(k.Topic, part, &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: protocol.Fields{
+		{Key: "consumerGroup", Value: k.Group}, {Key: "topic", Value: k.Topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)},
+		{Key: "commitOffset", Value: fmt.Sprint(offset)},
+	}})
+	return err
+}
+
+// replyLogicalCommitted answers with the offset that a group has committed in a logical queue.
+func (p *Processor) replyLogicalCommitted(r *remoting.Request, k protocol.TopicGroup, h statictopic.History) {
+	switch part, at, err := p.lastCommitted(k, h); {
+	case err != nil:
+		r.Error(protocol.RespSystemError, err.Error())
+	case part == nil:
+		r.Error(protocol.RespQueryNotFound, "Not found, maybe this group boot first")
+	default:
+		replyOffset(r, statictopic.Logical(part, at))
+	}
+}
+
+// lastCommitted returns the latest part in which a group has committed an offset, and that offset in
+// the part's offsets. The part is nil if there is none.
+func (p *Processor) lastCommitted(k protocol.TopicGroup, h statictopic.History) (part *statictopic.Part, at int64, err error) {
+	for i := len(h) - 1; i >= 0; i-- {
+		if h[i].LogicOffset < 0 { // nobody can have read it
+			continue
+		}
+		if at, err = p.committedIn(k, &h[i]); err != nil || at >= 0 {
+			return &h[i], at, err
+		}
+	}
+	return nil, -1, nil
+}
+
+// committedIn returns the offset that a group has committed in a part, or -1.
+func (p *Processor) committedIn(k protocol.TopicGroup, part *statictopic.Part) (int64, error) {
+	if part.BrokerName == p.Config.Get().BrokerName {
+		return p.Offsets.Query(k, part.QueueID), nil
+	}
+	resp, err := p.Routes.CallPartOwner(k.Topic, part, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: protocol.Fields{
+		{Key: "consumerGroup", Value: k.Group}, {Key: "topic", Value: k.Topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)},
+		{Key: "setZeroIfNotFound", Value: "false"},
+	}})
+	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
+		return -1, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	answer := protocol.FieldReader{Fields: resp.Fields}
+	at := answer.Int64("offset")
+	return at, answer.Err()
+}
+
+// CleanMappings forgets what is no longer needed of the history of static topics (Java's
+// TopicQueueMappingCleanService): the first part of a queue when its messages have expired, and
+// queues that have moved on from the broker that took them over from this one.
+func (p *Processor) CleanMappings() {
+	all, _ := p.Topics.Mappings()
+	for name := range all {
+		t := p.Topics.Get(name)
+		if t == nil || t.Mapping == nil || !p.Role.IsMaster() {
+			continue
+		}
+		next := t.Mapping.Mapping
+		next.HostedQueues = p.neededQueues(t)
+		if !maps.EqualFunc(next.HostedQueues, t.Mapping.HostedQueues, func(x, y []statictopic.Part) bool { return len(x) == len(y) }) {
+			p.Topics.SwapMapping(name, t.Mapping, next)
+			p.Log.Info("old parts of a static topic forgotten", "topic", name)
+		}
+	}
+}
+
+// neededQueues returns the histories of a static topic without what is no longer needed.
+func (p *Processor) neededQueues(t *meta.Topic) map[int32][]statictopic.Part {
+	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
+	defer cancel()
+	route, err := p.Routes.Fetch(ctx, t.TopicName)
+	if err != nil || route == nil {
+		return t.Mapping.HostedQueues
+	}
+	leaders, needed := statictopic.Leaders(route), map[int32][]statictopic.Part{}
+	for id, parts := range t.Mapping.HostedQueues {
+		h := statictopic.History(parts)
+		switch {
+		case h.Leader() == p.Config.Get().BrokerName && p.isFirstPartExpired(t.TopicName, h) && p.moveOffsets(t.TopicName, h) == nil:
+			needed[id] = h[1:]
+		case h.Leader() == p.Config.Get().BrokerName || leaders[id] == "" || leaders[id] == h.Leader():
+			needed[id] = h
+		}
+	}
+	return needed
+}
+
+// isFirstPartExpired reports whether the first of several parts has no messages any more.
+func (p *Processor) isFirstPartExpired(topic string, h statictopic.History) bool {
+	if len(h) < 2 || h[1].LogicOffset < 0 {
+		return false
+	}
+	begin, err := p.queryPart(&offsetQuery{code: protocol.CodeGetMinOffset}, topic, &h[0])
+	if err != nil {
+		return false
+	}
+	end, err := p.queryPart(&offsetQuery{code: protocol.CodeGetMaxOffset}, topic, &h[0])
+	return err == nil && end <= begin
+}
+
+// moveOffsets lets the groups whose offset is in the first part of a queue continue with the
+// second one. Otherwise they would count as new ones when the first part is forgotten, and those
+// may begin at the end of the queue.
+func (p *Processor) moveOffsets(topic string, h statictopic.History) error {
+	groups, err := p.groupsIn(topic, &h[0])
+	for _, group := range groups {
+		k := protocol.TopicGroup{Topic: topic, Group: group}
+		var part *statictopic.Part
+		if part, _, err = p.lastCommitted(k, h); err == nil && part == &h[0] {
+			err = p.commitIn(k, &h[1], h[1].StartOffset)
+		}
+		if err != nil && !protocol.IsResponseError(err) { // a refusal means that the group was deleted
+			return err
+		}
+		err = nil
+	}
+	return err
+}
+
+// groupsIn returns the groups that may have committed offsets in a part.
+func (p *Processor) groupsIn(topic string, part *statictopic.Part) ([]string, error) {
+	if part.BrokerName == p.Config.Get().BrokerName {
+		return p.Offsets.GroupsOf(topic), nil
+	}
+	resp, err := p.Routes.CallPartOwner(topic, part, &protocol.Command{Code: protocol.CodeQueryTopicConsumeByWho, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
+	var list protocol.GroupList
+	if err == nil {
+		err = protocol.Unmarshal(resp.Body, &list)
+	}
+	return list.GroupList, err
+}

@@ -1,0 +1,178 @@
+package put
+
+import (
+	"context"
+	"fmt"
+
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+)
+
+// EscapeBridge stores the messages that the broker delivers itself: those of the schedule, of the timer
+// and of the check of transactions. A master stores them in its own store. A slave that acts as
+// master must not. It sends them to a master of another name that has the topic (Java's escape
+// bridge): to one in the same container, or with enableRemoteEscape to any.
+type EscapeBridge struct {
+	*store.Store
+	w *Writer
+}
+
+// Lookup also finds a message that is in its queue already, but is not confirmed any more, because a
+// replica has joined that lacks it. Schedule and timer would give it up.
+func (b EscapeBridge) Lookup(phys int64, f func(record []byte) error) error {
+	return b.LookupUnconfirmed(phys, f)
+}
+
+// Append stores a message here or elsewhere.
+func (b EscapeBridge) Append(m *protocol.Message) store.PutResult {
+	res := b.BeginAppend(m)
+	b.FinishAppend(&res)
+	return res
+}
+
+// FinishAppend ends an append that Stage began.
+func (b EscapeBridge) FinishAppend(res *store.PutResult) {
+	b.Store.FinishAppend(res)
+	_, ok := StoredCode(res.Status)
+	res.Pending = res.Pending || ok && res.End > 0 && b.w.Role.ControllerMode()
+}
+
+// BeginAppend is the first half of Append. A message for another broker is already stored there
+// when Stage returns.
+func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
+	if b.w.Role.StoresLocally() {
+		if _, enough := b.w.Role.RequiredAcks(); !enough {
+			return store.PutResult{Status: store.InSyncReplicasNotEnough}
+		}
+		m.QueueID = b.w.Topics.ReadableQueue(m.Topic, m.QueueID)
+		if b.w.ForwardIfRemapped(m) {
+			return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
+		}
+		return b.Store.BeginAppend(m)
+	}
+	if !b.w.CanEscape() {
+		return store.PutResult{Status: store.ServiceNotAvailable}
+	}
+	if err := b.w.Escape(m); err != nil {
+		b.w.Log.Warn("message cannot be stored by another broker yet", "topic", m.Topic, "err", err)
+		return store.PutResult{Status: store.ServiceNotAvailable}
+	}
+	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
+}
+
+// AwaitFlush calls w when a message is on disk and, if masters are elected, also on the required
+// replicas. Otherwise the next master might deliver the message again, or lack it and take
+// it for delivered. Without elections neither can happen: a slave copies no offsets that
+// are ahead of its log, and a master's log is never cut off.
+func (b EscapeBridge) AwaitFlush(end int64, w store.Waiter) {
+	if b.w.Role.ControllerMode() {
+		w = &replicaWaiter{b.w, end, w}
+	}
+	b.Store.AwaitFlush(end, w)
+}
+
+// CanEscape reports whether this broker may store messages on others while it acts as master.
+func (w *Writer) CanEscape() bool {
+	cfg := w.Config.Get()
+	return cfg.EnableSlaveActingMaster && (cfg.EnableRemoteEscape || len(cfg.ContainerPeers()) > 0)
+}
+
+// Escape sends a message to another broker that accepts it.
+func (w *Writer) Escape(m *protocol.Message) error {
+	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
+	defer cancel()
+	addr, queue, err := w.EscapeTarget(ctx, m)
+	if err != nil {
+		return err
+	}
+	return w.SendTo(ctx, addr, queue, m)
+}
+
+// SendTo sends a stored message to a queue of another broker.
+func (w *Writer) SendTo(ctx context.Context, addr string, queue int32, m *protocol.Message) error {
+	h := w.escapeHeader(m)
+	h.QueueID = queue
+	resp, err := w.Client.Invoke(ctx, addr, &protocol.Command{
+		Code: protocol.CodeSendMessageV2, Header: h, Body: m.Body,
+	})
+	if err == nil {
+		err = resp.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("send to %s: %w", addr, err)
+	}
+	return nil
+}
+
+// escapeHeader makes the header that sends a stored message. Its delay is over.
+func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestHeader {
+	group, ok := protocol.Property(m.Properties, protocol.PropProducerGroup)
+	if !ok || group == "" {
+		group = fmt.Sprintf("InnerProducerGroup_%s_%d", w.Config.Get().BrokerName, w.Role.BrokerID())
+	}
+	props := m.Properties
+	for _, name := range []string{protocol.PropDelay, protocol.PropWait} {
+		props = protocol.RemoveProperty(props, name)
+	}
+	props = string(protocol.AppendProperty([]byte(props), protocol.PropWait, "false"))
+	return &protocol.SendMessageRequestHeader{
+		ProducerGroup: group, Topic: m.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
+		SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp, Flag: m.Flag, Properties: props, ReconsumeTimes: m.ReconsumeTimes,
+	}
+}
+
+// EscapeTarget returns a queue on another master for a message. If none has the topic, it is created on one
+// that does so for producers: the queue is -1 then, which stands for any. Messages that were popped are
+// an exception, because consumers look for them only on brokers that have their first topic.
+func (w *Writer) EscapeTarget(ctx context.Context, m *protocol.Message) (addr string, queue int32, err error) {
+	if addr, queue, err = w.remoteQueue(ctx, m.Topic); addr != "" || err != nil {
+		return addr, queue, err
+	}
+	if _, popped := protocol.Property(m.Properties, protocol.PropFirstPopTime); !popped {
+		if addr, _, err = w.remoteQueue(ctx, protocol.TopicAutoCreate); addr != "" || err != nil {
+			return addr, -1, err
+		}
+	}
+	return "", 0, fmt.Errorf("no other broker has topic %s and accepts messages", m.Topic)
+}
+
+// remoteQueue returns a writable queue of a topic on another master; addr is "" if there is none.
+func (w *Writer) remoteQueue(ctx context.Context, topic string) (addr string, queue int32, err error) {
+	route, err := w.Routes.Fetch(ctx, topic)
+	if err != nil || route == nil {
+		return "", 0, err
+	}
+	all, near := w.Routes.OtherMasters(route)
+	if addr, queue = w.Routes.WritableQueue(near, topic, route); addr == "" && w.Config.Get().EnableRemoteEscape {
+		addr, queue = w.Routes.WritableQueue(all, topic, route)
+	}
+	return addr, queue, nil
+}
+
+// ForwardIfRemapped is for a message that was sent some time ago, and was delayed or part of a transaction
+// since then. If its queue has moved meanwhile, consumers may be past the part on this broker, so
+// sentOn sends the message to the new leader. It returns false if the message has to be stored
+// here, also because the leader cannot be reached: others must not wait for that.
+func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
+	t := w.Topics.Get(m.Topic)
+	if t == nil || t.Mapping == nil {
+		return false
+	}
+	queue, last := t.Mapping.LogicalQueue(m.QueueID)
+	if last {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
+	defer cancel()
+	own := *m
+	own.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionPrepared) // its transaction has ended
+	addr, err := w.Routes.StaticQueueLeader(ctx, m.Topic, queue)
+	if err == nil {
+		err = w.SendTo(ctx, addr, queue, &own)
+	}
+	if err != nil {
+		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not take it: consumers may miss it", "topic", m.Topic, "queue", queue, "err", err)
+	}
+	return err == nil
+}

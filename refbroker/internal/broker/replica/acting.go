@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// With enableSlaveActingMaster, and without controllers, the slave with the lowest id does the
+// background work of a master while there is none: it delivers delayed messages and asks
+// producers about transactions (Java's slave acting master). It accepts no messages from
+// producers. Messages that it has to store itself go to a broker of another name, see escape.go.
+// When the master comes back, it first asks this slave which messages it has delivered.
+
+// actingMaster is what a slave does in the place of a missing master, and that master when it is back.
+type actingMaster struct {
+	*node
+	slave  *slaveSync
+	wakeup chan struct{} // says that the view has changed
+}
+
+// watchGroup updates the view, and starts and ends acting as master, until stop is closed.
+func (a *actingMaster) watchGroup(stop <-chan struct{}) {
+	ctx, cancel := task.Until(stop)
+	defer cancel()
+	var acting *role.Tenure
+	defer func() {
+		if acting != nil {
+			acting.End()
+		}
+	}()
+	for {
+		if a.refreshMemberGroup(ctx) {
+			acting = a.setActing(acting, a.Role.ActingMaster())
+		}
+		select {
+		case <-stop:
+			return
+		case <-a.wakeup:
+		case <-time.After(protocol.Millis(a.Config.Get().SyncBrokerMemberGroupPeriod)):
+		}
+	}
+}
+
+// refreshMemberGroup updates the role's member group from the name servers, and reports whether one responded.
+func (a *actingMaster) refreshMemberGroup(ctx context.Context) bool {
+	for g := range a.Registrar.MemberGroups(ctx) {
+		if len(g.BrokerAddrs) == 0 {
+			continue
+		}
+		alive := len(g.BrokerAddrs)
+		if g.BrokerAddrs[a.Role.BrokerID()] == "" { // the name server may have dropped this broker
+			alive++
+		}
+		a.Role.SetMemberGroup(slices.Min(slices.Collect(maps.Keys(g.BrokerAddrs))), alive)
+		return true
+	}
+	return false
+}
+
+// setActing starts or ends acting as master.
+func (a *actingMaster) setActing(now *role.Tenure, wanted bool) *role.Tenure {
+	switch {
+	case wanted && now == nil:
+		a.Log.Info("acting as master", "broker", a.Config.Get().BrokerName, "id", a.Role.BrokerID(), "end", a.Store.MaxPhysical())
+		t := role.NewTenure(false, a.Role.BrokerID())
+		if err := a.Transitions.StartMasterServices(t); err != nil {
+			a.Log.Error("cannot act as master", "err", err)
+			t.End()
+			return nil
+		}
+		return t
+	case !wanted && now != nil:
+		a.Log.Info("no longer acting as master", "broker", a.Config.Get().BrokerName)
+		now.End()
+		if a.Timer != nil && !a.Role.IsMaster() {
+			a.Timer.Pause()
+		}
+		return nil
+	}
+	return now
+}
+
+// minBrokerIDChanged handles NOTIFY_MIN_BROKER_ID_CHANGE.
+func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
+	task.Notify(a.wakeup)
+	r.Reply(r.Response())
+}
+
+// preOnlineTimeout is how long a starting master waits for the answers of its slaves.
+const preOnlineTimeout = 10 * time.Second
+
+// syncFromActingMaster is for a master that comes back. Before clients find it, it asks its slaves what the
+// acting master has delivered, so that it does not deliver those messages again.
+func (a *actingMaster) syncFromActingMaster() {
+	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
+		return
+	}
+	a.eachSlave(func(ctx context.Context, addr string) {
+		if err := a.syncProgressFrom(ctx, addr); err != nil {
+			a.Log.Warn("a slave did not tell which messages it has delivered meanwhile; they may be delivered again", "slave", addr, "err", err)
+		}
+	})
+}
+
+// restoreLostConfig is for a master that has lost its folder config, but not its log. Its slaves would follow
+// its empty tables, and delete the queues and offsets of all messages. So it first copies their
+// tables. Topics that no slave has get default settings.
+func (a *actingMaster) restoreLostConfig() {
+	if !a.Topics.TakeLost() || len(a.slave.orphanTopics()) == 0 {
+		return
+	}
+	a.Log.Warn("topics.json is gone, and the log has messages: topics, groups and offsets are copied from the slaves, as far as these can be reached")
+	a.eachSlave(func(ctx context.Context, addr string) {
+		if err := errors.Join(a.slave.syncConfigs(ctx, addr, nil, nil), a.syncProgressFrom(ctx, addr)); err != nil {
+			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
+		}
+	})
+	for _, name := range a.slave.orphanTopics() {
+		a.Topics.MarkUnresolved(name)
+	}
+	a.slave.recreateMissingTopics()
+}
+
+// eachSlave calls ask with the address of each slave that the name servers know.
+func (a *actingMaster) eachSlave(ask func(ctx context.Context, addr string)) {
+	ctx, cancel := context.WithTimeout(context.Background(), preOnlineTimeout)
+	defer cancel()
+	for g := range a.Registrar.MemberGroups(ctx) {
+		for id, addr := range g.BrokerAddrs {
+			if id != protocol.MasterID && addr != a.Addr {
+				ask(ctx, addr)
+			}
+		}
+		return
+	}
+}
+
+// syncProgressFrom tells a slave the address of its master, and copies offsets from it that are newer
+// than the master's own.
+func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error {
+	_, err := a.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeExchangeBrokerHAInfo, Fields: protocol.Fields{
+		{Key: "masterHaAddress", Value: a.Role.HAAddr()}, {Key: "masterFlushOffset", Value: fmt.Sprint(a.Store.MaxPhysical())}, {Key: "masterAddress", Value: a.Addr},
+	}})
+	if err != nil {
+		return err
+	}
+	var offsets protocol.ConsumerOffsetTable
+	if err := a.Client.Query(ctx, addr, protocol.CodeGetAllConsumerOffset, nil, &offsets); err != nil {
+		return err
+	}
+	if own := a.Offsets.Version(); offsets.DataVersion != nil {
+		v := *offsets.DataVersion
+		v.Timestamp, own.Timestamp = 0, 0 // without a file the own timestamp is the time of the start
+		if v.Compare(own) >= 0 {
+			a.Offsets.Merge(&offsets)
+		}
+	}
+	var delays protocol.DelayOffsetTable
+	if err := a.Client.Query(ctx, addr, protocol.CodeGetAllDelayOffset, nil, &delays); err != nil {
+		return err
+	}
+	a.Delay.AdvanceTo(&delays)
+	if a.Timer == nil {
+		return nil
+	}
+	resp, err := a.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeGetTimerCheckPoint})
+	if err != nil {
+		return err
+	}
+	return a.slave.advanceTimer(resp.Body)
+}

@@ -1,0 +1,210 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// controllerLink sends heartbeats to one controller, which may be the leader or not. It has a
+// connection for nothing else. When that connection ends, the controller knows that the broker was
+// killed.
+type controllerLink struct {
+	r      *replicasManager
+	addr   string
+	wakeup chan struct{} // notified to send a heartbeat at once
+
+	mu      sync.Mutex // one heartbeat at a time
+	conn    atomic.Pointer[remoting.Conn]
+	watcher peers.ConnWatcher
+}
+
+// currentLinks returns the links to the controllers.
+func (r *replicasManager) currentLinks() []*controllerLink {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.links
+}
+
+// findControllers finds the controllers, and begins to send heartbeats to new ones. It must not be called
+// concurrently.
+func (r *replicasManager) findControllers() {
+	ctx, cancel := task.Until(r.Stop)
+	defer cancel()
+	ctx, cancel = context.WithTimeout(ctx, peers.Timeout)
+	defer cancel()
+	addrs, err := r.Config.Get().FindControllers(ctx, net.DefaultResolver.LookupHost, r.resolved)
+	if err != nil {
+		r.Log.Warn("controllers not found", "err", err)
+	}
+	if !slices.Equal(addrs, r.located) { // otherwise what widen has found stays
+		r.located = addrs
+		r.setControllers(addrs)
+	}
+}
+
+// setControllers begins to send heartbeats to the controllers in a list. Those that are not listed any more
+// still get them as long as they answer, because a controller takes a broker for dead when the
+// connection ends.
+func (r *replicasManager) setControllers(listed []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lease.SetControllerCount(len(listed), r.Config.Get().ControllersByDNS)
+	r.listed = listed
+	for _, addr := range listed {
+		if slices.ContainsFunc(r.links, func(l *controllerLink) bool { return l.addr == addr }) {
+			continue
+		}
+		l := &controllerLink{r: r, addr: addr, wakeup: make(chan struct{}, 1)}
+		r.links = append(r.links, l)
+		r.wg.Go(l.run)
+	}
+}
+
+// expandAddress lists all controllers if controllerAddr has a single address, which leads to one of several: it may
+// be that of any controller, or of a service before them. With a new connection to it, widen reports whether
+// the link has no use any more.
+func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn) bool {
+	l.r.mu.Lock()
+	single := slices.Equal(l.r.listed, []string{l.addr})
+	l.r.mu.Unlock()
+	if !single || l.r.Config.Get().ControllersByDNS {
+		return false
+	}
+	m, err := fetchMetadata(ctx, conn)
+	all := m.Addresses()
+	if err != nil || len(all) < 2 {
+		return false
+	}
+	l.r.setControllers(all)
+	return !slices.Contains(all, l.addr)
+}
+
+var errExpanded = errors.New("the controllers behind this address are asked at their own")
+
+// fetchMetadata asks a controller who leads, and who else there is.
+func fetchMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMetaDataResponseHeader, err error) {
+	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
+	if err == nil && resp.Status == protocol.RespSuccess {
+		err = protocol.DecodeHeader(resp.Fields, &m)
+	}
+	if err != nil {
+		err = fmt.Errorf("ask who leads the controllers: %w", err)
+	}
+	return m, err
+}
+
+// dropLink removes the link to a controller that does not answer. It returns false if the controller
+// is listed, and so may come back.
+func (r *replicasManager) dropLink(l *controllerLink) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.Contains(r.listed, l.addr) {
+		return false
+	}
+	r.links = slices.DeleteFunc(slices.Clone(r.links), func(other *controllerLink) bool { return other == l })
+	return true
+}
+
+// run sends heartbeats until the broker stops, or the controller is gone for good.
+func (l *controllerLink) run() {
+	ctx, cancel := task.Until(l.r.Stop)
+	defer cancel()
+	for {
+		if err := l.poll(ctx); err != nil && ctx.Err() == nil {
+			l.r.Log.Debug("controller does not answer", "address", l.addr, "err", err)
+			if l.r.dropLink(l) {
+				l.disconnect()
+				return
+			}
+		}
+		select {
+		case <-l.r.Stop:
+			return
+		case <-l.wakeup:
+		case <-time.After(l.r.Config.Get().ControllerHeartbeatInterval()):
+		}
+	}
+}
+
+// poll sends a heartbeat, if the broker has its id, and asks which controller is the leader.
+func (l *controllerLink) poll(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, peers.Timeout)
+	defer cancel()
+	conn := l.conn.Load()
+	if conn == nil || conn.Closed() {
+		var err error
+		conn, err = l.r.Client.Dial(ctx, l.addr)
+		if err != nil {
+			l.r.setLeader("", l.addr)
+			return err
+		}
+		if l.expandAddress(ctx, conn) {
+			conn.Close()
+			return errExpanded
+		}
+		conn.OnClose(l.r.lease.ConnectionLost)
+		l.conn.Store(conn)
+	}
+	until, err := l.heartbeat(ctx, conn)
+	if err != nil {
+		return err
+	}
+	m, err := fetchMetadata(ctx, conn)
+	if err != nil {
+		return err
+	}
+	l.watcher.Watch(conn, func() {
+		task.Notify(l.wakeup)
+		task.Notify(l.r.wakeup) // this controller now takes the broker for dead, and may elect another master
+	})
+	if m.IsLeader {
+		l.r.setLeader(l.addr, "")
+	}
+	if !until.IsZero() && l.r.lease.Grant(l.addr, until, m.IsLeader) {
+		task.Notify(l.r.wakeup)
+	}
+	return nil
+}
+
+// heartbeat sends a heartbeat, and returns until when it keeps the broker alive for the controller.
+// As long as the broker has no id, or is muted, it sends nothing and returns the zero time.
+func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
+	b, id := l.r, l.r.Identity.ID()
+	if id == 0 || l.r.muted.Load() {
+		return time.Time{}, nil
+	}
+	cfg := b.Config.Get()
+	until := l.r.lease.BeforeHeartbeat(protocol.Millis(cfg.ControllerHeartbeatTimeout))
+	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerAddr: b.Addr, BrokerName: cfg.BrokerName, BrokerID: id,
+		Epoch: b.lastEpoch(), MaxOffset: b.Store.MaxPhysical(), ConfirmOffset: b.ha.ConfirmOffset(),
+		TimeoutMillis: cfg.ControllerHeartbeatTimeout, ElectionPriority: cfg.BrokerElectionPriority,
+	})})
+	if err == nil {
+		err = resp.Err()
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("heartbeat: %w", err)
+	}
+	return until, nil
+}
+
+// disconnect ends the link, so that the controller takes the broker for dead at once.
+func (l *controllerLink) disconnect() {
+	if conn := l.conn.Load(); conn != nil {
+		conn.Close()
+	}
+}

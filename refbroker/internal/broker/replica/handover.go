@@ -1,0 +1,171 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+)
+
+// When Java's master is told to stop, it unregisters from the name servers first and from
+// the controllers last, with pauses between, so its group has no master for seconds. This
+// broker first hands over to another master. It accepts no more messages, waits until the
+// replicas have caught up, and asks the controllers to elect one of them. The new master
+// copies its tables once more (lastTables). This also works with Java's controllers and
+// replicas, because the request is that of mqadmin electMaster.
+
+// handoverTimeout limits the whole handover. After it the broker stops in any case.
+const handoverTimeout = 2 * time.Second
+
+var errNoSuccessor = errors.New("no other replica is in sync")
+
+// handOver gives the role to a replica, if the broker is a master under controllers.
+func (r *replicasManager) handOver() {
+	if !r.Config.Get().HandOverOnShutdown || !r.Role.IsMaster() {
+		return
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), r.handoverTimeout)
+	defer cancel()
+	err := errNoSuccessor
+	if r.awaitInSyncReplica(ctx) {
+		r.Role.BeginHandover()
+		r.Transitions.StopMasterServices()
+		if err = r.awaitReplicas(ctx); err == nil {
+			err = r.electSuccessor(ctx, r.ha.CaughtUpReplicas())
+		}
+	}
+	if err != nil {
+		r.Log.Warn("master stops without a successor", "broker", r.Config.Get().BrokerName, "err", err)
+		return
+	}
+	r.Log.Info("handed over", "broker", r.Config.Get().BrokerName, "took", time.Since(began).Round(time.Microsecond))
+}
+
+// awaitInSyncReplica waits until a replica is in sync, if one is connected. In a rolling restart it may have come
+// back just now. It returns false if there is none.
+func (r *replicasManager) awaitInSyncReplica(ctx context.Context) bool {
+	for {
+		if set, _ := r.ha.SyncStateSet(); len(set) > 1 {
+			return true
+		}
+		if len(r.ha.Status().Connections) == 0 || r.leaderAddr() == "" || ctx.Err() != nil {
+			return false
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// resignCheckInterval is how often a master looks whether its store still works.
+const resignCheckInterval = time.Second
+
+// resign has a replica elected if the store takes no more messages because the disk has failed. The
+// controllers still get this broker's heartbeats, and would leave the group with it.
+func (r *replicasManager) resign() {
+	broken := r.Store.FatalError()
+	if broken == nil || !r.Role.IsMaster() || r.Role.InHandover() || task.Stopped(r.Stop) {
+		return
+	}
+	complete := r.ha.CaughtUpReplicas()
+	if len(complete) == 0 {
+		return
+	}
+	ctx, cancel := task.Until(r.Stop)
+	defer cancel()
+	ctx, cancel = context.WithTimeout(ctx, r.handoverTimeout)
+	defer cancel()
+	r.Log.Warn("handing over", "broker", r.Config.Get().BrokerName, "because", broken)
+	if err := r.electSuccessor(ctx, complete); err != nil {
+		r.Log.Warn("no replica takes the place of this master", "broker", r.Config.Get().BrokerName, "err", err)
+	}
+}
+
+// awaitReplicas waits until the replicas in sync have the whole log.
+func (r *replicasManager) awaitReplicas(ctx context.Context) error {
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for {
+		behind := int64(0)
+		s := r.ha.Status()
+		for _, c := range s.Connections {
+			if c.InSync {
+				behind = max(behind, s.End-c.Ack)
+			}
+		}
+		if behind == 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("replicas lack %d bytes", behind)
+		case <-tick.C:
+		}
+	}
+}
+
+// electSuccessor asks the controllers to elect one of the replicas that have the whole log.
+func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) error {
+	cfg, err := r.Config.Get(), errNoSuccessor
+	for _, id := range complete {
+		var out protocol.MasterInfo
+		_, err = r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
+			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true, InvokeTime: time.Now().UnixMilli(),
+		}, nil, &out)
+		if err == nil && out.MasterBrokerID != r.Identity.ID() {
+			return r.awaitSuccessor(ctx, out.MasterAddress)
+		}
+	}
+	return err
+}
+
+// awaitSuccessor waits until the new master has copied the tables and leads. Until then this broker
+// has to answer its requests.
+func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error {
+	for {
+		var s protocol.HARuntimeInfo
+		err := r.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &s)
+		if err != nil || s.Master {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%s was elected and does not lead yet", addr)
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+}
+
+// How long a new master waits for the old one. If the old one is frozen or cut off, the
+// election has already taken longer than aliveWait. If it answers, it is handing over, and
+// has more time.
+const (
+	oldMasterProbeTimeout = 200 * time.Millisecond
+	finalSyncTimeout      = time.Second
+)
+
+// syncFromOldMaster copies the tables of the old master once more, if it still answers. If it has lost
+// its store and begun anew, its tables are empty: with them this broker would delete all queues.
+func (s *slaveSync) syncFromOldMaster() {
+	addr, end := s.Role.Master().VerifiedAddr(), s.Store.MaxPhysical()
+	if addr == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), oldMasterProbeTimeout)
+	defer cancel()
+	var log protocol.EpochEntryCache
+	err := s.Client.Query(ctx, addr, protocol.CodeGetBrokerEpochCache, nil, &log)
+	if err == nil && log.MaxOffset < end {
+		err = fmt.Errorf("its log ends at %d, and this broker's at %d", log.MaxOffset, end)
+	}
+	if err == nil {
+		ctx, cancel = context.WithTimeout(context.Background(), finalSyncTimeout)
+		defer cancel()
+		err = s.syncFrom(ctx, addr)
+	}
+	if err != nil {
+		s.Log.Info("tables are those of the last regular copy", "master", addr, "err", err)
+	}
+}

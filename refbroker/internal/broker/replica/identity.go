@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/vfs"
+)
+
+// Identity is the file brokerIdentity with the permanent id that the controllers gave a
+// broker (Java's BrokerMetadata). Its content is cluster#name#id. While the broker applies
+// for an id, there is a file brokerIdentity-temp with cluster#name#id#checkcode.
+type Identity struct {
+	fs            vfs.FS
+	path          string
+	cluster, name string
+
+	id         atomic.Int64 // 0 until the controllers have assigned one
+	replicated bool         // the store had epochs when it was opened
+	unverified atomic.Bool  // the log may lack acknowledged messages; see logcheck.go
+}
+
+func newIdentity(fsys vfs.FS, cfg *config.Config) *Identity {
+	path := cfg.StorePathBrokerIdentity
+	if path == "" {
+		path = filepath.Join(cfg.StorePathRootDir, "brokerIdentity")
+	}
+	return &Identity{fs: fsys, path: path, cluster: cfg.BrokerClusterName, name: cfg.BrokerName}
+}
+
+// load returns the id, or 0 if there is none yet.
+func (i *Identity) load() (int64, error) {
+	id, _, err := i.read(i.path, 3)
+	return id, err
+}
+
+// pendingApplication returns the id and the check code of an unfinished application, or 0 if there is none.
+func (i *Identity) pendingApplication() (int64, string, error) { return i.read(i.path+"-temp", 4) }
+
+func (i *Identity) read(path string, parts int) (id int64, code string, err error) {
+	b, err := vfs.ReadFile(i.fs, path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(b) == 0 {
+		return 0, "", nil
+	}
+	if err != nil {
+		return 0, "", fmt.Errorf("read the broker's identity: %w", err)
+	}
+	words := strings.SplitN(strings.TrimSpace(string(b)), "#", parts)
+	if len(words) == parts {
+		id, err = strconv.ParseInt(words[2], 10, 64)
+	}
+	if len(words) != parts || err != nil || id <= 0 {
+		return 0, "", fmt.Errorf("%w: %s has %q, want cluster#name#id; restore it: mqadmin getSyncStateSet shows the ids", ErrTopology, path, b)
+	}
+	if words[0] != i.cluster || words[1] != i.name {
+		return 0, "", fmt.Errorf("%w: %s says that this store is of broker %s in cluster %s, and the settings say %s in cluster %s; "+
+			"mend brokerName and brokerClusterName, or set storePathRootDir to another folder", ErrTopology, path, words[1], words[0], i.name, i.cluster)
+	}
+	if parts == 4 {
+		code = words[3]
+	}
+	return id, code, nil
+}
+
+// saveApplication stores an application, so that it can be repeated after a crash.
+func (i *Identity) saveApplication(id int64, code string) error {
+	return i.write(i.path+"-temp", fmt.Sprintf("%s#%s#%d#%s", i.cluster, i.name, id, code))
+}
+
+// saveID stores the id of the broker.
+func (i *Identity) saveID(id int64) error {
+	if err := i.write(i.path, fmt.Sprintf("%s#%s#%d", i.cluster, i.name, id)); err != nil {
+		return err
+	}
+	return i.removeApplication()
+}
+
+// removeApplication deletes an application.
+func (i *Identity) removeApplication() error {
+	if err := i.fs.Remove(i.path + "-temp"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("forget an application for an id: %w", err)
+	}
+	return nil
+}
+
+func (i *Identity) write(path, text string) error {
+	if err := vfs.WriteFile(i.fs, path, []byte(text), true); err != nil {
+		return fmt.Errorf("write the broker's identity: %w", err)
+	}
+	return i.fs.SyncDir(filepath.Dir(path))
+}
+
+// LoadIdentity reads the broker's id from the files beside the store. It is called before the
+// store is opened, because recovery must not change a log that may belong to another
+// broker, or be the only one left.
+func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
+	i := newIdentity(fsys, cfg)
+	id, err := i.load()
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := i.pendingApplication(); err != nil {
+		return nil, err
+	}
+	if i.replicated, err = cfg.HasEpochs(i.fs, cfg.StorePathRootDir); err != nil {
+		return nil, err
+	}
+	if id == 0 && i.replicated {
+		return nil, fmt.Errorf("%w: %s is lost, but the store was replicated before; restore it as cluster#name#id (mqadmin getSyncStateSet shows the ids), "+
+			"or move the whole folder away to copy everything from the master", ErrTopology, i.path)
+	}
+	i.id.Store(id)
+	_, err = i.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without it the store cannot tell whether its log is complete
+	i.unverified.Store(id != 0 && err != nil)
+	return i, nil
+}
+
+// CheckStore refuses a replicated log that has lost its epochs. The store is open, but has
+// not written anything yet.
+func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
+	if i.id.Load() != 0 && !s.StoppedCleanly() {
+		i.unverified.Store(true)
+	}
+	if i.id.Load() == 0 || i.replicated || s.MaxPhysical() == s.MinPhysical() {
+		return nil
+	}
+	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, or move the whole folder away to copy "+
+		"everything from the master (a store that has never been replicated yet starts without %s)", ErrTopology, cfg.EpochFile(cfg.StorePathRootDir), i.path)
+}
+
+// Unverified reports whether the log may lack acknowledged messages and has not been compared with
+// the other replicas yet.
+func (i *Identity) Unverified() bool { return i.unverified.Load() }
+
+// ID returns the broker's permanent id, or 0 until the controllers have assigned one.
+func (i *Identity) ID() int64 { return i.id.Load() }

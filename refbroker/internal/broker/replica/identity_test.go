@@ -1,0 +1,50 @@
+package replica
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/internal/vfs"
+)
+
+func TestIdentity(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(storetest.TempDir(t))
+	i := newIdentity(vfs.OS, &cfg)
+	if id, err := i.load(); id != 0 || err != nil {
+		t.Fatalf("of a new folder: %d, %v", id, err)
+	}
+	if err := i.saveApplication(3, "127.0.0.1:1;17"); err != nil {
+		t.Fatal(err)
+	}
+	if id, code, err := i.pendingApplication(); id != 3 || code != "127.0.0.1:1;17" || err != nil {
+		t.Errorf("applied for %d, %q, %v", id, code, err)
+	}
+	if err := i.saveID(3); err != nil {
+		t.Fatal(err)
+	}
+	if b, err := os.ReadFile(i.path); string(b) != "DefaultCluster#broker-t#3" {
+		t.Errorf("file %q, %v", b, err)
+	}
+	if id, _, err := i.pendingApplication(); id != 0 || err != nil {
+		t.Errorf("the application is still there: %d, %v", id, err)
+	}
+	for text, want := range map[string]string{
+		"DefaultCluster#broker-t#3":      "",
+		"DefaultCluster#broker-x#3":      "is of broker broker-x in cluster DefaultCluster",
+		"C#broker-t#3":                   "is of broker broker-t in cluster C",
+		"DefaultCluster#broker-t":        "want cluster#name#id",
+		"DefaultCluster#broker-t#nobody": "want cluster#name#id",
+		"\x00\x00":                       "want cluster#name#id",
+	} {
+		if err := os.WriteFile(i.path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		switch _, err := i.load(); {
+		case want == "" && err != nil, want != "" && (err == nil || !strings.Contains(err.Error(), want)):
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+}

@@ -1,0 +1,326 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// The SyncStateSet says which replicas once had every acknowledged message. After a crash, or with
+// a damaged store, a member may no longer have them. Such a replica is "unverified": it sends no
+// heartbeats, so no controller (Java's included) elects it, and it does not take the master's role.
+// Kafka's KIP-966 solves the same problem in the controller. The replica becomes verified when
+//
+//   - it is not in the SyncStateSet: it can join only by catching up;
+//   - it has copied the log that a serving master had after this replica's start; or
+//   - there is no serving master, every replica that may have more has reported its log, and
+//     none is longer.
+//
+// The longest log therefore always becomes electable once the replicas are back, in any order.
+
+const logNotElectable = "this replica may have lost messages and cannot be elected yet"
+
+// errUnverified means that the controllers name an unverified replica as master.
+var errUnverified = errors.New("this replica has not verified its log yet")
+
+// logPosition orders logs: the epoch of the last record first, then the end offset. Of two logs, the
+// greater one has every acknowledged message that the other has.
+type logPosition struct {
+	epoch int32
+	end   int64
+}
+
+func positionOf(log *protocol.EpochEntryCache) logPosition {
+	p := logPosition{end: log.MaxOffset}
+	for _, e := range log.EpochList {
+		if e.StartOffset < p.end {
+			p.epoch = max(p.epoch, e.Epoch)
+		}
+	}
+	return p
+}
+
+func (p logPosition) compare(o logPosition) int {
+	return cmp.Or(cmp.Compare(p.epoch, o.epoch), cmp.Compare(p.end, o.end))
+}
+
+// flushMark records that the log was on disk up to End after the SyncStateSet had reached SetEpoch.
+// While the set and that part of the log stay the same, a crash cannot have lost a message that was
+// acknowledged by a former member, so the replica need not wait for former members.
+type flushMark struct {
+	SetEpoch int32 `json:"syncStateSetEpoch"`
+	End      int64 `json:"flushedOffset"`
+}
+
+func (r *replicasManager) flushMarkPath() string {
+	return filepath.Join(r.Config.Get().StorePathRootDir, "syncStateSetCheckpoint")
+}
+
+// loadFlushMark returns the zero value, which matches no SyncStateSet, if there is no valid mark.
+func (r *replicasManager) loadFlushMark() flushMark {
+	var m flushMark
+	text, err := vfs.ReadFile(r.FS, r.flushMarkPath())
+	if err == nil {
+		err = json.Unmarshal(text, &m)
+	}
+	if err == nil {
+		return m
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		r.Log.Warn("file ignored", "file", r.flushMarkPath(), "err", err)
+	}
+	return flushMark{}
+}
+
+// writeFlushMarks flushes the log and writes a mark after each change of the SyncStateSet, until the
+// broker stops. An outdated mark is safe: it only makes the next start wait for more replicas.
+func (r *replicasManager) writeFlushMarks() {
+	var written int32
+	for {
+		select {
+		case <-r.Stop:
+			return
+		case <-r.setChanged:
+		}
+		_, epoch := r.ha.SyncStateSet()
+		if epoch == written || r.Identity.unverified.Load() || r.Store.FatalError() != nil {
+			continue
+		}
+		mark := flushMark{epoch, r.Store.MaxPhysical()}
+		err := r.Store.Flush()
+		if err == nil {
+			err = vfs.WriteFile(r.FS, r.flushMarkPath(), protocol.Marshal(&mark), true)
+		}
+		if err != nil {
+			r.Log.Warn("file not written", "file", r.flushMarkPath(), "err", err)
+			continue
+		}
+		written = epoch
+	}
+}
+
+// logCheck is the state of one run of verifyLog.
+type logCheck struct {
+	*replicasManager
+	mark     flushMark
+	goal     *logPosition // the log of a serving master, when it was first seen
+	compared []int64      // once a hand-over has begun: the replicas whose logs decided on it
+}
+
+// verifyLog blocks until the replica is verified, or ctx ends. Meanwhile it follows a serving master.
+func (r *replicasManager) verifyLog(ctx context.Context) error {
+	c := &logCheck{replicasManager: r, mark: r.loadFlushMark()}
+	if r.Store.MaxPhysical() < c.mark.End {
+		c.mark = flushMark{}
+	}
+	for last := ""; ; {
+		err := c.step(ctx)
+		if err == nil {
+			break
+		}
+		if ctx.Err() == nil && err.Error() != last {
+			last = err.Error()
+			r.Log.Warn(logNotElectable, "broker", r.Config.Get().BrokerName, "id", r.Identity.ID(), "reason", err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-r.wakeup:
+		case <-time.After(controllerRetryDelay):
+		}
+	}
+	r.Identity.unverified.Store(false)
+	r.startHeartbeats()
+	r.Log.Info("log verified", "broker", r.Config.Get().BrokerName, "id", r.Identity.ID(), "end", r.Store.MaxPhysical())
+	return nil
+}
+
+func (r *replicasManager) startHeartbeats() {
+	r.muted.Store(false)
+	for _, l := range r.currentLinks() {
+		task.Notify(l.wakeup)
+	}
+}
+
+// step returns nil if the replica is verified, and otherwise what it waits for.
+func (c *logCheck) step(ctx context.Context) error {
+	own := positionOf(c.epochEntries())
+	if c.goal != nil && own.compare(*c.goal) >= 0 {
+		return nil
+	}
+	info, err := c.replicasInfo(ctx)
+	if err != nil {
+		return err
+	}
+	members, self := idsOf(info.InSyncReplicas), c.Identity.ID()
+	if !slices.Contains(members, self) {
+		return nil
+	}
+	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch, SyncStateSetEpoch: info.SyncStateSetEpoch}
+	if info.MasterBrokerID != nil {
+		master.MasterBrokerID = *info.MasterBrokerID
+	}
+	if master.MasterBrokerID != 0 && master.MasterBrokerID != self && c.isServingMaster(ctx, master.MasterAddress) {
+		return c.catchUp(ctx, &master, members, own)
+	}
+	logs, err := c.otherLogs(ctx, info)
+	if err != nil {
+		return err
+	}
+	best, longest := self, own
+	for _, log := range logs { // members come first, and so win a tie
+		if log.compare(longest) > 0 {
+			best, longest = log.id, log.logPosition
+		}
+	}
+	if best == self {
+		return nil
+	}
+	if !slices.Contains(members, best) {
+		c.compared = nil
+		for _, log := range logs {
+			c.compared = append(c.compared, log.id)
+		}
+		err = c.admit(ctx, &master, best)
+	}
+	if err == nil && master.MasterBrokerID == self {
+		err = c.propose(ctx, best, true)
+	}
+	return errors.Join(fmt.Errorf("replica %d has a longer log", best), err)
+}
+
+// catchUp follows a serving master. It returns nil if this log already has what the master had.
+func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, members []int64, own logPosition) error {
+	if c.goal == nil {
+		log, err := c.fetchEpochs(ctx, master.MasterAddress)
+		if err != nil {
+			return err
+		}
+		goal := positionOf(log)
+		if c.goal = &goal; own.compare(goal) >= 0 {
+			return nil
+		}
+	}
+	err := c.applyRole(master, &protocol.SyncStateSet{SyncStateSet: members})
+	return errors.Join(fmt.Errorf("it is catching up with master %d", master.MasterBrokerID), err)
+}
+
+// admit adds a former member with the longest log to the SyncStateSet, so that it can be elected.
+// Only the master may change the set, so this replica first has itself elected, without serving.
+func (c *logCheck) admit(ctx context.Context, master *protocol.MasterInfo, id int64) error {
+	c.startHeartbeats()
+	if master.MasterBrokerID != c.Identity.ID() {
+		return c.elect(ctx)
+	}
+	_, err := c.alterSyncStateSet(ctx, master.MasterEpoch, &protocol.SyncStateSet{
+		SyncStateSet: []int64{c.Identity.ID(), id}, SyncStateSetEpoch: master.SyncStateSetEpoch,
+	})
+	return err
+}
+
+// replicaLog is the position of another replica's log.
+type replicaLog struct {
+	id int64
+	logPosition
+}
+
+// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. It
+// fails if one that may have acknowledged messages does not respond, unless the controllers allow
+// unclean elections.
+func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) ([]replicaLog, error) {
+	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
+	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
+	members := idsOf(info.InSyncReplicas)
+	required := idsOf(all)
+	if c.compared != nil { // the hand-over itself changes the set
+		required = c.compared
+	} else if c.mark.SetEpoch == info.SyncStateSetEpoch {
+		required = members
+	}
+	responses := make([]*protocol.EpochEntryCache, len(all))
+	var asking sync.WaitGroup
+	for i, o := range all {
+		if o.Alive || slices.Contains(required, o.BrokerID) {
+			asking.Go(func() { responses[i], _ = c.fetchEpochs(ctx, o.BrokerAddress) }) // a failure is reported below
+		}
+	}
+	asking.Wait()
+	var logs []replicaLog
+	var missing []string
+	for i, o := range all {
+		switch log := responses[i]; {
+		case log != nil && (log.BrokerID == o.BrokerID || log.BrokerID <= 0): // Java's master reports the id 0
+			logs = append(logs, replicaLog{o.BrokerID, positionOf(log)})
+		case log != nil && log.BrokerID > o.BrokerID && (log.MaxOffset == 0 || !slices.Contains(members, o.BrokerID)):
+			// The replica has lost its whole store, and has come back under a new id.
+		case slices.Contains(required, o.BrokerID):
+			missing = append(missing, fmt.Sprintf("%d (%s)", o.BrokerID, o.BrokerAddress))
+		}
+	}
+	if len(missing) == 0 || c.allowsUncleanElection(ctx) {
+		return logs, nil
+	}
+	slices.Sort(missing)
+	return nil, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, if it is gone for good, "+
+		"accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID", strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
+}
+
+func (r *replicasManager) fetchEpochs(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
+	var log protocol.EpochEntryCache
+	if err := r.Client.Query(ctx, addr, protocol.CodeGetBrokerEpochCache, nil, &log); err != nil {
+		return nil, err
+	}
+	if log.BrokerName != r.Config.Get().BrokerName {
+		return nil, fmt.Errorf("the broker at %s is %s, not %s", addr, log.BrokerName, r.Config.Get().BrokerName)
+	}
+	return &log, nil
+}
+
+// allowsUncleanElection reports whether the leading controller has enableElectUncleanMaster=true. It
+// returns false if that cannot be found out.
+func (r *replicasManager) allowsUncleanElection(ctx context.Context) bool {
+	resp, err := r.callLeader(ctx, protocol.CodeGetControllerConfig, nil, nil, nil)
+	if err != nil {
+		return false
+	}
+	settings, err := conf.Parse("controller", resp.Body)
+	if err != nil {
+		return false
+	}
+	value, _ := settings.Get("enableElectUncleanMaster")
+	return value == "true"
+}
+
+func (r *replicasManager) replicasInfo(ctx context.Context) (*protocol.ReplicasInfo, error) {
+	resp, err := r.callLeader(ctx, protocol.CodeControllerGetSyncStateData, nil, protocol.Marshal([]string{r.Config.Get().BrokerName}), nil)
+	var all protocol.BrokerReplicasInfo
+	if err == nil {
+		err = protocol.Unmarshal(resp.Body, &all)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("request the SyncStateSet: %w", err)
+	}
+	info := all.ReplicasInfoTable[r.Config.Get().BrokerName]
+	return &info, nil
+}
+
+func idsOf(all []protocol.ReplicaIdentity) []int64 {
+	ids := make([]int64, len(all))
+	for i, r := range all {
+		ids[i] = r.BrokerID
+	}
+	return ids
+}

@@ -1,0 +1,448 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+)
+
+// replicasManager is the broker's side of controller mode (Java's ReplicasManager). It gets
+// the broker's id from the controllers, sends them heartbeats, and gives the broker the
+// role that they decide. It asks them for the role from time to time, and they notify
+// it of changes.
+type replicasManager struct {
+	*node
+	lease           *role.Lease
+	handoverTimeout time.Duration
+	wakeup          chan struct{}
+	resolved        map[string][]string // only for locate, as is located
+	located         []string            // what the settings last said, with DNS
+
+	mu     sync.Mutex
+	leader string            // address of the leading controller; "" while unknown
+	listed []string          // addresses of the controllers by the settings, or by DNS
+	links  []*controllerLink // a slice that is read does not change
+
+	roleMu     sync.Mutex // held while the role changes
+	epoch      int32      // of the election that decided the role
+	assigned   chan struct{}
+	assignOnce sync.Once // closes assigned
+
+	muted      atomic.Bool   // no heartbeats are sent, so that the controllers do not elect this replica
+	setChanged chan struct{} // notified when the SyncStateSet may have changed
+
+	duplicateID atomic.Bool // there seems to be another living broker with this one's id
+	fatal       chan error  // receives an error when that is certain
+}
+
+// errDuplicateID means that another broker, at another address, has this one's id.
+var errDuplicateID = errors.New("another broker has this one's id")
+
+// start starts the heartbeats, and asks for a role. It goes on looking for controllers, because DNS
+// or the settings may name others later.
+func (r *replicasManager) start() {
+	r.muted.Store(r.Identity.unverified.Load())
+	r.findControllers()
+	r.every(protocol.Millis(max(r.Config.Get().LocateInterval, 1)), r.findControllers)
+	r.every(resignCheckInterval, r.resign)
+	r.wg.Go(r.run)
+	r.wg.Go(r.writeFlushMarks)
+}
+
+// hasRole reports whether the controllers have given the broker a role.
+func (r *replicasManager) hasRole() bool { return task.Stopped(r.assigned) }
+
+// disconnect tells the controllers, by ending the connections, that the broker has stopped.
+func (r *replicasManager) disconnect() {
+	for _, l := range r.currentLinks() {
+		l.disconnect()
+	}
+}
+
+// awaitRole waits until the broker has its first role and may act in it, but not longer than
+// limit. It waits longer if the broker's id is in use: that may be an earlier process of
+// this broker, which the controllers still take for alive.
+func (r *replicasManager) awaitRole(limit time.Duration) error {
+	began, over := time.Now(), time.After(limit)
+	for waits := true; waits; {
+		select {
+		case err := <-r.fatal:
+			return err
+		case <-over:
+			waits, over = r.duplicateID.Load(), time.After(controllerRetryDelay)
+		case <-r.assigned:
+			waits = false
+		case <-r.Stop:
+			waits = false
+		}
+	}
+	for time.Since(began) < limit && r.Role.IsMaster() && !r.lease.Valid() {
+		time.Sleep(time.Millisecond)
+	}
+	return nil
+}
+
+const controllerRetryDelay = 200 * time.Millisecond
+
+// run registers the broker and then keeps asking who is master.
+func (r *replicasManager) run() {
+	ctx, cancel := task.Until(r.Stop)
+	defer cancel()
+	registered, complaint := false, ""
+	single := time.Now() // the last time without a sign of another broker with this id
+	for {
+		var err error
+		asked := time.Now()
+		if !registered {
+			err = r.register(ctx)
+			registered = err == nil
+		} else {
+			err = r.poll(ctx)
+			registered = !errors.Is(err, errDuplicateID) &&
+				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist, protocol.RespControllerBrokerNeedToBeRegistered)
+		}
+		r.duplicateID.Store(errors.Is(err, errDuplicateID))
+		if !r.duplicateID.Load() {
+			single = asked
+		} else if asked.Sub(single) > r.expiryTime() {
+			r.Log.Error("the controllers refuse this broker for good", "err", err)
+			r.fatal <- fmt.Errorf("%w: %w", ErrTopology, err)
+			return
+		}
+		pause := protocol.Millis(r.Config.Get().SyncBrokerMetadataPeriod)
+		if err == nil {
+			r.lease.Confirm(asked)
+		} else {
+			pause = controllerRetryDelay + rand.N(controllerRetryDelay) // random, so that replicas that start together do not always ask at the same time
+			if text := err.Error(); text != complaint && ctx.Err() == nil {
+				complaint = text
+				r.Log.Warn("controllers do not give this broker a role", "err", err)
+			}
+		}
+		select {
+		case <-r.Stop:
+			return
+		case <-r.wakeup:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// expiryTime returns after what time the controllers certainly take a stopped broker for
+// dead, even if they get a new leader meanwhile.
+func (r *replicasManager) expiryTime() time.Duration {
+	return 3 * protocol.Millis(r.Config.Get().ControllerHeartbeatTimeout)
+}
+
+var errNoController = errors.New("no controller in controllerAddr has responded as the leader; start them, and list all of them there")
+
+// callLeader sends a request to the leader of the controllers. header and result are
+// structs of package protocol.
+func (r *replicasManager) callLeader(ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder) (*protocol.Command, error) {
+	addr := r.leaderAddr()
+	if addr == "" {
+		return nil, errNoController
+	}
+	resp, err := r.Client.Call(ctx, addr, &protocol.Command{Code: code, Fields: protocol.HeaderFields(header), Body: body})
+	if err != nil && !protocol.IsResponseError(err) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
+		r.setLeader("", addr)
+	}
+	if resp != nil && result != nil {
+		err = errors.Join(err, protocol.DecodeHeader(resp.Fields, result))
+	}
+	return resp, err
+}
+
+// leaderAddr returns the address of the leading controller, or "" while it is unknown.
+func (r *replicasManager) leaderAddr() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.leader
+}
+
+// setLeader sets the leading controller. With addr "" it only says that old is no longer the leader.
+func (r *replicasManager) setLeader(addr, old string) {
+	r.mu.Lock()
+	changed := addr != r.leader && (addr != "" || r.leader == old)
+	if changed {
+		r.leader = addr
+	}
+	r.mu.Unlock()
+	if changed && addr != "" {
+		task.Notify(r.wakeup)
+	}
+	if changed && addr == "" {
+		for _, l := range r.currentLinks() {
+			task.Notify(l.wakeup)
+		}
+	}
+}
+
+// register gets the broker's role from the controllers, and its id if it has none.
+func (r *replicasManager) register(ctx context.Context) error {
+	if r.Identity.ID() == 0 {
+		if err := r.applyForID(ctx); err != nil {
+			return err
+		}
+	}
+	cfg := r.Config.Get()
+	var out protocol.RegisterBrokerToControllerResponseHeader
+	resp, err := r.callLeader(ctx, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(),
+		BrokerAddress: r.Addr, InvokeTime: time.Now().UnixMilli(),
+	}, nil, &out)
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerNeedToBeRegistered) {
+		return r.explainUnknownID(fmt.Errorf("register: %w", err))
+	}
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
+		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, one of the two has a copy of the other's folder: stop one of them, "+
+			"or start this one with an empty folder, into which it copies everything from the master", errDuplicateID, err)
+	}
+	if err != nil {
+		return fmt.Errorf("register: %w", err)
+	}
+	if r.Identity.unverified.Load() {
+		r.duplicateID.Store(false)
+		if err := r.verifyLog(ctx); err != nil {
+			return err
+		}
+		return r.register(ctx) // the master may have changed meanwhile
+	}
+	if out.MasterBrokerID == 0 {
+		return r.followOrElect(ctx)
+	}
+	return r.applyRole(&protocol.MasterInfo{
+		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch, SyncStateSetEpoch: out.SyncStateSetEpoch,
+	}, decodeSyncStateSet(resp.Body))
+}
+
+// explainUnknownID adds to err what to do when the controllers do not know the broker's id, or
+// elections that its log has seen. Only an administrator can then decide which log is
+// the right one.
+func (r *replicasManager) explainUnknownID(err error) error {
+	cfg := r.Config.Get()
+	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: if controllerAddr (%s) names controllers of another cluster, correct it; "+
+		"if they have lost their metadata, restore it; if that is not possible, "+
+		"stop the replicas, delete this file and %s at the one with the longest log, start that one first, and the others with their folders moved away",
+		err, r.Identity.path, r.Identity.ID(), cfg.ControllerAddr, cfg.EpochFile(cfg.StorePathRootDir))
+}
+
+// applyForID applies for an id. If the result of an earlier application is unknown, it repeats that one.
+func (r *replicasManager) applyForID(ctx context.Context) error {
+	cfg := r.Config.Get()
+	id, code, err := r.Identity.pendingApplication()
+	if err != nil {
+		return err
+	}
+	if id == 0 {
+		var next protocol.GetNextBrokerIDResponseHeader
+		if _, err := r.callLeader(ctx, protocol.CodeControllerGetNextBrokerID,
+			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName}, nil, &next); err != nil {
+			return fmt.Errorf("ask for an id: %w", err)
+		}
+		id, code = next.NextBrokerID, fmt.Sprintf("%s;%d", r.Addr, time.Now().UnixMilli())
+		if err := r.Identity.saveApplication(id, code); err != nil {
+			return err
+		}
+	}
+	_, err = r.callLeader(ctx, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, CheckCode: code,
+	}, nil, nil)
+	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) { // another broker was faster
+		return errors.Join(err, r.Identity.removeApplication())
+	}
+	if err != nil {
+		return fmt.Errorf("apply for id %d: %w", id, err)
+	}
+	if err := r.Identity.saveID(id); err != nil {
+		return err
+	}
+	r.Identity.id.Store(id)
+	r.Log.Info("broker has its id", "broker", cfg.BrokerName, "id", id)
+	return nil
+}
+
+// elect proposes the broker as master of a group that has none. It first sends heartbeats,
+// because the controllers must know that the broker is alive. It waits only for the leader's
+// answer: another one may be down.
+func (r *replicasManager) elect(ctx context.Context) error {
+	leader := r.leaderAddr()
+	for _, l := range r.currentLinks() {
+		if l.addr != leader {
+			task.Notify(l.wakeup)
+			continue
+		}
+		if err := l.poll(ctx); err != nil {
+			r.Log.Debug("controller does not answer", "address", l.addr, "err", err)
+		}
+	}
+	return r.propose(ctx, r.Identity.ID(), false)
+}
+
+// propose asks the controllers to elect a master, and proposes the replica with an id. With
+// designate they may elect no other.
+func (r *replicasManager) propose(ctx context.Context, id int64, designate bool) error {
+	cfg := r.Config.Get()
+	var out protocol.MasterInfo
+	resp, err := r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: designate, InvokeTime: time.Now().UnixMilli(),
+	}, nil, &out)
+	if err != nil && !protocol.IsResponseError(err, protocol.RespControllerMasterStillExist) {
+		return fmt.Errorf("elect a master: %w", err)
+	}
+	if out.MasterBrokerID == 0 {
+		return errors.New("the group has no master yet")
+	}
+	set := decodeSyncStateSet(resp.Body)
+	set.SyncStateSetEpoch = out.SyncStateSetEpoch
+	return r.applyRole(&out, set)
+}
+
+// followOrElect proposes the broker as master, unless another one leads. Controllers name no master that
+// they take for dead. After a restart, Java's do that until they get the master's next heartbeat, and
+// would replace it by a broker that may lack messages.
+func (r *replicasManager) followOrElect(ctx context.Context) error {
+	m, set, err := r.fetchMaster(ctx)
+	if err == nil && m.MasterBrokerID != 0 && m.MasterBrokerID != r.Identity.ID() && r.isServingMaster(ctx, m.MasterAddress) {
+		return r.applyRole(m, set)
+	}
+	return r.elect(ctx)
+}
+
+// isServingMaster reports whether the broker at addr responds and has the master's role.
+func (r *replicasManager) isServingMaster(ctx context.Context, addr string) bool {
+	var s protocol.HARuntimeInfo
+	return r.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &s) == nil && s.Master
+}
+
+// poll asks who is master, and proposes the broker if there is none.
+func (r *replicasManager) poll(ctx context.Context) error {
+	m, set, err := r.fetchMaster(ctx)
+	if err != nil {
+		return err
+	}
+	if m.MasterBrokerID == 0 {
+		return r.elect(ctx)
+	}
+	return r.applyRole(m, set)
+}
+
+// fetchMaster asks who is master. The id is 0 if there is none.
+func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo, *protocol.SyncStateSet, error) {
+	var out protocol.GetReplicaInfoResponseHeader
+	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: r.Config.Get().BrokerName}, nil, &out)
+	if err != nil {
+		return nil, nil, fmt.Errorf("ask who is master: %w", err)
+	}
+	set := decodeSyncStateSet(resp.Body)
+	return &protocol.MasterInfo{
+		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch, SyncStateSetEpoch: set.SyncStateSetEpoch,
+	}, set, nil
+}
+
+// decodeSyncStateSet reads the SyncStateSet in a body. In the answer to an election it has no epoch.
+func decodeSyncStateSet(body []byte) *protocol.SyncStateSet {
+	var set protocol.SyncStateSet
+	_ = protocol.UnmarshalRequest(body, &set) // after an error the set is empty, and the next one is used
+	return &set
+}
+
+// applyRole gives the broker the role that an election has decided, unless it knows a newer one.
+// It also stores the SyncStateSet.
+func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncStateSet) error {
+	r.roleMu.Lock()
+	defer r.roleMu.Unlock()
+	var err error
+	switch {
+	case m.MasterBrokerID == 0 || m.MasterEpoch < r.epoch:
+		return nil
+	case m.MasterEpoch == r.epoch:
+		if m.MasterBrokerID != r.Identity.ID() {
+			r.Role.Master().SetAddr(m.MasterAddress)
+		}
+	case m.MasterBrokerID == r.Identity.ID() && m.MasterAddress != r.Addr:
+		err = fmt.Errorf("%w: it leads at %s", errDuplicateID, m.MasterAddress)
+	case m.MasterBrokerID == r.Identity.ID() && r.Identity.unverified.Load():
+		err = errUnverified
+	case m.MasterBrokerID == r.Identity.ID():
+		err = r.Transitions.BecomeMaster(m.MasterEpoch, func() { r.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch) })
+	default:
+		err = r.Transitions.BecomeSlave(m.MasterEpoch, r.Identity.ID(), m.MasterAddress)
+	}
+	if errors.Is(err, ha.ErrStaleEpoch) {
+		return r.explainUnknownID(err)
+	}
+	if err != nil {
+		return err
+	}
+	r.epoch = m.MasterEpoch
+	if len(set.SyncStateSet) > 0 {
+		r.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch)
+		task.Notify(r.setChanged)
+	}
+	r.assignOnce.Do(func() { close(r.assigned) })
+	return nil
+}
+
+// changeSyncStateSet asks the controllers for another SyncStateSet.
+func (r *replicasManager) changeSyncStateSet(want []int64) error {
+	ctx, cancel := task.Until(r.Stop)
+	defer cancel()
+	known, epoch := r.ha.SyncStateSet()
+	epoch, err := r.alterSyncStateSet(ctx, r.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
+	if err != nil {
+		task.Notify(r.wakeup) // there is a newer set or another master
+		// With other codes the set has changed. So it has if it is the wanted one already, and this broker
+		// does not know it yet: an earlier request has succeeded, and its answer was lost.
+		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
+			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
+			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
+		}
+		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
+	}
+	r.ha.SetSyncStateSet(want, epoch)
+	task.Notify(r.setChanged)
+	r.Log.Info("replicas in sync", "broker", r.Config.Get().BrokerName, "ids", want, "epoch", epoch)
+	return nil
+}
+
+// alterSyncStateSet sends ALTER_SYNC_STATE_SET, and returns the epoch of the new set. want has the epoch of the old one.
+func (r *replicasManager) alterSyncStateSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
+	var out protocol.AlterSyncStateSetResponseHeader
+	_, err := r.callLeader(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{
+		BrokerName: r.Config.Get().BrokerName, MasterBrokerID: r.Identity.ID(), MasterEpoch: masterEpoch, InvokeTime: time.Now().UnixMilli(),
+	}, protocol.Marshal(want), &out)
+	return out.NewSyncStateSetEpoch, err
+}
+
+// epochEntries describes the log of a broker in controller mode.
+func (r *replicasManager) epochEntries() *protocol.EpochEntryCache {
+	cfg := r.Config.Get()
+	all := []protocol.EpochEntry{}
+	for _, e := range r.ha.Epochs() {
+		all = append(all, protocol.EpochEntry{Epoch: e.Epoch, StartOffset: e.Start, EndOffset: e.End})
+	}
+	return &protocol.EpochEntryCache{
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(), EpochList: all, MaxOffset: r.Store.MaxPhysical(),
+	}
+}
+
+// lastEpoch returns the epoch of the last record in the log, which controllers compare
+// in elections.
+func (r *replicasManager) lastEpoch() int32 {
+	all := r.ha.Epochs()
+	if len(all) == 0 {
+		return 0
+	}
+	return all[len(all)-1].Epoch
+}

@@ -1,0 +1,348 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/acl"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/delay"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/timer"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Transitions changes the broker's role. The root package implements it, because a change of role
+// starts and stops parts that this package does not know.
+type Transitions interface {
+	// BecomeMaster makes the broker master, or moves a master to a new epoch. It calls beforeWrites
+	// just before the store accepts messages.
+	BecomeMaster(epoch int32, beforeWrites func()) error
+	// BecomeSlave makes the broker a slave with a broker id. master is "" if it is not known yet.
+	BecomeSlave(epoch int32, id int64, master string) error
+	// StartMasterServices starts delayed delivery, transaction checks and revival for a tenure.
+	StartMasterServices(*role.Tenure) error
+	// StopMasterServices stops them, and writes their pending records.
+	StopMasterServices()
+}
+
+// Deps is what a Service uses.
+type Deps struct {
+	Config      *conf.Live[config.Config]
+	Log         *slog.Logger
+	FS          vfs.FS
+	Store       *store.Store
+	Timer       *timer.Timer // nil with timerWheelEnable=false
+	Topics      *meta.Topics
+	Groups      *meta.Groups
+	Offsets     *meta.Offsets
+	Modes       *meta.RequestModes
+	Role        *role.State
+	ACL         *acl.Manager
+	Client      peers.Client
+	Registrar   *peers.Registrar
+	Delay       *delay.Service
+	Identity    *Identity // nil without controllers
+	Transitions Transitions
+	Addr        string          // the broker's advertised address
+	Stop        <-chan struct{} // closed when the broker stops
+}
+
+// node is what the three tasks of a Service share.
+type node struct {
+	Deps
+	ha *ha.Node // set by OpenReplication
+	wg sync.WaitGroup
+}
+
+// every calls f at an interval until the broker stops.
+func (n *node) every(interval time.Duration, f func()) {
+	n.wg.Go(func() { task.Every(n.Stop, interval, f) })
+}
+
+// Service determines the broker's role and keeps a slave in step with its master.
+type Service struct {
+	*node
+	slave   *slaveSync
+	acting  *actingMaster
+	manager *replicasManager // nil without controllers
+}
+
+// New returns a Service. Once the store has started, call OpenReplication, CheckTopology
+// and Start, in this order.
+func New(d Deps) *Service {
+	n := &node{Deps: d}
+	slave := &slaveSync{node: n}
+	s := &Service{node: n, slave: slave, acting: &actingMaster{node: n, slave: slave, wakeup: make(chan struct{}, 1)}}
+	if d.Identity != nil {
+		s.manager = &replicasManager{
+			node: n, lease: d.Role.Lease(), resolved: map[string][]string{}, handoverTimeout: handoverTimeout,
+			wakeup: make(chan struct{}, 1), assigned: make(chan struct{}), fatal: make(chan error, 1), setChanged: make(chan struct{}, 1),
+		}
+	}
+	return s
+}
+
+// Handlers returns the request handlers by code.
+func (s *Service) Handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
+		protocol.CodeGetTimerCheckPoint:      s.timerCheckPoint,
+		protocol.CodeGetTimerMetrics:         s.timerMetrics,
+		protocol.CodeGetBrokerHAStatus:       s.haStatus,
+		protocol.CodeExchangeBrokerHAInfo:    s.exchangeHAInfo,
+		protocol.CodeNotifyBrokerRoleChanged: s.roleChanged,
+		protocol.CodeGetBrokerEpochCache:     s.epochCache,
+		protocol.CodeNotifyMinBrokerIDChange: s.acting.minBrokerIDChanged,
+		protocol.CodeResetMasterFlushOffset:  s.slave.resetMasterFlushOffset,
+	}
+}
+
+// Start gives the broker its configured role, or starts to request one from the controllers.
+func (s *Service) Start() error {
+	switch cfg := s.Config.Get(); {
+	case s.manager != nil:
+		s.manager.start()
+		return nil
+	case cfg.BrokerRole == config.RoleSlave:
+		return s.Transitions.BecomeSlave(0, cfg.BrokerID, "")
+	}
+	return s.Transitions.BecomeMaster(0, func() {})
+}
+
+// AwaitRole waits about limit for a first role from the controllers. The error matches ErrTopology if
+// another live broker has this one's id.
+func (s *Service) AwaitRole(limit time.Duration) error {
+	if s.manager == nil {
+		return nil
+	}
+	return s.manager.awaitRole(limit)
+}
+
+// HasRole reports whether a started broker has been given a role.
+func (s *Service) HasRole() bool { return s.manager == nil || s.manager.hasRole() }
+
+// WatchMemberGroup lets the broker act as master when it has to, if the config enables that.
+func (s *Service) WatchMemberGroup() {
+	if cfg := s.Config.Get(); cfg.EnableSlaveActingMaster && s.manager == nil {
+		s.wg.Go(func() { s.acting.watchGroup(s.Stop) })
+		s.every(protocol.Millis(cfg.BrokerHeartbeatInterval), s.Registrar.SendHeartbeats)
+	}
+}
+
+// FollowMaster connects a slave to its master and syncs the metadata, until stop is closed.
+func (s *Service) FollowMaster(stop <-chan struct{}) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.slave.stayConnected(stop) })
+	s.slave.syncLoop(stop)
+}
+
+// PreparePromotion fetches the metadata that a slave may lack before it becomes master.
+func (s *Service) PreparePromotion() {
+	s.slave.syncFromOldMaster()
+	s.acting.restoreLostConfig()
+}
+
+// RecreateMissingTopics gives default configs to topics that have messages but whose config could
+// not be fetched. A new master calls it before it serves clients.
+func (s *Service) RecreateMissingTopics() { s.slave.recreateMissingTopics() }
+
+// HandOver has another replica elected before a master under controllers shuts down.
+func (s *Service) HandOver() {
+	if s.manager != nil && s.ha != nil {
+		s.manager.handOver()
+	}
+}
+
+// Disconnect closes the connections to the controllers, which then consider the broker dead. Call
+// it after closing Deps.Stop.
+func (s *Service) Disconnect() {
+	if s.manager != nil {
+		s.manager.disconnect()
+	}
+}
+
+// Wait waits for the goroutines that end with Deps.Stop.
+func (s *Service) Wait() { s.wg.Wait() }
+
+// timerCheckPoint handles GET_TIMER_CHECK_POINT, which slaves send.
+func (s *Service) timerCheckPoint(r *remoting.Request) {
+	if s.Timer == nil {
+		r.Error(protocol.RespSystemError, "The checkpoint is null")
+		return
+	}
+	c := s.Timer.Checkpoint()
+	if !s.Role.IsMaster() { // the request comes from a master that is back: the messages delivered in its place are on other brokers
+		c = s.Timer.Progress()
+	}
+	resp := r.Response()
+	resp.Body = c.Append(nil)
+	r.Reply(resp)
+}
+
+// timerMetrics handles GET_TIMER_METRICS.
+func (s *Service) timerMetrics(r *remoting.Request) {
+	if s.Timer == nil {
+		r.Error(protocol.RespSystemError, "The timer message store is null")
+		return
+	}
+	resp := r.Response()
+	resp.Body = s.Timer.Metrics().JSON()
+	r.Reply(resp)
+}
+
+var ErrClosing = errors.New("the broker is shutting down")
+
+// ErrTopology means that the settings or the folder of a broker do not fit the other brokers
+// or controllers. Nothing was changed. The text says what to do.
+var ErrTopology = errors.New("the broker cannot take its place")
+
+// CheckTopology checks, before clients can connect, that the settings fit the other brokers of
+// the same name. With controllers, these do that.
+func (s *Service) CheckTopology(timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	switch {
+	case s.manager != nil:
+		return nil
+	case s.Config.Get().BrokerRole == config.RoleSlave:
+		return s.slave.checkMasterCluster(ctx)
+	}
+	if err := s.slave.checkDuplicateMaster(ctx); err != nil {
+		return err
+	}
+	s.acting.syncFromActingMaster()
+	return nil
+}
+
+// OpenReplication makes the node that copies the log. The broker has no role yet.
+func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
+	cfg := s.Config.Get()
+	opt := ha.Options{
+		Log: s.Log, FS: s.FS, AutoSwitch: cfg.EnableControllerMode,
+		Settings:    func() *config.Replication { return &s.Config.Get().Replication },
+		OnTruncated: s.onTruncated,
+	}
+	if s.manager != nil {
+		opt.ID, opt.AlterSyncStateSet = s.manager.Identity.id.Load, s.manager.changeSyncStateSet
+	}
+	s.ha, err = ha.New(cfg.Replication, s.Store, opt)
+	if err != nil {
+		return nil, err
+	}
+	port := cfg.HAListenPort
+	if port <= 0 && cfg.ListenPort != 0 {
+		port = int(listenPort) + 1
+	}
+	at, err := s.ha.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(max(port, 0))))
+	if err != nil {
+		return nil, errors.Join(err, s.ha.Close())
+	}
+	s.Role.SetReplication(s.ha, config.HostPort(cfg.BrokerIP2, at.Port()))
+	return s.ha, nil
+}
+
+// onTruncated is called when records were cut off the log because the new master does not have them.
+func (s *Service) onTruncated(end int64) {
+	s.Log.Warn("log truncated to match the master's", "event", "truncated", "end", end)
+	if s.Timer == nil {
+		return
+	}
+	if err := s.Timer.HandleTruncation(); err != nil {
+		s.Log.Error("the timer's files could not be cut off to match the log", "err", err)
+	}
+}
+
+// haStatus handles GET_BROKER_HA_STATUS.
+func (s *Service) haStatus(r *remoting.Request) {
+	status := s.ha.Status()
+	status.Client.MasterFlushed = max(status.Client.MasterFlushed, s.Role.Master().FlushOffset())
+	r.ReplyJSON(status)
+}
+
+// exchangeHAInfo handles EXCHANGE_BROKER_HA_INFO. A slave sends it to ask the master for
+// its HA address. A master sends it to tell its slaves that it is back.
+func (s *Service) exchangeHAInfo(r *remoting.Request) {
+	resp := r.Response()
+	f := protocol.FieldReader{Fields: r.Fields}
+	if haAddr := f.StringOr("masterHaAddress", ""); haAddr != "" && !s.Role.IsMaster() {
+		s.Role.Master().SetFlushOffset(f.Int64Or("masterFlushOffset", 0))
+		s.Role.Master().Report(strings.Clone(f.StringOr("masterAddress", "")), strings.Clone(haAddr), s.manager != nil)
+	}
+	if s.Role.IsMaster() {
+		resp.Fields = protocol.Fields{
+			{Key: "masterHaAddress", Value: s.Role.HAAddr()},
+			{Key: "masterFlushOffset", Value: fmt.Sprint(s.Store.Stats().Flushed)},
+			{Key: "masterAddress", Value: s.Addr},
+		}
+	}
+	r.Reply(resp)
+}
+
+// roleChanged handles NOTIFY_BROKER_ROLE_CHANGED.
+func (s *Service) roleChanged(q *remoting.Request) {
+	var m protocol.MasterInfo
+	if err := protocol.DecodeHeader(q.Fields, &m); err != nil {
+		q.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if s.manager == nil {
+		q.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
+		return
+	}
+	// With access control, anybody may have sent the request, because it is not signed. And a replica
+	// that has just started may have to verify its log first. So ask the controllers.
+	if s.ACL.Enabled() || !s.manager.hasRole() || s.manager.Identity.unverified.Load() {
+		task.Notify(s.manager.wakeup)
+		q.Reply(q.Response())
+		return
+	}
+	if err := s.manager.applyRole(&m, decodeSyncStateSet(q.Body)); err != nil && !errors.Is(err, ErrClosing) {
+		s.Log.Error("role could not be changed, will try again", "master", m.MasterAddress, "epoch", m.MasterEpoch, "err", err)
+		task.Notify(s.manager.wakeup)
+	}
+	q.Reply(q.Response())
+}
+
+// epochCache handles GET_BROKER_EPOCH_CACHE.
+func (s *Service) epochCache(q *remoting.Request) {
+	if s.manager == nil {
+		q.Error(protocol.RespSystemError, "this broker has no epochs: enableControllerMode is false")
+		return
+	}
+	q.ReplyJSON(s.manager.epochEntries())
+}
+
+// resetMasterFlushOffset handles RESET_MASTER_FLUSH_OFFSET of mqadmin.
+func (s *slaveSync) resetMasterFlushOffset(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	at := f.Int64("masterFlushOffset")
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if s.Role.IsMaster() {
+		r.Error(protocol.RespSystemError, "this broker is a master; only slaves keep a master flush offset")
+		return
+	}
+	s.Role.Master().SetFlushOffset(at)
+	r.Reply(r.Response())
+}
+
+// MuteHeartbeats stops the heartbeats to the controllers, for tests. Replication continues.
+func (s *Service) MuteHeartbeats() { s.manager.muted.Store(true) }

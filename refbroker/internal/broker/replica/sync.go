@@ -1,0 +1,359 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/timer"
+	"rmqbench/refbroker/protocol"
+)
+
+// progressTable is a table that slaves copy from their master.
+type progressTable struct {
+	name  string
+	code  protocol.RequestCode
+	apply func(body []byte) error
+}
+
+// syncConfigs copies the tables with settings, which a slave may use as soon as it has them. Topics
+// in known and queues of topics in stored are deleted if the other broker does not have the topic.
+func (s *slaveSync) syncConfigs(ctx context.Context, addr string, stored []string, known map[string]bool) error {
+	topics := pagedTable[protocol.TopicConfigTable]{
+		Paging: meta.TopicPaging, code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
+		len:   func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
+		apply: func(f *protocol.TopicConfigTable) { s.applyTopics(f, known) },
+	}
+	groups := pagedTable[protocol.SubscriptionGroupTable]{
+		Paging: meta.GroupPaging, code: protocol.CodeGetAllSubscriptionGroupConfig, hasVersion: s.Groups.HasVersion,
+		len:   func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
+		apply: s.Groups.SyncFromMaster,
+	}
+	noTopics := topics.sync(ctx, s.Client, addr)
+	if noTopics == nil {
+		s.deleteOrphanQueues(stored)
+	}
+	noGroups := groups.sync(ctx, s.Client, addr)
+	var modes protocol.MessageRequestModeTable
+	noModes := s.Client.Query(ctx, addr, protocol.CodeGetAllMessageRequestMode, nil, &modes)
+	if noModes == nil {
+		s.Modes.SyncFromMaster(&modes)
+	}
+	return errors.Join(wrapError("topics", noTopics), wrapError("groups", noGroups), wrapError("request modes", noModes))
+}
+
+// progressTables returns the tables with offsets. A slave must have the messages before them.
+func (s *slaveSync) progressTables() []progressTable {
+	all := []progressTable{
+		{"consumer offsets", protocol.CodeGetAllConsumerOffset, applyJSON(s.Offsets.SyncFromMaster)},
+		{"delay offsets", protocol.CodeGetAllDelayOffset, applyJSON(s.Delay.SyncFromMaster)},
+	}
+	if s.Timer != nil {
+		all = append(all, progressTable{"timer metrics", protocol.CodeGetTimerMetrics, s.Timer.Metrics().Replace},
+			progressTable{"timer checkpoint", protocol.CodeGetTimerCheckPoint, s.applyTimerCheckpoint})
+	}
+	return all
+}
+
+func applyJSON[T any](take func(*T)) func([]byte) error {
+	return func(body []byte) error {
+		var table T
+		if err := protocol.Unmarshal(body, &table); err != nil {
+			return err
+		}
+		take(&table)
+		return nil
+	}
+}
+
+// syncLoop copies the master's tables again and again, until stop is closed. It does so only
+// while the slave copies the master's log. A master that has lost its store has empty tables, and
+// with them the slave would delete the queues and offsets of the messages that only it still has.
+// It also does not while it acts as master: the offsets of the consumers are here then, and those of
+// a master that only the name servers have lost are old.
+func (s *slaveSync) syncLoop(stop <-chan struct{}) {
+	ctx, cancel := task.Until(stop)
+	defer cancel()
+	complaint := ""
+	for {
+		pause := protocol.Millis(s.Config.Get().SlaveSyncInterval)
+		addr := s.Role.Master().VerifiedAddr()
+		if addr == "" || s.Role.ActingMaster() || !s.ha.Status().Client.Activated {
+			pause = minConnectDelay
+		} else if err := s.syncFrom(ctx, addr); err == nil {
+			complaint = ""
+		} else if ctx.Err() == nil {
+			pause = min(pause, maxConnectDelay)
+			if err.Error() != complaint {
+				complaint = err.Error()
+				s.Log.Warn("not all of the master's tables could be copied", "err", err)
+			}
+		}
+		select {
+		case <-stop:
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// syncFrom copies each table once. Before it uses offsets, it waits until the slave has the
+// messages before them. Otherwise, if the log lost these messages in a failover, consumers
+// would skip the new messages in their place.
+func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
+	var errs []error
+	progress := s.progressTables()
+	bodies := make([][]byte, len(progress))
+	for i, c := range progress {
+		resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: c.code})
+		errs = append(errs, wrapError(c.name, err))
+		if err == nil {
+			bodies[i] = resp.Body
+		}
+	}
+	// The settings are asked for after the offsets, so that there are none of unknown topics. What
+	// this broker has is read before that: it may hear meanwhile of topics that are newer than the answer.
+	errs = append(errs, s.syncConfigs(ctx, addr, s.Store.Topics(), s.Topics.Names()))
+	if err := s.awaitLog(ctx, addr); err != nil || s.Role.ActingMaster() {
+		return errors.Join(append(errs, err)...)
+	}
+	for i, c := range progress {
+		if bodies[i] != nil {
+			errs = append(errs, wrapError(c.name, c.apply(bodies[i])))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func wrapError(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
+
+// logCatchUpTimeout is how long a slave that is behind waits for the log before it asks the master again.
+const logCatchUpTimeout = 5 * time.Second
+
+// awaitLog waits until the slave has everything that is now in the master's log.
+func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
+	var master protocol.HARuntimeInfo
+	if err := s.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &master); err != nil {
+		return err
+	}
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < master.MasterCommitLogMaxOffset; {
+		if time.Now().After(end) {
+			return errors.New("the log is behind the master's; offsets are copied later")
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+	}
+	return nil
+}
+
+func (s *slaveSync) applyTimerCheckpoint(body []byte) error {
+	c, err := timer.ParseCheckpoint(body)
+	if err != nil {
+		return err
+	}
+	return s.Timer.SyncCheckpoint(c)
+}
+
+// applyTopics replaces the topics by the master's. It deletes the queues of topics in known that the
+// master no longer has, and makes anew queues of the wrong kind.
+func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]bool) {
+	gone, turned := s.Topics.SyncFromMaster(f, known)
+	s.Topics.SyncMappings(f)
+	for _, name := range gone {
+		if err := s.Store.DeleteTopic(name); err != nil {
+			s.Log.Error("queues of a deleted topic cannot be deleted", "topic", name, "err", err)
+		}
+	}
+	for _, name := range turned {
+		if err := s.Store.RebuildQueues(name); err != nil {
+			s.Log.Error("queues of the wrong kind cannot be made anew", "topic", name, "err", err)
+		}
+	}
+}
+
+// deleteOrphanQueues deletes the queues of topics that the master does not have. The slave has just
+// taken over its table. A slave gets queues of a deleted topic again when it starts after a crash
+// or a pause, and dispatches the old messages in its log.
+func (s *slaveSync) deleteOrphanQueues(stored []string) {
+	for _, name := range stored {
+		if !s.Topics.IsOrphan(name) {
+			continue
+		}
+		if err := s.Store.DeleteTopic(name); err != nil {
+			s.Log.Error("queues of a topic that the master does not have cannot be deleted", "topic", name, "err", err)
+		}
+	}
+}
+
+// advanceTimer is for a new master: if a slave's timer is ahead, this broker's timer
+// continues from there.
+func (s *slaveSync) advanceTimer(body []byte) error {
+	c, err := timer.ParseCheckpoint(body)
+	if err != nil || c.LastReadTimeMs <= s.Timer.Progress().LastReadTimeMs {
+		return err
+	}
+	return s.Timer.SyncCheckpoint(c)
+}
+
+// Slaves copy the tables of topics and groups in pages, because a frame has 16 MiB, which is room
+// for some 80,000 topics. Fields and rules are those of Java's brokers after 5.3.3. Older ones know
+// neither: as masters they send the whole table, and as slaves they ask for it.
+
+// pagedTable is a table that a slave copies in pages.
+type pagedTable[T any] struct {
+	meta.Paging
+	code       protocol.RequestCode
+	hasVersion func(meta.Versions) bool // whether this broker has that version
+	len        func(*T) int
+	apply      func(*T)
+}
+
+// errChanged says that a table has changed since its first page was sent.
+var errChanged = errors.New("changes faster than it can be copied")
+
+// maxSyncAttempts is how often a table may change before a slave gives up copying it for a while.
+const maxSyncAttempts = 5
+
+// sync passes the table of another broker to take, unless this broker has that version.
+func (t *pagedTable[T]) sync(ctx context.Context, c peers.Client, addr string) error {
+	err := errChanged
+	for n := 0; n < maxSyncAttempts && errors.Is(err, errChanged); n++ {
+		err = t.fetchPages(ctx, c, addr)
+	}
+	return err
+}
+
+// fetchPages is copy for a table that does not change meanwhile.
+func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr string) error {
+	var table T
+	var begun meta.Versions
+	for have, length := 0, 0; ; {
+		resp, err := c.Call(ctx, addr, t.request(have, begun))
+		if err != nil {
+			return err
+		}
+		var now meta.Versions // to decode the whole page takes ten times as long, and mostly nothing is new
+		if err := protocol.Unmarshal(resp.Body, &now); err != nil {
+			return err
+		}
+		f := protocol.FieldReader{Fields: resp.Fields}
+		total := int(f.Int32Or(t.TotalField, 0)) // 0: an old broker has sent everything
+		switch {
+		case have == 0 && t.hasVersion(now):
+			return nil
+		case have == 0:
+			begun, length = now, total
+		case !reflect.DeepEqual(now, begun) || total != length:
+			return errChanged
+		}
+		if err := protocol.Unmarshal(resp.Body, &table); err != nil { // adds to the maps
+			return err
+		}
+		before := have
+		if have = t.len(&table); have >= total {
+			t.apply(&table)
+			return nil
+		}
+		if have == before {
+			return errChanged
+		}
+	}
+}
+
+// request asks for the page after the first entries, which had the version begun.
+func (t *pagedTable[T]) request(have int, begun meta.Versions) *protocol.Command {
+	version := ""
+	if have > 0 {
+		version = string(protocol.Marshal(&begun.Data))
+	}
+	return &protocol.Command{Code: t.code, Fields: protocol.Fields{
+		{Key: t.SeqField, Value: fmt.Sprint(have)}, {Key: t.LimitField, Value: fmt.Sprint(meta.PageSize)}, {Key: meta.FieldPageVersion, Value: version},
+	}}
+}
+
+// A slave gets the first messages of a new topic before it copies the master's tables
+// again. If the master dies in between, clients would not find the topic. So the slave asks
+// the master about each unknown topic, and keeps the answer. If it gets none, it creates
+// the topic itself when it becomes master.
+
+// topicFetchTimeout is how long dispatch waits for the master's answer about a topic.
+const topicFetchTimeout = 5 * time.Second
+
+// IsBatchTopic reports whether a topic has batch queues. A slave first asks the master if it
+// does not know the topic.
+func (s *Service) IsBatchTopic(topic string) bool {
+	if s.Topics.Get(topic) == nil && !s.Role.IsMaster() {
+		s.slave.fetchTopicConfig(topic)
+	}
+	return s.Topics.HasBatchQueues(topic)
+}
+
+// fetchTopicConfig asks the master for the settings of a topic, as long as the slave follows it.
+func (s *slaveSync) fetchTopicConfig(topic string) {
+	if s.Role.Master().VerifiedAddr() == "" { // while the broker starts, unknown topics are deleted ones
+		return
+	}
+	ctx, cancel := task.Until(s.Role.Tenure().Done())
+	defer cancel()
+	for end := time.Now().Add(topicFetchTimeout); ctx.Err() == nil && time.Now().Before(end); time.Sleep(minConnectDelay) {
+		addr := s.Role.Master().VerifiedAddr()
+		if addr == "" {
+			return
+		}
+		var c protocol.TopicConfigAndMapping
+		err := s.Client.Query(ctx, addr, protocol.CodeGetTopicConfig, protocol.Fields{{Key: "topic", Value: topic}, {Key: "lo", Value: "true"}}, &c)
+		if err == nil {
+			c.TopicName = topic
+			s.Topics.AddFromMaster(&c)
+			return
+		}
+		if protocol.IsResponseError(err) { // the topic was deleted meanwhile
+			return
+		}
+	}
+	s.Topics.MarkUnresolved(topic)
+}
+
+// recreateMissingTopics creates the topics that no other broker could tell about, but that have
+// messages. They get as many queues as have messages, or the default number.
+func (s *slaveSync) recreateMissingTopics() {
+	var made []protocol.TopicConfig
+	for _, name := range s.Topics.TakeUnresolved() {
+		queues := s.Store.Queues(name)
+		if len(queues) == 0 || s.Topics.Get(name) != nil {
+			continue
+		}
+		n := slices.Max(queues) + 1
+		if !meta.IsRetryOrDLQTopic(name) {
+			n = max(n, s.Config.Get().DefaultTopicQueueNums)
+		}
+		c := protocol.NewTopicConfig(name)
+		c.ReadQueueNums, c.WriteQueueNums = n, n
+		made = append(made, c)
+		s.Log.Warn("the settings of a topic are lost: it gets the defaults", "topic", name, "queues", n)
+	}
+	s.Topics.Update(made...)
+}
+
+// orphanTopics returns the topics that have messages, but no settings.
+func (s *slaveSync) orphanTopics() []string {
+	return slices.DeleteFunc(s.Store.Topics(), func(name string) bool {
+		return !s.Topics.IsOrphan(name)
+	})
+}

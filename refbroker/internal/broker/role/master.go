@@ -1,0 +1,85 @@
+package role
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+
+	"rmqbench/refbroker/internal/task"
+)
+
+// MasterInfo is what a slave knows about its master.
+type MasterInfo struct {
+	mu       sync.Mutex
+	addr     string // for requests; empty: unknown
+	haAddr   string // HA address that a name server sent with it
+	verified string // the address that was found to be of the same group
+	wakeup   chan struct{}
+
+	connected atomic.Bool  // the slave is copying its log
+	flushed   atomic.Int64 // its flushed offset, from mqadmin or the master itself
+}
+
+// Reset replaces everything by the address of the master in a new term.
+func (m *MasterInfo) Reset(addr string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.addr, m.haAddr, m.verified = addr, "", ""
+}
+
+// SetAddr is called with the address that the controllers name for the master of this term. It is
+// another one if the master has restarted elsewhere before they could elect a new one.
+func (m *MasterInfo) SetAddr(addr string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if addr == "" || addr == m.addr {
+		return
+	}
+	m.addr, m.haAddr, m.verified = addr, "", ""
+	task.Notify(m.wakeup)
+}
+
+// VerifiedAddr returns the master's address for requests. It is "" while the address is unknown,
+// or was not checked to be of this group.
+func (m *MasterInfo) VerifiedAddr() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.verified
+}
+
+func (m *MasterInfo) Addrs() (addr, reported string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.addr, m.haAddr
+}
+
+// Report stores the addresses that a name server has sent. With controllers, which know the
+// master better, it only accepts the HA address of their master.
+func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if addr == "" || elected && addr != m.addr || addr == m.addr && haAddr == m.haAddr {
+		return
+	}
+	m.addr, m.haAddr = addr, haAddr
+	task.Notify(m.wakeup)
+}
+
+// Changed receives a value when the master's address has changed.
+func (m *MasterInfo) Changed() <-chan struct{} { return m.wakeup }
+
+// SetVerified records that the broker at addr is a master of this group.
+func (m *MasterInfo) SetVerified(addr string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.addr, m.verified = cmp.Or(m.addr, addr), addr
+}
+
+// SetConnected records whether the slave is replicating the master's log.
+func (m *MasterInfo) SetConnected(on bool) { m.connected.Store(on) }
+
+// FlushOffset returns the value of SetFlushOffset.
+func (m *MasterInfo) FlushOffset() int64 { return m.flushed.Load() }
+
+// SetFlushOffset records how far the master has flushed its log, as reported by itself or by mqadmin.
+func (m *MasterInfo) SetFlushOffset(offset int64) { m.flushed.Store(offset) }

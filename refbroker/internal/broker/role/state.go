@@ -1,0 +1,155 @@
+package role
+
+import (
+	"cmp"
+	"sync/atomic"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/ha"
+	"rmqbench/refbroker/internal/store"
+)
+
+// State is the broker's role. Only the root package and package replica change it.
+type State struct {
+	cfg     *conf.Live[config.Config]
+	elected bool // controller mode
+	lease   *Lease
+	master  MasterInfo
+	ha      *ha.Node
+	haAddr  string
+
+	tenure    atomic.Pointer[Tenure]
+	promoting atomic.Bool
+	handover  atomic.Bool
+	group     atomic.Pointer[memberGroup] // nil without enableSlaveActingMaster
+}
+
+// New returns the state of a broker that has no role yet, which counts as a slave.
+func New(live *conf.Live[config.Config]) *State {
+	cfg := live.Get()
+	s := &State{cfg: live, elected: cfg.EnableControllerMode, lease: newLease(cfg), master: MasterInfo{wakeup: make(chan struct{}, 1)}}
+	s.tenure.Store(NewTenure(false, cfg.BrokerID))
+	return s
+}
+
+// SetReplication supplies the replication node and the address that slaves connect to. Call it once,
+// before the broker registers or gets its first role.
+func (s *State) SetReplication(node *ha.Node, haAddr string) { s.ha, s.haAddr = node, haAddr }
+
+// HAAddr returns the address that slaves connect to.
+func (s *State) HAAddr() string { return s.haAddr }
+
+// ControllerMode reports whether controllers elect the master.
+func (s *State) ControllerMode() bool { return s.elected }
+
+// Lease returns the master's lease. It is always valid without controllers.
+func (s *State) Lease() *Lease { return s.lease }
+
+// Master returns what the broker, as a slave, knows about its master.
+func (s *State) Master() *MasterInfo { return &s.master }
+
+// Tenure returns the current tenure.
+func (s *State) Tenure() *Tenure { return s.tenure.Load() }
+
+// SetTenure changes the role that requests see. The caller ends the previous tenure.
+func (s *State) SetTenure(t *Tenure) { s.tenure.Store(t) }
+
+// IsMaster reports whether the broker is the master of its group.
+func (s *State) IsMaster() bool { return s.tenure.Load().master }
+
+// BrokerID returns the broker id in routes: 0 for a master.
+func (s *State) BrokerID() int64 { return s.tenure.Load().id }
+
+// SetPromoting marks the time in which the master's services start but clients still see a slave.
+// Clear it only after SetTenure.
+func (s *State) SetPromoting(on bool) { s.promoting.Store(on) }
+
+// StoresLocally reports whether the broker's own services append to its store, which they do
+// from the start of a promotion on.
+func (s *State) StoresLocally() bool { return s.promoting.Load() || s.IsMaster() }
+
+// BeginHandover fences the master for good, so that it can hand over to a replica.
+func (s *State) BeginHandover() { s.handover.Store(true) }
+
+// InHandover reports whether BeginHandover was called.
+func (s *State) InHandover() bool { return s.handover.Load() }
+
+// SetMemberGroup records the lowest id and the number of the group's live brokers.
+func (s *State) SetMemberGroup(minID int64, alive int) { s.group.Store(&memberGroup{minID, alive}) }
+
+// ActingMaster reports whether the broker is the live slave with the lowest id in a group without
+// a master, and so runs the master's services.
+func (s *State) ActingMaster() bool {
+	v, t := s.group.Load(), s.tenure.Load()
+	return v != nil && !t.master && v.minID == t.id
+}
+
+// MasterReachable reports whether this slave can redirect consumers to a master. A master that is
+// alive but unknown to the name servers does not count, because consumers cannot find it.
+func (s *State) MasterReachable() bool { return s.master.connected.Load() && !s.ActingMaster() }
+
+// AwaitAcks calls w when acks replicas have the log up to end, or on timeout.
+func (s *State) AwaitAcks(end int64, acks int, w store.Waiter) { s.ha.AwaitAcks(end, acks, w) }
+
+// RequiredAcks returns how many replicas have to store a message that waits for them. It returns false
+// if there are not enough.
+func (s *State) RequiredAcks() (acks int, enough bool) {
+	if !s.elected && s.cfg.Get().BrokerRole != config.RoleSyncMaster { // with controllers all masters are synchronous
+		return 1, true
+	}
+	_, alive := s.MemberGroup()
+	return s.ha.RequiredAcks(alive)
+}
+
+// EffectiveAcks returns how many replicas, including the master, have to store a message before it is
+// acknowledged. While the broker hands over, or the controllers may be electing another master, all
+// members of the SyncStateSet have to, because each of them may be the next master.
+func (s *State) EffectiveAcks(acks int) int {
+	if s.handover.Load() || s.lease.needsAllAcks.Load() {
+		return ha.AllAcks
+	}
+	return cmp.Or(acks, 1)
+}
+
+// MayAck reports whether the broker is still master, and the controllers cannot have
+// elected another one. If not, messages that it has stored are answered with
+// FLUSH_SLAVE_TIMEOUT, because they may be lost.
+func (s *State) MayAck() bool {
+	return !s.elected || s.lease.Valid() && s.IsMaster()
+}
+
+// CanAck reports whether a message in the log may be acknowledged although the replicas may have got
+// it too late, as status says: not if one that lacks it may now become master.
+func (s *State) CanAck(status store.Status) bool {
+	return s.MayAck() && (status == store.PutOK || s.EffectiveAcks(1) == 1)
+}
+
+// FenceReason returns why the broker accepts no messages although it is master, or "".
+func (s *State) FenceReason() string {
+	switch {
+	case !s.IsMaster() && s.cfg.Get().EnableSlaveActingMaster:
+		return "this broker is a slave, which takes no messages also when it acts as master"
+	case !s.elected || !s.IsMaster():
+		return ""
+	case s.handover.Load():
+		return "this master is shutting down and hands over to another"
+	case !s.lease.Valid():
+		return "this master has lost its controllers, which may have elected another; it serves again when they answer"
+	}
+	return ""
+}
+
+// memberGroup is what the name servers know about the living brokers of the group.
+type memberGroup struct {
+	minID int64 // the lowest id
+	alive int
+}
+
+// MemberGroup returns the values of SetMemberGroup, or -1 and 0 if there are none.
+func (s *State) MemberGroup() (minID int64, alive int) {
+	if v := s.group.Load(); v != nil {
+		return v.minID, v.alive
+	}
+	return -1, 0
+}

@@ -1,0 +1,146 @@
+package send
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// replyTimeout is how long a client may take to accept a reply, as in Java.
+const replyTimeout = 10 * time.Second
+
+// sendReply handles SEND_REPLY_MESSAGE and SEND_REPLY_MESSAGE_V2. It pushes the reply to
+// the client that waits for it, and then stores it, even if the push has failed. The answer
+// reports only the result of the push; an error of the store is logged. As in Java, the
+// flow control of sends does not apply.
+func (p *Processor) sendReply(r *remoting.Request) {
+	c := replyCall{sendCall: sendCall{sendState: sendState{p: p, r: r}}}
+	defer c.unpinMapping()
+	if code, remark := c.prepare(); code != protocol.RespSuccess {
+		c.reject(code, remark)
+		return
+	}
+	if c.created {
+		p.Registrar.Await(peers.RouteWait)
+	}
+	failure := c.push()
+	stored := p.Config.Get().StoreReplyMessageEnable && c.put()
+	c.respond(failure, stored)
+}
+
+// replyCall is one reply on its way.
+type replyCall struct {
+	sendCall
+}
+
+// prepare checks the reply like a send, and makes the message.
+func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
+	if err := c.h.DecodeOf(c.r.Code, c.r.Fields); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	if len(c.r.Body) == 0 {
+		return protocol.RespSystemError, "the message has no body"
+	}
+	if code, remark = c.resolve(); code != protocol.RespSuccess {
+		return code, remark
+	}
+	c.initMessage(&c.m)
+	c.m.SysFlag = 0 // as in Java, although the body, which is stored unchanged, may be compressed
+	c.out.QueueID = c.m.QueueID
+	c.props.Parse(c.h.Properties)
+	if c.props.InvalidDelay {
+		return protocol.RespSystemError, "the property DELAY is no number, want the level of a delay"
+	}
+	c.addProperties()
+	return protocol.RespSuccess, ""
+}
+
+// addProperties adds the properties that all replies get.
+func (c *replyCall) addProperties() {
+	cfg := c.p.Config.Get()
+	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropMsgRegion, cfg.RegionID)
+	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
+}
+
+// push sends the reply to the client that waits for it, and waits for the client's answer.
+// It returns an error as Java's text, or "".
+func (c *replyCall) push() string {
+	id, ok := protocol.Property(c.h.Properties, protocol.PropReplyToClient)
+	if !ok {
+		return "reply message properties[" + protocol.PropReplyToClient + "] is null"
+	}
+	conn := c.p.Clients.ReplyConn(id)
+	if conn == nil {
+		return "push reply message fail, channel of <" + id + "> not found."
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replyTimeout)
+	defer cancel()
+	answer, err := conn.Invoke(ctx, c.pushCommand())
+	switch {
+	case err != nil:
+		c.p.Log.Warn("reply cannot be pushed to the client", "client", id, "err", err)
+	case answer.Status != protocol.RespSuccess:
+		c.p.Log.Warn("client refuses a reply", "client", id, "code", answer.Status, "remark", answer.Remark)
+	default:
+		return ""
+	}
+	return "push reply message to " + id + "fail."
+}
+
+// pushCommand returns the request that the client gets.
+func (c *replyCall) pushCommand() *protocol.Command {
+	now := time.Now().UnixMilli()
+	h := &protocol.ReplyMessageRequestHeader{
+		SendMessageRequestHeader: c.h, BornHost: c.r.Conn.Peer().String(), StoreHost: c.p.StoreHost.String(), StoreTimestamp: now,
+	}
+	h.Properties = protocol.SetProperty(h.Properties, protocol.PropPushReplyTime, strconv.FormatInt(now, 10))
+	return &protocol.Command{
+		Code: protocol.CodePushReplyMessageToClient, Header: h, Body: c.r.Body,
+	}
+}
+
+// put stores the reply, and reports whether it is in the log.
+func (c *replyCall) put() bool {
+	c.props.CapDelay(c.p.Delay.MaxLevel())
+	if c.props.Capped {
+		c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropDelay, strconv.Itoa(c.props.DelayLevel))
+	}
+	c.text = append(c.text, c.h.Properties...)
+	if code, remark := c.divert(&c.m); code != protocol.RespSuccess {
+		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
+		return false
+	}
+	c.m.Properties = protocol.UnsafeString(c.text)
+	c.res = c.p.Store.Append(&c.m)
+	if code, remark := c.storeResult(); code != protocol.RespSuccess {
+		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
+		return false
+	}
+	c.p.Writer.AwaitDurable(&c.res)
+	c.p.Writer.CountPut(c.m.Topic, stats.TypeNormal, &c.res)
+	return true
+}
+
+// respond answers the client that replied. If the reply is not stored, the message id is
+// "0", because clients need one.
+func (c *replyCall) respond(failure string, stored bool) {
+	cfg, resp := c.p.Config.Get(), c.r.Response()
+	if failure != "" {
+		if !stored {
+			c.reject(protocol.RespSystemError, failure)
+			return
+		}
+		resp.Status, resp.Remark = protocol.RespSystemError, failure
+	}
+	out := &protocol.SendMessageResponseHeader{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
+	if stored {
+		out.MsgID, out.QueueOffset = protocol.OffsetMsgID(c.p.StoreHost, c.res.PhysicalOffset), c.res.QueueOffset
+	}
+	resp.Header = out
+	c.r.Reply(resp)
+}

@@ -1,0 +1,464 @@
+package send
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/peers"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/broker/txn"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
+)
+
+// admitQueue returns an error if the message would add a queue, or a light message queue, to a
+// full store. While there is room, it takes no lock.
+func (c *sendCall) admitQueue(topic string, queue int32, properties string) error {
+	s := c.p.Store
+	if s.QueueCount() < config.MaxStoreQueues {
+		return nil
+	}
+	if !s.HasQueue(topic, queue) && !strings.HasPrefix(topic, protocol.PrefixDLQ) {
+		return ErrQueueLimit
+	}
+	if names, ok := protocol.Property(properties, protocol.PropInnerMultiDispatch); ok && c.p.Config.Get().EnableLmq {
+		for name := range strings.SplitSeq(names, ",") {
+			if !s.HasQueue(name, 0) && !s.HasQueue(name, queue) {
+				return ErrQueueLimit
+			}
+		}
+	}
+	return nil
+}
+
+// sendCall is the state of one send request until its answer. It is recycled with its
+// Request, so that a send allocates nothing. Nothing may refer to it after the answer.
+type sendCall struct {
+	sendState
+
+	// The rest is written anew before it is read. Buffers keep their memory.
+	h     protocol.SendMessageRequestHeader
+	props put.Properties
+	text  []byte // properties as stored
+	m     protocol.Message
+	batch []protocol.Message
+	ends  []int // where the properties of each message in batch end in text
+	res   store.PutResult
+	out   protocol.SendMessageResponseHeader
+}
+
+// sendState is the part of a sendCall that begins anew with each request.
+type sendState struct {
+	p       *Processor
+	r       *remoting.Request
+	topic   *meta.Topic
+	created bool // this message has created the topic
+	half    bool // the message waits for the end of its transaction
+	acks    int  // how many replicas must have it before the answer; 0 and 1: only this broker
+
+	mapping *meta.Mapping // of a static topic; nil for others, and if the message is for a physical queue
+	counted *meta.Mapping // the mapping that counts the message as on its way, nil if none does
+	part    *statictopic.Part
+	logical int32 // queue
+}
+
+// send handles SEND_MESSAGE, SEND_MESSAGE_V2 and SEND_BATCH_MESSAGE. It runs in the reader
+// of the connection, so requests that were read together are written to the log together.
+func (p *Processor) send(r *remoting.Request) {
+	c := remoting.Scratch[sendCall](r)
+	c.sendState = sendState{p: p, r: r}
+	err := c.h.DecodeOf(r.Code, r.Fields)
+	remark := p.Writer.FlowControl(r)
+	code := protocol.RespSystemError
+	fence := p.Role.FenceReason()
+	switch {
+	case fence != "":
+		code, remark = protocol.RespServiceNotAvailable, fence
+	case remark != "":
+		code = protocol.RespSystemBusy
+	case err != nil:
+		remark = err.Error()
+	case len(r.Body) == 0:
+		remark = "the message has no body"
+	default:
+		code, remark = c.resolve()
+	}
+	if code != protocol.RespSuccess {
+		c.reject(code, remark)
+		return
+	}
+	if c.h.Batch {
+		code, remark = c.putBatch()
+	} else {
+		code, remark = c.putOne()
+	}
+	if code != protocol.RespSuccess {
+		c.reject(code, remark)
+		return
+	}
+	r.Conn.AfterBatch(c)
+}
+
+// resolve finds the topic, or creates it, and the part of a static topic. It refuses what
+// Java refuses, in Java's order.
+func (c *sendCall) resolve() (protocol.ResponseCode, string) {
+	c.topic = c.p.Topics.Get(c.h.Topic)
+	if code, remark := c.validate(); code != protocol.RespSuccess {
+		return code, remark
+	}
+	if c.topic == nil {
+		if code, remark := c.createTopic(); code != protocol.RespSuccess {
+			return code, remark
+		}
+	}
+	if c.topic.Mapping != nil {
+		if code, remark := c.toPart(); code != protocol.RespSuccess {
+			return code, remark
+		}
+	}
+	return c.checkQueue()
+}
+
+// validate makes the checks that come before a missing topic is created. Until then c.topic is nil.
+func (c *sendCall) validate() (protocol.ResponseCode, string) {
+	cfg := c.p.Config.Get()
+	if at := cfg.StartAcceptSendRequest; at > 0 && time.Now().UnixMilli() < at {
+		return protocol.RespSystemError, "broker unable to service, until " + time.UnixMilli(at).Format("2006-01-02 15:04:05,000")
+	}
+	if cfg.BrokerPermission&protocol.PermWrite == 0 && c.topic != nil && c.topic.Order {
+		return protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending message is forbidden"
+	}
+	if remark := c.topicNameRemark(); remark != "" {
+		return protocol.RespInvalidParameter, remark
+	}
+	if meta.IsSendForbidden(c.h.Topic) {
+		return protocol.RespNoPermission, "Sending message to topic[" + c.h.Topic + "] is forbidden."
+	}
+	return protocol.RespSuccess, ""
+}
+
+// checkQueue refuses a queue that the topic does not have.
+func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
+	if limit := max(c.topic.WriteQueueNums, c.topic.ReadQueueNums); c.h.QueueID >= limit {
+		return protocol.RespInvalidParameter, fmt.Sprintf("request queueId[%d] is illegal, %s Producer: %s",
+			c.h.QueueID, meta.DescribeTopic(&c.topic.TopicConfig), c.r.Conn.Remote())
+	}
+	if c.h.QueueID < 0 && c.topic.WriteQueueNums <= 0 {
+		return protocol.RespSystemError, "the topic[" + c.h.Topic + "] has no queue to write to"
+	}
+	return protocol.RespSuccess, ""
+}
+
+// topicNameRemark is badTopicName, but accepts existing retry topics: those of POP have a "+"
+// in their name.
+func (c *sendCall) topicNameRemark() string {
+	if c.topic != nil && meta.IsRetryTopic(c.h.Topic) && store.IsValidDirName(c.h.Topic) {
+		return ""
+	}
+	return meta.TopicNameRemark(c.h.Topic)
+}
+
+// createTopic creates a missing topic from its template.
+func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
+	flag := int32(0)
+	retry := meta.IsRetryTopic(c.h.Topic)
+	if c.p.Topics.Count() >= config.MaxAutoTopics && (!retry || c.p.Groups.Get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
+		return protocol.RespTopicNotExist, "topic " + c.h.Topic + ": " + meta.ErrTopicLimit.Error()
+	}
+	if c.h.UnitMode {
+		flag = meta.UnitSysFlag(!retry, retry)
+	}
+	c.topic, c.created = c.p.Topics.CreateFromTemplate(c.h.Topic, c.h.DefaultTopic, c.h.DefaultTopicQueueNums, flag)
+	if c.topic == nil && retry {
+		c.topic, c.created = c.p.Topics.Ensure(c.h.Topic, 1, protocol.PermRead|protocol.PermWrite, false, flag)
+	}
+	if c.topic == nil {
+		return protocol.RespTopicNotExist, "topic[" + c.h.Topic + "] not exist, apply first please!" + meta.SeeFAQ
+	}
+	return protocol.RespSuccess, ""
+}
+
+// chooseQueue returns the queue that the message goes to.
+func (c *sendCall) chooseQueue() int32 {
+	if c.h.QueueID >= 0 {
+		return c.h.QueueID
+	}
+	return randomQueue(c.topic.WriteQueueNums)
+}
+
+func randomQueue(queues int32) int32 {
+	if queues <= 0 {
+		return 0
+	}
+	return rand.Int32N(queues)
+}
+
+// putOne appends the message of a request without batch.
+func (c *sendCall) putOne() (protocol.ResponseCode, string) {
+	cfg := c.p.Config.Get()
+	m := &c.m
+	c.initMessage(m)
+	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
+	c.props.Parse(c.h.Properties)
+	if !c.setAcks() {
+		return c.p.Writer.Rejection(store.InSyncReplicasNotEnough)
+	}
+	if code, remark := c.retryOrDLQ(m); code != protocol.RespSuccess {
+		return code, remark
+	}
+	if c.topic.Compacted && c.props.Keys == "" {
+		return protocol.RespMessageIllegal, "Required message key is missing"
+	}
+	c.half = c.props.IsTransactional() && !(m.ReconsumeTimes > 0 && c.props.DelayLevel > 0)
+	if c.half && cfg.RejectTransactionMessage {
+		return protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending transaction message is forbidden"
+	}
+	if c.props.InvalidDelay && !c.half {
+		return protocol.RespSystemError, "the property DELAY is no number, want the level of a delay"
+	}
+	c.props.CapDelay(c.p.Delay.MaxLevel())
+	c.text = c.props.AppendStored(c.text[:0], cfg)
+	if c.props.UniqKey == "" {
+		from := len(c.text) - 1 - protocol.UniqKeyLen
+		c.props.UniqKey = protocol.UnsafeString(c.text[from : len(c.text)-1])
+	}
+	if err := c.admitQueue(m.Topic, m.QueueID, c.h.Properties); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	if c.half || c.props.DelayLevel > 0 || c.props.HasTimer { // its later delivery cannot be rejected
+		c.p.Store.ReserveQueue(m.Topic, m.QueueID)
+	}
+	if code, remark := c.divert(m); code != protocol.RespSuccess {
+		return code, remark
+	}
+	m.Properties = protocol.UnsafeString(c.text)
+	c.out.TransactionID = c.props.UniqKey
+	c.res = c.p.Store.BeginAppend(m)
+	return c.storeResult()
+}
+
+// divert changes the topic of a message that consumers must not see yet to the one where it waits.
+func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
+	if c.half {
+		c.text = txn.DivertHalf(m, c.text, c.props.UniqKey)
+		return protocol.RespSuccess, ""
+	}
+	if c.props.DelayLevel > 0 {
+		c.text = c.p.Delay.Divert(m, c.text, c.props.DelayLevel)
+		return protocol.RespSuccess, ""
+	}
+	if !c.props.HasTimer {
+		return protocol.RespSuccess, ""
+	}
+	topic := m.Topic
+	text, out, status := c.props.Timer.Divert(c.p.Timer, c.p.Config.Get(), m, c.text)
+	if status != store.PutOK {
+		return c.p.Writer.Rejection(status)
+	}
+	c.text = text
+	if out > 0 {
+		c.out.RecallHandle = c.p.recallHandle(topic, c.props.UniqKey, out)
+	}
+	return protocol.RespSuccess, ""
+}
+
+// initMessage makes the message from the request, without its properties.
+func (c *sendCall) initMessage(m *protocol.Message) {
+	*m = protocol.Message{
+		Topic: c.topic.TopicName, QueueID: c.chooseQueue(), Flag: c.h.Flag, SysFlag: c.h.SysFlag,
+		BornTimestamp: c.h.BornTimestamp, BornHost: c.r.Conn.Peer(), ReconsumeTimes: c.h.ReconsumeTimes,
+		Body: c.r.Body,
+	}
+	if c.topic.TopicFilterType == protocol.MultiTag {
+		m.SysFlag |= protocol.SysFlagMultiTags
+	}
+}
+
+// retryOrDLQ is for messages to retry topics. If a message was tried too often, or comes
+// from a group that consumes in order, retryOrDLQ changes its topic to the group's dead
+// letter queue.
+func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, string) {
+	if !meta.IsRetryTopic(m.Topic) {
+		return protocol.RespSuccess, ""
+	}
+	group, _, _ := strings.Cut(strings.TrimPrefix(m.Topic, protocol.PrefixRetry), "+")
+	g := c.p.Groups.GetOrCreate(group)
+	if g == nil {
+		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, "subscription group not exist, "+group+" "+meta.SeeFAQ)
+	}
+	limit := g.RetryMaxTimes
+	if c.r.Version >= versionMaxReconsume && c.h.HasMaxReconsumeTimes {
+		limit = c.h.MaxReconsumeTimes
+	}
+	if c.h.ReconsumeTimes <= limit && !c.p.Locks.HasLocks(group) {
+		return protocol.RespSuccess, ""
+	}
+	dead, created := c.p.Topics.Ensure(meta.DLQTopic(group), 1, protocol.PermRead|protocol.PermWrite, false, 0)
+	c.created = c.created || created
+	m.Topic, m.QueueID = dead.TopicName, 0
+	c.props.DeadLetter = true
+	c.props.DelayLevel = -1
+	return protocol.RespSuccess, ""
+}
+
+// versionMaxReconsume is V3_4_9. From this version on, clients send their own maximum of attempts.
+const versionMaxReconsume = 121
+
+// storeResult converts the store's status to a response code. RespSuccess means that the
+// messages are in the log.
+func (c *sendCall) storeResult() (protocol.ResponseCode, string) {
+	if _, ok := put.StoredCode(c.res.Status); ok {
+		return protocol.RespSuccess, ""
+	}
+	return c.p.Writer.Rejection(c.res.Status)
+}
+
+// count adds the messages to the statistics, under the name of the topic that holds them.
+func (c *sendCall) count() {
+	t := c.topic
+	if c.half {
+		c.p.Txn.Counts.Add(t.TopicName, 1, time.Now().UnixMilli())
+	}
+	if c.props.DeadLetter {
+		c.p.Metrics.CountDeadLetter(protocol.TopicGroup{Topic: t.TopicName, Group: meta.GroupOfRetryTopic(t.TopicName)})
+	}
+	if c.m.Topic != "" && !c.h.Batch && c.m.Topic != t.TopicName {
+		if stored := c.p.Topics.Get(c.m.Topic); stored != nil {
+			t = stored
+		}
+	}
+	c.p.Stats.CountPut(t.TopicName, t.Stats, int64(c.res.Count), int64(c.res.Size))
+	if !meta.IsRetryOrDLQTopic(t.TopicName) { // as in Java
+		c.p.Metrics.CountPut(t.TopicName, c.props.MessageType(), &c.res)
+	}
+}
+
+func (c *sendCall) batchIDs() string {
+	ids := make([]byte, 0, 33*len(c.res.Offsets))
+	for i, at := range c.res.Offsets {
+		if i > 0 {
+			ids = append(ids, ',')
+		}
+		ids = protocol.AppendOffsetMsgID(ids, c.p.StoreHost, at)
+	}
+	return protocol.UnsafeString(ids)
+}
+
+// reject answers with an error. The header still has the fields that clients read before
+// they look at the code.
+func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
+	c.unpinMapping()
+	cfg := c.p.Config.Get()
+	resp := c.r.Response()
+	resp.Status, resp.Remark = code, remark
+	resp.Fields = protocol.Fields{
+		{Key: protocol.PropMsgRegion, Value: cfg.RegionID},
+		{Key: protocol.PropTraceOn, Value: strconv.FormatBool(cfg.TraceOn)},
+	}
+	c.r.Reply(resp)
+}
+
+// Finish writes the message to the log, with those of all requests that were read together.
+// Then the answer waits for the disk and for the other replicas, if the settings ask for that.
+func (c *sendCall) Finish() {
+	c.p.Store.FinishAppend(&c.res)
+	c.unpinMapping()
+	if code, remark := c.storeResult(); code != protocol.RespSuccess {
+		c.reject(code, remark)
+		return
+	}
+	disk := (*flushing)(c)
+	if c.res.Pending {
+		c.p.Store.AwaitFlush(c.res.End, disk)
+	} else {
+		disk.Stored(c.res.Status)
+	}
+}
+
+// setAcks finds out how many replicas have to store the message. It returns false if there
+// are not enough, and then the message must not be stored.
+func (c *sendCall) setAcks() (enough bool) {
+	if c.props.NoWait {
+		return true
+	}
+	c.acks, enough = c.p.Role.RequiredAcks()
+	return enough
+}
+
+// A sendCall is a store.Waiter twice. These types are its memory under other names, so that
+// neither wait allocates anything.
+type (
+	flushing    sendCall // waits for the disk
+	replicating sendCall // waits for the other replicas
+)
+
+// Stored is called when the message is on disk, or too late.
+func (f *flushing) Stored(s store.Status) {
+	c := (*sendCall)(f)
+	c.res.Status = s
+	if acks := c.p.Role.EffectiveAcks(c.acks); acks != 1 {
+		c.p.Role.AwaitAcks(c.res.End, acks, (*replicating)(c))
+		return
+	}
+	c.respondAfterRegistration()
+}
+
+// Stored is called when the other replicas have the message, or too late. As in Java, their
+// error replaces the status of the disk.
+func (f *replicating) Stored(s store.Status) {
+	c := (*sendCall)(f)
+	if s != store.PutOK {
+		c.res.Status = s
+	}
+	c.respondAfterRegistration()
+}
+
+// respondAfterRegistration answers. If the send has created a topic, the answer waits until name servers know it,
+// so that the client finds the route.
+func (c *sendCall) respondAfterRegistration() {
+	if !c.created {
+		c.respond()
+		return
+	}
+	c.created = false
+	go func() {
+		c.p.Registrar.Await(peers.RouteWait)
+		c.respond()
+	}()
+}
+
+func (c *sendCall) respond() {
+	cfg := c.p.Config.Get()
+	if c.res.Status == store.PutOK && !c.p.Role.MayAck() {
+		c.res.Status = store.FlushSlaveTimeout
+	}
+	c.count()
+	out := &c.out
+	out.Region, out.TraceOn = cfg.RegionID, cfg.TraceOn
+	out.QueueOffset = c.res.QueueOffset
+	if c.mapping != nil {
+		out.QueueID = c.logical
+		if !c.half { // the producer ends its transaction with the offset of the half message
+			out.QueueOffset = statictopic.Logical(c.part, c.res.QueueOffset)
+		}
+	}
+	out.StoreHost, out.PhysicalOffset = c.p.StoreHost, c.res.PhysicalOffset
+	if c.h.Batch {
+		out.MsgID = c.batchIDs()
+	}
+	resp := c.r.Response()
+	resp.Status, _ = put.StoredCode(c.res.Status)
+	resp.Header = out
+	c.m.Body = nil
+	clear(c.batch)
+	c.r.Reply(resp)
+}
+
+var ErrQueueLimit = fmt.Errorf("the broker has reached its limit of %d queues with messages; delete unused topics", config.MaxStoreQueues)

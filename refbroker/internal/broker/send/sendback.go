@@ -1,0 +1,192 @@
+package send
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/acl"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// sendBack handles CONSUMER_SEND_MSG_BACK, for a message that a consumer could not process.
+// The message is stored once more for its group and delivered later. After enough attempts
+// it goes to the group's dead letter queue.
+func (p *Processor) sendBack(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	call := sendBackCall{
+		p: p, r: r, group: f.String("group"), offset: f.Int64("offset"), level: int(f.Int32("delayLevel")),
+		unit: f.BoolOr("unitMode", false),
+	}
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if _, ok := f.Fields.Get("maxReconsumeTimes"); ok && r.Version >= versionMaxReconsume {
+		call.limit, call.hasLimit = f.Int32("maxReconsumeTimes"), true
+	}
+	if remark := p.Role.FenceReason(); remark != "" {
+		r.Error(protocol.RespServiceNotAvailable, remark)
+		return
+	}
+	if remark := p.Writer.FlowControl(r); remark != "" {
+		r.Error(protocol.RespSystemBusy, remark)
+		return
+	}
+	res, code, remark := call.run()
+	switch {
+	case code != protocol.RespSuccess:
+		r.Error(code, remark)
+	case res == nil:
+		r.Reply(r.Response())
+	default:
+		p.Writer.WhenDurable(res, &call)
+		if !call.responded.Load() {
+			time.AfterFunc(sendBackReplicaWait, func() { call.Stored(store.FlushSlaveTimeout) })
+		}
+	}
+}
+
+// sendBackReplicaWait is how long the answer waits for the replicas. Some clients give up after three
+// seconds, and then the message is stored twice.
+const sendBackReplicaWait = time.Second
+
+// Stored answers when the replicas have the message, or are too late. Even then it is in
+// the log, and after an error the consumer would store it a second time. So there is an
+// error only if another broker may become master without having the message.
+func (c *sendBackCall) Stored(s store.Status) {
+	if c.responded.Swap(true) {
+		return
+	}
+	if !c.p.Role.CanAck(s) {
+		c.r.Error(protocol.RespSystemError, store.FlushSlaveTimeout.String())
+		return
+	}
+	c.r.Reply(c.r.Response())
+}
+
+// sendBackCall is a message that a consumer sends back.
+type sendBackCall struct {
+	p      *Processor
+	r      *remoting.Request
+	group  string
+	offset int64
+	level  int // delay level; 0: depends on the number of attempts; negative: dead letter
+	unit   bool
+	origin string // topic that the message was first sent to
+	dead   bool   // it goes to the dead letter queue
+
+	limit    int32 // how many attempts are allowed
+	hasLimit bool  // the client has set limit
+
+	responded atomic.Bool
+}
+
+// run stores the message. The answer has to wait for res, unless that is nil.
+func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
+	b, cfg := c.p, c.p.Config.Get()
+	g := b.Groups.GetOrCreate(c.group)
+	if g == nil {
+		return nil, protocol.RespSubscriptionGroupNotExist, b.Groups.MissingRemark(c.group, "subscription group not exist, "+c.group+" "+meta.SeeFAQ)
+	}
+	if cfg.BrokerPermission&protocol.PermWrite == 0 {
+		return nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending message is forbidden"
+	}
+	if g.RetryQueueNums <= 0 {
+		return nil, protocol.RespSuccess, ""
+	}
+	if !c.hasLimit {
+		c.limit = g.RetryMaxTimes
+	}
+	name := meta.RetryTopic(g.GroupName)
+	if !store.IsValidDirName(name) { // otherwise the message would be lost when its delay is over
+		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] can be part of no topic", g.GroupName)
+	}
+	t, _ := b.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.unit))
+	if t.Perm&protocol.PermWrite == 0 {
+		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
+	}
+	_, m, err := b.ACL.ResolveOffset(b.Store, c.r, c.offset, acl.ReadBy(c.group))
+	if no := auth.Refusal(""); errors.As(err, &no) {
+		return nil, protocol.RespNoPermission, string(no)
+	}
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.offset)
+	}
+	if err != nil {
+		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d: %v", c.offset, err)
+	}
+	c.rewrite(m, t, g)
+	put := b.Store.Append(m)
+	if put.Status != store.PutOK {
+		return nil, protocol.RespSystemError, put.Status.String()
+	}
+	b.Writer.CountStored(m.Topic, &put)
+	origin := protocol.TopicGroup{Topic: c.origin, Group: g.GroupName}
+	b.Stats.CountSendBack(origin)
+	if c.dead {
+		b.Metrics.CountDeadLetter(origin)
+	}
+	return &put, protocol.RespSuccess, ""
+}
+
+// isOrdered returns whether an existing retry topic is ordered.
+func (c *sendBackCall) isOrdered(name string) bool {
+	t := c.p.Topics.Get(name)
+	return t != nil && t.Order
+}
+
+// rewrite changes the original message into the one to be stored.
+func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.SubscriptionGroupConfig) {
+	props := protocol.RemoveProperty(m.Properties, protocol.PropOriginGroup) // see retryFilter
+	c.origin, _ = protocol.Property(props, protocol.PropRetryTopic)
+	c.origin = strings.Clone(cmp.Or(c.origin, m.Topic))
+	if _, ok := protocol.Property(props, protocol.PropRetryTopic); !ok {
+		props = protocol.SetProperty(props, protocol.PropRetryTopic, m.Topic)
+	}
+	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || protocol.IsBlank(id) {
+		props = protocol.SetProperty(props, protocol.PropOriginMessageID, protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset))
+	}
+	c.dead = m.ReconsumeTimes >= c.limit || c.level < 0
+	level := c.level
+	if level == 0 {
+		level = 3 + int(m.ReconsumeTimes)
+	}
+	level = min(level, c.p.Delay.MaxLevel())
+	if c.dead {
+		level = 0
+	}
+	props = protocol.RemoveProperty(props, protocol.PropWait)
+	if level > 0 {
+		for _, name := range replacedByDelay {
+			props = protocol.RemoveProperty(props, name)
+		}
+	}
+	text := []byte(protocol.SetProperty(props, protocol.PropDelay, strconv.Itoa(level)))
+	text = protocol.AppendProperty(text, protocol.PropWait, "false")
+	m.Topic, m.QueueID = t.TopicName, randomQueue(g.RetryQueueNums)
+	if c.dead {
+		d, _ := c.p.Topics.Ensure(meta.DLQTopic(g.GroupName), 1, protocol.PermRead|protocol.PermWrite, false, 0)
+		m.Topic, m.QueueID = d.TopicName, 0
+	} else if level > 0 {
+		text = c.p.Delay.Divert(m, text, level)
+	}
+	m.Properties = protocol.UnsafeString(text)
+	m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
+	m.PreparedTransactionOffset = 0
+	m.StoreHost = c.p.StoreHost
+}
+
+// replacedByDelay are the properties that a message loses when it gets a delay level.
+var replacedByDelay = []string{
+	protocol.PropRealTopic, protocol.PropRealQueueID,
+	protocol.PropTimerDelaySec, protocol.PropTimerDelayMs, protocol.PropTimerDeliverMs,
+}

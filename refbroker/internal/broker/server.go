@@ -1,0 +1,170 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// newServers creates the two servers. A connection is not read until the broker is ready, so the
+// handlers may be set after the ports have opened.
+func (b *Broker) newServers() {
+	b.server, b.vip = remoting.NewServer(b.transport), remoting.NewServer(b.transport)
+	for _, s := range []*remoting.Server{b.server, b.vip} {
+		s.OnConnect(func(c *remoting.Conn) {
+			select {
+			case <-b.ready:
+				c.OnClose(func() { b.checkOrphaned(c) })
+			case <-c.Done():
+			}
+		})
+		if b.metrics != nil {
+			s.OnAnswer(b.metrics.ObserveResponse)
+		}
+		if b.acl.Enabled() {
+			s.Guard(b.acl.Check)
+		}
+	}
+}
+
+// setHandlers sets the handlers of all parts on the servers.
+func (b *Broker) setHandlers() {
+	for _, handlers := range []map[protocol.RequestCode]remoting.Handler{
+		b.send.Handlers(), b.pull.Handlers(), b.pop.Handlers(), b.txn.Handlers(),
+		b.clients.Handlers(), b.replica.Handlers(), b.acl.Handlers(), b.admin.Handlers(),
+	} {
+		for code, h := range handlers {
+			options, mainOnly := routeOf(code, &b.pools)
+			b.server.Handle(code, h, options...)
+			if !mainOnly {
+				b.vip.Handle(code, h, options...)
+			}
+		}
+	}
+}
+
+// routeOf is the routing table: where the handler of a request code runs, and whether only the main
+// port serves it. Inline and Recycled requests are reused after the response, so their handlers must
+// clone every string that they keep.
+func routeOf(code protocol.RequestCode, p *config.Pools) (_ []remoting.RouteOption, mainOnly bool) {
+	on := func(pool *remoting.Pool, more ...remoting.RouteOption) []remoting.RouteOption {
+		return append(more, remoting.On(pool))
+	}
+	switch code {
+	case protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage,
+		protocol.CodeAckMessage, protocol.CodeBatchAckMessage, protocol.CodeChangeMessageInvisibleTime,
+		protocol.CodeUpdateConsumerOffset: // commits keep their order, because a later offset may be smaller
+		return []remoting.RouteOption{remoting.Inline()}, false
+	case protocol.CodePullMessage, protocol.CodePopMessage:
+		return on(p.Pull, remoting.Recycled()), true
+	case protocol.CodeLitePullMessage:
+		return on(p.LitePull, remoting.Recycled()), true
+	case protocol.CodePeekMessage, protocol.CodeNotification, protocol.CodePollingInfo:
+		return on(p.Pull), true
+	case protocol.CodeConsumerSendMsgBack, protocol.CodeRecallMessage:
+		return on(p.Send), false
+	case protocol.CodeGetConsumerListByGroup, protocol.CodeQueryConsumerOffset:
+		return on(p.ConsumerManage), false
+	case protocol.CodeQueryMessage, protocol.CodeViewMessageByID:
+		return on(p.Query), false
+	case protocol.CodeHeartBeat:
+		return on(p.Heartbeat), false
+	case protocol.CodeUnregisterClient, protocol.CodeCheckClientConfig:
+		return on(p.ClientManage), false
+	case protocol.CodeQueryAssignment, protocol.CodeSetMessageRequestMode:
+		return on(p.LoadBalance), false
+	case protocol.CodeEndTransaction:
+		return on(p.EndTransaction), false
+	case protocol.CodeSendReplyMessage, protocol.CodeSendReplyMessageV2:
+		return on(p.Reply), false
+	}
+	return on(p.Admin), false
+}
+
+// bind checks that the main port and the one two below it are free. If the port is chosen
+// by the system, bind keeps both open. Otherwise clients may know it, so bind closes both
+// again until admit: a client that is refused goes to another broker at once, while one
+// that is connected would wait.
+func (b *Broker) bind(cfg *Config) error {
+	var err error
+	for range maxBindAttempts {
+		if err = b.bindPair(cfg); err == nil || cfg.ListenPort != 0 {
+			break
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if cfg.ListenPort != 0 {
+		if err := errors.Join(b.server.Close(), b.vip.Close()); err != nil {
+			return err
+		}
+		b.newServers()
+	}
+	port := b.listen.Port()
+	ip, err := net.ResolveIPAddr("ip", config.BareHost(cfg.BrokerIP1))
+	if err != nil {
+		return fmt.Errorf("brokerIP1: %w", err)
+	}
+	addr, _ := netip.AddrFromSlice(ip.IP)
+	b.storeHost = netip.AddrPortFrom(addr.Unmap(), port)
+	b.addr = config.HostPort(cfg.BrokerIP1, port)
+	return nil
+}
+
+// openPorts opens the ports, unless bind has kept them open. The store is recovered by now, and
+// the broker answers as soon as it has its role.
+func (b *Broker) openPorts(cfg *Config) error {
+	if cfg.ListenPort == 0 {
+		return nil
+	}
+	return b.bindPair(cfg)
+}
+
+// maxBindAttempts is how often bind looks for a free pair of ports.
+const maxBindAttempts = 20
+
+func (b *Broker) bindPair(cfg *Config) error {
+	main, err := b.server.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(cfg.ListenPort)))
+	if err != nil {
+		return err
+	}
+	b.listen = main
+	_, err = b.vip.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(int(main.Port())-2)))
+	if err != nil && cfg.ListenPort == 0 {
+		b.server.Close() //nolint:errcheck // nothing was served yet
+		b.newServers()
+	}
+	return err
+}
+
+// checkOrphaned has the polls of conn dropped if it has ended. Call it when conn ends, and after
+// holding one of its requests, because it may have ended just before.
+func (b *Broker) checkOrphaned(conn *remoting.Conn) {
+	if conn.Closed() && conn.Owed() > 0 {
+		task.Notify(b.orphaned)
+	}
+}
+
+// dropOrphanedPolls ends the polls of closed connections until the broker stops, which returns
+// their memory to the budget. It visits every poll, so it pauses to serve many connections at once.
+func (b *Broker) dropOrphanedPolls() {
+	for {
+		select {
+		case <-b.stop:
+			return
+		case <-b.orphaned:
+		}
+		b.pull.DropOrphans()
+		b.pop.DropOrphans()
+		task.Sleep(b.stop, 100*time.Millisecond)
+	}
+}

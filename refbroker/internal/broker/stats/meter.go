@@ -1,0 +1,94 @@
+package stats
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/protocol"
+)
+
+// meter counts events and adds up their values. It keeps enough earlier readings for the
+// rates of the last minute, hour and day (Java's StatsItem).
+type meter struct {
+	sum, times atomic.Int64
+
+	mu                sync.Mutex
+	minute, hour, day []reading
+}
+
+// reading is the state of a meter at one time.
+type reading struct {
+	at         time.Time
+	sum, times int64
+}
+
+// How often a meter is read for each of its spans, and how many readings it keeps.
+const (
+	MeterInterval, minuteReadings = 10 * time.Second, 6
+	hourInterval, hourReadings    = 10 * time.Minute, 6
+	dayInterval, dayReadings      = time.Hour, 24
+)
+
+// add counts one event with the value n.
+func (m *meter) add(n int64) {
+	m.sum.Add(n)
+	m.times.Add(1)
+}
+
+// takeReading stores a reading, if anything was ever counted.
+func (m *meter) takeReading(now time.Time) {
+	r := reading{at: now, sum: m.sum.Load(), times: m.times.Load()}
+	if r.times == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.minute = appendReading(m.minute, r, MeterInterval, minuteReadings)
+	m.hour = appendReading(m.hour, r, hourInterval, hourReadings)
+	m.day = appendReading(m.day, r, dayInterval, dayReadings)
+}
+
+// appendReading appends a reading, unless the last one is younger than step. It puts a zero
+// reading before the first one, so that events before that one count too.
+func appendReading(all []reading, r reading, step time.Duration, kept int) []reading {
+	n := len(all)
+	if n == 0 {
+		return append(all, reading{at: r.at.Add(-step)}, r)
+	}
+	if r.at.Sub(all[n-1].at) < step-time.Second { // a second less, because the ticker is not exact
+		return all
+	}
+	if n == kept {
+		copy(all, all[1:])
+		all = all[:kept-1]
+	}
+	return append(all, r)
+}
+
+// tps returns the sum per second over the last minute.
+func (m *meter) tps() float64 { return m.report().StatsMinute.TPS }
+
+// report returns the answer to VIEW_BROKER_STATS_DATA. The spans end now, and not with their last
+// readings: that of the day may be an hour old, from before most messages of a new topic.
+func (m *meter) report() *protocol.BrokerStatsData {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := reading{at: time.Now(), sum: m.sum.Load(), times: m.times.Load()}
+	return &protocol.BrokerStatsData{StatsMinute: now.since(m.minute), StatsHour: now.since(m.hour), StatsDay: now.since(m.day)}
+}
+
+// since returns what was counted since the first of earlier readings.
+func (r *reading) since(earlier []reading) *protocol.BrokerStatsItem {
+	item := &protocol.BrokerStatsItem{}
+	if len(earlier) == 0 {
+		return item
+	}
+	first := earlier[0]
+	item.Sum = r.sum - first.sum
+	item.TPS = float64(item.Sum) / r.at.Sub(first.at).Seconds()
+	if times := r.times - first.times; times > 0 {
+		item.AvgPt = float64(item.Sum) / float64(times)
+	}
+	return item
+}

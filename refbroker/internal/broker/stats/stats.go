@@ -1,0 +1,317 @@
+package stats
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/protocol"
+)
+
+// statsKey returns the key under which statistics count k. As in Java, all light message queues have
+// one: there may be very many, and they come and go.
+func statsKey(k protocol.TopicGroup) protocol.TopicGroup {
+	if strings.HasPrefix(k.Topic, protocol.PrefixLMQ) {
+		k.Topic = protocol.PrefixLMQ
+	}
+	if strings.HasPrefix(k.Group, protocol.PrefixLMQ) {
+		k.Group = protocol.PrefixLMQ
+	}
+	return k
+}
+
+// findMeter returns the meter for one of Java's statistics, or nil if there is none.
+func (s *Stats) findMeter(name, key string, t *Topic) *meter {
+	switch name {
+	case "BROKER_PUT_NUMS":
+		return &s.put
+	case "BROKER_GET_NUMS":
+		return &s.get
+	case "BROKER_PUT_NUMS_WITHOUT_SYSTEM_TOPIC":
+		return &s.userPut
+	case "BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC":
+		return &s.userGet
+	case "BROKER_CK_NUMS":
+		return &s.checkpoints
+	case "BROKER_ACK_NUMS":
+		return &s.acks
+	case "TOPIC_PUT_NUMS", "TOPIC_PUT_SIZE":
+		switch {
+		case t == nil:
+			return nil
+		case name == "TOPIC_PUT_SIZE":
+			return &t.bytes
+		}
+		return &t.puts
+	}
+	k, ok := protocol.ParseTopicGroup(key)
+	if !ok {
+		return nil
+	}
+	g := s.findGroupStats(k)
+	switch {
+	case g == nil:
+	case name == "GROUP_GET_NUMS":
+		return &g.nums
+	case name == "GROUP_GET_SIZE":
+		return &g.bytes
+	case name == "SNDBCK_PUT_NUMS":
+		return &g.sendBacks
+	case name == "GROUP_CK_NUMS":
+		return &g.checkpoints
+	case name == "GROUP_ACK_NUMS":
+		return &g.acks
+	}
+	return nil
+}
+
+// Stats counts what producers put and consumers get.
+type Stats struct {
+	put, get          meter // messages of the whole broker
+	userPut, userGet  meter // without those of system topics
+	checkpoints, acks meter // checkpoints of pops, and messages acknowledged
+	putBytes          atomic.Int64
+	getFound, getMiss atomic.Int64 // pulls with and without messages
+	getMax            atomic.Int64 // longest look into the store for a pull, ns
+
+	isSystem func(topic string) bool
+
+	mu       sync.RWMutex
+	groups   map[protocol.TopicGroup]*groupStats
+	overflow groupStats // shared by the pairs beyond maxOffsetPairs, and never reported
+
+	history history
+	days    dailyTotals
+}
+
+// groupStats counts the messages of a topic that a group gets, sends back and acknowledges.
+type groupStats struct{ nums, bytes, sendBacks, checkpoints, acks meter }
+
+// Topic counts the messages stored in a topic.
+type Topic struct{ puts, bytes meter }
+
+func New(system func(topic string) bool) *Stats {
+	return &Stats{isSystem: system, groups: map[protocol.TopicGroup]*groupStats{}}
+}
+
+// CountPut counts messages stored in a topic.
+func (s *Stats) CountPut(topic string, t *Topic, nums, bytes int64) {
+	s.put.add(nums)
+	if !s.isSystem(topic) {
+		s.userPut.add(nums)
+	}
+	s.putBytes.Add(bytes)
+	t.puts.add(nums)
+	t.bytes.add(bytes)
+}
+
+// CountGet counts the outcome of a pull that is answered.
+func (s *Stats) CountGet(k protocol.TopicGroup, nums, bytes int64, found bool) {
+	if !found {
+		s.getMiss.Add(1)
+		return
+	}
+	s.getFound.Add(1)
+	s.get.add(nums)
+	if !s.isSystem(k.Topic) {
+		s.userGet.add(nums)
+	}
+	g := s.groupStats(k)
+	g.nums.add(nums)
+	g.bytes.add(bytes)
+}
+
+// ObserveGetTime records how long it took to read from the store.
+func (s *Stats) ObserveGetTime(took time.Duration) {
+	for old := s.getMax.Load(); int64(took) > old && !s.getMax.CompareAndSwap(old, int64(took)); {
+		old = s.getMax.Load()
+	}
+}
+
+// CountSendBack counts a message of a topic that a group sent back.
+func (s *Stats) CountSendBack(k protocol.TopicGroup) { s.groupStats(k).sendBacks.add(1) }
+
+// CountCheckpoint counts a checkpoint: that of a pop, or of a message with a new invisible time.
+func (s *Stats) CountCheckpoint(k protocol.TopicGroup) {
+	s.checkpoints.add(1)
+	s.groupStats(k).checkpoints.add(1)
+}
+
+// CountAcks counts popped messages that a group has acknowledged.
+func (s *Stats) CountAcks(k protocol.TopicGroup, n int64) {
+	s.acks.add(n)
+	s.groupStats(k).acks.add(n)
+}
+
+// groupStats returns the counters of a group on a topic.
+func (s *Stats) groupStats(k protocol.TopicGroup) *groupStats {
+	if g := s.findGroupStats(k); g != nil {
+		return g
+	}
+	k = statsKey(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := s.groups[k]
+	if g == nil && len(s.groups) >= config.MaxOffsetPairs {
+		return &s.overflow
+	}
+	if g == nil {
+		g = &groupStats{}
+		s.groups[k.Clone()] = g
+	}
+	return g
+}
+
+// findGroupStats returns the counters of a group on a topic, nil if there are none.
+func (s *Stats) findGroupStats(k protocol.TopicGroup) *groupStats {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.groups[statsKey(k)]
+}
+
+// ConsumeTPS returns how many messages of a topic a group gets per second.
+func (s *Stats) ConsumeTPS(k protocol.TopicGroup) float64 {
+	if g := s.findGroupStats(k); g != nil {
+		return g.nums.tps()
+	}
+	return 0
+}
+
+// Drop removes the counters that match.
+func (s *Stats) Drop(match func(protocol.TopicGroup) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k := range s.groups {
+		if match(k) {
+			delete(s.groups, k)
+		}
+	}
+}
+
+// sample is the state of the counters at one moment.
+type sample struct {
+	put, found, miss, transferred int64
+	times                         putTimes
+}
+
+// history holds a sample of each of the last seconds.
+type history struct {
+	mu    sync.Mutex
+	ring  [601]sample
+	taken int // samples ever
+}
+
+// Sample takes a sample; it is called every second.
+func (s *Stats) Sample(now time.Time, times putTimes) {
+	put, get := s.put.sum.Load(), s.get.sum.Load()
+	s.days.rollOver(now, s.userPut.sum.Load(), s.userGet.sum.Load())
+	h := &s.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ring[h.taken%len(h.ring)] = sample{put, s.getFound.Load(), s.getMiss.Load(), get, times}
+	h.taken++
+}
+
+// rate returns the events per second of a counter over the last seconds, or over fewer if
+// there are fewer samples.
+func (h *history) rate(seconds int, counter func(*sample) int64) float64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	first, last, seconds := h.span(seconds)
+	if seconds <= 0 {
+		return 0
+	}
+	return float64(counter(last)-counter(first)) / float64(seconds)
+}
+
+// span returns the first and the last sample of the last seconds, or of fewer if there are
+// fewer samples. The caller holds mu.
+func (h *history) span(seconds int) (first, last *sample, length int) {
+	seconds = max(min(seconds, h.taken-1, len(h.ring)-1), 0)
+	end := max(h.taken-1, 0)
+	return &h.ring[(end-seconds)%len(h.ring)], &h.ring[end%len(h.ring)], seconds
+}
+
+// putTimes returns how long the appends of the last minute took.
+func (h *history) putTimes() putTimes {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	first, last, _ := h.span(60)
+	times := last.times
+	for i := range times {
+		times[i] -= first.times[i]
+	}
+	return times
+}
+
+// dailyTotals remembers what the totals were when the day began.
+type dailyTotals struct {
+	mu         sync.Mutex
+	date       int // day of the year
+	today      dayTotals
+	yesterday  dayTotals
+	knowsToday bool
+}
+
+type dayTotals struct{ put, get int64 }
+
+// rollOver stores the totals when a new day has begun.
+func (d *dailyTotals) rollOver(now time.Time, put, get int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	date := now.YearDay()
+	if d.knowsToday && d.date != date {
+		d.yesterday, d.today = d.today, dayTotals{put, get}
+	}
+	d.date, d.knowsToday = date, true
+}
+
+func (d *dailyTotals) dayStarts() (today, yesterday dayTotals) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.today, d.yesterday
+}
+
+// Lookup returns the body for VIEW_BROKER_STATS_DATA, or nil if nothing was counted under that name
+// and key. topic holds the counters of the topic called key, or is nil if there is no such topic.
+func (s *Stats) Lookup(name, key string, topic *Topic) *protocol.BrokerStatsData {
+	m := s.findMeter(name, key, topic)
+	if m == nil || m.times.Load() == 0 {
+		return nil
+	}
+	return m.report()
+}
+
+// SampleMeters records a reading of the broker's and the groups' meters. Call it every MeterInterval.
+func (s *Stats) SampleMeters(now time.Time) {
+	readAll(now, &s.put, &s.get, &s.userPut, &s.userGet, &s.checkpoints, &s.acks)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, g := range s.groups {
+		readAll(now, &g.nums, &g.bytes, &g.sendBacks, &g.checkpoints, &g.acks)
+	}
+}
+
+// SampleMeters records a reading of the topic's meters. Call it every MeterInterval.
+func (t *Topic) SampleMeters(now time.Time) { readAll(now, &t.puts, &t.bytes) }
+
+func readAll(now time.Time, meters ...*meter) {
+	for _, m := range meters {
+		m.takeReading(now)
+	}
+}
+
+// PutTPS returns the messages stored per second over the last minute.
+func (t *Topic) PutTPS() float64 { return t.puts.tps() }
+
+// EachConsumed calls f with the total messages and bytes that each group has read from each topic.
+// f must not call s.
+func (s *Stats) EachConsumed(f func(k protocol.TopicGroup, messages, bytes int64)) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for k, g := range s.groups {
+		f(k, g.nums.sum.Load(), g.bytes.sum.Load())
+	}
+}

@@ -1,0 +1,517 @@
+package txn
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/acl"
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// escapeHalf moves a half message to another broker, which then asks its producer.
+func (s *Service) escapeHalf(half *protocol.Message) error {
+	m := *half
+	if !restoreTopic(&m) {
+		return fmt.Errorf("half message at %d has no topic", half.PhysicalOffset)
+	}
+	m.SysFlag |= protocol.SysFlagPrepared
+	for _, name := range []string{protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionID} {
+		m.Properties = protocol.RemoveProperty(m.Properties, name)
+	}
+	m.Properties = protocol.SetProperty(m.Properties, protocol.PropTransactionPrepared, "true")
+	return s.Writer.Escape(&m)
+}
+
+const (
+	maxCheckTime    = 60 * time.Second // for one queue
+	opBatchReads    = 32
+	dispatchTimeout = 2 * time.Second
+)
+
+// runChecks checks the half messages from time to time, until stop is closed.
+func (s *Service) runChecks(stop <-chan struct{}) {
+	for {
+		interval := protocol.Millis(max(s.Config.Get().TransactionCheckInterval, 1))
+		select {
+		case <-stop:
+			return
+		case <-time.After(interval):
+		}
+		s.CheckNow(stop)
+	}
+}
+
+// CheckNow goes through the queues of the half topic once.
+func (s *Service) CheckNow(stop <-chan struct{}) {
+	half := s.Topics.Get(protocol.TopicHalf)
+	if half == nil {
+		return
+	}
+	for queue := range half.ReadQueueNums {
+		c := &checkRun{s: s, queue: queue, began: time.Now(), removed: map[int64]int64{}, remaining: map[int64]int{}, stop: stop}
+		if err := c.run(); err != nil {
+			s.Log.Error("check of transactions failed", "queue", queue, "err", err)
+		}
+	}
+}
+
+// checkRun is one check of one queue.
+type checkRun struct {
+	s     *Service
+	queue int32
+	began time.Time
+	stop  <-chan struct{}
+
+	half, op   int64           // the saved offsets in both topics
+	nextOp     int64           // next end record to read
+	removed    map[int64]int64 // offset of an ended half message → offset of its end record
+	remaining  map[int64]int   // offset of an end record → how many of its half messages the check has not passed
+	done       []int64         // end records that are no longer needed
+	lastOpBorn int64           // time of the last end record that was read, ms
+}
+
+var errCheckLater = errors.New("to be looked at later")
+
+func (c *checkRun) run() error {
+	c.half, c.op = c.savedOffset(protocol.TopicHalf), c.savedOffset(protocol.TopicOpHalf)
+	c.nextOp = c.op
+	if err := c.readAllOps(); err != nil {
+		return ignoreCheckLater(err)
+	}
+	at := c.half
+	var err error
+	for end := c.began.Add(maxCheckTime); time.Now().Before(end) && err == nil; {
+		select {
+		case <-c.stop:
+			err = errCheckLater
+			continue
+		default:
+		}
+		if by, ok := c.removed[at]; ok {
+			c.markPassed(at, by)
+			at++
+			continue
+		}
+		var next int64
+		if next, err = c.checkHalf(at); err == nil {
+			at = next
+		}
+	}
+	c.commitProgress(at)
+	return ignoreCheckLater(err)
+}
+
+func ignoreCheckLater(err error) error {
+	if errors.Is(err, errCheckLater) {
+		return nil
+	}
+	return err
+}
+
+// savedOffset returns the saved offset in a queue of the half topic or of the end records.
+func (c *checkRun) savedOffset(topic string) int64 {
+	at := c.s.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: SystemGroup}, c.queue)
+	return max(at, c.s.Store.MinOffset(topic, c.queue))
+}
+
+// readAllOps writes all known ends, and then reads all end records. Later ends are in t.ended.
+func (c *checkRun) readAllOps() error {
+	t := c.s
+	if err := t.WriteOps(0); err != nil {
+		return err
+	}
+	if err := t.Store.Flush(); err != nil { // with SYNC_FLUSH, records are dispatched only after a flush
+		return err
+	}
+	if err := c.awaitDispatch(t.Store.MaxPhysical()); err != nil {
+		return err
+	}
+	for {
+		n, err := c.readOps()
+		if n == 0 || err != nil {
+			return err
+		}
+	}
+}
+
+// awaitDispatch waits until all records before a physical offset are in their queues.
+func (c *checkRun) awaitDispatch(before int64) error {
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(dispatchTimeout); c.s.Store.Stats().Dispatched < before; {
+		select {
+		case <-c.stop:
+			return errCheckLater
+		case <-tick.C:
+		}
+		if time.Now().After(end) {
+			return errors.New("the consume queues are behind the log; transactions are checked later")
+		}
+	}
+	return nil
+}
+
+// readOps reads some end records.
+func (c *checkRun) readOps() (n int, err error) {
+	s := c.s.Store
+	for ; n < opBatchReads; n++ {
+		phys, _, _, ok := s.ConsumeQueueUnit(protocol.TopicOpHalf, c.queue, c.nextOp)
+		if !ok {
+			if least := s.MinOffset(protocol.TopicOpHalf, c.queue); c.nextOp < least {
+				c.nextOp = least
+				continue
+			}
+			return n, nil
+		}
+		err := s.Lookup(phys, func(record []byte) error { return c.readOp(record) })
+		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, protocol.ErrBadRecord) {
+			return n, fmt.Errorf("read ends of transactions: %w", err)
+		}
+		if err != nil {
+			c.done = append(c.done, c.nextOp)
+		}
+		c.nextOp++
+	}
+	return n, nil
+}
+
+func (c *checkRun) readOp(record []byte) error {
+	var m protocol.Message
+	if _, err := protocol.DecodeMessage(record, &m); err != nil {
+		return err
+	}
+	c.lastOpBorn = m.BornTimestamp
+	tag, _ := protocol.Property(m.Properties, protocol.PropTags)
+	if tag == OpTag {
+		for word := range strings.SplitSeq(string(m.Body), ",") {
+			at, err := strconv.ParseInt(word, 10, 64)
+			if err != nil || at < c.half {
+				continue
+			}
+			if _, ok := c.removed[at]; !ok {
+				c.removed[at] = c.nextOp
+				c.remaining[c.nextOp]++
+			}
+		}
+	}
+	if c.remaining[c.nextOp] == 0 {
+		c.done = append(c.done, c.nextOp)
+	}
+	return nil
+}
+
+// markPassed records that the check has passed an ended half message.
+func (c *checkRun) markPassed(at, by int64) {
+	delete(c.removed, at)
+	if c.remaining[by]--; c.remaining[by] == 0 {
+		c.done = append(c.done, by)
+	}
+}
+
+// commitProgress saves the progress of the check: the offset of the next half message, and the
+// offset after the end records that are no longer needed.
+func (c *checkRun) commitProgress(at int64) {
+	slices.Sort(c.done)
+	op := c.op
+	for _, n := range c.done {
+		if n == op {
+			op++
+		}
+	}
+	if at != c.half || op != c.op {
+		b := c.s
+		b.Offsets.RequireLogFlush() // so that the log is flushed before the offsets are saved: copies and commits must not be lost
+		if at != c.half {
+			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
+			meta.LogUnsaved(b.Log, "consumer offsets", b.Offsets.Save(b.Store.Flush)) // at once: after a crash, a Java broker would ask again about messages that were put back
+		}
+		if op != c.op { // after the save: no file has this offset and the old one above, with which ended transactions would seem open
+			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
+		}
+	}
+	c.s.forgetPassed(c.queue, at)
+}
+
+// forgetPassed removes half messages from the maps when the check has passed all of their copies.
+func (s *Service) forgetPassed(queue int32, before int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, at := range s.moved {
+		if key.queue == queue && *at < before {
+			delete(s.moved, key)
+		}
+	}
+	for key := range s.ended {
+		if key.queue == queue && key.offset < before {
+			delete(s.ended, key)
+		}
+	}
+}
+
+// checkHalf checks the half message at an offset, which has no end record. It returns the offset
+// to continue with, or errCheckLater.
+func (c *checkRun) checkHalf(at int64) (int64, error) {
+	s := c.s.Store
+	phys, _, _, ok := s.ConsumeQueueUnit(protocol.TopicHalf, c.queue, at)
+	if !ok {
+		if least := s.MinOffset(protocol.TopicHalf, c.queue); at < least {
+			return least, nil
+		}
+		return at, errCheckLater
+	}
+	var m protocol.Message
+	if err := c.s.readHalf(phys, &m); err != nil && !errors.Is(err, errNoHalf) {
+		return at, err // the next attempt to read it may succeed
+	} else if err != nil {
+		c.s.Log.Error("half message cannot be read and is skipped", "queue", c.queue, "offset", at, "physical", phys)
+		return at + 1, nil
+	}
+	c.s.ending.Lock()
+	defer c.s.ending.Unlock()
+	if c.s.isMarkedEnded(halfKey{c.queue, at}) || phys < c.s.tenureStart && c.s.wasResolved(&m) {
+		return at + 1, nil
+	}
+	if !c.s.Role.IsMaster() { // it acts as master
+		return at + 1, c.s.escapeHalf(&m)
+	}
+	return c.decide(at, &m)
+}
+
+// isMarkedEnded reports whether a half has ended since the check began.
+func (s *Service) isMarkedEnded(key halfKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.ended[key]
+	return ok
+}
+
+// wasResolved reports whether a half message from before the start was already
+// committed or put back, although it has no end record. It looks for the resulting
+// message by the unique key.
+func (s *Service) wasResolved(half *protocol.Message) bool {
+	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
+	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
+	if uniq == "" {
+		return false
+	}
+	committed := func(m *protocol.Message) bool {
+		return m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit
+	}
+	return s.hasMessage(topic, uniq, half, committed) ||
+		s.hasMessage(meta.TopicTimer, uniq, half, committed) || s.hasMessage(protocol.TopicSchedule, uniq, half, committed) || // committed as a delayed message
+		s.hasMessage(protocol.TopicHalf, uniq, half, func(m *protocol.Message) bool {
+			return m.QueueID == half.QueueID && m.PhysicalOffset > half.PhysicalOffset
+		})
+}
+
+// hasMessage reports whether a topic has a message with the key of a half message for which
+// follows is true.
+func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows func(*protocol.Message) bool) bool {
+	const margin = 2000 // times in the index are in seconds
+	found := false
+	s.Store.QueryKeys(topic, uniq, 64, half.StoreTimestamp-margin, time.Now().UnixMilli()+margin, func(record []byte) {
+		var m protocol.Message
+		if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
+			return
+		}
+		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
+		same := id == uniq && m.BornTimestamp == half.BornTimestamp && m.BodyCRC == half.BodyCRC // some clients make keys twice
+		found = found || same && follows(&m)
+	})
+	return found
+}
+
+// decide decides what to do with a half message that has not ended. It checks the conditions
+// in Java's order.
+func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
+	cfg, now := c.s.Config.Get(), time.Now().UnixMilli()
+	age := now - protocol.ClampMillis(m.BornTimestamp)
+	times, _ := protocol.Property(m.Properties, protocol.PropTransactionChecks)
+	checks := 0
+	if times != "" {
+		if n, err := strconv.Atoi(times); err == nil {
+			checks = n
+		}
+	}
+	if times != "" && checks >= cfg.TransactionCheckMax || age > int64(cfg.FileReservedTime)*3600*1000 {
+		return at + 1, c.discard(m)
+	}
+	if m.StoreTimestamp >= c.began.UnixMilli() {
+		return at, errCheckLater
+	}
+	immunity, limit := cfg.TransactionTimeOut, false
+	if text, ok := protocol.Property(m.Properties, protocol.PropCheckImmunityTime); ok {
+		limit = true
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil && n != -1 {
+			immunity = protocol.SecondsToMillis(n)
+		}
+	}
+	switch {
+	case limit && age < immunity:
+		return c.skipImmune(at, m)
+	case age >= 0 && age < immunity:
+		return at, errCheckLater
+	case age > immunity || age < 0:
+		return at + 1, c.checkProducer(at, m, checks+1)
+	}
+	return at, errCheckLater
+}
+
+// skipImmune puts back a half message whose producer must not be asked yet, so that the check
+// can continue after it. The copy has the original offset, under which the producer may end
+// the transaction. Java counts this as a check. So it gives up a message with a long
+// immunity time without ever asking. Here only real checks count.
+func (c *checkRun) skipImmune(at int64, m *protocol.Message) (int64, error) {
+	origin := at
+	if text, ok := protocol.Property(m.Properties, protocol.PropPreparedQueueOffset); ok {
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			origin = n
+		}
+	}
+	if by, ok := c.removed[origin]; ok {
+		c.markPassed(origin, by)
+		return at + 1, nil
+	}
+	if c.s.isMarkedEnded(halfKey{c.queue, origin}) {
+		return at + 1, nil
+	}
+	m.Properties = protocol.SetProperty(m.Properties, protocol.PropPreparedQueueOffset, strconv.FormatInt(origin, 10))
+	if err := c.putBack(at, m); err != nil {
+		return at, err
+	}
+	return at + 1, nil
+}
+
+// errHalfTooLong means that a half message has no room for the properties about its checks.
+var errHalfTooLong = errors.New("the half message is too long to be put back")
+
+// putBack stores a half message once more, at the end of its queue.
+func (c *checkRun) putBack(at int64, m *protocol.Message) error {
+	res := c.s.Store.Append(m)
+	if res.Status == store.PropertiesSizeExceeded || res.Status == store.MessageIllegal {
+		return errHalfTooLong
+	}
+	if _, ok := put.StoredCode(res.Status); !ok {
+		return fmt.Errorf("put a half message back: %s", res.Status)
+	}
+	c.s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
+	m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp = res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp
+	t := c.s
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := t.moved[halfKey{c.queue, at}]
+	if last == nil {
+		last = new(int64)
+		t.moved[halfKey{c.queue, at}] = last
+	}
+	*last = res.QueueOffset
+	t.moved[halfKey{c.queue, res.QueueOffset}] = last
+	return nil
+}
+
+// checkProducer puts a half message back with its number of checks, and asks its producer. If
+// the message is too long to be put back, its producer is asked once, and the
+// message is given up.
+func (c *checkRun) checkProducer(at int64, m *protocol.Message, checks int) error {
+	counted := *m
+	counted.Properties = protocol.SetProperty(m.Properties, protocol.PropTransactionChecks, strconv.Itoa(checks))
+	err := c.putBack(at, &counted)
+	if errors.Is(err, errHalfTooLong) {
+		c.s.CheckProducer(m)
+		return c.discard(m)
+	}
+	if err == nil {
+		c.s.CheckProducer(&counted)
+	}
+	return err
+}
+
+// CheckProducer sends CHECK_TRANSACTION_STATE to a producer in the group of a half message.
+// The producer answers with END_TRANSACTION.
+func (s *Service) CheckProducer(half *protocol.Message) {
+	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
+	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
+	m := *half
+	restored := restoreTopic(&m)
+	conn := s.Clients.PickProducer(group, func(c *clients.Member) bool {
+		return s.ACL.MayCheckTransaction(c.User, c.Conn.Remote().Addr(), m.Topic)
+	})
+	if conn == nil || !restored {
+		s.Log.Warn("no producer is connected that could be asked about a transaction", "group", group, "uniqKey", uniq)
+		return
+	}
+	record := protocol.AppendMessage(nil, &m)
+	protocol.PatchMessage(record, m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp)
+	err := conn.Oneway(&protocol.Command{
+		Code: protocol.CodeCheckTransactionState, Body: record,
+		Fields: protocol.Fields{
+			{Key: "topic", Value: m.Topic}, // producers copy it into END_TRANSACTION, where it is authorized
+			{Key: "tranStateTableOffset", Value: fmt.Sprint(half.QueueOffset)},
+			{Key: "commitLogOffset", Value: fmt.Sprint(half.PhysicalOffset)},
+			{Key: "msgId", Value: uniq},
+			{Key: "transactionId", Value: uniq},
+			{Key: "offsetMsgId", Value: protocol.OffsetMsgID(half.StoreHost, half.PhysicalOffset)},
+			{Key: "bname", Value: s.Config.Get().BrokerName},
+		},
+	})
+	if err != nil {
+		s.Log.Warn("producer could not be asked about a transaction", "group", group, "uniqKey", uniq, "err", err)
+	}
+}
+
+// discard gives up a half message that was checked too often or is too old. It moves it to
+// another topic.
+func (c *checkRun) discard(m *protocol.Message) error {
+	b := c.s
+	topic, _ := b.Topics.Ensure(protocol.TopicMaxChecks, 1, protocol.PermRead|protocol.PermWrite, false, 0)
+	moved := *m
+	moved.Topic, moved.QueueID = topic.TopicName, 0
+	res := b.Store.Append(&moved)
+	if _, ok := put.StoredCode(res.Status); !ok {
+		return fmt.Errorf("move a half message to %s: %s", topic.TopicName, res.Status)
+	}
+	real, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
+	c.s.Counts.Add(real, -1, time.Now().UnixMilli())
+	b.Log.Warn("transaction is given up", "topic", real, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
+	b.Writer.CountPut(moved.Topic, stats.TypeTransaction, &res)
+	return nil
+}
+
+// resumeCheck handles RESUME_CHECK_HALF_MESSAGE: it puts back a half message that was given
+// up, with no checks counted.
+func (s *Service) resumeCheck(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	_, m, err := s.ACL.ResolveMsgID(s.Store, r, f.String("msgId"), auth.ResumeCheck)
+	if acl.RejectIfDenied(r, err) {
+		return
+	}
+	if err == nil && m.Topic != protocol.TopicHalf && m.Topic != protocol.TopicMaxChecks {
+		err = errNoHalf
+	}
+	if err != nil {
+		r.Error(protocol.RespSystemError, "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC. "+err.Error())
+		return
+	}
+	m.Topic, m.QueueID = protocol.TopicHalf, 0
+	m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionChecks) // counts as 0
+	res := s.Store.Append(m)
+	if _, ok := put.StoredCode(res.Status); !ok {
+		r.Error(protocol.RespSystemError, "Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed. "+res.Status.String())
+		return
+	}
+	real, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
+	s.Counts.Add(real, 1, time.Now().UnixMilli())
+	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
+	r.Reply(r.Response())
+}

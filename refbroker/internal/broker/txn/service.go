@@ -1,0 +1,478 @@
+package txn
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/acl"
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/delay"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/put"
+	"rmqbench/refbroker/internal/broker/role"
+	"rmqbench/refbroker/internal/broker/stats"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/timer"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+)
+
+// Deps is what a Service uses.
+type Deps struct {
+	Config    *conf.Live[config.Config]
+	Log       *slog.Logger
+	FS        vfs.FS
+	Store     *store.Store
+	Timer     *timer.Timer // nil with timerWheelEnable=false
+	Topics    *meta.Topics
+	Offsets   *meta.Offsets
+	Metrics   *stats.Metrics // nil without an exporter
+	Role      *role.State
+	ACL       *acl.Manager
+	Clients   *clients.Registry
+	Writer    *put.Writer
+	Delay     *delay.Service
+	StoreHost netip.AddrPort // the broker's address in records and message ids
+}
+
+// Service handles half messages: messages that are stored before their producer knows
+// whether to commit them (RocketMQ's TransactionalMessageServiceImpl).
+//
+// Half messages are in RMQ_SYS_TRANS_HALF_TOPIC. END_TRANSACTION either commits one, which
+// stores it once more under its own topic, or rolls it back. In both cases its offset is
+// written, with others, into an end record in RMQ_SYS_TRANS_OP_HALF_TOPIC. From time to
+// time a check goes through the half messages without an end record. It asks their
+// producers, and puts the messages back with a higher number of checks
+// (transactioncheck.go).
+//
+// A committed message is delivered at least once. After a crash, the ends of the last
+// transactionOpBatchInterval have no record, and the check may start again at an earlier
+// offset. Then a message that was committed or put back is recognised by its UNIQ_KEY. For
+// the others the producer is asked again.
+type Service struct {
+	Deps
+	Counts      *timer.Counts
+	tenureStart int64 // end of the log at the start of the term
+
+	// ending is held for reading while a half message is ended. It is held for writing
+	// while the check looks whether one has ended, and puts it back.
+	ending sync.RWMutex
+
+	endLocks [64]sync.Mutex // by UNIQ_KEY: held from the check whether a half message has ended until its end is stored
+	writing  sync.Mutex     // held while end records are written
+
+	mu     sync.Mutex
+	ops    map[int32]*opBatch   // by queue of the half topic
+	ended  map[halfKey]struct{} // ended half messages that the check has not passed yet
+	moved  map[halfKey]*int64   // for half messages that were put back: the offset of the last copy, which all copies share
+	wakeup chan struct{}        // notified when a batch is full
+}
+
+// halfKey is the position of a half message.
+type halfKey struct {
+	queue  int32
+	offset int64
+}
+
+// opBatch holds the offsets for the next end record, each followed by a comma.
+type opBatch struct {
+	text  []byte
+	wrote time.Time // when the last record was written
+}
+
+const (
+	SystemGroup = "CID_RMQ_SYS_TRANS"
+	OpTag       = "d"
+)
+
+// New returns a Service, and reads the counts of open transactions.
+func New(b Deps) *Service {
+	t := &Service{
+		Deps: b, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
+	}
+	var err error
+	t.Counts, err = timer.OpenCounts(b.FS, filepath.Join(b.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
+	if err != nil {
+		b.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
+	}
+	return t
+}
+
+// Handlers returns the request handlers by code.
+func (s *Service) Handlers() map[protocol.RequestCode]remoting.Handler {
+	return map[protocol.RequestCode]remoting.Handler{
+		protocol.CodeEndTransaction:         s.endTransaction,
+		protocol.CodeResumeCheckHalfMessage: s.resumeCheck,
+	}
+}
+
+// Start writes op messages and checks open transactions for as long as the tenure lasts.
+func (s *Service) Start(tenure *role.Tenure) {
+	s.reset()
+	tenure.Go(s.runOpWriter)
+	tenure.Go(s.runChecks)
+}
+
+// reset removes what is known from an earlier term. Everything that is needed is in the log.
+func (s *Service) reset() {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.ending.Lock()
+	defer s.ending.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tenureStart = s.Store.MaxPhysical()
+	clear(s.ops)
+	clear(s.ended)
+	clear(s.moved)
+}
+
+// DivertHalf changes the topic of a message to the half topic, and appends properties with
+// the original topic and queue.
+func DivertHalf(m *protocol.Message, properties []byte, uniqKey string) []byte {
+	properties = protocol.AppendProperty(properties, protocol.PropTransactionID, uniqKey)
+	properties = protocol.AppendProperty(properties, protocol.PropRealTopic, m.Topic)
+	properties = protocol.AppendProperty(properties, protocol.PropRealQueueID, strconv.FormatInt(int64(m.QueueID), 10))
+	m.SysFlag &^= protocol.SysFlagTransaction
+	m.Topic, m.QueueID = protocol.TopicHalf, 0
+	return properties
+}
+
+// endCall is one END_TRANSACTION.
+type endCall struct {
+	s         *Service
+	r         *remoting.Request
+	group     string
+	offset    int64 // queue offset of the half message
+	phys      int64 // its physical offset
+	decision  int32
+	fromCheck bool // the request answers a check
+}
+
+// endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit
+// nor rollback gets no answer.
+func (s *Service) endTransaction(r *remoting.Request) {
+	f := protocol.FieldReader{Fields: r.Fields}
+	c := endCall{
+		s: s, r: r, group: f.String("producerGroup"), offset: f.Int64("tranStateTableOffset"),
+		phys: f.Int64("commitLogOffset"), decision: f.Int32("commitOrRollback"), fromCheck: f.BoolOr("fromTransactionCheck", false),
+	}
+	if err := f.Err(); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+		return
+	}
+	if !s.Role.IsMaster() {
+		r.Error(protocol.RespSlaveNotAvailable, "")
+		return
+	}
+	if remark := s.Role.FenceReason(); remark != "" {
+		r.Error(protocol.RespServiceNotAvailable, remark)
+		return
+	}
+	if c.decision != protocol.SysFlagCommit && c.decision != protocol.SysFlagRollback {
+		r.Ignore()
+		return
+	}
+	res, code, remark := c.end()
+	switch {
+	case code != protocol.RespSuccess:
+		r.Error(code, remark)
+	case res == nil || r.IsOneway(): // clients send it one-way
+		c.Stored(store.PutOK)
+	default:
+		s.Writer.WhenDurable(res, &c)
+	}
+}
+
+// Stored answers.
+func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
+
+// end ends the transaction. The answer has to wait for res, unless that is nil.
+func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
+	c.s.ending.RLock()
+	defer c.s.ending.RUnlock()
+	_, half, err := c.s.ACL.ResolveOffset(c.s.Store, c.r, c.phys, auth.EndTransaction)
+	if no := auth.Refusal(""); errors.As(err, &no) {
+		return nil, protocol.RespNoPermission, string(no)
+	}
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		c.s.Log.Warn("half message cannot be read", "physical", c.phys, "err", err)
+	}
+	if err != nil || half.Topic != protocol.TopicHalf {
+		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
+	}
+	if code, remark := c.validate(half); code != protocol.RespSuccess {
+		return nil, code, remark
+	}
+	return c.endOnce(half)
+}
+
+// endOnce ends the transaction of a half message, unless it has already ended. A client that
+// got no answer in time sends its request again, maybe while the first one still waits
+// for replicas.
+func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
+	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
+	alone := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
+	alone.Lock()
+	defer alone.Unlock()
+	key := halfKey{half.QueueID, c.offset}
+	if c.s.hasEnded(key) {
+		return &store.PutResult{End: c.s.Store.MaxPhysical(), Pending: true}, protocol.RespSuccess, ""
+	}
+	if c.decision == protocol.SysFlagCommit {
+		if res, code, remark = c.s.commit(half, c.phys); code != protocol.RespSuccess {
+			return nil, code, remark
+		}
+	}
+	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
+	now := time.Now().UnixMilli()
+	c.s.Counts.Add(topic, -1, now)
+	c.s.Metrics.CountTransactionEnd(topic, c.decision, now-half.BornTimestamp)
+	c.s.markEnded(key)
+	return res, protocol.RespSuccess, ""
+}
+
+// readHalf reads the half message at a physical offset from its consume queue, even if the
+// replicas do not have it yet. errNoHalf means that there is none. After another error there
+// may be one.
+func (s *Service) readHalf(phys int64, m *protocol.Message) error {
+	err := s.Store.LookupUnconfirmed(phys, func(record []byte) error {
+		if _, err := protocol.DecodeMessage(slices.Clone(record), m); err != nil {
+			return fmt.Errorf("%w: %w", errNoHalf, err)
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, store.ErrNotFound), err == nil && m.Topic != protocol.TopicHalf:
+		return errNoHalf
+	case err != nil:
+		s.Log.Warn("half message cannot be read", "physical", phys, "err", err)
+	}
+	return err
+}
+
+var errNoHalf = errors.New("no half message is there")
+
+// validate makes Java's checks in Java's order.
+func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, string) {
+	age := time.Now().UnixMilli() - half.BornTimestamp
+	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
+	if !c.fromCheck && immunity != "" && age > immunityTime(immunity, c.s.Config.Get().TransactionTimeOut) {
+		return protocol.RespIllegalOperation, ""
+	}
+	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
+	switch {
+	case group != c.group:
+		return protocol.RespSystemError, "The producer group wrong"
+	case half.QueueOffset != c.offset:
+		return protocol.RespSystemError, "The transaction state table offset wrong"
+	}
+	return protocol.RespSuccess, ""
+}
+
+// immunityTime returns how long a producer is not asked about a message, ms. text is the
+// number of seconds in the message. The result is at least transactionTimeOut.
+func immunityTime(text string, timeout int64) int64 {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return timeout
+	}
+	return max(protocol.SecondsToMillis(n), timeout)
+}
+
+// commit stores a half message under its own topic, or as a delayed message if it has a
+// delay level or a time. As in Java, its other properties stay.
+func (s *Service) commit(half *protocol.Message, phys int64) (res *store.PutResult, code protocol.ResponseCode, remark string) {
+	m := *half
+	if !restoreTopic(&m) {
+		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
+	}
+	m.QueueID = s.Topics.ReadableQueue(m.Topic, m.QueueID)
+	m.SysFlag = m.SysFlag&^protocol.SysFlagTransaction | protocol.SysFlagCommit
+	m.PreparedTransactionOffset = phys
+	if status := s.divertCommit(&m); status != store.PutOK {
+		code, remark = s.commitRejection(status)
+		return nil, code, remark
+	}
+	if s.Writer.ForwardIfRemapped(&m) {
+		return nil, protocol.RespSuccess, ""
+	}
+	stored := s.Store.Append(&m)
+	if _, ok := put.StoredCode(stored.Status); !ok {
+		code, remark = s.commitRejection(stored.Status)
+		return nil, code, remark
+	}
+	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &stored)
+	return &stored, protocol.RespSuccess, ""
+}
+
+// restoreTopic gives a message of the half topic its own topic and queue back.
+func restoreTopic(m *protocol.Message) bool {
+	topic, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
+	queue, _ := protocol.Property(m.Properties, protocol.PropRealQueueID)
+	id, err := strconv.ParseInt(queue, 10, 32)
+	if topic == "" || topic == protocol.TopicHalf || err != nil || id < 0 {
+		return false
+	}
+	m.Topic, m.QueueID = topic, int32(id)
+	return true
+}
+
+// divertCommit diverts a committed message that is delayed, as send does.
+func (s *Service) divertCommit(m *protocol.Message) store.Status {
+	var p put.Properties
+	p.Parse(m.Properties)
+	if p.DelayLevel > 0 {
+		p.CapDelay(s.Delay.MaxLevel())
+		m.Properties = string(s.Delay.Divert(m, []byte(m.Properties), p.DelayLevel))
+		return store.PutOK
+	}
+	text, out, status := p.Timer.Divert(s.Timer, s.Config.Get(), m, []byte(m.Properties))
+	if out > 0 {
+		m.Properties = string(text)
+	}
+	return status
+}
+
+// commitRejection returns the code and the remark for a commit that was not stored.
+func (s *Service) commitRejection(status store.Status) (protocol.ResponseCode, string) {
+	switch status {
+	case store.CreateMappedFileFailed:
+		return protocol.RespSystemError, "Create mapped file failed."
+	case store.MessageIllegal, store.PropertiesSizeExceeded:
+		return protocol.RespMessageIllegal, strings.Replace(put.IllegalMessageRemark(s.Config.Get()), "the message", "The message", 1)
+	case store.ServiceNotAvailable:
+		return protocol.RespServiceNotAvailable, "Service not available now."
+	case store.PageCacheBusy:
+		return protocol.RespSystemError, "OS page cache busy, please try another machine"
+	}
+	return s.Writer.Rejection(status)
+}
+
+// markEnded records that a half message has ended, for the next end record.
+func (s *Service) markEnded(key halfKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at, ok := s.moved[key]; ok {
+		key.offset = *at
+	}
+	s.ended[key] = struct{}{}
+	batch := s.ops[key.queue]
+	if batch == nil {
+		batch = &opBatch{wrote: time.Now()}
+		s.ops[key.queue] = batch
+	}
+	batch.text = append(strconv.AppendInt(batch.text, key.offset, 10), ',')
+	if len(batch.text) > s.Config.Get().TransactionOpMsgMaxSize {
+		task.Notify(s.wakeup)
+	}
+}
+
+// hasEnded reports whether a half message is known to have ended. If it was put back, any
+// of its offsets will do. So a client that got no answer, and sends its request again, does
+// not commit it twice.
+func (s *Service) hasEnded(key halfKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at, ok := s.moved[key]; ok {
+		key.offset = *at
+	}
+	_, ended := s.ended[key]
+	return ended
+}
+
+// runOpWriter writes end records until stop is closed.
+func (s *Service) runOpWriter(stop <-chan struct{}) {
+	for {
+		interval := protocol.Millis(max(s.Config.Get().TransactionOpBatchInterval, 1))
+		select {
+		case <-stop:
+			return
+		case <-s.wakeup:
+		case <-time.After(interval):
+		}
+		s.logOpError(s.WriteOps(interval))
+	}
+}
+
+// logOpError logs an error of writeOps, which will be called again.
+func (s *Service) logOpError(err error) {
+	if err != nil {
+		s.Log.Error("ends of transactions cannot be written yet", "err", err)
+	}
+}
+
+// Close writes the remaining ends. It is called when no more requests come.
+func (s *Service) Close() error {
+	var err error
+	if s.Role.IsMaster() {
+		err = s.WriteOps(0)
+	}
+	return errors.Join(err, s.Counts.Save())
+}
+
+// WriteOps writes an end record for each queue whose last one is older than interval, or
+// whose batch is full. With interval 0 it writes all ends.
+func (s *Service) WriteOps(interval time.Duration) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	for queue, text := s.takeOps(interval); text != nil; queue, text = s.takeOps(interval) {
+		if err := s.writeOp(queue, text); err != nil {
+			s.mu.Lock()
+			s.ops[queue].text = append(text, s.ops[queue].text...)
+			s.mu.Unlock()
+			return fmt.Errorf("store ends of transactions: %w", err)
+		}
+	}
+	return nil
+}
+
+// takeOps takes the offsets of one record.
+func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, limit := time.Now(), max(s.Config.Get().TransactionOpMsgMaxSize, 1)
+	for queue, batch := range s.ops {
+		if len(batch.text) == 0 || len(batch.text) < limit && now.Sub(batch.wrote) < interval {
+			continue
+		}
+		n := len(batch.text)
+		if n > limit { // cut after the number that crosses the limit
+			n = limit + slices.Index(batch.text[limit-1:], ',')
+		}
+		text = slices.Clone(batch.text[:n])
+		batch.text, batch.wrote = slices.Delete(batch.text, 0, n), now
+		return queue, text
+	}
+	return 0, nil
+}
+
+func (s *Service) writeOp(queue int32, text []byte) error {
+	now := time.Now().UnixMilli()
+	props := protocol.AppendProperty(nil, protocol.PropTags, OpTag)
+	props = append(append(props, protocol.PropUniqKey...), 1)
+	props = append(protocol.AppendUniqKey(props), 2)
+	m := &protocol.Message{
+		Topic: protocol.TopicOpHalf, QueueID: queue, Body: text, Properties: string(props),
+		BornTimestamp: now, BornHost: s.StoreHost,
+	}
+	res := s.Store.Append(m)
+	if _, ok := put.StoredCode(res.Status); !ok {
+		return errors.New(res.Status.String())
+	}
+	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
+	return nil
+}
