@@ -154,7 +154,7 @@ func responseCode(codes map[string]int32, e ast.Expr) int32 {
 	return 0
 }
 
-// literals joins the string literals of an expression. illegalMessage stands for its text.
+// literals joins the string literals of an expression. IllegalMessageRemark stands for its text.
 func literals(e ast.Expr) string {
 	var text strings.Builder
 	ast.Inspect(e, func(n ast.Node) bool {
@@ -164,7 +164,7 @@ func literals(e ast.Expr) string {
 				text.WriteString(s)
 			}
 		case *ast.Ident:
-			if n.Name == "illegalMessage" {
+			if n.Name == "IllegalMessageRemark" {
 				text.WriteString("the message is illegal, maybe msg body")
 			}
 		}
