@@ -25,7 +25,7 @@ func TestClientGoBehindProxy(t *testing.T) {
 	createTopic(t, c, "T", 4)
 	cfg := proxy.DefaultConfig()
 	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.RemotingListenPort = c.NameServer(), "127.0.0.1", 0, 0
-	cfg.Patience = time.Minute
+	cfg.RequestTimeout = time.Minute
 	cfg.RemotingAccessAddr = "localhost" // to clients another server than 127.0.0.1, which gives them routes
 	front, err := proxy.New(cfg, "", slog.New(slog.DiscardHandler))
 	if err != nil {

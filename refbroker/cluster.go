@@ -141,7 +141,7 @@ func (c *Cluster) startProxy(cfg *Config) (err error) {
 	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, 0
 	own.ClusterName = cmp.Or(cfg.Broker["brokerClusterName"], own.ClusterName)
 	own.TLSMode = cmp.Or(cfg.Broker["tls.server.mode"], own.TLSMode)
-	own.Patience = patience * time.Millisecond
+	own.RequestTimeout = patience * time.Millisecond
 	for key, value := range cfg.Broker { // the others are the brokers' alone
 		conf.Apply(&conf.Properties{Entries: []conf.Entry{{Key: key, Value: value}}}, &own.Access)
 	}

@@ -17,7 +17,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-func TestMain(m *testing.M) { leaktest.More(); os.Exit(m.Run()) }
+func TestMain(m *testing.M) { leaktest.RaiseParallelism(); os.Exit(m.Run()) }
 
 func startCluster(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 	t.Helper()
@@ -74,7 +74,7 @@ func TestNothingIsLeft(t *testing.T) {
 	if err := c.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := leaktest.Left(before); err != nil {
+	if err := leaktest.Check(before); err != nil {
 		t.Error(err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 func TestStranger(t *testing.T) {
 	t.Parallel()
 	server := remoting.NewServer(remoting.ServerOptions{})
-	server.HandleRest(func(r *remoting.Request) {
+	server.HandleDefault(func(r *remoting.Request) {
 		if r.Code != protocol.CodeGetBrokerClusterInfo { // which the name server answers, to everybody
 			r.Error(protocol.RespNoPermission, "check signature failed.")
 			return

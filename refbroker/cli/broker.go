@@ -34,7 +34,7 @@ func brokerCommand() *cobra.Command {
 		Example: `  refbroker broker -n 127.0.0.1:9876
   refbroker broker -n 127.0.0.1:9876 -c conf/2m-noslave/broker-a.properties
   refbroker broker -c broker.conf -m     # the important settings in force`,
-		Args: noWords,
+		Args: nodeArgs,
 		RunE: f.withLog(f.runBroker),
 	}
 	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
@@ -46,18 +46,18 @@ func brokerCommand() *cobra.Command {
 
 func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 	if f.enableProxy {
-		around := &proxyFlags{
+		withProxy := &proxyFlags{
 			nodeFlags: nodeFlags{namesrvAddr: f.namesrvAddr}, configPath: f.proxyConfigPath,
 			mode: proxy.Local, brokerConfigPath: f.configFile,
 		}
 		if !f.printAll && !f.printImportant {
-			return around.runProxy(cmd, log)
+			return withProxy.runProxy(cmd, log)
 		}
-		cfg, err := around.config(log)
+		cfg, err := withProxy.config(log)
 		if err != nil {
 			return err
 		}
-		f.configFile, f.namesrvAddr = within(&cfg)
+		f.configFile, f.namesrvAddr = localBrokerSettings(&cfg)
 	}
 	cfg, err := f.config(log)
 	if err != nil {
@@ -71,7 +71,7 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 		_, err = io.WriteString(cmd.OutOrStdout(), conf.FormatOnly(importantKeys, &cfg))
 		return err
 	}
-	b, err := startBroker(cmd.Context(), cfg, f.where(), log)
+	b, err := startBroker(cmd.Context(), cfg, f.settingsSource(), log)
 	if err != nil {
 		return err
 	}
@@ -104,8 +104,8 @@ func (f *brokerFlags) config(log *slog.Logger) (broker.Config, error) {
 	return cfg, nil
 }
 
-// where names the place where the user can correct a setting.
-func (f *brokerFlags) where() string {
+// settingsSource names the place where the user can correct a setting.
+func (f *brokerFlags) settingsSource() string {
 	return cmp.Or(f.configFile, "a file given with -c, or the flags")
 }
 

@@ -29,7 +29,7 @@ import (
 
 // Exit codes, see docs/design.md.
 const (
-	exitFine   = 0
+	exitOK     = 0
 	exitFailed = 1
 	exitUsage  = 2 // wrong flags, configuration or surroundings: the user can mend it
 )
@@ -59,17 +59,17 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	defer heap.Wait()
 	defer stop()
 	root := newRoot()
-	root.SetArgs(longFlags(args))
+	root.SetArgs(expandShortFlags(args))
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
-		return exitFine
+		return exitOK
 	}
 	fmt.Fprintf(stderr, "refbroker: %v\n", err) //nolint:errcheck // nowhere else to say it
 	switch {
 	case errors.Is(err, store.ErrStopped): // as somebody wanted
-		return exitFine
+		return exitOK
 	case errors.As(err, new(usageError)):
 		return exitUsage
 	}
@@ -129,9 +129,9 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// noWords is noArgs for nodes. Many users give settings as arguments, such as
+// nodeArgs is noArgs for nodes. Many users give settings as arguments, such as
 // autoCreateTopicEnable=true. They have no effect, but as in Java the node starts.
-func noWords(cmd *cobra.Command, args []string) error {
+func nodeArgs(cmd *cobra.Command, args []string) error {
 	settings := slices.IndexFunc(args, func(word string) bool { return !strings.Contains(word, "=") })
 	if settings >= 0 {
 		return noArgs(cmd, args[settings:])

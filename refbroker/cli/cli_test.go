@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asNode) != "" {
 		os.Exit(Run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}
-	leaktest.More()
+	leaktest.RaiseParallelism()
 	os.Exit(m.Run())
 }
 

@@ -60,7 +60,7 @@ func containerCommand() *cobra.Command {
 own, on which mqadmin addBroker and removeBroker start and stop others.`,
 		Example: `  refbroker container -n 127.0.0.1:9876 -b broker-a.conf:broker-b-s.conf
   refbroker container -c conf/container/2container-2m-2s/broker-container1.conf`,
-		Args: noWords,
+		Args: nodeArgs,
 		RunE: f.withLog(f.runContainer),
 	}
 	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
@@ -96,14 +96,14 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 	}
 	fmt.Fprintln(out, ready) //nolint:errcheck // see Run
 	for _, path := range strings.FieldsFunc(cfg.BrokerConfigPaths, func(r rune) bool { return r == ':' }) {
-		who, err := c.add(path)
+		id, err := c.add(path)
 		if errors.Is(err, store.ErrStopped) {
 			break
 		}
 		if err != nil {
 			return errors.Join(err, c.Close())
 		}
-		fmt.Fprintf(out, "Broker [%s-%d] boot success. serializeType=%s\n", who.name, who.id, serializeType()) //nolint:errcheck // see Run
+		fmt.Fprintf(out, "Broker [%s-%d] boot success. serializeType=%s\n", id.name, id.id, serializeType()) //nolint:errcheck // see Run
 	}
 	<-cmd.Context().Done()
 	return c.Close()
@@ -111,12 +111,12 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 
 // container is a process with several brokers.
 type container struct {
-	running context.Context // until it is told to stop
+	ctx     context.Context // until it is told to stop
 	live    *conf.Live[containerConfig]
 	path    string // of its settings
 	log     *slog.Logger
 	server  *remoting.Server
-	began   time.Time
+	started time.Time
 
 	mu      sync.Mutex // brokers come and go one after the other
 	closed  bool
@@ -135,10 +135,10 @@ func (i brokerIdentity) String() string { return fmt.Sprintf("%s:%s:%d", i.clust
 // startContainer starts a container without brokers. When ctx ends, it recovers no more stores.
 func startContainer(ctx context.Context, cfg containerConfig, file *conf.Properties, path string, log *slog.Logger) (*container, error) {
 	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
-	if err := errors.Join(cfg.TLSSettings.Set(&options), cfg.Memory.Check()); err != nil {
+	if err := errors.Join(cfg.TLSSettings.ApplyTo(&options), cfg.Memory.Check()); err != nil {
 		return nil, usagef("%w", err)
 	}
-	c := &container{running: ctx, live: conf.NewLive(&cfg, file), path: path, log: log, began: time.Now(), brokers: map[brokerIdentity]*broker.Broker{}}
+	c := &container{ctx: ctx, live: conf.NewLive(&cfg, file), path: path, log: log, started: time.Now(), brokers: map[brokerIdentity]*broker.Broker{}}
 	c.server = remoting.NewServer(options)
 	c.server.Handle(protocol.CodeAddBroker, remoting.WithHeader(c.addBroker).Handle)
 	c.server.Handle(protocol.CodeRemoveBroker, remoting.WithHeader(c.removeBroker).Handle)
@@ -153,37 +153,37 @@ func startContainer(ctx context.Context, cfg containerConfig, file *conf.Propert
 }
 
 // add starts the broker of a configuration file.
-func (c *container) add(path string) (who brokerIdentity, err error) {
+func (c *container) add(path string) (id brokerIdentity, err error) {
 	f := brokerFlags{nodeFlags: nodeFlags{configFile: path, namesrvAddr: c.live.Get().NamesrvAddr}}
 	cfg, err := f.config(c.log)
 	if err != nil {
-		return who, err
+		return id, err
 	}
 	cfg.Beside = c.masters
 	cfg.HAListenPort = 0 // the one after listenPort: many files have the default port, which only one broker can use
-	who = brokerIdentity{cfg.BrokerClusterName, cfg.BrokerName, cfg.BrokerID}
+	id = brokerIdentity{cfg.BrokerClusterName, cfg.BrokerName, cfg.BrokerID}
 	if cfg.BrokerRole != broker.RoleSlave {
-		who.id = 0
+		id.id = 0
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return who, errors.New("the container stops")
+		return id, errors.New("the container stops")
 	}
-	if c.brokers[who] != nil {
-		return who, usagef("%s has already been added to current broker container", who)
+	if c.brokers[id] != nil {
+		return id, usagef("%s has already been added to current broker container", id)
 	}
-	b, err := startBroker(c.running, cfg, path, c.log.With("broker", cfg.BrokerName))
+	b, err := startBroker(c.ctx, cfg, path, c.log.With("broker", cfg.BrokerName))
 	if err != nil {
-		return who, err
+		return id, err
 	}
-	c.brokers[who] = b
-	c.changed()
-	return who, nil
+	c.brokers[id] = b
+	c.publishBrokers()
+	return id, nil
 }
 
-// changed makes masters know the brokers of now. The caller holds mu.
-func (c *container) changed() {
+// publishBrokers makes masters know the brokers of now. The caller holds mu.
+func (c *container) publishBrokers() {
 	all := slices.Collect(maps.Values(c.brokers))
 	c.all.Store(&all)
 }
@@ -224,11 +224,11 @@ func (c *container) addBroker(r *remoting.Request, h *protocol.AddBrokerRequestH
 	if h.ConfigPath == "" {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: "addBroker config path is empty"}
 	}
-	who, err := c.add(h.ConfigPath)
+	id, err := c.add(h.ConfigPath)
 	if err != nil {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
-	c.log.Info("broker added", "broker", who, "by", r.Conn.Remote())
+	c.log.Info("broker added", "broker", id, "by", r.Conn.Remote())
 	return &protocol.Command{}
 }
 
@@ -241,7 +241,7 @@ func (c *container) removeBroker(r *remoting.Request, h *protocol.RemoveBrokerRe
 		return &protocol.Command{Status: protocol.RespBrokerNotExist, Remark: "Broker not exist"}
 	}
 	delete(c.brokers, id)
-	c.changed()
+	c.publishBrokers()
 	if err := b.Close(); err != nil {
 		return &protocol.Command{Status: protocol.RespSystemError, Remark: err.Error()}
 	}
@@ -250,7 +250,7 @@ func (c *container) removeBroker(r *remoting.Request, h *protocol.RemoveBrokerRe
 }
 
 func (c *container) showConfig(r *remoting.Request) {
-	version := protocol.Marshal(&protocol.DataVersion{Timestamp: c.began.UnixMilli()})
+	version := protocol.Marshal(&protocol.DataVersion{Timestamp: c.started.UnixMilli()})
 	r.Reply(&protocol.Command{Header: &protocol.GetBrokerConfigResponseHeader{Version: string(version)}, Body: []byte(c.live.Lines())})
 }
 

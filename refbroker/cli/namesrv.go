@@ -24,7 +24,7 @@ func namesrvCommand() *cobra.Command {
   refbroker namesrv -c namesrv.conf      # with listenPort=9877 in it
   refbroker namesrv -c namesrv.conf -p   # what would be in force
   refbroker namesrv -c conf/controller/quick-start/namesrv.conf   # with a controller in it`,
-		Args: noWords,
+		Args: nodeArgs,
 		RunE: f.withLog(f.runNamesrv),
 	}
 	f.register(cmd, "accepted because mqnamesrv accepts it; has no effect")
@@ -61,13 +61,13 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 		return serve(cmd, ns, ready)
 	}
 	if _, err = fmt.Fprintln(cmd.OutOrStdout(), ready); err == nil {
-		err = runWithin(cmd, control, log)
+		err = runEmbeddedController(cmd, control, log)
 	}
 	return errors.Join(err, ns.Close())
 }
 
-// runWithin runs a controller in the process of a name server.
-func runWithin(cmd *cobra.Command, cfg controller.Config, log *slog.Logger) error {
+// runEmbeddedController runs a controller in the process of a name server.
+func runEmbeddedController(cmd *cobra.Command, cfg controller.Config, log *slog.Logger) error {
 	c, err := startController(cfg, log)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ brokers and for the other controllers, as Java's does.`,
 		Example: `  refbroker controller -c conf/controller/controller-standalone.conf
   refbroker controller -c conf/controller/cluster-3n-independent/controller-n0.conf
   refbroker controller -c controller.conf -p   # what would be in force`,
-		Args: noWords,
+		Args: nodeArgs,
 		RunE: f.withLog(f.runController),
 	}
 	f.register(cmd, "accepted because mqcontroller accepts it; has no effect")

@@ -42,7 +42,7 @@ its process, and every broker is to have its own.`,
 		Example: `  refbroker proxy -n 127.0.0.1:9876
   refbroker proxy -n 127.0.0.1:9876 -pc rmq-proxy.json       # with {"grpcServerPort": 18081} in it
   refbroker proxy -n 127.0.0.1:9876 -pm local -bc broker.conf`,
-		Args: noWords,
+		Args: nodeArgs,
 		RunE: f.withLog(f.runProxy),
 	}
 	flags := cmd.Flags()
@@ -59,8 +59,8 @@ its process, and every broker is to have its own.`,
 // shortFlags are mqproxy's flags of one dash and two letters, which cobra would read as two flags.
 var shortFlags = map[string]string{"-pc": "--proxyConfigPath", "-pm": "--proxyMode", "-bc": "--brokerConfigPath"}
 
-// longFlags returns the arguments of a proxy with shortFlags replaced by their long names.
-func longFlags(args []string) []string {
+// expandShortFlags returns the arguments of a proxy with shortFlags replaced by their long names.
+func expandShortFlags(args []string) []string {
 	if len(args) == 0 || args[0] != "proxy" && !slices.Contains(args, "--enable-proxy") {
 		return args
 	}
@@ -83,7 +83,7 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	}
 	stop, name := func() error { return nil }, ""
 	if strings.EqualFold(cfg.Mode, proxy.Local) {
-		b, err := startOwnBroker(cmd, &cfg, log)
+		b, err := startLocalBroker(cmd, &cfg, log)
 		if err != nil {
 			return err
 		}
@@ -114,16 +114,16 @@ func proxyStartError(err error) error {
 	return startError(err, "")
 }
 
-// within returns the configuration file and the name servers of the broker that runs
+// localBrokerSettings returns the configuration file and the name servers of the broker that runs
 // in the proxy's process.
-func within(cfg *proxy.Config) (configFile, namesrvAddr string) {
-	return cmp.Or(cfg.BrokerConfigPath, inHome("broker.conf")), cfg.NamesrvAddr
+func localBrokerSettings(cfg *proxy.Config) (configFile, namesrvAddr string) {
+	return cmp.Or(cfg.BrokerConfigPath, installedFile("broker.conf")), cfg.NamesrvAddr
 }
 
-// startOwnBroker starts the broker that runs in the proxy's process in mode local.
-func startOwnBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (*broker.Broker, error) {
+// startLocalBroker starts the broker that runs in the proxy's process in mode local.
+func startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (*broker.Broker, error) {
 	var f brokerFlags
-	f.configFile, f.namesrvAddr = within(cfg)
+	f.configFile, f.namesrvAddr = localBrokerSettings(cfg)
 	own, err := f.config(log)
 	if err != nil {
 		return nil, err
@@ -134,10 +134,10 @@ func startOwnBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (*b
 	}
 	cfg.TLSClientSettings = own.TLSClientSettings
 	cfg.Enable = strconv.FormatBool(own.UsesTLS(own.Mode))
-	if err := guardOwn(cfg, &own, f.where()); err != nil {
+	if err := inheritAccessControl(cfg, &own, f.settingsSource()); err != nil {
 		return nil, err
 	}
-	b, err := startBroker(cmd.Context(), own, f.where(), log)
+	b, err := startBroker(cmd.Context(), own, f.settingsSource(), log)
 	if err != nil {
 		return nil, err
 	}
@@ -149,9 +149,9 @@ func startOwnBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (*b
 	return b, nil
 }
 
-// guardOwn makes a proxy check clients by the rules of the broker in its process: the
+// inheritAccessControl makes a proxy check clients by the rules of the broker in its process: the
 // broker itself cannot, because it sees all their requests as the proxy's.
-func guardOwn(cfg *proxy.Config, own *broker.Config, where string) error {
+func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) error {
 	access := &cfg.Access
 	access.Authentication = access.Authentication || own.Access.Authentication
 	access.Authorization = access.Authorization || own.Access.Authorization
@@ -169,7 +169,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 	if err := loadTLS(log, nil, &cfg, new(remoting.TLSSettings)); err != nil { // it has settings of other nodes too
 		return cfg, err
 	}
-	if path := cmp.Or(f.configPath, inHome("rmq-proxy.json")); path != "" {
+	if path := cmp.Or(f.configPath, installedFile("rmq-proxy.json")); path != "" {
 		file, err := loadProxyFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return cfg, usagef("configuration file %s does not exist; check the path given with -pc", path)
@@ -182,7 +182,7 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 	cfg.NamesrvAddr, cfg.Mode = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr), cmp.Or(f.mode, cfg.Mode)
 	cfg.BrokerConfigPath = cmp.Or(f.brokerConfigPath, cfg.BrokerConfigPath)
 	if cfg.TLSKeyPath == "" && cfg.TLSCertPath == "" {
-		cfg.TLSKeyPath, cfg.TLSCertPath = inHome("tls/rocketmq.key"), inHome("tls/rocketmq.crt")
+		cfg.TLSKeyPath, cfg.TLSCertPath = installedFile("tls/rocketmq.key"), installedFile("tls/rocketmq.crt")
 	}
 	return cfg, nil
 }
@@ -199,8 +199,8 @@ func loadProxyFile(path string) (*conf.Properties, error) {
 	return conf.ParseJSON(path, text)
 }
 
-// inHome returns the path of a file in RocketMQ's installation, "" if it does not exist.
-func inHome(name string) string {
+// installedFile returns the path of a file in RocketMQ's installation, "" if it does not exist.
+func installedFile(name string) string {
 	home := cmp.Or(os.Getenv("RMQ_PROXY_HOME"), conf.RocketMQHome())
 	path := filepath.Join(home, "conf", name)
 	if _, err := os.Stat(path); home == "" || err != nil {

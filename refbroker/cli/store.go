@@ -17,8 +17,8 @@ import (
 	"rmqbench/refbroker/internal/inspect"
 )
 
-// errUnsound makes the exit code of verify 1. The findings are already printed.
-var errUnsound = errors.New("the store has errors")
+// errDamaged makes the exit code of verify 1. The findings are already printed.
+var errDamaged = errors.New("the store has errors")
 
 // storeFlags are the flags of the commands that read a store.
 type storeFlags struct {
@@ -67,15 +67,15 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 	if cfg.MaxHashSlotNum < 1 || cfg.MaxIndexNum < 2 {
 		return nil, usagef("maxHashSlotNum is %d and maxIndexNum is %d in %s, want at least 1 and 2", cfg.MaxHashSlotNum, cfg.MaxIndexNum, f.configFile)
 	}
-	folder, err := inspect.Open(cfg)
+	dir, err := inspect.Open(cfg)
 	if errors.Is(err, inspect.ErrNoStore) {
 		return nil, usageError{err}
 	}
-	return folder, err
+	return dir, err
 }
 
-// oneFolder accepts one argument DIR, or none when -c names the store.
-func oneFolder(cmd *cobra.Command, args []string) error {
+// atMostOneDir accepts one argument DIR, or none when -c names the store.
+func atMostOneDir(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return usagef("one folder is enough, got %s; see %s --help", strings.Join(args, " "), cmd.CommandPath())
 	}
@@ -108,19 +108,19 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 		Short: "Check every file and every reference between files; exit code 1 if something is damaged",
 		Example: `  refbroker store verify ~/store
   refbroker store verify -c broker.conf --json`,
-		Args: oneFolder,
+		Args: atMostOneDir,
 		RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-			folder, err := f.open(args)
+			dir, err := f.open(args)
 			if err != nil {
 				return err
 			}
-			report, err := inspect.Verify(cmd.Context(), folder, progressTo(cmd.ErrOrStderr()))
+			report, err := inspect.Verify(cmd.Context(), dir, progressTo(cmd.ErrOrStderr()))
 			if err != nil {
-				return fmt.Errorf("verify %s: %w", folder.Root, err)
+				return fmt.Errorf("verify %s: %w", dir.Root, err)
 			}
-			err = show(f, cmd.OutOrStdout(), report, printReport)
+			err = printResult(f, cmd.OutOrStdout(), report, printReport)
 			if !report.Sound { // also when nobody reads why
-				return fmt.Errorf("%w: %d in %s, see above", errUnsound, report.Errors, report.Folder)
+				return fmt.Errorf("%w: %d in %s, see above", errDamaged, report.Errors, report.Folder)
 			}
 			return err
 		}),
@@ -134,8 +134,8 @@ func progressTo(w io.Writer) inspect.Progress {
 	}
 }
 
-// show writes v as JSON if the flag says so, else with text.
-func show[T any](f *storeFlags, w io.Writer, v T, text func(io.Writer, T) error) error {
+// printResult writes v as JSON if the flag says so, else with text.
+func printResult[T any](f *storeFlags, w io.Writer, v T, text func(io.Writer, T) error) error {
 	if !f.json {
 		return text(w, v)
 	}
@@ -192,10 +192,10 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 	flags.BoolVar(&d.Body, "body", false, "records with their bodies")
 	for _, kind := range dumpKinds {
 		dump.AddCommand(&cobra.Command{
-			Use: kind.use + " [DIR]", Short: kind.short, Args: oneFolder,
+			Use: kind.use + " [DIR]", Short: kind.short, Args: atMostOneDir,
 			Example: strings.TrimRight("  refbroker store dump "+kind.use+" ~/store "+kind.example, " "),
 			RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-				folder, err := f.open(args)
+				dir, err := f.open(args)
 				if err != nil {
 					return err
 				}
@@ -203,8 +203,8 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: numbers are not negative, a key is TOPIC#KEY; see %s --help", d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())
 				}
 				d.JSON = f.json
-				if err := kind.run(&d, folder, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
-					return fmt.Errorf("dump %s: %w", folder.Root, err)
+				if err := kind.run(&d, dir, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
+					return fmt.Errorf("dump %s: %w", dir.Root, err)
 				}
 				return nil
 			}),
@@ -234,17 +234,17 @@ func statsCommand(f *storeFlags) *cobra.Command {
 		Short: "Count messages, bytes and lag by topic and group, and the space they take",
 		Example: `  refbroker store stats ~/store
   refbroker store stats ~/store --json`,
-		Args: oneFolder,
+		Args: atMostOneDir,
 		RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-			folder, err := f.open(args)
+			dir, err := f.open(args)
 			if err != nil {
 				return err
 			}
-			stats, err := folder.Stats()
+			stats, err := dir.Stats()
 			if err != nil {
-				return fmt.Errorf("count %s: %w", folder.Root, err)
+				return fmt.Errorf("count %s: %w", dir.Root, err)
 			}
-			return show(f, cmd.OutOrStdout(), stats, printStats)
+			return printResult(f, cmd.OutOrStdout(), stats, printStats)
 		}),
 	}
 }
@@ -259,26 +259,26 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 	}
 	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Folder, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush tells
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	row(t, "PART", "FILES", "LENGTH", "ON DISK")
+	printRow(t, "PART", "FILES", "LENGTH", "ON DISK")
 	for _, u := range s.Disk {
-		row(t, u.Part, u.Files, u.Length, u.Blocks)
+		printRow(t, u.Part, u.Files, u.Length, u.Blocks)
 	}
-	row(t, "\nTOPIC", "QUEUES", "MESSAGES", "BYTES", "FIRST", "LAST")
+	printRow(t, "\nTOPIC", "QUEUES", "MESSAGES", "BYTES", "FIRST", "LAST")
 	for _, topic := range s.Topics {
-		row(t, topic.Topic, topic.Queues, topic.Messages, topic.Bytes, when(topic.First), when(topic.Last))
+		printRow(t, topic.Topic, topic.Queues, topic.Messages, topic.Bytes, formatMillis(topic.First), formatMillis(topic.Last))
 	}
-	row(t, "\nGROUP", "TOPIC", "LAG")
+	printRow(t, "\nGROUP", "TOPIC", "LAG")
 	for _, g := range s.Groups {
-		row(t, g.Group, g.Topic, g.Lag)
+		printRow(t, g.Group, g.Topic, g.Lag)
 	}
-	row(t, "\nINDEX", "KEYS", "SLOTS", "FROM", "TO")
+	printRow(t, "\nINDEX", "KEYS", "SLOTS", "FROM", "TO")
 	for _, x := range s.Indexes {
-		row(t, x.Path, max(x.Count-1, 0), x.SlotCount, when(x.BeginTime), when(x.EndTime))
+		printRow(t, x.Path, max(x.Count-1, 0), x.SlotCount, formatMillis(x.BeginTime), formatMillis(x.EndTime))
 	}
 	return t.Flush()
 }
 
-func row(w io.Writer, cells ...any) {
+func printRow(w io.Writer, cells ...any) {
 	for i, c := range cells {
 		if i > 0 {
 			io.WriteString(w, "\t") //nolint:errcheck // Flush tells
@@ -288,8 +288,8 @@ func row(w io.Writer, cells ...any) {
 	io.WriteString(w, "\n") //nolint:errcheck // Flush tells
 }
 
-// when formats a time in ms since 1970, "-" for 0.
-func when(ms int64) string {
+// formatMillis formats a time in ms since 1970, "-" for 0.
+func formatMillis(ms int64) string {
 	if ms <= 0 {
 		return "-"
 	}

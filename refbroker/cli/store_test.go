@@ -20,7 +20,7 @@ func TestStoreCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startNode(t, "broker", "-c", file)
-	if code := n.stop(); code != exitFine {
+	if code := n.stop(); code != exitOK {
 		t.Fatal(code, n.stderr)
 	}
 	for name, group := range map[string]string{"consumerOffset.json": "Now", "lmqConsumerOffset.json": "Once"} {
@@ -33,13 +33,13 @@ func TestStoreCommands(t *testing.T) {
 		code      int
 		out, errs string
 	}{
-		{"store verify -c " + file, exitFine, "sound: 0 errors", ""},
-		{"store verify " + dir + "/store -c " + file + " --json", exitFine, `"sound": true`, ""},
-		{"store stats -c " + file, exitFine, "closed in order", ""},
-		{"store stats -c " + file, exitFine, "\nNow ", ""}, // enableLmq is not set
-		{"store stats " + dir + "/store", exitFine, "\nOnce ", ""},
-		{"store dump checkpoint -c " + file, exitFine, "physicMsgTimestamp", ""},
-		{"store dump records -c " + file, exitFine, "", ""},
+		{"store verify -c " + file, exitOK, "sound: 0 errors", ""},
+		{"store verify " + dir + "/store -c " + file + " --json", exitOK, `"sound": true`, ""},
+		{"store stats -c " + file, exitOK, "closed in order", ""},
+		{"store stats -c " + file, exitOK, "\nNow ", ""}, // enableLmq is not set
+		{"store stats " + dir + "/store", exitOK, "\nOnce ", ""},
+		{"store dump checkpoint -c " + file, exitOK, "physicMsgTimestamp", ""},
+		{"store dump records -c " + file, exitOK, "", ""},
 		{"store dump queue -c " + file, exitUsage, "", "which queue is not said: give --topic and --queue"},
 		{"store dump queue --topic T --queue 0 -c " + file, exitFailed, "", "topic T has no queue 0"},
 		{"store dump records --limit -5 -c " + file, exitUsage, "", "--limit is -5"},
@@ -51,9 +51,9 @@ func TestStoreCommands(t *testing.T) {
 		{"store verify -c " + dir + "/none", exitUsage, "", "cannot be read"},
 		{"store forget", exitUsage, "", "refbroker: unknown command or argument \"forget\"; see refbroker store --help"},
 		{"store dump records --limit x", exitUsage, "", "--limit x: want a whole number; see refbroker store dump records --help"},
-		{"broker -p autoCreateTopicEnable=false", exitFine, "autoCreateTopicEnable=true\n", "autoCreateTopicEnable=false has no effect here"},
+		{"broker -p autoCreateTopicEnable=false", exitOK, "autoCreateTopicEnable=true\n", "autoCreateTopicEnable=false has no effect here"},
 		{"namesrv a=b start", exitUsage, "", "unknown command or argument \"start\""},
-		{"store dump --help", exitFine, "Examples:\n  refbroker store dump records ~/store", ""},
+		{"store dump --help", exitOK, "Examples:\n  refbroker store dump records ~/store", ""},
 	} {
 		var out, errs bytes.Buffer
 		code := Run(context.Background(), strings.Fields(c.args), &out, &errs)
@@ -74,7 +74,7 @@ func TestStoreCommands(t *testing.T) {
 	}
 	defer output.Close()
 	reader.Close()
-	if code := Run(context.Background(), []string{"store", "dump", "checkpoint", "-c", file}, output, &errs); code != exitFine || errs.Len() > 0 {
+	if code := Run(context.Background(), []string{"store", "dump", "checkpoint", "-c", file}, output, &errs); code != exitOK || errs.Len() > 0 {
 		t.Errorf("a reader that has enough: exit code %d\n%s", code, &errs)
 	}
 	damage(t, dir+"/store/config/topics.json")

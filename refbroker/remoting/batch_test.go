@@ -74,7 +74,7 @@ func TestBatchLeavesByItself(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	b, answers := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
-	large := strings.Repeat("x", batchMost)
+	large := strings.Repeat("x", maxBatchBytes)
 	batchOf(t, b, answers, "small", large)
 	expect(t, answers, "small", large)
 	err := b.Go(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}, func(*protocol.Command, error) { t.Error("done was called") })

@@ -61,7 +61,7 @@ func BenchmarkSweep(b *testing.B) {
 	cl := NewClient(ClientOptions{})
 	cl.Close()
 	for range 20_000 {
-		c := newConn(slog.Default(), cl.routes, limits{idle: time.Hour})
+		c := newConn(slog.Default(), cl.routes, connLimits{idle: time.Hour})
 		c.target = "broker"
 		cl.conns[c] = struct{}{}
 	}

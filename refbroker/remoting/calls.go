@@ -16,10 +16,10 @@ type Callback func(resp *protocol.Command, err error)
 // half of the opaque.
 const maxSlots = 1 << 16
 
-// calls are the calls in flight on one connection. An opaque is generation<<16 | slot.
+// callTable are the calls in flight on one connection. An opaque is generation<<16 | slot.
 // So an array access finds the call of an answer, and a late answer is not taken for
 // the answer to the next call in its slot.
-type calls struct {
+type callTable struct {
 	limit    int
 	slots    []call
 	free     []uint16
@@ -37,7 +37,7 @@ type call struct {
 }
 
 // add takes a slot for a call.
-func (t *calls) add(done Callback, deadline int64, keep bool) (*call, error) {
+func (t *callTable) add(done Callback, deadline int64, keep bool) (*call, error) {
 	if len(t.free) == 0 {
 		if len(t.slots) >= t.limit {
 			return nil, fmt.Errorf("%d calls: %w", t.limit, ErrTooMany)
@@ -56,7 +56,7 @@ func (t *calls) add(done Callback, deadline int64, keep bool) (*call, error) {
 	return s, nil
 }
 
-func (t *calls) grow() {
+func (t *callTable) grow() {
 	old := len(t.slots)
 	size := min(max(16, 2*old), t.limit)
 	slots := make([]call, size)
@@ -69,7 +69,7 @@ func (t *calls) grow() {
 }
 
 // take removes the call of an opaque.
-func (t *calls) take(opaque int32) (call, bool) {
+func (t *callTable) take(opaque int32) (call, bool) {
 	i := int(uint16(opaque))
 	if i >= len(t.slots) || !t.slots[i].used || t.slots[i].opaque != opaque {
 		return call{}, false
@@ -81,8 +81,8 @@ func (t *calls) take(opaque int32) (call, bool) {
 	return s, true
 }
 
-// takeLate removes the calls whose deadline has passed.
-func (t *calls) takeLate(now int64) []call {
+// takeExpired removes the calls whose deadline has passed.
+func (t *callTable) takeExpired(now int64) []call {
 	if t.inFlight == 0 || now < t.earliest {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (t *calls) takeLate(now int64) []call {
 	return late
 }
 
-func (t *calls) takeAll() []call {
+func (t *callTable) takeAll() []call {
 	var all []call
 	for i := range t.slots {
 		if s, ok := t.take(t.slots[i].opaque); ok {
@@ -114,10 +114,10 @@ func (t *calls) takeAll() []call {
 
 // start sends a request whose answer goes to done. A timeout of 0 is none.
 func (c *Conn) start(cmd *protocol.Command, timeout time.Duration, done Callback, keep bool) (int32, error) {
-	cmd = signed(cmd, c.signer)
+	cmd = signCommand(cmd, c.signer)
 	deadline := c.deadline(timeout)
 	c.mu.Lock()
-	if err := c.mayCall(); err != nil {
+	if err := c.checkCanCall(); err != nil {
 		c.mu.Unlock()
 		return 0, err
 	}
@@ -141,13 +141,13 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 	if timeout <= 0 {
 		return math.MaxInt64
 	}
-	return int64(time.Since(began) + timeout)
+	return int64(time.Since(clockZero) + timeout)
 }
 
-// mayCall returns an error if no call can be made now. The caller holds c.mu.
-func (c *Conn) mayCall() error {
+// checkCanCall returns an error if no call can be made now. The caller holds c.mu.
+func (c *Conn) checkCanCall() error {
 	if c.closed {
-		return unsent{c.err}
+		return unsentError{c.err}
 	}
 	if p := c.output.pending.Load(); p > c.limits.pending {
 		return fmt.Errorf("%d bytes wait to be written: %w", p, ErrTooMany)
@@ -155,20 +155,20 @@ func (c *Conn) mayCall() error {
 	return nil
 }
 
-// unsent is the error of a call on a connection that had ended already.
-type unsent struct{ error }
+// unsentError is the error of a call on a connection that had ended already.
+type unsentError struct{ error }
 
-func (u unsent) Unwrap() error { return u.error }
+func (u unsentError) Unwrap() error { return u.error }
 
 // encodeCall appends a request to the output. The caller holds c.mu.
 func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
-	out := request(cmd, flag)
+	out := outgoingRequest(cmd, flag)
 	out.Opaque = opaque
 	if c.encoding != nil {
 		out.Encoding = *c.encoding
 	}
-	err := c.output.append(&out, part{})
-	c.settleOutput()
+	err := c.output.append(&out, bodyPart{})
+	c.accountOutput()
 	return err
 }
 
@@ -176,8 +176,8 @@ func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
 // RocketMQ 4.0 does not know GO, and closes the connection on an unknown name.
 const language = protocol.LanguageJava
 
-// signed returns cmd signed with the credentials by.
-func signed(cmd *protocol.Command, by *protocol.Credentials) *protocol.Command {
+// signCommand returns cmd signed with the credentials by.
+func signCommand(cmd *protocol.Command, by *protocol.Credentials) *protocol.Command {
 	if by == nil {
 		return cmd
 	}
@@ -185,8 +185,8 @@ func signed(cmd *protocol.Command, by *protocol.Credentials) *protocol.Command {
 	return &proven
 }
 
-// request returns cmd as it is sent.
-func request(cmd *protocol.Command, flag int32) protocol.Command {
+// outgoingRequest returns cmd as it is sent.
+func outgoingRequest(cmd *protocol.Command, flag int32) protocol.Command {
 	out := *cmd
 	out.Flag = flag
 	if out.Version == 0 {
@@ -195,36 +195,36 @@ func request(cmd *protocol.Command, flag int32) protocol.Command {
 	return out
 }
 
-// reply is a response with the call that waited for it.
-type reply struct {
+// pendingResponse is a response with the call that waited for it.
+type pendingResponse struct {
 	*Request
 	call call
 }
 
-// mostAnswers is how many responses are read before the first is handed over.
-const mostAnswers = 16
+// maxResponseBatch is how many responses are read before the first is handed over.
+const maxResponseBatch = 16
 
-// answer keeps a response until up to mostAnswers are read, and then delivers them
+// queueResponse keeps a response until up to maxResponseBatch are read, and then delivers them
 // together: finding their calls takes the lock that senders need too.
-func (c *Conn) answer(r *Request) {
-	if c.answers = append(c.answers, reply{Request: r}); len(c.answers) == mostAnswers || r.class < 0 {
-		c.deliver()
+func (c *Conn) queueResponse(r *Request) {
+	if c.responses = append(c.responses, pendingResponse{Request: r}); len(c.responses) == maxResponseBatch || r.class < 0 {
+		c.deliverResponses()
 	}
 }
 
-// deliver hands the responses that were read to the calls that wait for them.
-func (c *Conn) deliver() {
-	if len(c.answers) == 0 {
+// deliverResponses hands the responses that were read to the calls that wait for them.
+func (c *Conn) deliverResponses() {
+	if len(c.responses) == 0 {
 		return
 	}
 	c.mu.Lock()
-	for i := range c.answers {
-		a := &c.answers[i]
+	for i := range c.responses {
+		a := &c.responses[i]
 		a.call, _ = c.calls.take(a.Opaque)
 	}
 	c.mu.Unlock()
-	for i := range c.answers {
-		a := &c.answers[i]
+	for i := range c.responses {
+		a := &c.responses[i]
 		if a.call.done != nil { // else it came too late
 			a.call.done(&a.Command, nil)
 		}
@@ -233,23 +233,23 @@ func (c *Conn) deliver() {
 			a.recycle()
 		}
 	}
-	clear(c.answers)
-	c.answers = c.answers[:0]
+	clear(c.responses)
+	c.responses = c.responses[:0]
 }
 
 // waiter waits for one answer.
 type waiter struct {
-	answer   chan answer
+	result   chan callResult
 	complete Callback
 }
 
-type answer struct {
+type callResult struct {
 	resp *protocol.Command
 	err  error
 }
 
 var waiters = sync.Pool{New: func() any {
-	w := &waiter{answer: make(chan answer, 1)}
-	w.complete = func(resp *protocol.Command, err error) { w.answer <- answer{resp, err} }
+	w := &waiter{result: make(chan callResult, 1)}
+	w.complete = func(resp *protocol.Command, err error) { w.result <- callResult{resp, err} }
 	return w
 }}

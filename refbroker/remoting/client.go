@@ -32,8 +32,8 @@ type Client struct {
 	closed bool
 }
 
-// target is an address with its connections.
-type target struct {
+// endpoint is an address with its connections.
+type endpoint struct {
 	next  atomic.Uint32
 	slots []atomic.Pointer[Conn]
 
@@ -53,7 +53,7 @@ const (
 
 // NewClient makes a client. Call Close when it is no longer needed.
 func NewClient(opts ClientOptions) *Client {
-	opts.fill()
+	opts.setDefaults()
 	cl := &Client{
 		opts:   opts,
 		routes: newRoutes(NewPool("client", 4, 10000)),
@@ -84,15 +84,15 @@ func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command
 			return nil, err
 		}
 		resp, err := c.Invoke(ctx, cmd)
-		if !again || !endedBefore(err) {
+		if !again || !closedBeforeSend(err) {
 			return resp, err
 		}
 	}
 }
 
-// endedBefore reports whether a call failed because its connection ended
+// closedBeforeSend reports whether a call failed because its connection ended
 // between Conn and the call: another one may do.
-func endedBefore(err error) bool { return err != nil && errors.As(err, new(unsent)) }
+func closedBeforeSend(err error) bool { return err != nil && errors.As(err, new(unsentError)) }
 
 // Go sends a request to addr with the client's timeout, and calls done with the
 // answer; see Conn.Go.
@@ -107,7 +107,7 @@ func (cl *Client) GoTimeout(addr string, cmd *protocol.Command, timeout time.Dur
 		if err != nil {
 			return err
 		}
-		if err = c.Go(cmd, timeout, done); !again || !endedBefore(err) {
+		if err = c.Go(cmd, timeout, done); !again || !closedBeforeSend(err) {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func (cl *Client) Oneway(addr string, cmd *protocol.Command) error {
 		if err != nil {
 			return err
 		}
-		if err = c.Oneway(cmd); !again || !endedBefore(err) {
+		if err = c.Oneway(cmd); !again || !closedBeforeSend(err) {
 			return err
 		}
 	}
@@ -132,9 +132,9 @@ func (cl *Client) Oneway(addr string, cmd *protocol.Command) error {
 func (cl *Client) Conn(addr string) (*Conn, error) {
 	v, ok := cl.byAddr.Load(addr)
 	if !ok {
-		v, _ = cl.byAddr.LoadOrStore(addr, &target{slots: make([]atomic.Pointer[Conn], cl.opts.Conns)})
+		v, _ = cl.byAddr.LoadOrStore(addr, &endpoint{slots: make([]atomic.Pointer[Conn], cl.opts.Conns)})
 	}
-	t := v.(*target)
+	t := v.(*endpoint)
 	slot := &t.slots[0]
 	if len(t.slots) > 1 {
 		slot = &t.slots[int(t.next.Add(1))%len(t.slots)]
@@ -146,7 +146,7 @@ func (cl *Client) Conn(addr string) (*Conn, error) {
 }
 
 // connect fills a slot whose connection is missing or dead.
-func (cl *Client) connect(addr string, t *target, slot *atomic.Pointer[Conn]) (*Conn, error) {
+func (cl *Client) connect(addr string, t *endpoint, slot *atomic.Pointer[Conn]) (*Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c := slot.Load(); c != nil && !task.Stopped(c.done) {
@@ -155,7 +155,7 @@ func (cl *Client) connect(addr string, t *target, slot *atomic.Pointer[Conn]) (*
 	if t.failed != nil && time.Now().Before(t.retryAt) {
 		return nil, fmt.Errorf("%s: %w", addr, t.failed)
 	}
-	c, err := cl.begin(addr, t.dialled)
+	c, err := cl.startConn(addr, t.recordDial)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (cl *Client) connect(addr string, t *target, slot *atomic.Pointer[Conn]) (*
 	return c, nil
 }
 
-func (t *target) dialled(err error) {
+func (t *endpoint) recordDial(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.failed, t.retryAt = err, time.Now().Add(redialDelay)
@@ -172,7 +172,7 @@ func (t *target) dialled(err error) {
 // Dial makes a connection for the caller alone: the client uses it for no other call.
 func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	result := make(chan error, 1)
-	c, err := cl.begin(addr, func(err error) { result <- err })
+	c, err := cl.startConn(addr, func(err error) { result <- err })
 	if err != nil {
 		return nil, err
 	}
@@ -188,10 +188,10 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	return c, nil
 }
 
-// begin returns a connection that can be used at once, and connects it on another
+// startConn returns a connection that can be used at once, and connects it on another
 // goroutine, which calls dialled with the outcome.
-func (cl *Client) begin(addr string, dialled func(error)) (*Conn, error) {
-	c := newConn(cl.opts.Log, cl.routes, limits{
+func (cl *Client) startConn(addr string, dialled func(error)) (*Conn, error) {
+	c := newConn(cl.opts.Log, cl.routes, connLimits{
 		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
 	})
 	c.encoding, c.target, c.signer = &cl.opts.Encoding, addr, cl.opts.Credentials
@@ -207,7 +207,7 @@ func (cl *Client) begin(addr string, dialled func(error)) (*Conn, error) {
 }
 
 func (cl *Client) run(c *Conn, dialled func(error)) {
-	defer cl.forget(c)
+	defer cl.removeConn(c)
 	nc, err := cl.dial(c)
 	if err == nil {
 		err = c.attach(nc)
@@ -218,7 +218,7 @@ func (cl *Client) run(c *Conn, dialled func(error)) {
 		c.flushSoon(true)
 		err = c.readLoop()
 	}
-	c.shut(err)
+	c.closeWithError(err)
 	c.cleanup()
 }
 
@@ -229,7 +229,7 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 	defer cancel()
 	nc, err := vnet.OrTCP(cl.opts.Network).Dial(ctx, c.target)
 	if err == nil && cl.opts.TLS != nil {
-		nc, err = handshake(ctx, nc, cl.opts.TLS)
+		nc, err = dialTLS(ctx, nc, cl.opts.TLS)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConnect, err)
@@ -237,7 +237,7 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 	return nc, nil
 }
 
-func handshake(ctx context.Context, nc net.Conn, config *tls.Config) (net.Conn, error) {
+func dialTLS(ctx context.Context, nc net.Conn, config *tls.Config) (net.Conn, error) {
 	tc := tls.Client(nc, config)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, nc.Close())
@@ -245,13 +245,13 @@ func handshake(ctx context.Context, nc net.Conn, config *tls.Config) (net.Conn, 
 	return tc, nil
 }
 
-func (cl *Client) forget(c *Conn) {
+func (cl *Client) removeConn(c *Conn) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	delete(cl.conns, c)
 }
 
-func (cl *Client) all() []*Conn {
+func (cl *Client) openConns() []*Conn {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	return slices.AppendSeq(make([]*Conn, 0, len(cl.conns)), maps.Keys(cl.conns))
@@ -272,7 +272,7 @@ func (cl *Client) sweepLoop() {
 
 // sweep finds late calls and idle connections. It returns when to look again.
 func (cl *Client) sweep(now time.Time) time.Duration {
-	all := cl.all()
+	all := cl.openConns()
 	for _, c := range all {
 		c.sweep(clockTime(now))
 	}
@@ -288,14 +288,14 @@ func (cl *Client) Close() {
 	}
 	cl.closed = true
 	cl.mu.Unlock()
-	for _, c := range cl.all() {
+	for _, c := range cl.openConns() {
 		c.Close()
 	}
 	cl.wg.Wait()
 }
 
-// batchMost is how many bytes a Batch gathers before it sends them without Release.
-const batchMost = 64 << 10
+// maxBatchBytes is how many bytes a Batch gathers before it sends them without Release.
+const maxBatchBytes = 64 << 10
 
 // Batch gathers requests to one address, and sends them in one write and under one
 // lock of the connection. It is for one goroutine.
@@ -304,10 +304,10 @@ type Batch struct {
 	addr    string
 	timeout time.Duration
 	frames  []byte
-	calls   []batched
+	calls   []batchedCall
 }
 
-type batched struct {
+type batchedCall struct {
 	done Callback
 	end  int // of its frame
 }
@@ -322,15 +322,15 @@ func (cl *Client) Batch(addr string, timeout time.Duration) *Batch {
 // ErrConnect or ErrTooMany means that nothing was sent; done gets it while Go or
 // Release runs. If Go returns an error, done is never called.
 func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
-	c := request(signed(cmd, b.client.opts.Credentials), 0)
+	c := outgoingRequest(signCommand(cmd, b.client.opts.Credentials), 0)
 	c.Encoding = protocol.Binary
 	frames, err := protocol.AppendCommand(b.frames, &c, b.client.opts.frame)
 	if err != nil {
 		return err
 	}
 	b.frames = frames
-	b.calls = append(b.calls, batched{done, len(frames)})
-	if len(frames) >= batchMost {
+	b.calls = append(b.calls, batchedCall{done, len(frames)})
+	if len(frames) >= maxBatchBytes {
 		b.Release()
 	}
 	return nil
@@ -341,7 +341,7 @@ func (b *Batch) Release() {
 	if len(b.calls) == 0 {
 		return
 	}
-	left, err := b.leave()
+	left, err := b.send()
 	for i := left; i < len(b.calls); i++ {
 		b.calls[i].done(nil, err)
 	}
@@ -349,32 +349,32 @@ func (b *Batch) Release() {
 	b.calls, b.frames = b.calls[:0], b.frames[:0]
 }
 
-// leave sends the gathered requests. It returns how many were sent, and why the others were not.
-func (b *Batch) leave() (int, error) {
+// send sends the gathered requests. It returns how many were sent, and why the others were not.
+func (b *Batch) send() (int, error) {
 	for again := true; ; again = false {
 		c, err := b.client.Conn(b.addr)
 		left := 0
 		if err == nil {
-			left, err = c.startAll(b)
+			left, err = c.startBatch(b)
 		}
-		if err == nil || !again || !endedBefore(err) {
-			return left, notSent(err)
+		if err == nil || !again || !closedBeforeSend(err) {
+			return left, markUnsent(err)
 		}
 	}
 }
 
-// notSent makes err one that tells the caller that nothing was sent.
-func notSent(err error) error {
+// markUnsent makes err one that tells the caller that nothing was sent.
+func markUnsent(err error) error {
 	if err == nil || errors.Is(err, ErrConnect) || errors.Is(err, ErrTooMany) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrConnect, err)
 }
 
-// startAll makes the calls of a batch, as many as may be in flight.
-func (c *Conn) startAll(b *Batch) (int, error) {
+// startBatch makes the calls of a batch, as many as may be in flight.
+func (c *Conn) startBatch(b *Batch) (int, error) {
 	c.mu.Lock()
-	if err := c.mayCall(); err != nil {
+	if err := c.checkCanCall(); err != nil {
 		c.mu.Unlock()
 		return 0, err
 	}
@@ -382,19 +382,19 @@ func (c *Conn) startAll(b *Batch) (int, error) {
 	for i := range b.calls {
 		s, err := c.calls.add(b.calls[i].done, deadline, false)
 		if err != nil {
-			c.leaveTogether(b, end)
+			c.enqueueBatch(b, end)
 			return i, err
 		}
 		protocol.SetOpaque(b.frames[end:], s.opaque)
 		end = b.calls[i].end
 	}
-	c.leaveTogether(b, end)
+	c.enqueueBatch(b, end)
 	return len(b.calls), nil
 }
 
-// leaveTogether queues the frames of a batch up to end and has them written. The
-// caller holds c.mu; leaveTogether unlocks it.
-func (c *Conn) leaveTogether(b *Batch, end int) {
+// enqueueBatch queues the frames of a batch up to end and has them written. The
+// caller holds c.mu; enqueueBatch unlocks it.
+func (c *Conn) enqueueBatch(b *Batch, end int) {
 	o := &c.output
 	if len(o.buf) == 0 { // no need to copy them
 		o.buf, b.frames = b.frames[:end], o.buf
@@ -402,5 +402,5 @@ func (c *Conn) leaveTogether(b *Batch, end int) {
 		o.buf = append(o.buf, b.frames[:end]...)
 	}
 	o.pending.Add(int64(end))
-	c.flushSoon(len(o.buf) < batchMost)
+	c.flushSoon(len(o.buf) < maxBatchBytes)
 }

@@ -24,23 +24,23 @@ type Conn struct {
 	log      *slog.Logger
 	routes   *routes
 	encoding *Encoding // forced, nil: as the request
-	limits   limits
+	limits   connLimits
 
 	nc     net.Conn        // set before the reader starts, under mu
 	raw    syscall.RawConn // of nc when it is plain TCP
-	addrs  atomic.Pointer[addrs]
+	addrs  atomic.Pointer[connAddrs]
 	target string                // what a client dialled, else empty
 	signer *protocol.Credentials // nil: requests are not signed
 
-	frames  frameReader
-	arrived time.Time
-	answers []reply      // read, and not yet delivered; only for the reader
-	batch   []Finisher   // to be called before the reader waits; only for the reader
-	owed    atomic.Int64 // requests not answered yet
-	ending  atomic.Bool  // no more requests are accepted
-	active  atomic.Bool  // something was read or written since the last sweep
-	seen    int64        // time of the last sweep that found it active; only for the sweeper
-	done    chan struct{}
+	frames     frameReader
+	arrived    time.Time
+	responses  []pendingResponse // read, and not yet delivered; only for the reader
+	batch      []Finisher        // to be called before the reader waits; only for the reader
+	unanswered atomic.Int64      // requests not answered yet
+	draining   atomic.Bool       // no more requests are accepted
+	active     atomic.Bool       // something was read or written since the last sweep
+	lastActive int64             // time of the last sweep that found it active; only for the sweeper
+	done       chan struct{}
 
 	account *budget.Account // nil: no budget
 	queued  atomic.Int64    // requests that wait in pools, see queueWeight
@@ -49,7 +49,7 @@ type Conn struct {
 
 	mu      sync.Mutex
 	output  output
-	calls   calls
+	calls   callTable
 	closed  bool
 	cleaned bool
 	err     error
@@ -57,14 +57,14 @@ type Conn struct {
 	value   any
 }
 
-// addrs are the ends of a connection.
-type addrs struct {
+// connAddrs are the ends of a connection.
+type connAddrs struct {
 	peer, local netip.AddrPort // of the socket
 	remote      netip.AddrPort // peer, or what the proxy protocol says
 }
 
-// limits of a connection.
-type limits struct {
+// connLimits of a connection.
+type connLimits struct {
 	frame    int // length of a frame
 	idle     time.Duration
 	pause    int64 // pending output at which reading pauses; 0: never
@@ -75,24 +75,24 @@ type limits struct {
 }
 
 var (
-	errIdle     = errors.New("idle")
-	errShutdown = errors.New("shut down")
-	errSlow     = errors.New("peer does not read")
+	errIdle       = errors.New("idle")
+	errShutdown   = errors.New("shut down")
+	errSlowReader = errors.New("peer does not read")
 )
 
-func newConn(log *slog.Logger, routes *routes, l limits) *Conn {
+func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c := &Conn{log: log, routes: routes, limits: l, done: make(chan struct{}), resume: make(chan struct{}, 1)}
 	c.output.keep = minKeepBuffer
 	c.frames.limit, c.output.limit = l.frame, l.frame
 	c.output.space.L = &c.mu
 	c.output.wake = make(chan struct{}, 1)
 	c.calls.limit = l.inFlight
-	c.addrs.Store(&addrs{})
-	c.seen = clockTime(time.Now())
+	c.addrs.Store(&connAddrs{})
+	c.lastActive = clockTime(time.Now())
 	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
 	c.mu.Lock() // an eviction must not overtake the assignment
 	defer c.mu.Unlock()
-	c.account = l.budget.Open(connCost, func() { c.shut(budget.ErrEvicted) })
+	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
 	c.frames.account, c.frames.reserve = c.account, c.reserveFrame
 	return c
 }
@@ -110,8 +110,8 @@ func (c *Conn) Local() netip.AddrPort { return c.addrs.Load().local }
 // Pending returns how many bytes wait to be written.
 func (c *Conn) Pending() int64 { return c.output.pending.Load() }
 
-// Owed returns how many of the peer's requests are not answered yet.
-func (c *Conn) Owed() int64 { return c.owed.Load() }
+// Unanswered returns how many of the peer's requests are not answered yet.
+func (c *Conn) Unanswered() int64 { return c.unanswered.Load() }
 
 // Value returns the value that SetValue stored.
 func (c *Conn) Value() any {
@@ -150,17 +150,17 @@ func (c *Conn) Closed() bool {
 func (c *Conn) Done() <-chan struct{} { return c.done }
 
 // Close ends the connection. Calls in flight fail with ErrClosed.
-func (c *Conn) Close() { c.shut(net.ErrClosed) }
+func (c *Conn) Close() { c.closeWithError(net.ErrClosed) }
 
-// shut ends the connection for a reason; the goroutine that serves it cleans up.
-func (c *Conn) shut(reason error) {
+// closeWithError ends the connection for a reason; the goroutine that serves it cleans up.
+func (c *Conn) closeWithError(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return
 	}
 	c.closed = true
-	c.err = c.describe(reason)
+	c.err = c.closeError(reason)
 	if c.nc != nil {
 		c.nc.SetDeadline(time.Unix(1, 0)) //nolint:errcheck // ends reads and writes; cleanup closes
 	}
@@ -169,7 +169,7 @@ func (c *Conn) shut(reason error) {
 	c.output.space.Broadcast()
 }
 
-func (c *Conn) describe(reason error) error {
+func (c *Conn) closeError(reason error) error {
 	name := c.name()
 	if errors.Is(reason, ErrConnect) {
 		return fmt.Errorf("%s: %w", name, reason)
@@ -199,7 +199,7 @@ func (c *Conn) attach(nc net.Conn) error {
 	c.nc = nc
 	c.frames.src = nc
 	peer := addrPort(nc.RemoteAddr())
-	c.addrs.Store(&addrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
+	c.addrs.Store(&connAddrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
 	if tcp, ok := nc.(*net.TCPConn); ok {
 		if c.raw, _ = tcp.SyscallConn(); c.raw != nil && c.target != "" {
 			setUserTimeout(c.raw)
@@ -232,12 +232,12 @@ func (c *Conn) readLoop() error {
 		}
 		switch {
 		case r.IsResponse():
-			c.answer(r)
-		case c.ending.Load():
+			c.queueResponse(r)
+		case c.draining.Load():
 			c.release(r.cost)
-			return c.waitForEnd()
+			return c.waitForClose()
 		default:
-			c.deliver()
+			c.deliverResponses()
 			c.routes.dispatch(r)
 		}
 		if c.limits.pause > 0 && c.output.pending.Load() > c.limits.pause {
@@ -246,8 +246,8 @@ func (c *Conn) readLoop() error {
 	}
 }
 
-// waitForEnd writes the answers that are ready, and accepts no more requests.
-func (c *Conn) waitForEnd() error {
+// waitForClose writes the answers that are ready, and accepts no more requests.
+func (c *Conn) waitForClose() error {
 	c.beforeRead()
 	<-c.done
 	return errShutdown
@@ -267,7 +267,7 @@ func (c *Conn) AfterBatch(f Finisher) { c.batch = append(c.batch, f) }
 
 // finishBatch delivers the answers that were read, and does the work that handlers postponed.
 func (c *Conn) finishBatch() {
-	c.deliver()
+	c.deliverResponses()
 	for i := 0; i < len(c.batch); i++ {
 		c.finish(c.batch[i])
 	}
@@ -289,7 +289,7 @@ func (c *Conn) finish(f Finisher) {
 func (c *Conn) beforeRead() {
 	c.finishBatch()
 	c.mu.Lock()
-	c.output.held = false
+	c.output.corked = false
 	if c.output.empty() {
 		c.mu.Unlock()
 	} else if c.limits.blocking {
@@ -307,7 +307,7 @@ func (c *Conn) afterRead() {
 	c.arrived = time.Now()
 	c.active.Store(true)
 	c.mu.Lock()
-	c.output.held = true
+	c.output.corked = true
 	c.mu.Unlock()
 }
 
@@ -318,7 +318,7 @@ func (c *Conn) cleanup() {
 	parts := c.output.drop()
 	hooks := c.onClose
 	c.onClose, c.cleaned = nil, true
-	c.settleOutput()
+	c.accountOutput()
 	err, nc := c.err, c.nc
 	c.mu.Unlock()
 	if nc != nil {
@@ -335,38 +335,38 @@ func (c *Conn) cleanup() {
 	}
 }
 
-// began is the zero of clockTime.
-var began = time.Now()
+// clockZero is the zero of clockTime.
+var clockZero = time.Now()
 
 // clockTime returns t as nanoseconds on the monotonic clock. When NTP sets the
 // machine's time forward, no call times out and no connection counts as idle.
-func clockTime(t time.Time) int64 { return int64(t.Sub(began)) }
+func clockTime(t time.Time) int64 { return int64(t.Sub(clockZero)) }
 
 // sweep closes the connection if it is idle, and ends calls that have timed out. Only
 // one goroutine calls it. A client's connection is not idle while a call waits.
 func (c *Conn) sweep(now int64) {
 	if c.active.Swap(false) || c.target != "" && c.InFlight() > 0 {
-		c.seen = now
-	} else if c.limits.idle > 0 && now-c.seen >= int64(c.limits.idle) {
-		c.shut(errIdle)
+		c.lastActive = now
+	} else if c.limits.idle > 0 && now-c.lastActive >= int64(c.limits.idle) {
+		c.closeWithError(errIdle)
 		return
 	}
 	c.mu.Lock()
-	late := c.calls.takeLate(now)
+	late := c.calls.takeExpired(now)
 	c.mu.Unlock()
 	for i := range late {
-		late[i].done(nil, c.timeout())
+		late[i].done(nil, c.timeoutError())
 	}
 }
 
-func (c *Conn) timeout() error { return fmt.Errorf("%s: %w", c.name(), ErrTimeout) }
+func (c *Conn) timeoutError() error { return fmt.Errorf("%s: %w", c.name(), ErrTimeout) }
 
 // Oneway sends a request that asks for no answer. A nil error does not mean that the
 // peer received it.
 func (c *Conn) Oneway(cmd *protocol.Command) error {
-	cmd = signed(cmd, c.signer)
+	cmd = signCommand(cmd, c.signer)
 	c.mu.Lock()
-	if err := c.mayCall(); err != nil {
+	if err := c.checkCanCall(); err != nil {
 		c.mu.Unlock()
 		return err
 	}
@@ -388,7 +388,7 @@ func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Com
 		return nil, err
 	}
 	select {
-	case a := <-w.answer:
+	case a := <-w.result:
 		return a.resp, a.err
 	case <-ctx.Done():
 	}
@@ -396,11 +396,11 @@ func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Com
 	_, waiting := c.calls.take(opaque)
 	c.mu.Unlock()
 	if !waiting { // the reader has taken the call and is about to complete it
-		a := <-w.answer
+		a := <-w.result
 		return a.resp, a.err
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return nil, c.timeout()
+		return nil, c.timeoutError()
 	}
 	return nil, fmt.Errorf("%s: %w", c.name(), context.Cause(ctx))
 }

@@ -53,8 +53,8 @@ var pbes2Ciphers = map[string]struct {
 
 var errPassword = errors.New("the key is encrypted, and not with this password")
 
-// plainKey returns a file in PEM with its private key decrypted, if it was encrypted.
-func plainKey(file []byte, password string) ([]byte, error) {
+// decryptPEM returns a file in PEM with its private key decrypted, if it was encrypted.
+func decryptPEM(file []byte, password string) ([]byte, error) {
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "ENCRYPTED PRIVATE KEY" {
 			continue
@@ -140,7 +140,7 @@ func decryptPBE(oid string, params, data []byte, password string) ([]byte, error
 		return derivePKCS12(purpose, password, derivation.Salt, derivation.Iterations, size)
 	}
 	if oid == oidPBERC4 {
-		c, err := rc4.NewCipher(derive(forKey, 16))
+		c, err := rc4.NewCipher(derive(purposeKey, 16))
 		if err != nil {
 			return nil, err
 		}
@@ -148,11 +148,11 @@ func decryptPBE(oid string, params, data []byte, password string) ([]byte, error
 		c.XORKeyStream(plain, data)
 		return plain, nil
 	}
-	block, err := des.NewTripleDESCipher(derive(forKey, 24))
+	block, err := des.NewTripleDESCipher(derive(purposeKey, 24))
 	if err != nil {
 		return nil, err
 	}
-	return decryptCBC(block, derive(forIV, des.BlockSize), data)
+	return decryptCBC(block, derive(purposeIV, des.BlockSize), data)
 }
 
 // decryptCBC decrypts and takes off the padding, whose bytes say how many they are.
@@ -172,8 +172,8 @@ func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 
 // Purposes of what derivePKCS12 returns.
 const (
-	forKey byte = 1
-	forIV  byte = 2
+	purposeKey byte = 1
+	purposeIV  byte = 2
 )
 
 // derivePKCS12 makes size bytes of a password with SHA-1, as appendix B.2 of RFC 7292 has it.
@@ -182,7 +182,7 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 	for _, u := range utf16.Encode([]rune(password + "\x00")) {
 		units = binary.BigEndian.AppendUint16(units, u)
 	}
-	in := append(wholeBlocks(salt), wholeBlocks(units)...)
+	in := append(repeatToBlocks(salt), repeatToBlocks(units)...)
 	var out []byte
 	for {
 		sum := sha1.Sum(append(bytes.Repeat([]byte{purpose}, sha1.BlockSize), in...))
@@ -192,7 +192,7 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 		if out = append(out, sum[:]...); len(out) >= size {
 			return out[:size]
 		}
-		step := wholeBlocks(sum[:])
+		step := repeatToBlocks(sum[:])
 		for block := range slices.Chunk(in, sha1.BlockSize) { // each, a large number, grows by step + 1
 			carry := 1
 			for i := len(block) - 1; i >= 0; i-- {
@@ -204,8 +204,8 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 	}
 }
 
-// wholeBlocks repeats b until it fills blocks of SHA-1.
-func wholeBlocks(b []byte) []byte {
+// repeatToBlocks repeats b until it fills blocks of SHA-1.
+func repeatToBlocks(b []byte) []byte {
 	size := (len(b) + sha1.BlockSize - 1) / sha1.BlockSize * sha1.BlockSize
 	return bytes.Repeat(b, size/max(len(b), 1)+1)[:size]
 }

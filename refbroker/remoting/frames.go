@@ -45,7 +45,7 @@ func newRequest(size int) *Request {
 		r = &Request{frame: make([]byte, frameClasses[class]), class: int8(class)}
 	}
 	r.frame = r.frame[:size]
-	r.state.Store(live)
+	r.state.Store(statePending)
 	return r
 }
 
@@ -82,7 +82,7 @@ type frameReader struct {
 
 // next returns the next frame, without its length field, as a Request that is not decoded yet.
 func (f *frameReader) next() (*Request, error) {
-	if err := f.need(4); err != nil {
+	if err := f.fill(4); err != nil {
 		return nil, err
 	}
 	size, err := protocol.FrameSize(f.buf[f.start:f.end], f.limit)
@@ -90,7 +90,7 @@ func (f *frameReader) next() (*Request, error) {
 		return nil, err
 	}
 	if size <= minReadBuffer/2 { // read past its end if more has come, rather than only up to it
-		if err := f.need(4 + size); err != nil {
+		if err := f.fill(4 + size); err != nil {
 			return nil, err
 		}
 	}
@@ -105,16 +105,16 @@ func (f *frameReader) next() (*Request, error) {
 	r.cost, r.heapSegments = cost, 0
 	n := copy(r.frame, f.buf[f.start:f.end])
 	f.start += n
-	if r.frame, err = f.rest(r.frame, n, size); err != nil {
+	if r.frame, err = f.readRest(r.frame, n, size); err != nil {
 		f.account.Release(cost)
 		return nil, fmt.Errorf("frame of %d bytes: %w", size, err)
 	}
 	return r, nil
 }
 
-// rest fills frame, whose first n bytes are there, up to size. It allocates memory for
+// readRest fills frame, whose first n bytes are there, up to size. It allocates memory for
 // the bytes that have arrived, not for the length that the peer announced.
-func (f *frameReader) rest(frame []byte, n, size int) ([]byte, error) {
+func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 	for n < size {
 		if n == len(frame) {
 			grown := make([]byte, min(2*len(frame), size))
@@ -123,14 +123,14 @@ func (f *frameReader) rest(frame []byte, n, size int) ([]byte, error) {
 		}
 		m, err := f.read(frame[n:])
 		if n += m; err != nil && n < size {
-			return nil, unexpected(err)
+			return nil, unexpectedEOF(err)
 		}
 	}
 	return frame, nil
 }
 
-// need reads until at least n bytes are buffered; n fits into the smallest buffer.
-func (f *frameReader) need(n int) error {
+// fill reads until at least n bytes are buffered; n fits into the smallest buffer.
+func (f *frameReader) fill(n int) error {
 	for f.end-f.start < n {
 		f.makeRoom()
 		m, err := f.read(f.buf[f.end:])
@@ -138,7 +138,7 @@ func (f *frameReader) need(n int) error {
 		f.filled = f.end == len(f.buf)
 		if err != nil && f.end-f.start < n {
 			if f.end > f.start {
-				err = unexpected(err)
+				err = unexpectedEOF(err)
 			}
 			return err
 		}
@@ -176,7 +176,7 @@ func (f *frameReader) read(p []byte) (int, error) {
 	return n, err
 }
 
-func unexpected(err error) error {
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -83,7 +83,7 @@ func TestFrameLimit(t *testing.T) {
 		{"", "-Xmx1g -Dx", protocol.MaxFrame},
 		{"-Xmx1g  " + set + "33554432 -Dx=y", "", 32 << 20},
 		{set + "1", set + "33554432", 32 << 20},
-		{set + "218103808", "", longestFrame},
+		{set + "218103808", "", maxFrameLimit},
 		{set + "218103809", "", 0},
 		{set + "16777215", "", 0},
 		{set + "32m", "", 0},
@@ -123,7 +123,7 @@ func (g *greedy) Read(p []byte) (int, error) {
 func TestLengthAllocatesNothing(t *testing.T) {
 	t.Parallel()
 	src := &greedy{head: []byte{12, 0xff, 0, 0}, left: 1 << 20}
-	f := frameReader{src: src, limit: longestFrame}
+	f := frameReader{src: src, limit: maxFrameLimit}
 	if _, err := f.next(); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}

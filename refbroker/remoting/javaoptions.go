@@ -27,22 +27,22 @@ func JavaProperties() map[string]string {
 	return all
 }
 
-// NameServersOfTool asks an address server for the name servers, as Java's tools do if
+// ToolNameServers asks an address server for the name servers, as Java's tools do if
 // nobody has named any. The properties say which one: rocketmq.namesrv.domain, host or
 // host:port, and the page rocketmq.namesrv.domain.subgroup, by default nsaddr. Without the
-// first, NameServersOfTool returns none.
-func NameServersOfTool(ctx context.Context, properties map[string]string) ([]string, error) {
+// first, ToolNameServers returns none.
+func ToolNameServers(ctx context.Context, properties map[string]string) ([]string, error) {
 	domain := properties["rocketmq.namesrv.domain"]
 	if domain == "" {
 		return nil, nil
 	}
-	return conf.AskAddressServer(ctx, domain, cmp.Or(properties["rocketmq.namesrv.domain.subgroup"], "nsaddr"))
+	return conf.FetchNameServers(ctx, domain, cmp.Or(properties["rocketmq.namesrv.domain.subgroup"], "nsaddr"))
 }
 
-// longestFrame bounds FrameLimit. The first byte of a frame is the highest of its length.
+// maxFrameLimit bounds FrameLimit. The first byte of a frame is the highest of its length.
 // Below this limit it is at most 12, and the first byte of anything else that a connection
 // may begin with is at least 13.
-const longestFrame = 13 << 24
+const maxFrameLimit = 13 << 24
 
 // FrameLimit returns the length of the longest frame that servers and clients send and
 // accept, in bytes, its length field included: protocol.MaxFrame, or what Java's property
@@ -58,9 +58,9 @@ func FrameLimit() (int, error) {
 		return protocol.MaxFrame, nil
 	}
 	limit, err := strconv.Atoi(value)
-	if err != nil || limit < protocol.MaxFrame || limit > longestFrame {
+	if err != nil || limit < protocol.MaxFrame || limit > maxFrameLimit {
 		return protocol.MaxFrame, fmt.Errorf("-D%s=%s in JAVA_OPT or JAVA_OPT_EXT: want a number of bytes from %d to %d",
-			property, value, protocol.MaxFrame, longestFrame)
+			property, value, protocol.MaxFrame, maxFrameLimit)
 	}
 	return limit, nil
 }

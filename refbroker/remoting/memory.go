@@ -14,11 +14,11 @@ import (
 
 // What a connection counts against the node's memory budget, in bytes.
 const (
-	connCost    = 16 << 10 // goroutine stacks and the smallest buffers
-	tlsCost     = 48 << 10 // record buffers, and a handshake that is not finished
-	requestCost = 2 << 10  // a Request with usualFields fields and the state of its handler
-	partCost    = 256      // a body that is written from where it is, without its segments
-	usualFields = 32
+	connCost      = 16 << 10 // goroutine stacks and the smallest buffers
+	tlsCost       = 48 << 10 // record buffers, and a handshake that is not finished
+	requestCost   = 2 << 10  // a Request with typicalFields fields and the state of its handler
+	partCost      = 256      // a body that is written from where it is, without its segments
+	typicalFields = 32
 	// maxScratch is the most memory that a recycled Request keeps in Scratch.
 	maxScratch = 256 << 10
 )
@@ -119,7 +119,7 @@ func (r *Request) reserveDecoded() error {
 	if r.Conn.account == nil {
 		return nil
 	}
-	n := r.scratchSize + int64(max(cap(r.Fields), cap(r.fields), usualFields)-usualFields)*int64(unsafe.Sizeof(protocol.Field{}))
+	n := r.scratchSize + int64(max(cap(r.Fields), cap(r.fields), typicalFields)-typicalFields)*int64(unsafe.Sizeof(protocol.Field{}))
 	header := len(r.frame) - len(r.Body)
 	if header > maxRequestHeader {
 		return fmt.Errorf("the header has %d bytes, at most %d are allowed", header, maxRequestHeader)
@@ -164,12 +164,12 @@ func (r *Request) MayHold() bool {
 // handlers keep on behalf of the peer. It is nil on a client without a budget.
 func (c *Conn) Account() *budget.Account { return c.account }
 
-// settleOutput makes the account follow the unwritten output. Copied bytes count twice,
+// accountOutput makes the account follow the unwritten output. Copied bytes count twice,
 // because their buffer grows by copying. Segments that are views of mapped files count only
 // with their slice headers. Less than 4 KiB is part of connCost. The caller holds c.mu.
-func (c *Conn) settleOutput() {
+func (c *Conn) accountOutput() {
 	o := &c.output
-	cost := (2*(o.pending.Load()-o.viewed) + o.partCosts) &^ (4<<10 - 1)
+	cost := (2*(o.pending.Load()-o.partBytes) + o.partCosts) &^ (4<<10 - 1)
 	if c.cleaned {
 		cost = 0
 	}
@@ -181,9 +181,9 @@ func (c *Conn) settleOutput() {
 	o.charged = cost
 }
 
-// mayKeep reports whether an output buffer of size bytes may be kept for reuse. Two buffers
+// canKeepBuffer reports whether an output buffer of size bytes may be kept for reuse. Two buffers
 // take turns. The caller holds c.mu.
-func (c *Conn) mayKeep(size int) bool {
+func (c *Conn) canKeepBuffer(size int) bool {
 	o := &c.output
 	if size > o.keep && size <= keepBuffer && c.account.TryAddFixed(2*int64(size-o.keep)) {
 		o.keep = size

@@ -27,49 +27,49 @@ const (
 // when nothing waits any more. held means that the reader is handling a batch of frames
 // and will flush after it.
 type output struct {
-	limit   int    // of the length of a frame
-	buf     []byte // encoded commands
-	parts   []part // bodies that go between them
-	spare   []byte // the buffer last written, to be used again
-	spares  []part
-	head    []byte // of a write that was cut short; its rest goes first
-	cut     int    // how much of head was written
-	held    bool
-	writing bool
-	waiting bool // the reader waits for space
-	writer  bool // the writer goroutine runs
-	pending atomic.Int64
-	space   sync.Cond
-	wake    chan struct{}
-	vector  net.Buffers // what the current write still has to write
-	vectors net.Buffers // the memory of vector
-	direct  directWrite
+	limit       int        // of the length of a frame
+	buf         []byte     // encoded commands
+	parts       []bodyPart // bodies that go between them
+	spare       []byte     // the buffer last written, to be used again
+	spares      []bodyPart
+	head        []byte // of a write that was cut short; its rest goes first
+	headWritten int    // how much of head was written
+	corked      bool
+	writing     bool
+	waiting     bool // the reader waits for space
+	writer      bool // the writer goroutine runs
+	pending     atomic.Int64
+	space       sync.Cond
+	wake        chan struct{}
+	vector      net.Buffers // what the current write still has to write
+	vectors     net.Buffers // the memory of vector
+	direct      directWrite
 
-	// For the memory budget, in bytes; see settleOutput and mayKeep.
-	viewed    int64 // the part of pending that is in parts
+	// For the memory budget, in bytes; see accountOutput and canKeepBuffer.
+	partBytes int64 // the part of pending that is in parts
 	partCosts int64
 	charged   int64
 	keep      int
 }
 
-// part is a body that is written after the first end bytes of a buffer.
-type part struct {
+// bodyPart is a body that is written after the first end bytes of a buffer.
+type bodyPart struct {
 	end     int
 	segs    [][]byte
 	release func()
 	heap    int64 // bytes of segs that are not views of mapped files
 }
 
-func (p *part) size() (n int64) {
+func (p *bodyPart) size() (n int64) {
 	for _, s := range p.segs {
 		n += int64(len(s))
 	}
 	return n
 }
 
-func (p *part) cost() int64 { return partCost + p.heap + 48*int64(len(p.segs)) }
+func (p *bodyPart) cost() int64 { return partCost + p.heap + 48*int64(len(p.segs)) }
 
-func (p *part) free() {
+func (p *bodyPart) free() {
 	if p.release != nil {
 		p.release()
 	}
@@ -78,7 +78,7 @@ func (p *part) free() {
 func (o *output) empty() bool { return len(o.buf) == 0 && len(o.parts) == 0 && len(o.head) == 0 }
 
 // append encodes cmd, with the segments of body if there are any.
-func (o *output) append(cmd *protocol.Command, body part) error {
+func (o *output) append(cmd *protocol.Command, body bodyPart) error {
 	before, segs := len(o.buf), body.segs
 	if segs == nil {
 		buf, err := protocol.AppendCommand(o.buf, cmd, o.limit)
@@ -104,21 +104,21 @@ func (o *output) append(cmd *protocol.Command, body part) error {
 	}
 	body.end = len(o.buf)
 	o.parts = append(o.parts, body)
-	o.viewed += int64(size)
+	o.partBytes += int64(size)
 	o.partCosts += body.cost()
 	o.pending.Add(int64(len(o.buf) - before + size))
 	return nil
 }
 
 // drop discards what waits, and returns the parts whose memory is to be released.
-func (o *output) drop() []part {
+func (o *output) drop() []bodyPart {
 	parts := o.parts
 	o.buf, o.parts, o.head, o.spare, o.spares = nil, nil, nil, nil, nil
 	return parts
 }
 
 // send queues a response.
-func (c *Conn) send(out *protocol.Command, body part) {
+func (c *Conn) send(out *protocol.Command, body bodyPart) {
 	c.mu.Lock()
 	o := &c.output
 	if c.closed {
@@ -130,12 +130,12 @@ func (c *Conn) send(out *protocol.Command, body part) {
 	if err := o.append(out, body); err != nil {
 		*out = protocol.Command{Status: protocol.RespSystemError, Remark: err.Error(), Opaque: out.Opaque, Flag: out.Flag,
 			Language: out.Language, Version: out.Version, Encoding: out.Encoding}
-		o.append(out, part{}) //nolint:errcheck // a few bytes always fit
+		o.append(out, bodyPart{}) //nolint:errcheck // a few bytes always fit
 	}
-	c.settleOutput()
+	c.accountOutput()
 	copied := len(o.parts) == parts
 	tooMuch := o.pending.Load() > c.limits.pending
-	if !o.held && !o.writing && c.nc != nil {
+	if !o.corked && !o.writing && c.nc != nil {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()
@@ -143,7 +143,7 @@ func (c *Conn) send(out *protocol.Command, body part) {
 		body.free()
 	}
 	if tooMuch {
-		c.shut(errSlow)
+		c.closeWithError(errSlowReader)
 	}
 }
 
@@ -153,7 +153,7 @@ func (c *Conn) send(out *protocol.Command, body part) {
 func (c *Conn) flushSoon(reader bool) {
 	o := &c.output
 	switch {
-	case o.held || o.writing || c.nc == nil || o.empty():
+	case o.corked || o.writing || c.nc == nil || o.empty():
 		c.mu.Unlock()
 	case c.raw == nil || len(o.parts) > 0 || len(o.head) > 0,
 		!reader && (c.calls.inFlight > directCalls || len(o.buf) > directBelow):
@@ -177,16 +177,16 @@ func (c *Conn) writeDirect() {
 	c.mu.Lock()
 	o.writing = false
 	if n < len(buf) {
-		o.head, o.cut = buf, n
+		o.head, o.headWritten = buf, n
 		buf = nil
 	}
-	c.written(int64(n), buf, nil)
-	if err == nil && (len(o.head) > 0 || !o.held && !o.empty()) {
+	c.recordWritten(int64(n), buf, nil)
+	if err == nil && (len(o.head) > 0 || !o.corked && !o.empty()) {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()
 	if err != nil {
-		c.shut(err)
+		c.closeWithError(err)
 	}
 }
 
@@ -228,9 +228,9 @@ func (c *Conn) flush() {
 // writeOnce writes what waits. It unlocks c.mu while it writes.
 func (c *Conn) writeOnce() {
 	o := &c.output
-	buf, parts, cut := o.head, []part(nil), o.cut
+	buf, parts, cut := o.head, []bodyPart(nil), o.headWritten
 	if len(buf) > 0 {
-		o.head, o.cut = nil, 0
+		o.head, o.headWritten = nil, 0
 	} else {
 		buf, parts = o.buf, o.parts
 		o.buf, o.parts = o.spare[:0], o.spares[:0]
@@ -246,12 +246,12 @@ func (c *Conn) writeOnce() {
 	}
 	c.mu.Lock()
 	clear(parts)
-	o.viewed -= viewed
+	o.partBytes -= viewed
 	o.partCosts -= costs
-	c.written(int64(len(buf)-cut)+viewed, buf, parts)
+	c.recordWritten(int64(len(buf)-cut)+viewed, buf, parts)
 	if err != nil {
 		c.mu.Unlock()
-		c.shut(err)
+		c.closeWithError(err)
 		c.mu.Lock()
 	}
 }
@@ -271,11 +271,11 @@ func (c *Conn) waitForSpace() {
 	o.waiting = false
 }
 
-// written records that n bytes were written, and keeps the buffers for later. The caller
+// recordWritten records that n bytes were written, and keeps the buffers for later. The caller
 // holds c.mu.
-func (c *Conn) written(n int64, buf []byte, parts []part) {
+func (c *Conn) recordWritten(n int64, buf []byte, parts []bodyPart) {
 	o := &c.output
-	if o.spare == nil && c.mayKeep(cap(buf)) {
+	if o.spare == nil && c.canKeepBuffer(cap(buf)) {
 		o.spare = buf[:0]
 	}
 	if parts != nil {
@@ -284,11 +284,11 @@ func (c *Conn) written(n int64, buf []byte, parts []part) {
 	if o.pending.Add(-n) <= c.limits.pause && o.waiting {
 		o.space.Broadcast()
 	}
-	c.settleOutput()
+	c.accountOutput()
 }
 
 // write writes buf with parts in between.
-func (c *Conn) write(buf []byte, parts []part) error {
+func (c *Conn) write(buf []byte, parts []bodyPart) error {
 	o := &c.output
 	v, size, from := o.vectors[:0], 0, 0
 	for i := range parts {

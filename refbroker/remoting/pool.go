@@ -22,7 +22,7 @@ type Pool struct {
 	head    int
 	count   int
 	running int
-	cleaner *time.Timer // armed while requests wait and maxWait is set
+	expiry  *time.Timer // armed while requests wait and maxWait is set
 	armed   bool
 }
 
@@ -81,7 +81,7 @@ func (p *Pool) put(r *Request) bool {
 		p.running++
 		go p.work()
 	} else {
-		p.arm()
+		p.armExpiry()
 	}
 	return true
 }
@@ -123,27 +123,27 @@ func (p *Pool) work() {
 	}
 }
 
-// arm starts the timer for the oldest request. The caller holds p.mu.
-func (p *Pool) arm() {
+// armExpiry starts the timer for the oldest request. The caller holds p.mu.
+func (p *Pool) armExpiry() {
 	if p.maxWait <= 0 || p.armed || p.count == 0 {
 		return
 	}
 	p.armed = true
 	wait := max(time.Millisecond, p.maxWait-p.headAge())
-	if p.cleaner == nil {
-		p.cleaner = time.AfterFunc(wait, p.clean)
+	if p.expiry == nil {
+		p.expiry = time.AfterFunc(wait, p.rejectExpired)
 		return
 	}
-	p.cleaner.Reset(wait)
+	p.expiry.Reset(wait)
 }
 
-// clean refuses the requests that have waited too long.
-func (p *Pool) clean() {
+// rejectExpired refuses the requests that have waited too long.
+func (p *Pool) rejectExpired() {
 	for {
 		p.mu.Lock()
 		if p.count == 0 || p.headAge() < p.maxWait {
 			p.armed = false
-			p.arm()
+			p.armExpiry()
 			p.mu.Unlock()
 			return
 		}

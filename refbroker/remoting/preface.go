@@ -16,13 +16,13 @@ import (
 )
 
 // What a connection may begin with. The first byte tells which it is. That of a
-// frame is less than all others: see longestFrame.
+// frame is less than all others: see maxFrameLimit.
 const (
-	tlsHello        = 0x16
-	proxyV1Longest  = 107 // line ending included
-	proxyV2Fixed    = 16
-	proxyV2Longest  = 1 << 12 // longer than all TLVs in use
-	handshakeWithin = 10 * time.Second
+	tlsHello         = 0x16
+	proxyV1MaxLen    = 107 // line ending included
+	proxyV2FixedLen  = 16
+	proxyV2MaxLen    = 1 << 12 // longer than all TLVs in use
+	handshakeTimeout = 10 * time.Second
 )
 
 var (
@@ -31,10 +31,10 @@ var (
 )
 
 var (
-	errBadProxy = errors.New("bad proxy protocol header")
-	errTLSOnly  = errors.New("plain connection, TLS is enforced")
-	errNoTLS    = errors.New("TLS connection, TLS is disabled")
-	errOther    = errors.New("handed over to another protocol")
+	errBadProxy   = errors.New("bad proxy protocol header")
+	errTLSOnly    = errors.New("plain connection, TLS is enforced")
+	errNoTLS      = errors.New("TLS connection, TLS is disabled")
+	errHandedOver = errors.New("handed over to another protocol")
 )
 
 // HandleOther shares the server's ports with another protocol. Connections that begin
@@ -57,12 +57,12 @@ func (s *Server) handOver(c *Conn) error {
 		return errShutdown
 	}
 	s.other(newMeteredConn(c.frames.takeBuffered(nc), s.opts.Budget))
-	return errOther
+	return errHandedOver
 }
 
-// preface deals with what may come before the first frame: the proxy protocol, then TLS.
-func (s *Server) preface(c *Conn) error {
-	if err := c.frames.need(1); err != nil {
+// readPreface deals with what may come before the first frame: the proxy protocol, then TLS.
+func (s *Server) readPreface(c *Conn) error {
+	if err := c.frames.fill(1); err != nil {
 		return err
 	}
 	if s.other != nil && c.frames.buf[c.frames.start] == s.otherFirst {
@@ -88,7 +88,7 @@ func (s *Server) preface(c *Conn) error {
 
 // detectTLS reports whether a TLS handshake follows. It returns an error if mode rejects what follows.
 func (f *frameReader) detectTLS(mode TLSMode) (secure bool, err error) {
-	if err := f.need(1); err != nil {
+	if err := f.fill(1); err != nil {
 		return false, err
 	}
 	switch secure = f.buf[f.start] == tlsHello; {
@@ -124,12 +124,12 @@ func (f *frameReader) readProxyHeader() (source netip.AddrPort, err error) {
 // bufferProxyHeader reads until the whole header is buffered, and returns its length. proxyproto would
 // reject a version 1 header that arrives in pieces.
 func (f *frameReader) bufferProxyHeader() (size int, err error) {
-	if err := f.need(len(proxyV1Start)); err != nil {
+	if err := f.fill(len(proxyV1Start)); err != nil {
 		return 0, err
 	}
 	if bytes.HasPrefix(f.buf[f.start:f.end], proxyV1Start) {
-		for size = len(proxyV1Start); size <= proxyV1Longest; size++ {
-			if err := f.need(size); err != nil || f.buf[f.start+size-1] == '\n' {
+		for size = len(proxyV1Start); size <= proxyV1MaxLen; size++ {
+			if err := f.fill(size); err != nil || f.buf[f.start+size-1] == '\n' {
 				return size, err
 			}
 		}
@@ -138,15 +138,15 @@ func (f *frameReader) bufferProxyHeader() (size int, err error) {
 	if head := f.buf[f.start : f.start+len(proxyV1Start)]; !bytes.HasPrefix(proxyV2Start, head) {
 		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, head)
 	}
-	if err := f.need(proxyV2Fixed); err != nil {
+	if err := f.fill(proxyV2FixedLen); err != nil {
 		return 0, err
 	}
-	fixed := f.buf[f.start : f.start+proxyV2Fixed]
-	size = proxyV2Fixed + int(binary.BigEndian.Uint16(fixed[proxyV2Fixed-2:]))
-	if !bytes.HasPrefix(fixed, proxyV2Start) || size > proxyV2Longest {
+	fixed := f.buf[f.start : f.start+proxyV2FixedLen]
+	size = proxyV2FixedLen + int(binary.BigEndian.Uint16(fixed[proxyV2FixedLen-2:]))
+	if !bytes.HasPrefix(fixed, proxyV2Start) || size > proxyV2MaxLen {
 		return 0, fmt.Errorf("%w: starts with %q", errBadProxy, fixed)
 	}
-	return size, f.need(size)
+	return size, f.fill(size)
 }
 
 // takeBuffered returns a connection that reads the buffered bytes, and then from nc.
@@ -158,7 +158,7 @@ func (f *frameReader) takeBuffered(nc net.Conn) *bufferedConn {
 
 func acceptTLS(nc net.Conn, config *tls.Config) (net.Conn, error) {
 	tc := tls.Server(nc, config)
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS handshake: %w", err)
@@ -212,11 +212,11 @@ func (b *bufferedConn) Read(p []byte) (int, error) {
 // stays open. The client has to send first. The read deadline that Unwrap sets for it is
 // still set when Unwrap returns.
 func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
-	if err := nc.SetReadDeadline(time.Now().Add(handshakeWithin)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
 	f := &frameReader{src: nc}
-	err := f.need(len(proxyV1Start))
+	err := f.fill(len(proxyV1Start))
 	var source netip.AddrPort
 	// The first byte is not enough: HTTP/2 begins with "PRI ".
 	if head := f.buf[f.start:f.end]; bytes.HasPrefix(head, proxyV1Start) || bytes.HasPrefix(head, proxyV2Start[:len(proxyV1Start)]) {

@@ -123,7 +123,7 @@ func IdleSeconds(n int) time.Duration {
 	return time.Duration(n) * time.Second
 }
 
-func (o *ServerOptions) fill() {
+func (o *ServerOptions) setDefaults() {
 	o.frame, _ = FrameLimit()
 	o.Idle = cmp.Or(o.Idle, 120*time.Second)
 	o.pending = cmp.Or(o.pending, serverPending)
@@ -144,7 +144,7 @@ func environmentEncoding() *Encoding {
 	return nil
 }
 
-func (o *ClientOptions) fill() {
+func (o *ClientOptions) setDefaults() {
 	o.frame, _ = FrameLimit()
 	o.Conns = cmp.Or(o.Conns, 1)
 	o.DialTimeout = cmp.Or(o.DialTimeout, 3*time.Second)

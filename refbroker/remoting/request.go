@@ -42,8 +42,8 @@ type Request struct {
 
 // States of a Request.
 const (
-	live     uint32 = iota
-	answered        // Reply was called
+	statePending uint32 = iota
+	stateReplied        // Reply was called
 )
 
 // Scratch returns the value of type T that r keeps for its handler, a zero one at first. The value
@@ -104,7 +104,7 @@ func (r *Request) Ignore() {
 
 func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 	claimed := r.claim()
-	if answered := r.Conn.routes.answered; answered != nil && claimed {
+	if answered := r.Conn.routes.onResponse; answered != nil && claimed {
 		answered(r, resp.Status)
 	}
 	if !claimed || r.IsOneway() {
@@ -116,8 +116,8 @@ func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 		if out != resp {
 			*out = *resp
 		}
-		r.address(out)
-		r.Conn.send(out, part{segs: segs, release: release, heap: r.heapSegments})
+		r.fillResponse(out)
+		r.Conn.send(out, bodyPart{segs: segs, release: release, heap: r.heapSegments})
 	}
 	if claimed {
 		r.finish()
@@ -126,7 +126,7 @@ func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 
 // claim takes the right to answer r, which only the first caller gets.
 func (r *Request) claim() bool {
-	if r.state.CompareAndSwap(live, answered) {
+	if r.state.CompareAndSwap(statePending, stateReplied) {
 		return true
 	}
 	r.Conn.log.Error("request answered twice", "code", r.Code, "remote", r.Conn.Remote())
@@ -136,7 +136,7 @@ func (r *Request) claim() bool {
 // finish is the end of an answered request.
 func (r *Request) finish() {
 	if !r.IsOneway() {
-		r.Conn.owed.Add(-1)
+		r.Conn.unanswered.Add(-1)
 	}
 	r.Conn.release(r.cost)
 	if r.route.recycled {
@@ -144,8 +144,8 @@ func (r *Request) finish() {
 	}
 }
 
-// address sets the fields of out that make it the answer to r.
-func (r *Request) address(out *protocol.Command) {
+// fillResponse sets the fields of out that make it the answer to r.
+func (r *Request) fillResponse(out *protocol.Command) {
 	if out.Fields == nil && out.Header == nil && protocol.ResponseHasFields(r.Code) {
 		out.Fields = protocol.Fields{}
 	}

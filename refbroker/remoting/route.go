@@ -36,12 +36,12 @@ const lowCodes = 512
 
 // routes finds the handler of a code. All handlers are set before the first request.
 type routes struct {
-	low      [lowCodes]*route
-	high     map[protocol.RequestCode]*route
-	fallback *route
-	pool     *Pool // of routes that name none
-	answered func(r *Request, code protocol.ResponseCode)
-	guard    func(*Request) error
+	low        [lowCodes]*route
+	high       map[protocol.RequestCode]*route
+	fallback   *route
+	pool       *Pool // of routes that name none
+	onResponse func(r *Request, code protocol.ResponseCode)
+	guard      func(*Request) error
 
 	interceptors *Interceptors // nil outside of tests
 }
@@ -92,7 +92,7 @@ func (t *routes) lookup(code protocol.RequestCode) *route {
 func (t *routes) dispatch(r *Request) {
 	r.route = t.lookup(r.Code)
 	if !r.IsOneway() {
-		r.Conn.owed.Add(1)
+		r.Conn.unanswered.Add(1)
 	}
 	if err := r.reserveDecoded(); err != nil { // before the guard, which decodes bodies too
 		r.Error(protocol.RespSystemError, err.Error())
@@ -136,7 +136,7 @@ func (r *Request) run() {
 			return
 		}
 		conn.log.Error("handler panicked", "code", code, "panic", p, "stack", string(debug.Stack()))
-		if r.Conn == conn && r.state.Load() == live {
+		if r.Conn == conn && r.state.Load() == statePending {
 			r.Error(protocol.RespSystemError, fmt.Sprintf("handler of code %d failed: %v", code, p))
 		}
 	}()

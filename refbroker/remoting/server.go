@@ -41,7 +41,7 @@ const serverTick = 100 * time.Millisecond
 
 // NewServer makes a server without addresses or handlers.
 func NewServer(opts ServerOptions) *Server {
-	opts.fill()
+	opts.setDefaults()
 	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
 	s.routes.interceptors = opts.Interceptors
 	s.tlsConfig = sync.OnceValues(func() (*tls.Config, error) {
@@ -64,9 +64,9 @@ func (s *Server) Handle(code protocol.RequestCode, h Handler, opts ...RouteOptio
 	s.routes.handle(code, h, opts...)
 }
 
-// HandleRest sets the handler of all other codes. Without it they are answered with
+// HandleDefault sets the handler of all other codes. Without it they are answered with
 // code 3, REQUEST_CODE_NOT_SUPPORTED.
-func (s *Server) HandleRest(h Handler, opts ...RouteOption) {
+func (s *Server) HandleDefault(h Handler, opts ...RouteOption) {
 	s.routes.fallback = s.routes.newRoute(h, opts)
 }
 
@@ -80,10 +80,10 @@ func (s *Server) OnConnect(f func(*Conn)) { s.onConnect = f }
 // of the connection and must not block. Call Guard before Listen.
 func (s *Server) Guard(f func(*Request) error) { s.routes.guard = f }
 
-// OnAnswer calls f with every request and the code of its answer, before the answer is
+// OnResponse calls f with every request and the code of its answer, before the answer is
 // sent. For one-way requests f gets the code too, although no answer is sent. Call
-// OnAnswer before Listen.
-func (s *Server) OnAnswer(f func(r *Request, code protocol.ResponseCode)) { s.routes.answered = f }
+// OnResponse before Listen.
+func (s *Server) OnResponse(f func(r *Request, code protocol.ResponseCode)) { s.routes.onResponse = f }
 
 // Listen starts to serve on addr, host:port. It returns the address; if the port was 0,
 // with the port that the system chose.
@@ -117,13 +117,13 @@ func (s *Server) acceptLoop(l net.Listener) {
 			task.Sleep(s.stop, serverTick)
 			continue
 		}
-		s.begin(nc)
+		s.startConn(nc)
 	}
 }
 
-// begin makes a connection of a socket and serves it on its own goroutine.
-func (s *Server) begin(nc net.Conn) {
-	c := newConn(s.opts.Log, s.routes, limits{
+// startConn makes a connection of a socket and serves it on its own goroutine.
+func (s *Server) startConn(nc net.Conn) {
+	c := newConn(s.opts.Log, s.routes, connLimits{
 		frame: s.opts.frame, idle: s.opts.Idle, pause: pausePending, pending: s.opts.pending, inFlight: maxSlots, blocking: true,
 		budget: s.opts.Budget,
 	})
@@ -143,30 +143,30 @@ func (s *Server) begin(nc net.Conn) {
 }
 
 func (s *Server) serve(c *Conn) {
-	defer s.forget(c)
-	err := s.preface(c)
+	defer s.removeConn(c)
+	err := s.readPreface(c)
 	if err == nil && s.onConnect != nil {
 		s.onConnect(c)
 	}
 	if err == nil && !c.Closed() {
 		err = c.readLoop()
 	}
-	c.shut(err)
+	c.closeWithError(err)
 	c.cleanup()
-	if peerIsWrong(c.err) {
+	if isAbnormalClose(c.err) {
 		s.opts.Log.Warn("connection closed", "err", c.err)
 	} else {
 		s.opts.Log.Debug("connection ended", "err", c.err)
 	}
 }
 
-// peerIsWrong reports whether a connection ended for another reason than the usual ones.
-func peerIsWrong(err error) bool {
-	unusual := []error{protocol.ErrBadFrame, errSlow, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge}
+// isAbnormalClose reports whether a connection ended for another reason than the usual ones.
+func isAbnormalClose(err error) bool {
+	unusual := []error{protocol.ErrBadFrame, errSlowReader, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge}
 	return slices.ContainsFunc(unusual, func(target error) bool { return errors.Is(err, target) })
 }
 
-func (s *Server) forget(c *Conn) {
+func (s *Server) removeConn(c *Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
@@ -206,11 +206,11 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		l.Close() //nolint:errcheck // nothing to be done about it
 	}
 	for _, c := range s.Conns() {
-		c.ending.Store(true)
+		c.draining.Store(true)
 	}
 	err := s.drain(ctx)
 	for _, c := range s.Conns() {
-		c.shut(errShutdown)
+		c.closeWithError(errShutdown)
 	}
 	if !again {
 		close(s.stop)
@@ -229,7 +229,7 @@ func (s *Server) Close() error {
 
 // drain waits until no connection owes an answer or has one unwritten.
 func (s *Server) drain(ctx context.Context) error {
-	busy := func(c *Conn) bool { return c.owed.Load() > 0 || c.output.pending.Load() > 0 }
+	busy := func(c *Conn) bool { return c.unanswered.Load() > 0 || c.output.pending.Load() > 0 }
 	for slices.ContainsFunc(s.Conns(), busy) {
 		if !task.Sleep(ctx.Done(), 2*time.Millisecond) {
 			return ctx.Err()

@@ -42,8 +42,8 @@ func DefaultTLSSettings() TLSSettings {
 	return TLSSettings{Mode: "permissive", SelfSigned: true, ClientAuth: "none"}
 }
 
-// Set applies the settings to o. It fails when a file that they name cannot be used.
-func (s TLSSettings) Set(o *ServerOptions) error {
+// ApplyTo applies the settings to o. It fails when a file that they name cannot be used.
+func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 	log := cmp.Or(o.Log, slog.Default())
 	o.TLS = map[string]TLSMode{"disabled": TLSDisabled, "enforcing": TLSEnforcing}[s.Mode]
 	if o.TLS == TLSDisabled {
@@ -69,7 +69,7 @@ func (s TLSSettings) Set(o *ServerOptions) error {
 		log.Warn("clients may show any certificate; to have them verified, set tls.server.trustCertPath or tls.server.authClient=true")
 		return nil
 	}
-	o.TLSConfig.VerifyConnection, err = verifier(log, "tls.server.trustCertPath", s.TrustPath, x509.ExtKeyUsageClientAuth)
+	o.TLSConfig.VerifyConnection, err = newVerifier(log, "tls.server.trustCertPath", s.TrustPath, x509.ExtKeyUsageClientAuth)
 	return err
 }
 
@@ -81,9 +81,9 @@ func WarnIgnored(log *slog.Logger, paths ...string) {
 	}
 }
 
-// ToOthers returns the TLS configuration for the connections that the node makes to
+// ClientConfig returns the TLS configuration for the connections that the node makes to
 // other nodes, nil for none.
-func (s *TLSSettings) ToOthers(log *slog.Logger) (*tls.Config, error) {
+func (s *TLSSettings) ClientConfig(log *slog.Logger) (*tls.Config, error) {
 	return s.TLSClientSettings.Config(log, s.Mode, s.SelfSigned)
 }
 
@@ -130,17 +130,17 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 		return c, nil
 	}
 	var err error
-	c.VerifyConnection, err = verifier(log, "tls.client.trustCertPath", s.ClientTrustPath, x509.ExtKeyUsageServerAuth)
+	c.VerifyConnection, err = newVerifier(log, "tls.client.trustCertPath", s.ClientTrustPath, x509.ExtKeyUsageServerAuth)
 	return c, err
 }
 
-// TLSOfTool returns the value for ClientOptions.TLS of a program that is no node, from the
+// ToolTLSConfig returns the value for ClientOptions.TLS of a program that is no node, from the
 // properties that Java's tools take from the options of their JVM: tls.enable=true,
 // tls.client.certPath, … (TlsSystemConfig). Without tls.enable=true or
 // tls.server.mode=enforcing it is nil. The file that tls.config.file names may have the other
-// ones, else /etc/rocketmq/tls.properties. TLSOfTool fails when a file that is named cannot
+// ones, else /etc/rocketmq/tls.properties. ToolTLSConfig fails when a file that is named cannot
 // be used.
-func TLSOfTool(properties map[string]string) (*tls.Config, error) {
+func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	own := &conf.Properties{}
 	for key, value := range properties {
 		own.Set(key, value)
@@ -153,7 +153,7 @@ func TLSOfTool(properties map[string]string) (*tls.Config, error) {
 		return nil, fmt.Errorf("tls.config.file: %w", err)
 	}
 	conf.Apply(own, &s) // they override the file
-	return s.ToOthers(log)
+	return s.ClientConfig(log)
 }
 
 // SelfSigned returns a TLS configuration with a new self-signed certificate, as Java's
@@ -187,10 +187,10 @@ func SelfSigned() (*tls.Config, error) {
 	}, nil
 }
 
-// renewed is a value that is loaded from files, and loaded again when they change:
+// reloader is a value that is loaded from files, and loaded again when they change:
 // certificates are renewed while their node runs. Each TLS handshake checks the files,
 // which is cheap compared to the handshake.
-type renewed[T any] struct {
+type reloader[T any] struct {
 	paths []string
 	load  func(files [][]byte) (T, error)
 
@@ -199,11 +199,11 @@ type renewed[T any] struct {
 	value T
 }
 
-// renewing returns a function that returns the value which load makes of the files. It
+// newReloader returns a function that returns the value which load makes of the files. It
 // fails if the files cannot be used now. If they change later and cannot be used then,
 // that is logged, and the old value stays.
-func renewing[T any](log *slog.Logger, load func(files [][]byte) (T, error), paths ...string) (func() T, error) {
-	r := &renewed[T]{paths: paths, load: load}
+func newReloader[T any](log *slog.Logger, load func(files [][]byte) (T, error), paths ...string) (func() T, error) {
+	r := &reloader[T]{paths: paths, load: load}
 	return func() T {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -216,7 +216,7 @@ func renewing[T any](log *slog.Logger, load func(files [][]byte) (T, error), pat
 
 // reload loads the files if they have changed. If that fails, it returns the error once
 // for each change.
-func (r *renewed[T]) reload() error {
+func (r *reloader[T]) reload() error {
 	files, err := readAll(r.paths)
 	if err != nil {
 		files = [][]byte{[]byte(err.Error())}
@@ -249,8 +249,8 @@ func readAll(paths []string) (files [][]byte, err error) {
 // Certificate returns a function that returns the certificate in two PEM files, and
 // reads them again when they have changed. The key may be encrypted with password.
 func Certificate(log *slog.Logger, certPath, keyPath, password string) (func() *tls.Certificate, error) {
-	return renewing(log, func(files [][]byte) (*tls.Certificate, error) {
-		key, err := plainKey(files[1], password)
+	return newReloader(log, func(files [][]byte) (*tls.Certificate, error) {
+		key, err := decryptPEM(files[1], password)
 		if err != nil {
 			return nil, err
 		}
@@ -259,15 +259,15 @@ func Certificate(log *slog.Logger, certPath, keyPath, password string) (func() *
 	}, certPath, keyPath)
 }
 
-// verifier returns a check of the certificate of the other side, if it showed one. An
+// newVerifier returns a check of the certificate of the other side, if it showed one. An
 // authority from the file at path has to have signed it, or, if path is empty, one that
 // the system trusts. The name in the certificate is not checked, because nodes are known
 // by address.
-func verifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (func(tls.ConnectionState) error, error) {
+func newVerifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (func(tls.ConnectionState) error, error) {
 	trusted := func() *x509.CertPool { return nil }
 	if path != "" {
 		var err error
-		if trusted, err = renewing(log, pool, path); err != nil {
+		if trusted, err = newReloader(log, parseCertPool, path); err != nil {
 			return nil, fmt.Errorf("%s %q: %w", setting, path, err)
 		}
 	}
@@ -284,7 +284,7 @@ func verifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (fun
 	}, nil
 }
 
-func pool(files [][]byte) (*x509.CertPool, error) {
+func parseCertPool(files [][]byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(files[0]) {
 		return nil, errors.New("holds no certificate in PEM")

@@ -69,7 +69,7 @@ func TestTLSSettings(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			var o ServerOptions
-			if err := tc.settings.Set(&o); err != nil {
+			if err := tc.settings.ApplyTo(&o); err != nil {
 				t.Fatal(err)
 			}
 			g := start(t, o, ClientOptions{TLS: tc.client}, nil)
@@ -104,7 +104,7 @@ func TestTLSClientAuth(t *testing.T) {
 			t.Parallel()
 			settings := TLSSettings{Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: tc.auth, AuthClient: tc.verify, TrustPath: tc.trust}
 			o := ServerOptions{Log: quiet()}
-			if err := settings.Set(&o); err != nil {
+			if err := settings.ApplyTo(&o); err != nil {
 				t.Fatal(err)
 			}
 			for client, want := range map[*tls.Config]bool{{InsecureSkipVerify: true}: tc.none, shows: tc.any} {
@@ -124,7 +124,7 @@ func TestTLSRenewed(t *testing.T) {
 	cert, key, first := certificate(t)
 	nextCert, nextKey, next := certificate(t)
 	o := ServerOptions{Log: quiet()}
-	if err := (TLSSettings{CertPath: cert, KeyPath: key}).Set(&o); err != nil {
+	if err := (TLSSettings{CertPath: cert, KeyPath: key}).ApplyTo(&o); err != nil {
 		t.Fatal(err)
 	}
 	g := start(t, o, ClientOptions{}, nil)
@@ -192,8 +192,8 @@ func TestTLSToOthers(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			var o ServerOptions
-			config, err := tc.settings.ToOthers(quiet())
-			if err := errors.Join(err, asks.Set(&o)); err != nil {
+			config, err := tc.settings.ClientConfig(quiet())
+			if err := errors.Join(err, asks.ApplyTo(&o)); err != nil {
 				t.Fatal(err)
 			}
 			g := start(t, o, ClientOptions{TLS: config}, nil)
@@ -227,8 +227,8 @@ func TestTLSOfTool(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			var o ServerOptions
-			config, err := TLSOfTool(tc.properties)
-			if err := errors.Join(err, asks.Set(&o)); err != nil {
+			config, err := ToolTLSConfig(tc.properties)
+			if err := errors.Join(err, asks.ApplyTo(&o)); err != nil {
 				t.Fatal(err)
 			}
 			g := start(t, o, ClientOptions{TLS: config}, nil)
@@ -251,7 +251,7 @@ func TestTLSSettingsRefuse(t *testing.T) {
 		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: "/none.pem"}, "tls.server.trustCertPath"},
 		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "optional", AuthClient: "true", TrustPath: key}, "holds no certificate"},
 	} {
-		if err := tc.settings.Set(&ServerOptions{}); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if err := tc.settings.ApplyTo(&ServerOptions{}); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%+v: %v", tc.settings, err)
 		}
 	}
@@ -273,8 +273,8 @@ func TestIgnoredCertificates(t *testing.T) {
 		settings, said := DefaultTLSSettings(), bytes.Buffer{}
 		tc.change(&settings)
 		log := slog.New(slog.NewTextHandler(&said, nil))
-		_, err := settings.ToOthers(log)
-		if err := errors.Join(err, settings.Set(&ServerOptions{Log: log})); err != nil {
+		_, err := settings.ClientConfig(log)
+		if err := errors.Join(err, settings.ApplyTo(&ServerOptions{Log: log})); err != nil {
 			t.Fatal(err)
 		}
 		if got := said.String(); !strings.Contains(got, tc.want) || (tc.want == "") != (got == "") {

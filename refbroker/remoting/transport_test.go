@@ -246,7 +246,7 @@ func TestProxyHeaderByteByByte(t *testing.T) {
 		if err != nil || h.String() != "10.1.2.3:8080" {
 			t.Errorf("%q: %+v, %v", head, h, err)
 		}
-		if err := f.need(4); err != nil || string(f.buf[f.start:f.end]) != "rest" {
+		if err := f.fill(4); err != nil || string(f.buf[f.start:f.end]) != "rest" {
 			t.Errorf("%q: left %q, %v", head, f.buf[f.start:f.end], err)
 		}
 	}
@@ -329,7 +329,7 @@ func (g *rig) pair(wrap func(net.Conn) net.Conn) (server *Conn, client net.Conn)
 	s := NewServer(ServerOptions{Log: quiet()})
 	s.Handle(codeInline, echo, Inline())
 	g.t.Cleanup(func() { s.Close() })
-	s.begin(wrap(accepted))
+	s.startConn(wrap(accepted))
 	return s.Conns()[0], client
 }
 

@@ -28,21 +28,21 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Refusal is the reason why a request is refused, in the words of Java's broker.
-type Refusal string
+// Error is the reason why a request is refused, in the words of Java's broker.
+type Error string
 
-func (r Refusal) Error() string { return string(r) }
+func (r Error) Error() string { return string(r) }
 
-func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(format, args...)) }
+func reject(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
 
 // Gate allows or refuses requests.
 type Gate struct {
-	settings Settings
-	cluster  string
-	find     Finder
-	unproven map[string]bool // requests that need no signature
-	unasked  map[string]bool // requests that need no permission
-	refusals refusals
+	settings       Settings
+	cluster        string
+	find           Finder
+	authnWhitelist map[string]bool // requests that need no signature
+	authzWhitelist map[string]bool // requests that need no permission
+	rejections     rejectionLog
 }
 
 // Finder returns the user with a name, or nil if there is none.
@@ -55,26 +55,26 @@ func NewGate(s *Settings, cluster string, find Finder, log *slog.Logger) *Gate {
 		return nil
 	}
 	return &Gate{
-		settings: *s, cluster: cluster, find: find, refusals: refusals{log: log, of: map[refused]told{}},
-		unproven: listed(s.AuthenticationWhitelist), unasked: listed(s.AuthorizationWhitelist),
+		settings: *s, cluster: cluster, find: find, rejections: rejectionLog{log: log, entries: map[rejectionKey]rejectionEntry{}},
+		authnWhitelist: parseWhitelist(s.AuthenticationWhitelist), authzWhitelist: parseWhitelist(s.AuthorizationWhitelist),
 	}
 }
 
-// Proof is the signature of a client of the gRPC protocol: a text, and its HMAC with the
+// Signature is the signature of a client of the gRPC protocol: a text, and its HMAC with the
 // client's secret key.
-type Proof struct {
+type Signature struct {
 	User, Text string
 	Sum        []byte
 }
 
 // CheckCall returns why a call of the gRPC protocol is refused, or nil if it is allowed.
 // name is the name of the request.
-func (g *Gate) CheckCall(ctx context.Context, name string, p *Proof, from netip.Addr, needs []Need) error {
-	user, err := g.prove(ctx, p.User, g.unproven[name], func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) })
-	if err == nil && g.settings.Authorization && !g.unasked[name] {
-		err = user.mayAll(p.User, needs, from)
+func (g *Gate) CheckCall(ctx context.Context, name string, p *Signature, from netip.Addr, required []Permission) error {
+	user, err := g.authenticate(ctx, p.User, g.authnWhitelist[name], func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) })
+	if err == nil && g.settings.Authorization && !g.authzWhitelist[name] {
+		err = user.authorize(p.User, required, from)
 	}
-	return g.said(p.User, from, err)
+	return g.logRejection(p.User, from, err)
 }
 
 // isDateTime reports whether a text has only the characters of a timestamp. Both protocols sign with the
@@ -84,19 +84,19 @@ func isDateTime(text string) bool { return strings.Trim(text, "0123456789TZ:.+-"
 // Check returns why a request of the remoting protocol is refused, or nil if it is allowed.
 func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr) error {
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
-	user, err := g.prove(ctx, name, has(g.unproven, cmd.Code), cmd.SignedWith)
-	if err == nil && g.settings.Authentication && !has(g.unproven, cmd.Code) {
+	user, err := g.authenticate(ctx, name, isWhitelisted(g.authnWhitelist, cmd.Code), cmd.SignedWith)
+	if err == nil && g.settings.Authentication && !isWhitelisted(g.authnWhitelist, cmd.Code) {
 		err = g.checkBinding(user, cmd)
 	}
-	if err == nil && !user.super() && g.asks(cmd) {
-		var room [4]Need
-		if needs, bad := appendNeeds(room[:0], cmd, g.cluster); bad != nil {
-			err = refuse("parse authorization context error.")
+	if err == nil && !user.isActiveSuper() && g.needsAuthorization(cmd) {
+		var room [4]Permission
+		if required, bad := appendPermissions(room[:0], cmd, g.cluster); bad != nil {
+			err = reject("parse authorization context error.")
 		} else {
-			err = user.mayAll(name, needs, from)
+			err = user.authorize(name, required, from)
 		}
 	}
-	return g.said(name, from, err)
+	return g.logRejection(name, from, err)
 }
 
 // maxClockSkew is how far the time in a bound signature may be from this node's.
@@ -107,61 +107,61 @@ func (g *Gate) checkBinding(user *User, cmd *protocol.Command) error {
 	at, bound := cmd.BoundAt()
 	switch {
 	case bound && time.Since(at).Abs() > maxClockSkew:
-		return refuse("the signature has expired, or the clocks of sender and receiver differ by more than %s.", maxClockSkew)
+		return reject("the signature has expired, or the clocks of sender and receiver differ by more than %s.", maxClockSkew)
 	case !bound && g.settings.RequireBinding && user.IsSuper():
-		return refuse("authenticationRequireBinding is true: super users have to use refbroker's mqadmin, brokers and proxies.")
+		return reject("authenticationRequireBinding is true: super users have to use refbroker's mqadmin, brokers and proxies.")
 	}
 	return nil
 }
 
-// ProvenSuper returns the superuser who has signed a request, or nil if none has. Unlike Check,
+// AuthenticatedSuper returns the superuser who has signed a request, or nil if none has. Unlike Check,
 // it makes no exception for the whitelists.
-func (g *Gate) ProvenSuper(ctx context.Context, cmd *protocol.Command) *User {
+func (g *Gate) AuthenticatedSuper(ctx context.Context, cmd *protocol.Command) *User {
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.user(ctx, name)
-	if err != nil || !user.super() || !cmd.SignedWith(user.secret) || g.checkBinding(user, cmd) != nil {
+	if err != nil || !user.isActiveSuper() || !cmd.SignedWith(user.secret) || g.checkBinding(user, cmd) != nil {
 		return nil
 	}
 	return user
 }
 
-// CheckFound is for requests that name a message by its offset in the log, after Check has
-// allowed them. need is the permission for that message. CheckFound returns nil if the user
+// CheckMessage is for requests that name a message by its offset in the log, after Check has
+// allowed them. need is the permission for that message. CheckMessage returns nil if the user
 // has it, else the reason.
-func (g *Gate) CheckFound(ctx context.Context, cmd *protocol.Command, from netip.Addr, need Need) error {
-	if !g.asks(cmd) {
+func (g *Gate) CheckMessage(ctx context.Context, cmd *protocol.Command, from netip.Addr, permission Permission) error {
+	if !g.needsAuthorization(cmd) {
 		return nil
 	}
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.user(ctx, name)
 	if err == nil {
-		err = user.mayAll(name, []Need{need}, from)
+		err = user.authorize(name, []Permission{permission}, from)
 	}
-	return g.said(name, from, err)
+	return g.logRejection(name, from, err)
 }
 
-// MayEnd reports whether a user at an address may end transactions of a topic. It logs no refusal.
-func (g *Gate) MayEnd(ctx context.Context, name string, from netip.Addr, topic string) bool {
-	if !g.asks(&protocol.Command{Code: protocol.CodeEndTransaction}) {
+// CanEndTransaction reports whether a user at an address may end transactions of a topic. It logs no refusal.
+func (g *Gate) CanEndTransaction(ctx context.Context, name string, from netip.Addr, topic string) bool {
+	if !g.needsAuthorization(&protocol.Command{Code: protocol.CodeEndTransaction}) {
 		return true
 	}
 	user, err := g.user(ctx, name)
-	return err == nil && user.mayAll(name, []Need{Publish(topic)}, from) == nil
+	return err == nil && user.authorize(name, []Permission{Publish(topic)}, from) == nil
 }
 
-// asks reports whether a request needs permissions.
-func (g *Gate) asks(cmd *protocol.Command) bool {
-	return g.settings.Authorization && !has(g.unasked, cmd.Code)
+// needsAuthorization reports whether a request needs permissions.
+func (g *Gate) needsAuthorization(cmd *protocol.Command) bool {
+	return g.settings.Authorization && !isWhitelisted(g.authzWhitelist, cmd.Code)
 }
 
-// prove returns the user with a name, or nil if there is none. With free, the request needs
+// authenticate returns the user with a name, or nil if there is none. With free, the request needs
 // no signature. Otherwise signed reports whether it is signed with the user's secret.
-func (g *Gate) prove(ctx context.Context, name string, free bool, signed func(*protocol.Secret) bool) (*User, error) {
+func (g *Gate) authenticate(ctx context.Context, name string, whitelisted bool, signed func(*protocol.Secret) bool) (*User, error) {
 	user, err := g.user(ctx, name)
-	if err != nil || free || !g.settings.Authentication {
+	if err != nil || whitelisted || !g.settings.Authentication {
 		return user, err
 	}
-	if err := user.known(name); err != nil {
+	if err := user.checkActive(name); err != nil {
 		return nil, err
 	}
 	if !signed(user.secret) {
@@ -170,15 +170,15 @@ func (g *Gate) prove(ctx context.Context, name string, free bool, signed func(*p
 	return user, nil
 }
 
-// said logs a refusal and returns it.
-func (g *Gate) said(name string, from netip.Addr, err error) error {
+// logRejection logs a refusal and returns it.
+func (g *Gate) logRejection(name string, from netip.Addr, err error) error {
 	if err != nil {
-		g.refusals.add(time.Now(), name, from, err.Error())
+		g.rejections.add(time.Now(), name, from, err.Error())
 	}
 	return err
 }
 
-func has(list map[string]bool, code protocol.RequestCode) bool {
+func isWhitelisted(list map[string]bool, code protocol.RequestCode) bool {
 	return len(list) > 0 && list[strconv.Itoa(int(code))]
 }
 
@@ -193,97 +193,97 @@ func (g *Gate) user(ctx context.Context, name string) (*User, error) {
 	return user, nil
 }
 
-const errSignature = Refusal("check signature failed.")
+const errSignature = Error("check signature failed.")
 
-// known returns an error if a user cannot sign requests. u is nil if there is no user
+// checkActive returns an error if a user cannot sign requests. u is nil if there is no user
 // with the name.
-func (u *User) known(name string) error {
+func (u *User) checkActive(name string) error {
 	switch {
 	case name == "":
-		return refuse("username cannot be null.")
+		return reject("username cannot be null.")
 	case u == nil:
-		return refuse("User:%s is not found.", name)
+		return reject("User:%s is not found.", name)
 	case u.disabled():
-		return refuse("User:%s is disabled.", name)
+		return reject("User:%s is disabled.", name)
 	}
 	return nil
 }
 
-// mayAll returns an error if u lacks a permission for one of the needs. u is nil if there
+// authorize returns an error if u lacks a permission for one of the needs. u is nil if there
 // is no user with the name.
-func (u *User) mayAll(name string, needs []Need, from netip.Addr) error {
-	if len(needs) == 0 || u.super() {
+func (u *User) authorize(name string, required []Permission, from netip.Addr) error {
+	if len(required) == 0 || u.isActiveSuper() {
 		return nil
 	}
 	if name == "" {
-		return refuse("Authorization failed. Please verify your access rights and try again.")
+		return reject("Authorization failed. Please verify your access rights and try again.")
 	}
-	if err := u.known(name); err != nil {
+	if err := u.checkActive(name); err != nil {
 		return err
 	}
-	for i := range needs {
-		if needs[i].reserved() {
-			return forbidden(name, needs[i], from, "only super users send there.")
+	for i := range required {
+		if required[i].isSuperOnly() {
+			return forbidden(name, required[i], from, "only super users send there.")
 		}
-		if rule := u.ruleFor(&needs[i], from); rule == nil {
-			return forbidden(name, needs[i], from, "no matched policies.")
+		if rule := u.ruleFor(&required[i], from); rule == nil {
+			return forbidden(name, required[i], from, "no matched policies.")
 		} else if rule.deny {
-			return forbidden(name, needs[i], from, "the decision is deny.")
-		} else if rule.pattern != literal && needs[i].needsLiteral() {
-			return forbidden(name, needs[i], from, "internal resources need an entry with their whole name.")
+			return forbidden(name, required[i], from, "the decision is deny.")
+		} else if rule.pattern != literal && required[i].needsLiteral() {
+			return forbidden(name, required[i], from, "internal resources need an entry with their whole name.")
 		}
 	}
 	return nil
 }
 
-func forbidden(name string, need Need, from netip.Addr, why string) error {
-	return refuse("User:%s has no permission to access %s from %s, %s", name, need.resource(), from, why)
+func forbidden(name string, permission Permission, from netip.Addr, why string) error {
+	return reject("User:%s has no permission to access %s from %s, %s", name, permission.resource(), from, why)
 }
 
 const (
-	refusalPause = time.Minute
-	maxRefusals  = 500 // how many are remembered; further ones are not logged for a while
-	maxShown     = 300 // bytes of a name or a reason in the log, because a client may have chosen them
+	rejectionLogInterval = time.Minute
+	maxRejections        = 500 // how many are remembered; further ones are not logged for a while
+	maxLoggedBytes       = 300 // bytes of a name or a reason in the log, because a client may have chosen them
 )
 
-// refusals logs refused requests: at most one line a minute for each user, address and reason.
-type refusals struct {
-	log *slog.Logger
-	mu  sync.Mutex
-	of  map[refused]told
+// rejectionLog logs refused requests: at most one line a minute for each user, address and reason.
+type rejectionLog struct {
+	log     *slog.Logger
+	mu      sync.Mutex
+	entries map[rejectionKey]rejectionEntry
 }
 
-type refused struct {
-	user string
-	from netip.Addr
-	why  string
+type rejectionKey struct {
+	user   string
+	from   netip.Addr
+	reason string
 }
 
-// told is the time of the last line, and how many refusals were not logged since.
-type told struct {
-	at      time.Time
-	silence int
+// rejectionEntry is the time of the last line, and how many refusals were not logged since.
+type rejectionEntry struct {
+	at         time.Time
+	suppressed int
 }
 
-func (l *refusals) add(now time.Time, user string, from netip.Addr, why string) {
-	key := refused{shorten(user), from, shorten(why)}
+func (l *rejectionLog) add(now time.Time, user string, from netip.Addr, why string) {
+	key := rejectionKey{truncate(user), from, truncate(why)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	last, known := l.of[key]
-	if known && now.Sub(last.at) < refusalPause {
-		last.silence++
-		l.of[key] = last
+	last, known := l.entries[key]
+	if known && now.Sub(last.at) < rejectionLogInterval {
+		last.suppressed++
+		l.entries[key] = last
 		return
 	}
-	if !known && len(l.of) >= maxRefusals {
-		maps.DeleteFunc(l.of, func(_ refused, t told) bool { return now.Sub(t.at) >= refusalPause })
-		if len(l.of) >= maxRefusals {
+	if !known && len(l.entries) >= maxRejections {
+		maps.DeleteFunc(l.entries, func(_ rejectionKey, t rejectionEntry) bool { return now.Sub(t.at) >= rejectionLogInterval })
+		if len(l.entries) >= maxRejections {
 			return
 		}
 	}
-	l.of[key] = told{at: now}
-	l.log.Warn("request refused", "user", key.user, "from", from, "reason", key.why, "alsoSinceLastTime", last.silence)
+	l.entries[key] = rejectionEntry{at: now}
+	l.log.Warn("request refused", "user", key.user, "from", from, "reason", key.reason, "alsoSinceLastTime", last.suppressed)
 }
 
-// shorten returns a short copy, which does not keep a whole frame in memory.
-func shorten(s string) string { return strings.Clone(s[:min(len(s), maxShown)]) }
+// truncate returns a short copy, which does not keep a whole frame in memory.
+func truncate(s string) string { return strings.Clone(s[:min(len(s), maxLoggedBytes)]) }

@@ -121,12 +121,12 @@ func TestPrecedence(t *testing.T) {
 				}
 			}
 			for _, topic := range strings.Fields(tt.allowed) {
-				if err := u.Find("alice").mayAll("alice", []Need{Publish(topic)}, here); err != nil {
+				if err := u.Find("alice").authorize("alice", []Permission{Publish(topic)}, here); err != nil {
 					t.Errorf("%q: %v", tt.entries, err)
 				}
 			}
 			for _, topic := range strings.Fields(tt.denied) {
-				if u.Find("alice").mayAll("alice", []Need{Publish(topic)}, here) == nil {
+				if u.Find("alice").authorize("alice", []Permission{Publish(topic)}, here) == nil {
 					t.Errorf("%q: %s is allowed", tt.entries, topic)
 				}
 			}
@@ -146,7 +146,7 @@ func TestActions(t *testing.T) {
 	for topic, want := range map[string]string{"a": "Sub|Get Pub|Sub|Get Sub|Update", "a-read": "Sub|Get Pub|Sub|Get Sub|Update", "a-none": "", "a-1": ""} {
 		var got []string
 		for text, acts := range map[string]action{"Pub": actPub, "Sub|Get": actSub | actGet, "Pub|Sub|Get": actPub | actSub | actGet, "Sub|Update": actSub | actUpdate} {
-			if u.Find("alice").mayAll("alice", []Need{{topicKind, topic, acts}}, here) == nil {
+			if u.Find("alice").authorize("alice", []Permission{{topicKind, topic, acts}}, here) == nil {
 				got = append(got, text)
 			}
 		}
@@ -173,7 +173,7 @@ func TestFound(t *testing.T) {
 		if tt.group == "g" {
 			m.Properties = protocol.SetProperty(m.Properties, protocol.PropFirstPopTime, "1")
 		}
-		if n := Found(&m, tt.group); n.resource() != tt.want {
+		if n := ReadMessage(&m, tt.group); n.resource() != tt.want {
 			t.Errorf("%+v: %s", tt, n.resource())
 		}
 	}
@@ -184,7 +184,7 @@ func TestFoundInSharedRetryTopic(t *testing.T) {
 	t.Parallel()
 	m := protocol.Message{Topic: "%RETRY%a_b_c", Properties: "1ST_POP_TIME\x011\x02ORIGIN_GROUP\x01a_b"}
 	for group, want := range map[string]string{"a_b": "Topic:c", "a": "Group:a_b_c"} {
-		if n := Found(&m, group); n.resource() != want {
+		if n := ReadMessage(&m, group); n.resource() != want {
 			t.Errorf("group %s needs %s, want %s", group, n.resource(), want)
 		}
 	}
@@ -195,7 +195,7 @@ func TestFoundInSharedRetryTopic(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	l := refusals{log: slog.New(slog.NewTextHandler(&out, nil)), of: map[refused]told{}}
+	l := rejectionLog{log: slog.New(slog.NewTextHandler(&out, nil)), entries: map[rejectionKey]rejectionEntry{}}
 	now := time.Unix(0, 0)
 	for range 3 {
 		l.add(now, "alice", here, "a")
@@ -206,15 +206,15 @@ func TestRefusals(t *testing.T) {
 		t.Errorf("%d lines:\n%s", got, out.String())
 	}
 	out.Reset()
-	l.add(now.Add(refusalPause), "alice", here, "a")
+	l.add(now.Add(rejectionLogInterval), "alice", here, "a")
 	if want := "user=alice from=10.1.2.3 reason=a alsoSinceLastTime=2\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("%s, want %s", out.String(), want)
 	}
-	for i := range 2 * maxRefusals {
-		l.add(now.Add(refusalPause), fmt.Sprint(i, strings.Repeat("x", 1000)), here, "a")
+	for i := range 2 * maxRejections {
+		l.add(now.Add(rejectionLogInterval), fmt.Sprint(i, strings.Repeat("x", 1000)), here, "a")
 	}
-	if len(l.of) != maxRefusals || strings.Contains(out.String(), strings.Repeat("x", maxShown)) {
-		t.Errorf("%d are remembered", len(l.of))
+	if len(l.entries) != maxRejections || strings.Contains(out.String(), strings.Repeat("x", maxLoggedBytes)) {
+		t.Errorf("%d are remembered", len(l.entries))
 	}
 }
 
@@ -318,16 +318,16 @@ func TestNeeds(t *testing.T) {
 		{protocol.CodeUpdateAndCreateSubscriptionGroupList, nil,
 			body(&protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{{GroupName: "g"}}}), "Create Group:g"},
 	} {
-		needs, err := appendNeeds(nil, &protocol.Command{Code: tt.code, Fields: tt.fields, Body: tt.body}, "C")
+		required, err := appendPermissions(nil, &protocol.Command{Code: tt.code, Fields: tt.fields, Body: tt.body}, "C")
 		var got []string
-		for i := range needs {
+		for i := range required {
 			var names []string
 			for bit, name := range actions {
-				if needs[i].actions&(1<<bit) != 0 {
+				if required[i].actions&(1<<bit) != 0 {
 					names = append(names, name)
 				}
 			}
-			got = append(got, strings.Join(names, ",")+" "+needs[i].resource())
+			got = append(got, strings.Join(names, ",")+" "+required[i].resource())
 		}
 		if all := strings.Join(got, "; "); all != tt.want || err != nil {
 			t.Errorf("%s %v needs %q, want %q, %v", tt.code.Name(), tt.fields, all, tt.want, err)
@@ -434,7 +434,7 @@ accounts:
 `), 0o644), os.WriteFile(filepath.Join(home, "conf", "acl", "more.yml"), []byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))
 	s := &Settings{InitUser: `{'username':'root',"password":1234}`, InnerClient: `{accessKey:"inner","secretKey":"hush"}`, Migrate: true} // as Java reads them
 	for range 2 {
-		must(t, u.Prepare(s, home))
+		must(t, u.CreateInitial(s, home))
 	}
 	var got []string
 	for _, user := range u.List("") {

@@ -15,9 +15,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// oldAccount is a user of ACL 1.0, in conf/plain_acl.yml or a file of the folder conf/acl.
+// v1Account is a user of ACL 1.0, in conf/plain_acl.yml or a file of the folder conf/acl.
 // Rights are PUB, SUB, both with | between them, or DENY.
-type oldAccount struct {
+type v1Account struct {
 	AccessKey        verbatim `yaml:"accessKey"`
 	SecretKey        verbatim `yaml:"secretKey"`
 	Admin            bool     `yaml:"admin"`
@@ -72,7 +72,7 @@ func (u *Users) migrateFile(path string) error {
 		return err
 	}
 	var old struct {
-		Accounts []oldAccount `yaml:"accounts"`
+		Accounts []v1Account `yaml:"accounts"`
 	}
 	if err := yaml.Unmarshal(text, &old); err != nil {
 		return err
@@ -94,8 +94,8 @@ func (u *Users) migrateFile(path string) error {
 }
 
 // policies returns the rights of the account in the form of ACL 2.0.
-func (a *oldAccount) policies() []protocol.PolicyInfo {
-	own, others := protocol.PolicyInfo{PolicyType: custom}, protocol.PolicyInfo{PolicyType: byDefault}
+func (a *v1Account) policies() []protocol.PolicyInfo {
+	own, others := protocol.PolicyInfo{PolicyType: policyCustom}, protocol.PolicyInfo{PolicyType: policyDefault}
 	for _, of := range []struct {
 		kind  string
 		perms []string
@@ -103,17 +103,17 @@ func (a *oldAccount) policies() []protocol.PolicyInfo {
 	}{{"Topic:", a.TopicPerms, a.DefaultTopicPerm}, {"Group:", a.GroupPerms, a.DefaultGroupPerm}} {
 		for _, perm := range of.perms {
 			if name, rights, ok := strings.Cut(perm, "="); ok {
-				own.Entries = append(own.Entries, oldEntry(of.kind+protocol.Trim(name), rights))
+				own.Entries = append(own.Entries, v1Entry(of.kind+protocol.Trim(name), rights))
 			}
 		}
 		if !protocol.IsBlank(of.rest) {
-			others.Entries = append(others.Entries, oldEntry(of.kind+"*", of.rest))
+			others.Entries = append(others.Entries, v1Entry(of.kind+"*", of.rest))
 		}
 	}
 	return slices.DeleteFunc([]protocol.PolicyInfo{own, others}, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
 }
 
-func oldEntry(resource, rights string) protocol.PolicyEntryInfo {
+func v1Entry(resource, rights string) protocol.PolicyEntryInfo {
 	e := protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: allow}
 	switch protocol.Trim(rights) {
 	case "DENY":

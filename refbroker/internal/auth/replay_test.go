@@ -15,7 +15,7 @@ func TestReplay(t *testing.T) {
 	t.Parallel()
 	u := openUsers(t)
 	s := Settings{Authentication: true, InnerClient: `{"accessKey":"node","secretKey":"node-secret"}`}
-	must(t, u.Prepare(&s, ""))
+	must(t, u.CreateInitial(&s, ""))
 	gate := gateOf(t, u, s)
 	node, _ := s.Credentials()
 	synctest.Test(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestReplay(t *testing.T) {
 	if !u.Find("node").secret.Signed("node", sum) {
 		t.Fatal("the signed text is not the access key")
 	}
-	if gate.CheckCall(t.Context(), "", &Proof{User: "node", Text: "node", Sum: sum}, here, nil) == nil {
+	if gate.CheckCall(t.Context(), "", &Signature{User: "node", Text: "node", Sum: sum}, here, nil) == nil {
 		t.Error("the gRPC call is accepted")
 	}
 }

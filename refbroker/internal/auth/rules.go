@@ -60,8 +60,8 @@ type rule struct {
 
 // The policies of a list. Entries of the second one count only if none of the first matches.
 const (
-	custom    = "Custom"
-	byDefault = "Default"
+	policyCustom  = "Custom"
+	policyDefault = "Default"
 )
 
 // The decisions of an entry.
@@ -70,8 +70,8 @@ const (
 	deny  = "Deny"
 )
 
-// index returns the index of a name, ignoring case.
-func index(names []string, name string) int {
+// indexFold returns the index of a name, ignoring case.
+func indexFold(names []string, name string) int {
 	return slices.IndexFunc(names, func(n string) bool { return protocol.EqualsIgnoreCase(n, name) })
 }
 
@@ -81,7 +81,7 @@ func parseResource(text string) (r rule, ok bool) {
 		return rule{pattern: anyName}, true
 	}
 	of, name, _ := strings.Cut(text, ":")
-	at := index(kinds, of)
+	at := indexFold(kinds, of)
 	if at < 0 {
 		return r, false
 	}
@@ -116,29 +116,29 @@ func (r *rule) resource() string {
 func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 	r, ok := parseResource(e.Resource)
 	if !ok {
-		return r, refuse("The resource is null.")
+		return r, reject("The resource is null.")
 	}
 	for _, name := range e.Actions {
 		if protocol.EqualsIgnoreCase(name, "Any") {
-			return r, refuse("The actions can not be Any.")
+			return r, reject("The actions can not be Any.")
 		}
-		if at := index(actions, name); at >= 0 {
+		if at := indexFold(actions, name); at >= 0 {
 			r.actions |= 1 << at
 		}
 	}
 	if r.actions == 0 {
-		return r, refuse("The actions is empty.")
+		return r, reject("The actions is empty.")
 	}
 	for _, text := range e.SourceIPs {
 		prefix, err := parsePrefix(text)
 		if err != nil {
-			return r, refuse("The source ip is invalid.")
+			return r, reject("The source ip is invalid.")
 		}
 		r.from = append(r.from, prefix)
 	}
 	r.deny = protocol.EqualsIgnoreCase(e.Decision, deny)
 	if !r.deny && !protocol.EqualsIgnoreCase(e.Decision, allow) {
-		return r, refuse("The decision is null or illegal.")
+		return r, reject("The decision is null or illegal.")
 	}
 	return r, nil
 }
@@ -158,7 +158,7 @@ func parsePrefix(text string) (netip.Prefix, error) {
 // request decides.
 func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 	var all []rule
-	for _, policy := range []string{custom, byDefault} {
+	for _, policy := range []string{policyCustom, policyDefault} {
 		var rules []rule
 		for i := range policies {
 			for j := range policies[i].Entries {
@@ -166,7 +166,7 @@ func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 				if err != nil {
 					return nil, err
 				}
-				if protocol.EqualsIgnoreCase(policies[i].PolicyType, byDefault) == (policy == byDefault) {
+				if protocol.EqualsIgnoreCase(policies[i].PolicyType, policyDefault) == (policy == policyDefault) {
 					rules = append(rules, r)
 				}
 			}
@@ -196,7 +196,7 @@ func compareRules(a, b rule) int {
 // ruleFor returns the rule that decides about a need, or nil if there is none. For each
 // action the first matching rule decides. One allowed action is enough, and then that
 // rule is returned.
-func (u *User) ruleFor(n *Need, from netip.Addr) (denied *rule) {
+func (u *User) ruleFor(n *Permission, from netip.Addr) (denied *rule) {
 	open := n.actions
 	for i := range u.rules {
 		r := &u.rules[i]
@@ -215,7 +215,7 @@ func (u *User) ruleFor(n *Need, from netip.Addr) (denied *rule) {
 }
 
 // matches reports whether a rule applies to a resource.
-func (r *rule) matches(n *Need) bool {
+func (r *rule) matches(n *Permission) bool {
 	if r.kind != anyKind && r.kind != n.kind {
 		return false
 	}

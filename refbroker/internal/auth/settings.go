@@ -95,8 +95,8 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil
 }
 
-// listed reads a whitelist.
-func listed(text string) map[string]bool {
+// parseWhitelist reads a whitelist.
+func parseWhitelist(text string) map[string]bool {
 	all := map[string]bool{}
 	for name := range strings.SplitSeq(text, ",") {
 		if name = protocol.Trim(name); name != "" {
@@ -106,17 +106,17 @@ func listed(text string) map[string]bool {
 	return all
 }
 
-// Prepare creates the users that the settings name, if they do not exist yet.
-func (u *Users) Prepare(s *Settings, home string) error {
+// CreateInitial creates the users that the settings name, if they do not exist yet.
+func (u *Users) CreateInitial(s *Settings, home string) error {
 	first, err := s.initUser()
 	if err != nil {
 		return err
 	}
 	if inner, _ := s.Credentials(); inner != nil { // checked
-		err = u.prepare(protocol.UserInfo{Username: inner.AccessKey, Password: inner.SecretKey, UserType: superType})
+		err = u.createIfMissing(protocol.UserInfo{Username: inner.AccessKey, Password: inner.SecretKey, UserType: superType})
 	}
 	if first != nil && err == nil {
-		err = u.prepare(*first)
+		err = u.createIfMissing(*first)
 	}
 	if s.Migrate && err == nil {
 		err = u.migrate(home)
@@ -124,7 +124,7 @@ func (u *Users) Prepare(s *Settings, home string) error {
 	return err
 }
 
-func (u *Users) prepare(info protocol.UserInfo) error {
+func (u *Users) createIfMissing(info protocol.UserInfo) error {
 	if u.Find(info.Username) != nil {
 		return nil
 	}

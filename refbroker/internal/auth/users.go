@@ -52,8 +52,8 @@ func NewUser(a Account) (*User, error) {
 
 func (u *User) disabled() bool { return protocol.EqualsIgnoreCase(u.UserStatus, disabled) }
 
-// super reports whether u is an enabled superuser, who may do everything. u may be nil.
-func (u *User) super() bool { return u != nil && u.IsSuper() && !u.disabled() }
+// isActiveSuper reports whether u is an enabled superuser, who may do everything. u may be nil.
+func (u *User) isActiveSuper() bool { return u != nil && u.IsSuper() && !u.disabled() }
 
 // IsSuper reports whether u is a superuser.
 func (u *User) IsSuper() bool { return protocol.EqualsIgnoreCase(u.UserType, superType) }
@@ -61,13 +61,13 @@ func (u *User) IsSuper() bool { return protocol.EqualsIgnoreCase(u.UserType, sup
 // Users are the users of a broker. They are stored in one file, which only its owner may
 // read. Before Load there are none.
 type Users struct {
-	path string
-	now  atomic.Pointer[map[string]*User]
-	mu   sync.Mutex // held while they change
+	path    string
+	current atomic.Pointer[map[string]*User]
+	mu      sync.Mutex // held while they change
 }
 
-// file is the content of the file.
-type file struct {
+// usersFile is the content of the file.
+type usersFile struct {
 	Users []Account `json:"users"`
 }
 
@@ -75,7 +75,7 @@ type file struct {
 func (u *Users) Load(path string) error {
 	u.path = path
 	text, err := os.ReadFile(path)
-	var saved file
+	var saved usersFile
 	if err == nil {
 		err = json.Unmarshal(text, &saved)
 	}
@@ -89,13 +89,13 @@ func (u *Users) Load(path string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the users in %s cannot be read: %w; mend the file, or remove it to start without users", path, err)
 	}
-	u.now.Store(&all)
+	u.current.Store(&all)
 	return nil
 }
 
 // all returns the users by their names. The map never changes.
 func (u *Users) all() map[string]*User {
-	if now := u.now.Load(); now != nil {
+	if now := u.current.Load(); now != nil {
 		return *now
 	}
 	return nil
@@ -137,13 +137,13 @@ func (u *Users) change(name string, f func(old *Account) (*Account, error)) erro
 			return err
 		}
 		if size := tableSize(next); size > maxUserBytes && size > tableSize(u.all()) {
-			return refuse("the broker has reached its limit of %d MiB for users and their ACLs; delete unused ones", maxUserBytes>>20)
+			return reject("the broker has reached its limit of %d MiB for users and their ACLs; delete unused ones", maxUserBytes>>20)
 		}
 	}
 	if err := u.save(next); err != nil {
 		return fmt.Errorf("save users: %w", err)
 	}
-	u.now.Store(&next)
+	u.current.Store(&next)
 	return nil
 }
 
@@ -171,7 +171,7 @@ func tableSize(all map[string]*User) int {
 
 // save replaces the file.
 func (u *Users) save(all map[string]*User) error {
-	var saved file
+	var saved usersFile
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		saved.Users = append(saved.Users, all[name].Account)
 	}
@@ -188,13 +188,13 @@ func (u *Users) Create(info protocol.UserInfo) error { return u.create(info, nil
 func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) error {
 	switch {
 	case protocol.IsBlank(info.Username):
-		return refuse("username can not be blank")
+		return reject("username can not be blank")
 	case protocol.IsBlank(info.Password):
-		return refuse("password can not be blank")
+		return reject("password can not be blank")
 	}
 	return u.change(info.Username, func(old *Account) (*Account, error) {
 		if old != nil {
-			return nil, refuse("The user is existed")
+			return nil, reject("The user is existed")
 		}
 		a := &Account{UserInfo: protocol.UserInfo{Username: info.Username, UserType: normalType, UserStatus: enabled}, Policies: policies}
 		return a, a.set(info)
@@ -205,7 +205,7 @@ func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) e
 func (u *Users) Update(info protocol.UserInfo) error {
 	return u.change(info.Username, func(old *Account) (*Account, error) {
 		if old == nil {
-			return nil, refuse("The user is not exist")
+			return nil, reject("The user is not exist")
 		}
 		return old, old.set(info)
 	})
@@ -217,17 +217,17 @@ func (a *Account) set(info protocol.UserInfo) error {
 	if !protocol.IsBlank(info.Password) {
 		a.Password = info.Password
 	}
-	return errors.Join(choose(&a.UserType, info.UserType, superType, normalType), choose(&a.UserStatus, info.UserStatus, enabled, disabled))
+	return errors.Join(setEnum(&a.UserType, info.UserType, superType, normalType), setEnum(&a.UserStatus, info.UserStatus, enabled, disabled))
 }
 
-// choose replaces a word by another of the known ones, unless that is blank.
-func choose(word *string, next string, known ...string) error {
-	at := index(known, next)
+// setEnum replaces a word by another of the known ones, unless that is blank.
+func setEnum(word *string, next string, known ...string) error {
+	at := indexFold(known, next)
 	switch {
 	case at >= 0:
 		*word = known[at]
 	case !protocol.IsBlank(next):
-		return refuse("%s is not %s or %s", next, known[0], known[1])
+		return reject("%s is not %s or %s", next, known[0], known[1])
 	}
 	return nil
 }
@@ -235,11 +235,11 @@ func choose(word *string, next string, known ...string) error {
 // Delete removes a user with its access control list. It fails if there is no such user.
 func (u *Users) Delete(name string) error {
 	if protocol.IsBlank(name) {
-		return refuse("username can not be blank")
+		return reject("username can not be blank")
 	}
 	return u.change(name, func(old *Account) (*Account, error) {
 		if old == nil {
-			return nil, refuse("The user is not exist")
+			return nil, reject("The user is not exist")
 		}
 		return nil, nil
 	})
@@ -251,7 +251,7 @@ const subjectKey = "User:"
 // userOf returns the name of the user in a subject.
 func userOf(subject string) (string, error) {
 	if len(subject) < len(subjectKey) || !strings.EqualFold(subject[:len(subjectKey)], subjectKey) {
-		return "", refuse("The subject is null.")
+		return "", reject("The subject is null.")
 	}
 	return subject[len(subjectKey):], nil
 }
@@ -264,23 +264,23 @@ func (u *Users) Grant(subject string, policies []protocol.PolicyInfo) error {
 	}
 	return u.change(name, func(old *Account) (*Account, error) {
 		if old == nil {
-			return nil, refuse("The subject of %s%s is not exist.", subjectKey, name)
+			return nil, reject("The subject of %s%s is not exist.", subjectKey, name)
 		}
-		old.Policies, err = merge(old.Policies, policies)
+		old.Policies, err = mergePolicies(old.Policies, policies)
 		return old, err
 	})
 }
 
-// merge returns the old list with more policies, in Java's spelling. It changes neither argument.
-func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
+// mergePolicies returns the old list with more policies, in Java's spelling. It changes neither argument.
+func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 	more = slices.DeleteFunc(slices.Clone(more), func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
 	if len(more) == 0 {
-		return nil, refuse("The policies is empty.")
+		return nil, reject("The policies is empty.")
 	}
 	all := slices.Clone(old)
 	for _, p := range more {
-		policy := custom
-		if err := choose(&policy, p.PolicyType, custom, byDefault); err != nil {
+		policy := policyCustom
+		if err := setEnum(&policy, p.PolicyType, policyCustom, policyDefault); err != nil {
 			return nil, err
 		}
 		own := policyOf(&all, policy)
@@ -290,13 +290,13 @@ func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 			if err != nil {
 				return nil, err
 			}
-			entry := r.entry(p.Entries[i])
+			entry := r.normalizeEntry(p.Entries[i])
 			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers leave unknown ones out, also of what is to be denied
-				return nil, refuse("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
+				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
 			// Java's brokers accept these, as a name that nothing has, or as a shorter prefix than was meant.
 			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
-				return nil, refuse("%s is no resource: want a name, or a prefix with one * at its end.", given)
+				return nil, reject("%s is no resource: want a name, or a prefix with one * at its end.", given)
 			}
 			if at := entryOf(own, entry.Resource); at >= 0 {
 				own.Entries[at] = entry
@@ -308,7 +308,7 @@ func merge(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 	return all, nil
 }
 
-// policyOf finds or adds the policy of a type, custom or byDefault.
+// policyOf finds or adds the policy of a type, custom or policyDefault.
 func policyOf(all *[]protocol.PolicyInfo, of string) *protocol.PolicyInfo {
 	for i := range *all {
 		if (*all)[i].PolicyType == of {
@@ -323,8 +323,8 @@ func entryOf(p *protocol.PolicyInfo, resource string) int {
 	return slices.IndexFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool { return e.Resource == resource })
 }
 
-// entry returns e, from which r was made, in Java's spelling.
-func (r *rule) entry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
+// normalizeEntry returns e, from which r was made, in Java's spelling.
+func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
 	e.Resource, e.Decision = r.resource(), allow
 	if r.deny {
 		e.Decision = deny
@@ -332,7 +332,7 @@ func (r *rule) entry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
 	given := e.Actions
 	e.Actions = nil
 	for _, name := range given {
-		if at := index(actions, name); at >= 0 {
+		if at := indexFold(actions, name); at >= 0 {
 			e.Actions = append(e.Actions, actions[at])
 		}
 	}
@@ -351,9 +351,9 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 	return u.change(name, func(old *Account) (*Account, error) {
 		switch {
 		case old == nil:
-			return nil, refuse("The subject is not exist.")
+			return nil, reject("The subject is not exist.")
 		case len(old.Policies) == 0:
-			return nil, refuse("The acl is not exist.")
+			return nil, reject("The acl is not exist.")
 		}
 		if resource == "" {
 			old.Policies = nil
@@ -361,24 +361,24 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 		}
 		r, ok := parseResource(resource)
 		if !ok {
-			return nil, refuse("%s is no resource such as Topic:a", resource)
+			return nil, reject("%s is no resource such as Topic:a", resource)
 		}
-		old.Policies, err = without(old.Policies, policy, r.resource())
+		old.Policies, err = removeEntry(old.Policies, policy, r.resource())
 		return old, err
 	})
 }
 
-// without returns a list without the entry for a resource, see Revoke. It does not change its argument.
-func without(old []protocol.PolicyInfo, policy, resource string) ([]protocol.PolicyInfo, error) {
+// removeEntry returns a list without the entry for a resource, see Revoke. It does not change its argument.
+func removeEntry(old []protocol.PolicyInfo, policy, resource string) ([]protocol.PolicyInfo, error) {
 	all := slices.Clone(old)
-	for _, of := range []string{custom, byDefault} {
+	for _, of := range []string{policyCustom, policyDefault} {
 		p := policyOf(&all, of)
 		if at := entryOf(p, resource); at >= 0 && (protocol.IsBlank(policy) || strings.EqualFold(policy, of)) {
 			p.Entries = slices.Delete(slices.Clone(p.Entries), at, at+1)
 			return slices.DeleteFunc(all, func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 }), nil
 		}
 	}
-	return nil, refuse("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
+	return nil, reject("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
 }
 
 // ACL returns the list of a subject, or nil if it has none.
@@ -390,7 +390,7 @@ func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	user := u.Find(name)
 	switch {
 	case user == nil:
-		return nil, refuse("The subject is not exist.")
+		return nil, reject("The subject is not exist.")
 	case len(user.Policies) == 0:
 		return nil, nil
 	}

@@ -73,12 +73,12 @@ func (s Settings) New() *Budget { return New(s.MaxRequestMemory) }
 
 // Budget is the memory of one node for all its connections. It is safe for concurrent use.
 type Budget struct {
-	limit   int64
-	used    atomic.Int64 // by all accounts
-	closing atomic.Int64 // the part of used that closed accounts have not released yet
-	peak    atomic.Int64 // of used, since the last sampleBudgets
-	opened  atomic.Int64 // accounts so far; it serves as the clock of Account.active
-	waiting atomic.Bool  // waiters is not empty
+	limit       int64
+	used        atomic.Int64 // by all accounts
+	closedBytes atomic.Int64 // the part of used that closed accounts have not released yet
+	peak        atomic.Int64 // of used, since the last sampleBudgets
+	opened      atomic.Int64 // accounts so far; it serves as the clock of Account.active
+	waiting     atomic.Bool  // waiters is not empty
 
 	mu       sync.Mutex
 	accounts map[*Account]struct{} // open ones
@@ -117,7 +117,7 @@ type Account struct {
 	evict   func()
 	closed  chan struct{}
 	state   atomic.Int64 // bytes held, without fixed, plus closedFlag
-	low     atomic.Int64 // the fewest bytes held since the last checkStall
+	minHeld atomic.Int64 // the fewest bytes held since the last checkStall
 	active  atomic.Int64 // Budget.opened at the last reservation
 	evicted atomic.Bool
 	fixed   int64 // guarded by Budget.mu
@@ -204,7 +204,7 @@ func (b *Budget) close(a *Account) {
 	}
 	delete(b.accounts, a)
 	close(a.closed)
-	b.closing.Add(a.state.Add(closedFlag) - closedFlag)
+	b.closedBytes.Add(a.state.Add(closedFlag) - closedFlag)
 	b.fixed -= a.fixed
 	b.used.Add(-a.fixed)
 }
@@ -231,17 +231,17 @@ func (a *Account) Exceeds(parts int64) bool { return a != nil && a.Held() > a.bu
 
 // add changes the account by n bytes, and returns what the budget then uses.
 func (a *Account) add(n int64) int64 {
-	a.book(n)
+	a.addHeld(n)
 	return a.budget.used.Add(n)
 }
 
-// book is add without the budget's total.
-func (a *Account) book(n int64) {
+// addHeld is add without the budget's total.
+func (a *Account) addHeld(n int64) {
 	state := a.state.Add(n)
 	if state >= closedFlag {
-		a.budget.closing.Add(n)
-	} else if state < a.low.Load() {
-		a.low.Store(state)
+		a.budget.closedBytes.Add(n)
+	} else if state < a.minHeld.Load() {
+		a.minHeld.Store(state)
 	}
 }
 
@@ -261,7 +261,7 @@ func (a *Account) Charge(n int64) {
 	a.touch()
 	used := a.add(n)
 	b.notePeak(used)
-	if used > b.limit && used-b.closing.Load() > b.limit {
+	if used > b.limit && used-b.closedBytes.Load() > b.limit {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.evictExcess()
@@ -270,7 +270,7 @@ func (a *Account) Charge(n int64) {
 
 // evictExcess evicts the heaviest accounts until the open ones fit into the limit.
 func (b *Budget) evictExcess() {
-	for b.used.Load()-b.closing.Load() > b.limit {
+	for b.used.Load()-b.closedBytes.Load() > b.limit {
 		var heaviest *Account
 		for a := range b.accounts {
 			if a.Held() > heaviest.Held() {
@@ -325,7 +325,7 @@ func (a *Account) take(n, room int64) bool {
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+n) {
-			a.book(n)
+			a.addHeld(n)
 			b.notePeak(used + n)
 			return true
 		}
@@ -394,7 +394,7 @@ func (b *Budget) enqueue(w *waiter) {
 	b.grant()
 	if !b.watching {
 		b.rounds = 0
-		b.watch()
+		b.startStallPeriod()
 	}
 }
 
@@ -412,10 +412,10 @@ func (b *Budget) grant() {
 	b.waiting.Store(len(b.waiters) > 0)
 }
 
-// watch begins a period in which the accounts record the fewest bytes they hold.
-func (b *Budget) watch() {
+// startStallPeriod begins a period in which the accounts record the fewest bytes they hold.
+func (b *Budget) startStallPeriod() {
 	for a := range b.accounts {
-		a.low.Store(a.Held())
+		a.minHeld.Store(a.Held())
 	}
 	b.watching, b.granted = true, false
 	time.AfterFunc(stallTimeout, b.checkStall)
@@ -431,19 +431,19 @@ func (b *Budget) checkStall() {
 		return
 	}
 	if b.rounds++; !b.granted || b.rounds%starvationRounds == 0 {
-		standing, sum := make(map[*Account]int64, len(b.accounts)), int64(0)
+		held, sum := make(map[*Account]int64, len(b.accounts)), int64(0)
 		for a := range b.accounts {
-			standing[a] = a.low.Load()
-			sum += standing[a]
+			held[a] = a.minHeld.Load()
+			sum += held[a]
 		}
-		for _, a := range slices.SortedFunc(maps.Keys(standing), func(x, y *Account) int { return cmp.Compare(standing[y], standing[x]) }) {
+		for _, a := range slices.SortedFunc(maps.Keys(held), func(x, y *Account) int { return cmp.Compare(held[y], held[x]) }) {
 			if sum <= (b.limit-b.fixed)/2 {
 				break
 			}
-			sum -= standing[a]
+			sum -= held[a]
 			b.evict(a)
 		}
 		b.grant()
 	}
-	b.watch()
+	b.startStallPeriod()
 }

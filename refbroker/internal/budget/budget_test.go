@@ -81,8 +81,8 @@ func TestChargeBeyondTheLimitEvictsTheHeaviest(t *testing.T) {
 	heavy.Release(900 * kib)
 	light.Release(201 * kib)
 	light.Close()
-	if b.Used() != 0 || b.closing.Load() != 0 {
-		t.Errorf("at the end %d bytes are used, %d by closed accounts", b.Used(), b.closing.Load())
+	if b.Used() != 0 || b.closedBytes.Load() != 0 {
+		t.Errorf("at the end %d bytes are used, %d by closed accounts", b.Used(), b.closedBytes.Load())
 	}
 }
 

@@ -27,8 +27,8 @@ func register(b *Budget) {
 
 const (
 	heapPeriod = 200 * time.Millisecond
-	// calmPeriods is for how many heapPeriods usage must stay low before memory is returned.
-	calmPeriods = 10
+	// idlePeriods is for how many heapPeriods usage must stay low before memory is returned.
+	idlePeriods = 10
 )
 
 // ManageHeap makes the resident memory of the process follow its budgets, until ctx ends.
@@ -62,7 +62,7 @@ func ManageHeap(ctx context.Context) {
 		}
 		if burst = max(burst, peak); burst < minBurst || peak > burst/4 {
 			calm = 0
-		} else if calm++; calm == calmPeriods {
+		} else if calm++; calm == idlePeriods {
 			runtime.GC() // a sync.Pool keeps its contents for one collection
 			debug.FreeOSMemory()
 			burst, calm = 0, 0

@@ -171,7 +171,7 @@ func TestLive(t *testing.T) {
 	if !strings.Contains(l.Lines(), "strange=y\n") || strings.Contains(l.Lines(), "other") {
 		t.Errorf("lines %s", l.Lines())
 	}
-	if _, kept := l.given["other"]; kept {
+	if _, kept := l.explicit["other"]; kept {
 		t.Error("unknown keys of requests fill the memory")
 	}
 	if _, err := l.Update(p, BlackList("a;brokerName")...); !errors.Is(err, ErrBlacklisted) {
@@ -204,7 +204,7 @@ func TestLines(t *testing.T) {
 	if got := l.Lines(); got != rest {
 		t.Errorf("of a file:\n%s", got)
 	}
-	if text := saved(l.values()); !strings.Contains(text, "tls.server.keyPassword=x\n") {
+	if text := formatEscaped(l.values()); !strings.Contains(text, "tls.server.keyPassword=x\n") {
 		t.Errorf("saved without the password:\n%s", text)
 	}
 	for _, update := range []string{"brokerName=", "tls.server.mode=enforced", "tls.server.mode=enforcing"} {

@@ -15,10 +15,10 @@ import (
 
 const maxAddressList = 64 << 10
 
-// AskAddressServer asks a web server for the name servers of an environment. The answer
+// FetchNameServers asks a web server for the name servers of an environment. The answer
 // is a line of addresses, separated by semicolons. The port of domain is 8080 unless it
 // names another.
-func AskAddressServer(ctx context.Context, domain, environment string) ([]string, error) {
+func FetchNameServers(ctx context.Context, domain, environment string) ([]string, error) {
 	if !strings.Contains(domain, ":") {
 		domain += ":8080"
 	}

@@ -59,7 +59,7 @@ func Apply(p *Properties, targets ...any) []Problem {
 	if p == nil {
 		return nil
 	}
-	known := index(targets)
+	known := indexFields(targets)
 	var problems []Problem
 	for _, e := range p.Entries {
 		fields, ok := known[e.Key]
@@ -83,44 +83,44 @@ func Format(extra map[string]string, targets ...any) string {
 	values := map[string]string{}
 	maps.Copy(values, extra)
 	maps.Copy(values, Values(targets...))
-	return shown(values)
+	return formatPublic(values)
 }
 
 // Values returns all settings of targets by key, including passwords.
 func Values(targets ...any) map[string]string {
 	values := map[string]string{}
-	for key, fields := range index(targets) {
+	for key, fields := range indexFields(targets) {
 		values[key] = fields[0].String()
 	}
 	return values
 }
 
 // Keys returns the sorted keys of targets.
-func Keys(targets ...any) []string { return slices.Sorted(maps.Keys(index(targets))) }
+func Keys(targets ...any) []string { return slices.Sorted(maps.Keys(indexFields(targets))) }
 
 // FormatOnly is Format for the given keys, as far as a target has them.
 func FormatOnly(keys []string, targets ...any) string {
 	values := Values(targets...)
 	maps.DeleteFunc(values, func(key, _ string) bool { return !slices.Contains(keys, key) })
-	return lines(values)
+	return formatLines(values)
 }
 
-// shown returns the lines that anybody may see.
-func shown(values map[string]string) string {
+// formatPublic returns the lines that anybody may see.
+func formatPublic(values map[string]string) string {
 	maps.DeleteFunc(values, func(key, value string) bool {
 		name := strings.ToLower(key)
 		if strings.HasPrefix(value, "{") { // credentials in JSON, perhaps under a misspelled key
 			name += strings.ToLower(value)
 		}
-		return strings.Contains(name, "password") || strings.Contains(name, "secretkey") || slices.Contains(withPasswords, key)
+		return strings.Contains(name, "password") || strings.Contains(name, "secretkey") || slices.Contains(secretKeys, key)
 	})
-	return lines(values)
+	return formatLines(values)
 }
 
-// withPasswords are the settings that contain passwords, or may contain one.
-var withPasswords = []string{"initAuthenticationUser", "innerClientAuthenticationCredentials", "metricsGrpcExporterHeader"}
+// secretKeys are the settings that contain passwords, or may contain one.
+var secretKeys = []string{"initAuthenticationUser", "innerClientAuthenticationCredentials", "metricsGrpcExporterHeader"}
 
-func lines(values map[string]string) string {
+func formatLines(values map[string]string) string {
 	var b strings.Builder
 	for _, k := range slices.Sorted(maps.Keys(values)) {
 		b.WriteString(k + "=" + values[k] + "\n")
@@ -128,13 +128,13 @@ func lines(values map[string]string) string {
 	return b.String()
 }
 
-// saved returns the lines for a file, with escapes. The lines in answers have none, as in Java.
-func saved(values map[string]string) string {
+// formatEscaped returns the lines for a file, with escapes. The lines in answers have none, as in Java.
+func formatEscaped(values map[string]string) string {
 	escaped := make(map[string]string, len(values))
 	for key, value := range values {
 		escaped[escape(key, true)] = escape(value, false)
 	}
-	return lines(escaped)
+	return formatLines(escaped)
 }
 
 // field is one setting of a target.
@@ -143,16 +143,16 @@ type field struct {
 	tag   reflect.StructTag
 }
 
-// index finds the fields of a key in all targets.
-func index(targets []any) map[string][]field {
+// indexFields finds the fields of a key in all targets.
+func indexFields(targets []any) map[string][]field {
 	known := map[string][]field{}
 	for _, t := range targets {
-		collect(reflect.ValueOf(t).Elem(), known)
+		collectFields(reflect.ValueOf(t).Elem(), known)
 	}
 	return known
 }
 
-func collect(v reflect.Value, known map[string][]field) {
+func collectFields(v reflect.Value, known map[string][]field) {
 	t := v.Type()
 	for i := range t.NumField() {
 		f := t.Field(i)
@@ -161,7 +161,7 @@ func collect(v reflect.Value, known map[string][]field) {
 		case tagged:
 			known[key] = append(known[key], field{v.Field(i), f.Tag})
 		case f.Type.Kind() == reflect.Struct && f.IsExported():
-			collect(v.Field(i), known)
+			collectFields(v.Field(i), known)
 		}
 	}
 }

@@ -29,22 +29,22 @@ type Live[T any] struct {
 
 	current atomic.Pointer[T]
 
-	mu    sync.Mutex // held while the configuration changes
-	extra map[string]string
-	given map[string]bool // keys that were set in the file or by an update
+	mu       sync.Mutex // held while the configuration changes
+	extra    map[string]string
+	explicit map[string]bool // keys that were set in the file or by an update
 }
 
 // NewLive makes a live configuration from a copy of *v. file, which may be nil, is the file
 // that v was read from. As in Java, its keys without a field are kept and shown.
 func NewLive[T any](v *T, file *Properties) *Live[T] {
-	l := &Live[T]{extra: map[string]string{}, given: map[string]bool{}}
+	l := &Live[T]{extra: map[string]string{}, explicit: map[string]bool{}}
 	own := *v
 	l.current.Store(&own)
 	if file != nil {
-		known := index([]any{&own})
+		known := indexFields([]any{&own})
 		for _, e := range file.Entries {
 			if _, ok := known[e.Key]; ok {
-				l.given[e.Key] = true
+				l.explicit[e.Key] = true
 			} else {
 				l.extra[e.Key] = e.Value
 			}
@@ -79,10 +79,10 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) 
 			return nil, err
 		}
 	}
-	refused := map[string]bool{}
+	ignored := map[string]bool{}
 	var problems []Problem
 	for _, problem := range all {
-		refused[problem.Key] = true
+		ignored[problem.Key] = true
 		if _, extra := l.extra[problem.Key]; extra {
 			l.extra[problem.Key], _ = p.Get(problem.Key)
 			continue
@@ -93,8 +93,8 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) 
 		return nil, fmt.Errorf("%s: %s", problems[0].Key, unknownKey)
 	}
 	for _, e := range p.Entries {
-		if !refused[e.Key] {
-			l.given[e.Key] = true
+		if !ignored[e.Key] {
+			l.explicit[e.Key] = true
 		}
 	}
 	l.current.Store(&next)
@@ -135,14 +135,14 @@ func (l *Live[T]) ServeUpdate(log *slog.Logger, remote netip.AddrPort, body []by
 func (l *Live[T]) Lines() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return shown(l.values())
+	return formatPublic(l.values())
 }
 
 // values returns the settings of Lines with the passwords. The caller holds mu.
 func (l *Live[T]) values() map[string]string {
 	next, values := *l.current.Load(), maps.Clone(l.extra)
-	for key, fields := range index([]any{&next}) {
-		if value := fields[0].String(); l.given[key] || value != "" && !strings.HasPrefix(key, "tls.") {
+	for key, fields := range indexFields([]any{&next}) {
+		if value := fields[0].String(); l.explicit[key] || value != "" && !strings.HasPrefix(key, "tls.") {
 			values[key] = value
 		}
 	}
@@ -156,7 +156,7 @@ func (l *Live[T]) Save(path string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := Overwrite(path, []byte(saved(l.values()))); err != nil {
+	if err := Overwrite(path, []byte(formatEscaped(l.values()))); err != nil {
 		return fmt.Errorf("save configuration: %w", err)
 	}
 	return nil

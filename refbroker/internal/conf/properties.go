@@ -64,9 +64,9 @@ func Parse(name string, data []byte) (*Properties, error) {
 		return nil, fmt.Errorf("%s: more than %d bytes or %d lines of settings", name, maxPropertiesSize, maxPropertiesLines)
 	}
 	p := &Properties{Name: name}
-	lines := logicalLines(text(data))
+	lines := logicalLines(decodeText(data))
 	for _, l := range lines {
-		key, value := cut(l.text)
+		key, value := splitEntry(l.text)
 		k, err1 := unescape(key)
 		v, err2 := unescape(value)
 		if err1 != nil || err2 != nil {
@@ -83,7 +83,7 @@ const (
 	maxPropertiesLines = 8192
 )
 
-func text(data []byte) string {
+func decodeText(data []byte) string {
 	if utf8.Valid(data) {
 		return string(data)
 	}
@@ -117,7 +117,7 @@ func logicalLines(s string) []line {
 			}
 			first = i + 1
 		}
-		if continued(l) {
+		if isContinued(l) {
 			joined.WriteString(l[:len(l)-1])
 			continue
 		}
@@ -132,13 +132,13 @@ func logicalLines(s string) []line {
 	return lines
 }
 
-func continued(l string) bool {
+func isContinued(l string) bool {
 	return (len(l)-len(strings.TrimRight(l, `\`)))%2 == 1
 }
 
-// cut splits a line at the first separator that is not escaped. A separator is blanks with
+// splitEntry splits a line at the first separator that is not escaped. A separator is blanks with
 // at most one = or : among them. Blanks after the value belong to it.
-func cut(l string) (key, value string) {
+func splitEntry(l string) (key, value string) {
 	end := len(l)
 	for i := 0; i < len(l); i++ {
 		if l[i] == '\\' {

@@ -5,7 +5,7 @@ import "testing"
 // TestMisspelledSecrets: a password stays hidden if its key is not one that the node knows.
 func TestMisspelledSecrets(t *testing.T) {
 	t.Parallel()
-	got := shown(map[string]string{
+	got := formatPublic(map[string]string{
 		"initAuthenticationUsr": `{"username":"a","password":"x"}`, "innerClientCredentials": `{"accessKey":"a","secretKey":"x"}`,
 		"secretKey": "x", "tls.server.keypassword": "x", "storePathRootDir": "/srv/password-service",
 	})

@@ -137,7 +137,7 @@ func (g *group) find(id string) (peer, bool) {
 	return g.peers[i], true
 }
 
-func badConfig(format string, args ...any) error {
+func configErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))
 }
 
@@ -153,18 +153,18 @@ func (c *Config) group() (*group, error) {
 	for i, p := range g.peers {
 		for _, addr := range []string{p.raft, p.addr} {
 			if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
-				return nil, badConfig("%s names %q as address of %s: want host:port", keys.peers, addr, p.id)
+				return nil, configErrorf("%s names %q as address of %s: want host:port", keys.peers, addr, p.id)
 			}
 		}
 		for _, o := range g.peers[:i] {
 			if o.id == p.id || o.raft == p.raft || o.addr == p.addr {
-				return nil, badConfig("%s names %s at %s and %s at %s: give each controller an id and an address of its own", keys.peers, o.id, o.addr, p.id, p.addr)
+				return nil, configErrorf("%s names %s at %s and %s at %s: give each controller an id and an address of its own", keys.peers, o.id, o.addr, p.id, p.addr)
 			}
 		}
 	}
 	self, ok := g.find(keys.selfID)
 	if !ok {
-		return nil, badConfig("%s is %q, which %s lacks: it has %s", keys.self, keys.selfID, keys.peers, strings.Join(g.ids(), ", "))
+		return nil, configErrorf("%s is %q, which %s lacks: it has %s", keys.self, keys.selfID, keys.peers, strings.Join(g.ids(), ", "))
 	}
 	g.self = self
 	return g, nil
@@ -176,13 +176,13 @@ type peerKeys struct{ peers, self, selfID string }
 func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 	keys := peerKeys{"controllerDLegerPeers", "controllerDLegerSelfId", c.SelfID}
 	if c.Peers == "" || c.SelfID == "" {
-		return nil, keys, badConfig("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0", c.Peers, c.SelfID)
+		return nil, keys, configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0", c.Peers, c.SelfID)
 	}
 	g := &group{name: c.Group}
 	for _, entry := range strings.Split(strings.Trim(c.Peers, "; "), ";") {
 		id, addr, ok := strings.Cut(strings.TrimSpace(entry), "-")
 		if !ok || id == "" {
-			return nil, keys, badConfig("controllerDLegerPeers has %q: want id-host:port, separated by \";\"", entry)
+			return nil, keys, configErrorf("controllerDLegerPeers has %q: want id-host:port, separated by \";\"", entry)
 		}
 		g.peers = append(g.peers, peer{id, addr, addr})
 	}
@@ -193,7 +193,7 @@ func (c *Config) groupOfJRaft() (*group, peerKeys, error) {
 	keys := peerKeys{"jRaftInitConf", "jRaftServerId", c.JRaftSelf}
 	peers, addrs := strings.Split(c.JRaftPeers, ","), strings.Split(c.JRaftAddrs, ",")
 	if len(peers) != len(addrs) {
-		return nil, keys, badConfig("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: each controller needs one in both, in the same order", len(peers), len(addrs))
+		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: each controller needs one in both, in the same order", len(peers), len(addrs))
 	}
 	g := &group{name: c.JRaftGroup}
 	for i := range peers {

@@ -20,9 +20,9 @@ import (
 // consensus is this controller's part in Raft.
 type consensus struct {
 	raft      *raft.Raft
-	tables    *tables
+	fsm       *stateMachine
 	transport *raft.NetworkTransport
-	folder    *folder
+	storage   *storage
 	leading   atomic.Bool // is the leader, and has applied everything from earlier leaders
 	stop      chan struct{}
 	ended     chan struct{} // closed when Raft has ended, which answers nothing after that
@@ -38,26 +38,26 @@ var errNotLeader = errors.New("not the leader")
 const electionTimeout = 500 * time.Millisecond
 
 const (
-	rpcTimeout    = 3 * time.Second // of Raft's connections
-	applyTimeout  = 3 * time.Second // as long as brokers wait before they ask again
-	keptEntries   = 1024            // entries kept before a snapshot, for followers that are a little behind
-	snapshotEvery = 4096            // entries
+	rpcTimeout        = 3 * time.Second // of Raft's connections
+	applyTimeout      = 3 * time.Second // as long as brokers wait before they ask again
+	trailingLogs      = 1024            // entries kept before a snapshot, for followers that are a little behind
+	snapshotThreshold = 4096            // entries
 )
 
-// aloneTimeout is the election timeout of a single controller, which has nobody to wait for.
-const aloneTimeout = 20 * time.Millisecond
+// singleNodeTimeout is the election timeout of a single controller, which has nobody to wait for.
+const singleNodeTimeout = 20 * time.Millisecond
 
 func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(g.self.id)
 	rc.HeartbeatTimeout = electionTimeout
 	if len(g.peers) == 1 {
-		rc.HeartbeatTimeout = aloneTimeout
+		rc.HeartbeatTimeout = singleNodeTimeout
 	} else if cfg.Type == typeJRaft && cfg.JRaftElectionTimeout > 0 {
 		rc.HeartbeatTimeout = time.Duration(cfg.JRaftElectionTimeout) * time.Millisecond
 	}
 	rc.ElectionTimeout, rc.LeaderLeaseTimeout = rc.HeartbeatTimeout, rc.HeartbeatTimeout
-	rc.TrailingLogs, rc.SnapshotThreshold = keptEntries, snapshotEvery
+	rc.TrailingLogs, rc.SnapshotThreshold = trailingLogs, snapshotThreshold
 	if cfg.Type == typeJRaft && cfg.JRaftSnapshotSeconds > 0 {
 		rc.SnapshotInterval = time.Duration(cfg.JRaftSnapshotSeconds) * time.Second
 	}
@@ -68,15 +68,15 @@ func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 // raftLog returns a logger for Raft that writes to ours, at lower levels.
 func raftLog(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(sink{log})
+	l.RegisterSink(raftLogSink{log})
 	return l
 }
 
-type sink struct{ log *slog.Logger }
+type raftLogSink struct{ log *slog.Logger }
 
 // Accept logs a line of Raft at a lower level than Raft's own: Raft reports a peer that is
 // down as an error, but it is not an error of this process.
-func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
+func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	if level >= hclog.Error {
 		to = slog.LevelInfo
@@ -84,34 +84,34 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.log.Log(context.Background(), to, "raft: "+msg, args...)
 }
 
-// join starts Raft. Whenever this controller has become leader, led is called on another
+// startRaft starts Raft. Whenever this controller has become leader, led is called on another
 // goroutine.
-func join(cfg *Config, f *folder, s *stream, log *slog.Logger, patience time.Duration, led func()) (*consensus, error) {
-	c := &consensus{tables: newTables(), folder: f, stop: make(chan struct{}), ended: make(chan struct{})}
+func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstainFor time.Duration, onLeadership func()) (*consensus, error) {
+	c := &consensus{fsm: newStateMachine(), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
 	rc := raftConfig(cfg, s.group.Load(), log)
 	changes := make(chan bool, 16) // Raft blocks when it is full
 	rc.NotifyCh = changes
 	c.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: 3, Timeout: rpcTimeout, Logger: rc.Logger,
 	})
-	var between raft.Transport = c.transport
+	var transport raft.Transport = c.transport
 	if f.isNew() && len(s.group.Load().peers) > 1 {
-		n := &newcomer{c.transport, log, s.anyKnows, time.Now(), patience, make(chan raft.RPC), c.stop, false}
+		n := &voteGuard{c.transport, log, s.anyPeerHasLog, time.Now(), abstainFor, make(chan raft.RPC), c.stop, false}
 		c.wg.Go(func() { n.run(c.transport.Consumer()) })
-		between = n
+		transport = n
 	}
 	var err error
-	if c.raft, err = raft.NewRaft(rc, c.tables, f.logs, &patient{f.logs, log, c.stop}, f.snaps, between); err != nil {
+	if c.raft, err = raft.NewRaft(rc, c.fsm, f.logs, &retryingStableStore{f.logs, log, c.stop}, f.snaps, transport); err != nil {
 		close(c.stop)
 		c.wg.Wait()
-		return nil, errors.Join(damaged(f.path, "%w", err), c.transport.Close())
+		return nil, errors.Join(damagedErrorf(f.path, "%w", err), c.transport.Close())
 	}
-	c.wg.Go(func() { c.follow(changes, log, led) })
+	c.wg.Go(func() { c.watchLeadership(changes, log, onLeadership) })
 	return c, nil
 }
 
-// follow keeps c.leading up to date.
-func (c *consensus) follow(changes <-chan bool, log *slog.Logger, led func()) {
+// watchLeadership keeps c.leading up to date.
+func (c *consensus) watchLeadership(changes <-chan bool, log *slog.Logger, onLeadership func()) {
 	for {
 		select {
 		case leads := <-changes:
@@ -121,7 +121,7 @@ func (c *consensus) follow(changes <-chan bool, log *slog.Logger, led func()) {
 			} else if c.catchUp() {
 				log.Info("controller leads", "term", c.raft.CurrentTerm())
 				c.leading.Store(true)
-				c.wg.Go(led)
+				c.wg.Go(onLeadership)
 			}
 		case <-c.stop:
 			return
@@ -154,19 +154,19 @@ func (c *consensus) await(f raft.Future) error {
 
 // propose makes all controllers apply an event, and returns the outcome. After an error that
 // wraps errNotLeader the event may still be applied or not.
-func (c *consensus) propose(e *event) (outcome, error) {
+func (c *consensus) propose(e *event) (applyResult, error) {
 	if !c.leading.Load() {
-		return outcome{}, errNotLeader
+		return applyResult{}, errNotLeader
 	}
 	text, err := json.Marshal(e)
 	if err != nil {
-		return outcome{}, err
+		return applyResult{}, err
 	}
 	f := c.raft.Apply(text, applyTimeout)
 	if err := c.await(f); err != nil {
-		return outcome{}, leaderError(err)
+		return applyResult{}, leaderError(err)
 	}
-	return f.Response().(outcome), nil
+	return f.Response().(applyResult), nil
 }
 
 func leaderError(err error) error {
@@ -178,10 +178,10 @@ func leaderError(err error) error {
 	return fmt.Errorf("the controllers did not agree on the change: %w", err)
 }
 
-// read returns an error if brokers must not be answered from the tables of this controller.
+// checkReadable returns an error if brokers must not be answered from the tables of this controller.
 // With verified, a majority confirms that this controller is the leader. Without it, an old
 // leader that was cut off may give old answers for up to an election timeout.
-func (c *consensus) read(verified bool) error {
+func (c *consensus) checkReadable(verified bool) error {
 	if !c.leading.Load() {
 		return errNotLeader
 	}
@@ -202,22 +202,22 @@ func (c *consensus) close() error {
 	err := c.raft.Shutdown().Error()
 	close(c.ended)
 	c.wg.Wait()
-	return errors.Join(err, c.transport.Close(), c.folder.close())
+	return errors.Join(err, c.transport.Close(), c.storage.close())
 }
 
-// patient is a raft.StableStore that waits while the disk is full or failing. Without it Raft
+// retryingStableStore is a raft.StableStore that waits while the disk is full or failing. Without it Raft
 // ends the process when it cannot store its term.
-type patient struct {
+type retryingStableStore struct {
 	raft.StableStore
 	log  *slog.Logger
 	stop <-chan struct{}
 }
 
-const diskPause = 100 * time.Millisecond
+const diskRetryDelay = 100 * time.Millisecond
 
 // SetUint64 writes a number, and tries again until that succeeds or the controller stops. Then
 // it returns nil, which is safe: votes are written by Set, which still fails.
-func (p *patient) SetUint64(key []byte, n uint64) error {
+func (p *retryingStableStore) SetUint64(key []byte, n uint64) error {
 	for tries := 0; ; tries++ {
 		err := p.StableStore.SetUint64(key, n)
 		if err == nil {
@@ -226,7 +226,7 @@ func (p *patient) SetUint64(key []byte, n uint64) error {
 		if tries == 0 {
 			p.log.Error("controller waits for its disk", "err", err)
 		}
-		if !task.Sleep(p.stop, diskPause) {
+		if !task.Sleep(p.stop, diskRetryDelay) {
 			return nil
 		}
 	}

@@ -27,7 +27,7 @@ func TestPatientStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		stop, log := make(chan struct{}), &events{}
-		p := &patient{&fullDisk{raft.NewInmemStore(), 5}, slog.New(log), stop}
+		p := &retryingStableStore{&fullDisk{raft.NewInmemStore(), 5}, slog.New(log), stop}
 		if err := p.SetUint64([]byte("term"), 7); err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +35,7 @@ func TestPatientStore(t *testing.T) {
 			t.Errorf("%d, %v", n, err)
 		}
 		close(stop)
-		p = &patient{&fullDisk{raft.NewInmemStore(), 1}, slog.New(log), stop}
+		p = &retryingStableStore{&fullDisk{raft.NewInmemStore(), 1}, slog.New(log), stop}
 		if err := p.SetUint64([]byte("term"), 7); err != nil {
 			t.Error(err)
 		}

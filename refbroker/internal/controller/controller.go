@@ -34,61 +34,61 @@ import (
 
 // Controller is one controller of a group.
 type Controller struct {
-	config *conf.Live[Config]
-	log    *slog.Logger
-	err    error // of wrong settings; Start returns it
-	server *remoting.Server
-	client *remoting.Client // to brokers
-	stream *stream
-	live   *liveness
-	wait   time.Duration             // newcomerPatience
-	votes  atomic.Pointer[consensus] // nil until Start is through
-	addr   netip.AddrPort
+	config     *conf.Live[Config]
+	log        *slog.Logger
+	err        error // of wrong settings; Start returns it
+	server     *remoting.Server
+	client     *remoting.Client // to brokers
+	stream     *raftStream
+	live       *liveness
+	abstainFor time.Duration             // abstainPeriod
+	consensus  atomic.Pointer[consensus] // nil until Start is through
+	addr       netip.AddrPort
 
-	metrics  *metrics // nil if the settings want no metrics
-	exporter *exporter.Exporter
-	turns    sync.Map // broker name → *sync.Mutex, see turn
+	metrics       *metrics // nil if the settings want no metrics
+	exporter      *exporter.Exporter
+	electionLocks sync.Map // broker name → *sync.Mutex, see turn
 
-	stop chan struct{}
-	wg   sync.WaitGroup
-	mu   sync.Mutex // of done
-	done bool       // Close was called
+	stop   chan struct{}
+	wg     sync.WaitGroup
+	mu     sync.Mutex // of done
+	closed bool       // Close was called
 }
 
 // New makes a controller. Call Start to start it.
 func New(cfg Config, log *slog.Logger) *Controller {
 	log = cmp.Or(log, slog.Default())
 	cfg.Metrics.Network = cfg.Hooks.Network
-	encrypted, wrongTLS := cfg.ToOthers(log)
+	clientTLS, tlsErr := cfg.ClientConfig(log)
 	c := &Controller{
-		config: conf.NewLive(&cfg, cfg.File),
-		log:    log,
-		live:   newLiveness(),
-		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: encrypted}),
-		stop:   make(chan struct{}),
-		wait:   newcomerPatience,
+		config:     conf.NewLive(&cfg, cfg.File),
+		log:        log,
+		live:       newLiveness(),
+		client:     remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: clientTLS}),
+		stop:       make(chan struct{}),
+		abstainFor: abstainPeriod,
 	}
 	g, err := cfg.group()
 	if wrong := errors.Join(cfg.Metrics.Check(), cfg.Memory.Check()); err == nil && wrong != nil {
-		err = badConfig("%w", wrong)
+		err = configErrorf("%w", wrong)
 	}
 	if err != nil {
 		c.err = err
 		return c
 	}
 	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
-	c.err = errors.Join(wrongTLS, cfg.TLSSettings.Set(&options))
+	c.err = errors.Join(tlsErr, cfg.TLSSettings.ApplyTo(&options))
 	c.server = remoting.NewServer(options)
-	c.stream = newStream(vnet.OrTCP(cfg.Hooks.Network), g, strconv.FormatUint(rand.Uint64(), 36), log, c.knows)
-	c.server.HandleOther(magic[0], c.stream.take)
+	c.stream = newRaftStream(vnet.OrTCP(cfg.Hooks.Network), g, strconv.FormatUint(rand.Uint64(), 36), log, c.hasLog)
+	c.server.HandleOther(magic[0], c.stream.handleConn)
 	c.server.OnConnect(func(conn *remoting.Conn) {
-		conn.OnClose(func() { c.bury(c.live.end(conn)) })
+		conn.OnClose(func() { c.handleLosses(c.live.removeConn(conn)) })
 	})
-	if cfg.Metrics.On() {
+	if cfg.Metrics.Enabled() {
 		c.metrics = newMetrics(c)
-		c.server.OnAnswer(c.metrics.answered)
+		c.server.OnResponse(c.metrics.recordResponse)
 	}
-	c.handle(cfg)
+	c.registerHandlers(cfg)
 	return c
 }
 
@@ -106,22 +106,22 @@ func (c *Controller) Start() error {
 		return err
 	}
 	if err := c.stream.probe(); err != nil {
-		return badConfig("%w; mend the settings of the one or the other", err)
+		return configErrorf("%w; mend the settings of the one or the other", err)
 	}
 	cfg := c.config.Get()
-	f, err := openFolder(cfg, c.group())
+	f, err := openStorage(cfg, c.group())
 	if err != nil {
 		return err
 	}
-	votes, err := join(cfg, f, c.stream, c.log, c.wait, c.lead)
+	cons, err := startRaft(cfg, f, c.stream, c.log, c.abstainFor, c.onLeadership)
 	if err != nil {
 		return errors.Join(err, f.close())
 	}
-	c.votes.Store(votes)
+	c.consensus.Store(cons)
 	if err := c.startExporter(); err != nil {
 		return err
 	}
-	c.review() // this controller may have become leader before c.votes was set
+	c.scanMasters() // this controller may have become leader before c.votes was set
 	c.wg.Go(c.watch)
 	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "folder", f.path)
 	return nil
@@ -163,16 +163,16 @@ func (c *Controller) Addr() netip.AddrPort { return c.addr }
 // answers the requests that it has accepted.
 func (c *Controller) Close() error {
 	c.mu.Lock()
-	again := c.done
-	c.done = true
+	again := c.closed
+	c.closed = true
 	c.mu.Unlock()
 	if again {
 		return nil
 	}
 	close(c.stop)
 	var err error
-	if votes := c.votes.Load(); votes != nil {
-		err = votes.close()
+	if cons := c.consensus.Load(); cons != nil {
+		err = cons.close()
 	}
 	if c.server != nil {
 		c.stream.Close() //nolint:errcheck // it has no error
@@ -193,50 +193,50 @@ func (c *Controller) Close() error {
 func (c *Controller) spawn(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.done {
+	if !c.closed {
 		c.wg.Go(f)
 	}
 }
 
-// knows reports whether this controller has entries of any leader in its log.
-func (c *Controller) knows() bool {
-	votes := c.votes.Load()
-	return votes != nil && votes.raft.LastIndex() > firstEntry
+// hasLog reports whether this controller has entries of any leader in its log.
+func (c *Controller) hasLog() bool {
+	cons := c.consensus.Load()
+	return cons != nil && cons.raft.LastIndex() > firstEntry
 }
 
 // leading returns this controller's part in Raft if it is the leader, else nil.
 func (c *Controller) leading() *consensus {
-	if votes := c.votes.Load(); votes != nil && votes.leading.Load() {
-		return votes
+	if cons := c.consensus.Load(); cons != nil && cons.leading.Load() {
+		return cons
 	}
 	return nil
 }
 
 // leaderState returns the state of a broker name, or nil if the name is unknown or this controller is not
 // the leader.
-func (c *Controller) leaderState(name string) *set {
-	if votes := c.leading(); votes != nil {
-		return votes.tables.get(name)
+func (c *Controller) leaderState(name string) *syncStateInfo {
+	if cons := c.leading(); cons != nil {
+		return cons.fsm.get(name)
 	}
 	return nil
 }
 
 // propose has an event applied by all controllers.
-func (c *Controller) propose(e *event) (outcome, error) {
-	votes := c.leading()
-	if votes == nil {
-		return outcome{}, errNotLeader
+func (c *Controller) propose(e *event) (applyResult, error) {
+	cons := c.leading()
+	if cons == nil {
+		return applyResult{}, errNotLeader
 	}
 	since := time.Now()
-	o, err := votes.propose(e)
-	c.metrics.proposed(e, &o, time.Since(since), err)
+	o, err := cons.propose(e)
+	c.metrics.recordProposal(e, &o, time.Since(since), err)
 	return o, err
 }
 
-// handle sets the handlers. Heartbeats are handled in the reader, and reading requests have
+// registerHandlers sets the handlers. Heartbeats are handled in the reader, and reading requests have
 // a pool of their own. So neither has to wait for changes, which wait for the disks of a
 // majority.
-func (c *Controller) handle(cfg Config) {
+func (c *Controller) registerHandlers(cfg Config) {
 	c.server.Handle(protocol.CodeBrokerHeartbeat, c.heartbeat, remoting.Inline())
 	c.handleOn(remoting.NewPool("questions", cfg.Threads, cfg.QueueCapacity), handlers{
 		protocol.CodeControllerGetMetadataInfo:  c.metadata,

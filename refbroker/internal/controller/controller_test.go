@@ -45,7 +45,7 @@ func await(t testing.TB, what string, f func() bool) {
 // that are only busy.
 func newController(cfg Config, log *slog.Logger) *Controller {
 	c := New(cfg, log)
-	c.stream.patience = patience
+	c.stream.probeTimeout = patience
 	return c
 }
 
@@ -280,7 +280,7 @@ func (g *trio) broker(id, offset int64) *fakeBroker {
 		}
 	})
 	await(g.t, "heartbeats", func() bool {
-		return g.nodes[g.leader()].live.lives(identity{"c", "b", id, b.addr})
+		return g.nodes[g.leader()].live.isAlive(identity{"c", "b", id, b.addr})
 	})
 	return b
 }
@@ -367,7 +367,7 @@ func TestDeadMemberStays(t *testing.T) {
 	g.elect(1)
 	g.sync(1, 2, 3)
 	dead.kill()
-	await(t, "the end of a broker", func() bool { return !g.nodes[0].live.lives(identity{"c", "b", 3, dead.addr}) })
+	await(t, "the end of a broker", func() bool { return !g.nodes[0].live.isAlive(identity{"c", "b", 3, dead.addr}) })
 	g.sync(1, 3)
 }
 
@@ -379,8 +379,8 @@ func TestFailover(t *testing.T) {
 		cause string
 		end   func(*fakeBroker)
 	}{
-		{byConnection, (*fakeBroker).kill},
-		{byHeartbeat, func(b *fakeBroker) { b.hang(); b.beat(100 * time.Millisecond) }}, // its last one
+		{causeDisconnected, (*fakeBroker).kill},
+		{causeHeartbeatTimeout, func(b *fakeBroker) { b.hang(); b.beat(100 * time.Millisecond) }}, // its last one
 	} {
 		t.Run(tc.cause, func(t *testing.T) {
 			t.Parallel()
@@ -424,7 +424,7 @@ func TestLeaderAndMasterDie(t *testing.T) {
 	g.elect(1)
 	g.sync(1, 2)
 	dead := g.leader()
-	g.nodes[dead].votes.Load().leading.Store(false) // it decides nothing any more and hands nothing over
+	g.nodes[dead].consensus.Load().leading.Store(false) // it decides nothing any more and hands nothing over
 	one.kill()
 	began := time.Now()
 	g.stop(dead)
@@ -434,7 +434,7 @@ func TestLeaderAndMasterDie(t *testing.T) {
 	t.Logf("another master after %s", time.Since(began))
 	g.start(dead)
 	await(t, "the controller that came back to know all", func() bool {
-		s := g.nodes[dead].votes.Load().tables.get("b")
+		s := g.nodes[dead].consensus.Load().fsm.get("b")
 		return s != nil && s.Master == 2
 	})
 }
@@ -449,7 +449,7 @@ func TestRestart(t *testing.T) {
 	g.sync(1, 2)
 	two.toldOf(1)
 	for i := range g.nodes {
-		if err := g.nodes[i].votes.Load().raft.Snapshot().Error(); err != nil && i == g.leader() {
+		if err := g.nodes[i].consensus.Load().raft.Snapshot().Error(); err != nil && i == g.leader() {
 			t.Error(err)
 		}
 	}
@@ -597,7 +597,7 @@ func TestGarbageOnThePort(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = nc.(*net.TCPConn).CloseWrite()
-		if answer, err := io.ReadAll(nc); err == nil && len(answer) == 2 {
+		if resp, err := io.ReadAll(nc); err == nil && len(resp) == 2 {
 			t.Errorf("%q was welcomed", garbage)
 		}
 		nc.Close()

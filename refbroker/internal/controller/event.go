@@ -13,60 +13,60 @@ import (
 // pointers is set. The log stores it as JSON, so members may be added later, but must not
 // change their meaning.
 type event struct {
-	Broker   string    `json:"broker"` // name
-	Apply    *applyID  `json:"applyId,omitempty"`
-	Register *register `json:"register,omitempty"`
-	Alter    *alter    `json:"alter,omitempty"`
-	Elect    *elect    `json:"elect,omitempty"`
-	Clean    *clean    `json:"clean,omitempty"`
+	Broker   string         `json:"broker"` // name
+	Apply    *applyIDEvent  `json:"applyId,omitempty"`
+	Register *registerEvent `json:"register,omitempty"`
+	Alter    *alterEvent    `json:"alter,omitempty"`
+	Elect    *electEvent    `json:"elect,omitempty"`
+	Clean    *cleanEvent    `json:"clean,omitempty"`
 }
 
-// on applies the event to a set, and returns the new set and the reply. It is a pure
+// apply applies the event to a set, and returns the new set and the reply. It is a pure
 // function, so all controllers get the same result. A nil set means that the broker name is
 // unknown. If nothing changes, on returns s itself.
-func (e *event) on(s *set) (*set, verdict) {
+func (e *event) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	switch {
 	case e.Apply != nil:
-		return e.Apply.on(s)
+		return e.Apply.apply(s)
 	case e.Register != nil:
-		return e.Register.on(s)
+		return e.Register.apply(s)
 	case e.Alter != nil:
-		return e.Alter.on(s)
+		return e.Alter.apply(s)
 	case e.Elect != nil:
-		return e.Elect.on(s)
+		return e.Elect.apply(s)
 	case e.Clean != nil:
-		return e.Clean.on(s)
+		return e.Clean.apply(s)
 	}
-	return s, refused(protocol.RespRequestCodeNotSupported, "an event that this version does not know")
+	return s, rejected(protocol.RespRequestCodeNotSupported, "an event that this version does not know")
 }
 
-func refused(code protocol.ResponseCode, format string, args ...any) verdict {
-	return verdict{code, fmt.Sprintf(format, args...)}
+func rejected(code protocol.ResponseCode, format string, args ...any) status {
+	return status{code, fmt.Sprintf(format, args...)}
 }
 
-// applyID gives a broker its permanent id.
-type applyID struct {
+// applyIDEvent gives a broker its permanent id.
+type applyIDEvent struct {
 	Cluster string `json:"cluster"`
 	ID      int64  `json:"id"`
 	replica
 }
 
-func (a *applyID) on(s *set) (*set, verdict) {
+func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	switch {
 	case a.ID < firstID:
-		return s, refused(protocol.RespControllerBrokerIDInvalid, "broker id %d: ids begin at %d", a.ID, firstID)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: ids begin at %d", a.ID, firstID)
 	case s == nil && a.ID != firstID:
-		return nil, refused(protocol.RespControllerBrokerIDInvalid, "broker id %d: no broker of this name is known, so the id has to be %d", a.ID, firstID)
+		return nil, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: no broker of this name is known, so the id has to be %d", a.ID, firstID)
 	case s == nil:
-		s = &set{Cluster: a.Cluster, NextID: firstID}
+		s = &syncStateInfo{Cluster: a.Cluster, NextID: firstID}
 	case s.Cluster != a.Cluster:
-		return s, refused(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; mend brokerClusterName or brokerName", s.Cluster, a.Cluster)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; mend brokerClusterName or brokerName", s.Cluster, a.Cluster)
 	}
 	if has, taken := s.Replicas[a.ID]; taken {
 		if has.CheckCode == a.CheckCode {
-			return s, fine
+			return s, statusOK
 		}
-		return s, refused(protocol.RespControllerBrokerIDInvalid, "broker id %d belongs to %s", a.ID, has.Addr)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d belongs to %s", a.ID, has.Addr)
 	}
 	next := s.clone()
 	if next.Replicas == nil {
@@ -74,45 +74,45 @@ func (a *applyID) on(s *set) (*set, verdict) {
 	}
 	next.Replicas[a.ID] = a.replica
 	next.NextID = max(next.NextID, a.ID+1)
-	return next, fine
+	return next, statusOK
 }
 
-// register sets the address of a broker. It fails while a broker with the same id is alive at
+// registerEvent sets the address of a broker. It fails while a broker with the same id is alive at
 // another address, because one of the two has a copy of the other's folder.
-type register struct {
-	ID    int64  `json:"id"`
-	Addr  string `json:"addr"`
-	Lives string `json:"lives,omitempty"` // address at which a broker with the id is alive, if any
+type registerEvent struct {
+	ID       int64  `json:"id"`
+	Addr     string `json:"addr"`
+	LiveAddr string `json:"lives,omitempty"` // address at which a broker with the id is alive, if any
 }
 
-func (r *register) on(s *set) (*set, verdict) {
-	if v := known(s, r.ID); v != fine {
+func (r *registerEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
+	if v := checkRegistered(s, r.ID); v != statusOK {
 		return s, v
 	}
 	switch was := s.Replicas[r.ID].Addr; {
 	case was == r.Addr:
-		return s, fine
-	case r.Lives != "" && was == r.Lives:
-		return s, refused(protocol.RespControllerBrokerIDInvalid, "broker id %d lives at %s", r.ID, r.Lives)
+		return s, statusOK
+	case r.LiveAddr != "" && was == r.LiveAddr:
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d lives at %s", r.ID, r.LiveAddr)
 	}
 	next := s.clone()
 	next.Replicas[r.ID] = replica{r.Addr, s.Replicas[r.ID].CheckCode}
-	return next, fine
+	return next, statusOK
 }
 
-// known checks that a broker has applied for its id.
-func known(s *set, id int64) verdict {
+// checkRegistered checks that a broker has applied for its id.
+func checkRegistered(s *syncStateInfo, id int64) status {
 	if s == nil {
-		return refused(protocol.RespControllerBrokerNeedToBeRegistered, "no broker of this name has applied for an id")
+		return rejected(protocol.RespControllerBrokerNeedToBeRegistered, "no broker of this name has applied for an id")
 	}
 	if _, ok := s.Replicas[id]; !ok {
-		return refused(protocol.RespControllerBrokerNeedToBeRegistered, "broker id %d was not applied for", id)
+		return rejected(protocol.RespControllerBrokerNeedToBeRegistered, "broker id %d was not applied for", id)
 	}
-	return fine
+	return statusOK
 }
 
-// alter is a master's request to change the set of replicas that are in sync.
-type alter struct {
+// alterEvent is a master's request to change the set of replicas that are in sync.
+type alterEvent struct {
 	Master      int64   `json:"master"`
 	MasterEpoch int32   `json:"masterEpoch"`
 	SetEpoch    int32   `json:"setEpoch"` // of the set to be replaced
@@ -120,75 +120,75 @@ type alter struct {
 	Alive       []int64 `json:"alive"`
 }
 
-func (a *alter) on(s *set) (*set, verdict) {
+func (a *alterEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	ids := slices.Compact(slices.Sorted(slices.Values(a.InSync)))
-	if v := a.check(s, ids); v != fine {
+	if v := a.check(s, ids); v != statusOK {
 		return s, v
 	}
 	next := s.clone()
 	next.setInSync(ids)
-	return next, fine
+	return next, statusOK
 }
 
 // check checks the request in the same order as Java, because the first error decides the
 // response code.
-func (a *alter) check(s *set, ids []int64) verdict {
+func (a *alterEvent) check(s *syncStateInfo, ids []int64) status {
 	switch {
 	case s == nil:
-		return refused(protocol.RespControllerAlterSyncStateSetFailed, "no broker of this name is known")
+		return rejected(protocol.RespControllerAlterSyncStateSetFailed, "no broker of this name is known")
 	case slices.Equal(ids, s.InSync):
-		return refused(protocol.RespControllerAlterSyncStateSetFailed, "the set is %v already", ids)
+		return rejected(protocol.RespControllerAlterSyncStateSetFailed, "the set is %v already", ids)
 	case s.Master == 0 || s.Master != a.Master:
-		return refused(protocol.RespControllerInvalidMaster, "the master is %d, not %d", s.Master, a.Master)
+		return rejected(protocol.RespControllerInvalidMaster, "the master is %d, not %d", s.Master, a.Master)
 	case s.MasterEpoch != a.MasterEpoch:
-		return refused(protocol.RespControllerFencedMasterEpoch, "the master's epoch is %d, not %d", s.MasterEpoch, a.MasterEpoch)
+		return rejected(protocol.RespControllerFencedMasterEpoch, "the master's epoch is %d, not %d", s.MasterEpoch, a.MasterEpoch)
 	case s.SetEpoch != a.SetEpoch:
-		return refused(protocol.RespControllerFencedSyncStateSetEpoch, "the set's epoch is %d, not %d", s.SetEpoch, a.SetEpoch)
+		return rejected(protocol.RespControllerFencedSyncStateSetEpoch, "the set's epoch is %d, not %d", s.SetEpoch, a.SetEpoch)
 	}
 	for _, id := range ids {
 		if _, ok := s.Replicas[id]; !ok {
-			return refused(protocol.RespControllerInvalidReplicas, "broker id %d is not known", id)
+			return rejected(protocol.RespControllerInvalidReplicas, "broker id %d is not known", id)
 		}
 		if !slices.Contains(a.Alive, id) {
-			return refused(protocol.RespControllerBrokerNotAlive, "broker id %d is not alive", id)
+			return rejected(protocol.RespControllerBrokerNotAlive, "broker id %d is not alive", id)
 		}
 	}
 	if !slices.Contains(ids, s.Master) {
-		return refused(protocol.RespControllerAlterSyncStateSetFailed, "the set %v lacks the master %d", ids, s.Master)
+		return rejected(protocol.RespControllerAlterSyncStateSetFailed, "the set %v lacks the master %d", ids, s.Master)
 	}
-	return fine
+	return statusOK
 }
 
-// clean removes replicas that will not come back.
-type clean struct {
-	IDs    []int64 `json:"ids"`    // none: all
-	Living bool    `json:"living"` // even if they are alive
-	Alive  []int64 `json:"alive"`
+// cleanEvent removes replicas that will not come back.
+type cleanEvent struct {
+	IDs         []int64 `json:"ids"`    // none: all
+	EvenIfAlive bool    `json:"living"` // even if they are alive
+	Alive       []int64 `json:"alive"`
 }
 
-func (c *clean) on(s *set) (*set, verdict) {
+func (c *cleanEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	if s == nil {
-		return nil, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "no broker of this name is known")
+		return nil, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "no broker of this name is known")
 	}
 	if len(c.IDs) == 0 {
-		if s.Master != 0 && !c.Living {
-			return s, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still the master", s.Master)
+		if s.Master != 0 && !c.EvenIfAlive {
+			return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still the master", s.Master)
 		}
-		return nil, fine
+		return nil, statusOK
 	}
 	if !slices.ContainsFunc(c.IDs, func(id int64) bool { _, known := s.Replicas[id]; return known }) {
-		return s, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "no replica has broker id %d", c.IDs[0])
+		return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "no replica has broker id %d", c.IDs[0])
 	}
 	for _, id := range c.IDs {
-		if slices.Contains(c.Alive, id) && !c.Living {
-			return s, refused(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still alive", id)
+		if slices.Contains(c.Alive, id) && !c.EvenIfAlive {
+			return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "broker id %d is still alive", id)
 		}
 	}
-	return c.without(s), fine
+	return c.removeReplicas(s), statusOK
 }
 
-// without returns s without the replicas in c.IDs, or nil if none is left.
-func (c *clean) without(s *set) *set {
+// removeReplicas returns s without the replicas in c.IDs, or nil if none is left.
+func (c *cleanEvent) removeReplicas(s *syncStateInfo) *syncStateInfo {
 	next := s.clone()
 	for _, id := range c.IDs {
 		delete(next.Replicas, id)
@@ -206,8 +206,8 @@ func (c *clean) without(s *set) *set {
 	return next
 }
 
-// elect elects a master for a broker name, unless the current one is alive.
-type elect struct {
+// electEvent elects a master for a broker name, unless the current one is alive.
+type electEvent struct {
 	// ID is the broker that asks or, with Designate, the one that is to be master. It is
 	// protocol.AnyBroker if the controller itself starts the election.
 	ID        int64       `json:"id"`
@@ -224,52 +224,52 @@ type candidate struct {
 	Priority  int32 `json:"priority"` // lower is better
 }
 
-func (e *elect) on(s *set) (*set, verdict) {
+func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	if s == nil {
-		return nil, known(nil, e.ID)
+		return nil, checkRegistered(nil, e.ID)
 	}
 	master := e.choose(s)
 	switch {
 	case master != 0 && master == s.Master:
-		return s, refused(protocol.RespControllerMasterStillExist, "the master %d is alive", master)
+		return s, rejected(protocol.RespControllerMasterStillExist, "the master %d is alive", master)
 	case master != 0:
 		next := s.clone()
 		next.setMaster(master)
-		return next, fine
+		return next, statusOK
 	case e.ID != protocol.AnyBroker:
-		return s, refused(protocol.RespControllerElectMasterFailed, "no living broker can be master: in sync are %v", s.InSync)
+		return s, rejected(protocol.RespControllerElectMasterFailed, "no living broker can be master: in sync are %v", s.InSync)
 	}
 	if s.Master != 0 {
 		s = s.clone()
 		s.dropMaster()
 	}
-	return s, refused(protocol.RespControllerMasterNotAvailable, "the master is gone and no living broker can follow: in sync are %v", s.InSync)
+	return s, rejected(protocol.RespControllerMasterNotAvailable, "the master is gone and no living broker can follow: in sync are %v", s.InSync)
 }
 
 // choose returns the id of the best master, or 0 if there is none. If the set never had a
 // master, it is the broker that asks, because no replica has messages yet.
-func (e *elect) choose(s *set) int64 {
-	if _, known := s.Replicas[e.ID]; known && s.MasterEpoch == 0 && (!e.Designate || e.lives(e.ID)) {
+func (e *electEvent) choose(s *syncStateInfo) int64 {
+	if _, known := s.Replicas[e.ID]; known && s.MasterEpoch == 0 && (!e.Designate || e.isAlive(e.ID)) {
 		return e.ID
 	}
-	complete := e.among(s, func(id int64) bool { return slices.Contains(s.InSync, id) })
+	complete := e.chooseAmong(s, func(id int64) bool { return slices.Contains(s.InSync, id) })
 	if complete != 0 || !e.Unclean {
 		return complete
 	}
-	return e.among(s, func(int64) bool { return true })
+	return e.chooseAmong(s, func(int64) bool { return true })
 }
 
-func (e *elect) lives(id int64) bool {
+func (e *electEvent) isAlive(id int64) bool {
 	return slices.ContainsFunc(e.Alive, func(c candidate) bool { return c.ID == id })
 }
 
-// among chooses among the living replicas for which may is true. With Designate it is the
+// chooseAmong chooses among the living replicas for which may is true. With Designate it is the
 // designated one or none. Otherwise it is the current master, or else the replica with the
 // longest log.
-func (e *elect) among(s *set, may func(id int64) bool) int64 {
+func (e *electEvent) chooseAmong(s *syncStateInfo, eligible func(id int64) bool) int64 {
 	var fit []candidate
 	for _, c := range e.Alive {
-		if _, known := s.Replicas[c.ID]; known && may(c.ID) {
+		if _, known := s.Replicas[c.ID]; known && eligible(c.ID) {
 			fit = append(fit, c)
 		}
 	}

@@ -14,20 +14,20 @@ import (
 )
 
 // three is a set of three replicas with master 1 in its second term; 3 is not in sync.
-func three() *set {
-	return &set{
+func three() *syncStateInfo {
+	return &syncStateInfo{
 		Cluster: "c", NextID: 4, Replicas: map[int64]replica{1: {"a:1", "a"}, 2: {"a:2", "b"}, 3: {"a:3", "c"}},
 		Master: 1, MasterEpoch: 2, InSync: []int64{1, 2}, SetEpoch: 5,
 	}
 }
 
-func with(change func(s *set)) *set {
+func with(change func(s *syncStateInfo)) *syncStateInfo {
 	s := three()
 	change(s)
 	return s
 }
 
-func masterless(s *set) { s.Master, s.MasterEpoch = 0, 3 }
+func masterless(s *syncStateInfo) { s.Master, s.MasterEpoch = 0, 3 }
 
 // lives makes candidates with the given ids. Each has fewer messages than the one before it.
 func lives(ids ...int64) []candidate {
@@ -40,80 +40,80 @@ func lives(ids ...int64) []candidate {
 
 func TestEvents(t *testing.T) {
 	t.Parallel()
-	became := func(master int64) *set {
-		return with(func(s *set) {
+	became := func(master int64) *syncStateInfo {
+		return with(func(s *syncStateInfo) {
 			s.Master, s.MasterEpoch, s.InSync, s.SetEpoch = master, s.MasterEpoch+1, []int64{master}, s.SetEpoch+1
 		})
 	}
-	first := &set{Cluster: "c", NextID: 2, Replicas: map[int64]replica{1: {"a:1", "a"}}}
-	elected := &set{Cluster: "c", NextID: 2, Replicas: first.Replicas, Master: 1, MasterEpoch: 1, InSync: []int64{1}, SetEpoch: 1}
+	first := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: map[int64]replica{1: {"a:1", "a"}}}
+	elected := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: first.Replicas, Master: 1, MasterEpoch: 1, InSync: []int64{1}, SetEpoch: 1}
 	for _, tc := range []struct {
 		name   string
-		before *set
+		before *syncStateInfo
 		event  event
-		after  *set // nil: as before
+		after  *syncStateInfo // nil: as before
 		code   protocol.ResponseCode
 	}{
-		{"first id", nil, event{Apply: &applyID{"c", 1, replica{"a:1", "a"}}}, first, 0},
-		{"second id first", nil, event{Apply: &applyID{"c", 2, replica{"a:1", "a"}}}, nil, 2014},
-		{"id zero", three(), event{Apply: &applyID{"c", 0, replica{"a:1", "a"}}}, nil, 2014},
-		{"the same id again", three(), event{Apply: &applyID{"c", 2, replica{"a:9", "b"}}}, nil, 0},
-		{"another's id", three(), event{Apply: &applyID{"c", 2, replica{"a:2", "x"}}}, nil, 2014},
-		{"another cluster", three(), event{Apply: &applyID{"d", 4, replica{"a:4", "d"}}}, nil, 2014},
-		{"a free id", three(), event{Apply: &applyID{"c", 4, replica{"a:4", "d"}}},
-			with(func(s *set) { s.NextID, s.Replicas[4] = 5, replica{"a:4", "d"} }), 0},
+		{"first id", nil, event{Apply: &applyIDEvent{"c", 1, replica{"a:1", "a"}}}, first, 0},
+		{"second id first", nil, event{Apply: &applyIDEvent{"c", 2, replica{"a:1", "a"}}}, nil, 2014},
+		{"id zero", three(), event{Apply: &applyIDEvent{"c", 0, replica{"a:1", "a"}}}, nil, 2014},
+		{"the same id again", three(), event{Apply: &applyIDEvent{"c", 2, replica{"a:9", "b"}}}, nil, 0},
+		{"another's id", three(), event{Apply: &applyIDEvent{"c", 2, replica{"a:2", "x"}}}, nil, 2014},
+		{"another cluster", three(), event{Apply: &applyIDEvent{"d", 4, replica{"a:4", "d"}}}, nil, 2014},
+		{"a free id", three(), event{Apply: &applyIDEvent{"c", 4, replica{"a:4", "d"}}},
+			with(func(s *syncStateInfo) { s.NextID, s.Replicas[4] = 5, replica{"a:4", "d"} }), 0},
 
-		{"register nobody", nil, event{Register: &register{1, "a:1", ""}}, nil, 2010},
-		{"register without id", three(), event{Register: &register{4, "a:1", ""}}, nil, 2010},
-		{"register as before", three(), event{Register: &register{2, "a:2", ""}}, nil, 0},
-		{"register a copy", three(), event{Register: &register{2, "b:2", "a:2"}}, nil, 2014},
-		{"register as before, alive", three(), event{Register: &register{2, "a:2", "a:2"}}, nil, 0},
-		{"register elsewhere", three(), event{Register: &register{2, "b:2", ""}}, with(func(s *set) { s.Replicas[2] = replica{"b:2", "b"} }), 0},
+		{"register nobody", nil, event{Register: &registerEvent{1, "a:1", ""}}, nil, 2010},
+		{"register without id", three(), event{Register: &registerEvent{4, "a:1", ""}}, nil, 2010},
+		{"register as before", three(), event{Register: &registerEvent{2, "a:2", ""}}, nil, 0},
+		{"register a copy", three(), event{Register: &registerEvent{2, "b:2", "a:2"}}, nil, 2014},
+		{"register as before, alive", three(), event{Register: &registerEvent{2, "a:2", "a:2"}}, nil, 0},
+		{"register elsewhere", three(), event{Register: &registerEvent{2, "b:2", ""}}, with(func(s *syncStateInfo) { s.Replicas[2] = replica{"b:2", "b"} }), 0},
 
-		{"alter nobody", nil, event{Alter: &alter{1, 2, 5, []int64{1}, []int64{1}}}, nil, 2013},
-		{"alter to the same", three(), event{Alter: &alter{9, 9, 9, []int64{2, 1, 2}, nil}}, nil, 2013},
-		{"alter by a slave", three(), event{Alter: &alter{2, 9, 9, []int64{1}, nil}}, nil, 2002},
-		{"alter without master", with(masterless), event{Alter: &alter{0, 3, 5, []int64{1}, nil}}, nil, 2002},
-		{"alter in an old term", three(), event{Alter: &alter{1, 1, 9, []int64{1}, nil}}, nil, 2000},
-		{"alter an old set", three(), event{Alter: &alter{1, 2, 4, []int64{1}, nil}}, nil, 2001},
-		{"alter with a stranger", three(), event{Alter: &alter{1, 2, 5, []int64{1, 9}, []int64{1, 9}}}, nil, 2003},
-		{"alter with the dead", three(), event{Alter: &alter{1, 2, 5, []int64{1, 3}, []int64{1}}}, nil, 2006},
-		{"alter without the master", three(), event{Alter: &alter{1, 2, 5, []int64{2}, []int64{1, 2}}}, nil, 2013},
-		{"one leaves", three(), event{Alter: &alter{1, 2, 5, []int64{1}, []int64{1}}}, with(func(s *set) { s.InSync, s.SetEpoch = []int64{1}, 6 }), 0},
-		{"one joins", three(), event{Alter: &alter{1, 2, 5, []int64{3, 2, 1}, []int64{1, 2, 3}}}, with(func(s *set) { s.InSync, s.SetEpoch = []int64{1, 2, 3}, 6 }), 0},
+		{"alter nobody", nil, event{Alter: &alterEvent{1, 2, 5, []int64{1}, []int64{1}}}, nil, 2013},
+		{"alter to the same", three(), event{Alter: &alterEvent{9, 9, 9, []int64{2, 1, 2}, nil}}, nil, 2013},
+		{"alter by a slave", three(), event{Alter: &alterEvent{2, 9, 9, []int64{1}, nil}}, nil, 2002},
+		{"alter without master", with(masterless), event{Alter: &alterEvent{0, 3, 5, []int64{1}, nil}}, nil, 2002},
+		{"alter in an old term", three(), event{Alter: &alterEvent{1, 1, 9, []int64{1}, nil}}, nil, 2000},
+		{"alter an old set", three(), event{Alter: &alterEvent{1, 2, 4, []int64{1}, nil}}, nil, 2001},
+		{"alter with a stranger", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1, 9}, []int64{1, 9}}}, nil, 2003},
+		{"alter with the dead", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1, 3}, []int64{1}}}, nil, 2006},
+		{"alter without the master", three(), event{Alter: &alterEvent{1, 2, 5, []int64{2}, []int64{1, 2}}}, nil, 2013},
+		{"one leaves", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1}, []int64{1}}}, with(func(s *syncStateInfo) { s.InSync, s.SetEpoch = []int64{1}, 6 }), 0},
+		{"one joins", three(), event{Alter: &alterEvent{1, 2, 5, []int64{3, 2, 1}, []int64{1, 2, 3}}}, with(func(s *syncStateInfo) { s.InSync, s.SetEpoch = []int64{1, 2, 3}, 6 }), 0},
 
-		{"elect for nobody", nil, event{Elect: &elect{ID: 1}}, nil, 2010},
-		{"the first to ask", first, event{Elect: &elect{ID: 1}}, elected, 0},
-		{"a stranger asks first", first, event{Elect: &elect{ID: 7, Alive: lives(1)}}, nil, 2012},
-		{"the first is designated and dead", first, event{Elect: &elect{ID: 1, Designate: true}}, nil, 2012},
-		{"the master lives", three(), event{Elect: &elect{ID: -1, Alive: lives(2, 1)}}, nil, 2011},
-		{"a slave asks, the master lives", three(), event{Elect: &elect{ID: 2, Alive: lives(2, 1)}}, nil, 2011},
-		{"the master is dead", three(), event{Elect: &elect{ID: -1, Alive: lives(3, 2)}}, became(2), 0},
-		{"only a replica that is behind lives", three(), event{Elect: &elect{ID: -1, Alive: lives(3)}}, with(masterless), 2004},
-		{"only a replica that is behind lives and asks", three(), event{Elect: &elect{ID: 3, Alive: lives(3)}}, nil, 2012},
-		{"still no master", with(masterless), event{Elect: &elect{ID: -1, Alive: lives(3)}}, nil, 2004},
-		{"better lose messages", three(), event{Elect: &elect{ID: -1, Unclean: true, Alive: lives(3)}}, became(3), 0},
-		{"complete before unclean", three(), event{Elect: &elect{ID: -1, Unclean: true, Alive: lives(3, 2)}}, became(2), 0},
-		{"a stranger lives", three(), event{Elect: &elect{ID: -1, Unclean: true, Alive: lives(9)}}, with(masterless), 2004},
-		{"designated", three(), event{Elect: &elect{ID: 2, Designate: true, Alive: lives(1, 2, 3)}}, became(2), 0},
-		{"designated, behind", three(), event{Elect: &elect{ID: 3, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2012},
-		{"designated, master already", three(), event{Elect: &elect{ID: 1, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2011},
+		{"elect for nobody", nil, event{Elect: &electEvent{ID: 1}}, nil, 2010},
+		{"the first to ask", first, event{Elect: &electEvent{ID: 1}}, elected, 0},
+		{"a stranger asks first", first, event{Elect: &electEvent{ID: 7, Alive: lives(1)}}, nil, 2012},
+		{"the first is designated and dead", first, event{Elect: &electEvent{ID: 1, Designate: true}}, nil, 2012},
+		{"the master lives", three(), event{Elect: &electEvent{ID: -1, Alive: lives(2, 1)}}, nil, 2011},
+		{"a slave asks, the master lives", three(), event{Elect: &electEvent{ID: 2, Alive: lives(2, 1)}}, nil, 2011},
+		{"the master is dead", three(), event{Elect: &electEvent{ID: -1, Alive: lives(3, 2)}}, became(2), 0},
+		{"only a replica that is behind lives", three(), event{Elect: &electEvent{ID: -1, Alive: lives(3)}}, with(masterless), 2004},
+		{"only a replica that is behind lives and asks", three(), event{Elect: &electEvent{ID: 3, Alive: lives(3)}}, nil, 2012},
+		{"still no master", with(masterless), event{Elect: &electEvent{ID: -1, Alive: lives(3)}}, nil, 2004},
+		{"better lose messages", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(3)}}, became(3), 0},
+		{"complete before unclean", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(3, 2)}}, became(2), 0},
+		{"a stranger lives", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(9)}}, with(masterless), 2004},
+		{"designated", three(), event{Elect: &electEvent{ID: 2, Designate: true, Alive: lives(1, 2, 3)}}, became(2), 0},
+		{"designated, behind", three(), event{Elect: &electEvent{ID: 3, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2012},
+		{"designated, master already", three(), event{Elect: &electEvent{ID: 1, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2011},
 
-		{"clean nobody", nil, event{Clean: &clean{}}, nil, 2009},
-		{"clean all with a master", three(), event{Clean: &clean{}}, nil, 2009},
-		{"clean all without one", with(masterless), event{Clean: &clean{}}, gone, 0},
-		{"clean all though they live", three(), event{Clean: &clean{Living: true, Alive: []int64{1, 2, 3}}}, gone, 0},
-		{"clean an unknown one", three(), event{Clean: &clean{IDs: []int64{9}}}, nil, 2009},
-		{"clean one that lives", three(), event{Clean: &clean{IDs: []int64{3}, Alive: []int64{3}}}, nil, 2009},
-		{"clean one though it lives", three(), event{Clean: &clean{IDs: []int64{3}, Living: true, Alive: []int64{1, 2, 3}}},
-			with(func(s *set) { delete(s.Replicas, 3) }), 0},
-		{"clean the dead master", three(), event{Clean: &clean{IDs: []int64{1}}},
-			with(func(s *set) { delete(s.Replicas, 1); masterless(s); s.InSync, s.SetEpoch = []int64{2}, 6 }), 0},
-		{"clean one by one", three(), event{Clean: &clean{IDs: []int64{1, 2, 3}}}, gone, 0},
+		{"clean nobody", nil, event{Clean: &cleanEvent{}}, nil, 2009},
+		{"clean all with a master", three(), event{Clean: &cleanEvent{}}, nil, 2009},
+		{"clean all without one", with(masterless), event{Clean: &cleanEvent{}}, gone, 0},
+		{"clean all though they live", three(), event{Clean: &cleanEvent{EvenIfAlive: true, Alive: []int64{1, 2, 3}}}, gone, 0},
+		{"clean an unknown one", three(), event{Clean: &cleanEvent{IDs: []int64{9}}}, nil, 2009},
+		{"clean one that lives", three(), event{Clean: &cleanEvent{IDs: []int64{3}, Alive: []int64{3}}}, nil, 2009},
+		{"clean one though it lives", three(), event{Clean: &cleanEvent{IDs: []int64{3}, EvenIfAlive: true, Alive: []int64{1, 2, 3}}},
+			with(func(s *syncStateInfo) { delete(s.Replicas, 3) }), 0},
+		{"clean the dead master", three(), event{Clean: &cleanEvent{IDs: []int64{1}}},
+			with(func(s *syncStateInfo) { delete(s.Replicas, 1); masterless(s); s.InSync, s.SetEpoch = []int64{2}, 6 }), 0},
+		{"clean one by one", three(), event{Clean: &cleanEvent{IDs: []int64{1, 2, 3}}}, gone, 0},
 		{"from the future", three(), event{}, nil, 3},
 	} {
 		before := snapshot(tc.before)
-		after, v := tc.event.on(tc.before)
+		after, v := tc.event.apply(tc.before)
 		want := tc.after
 		switch want {
 		case nil:
@@ -131,13 +131,13 @@ func TestEvents(t *testing.T) {
 }
 
 // gone stands for no set in the table above.
-var gone = &set{}
+var gone = &syncStateInfo{}
 
-func snapshot(s *set) string { return string(protocol.Marshal(s)) }
+func snapshot(s *syncStateInfo) string { return string(protocol.Marshal(s)) }
 
 func TestElectPolicy(t *testing.T) {
 	t.Parallel()
-	s := &set{Replicas: map[int64]replica{}, MasterEpoch: 1}
+	s := &syncStateInfo{Replicas: map[int64]replica{}, MasterEpoch: 1}
 	for id := int64(1); id <= 4; id++ {
 		s.Replicas[id], s.InSync = replica{}, append(s.InSync, id)
 	}
@@ -151,7 +151,7 @@ func TestElectPolicy(t *testing.T) {
 		{candidate{1, 2, 7, 1}, candidate{2, 2, 7, 1}},
 	} {
 		for _, alive := range [][]candidate{{tc.a, tc.b}, {tc.b, tc.a}} {
-			e := elect{ID: protocol.AnyBroker, Alive: alive}
+			e := electEvent{ID: protocol.AnyBroker, Alive: alive}
 			if got := e.choose(s); got != tc.a.ID {
 				t.Errorf("%s: chose %d of %v", fmt.Sprint(i), got, alive)
 			}
@@ -163,7 +163,7 @@ func TestElectPolicy(t *testing.T) {
 func TestRestoreRefuses(t *testing.T) {
 	t.Parallel()
 	for _, snapshot := range []string{`{"version":1,"sets":null}`, `{"version":1,"sets":{"a":null}}`, `{"version":9}`, `{`} {
-		if err := new(tables).Restore(io.NopCloser(strings.NewReader(snapshot))); err == nil {
+		if err := new(stateMachine).Restore(io.NopCloser(strings.NewReader(snapshot))); err == nil {
 			t.Errorf("%s is taken", snapshot)
 		}
 	}

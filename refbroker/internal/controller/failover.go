@@ -20,9 +20,9 @@ const (
 
 const (
 	watchInterval = 500 * time.Millisecond
-	// hiccup: after a pause of this length the process itself was not running, and the
+	// stallThreshold: after a pause of this length the process itself was not running, and the
 	// heartbeats of that time are still waiting to be read.
-	hiccup = time.Second
+	stallThreshold = time.Second
 	// roleTimeout is how long a replica may take to change its role.
 	roleTimeout = 10 * time.Second
 )
@@ -34,103 +34,103 @@ func (c *Controller) watch() {
 	last, reviewed := time.Now(), time.Now()
 	task.Every(c.stop, interval, func() {
 		now := time.Now()
-		if pause := now.Sub(last) - interval; pause > hiccup {
+		if pause := now.Sub(last) - interval; pause > stallThreshold {
 			c.log.Warn("controller did not run", "for", pause)
-			c.live.forgive(pause)
+			c.live.extendTimeouts(pause)
 		}
 		last = now
-		c.bury(c.live.expire())
+		c.handleLosses(c.live.expire())
 		if now.Sub(reviewed) >= time.Duration(c.config.Get().ScanMasterInterval)*time.Millisecond {
 			reviewed = now
-			c.review()
+			c.scanMasters()
 		}
 	})
 }
 
-// bury handles the loss of brokers.
-func (c *Controller) bury(losses []loss) {
+// handleLosses handles the loss of brokers.
+func (c *Controller) handleLosses(losses []brokerLoss) {
 	for _, l := range losses {
 		c.log.Info("broker lost", "cluster", l.cluster, "broker", l.name, "id", l.id, "addr", l.addr, "cause", l.cause, "silent", l.silent)
-		c.spawn(func() { c.replace(l) })
+		c.spawn(func() { c.replaceMaster(l) })
 	}
 }
 
-// lead begins the term of this controller as leader. It handles what happened while there was
+// onLeadership begins the term of this controller as leader. It handles what happened while there was
 // no leader.
-func (c *Controller) lead() {
-	c.live.lead()
-	c.review()
+func (c *Controller) onLeadership() {
+	c.live.restartTimeouts()
+	c.scanMasters()
 }
 
-// review looks for sets whose master is dead, or that have none although a replica could be it.
-func (c *Controller) review() {
-	votes := c.leading()
-	if votes == nil {
+// scanMasters looks for sets whose master is dead, or that have none although a replica could be it.
+func (c *Controller) scanMasters() {
+	cons := c.leading()
+	if cons == nil {
 		return
 	}
-	for name, s := range votes.tables.all() {
-		if l, dead := c.live.death(s.identity(name, s.Master)); s.Master != 0 && dead {
-			c.spawn(func() { c.replace(l) })
+	for name, s := range cons.fsm.all() {
+		if l, dead := c.live.checkDead(s.identity(name, s.Master)); s.Master != 0 && dead {
+			c.spawn(func() { c.replaceMaster(l) })
 		} else if s.Master == 0 {
-			c.spawn(func() { c.fill(name) })
+			c.spawn(func() { c.electIfMasterless(name) })
 		}
 	}
 }
 
-// turn locks the election of a master for a broker name. The caller calls end when it is
+// lockElection locks the election of a master for a broker name. The caller calls end when it is
 // done. The next one then finds that nothing is left to do.
-func (c *Controller) turn(name string) (end func()) {
-	v, _ := c.turns.LoadOrStore(name, new(sync.Mutex))
+func (c *Controller) lockElection(name string) (end func()) {
+	v, _ := c.electionLocks.LoadOrStore(name, new(sync.Mutex))
 	mu := v.(*sync.Mutex)
 	mu.Lock()
 	return mu.Unlock
 }
 
-// replace elects a new master if the lost broker was the master.
-func (c *Controller) replace(l loss) {
-	defer c.turn(l.name)()
+// replaceMaster elects a new master if the lost broker was the master.
+func (c *Controller) replaceMaster(l brokerLoss) {
+	defer c.lockElection(l.name)()
 	s := c.leaderState(l.name)
-	if _, dead := c.live.death(l.identity); !dead || s == nil || s.identity(l.name, s.Master) != l.identity {
+	if _, dead := c.live.checkDead(l.identity); !dead || s == nil || s.identity(l.name, s.Master) != l.identity {
 		return
 	}
 	c.log.Warn(logLost, "cluster", l.cluster, "broker", l.name, "id", l.id, "addr", l.addr, "cause", l.cause, "silent", l.silent)
-	c.findMaster(l.name, l.at)
+	c.runElection(l.name, l.at)
 }
 
-// fill elects a master for a set that has lost its own, if a living replica can be it. A set
+// electIfMasterless elects a master for a set that has lost its own, if a living replica can be it. A set
 // that never had a master gets one when its first broker asks.
-func (c *Controller) fill(name string) {
-	defer c.turn(name)()
+func (c *Controller) electIfMasterless(name string) {
+	defer c.lockElection(name)()
 	s := c.leaderState(name)
 	if s == nil || s.Master != 0 || s.MasterEpoch == 0 {
 		return
 	}
-	if e := c.ballot(name, s); e.choose(s) != 0 {
-		c.findMaster(name, time.Now())
+	if e := c.newElection(name, s); e.choose(s) != 0 {
+		c.runElection(name, time.Now())
 	}
 }
 
-// ballot returns an election that the controller itself starts. A silent replica may have been lost
+// newElection returns an election that the controller itself starts. A silent replica may have been lost
 // together with the master. If it was elected, only it would be in sync, and none of the others
 // could replace it. So it is a candidate only if there is no other one in sync.
-func (c *Controller) ballot(name string, s *set) *elect {
-	e := &elect{ID: protocol.AnyBroker, Alive: c.live.alive(name, s, true)}
+func (c *Controller) newElection(name string, s *syncStateInfo) *electEvent {
+	e := &electEvent{ID: protocol.AnyBroker, Alive: c.live.alive(name, s, true)}
 	if e.choose(s) == 0 {
 		e.Unclean, e.Alive = c.config.Get().Unclean, c.live.alive(name, s, false)
 	}
 	return e
 }
 
-// findMaster elects a master. since is when the old one was lost.
-func (c *Controller) findMaster(name string, since time.Time) {
+// runElection elects a master. since is when the old one was lost.
+func (c *Controller) runElection(name string, since time.Time) {
 	for range max(c.config.Get().ElectRetries, 1) {
 		s := c.leaderState(name)
 		if s == nil {
 			return
 		}
-		o, err := c.propose(&event{Broker: name, Elect: c.ballot(name, s)})
+		o, err := c.propose(&event{Broker: name, Elect: c.newElection(name, s)})
 		if err == nil {
-			c.elected(name, o, since)
+			c.announceElection(name, o, since)
 			return
 		}
 		c.log.Warn("election failed", "broker", name, "err", err)
@@ -140,8 +140,8 @@ func (c *Controller) findMaster(name string, since time.Time) {
 	}
 }
 
-// elected logs the outcome of an election, and notifies the replicas.
-func (c *Controller) elected(name string, o outcome, since time.Time) {
+// announceElection logs the outcome of an election, and notifies the replicas.
+func (c *Controller) announceElection(name string, o applyResult, since time.Time) {
 	if o.after == nil || o.Code != protocol.RespSuccess {
 		if o.Code == protocol.RespControllerMasterNotAvailable {
 			c.log.Warn("no master elected", "broker", name, "reason", o.Remark)
@@ -163,7 +163,7 @@ func (c *Controller) elected(name string, o outcome, since time.Time) {
 
 // notify tells a replica who the master is, even if the replica seems dead: an old master that
 // only hangs reads it as soon as it runs again.
-func (c *Controller) notify(name string, id int64, s *set, since time.Time) {
+func (c *Controller) notify(name string, id int64, s *syncStateInfo, since time.Time) {
 	addr := s.Replicas[id].Addr
 	cmd := &protocol.Command{
 		Code: protocol.CodeNotifyBrokerRoleChanged, Header: new(s.masterInfo()), Body: protocol.Marshal(s.syncState()),
@@ -184,9 +184,9 @@ func (c *Controller) notify(name string, id int64, s *set, since time.Time) {
 	}
 }
 
-// appeared handles a broker that has become alive. Its set may need it as master, and it may
+// onBrokerAlive handles a broker that has become alive. Its set may need it as master, and it may
 // have missed who the master is.
-func (c *Controller) appeared(who identity) {
+func (c *Controller) onBrokerAlive(who identity) {
 	c.log.Info("broker appeared", "cluster", who.cluster, "broker", who.name, "id", who.id, "addr", who.addr)
 	c.spawn(func() {
 		s := c.leaderState(who.name)
@@ -196,6 +196,6 @@ func (c *Controller) appeared(who identity) {
 		if s.Master != 0 && c.config.Get().Notify {
 			c.notify(who.name, who.id, s, time.Now())
 		}
-		c.fill(who.name)
+		c.electIfMasterless(who.name)
 	})
 }

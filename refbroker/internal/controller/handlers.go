@@ -17,19 +17,19 @@ func fail(code protocol.ResponseCode, remark string) *protocol.Command {
 	return &protocol.Command{Status: code, Remark: remark}
 }
 
-// refuse answers a request that cannot be read.
-func refuse(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
+// systemError answers a request that cannot be read.
+func systemError(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
 
-// unable answers a request that this controller cannot decide.
-func unable(err error) *protocol.Command {
+// consensusError answers a request that this controller cannot decide.
+func consensusError(err error) *protocol.Command {
 	if errors.Is(err, errNotLeader) {
 		return fail(protocol.RespControllerNotLeader, "this controller is not the leader; ask any controller who is")
 	}
 	return fail(protocol.RespSystemError, err.Error())
 }
 
-// answer makes the response for a verdict, with a header, and with a body if it is not nil.
-func answer(v verdict, header protocol.Header, body any) *protocol.Command {
+// newResponse makes the response for a verdict, with a header, and with a body if it is not nil.
+func newResponse(v status, header protocol.Header, body any) *protocol.Command {
 	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark, Header: header}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
@@ -41,7 +41,7 @@ func answer(v verdict, header protocol.Header, body any) *protocol.Command {
 func (c *Controller) heartbeat(r *remoting.Request) {
 	var h protocol.BrokerHeartbeatRequestHeader
 	if err := protocol.DecodeHeader(r.Fields, &h); err != nil {
-		r.Reply(refuse(err))
+		r.Reply(systemError(err))
 		return
 	}
 	if h.BrokerID == 0 {
@@ -53,8 +53,8 @@ func (c *Controller) heartbeat(r *remoting.Request) {
 		r.Error(protocol.RespControllerInvalidRequest, err.Error())
 		return
 	}
-	if c.live.beat(&h, r.Conn) {
-		c.appeared(who)
+	if c.live.recordHeartbeat(&h, r.Conn) {
+		c.onBrokerAlive(who)
 	}
 	r.Reply(r.Response())
 }
@@ -69,33 +69,33 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 		}
 		m.Peers += p.addr + ";"
 	}
-	if votes := c.votes.Load(); votes != nil {
-		_, id := votes.raft.LeaderWithID()
+	if cons := c.consensus.Load(); cons != nil {
+		_, id := cons.raft.LeaderWithID()
 		leader, _ := g.find(string(id))
 		m.LeaderID, m.LeaderAddress, m.IsLeader = leader.id, leader.addr, leader.id == g.self.id
 	}
-	return answer(fine, &m, nil)
+	return newResponse(statusOK, &m, nil)
 }
 
 func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBrokerIDRequestHeader) *protocol.Command {
-	votes, err := c.reader()
+	cons, err := c.readableConsensus()
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
 	next := int64(firstID)
-	if s := votes.tables.get(q.BrokerName); s != nil {
+	if s := cons.fsm.get(q.BrokerName); s != nil {
 		next = s.NextID
 	}
-	return answer(fine, &protocol.GetNextBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
+	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
 }
 
-// reader returns the consensus if this controller may answer from its tables.
-func (c *Controller) reader() (*consensus, error) {
-	votes := c.leading()
-	if votes == nil {
+// readableConsensus returns the consensus if this controller may answer from its tables.
+func (c *Controller) readableConsensus() (*consensus, error) {
+	cons := c.leading()
+	if cons == nil {
 		return nil, errNotLeader
 	}
-	return votes, votes.read(c.config.Get().VerifiedReads)
+	return cons, cons.checkReadable(c.config.Get().VerifiedReads)
 }
 
 func (c *Controller) applyBrokerID(_ *remoting.Request, q *protocol.ApplyBrokerIDRequestHeader) *protocol.Command {
@@ -103,58 +103,58 @@ func (c *Controller) applyBrokerID(_ *remoting.Request, q *protocol.ApplyBrokerI
 		return fail(protocol.RespControllerInvalidRequest, err.Error())
 	}
 	addr, _, _ := strings.Cut(q.CheckCode, ";")
-	o, err := c.propose(&event{Broker: q.BrokerName, Apply: &applyID{q.ClusterName, q.BrokerID, replica{addr, q.CheckCode}}})
+	o, err := c.propose(&event{Broker: q.BrokerName, Apply: &applyIDEvent{q.ClusterName, q.BrokerID, replica{addr, q.CheckCode}}})
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
-	return answer(o.verdict, &protocol.ApplyBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
+	return newResponse(o.status, &protocol.ApplyBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}, nil)
 }
 
 func (c *Controller) registerBroker(_ *remoting.Request, q *protocol.RegisterBrokerToControllerRequestHeader) *protocol.Command {
 	if len(q.BrokerAddress) > maxNameBytes {
 		return fail(protocol.RespControllerInvalidRequest, errLongName.Error())
 	}
-	e := &register{ID: q.BrokerID, Addr: q.BrokerAddress}
-	if s := c.leaderState(q.BrokerName); s != nil && c.live.lives(s.identity(q.BrokerName, q.BrokerID)) {
-		e.Lives = s.Replicas[q.BrokerID].Addr
+	e := &registerEvent{ID: q.BrokerID, Addr: q.BrokerAddress}
+	if s := c.leaderState(q.BrokerName); s != nil && c.live.isAlive(s.identity(q.BrokerName, q.BrokerID)) {
+		e.LiveAddr = s.Replicas[q.BrokerID].Addr
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Register: e})
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
 	result := protocol.RegisterBrokerToControllerResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName}
 	s := o.after
-	if o.verdict != fine {
-		return answer(o.verdict, &result, nil)
+	if o.status != statusOK {
+		return newResponse(o.status, &result, nil)
 	}
-	if s.Master != 0 && c.live.mayLive(s.identity(q.BrokerName, s.Master)) {
+	if s.Master != 0 && c.live.mayBeAlive(s.identity(q.BrokerName, s.Master)) {
 		m := s.masterInfo()
 		result.MasterBrokerID, result.MasterAddress = m.MasterBrokerID, m.MasterAddress
 		result.MasterEpoch, result.SyncStateSetEpoch = m.MasterEpoch, m.SyncStateSetEpoch
 	}
-	return answer(fine, &result, s.syncState())
+	return newResponse(statusOK, &result, s.syncState())
 }
 
 func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	var q protocol.AlterSyncStateSetRequestHeader
 	var wanted protocol.SyncStateSet
 	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.UnmarshalRequest(r.Body, &wanted)); err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
-	a := &alter{Master: q.MasterBrokerID, MasterEpoch: q.MasterEpoch, SetEpoch: wanted.SyncStateSetEpoch, InSync: wanted.SyncStateSet}
+	a := &alterEvent{Master: q.MasterBrokerID, MasterEpoch: q.MasterEpoch, SetEpoch: wanted.SyncStateSetEpoch, InSync: wanted.SyncStateSet}
 	if s := c.leaderState(q.BrokerName); s != nil {
 		// Remaining members need not be alive; otherwise one dead member would keep all others from leaving.
 		a.Alive = append(c.aliveIDs(q.BrokerName), s.InSync...)
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Alter: a})
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
-	if o.verdict != fine {
-		return answer(o.verdict, &protocol.AlterSyncStateSetResponseHeader{}, nil)
+	if o.status != statusOK {
+		return newResponse(o.status, &protocol.AlterSyncStateSetResponseHeader{}, nil)
 	}
 	c.log.Info("replicas in sync", "broker", q.BrokerName, "ids", o.after.InSync, "before", o.before.InSync, "epoch", o.after.SetEpoch)
-	return answer(fine, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
+	return newResponse(statusOK, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
 }
 
 func (c *Controller) aliveIDs(name string) []int64 {
@@ -169,40 +169,40 @@ func (c *Controller) aliveIDs(name string) []int64 {
 
 func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterRequestHeader) *protocol.Command {
 	since := time.Now()
-	e := &elect{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
+	e := &electEvent{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
 	if s := c.leaderState(q.BrokerName); s != nil {
 		e.Alive = c.live.alive(q.BrokerName, s, false)
-		if !e.Designate && s.Master != 0 && !e.lives(s.Master) && c.live.mayLive(s.identity(q.BrokerName, s.Master)) {
+		if !e.Designate && s.Master != 0 && !e.isAlive(s.Master) && c.live.mayBeAlive(s.identity(q.BrokerName, s.Master)) {
 			e.Alive = append(e.Alive, candidate{ID: s.Master})
 		}
 	}
 	o, err := c.propose(&event{Broker: q.BrokerName, Elect: e})
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
 	switch o.Code {
 	case protocol.RespSuccess:
-		c.elected(q.BrokerName, o, since)
-		return answer(fine, new(o.after.masterInfo()), &protocol.ElectMasterBody{
+		c.announceElection(q.BrokerName, o, since)
+		return newResponse(statusOK, new(o.after.masterInfo()), &protocol.ElectMasterBody{
 			BrokerMemberGroup: o.after.members(q.BrokerName), SyncStateSet: o.after.InSync,
 		})
 	case protocol.RespControllerMasterStillExist:
-		return answer(o.verdict, new(o.after.masterInfo()), &protocol.ElectMasterBody{SyncStateSet: o.after.InSync})
+		return newResponse(o.status, new(o.after.masterInfo()), &protocol.ElectMasterBody{SyncStateSet: o.after.InSync})
 	}
-	return answer(o.verdict, nil, nil)
+	return newResponse(o.status, nil, nil)
 }
 
 func (c *Controller) replicaInfo(_ *remoting.Request, q *protocol.GetReplicaInfoRequestHeader) *protocol.Command {
-	votes, err := c.reader()
+	cons, err := c.readableConsensus()
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
-	s := votes.tables.get(q.BrokerName)
+	s := cons.fsm.get(q.BrokerName)
 	if s == nil {
 		return fail(protocol.RespControllerBrokerMetadataNotExist, "no broker of this name is known")
 	}
 	m := s.masterInfo()
-	return answer(fine, &protocol.GetReplicaInfoResponseHeader{
+	return newResponse(statusOK, &protocol.GetReplicaInfoResponseHeader{
 		MasterBrokerID: m.MasterBrokerID, MasterAddress: m.MasterAddress, MasterEpoch: m.MasterEpoch,
 	}, s.syncState())
 }
@@ -211,24 +211,24 @@ func (c *Controller) syncStateData(r *remoting.Request) *protocol.Command {
 	var names []string
 	if len(r.Body) > 0 {
 		if err := protocol.UnmarshalRequest(r.Body, &names); err != nil {
-			return refuse(err)
+			return systemError(err)
 		}
 	}
-	votes, err := c.reader()
+	cons, err := c.readableConsensus()
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
 	info := protocol.BrokerReplicasInfo{ReplicasInfoTable: map[string]protocol.ReplicasInfo{}}
 	for _, name := range names {
-		if s := votes.tables.get(name); s != nil {
+		if s := cons.fsm.get(name); s != nil {
 			info.ReplicasInfoTable[name] = c.replicasInfo(name, s)
 		}
 	}
-	return answer(fine, nil, &info)
+	return newResponse(statusOK, nil, &info)
 }
 
 func (c *Controller) cleanBrokerData(_ *remoting.Request, q *protocol.CleanControllerBrokerDataRequestHeader) *protocol.Command {
-	e := &clean{Living: q.CleanLiving}
+	e := &cleanEvent{EvenIfAlive: q.CleanLiving}
 	for _, text := range strings.FieldsFunc(q.BrokerIDs, func(r rune) bool { return r == ';' || r == ' ' }) {
 		id, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
@@ -239,13 +239,13 @@ func (c *Controller) cleanBrokerData(_ *remoting.Request, q *protocol.CleanContr
 	e.Alive = c.aliveIDs(q.BrokerName)
 	o, err := c.propose(&event{Broker: q.BrokerName, Clean: e})
 	if err != nil {
-		return unable(err)
+		return consensusError(err)
 	}
-	return answer(o.verdict, nil, nil)
+	return newResponse(o.status, nil, nil)
 }
 
 // replicasInfo describes a set for mqadmin.
-func (c *Controller) replicasInfo(name string, s *set) protocol.ReplicasInfo {
+func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.ReplicasInfo {
 	m := s.masterInfo()
 	info := protocol.ReplicasInfo{MasterAddress: m.MasterAddress, MasterEpoch: m.MasterEpoch, SyncStateSetEpoch: m.SyncStateSetEpoch}
 	if s.Master != 0 {
@@ -253,7 +253,7 @@ func (c *Controller) replicasInfo(name string, s *set) protocol.ReplicasInfo {
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Replicas)) {
 		r := protocol.ReplicaIdentity{
-			BrokerName: name, BrokerID: id, BrokerAddress: s.Replicas[id].Addr, Alive: c.live.lives(s.identity(name, id)),
+			BrokerName: name, BrokerID: id, BrokerAddress: s.Replicas[id].Addr, Alive: c.live.isAlive(s.identity(name, id)),
 		}
 		if slices.Contains(s.InSync, id) {
 			info.InSyncReplicas = append(info.InSyncReplicas, r)
@@ -268,8 +268,8 @@ func (c *Controller) replicasInfo(name string, s *set) protocol.ReplicasInfo {
 // configStorePath. A later start uses them only if it is given that file.
 func (c *Controller) updateConfig(r *remoting.Request) *protocol.Command {
 	cfg := c.config.Get()
-	black := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "rocketmqHome")
-	return c.config.ServeUpdate(c.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, black)
+	blacklist := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "rocketmqHome")
+	return c.config.ServeUpdate(c.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, blacklist)
 }
 
 func (c *Controller) getConfig(*remoting.Request) *protocol.Command {

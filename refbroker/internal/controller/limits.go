@@ -25,14 +25,14 @@ func (c *Controller) admitID(q *protocol.ApplyBrokerIDRequestHeader) error {
 	if max(len(q.ClusterName), len(q.BrokerName), len(q.CheckCode)) > maxNameBytes {
 		return errLongName
 	}
-	if votes := c.leading(); votes != nil && !votes.tables.hasRoom(q.BrokerName, q.BrokerID) {
+	if cons := c.leading(); cons != nil && !cons.fsm.hasRoom(q.BrokerName, q.BrokerID) {
 		return errBrokerLimit
 	}
 	return nil
 }
 
 // hasRoom reports whether a broker id exists, or may be added.
-func (t *tables) hasRoom(name string, id int64) bool {
+func (t *stateMachine) hasRoom(name string, id int64) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if s := t.sets[name]; s != nil {
@@ -60,11 +60,11 @@ func (c *Controller) admitHeartbeat(who identity) error {
 
 // isRegistered reports whether this controller's tables have a broker with this id and address.
 func (c *Controller) isRegistered(who identity) bool {
-	votes := c.votes.Load()
-	if votes == nil {
+	cons := c.consensus.Load()
+	if cons == nil {
 		return false
 	}
-	s := votes.tables.get(who.name)
+	s := cons.fsm.get(who.name)
 	if s == nil {
 		return false
 	}
@@ -83,7 +83,7 @@ func (l *liveness) makeRoom(who identity, registered func(identity) bool) bool {
 	if !registered(who) {
 		return false
 	}
-	maps.DeleteFunc(l.live, func(other identity, _ *pulse) bool { return !registered(other) })
-	maps.DeleteFunc(l.lost, func(other identity, _ loss) bool { return !registered(other) })
+	maps.DeleteFunc(l.live, func(other identity, _ *lastHeartbeat) bool { return !registered(other) })
+	maps.DeleteFunc(l.lost, func(other identity, _ brokerLoss) bool { return !registered(other) })
 	return true
 }

@@ -31,14 +31,14 @@ func TestBrokerLimits(t *testing.T) {
 	beat(strings.Repeat("x", maxNameBytes+1), refused)
 	apply("b", 0)
 
-	full := &set{Cluster: "c", Replicas: map[int64]replica{}}
+	full := &syncStateInfo{Cluster: "c", Replicas: map[int64]replica{}}
 	c.live.mu.Lock()
 	for i := range maxBrokers {
 		full.Replicas[int64(i)] = replica{}
-		c.live.lost[identity{name: strconv.Itoa(i)}] = loss{}
+		c.live.lost[identity{name: strconv.Itoa(i)}] = brokerLoss{}
 	}
 	c.live.mu.Unlock()
-	tables := c.votes.Load().tables
+	tables := c.consensus.Load().fsm
 	tables.mu.Lock()
 	tables.sets["full"] = full
 	tables.mu.Unlock()

@@ -21,17 +21,17 @@ type identity struct {
 
 // The reasons in the log why a broker counts as dead.
 const (
-	byConnection = "connection ended" // its process has ended; noticed after milliseconds
-	byHeartbeat  = "no heartbeat"     // it hangs or cannot be reached
+	causeDisconnected     = "connection ended" // its process has ended; noticed after milliseconds
+	causeHeartbeatTimeout = "no heartbeat"     // it hangs or cannot be reached
 )
 
-// loss is a broker that is no longer alive.
-type loss struct {
+// brokerLoss is a broker that is no longer alive.
+type brokerLoss struct {
 	identity
-	cause  string
-	silent time.Duration // since its last heartbeat
-	at     time.Time
-	life   time.Duration // the time-out in its last heartbeat
+	cause   string
+	silent  time.Duration // since its last heartbeat
+	at      time.Time
+	timeout time.Duration // the time-out in its last heartbeat
 }
 
 // liveness knows which brokers are alive. A broker is alive while its connection is open and
@@ -40,12 +40,12 @@ type loss struct {
 type liveness struct {
 	mu    sync.Mutex
 	since time.Time // when this controller started, or began to lead
-	live  map[identity]*pulse
-	lost  map[identity]loss
+	live  map[identity]*lastHeartbeat
+	lost  map[identity]brokerLoss
 }
 
-// pulse is the last heartbeat of a broker.
-type pulse struct {
+// lastHeartbeat is the last heartbeat of a broker.
+type lastHeartbeat struct {
 	conn *remoting.Conn
 	last time.Time
 	candidate
@@ -53,46 +53,46 @@ type pulse struct {
 }
 
 func newLiveness() *liveness {
-	return &liveness{since: time.Now(), live: map[identity]*pulse{}, lost: map[identity]loss{}}
+	return &liveness{since: time.Now(), live: map[identity]*lastHeartbeat{}, lost: map[identity]brokerLoss{}}
 }
 
-// beat records a heartbeat. appeared is true if the broker was not alive before it.
-func (l *liveness) beat(h *protocol.BrokerHeartbeatRequestHeader, conn *remoting.Conn) (appeared bool) {
+// recordHeartbeat records a heartbeat. appeared is true if the broker was not alive before it.
+func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, conn *remoting.Conn) (appeared bool) {
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.live[who]
 	if p == nil {
-		p, appeared = &pulse{}, true
+		p, appeared = &lastHeartbeat{}, true
 		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p // do not retain the header
 		delete(l.lost, who)
 	}
-	*p = pulse{
+	*p = lastHeartbeat{
 		conn: conn, last: time.Now(), timeout: protocol.Millis(h.TimeoutMillis),
 		candidate: candidate{h.BrokerID, h.Epoch, h.MaxOffset, h.ElectionPriority},
 	}
 	return appeared
 }
 
-// end handles the end of a connection, and returns the brokers that were lost with it.
-func (l *liveness) end(conn *remoting.Conn) []loss {
-	return l.remove(byConnection, func(_ identity, p *pulse) bool { return p.conn == conn })
+// removeConn handles the end of a connection, and returns the brokers that were lost with it.
+func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
+	return l.remove(causeDisconnected, func(_ identity, p *lastHeartbeat) bool { return p.conn == conn })
 }
 
 // expire returns the brokers whose heartbeats have stopped.
-func (l *liveness) expire() []loss {
+func (l *liveness) expire() []brokerLoss {
 	now := time.Now()
-	return l.remove(byHeartbeat, func(_ identity, p *pulse) bool { return now.Sub(p.last) > p.timeout })
+	return l.remove(causeHeartbeatTimeout, func(_ identity, p *lastHeartbeat) bool { return now.Sub(p.last) > p.timeout })
 }
 
-func (l *liveness) remove(cause string, dead func(identity, *pulse) bool) []loss {
+func (l *liveness) remove(cause string, dead func(identity, *lastHeartbeat) bool) []brokerLoss {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []loss
+	var all []brokerLoss
 	for who, p := range l.live {
 		if dead(who, p) {
-			lost := loss{who, cause, now.Sub(p.last), now, p.timeout}
+			lost := brokerLoss{who, cause, now.Sub(p.last), now, p.timeout}
 			l.lost[who] = lost
 			delete(l.live, who)
 			all = append(all, lost)
@@ -101,11 +101,11 @@ func (l *liveness) remove(cause string, dead func(identity, *pulse) bool) []loss
 	return all
 }
 
-// lead is called when this controller becomes leader. A master may continue until the time-out
+// restartTimeouts is called when this controller becomes leader. A master may continue until the time-out
 // of the last heartbeat that the old leader and a majority have answered. The new leader may
 // not have received that heartbeat. So it counts the silence of all brokers from now on. A
 // connection that has ended still counts at once.
-func (l *liveness) lead() {
+func (l *liveness) restartTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.since = time.Now()
@@ -114,9 +114,9 @@ func (l *liveness) lead() {
 	}
 }
 
-// forgive gives brokers more time for their heartbeats, after a pause in which this process
+// extendTimeouts gives brokers more time for their heartbeats, after a pause in which this process
 // did not run and could not receive them.
-func (l *liveness) forgive(pause time.Duration) {
+func (l *liveness) extendTimeouts(pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.live {
@@ -126,12 +126,12 @@ func (l *liveness) forgive(pause time.Duration) {
 
 // alive returns the living replicas of a set, sorted by id. With prompt, it leaves out those that
 // have been silent for half of their time-out.
-func (l *liveness) alive(name string, s *set, prompt bool) []candidate {
+func (l *liveness) alive(name string, s *syncStateInfo, recentOnly bool) []candidate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []candidate
 	for id := range s.Replicas {
-		if p := l.live[s.identity(name, id)]; p != nil && !(prompt && time.Since(p.last) > p.timeout/2) {
+		if p := l.live[s.identity(name, id)]; p != nil && !(recentOnly && time.Since(p.last) > p.timeout/2) {
 			all = append(all, p.candidate)
 		}
 	}
@@ -139,8 +139,8 @@ func (l *liveness) alive(name string, s *set, prompt bool) []candidate {
 	return all
 }
 
-// sets returns how many replicas of each broker name are alive. The ids in the keys are 0.
-func (l *liveness) sets() map[identity]int {
+// countByName returns how many replicas of each broker name are alive. The ids in the keys are 0.
+func (l *liveness) countByName() map[identity]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := map[identity]int{}
@@ -150,8 +150,8 @@ func (l *liveness) sets() map[identity]int {
 	return all
 }
 
-// lives reports whether a broker is alive.
-func (l *liveness) lives(who identity) bool {
+// isAlive reports whether a broker is alive.
+func (l *liveness) isAlive(who identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.live[who] != nil
@@ -161,26 +161,26 @@ func (l *liveness) lives(who identity) bool {
 // this controller has never had a heartbeat.
 const defaultTimeout = 10 * time.Second
 
-// death returns how a broker was lost. ok is false if it is not known to be dead. Each new
+// checkDead returns how a broker was lost. ok is false if it is not known to be dead. Each new
 // leader first gives silent and unknown brokers the time of one heartbeat.
-func (l *liveness) death(who identity) (loss, bool) {
+func (l *liveness) checkDead(who identity) (brokerLoss, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.live[who] != nil {
-		return loss{}, false
+		return brokerLoss{}, false
 	}
 	now := time.Now()
 	lost, seen := l.lost[who]
 	if !seen {
-		lost = loss{identity: who, cause: byHeartbeat, silent: now.Sub(l.since), at: now, life: defaultTimeout}
+		lost = brokerLoss{identity: who, cause: causeHeartbeatTimeout, silent: now.Sub(l.since), at: now, timeout: defaultTimeout}
 	}
-	return lost, lost.cause != byHeartbeat || now.Sub(l.since) > lost.life
+	return lost, lost.cause != causeHeartbeatTimeout || now.Sub(l.since) > lost.timeout
 }
 
-// mayLive reports whether a broker is not known to be dead. After a restart of the controllers, a
+// mayBeAlive reports whether a broker is not known to be dead. After a restart of the controllers, a
 // replica may register or ask for an election before the master has sent its next heartbeat. It must
 // not replace that master, which may have messages that the replica lacks.
-func (l *liveness) mayLive(who identity) bool {
-	_, dead := l.death(who)
+func (l *liveness) mayBeAlive(who identity) bool {
+	_, dead := l.checkDead(who)
 	return !dead
 }

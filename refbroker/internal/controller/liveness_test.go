@@ -13,12 +13,12 @@ import (
 func TestLiveness(t *testing.T) {
 	t.Parallel()
 	beat := func(l *liveness, id int64, life time.Duration, conn *remoting.Conn) {
-		l.beat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
+		l.recordHeartbeat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
 	}
 	one, two := identity{"c", "b", 1, ""}, identity{"c", "b", 2, ""}
 	dead := func(t *testing.T, l *liveness, who identity, want bool) {
 		t.Helper()
-		if _, got := l.death(who); got != want {
+		if _, got := l.checkDead(who); got != want {
 			t.Errorf("dead: %v, want %v", got, want)
 		}
 	}
@@ -30,7 +30,7 @@ func TestLiveness(t *testing.T) {
 				t.Errorf("lost too early: %v", lost)
 			}
 			time.Sleep(time.Millisecond)
-			if lost := l.expire(); len(lost) != 1 || lost[0].identity != one || lost[0].cause != byHeartbeat {
+			if lost := l.expire(); len(lost) != 1 || lost[0].identity != one || lost[0].cause != causeHeartbeatTimeout {
 				t.Errorf("lost %v", lost)
 			}
 			dead(t, l, one, true)
@@ -49,7 +49,7 @@ func TestLiveness(t *testing.T) {
 			time.Sleep(3*time.Second + time.Millisecond)
 			l.expire()
 			dead(t, l, one, true)
-			l.lead()
+			l.restartTimeouts()
 			dead(t, l, one, false)
 			time.Sleep(3*time.Second + time.Millisecond)
 			dead(t, l, one, true)
@@ -61,14 +61,14 @@ func TestLiveness(t *testing.T) {
 		"a new leader believes what it saw": func(t *testing.T, l *liveness) {
 			conn := new(remoting.Conn)
 			beat(l, 1, time.Hour, conn)
-			l.end(conn)
-			l.lead()
+			l.removeConn(conn)
+			l.restartTimeouts()
 			dead(t, l, one, true)
 		},
 		"a pause of the controller": func(t *testing.T, l *liveness) {
 			beat(l, 1, 3*time.Second, nil)
 			time.Sleep(time.Minute)
-			l.forgive(time.Minute - time.Second)
+			l.extendTimeouts(time.Minute - time.Second)
 			if lost := l.expire(); len(lost) != 0 {
 				t.Errorf("lost %v", lost)
 			}
@@ -77,7 +77,7 @@ func TestLiveness(t *testing.T) {
 			old, now := new(remoting.Conn), new(remoting.Conn)
 			beat(l, 1, time.Hour, old)
 			beat(l, 1, time.Hour, now)
-			if lost := l.end(old); len(lost) != 0 {
+			if lost := l.removeConn(old); len(lost) != 0 {
 				t.Errorf("lost %v", lost)
 			}
 			dead(t, l, one, false)

@@ -16,12 +16,12 @@ import (
 // metrics are the controller's metrics in the form of Prometheus, with the names and labels of Java's
 // ControllerMetricsManager. A nil value counts nothing.
 type metrics struct {
-	c         *Controller
-	requests  *prometheus.CounterVec
-	latency   *prometheus.HistogramVec
-	changes   *prometheus.CounterVec // events in Raft's log
-	agreement *prometheus.HistogramVec
-	elections *prometheus.CounterVec
+	c               *Controller
+	requests        *prometheus.CounterVec
+	latency         *prometheus.HistogramVec
+	proposals       *prometheus.CounterVec // events in Raft's log
+	proposalLatency *prometheus.HistogramVec
+	elections       *prometheus.CounterVec
 }
 
 // latencyBuckets are microseconds.
@@ -34,12 +34,12 @@ func newMetrics(c *Controller) *metrics {
 		return exporter.Histogram(name, help, latencyBuckets, labels...)
 	}
 	return &metrics{
-		c:         c,
-		requests:  exporter.Counter("request_total", "Requests answered.", "request_type", "request_handle_status"),
-		latency:   histogram("request_latency_microseconds", "Time from a request to its answer.", "request_type"),
-		changes:   exporter.Counter("dledger_op_total", "Changes brought before the other controllers.", "dledger_operation", "dLedger_operation_status"),
-		agreement: histogram("dledger_op_latency_microseconds", "Time until they agreed.", "dledger_operation", "dLedger_operation_status"),
-		elections: exporter.Counter("election_total", "Elections of a master.", "cluster", "broker_set", "election_result"),
+		c:               c,
+		requests:        exporter.Counter("request_total", "Requests answered.", "request_type", "request_handle_status"),
+		latency:         histogram("request_latency_microseconds", "Time from a request to its answer.", "request_type"),
+		proposals:       exporter.Counter("dledger_op_total", "Changes brought before the other controllers.", "dledger_operation", "dLedger_operation_status"),
+		proposalLatency: histogram("dledger_op_latency_microseconds", "Time until they agreed.", "dledger_operation", "dLedger_operation_status"),
+		elections:       exporter.Counter("election_total", "Elections of a master.", "cluster", "broker_set", "election_result"),
 	}
 }
 
@@ -52,8 +52,8 @@ func (c *Controller) startExporter() (err error) {
 	return err
 }
 
-// answered counts an answered request.
-func (m *metrics) answered(r *remoting.Request, code protocol.ResponseCode) {
+// recordResponse counts an answered request.
+func (m *metrics) recordResponse(r *remoting.Request, code protocol.ResponseCode) {
 	name, status := r.Code.Name(), "success"
 	if r.Code == protocol.CodeBrokerHeartbeat {
 		name = "CONTROLLER_" + name
@@ -65,8 +65,8 @@ func (m *metrics) answered(r *remoting.Request, code protocol.ResponseCode) {
 	m.latency.WithLabelValues(name).Observe(float64(time.Since(r.Arrived)) / 1e3)
 }
 
-// proposed counts an event, and its outcome.
-func (m *metrics) proposed(e *event, o *outcome, took time.Duration, err error) {
+// recordProposal counts an event, and its outcome.
+func (m *metrics) recordProposal(e *event, o *applyResult, took time.Duration, err error) {
 	if m == nil {
 		return
 	}
@@ -74,14 +74,14 @@ func (m *metrics) proposed(e *event, o *outcome, took time.Duration, err error) 
 	if err != nil {
 		status = "failed"
 	} else if e.Elect != nil {
-		m.elected(e.Broker, o)
+		m.recordElection(e.Broker, o)
 	}
-	m.changes.WithLabelValues("append", status).Inc()
-	m.agreement.WithLabelValues("append", status).Observe(float64(took.Nanoseconds()) / 1e3)
+	m.proposals.WithLabelValues("append", status).Inc()
+	m.proposalLatency.WithLabelValues("append", status).Observe(float64(took.Nanoseconds()) / 1e3)
 }
 
-// elected counts an election by its outcome.
-func (m *metrics) elected(name string, o *outcome) {
+// recordElection counts an election by its outcome.
+func (m *metrics) recordElection(name string, o *applyResult) {
 	cluster, result := "", "no_master_elected"
 	if o.after != nil {
 		cluster = o.after.Cluster
@@ -100,30 +100,30 @@ func (m *metrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range []prometheus.Collector{m.requests, m.latency, m.changes, m.agreement, m.elections} {
+	for _, c := range []prometheus.Collector{m.requests, m.latency, m.proposals, m.proposalLatency, m.elections} {
 		c.Collect(ch)
 	}
 	gauge := func(name, help string, value float64, labels ...string) {
 		ch <- exporter.Value(prometheus.GaugeValue, name, help, value, labels...)
 	}
-	for set, n := range m.c.live.sets() {
+	for set, n := range m.c.live.countByName() {
 		gauge("active_broker_num", "Replicas that live.", float64(n), "cluster", set.cluster, "broker_set", set.name)
 	}
 	gauge("role", "1 candidate, 2 follower, 3 leader.", m.c.role())
-	gauge("dledger_disk_usage_bytes", "Size of the controller's folder.", float64(sizeOf(m.c.config.Get().storePath())))
+	gauge("dledger_disk_usage_bytes", "Size of the controller's folder.", float64(dirSize(m.c.config.Get().storePath())))
 }
 
 // role returns this controller's role in Raft, as Java's number.
 func (c *Controller) role() float64 {
-	votes := c.votes.Load()
-	if votes == nil {
+	cons := c.consensus.Load()
+	if cons == nil {
 		return 0
 	}
-	return map[raft.RaftState]float64{raft.Candidate: 1, raft.Follower: 2, raft.Leader: 3}[votes.raft.State()]
+	return map[raft.RaftState]float64{raft.Candidate: 1, raft.Follower: 2, raft.Leader: 3}[cons.raft.State()]
 }
 
-// sizeOf returns the size of all files in a folder. It ignores files that disappear meanwhile.
-func sizeOf(dir string) (sum int64) {
+// dirSize returns the size of all files in a folder. It ignores files that disappear meanwhile.
+func dirSize(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			if info, err := d.Info(); err == nil {

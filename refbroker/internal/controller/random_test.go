@@ -11,18 +11,18 @@ import (
 )
 
 // machine applies events by the rules, or by a version of them with a mistake.
-type machine func(e *event, s *set) (*set, verdict)
+type machine func(e *event, s *syncStateInfo) (*syncStateInfo, status)
 
-func rules(e *event, s *set) (*set, verdict) { return e.on(s) }
+func rules(e *event, s *syncStateInfo) (*syncStateInfo, status) { return e.apply(s) }
 
 // history checks what has to stay true over all events of one broker name.
 type history struct {
 	masters map[int32]int64 // by epoch
-	last    *set
+	last    *syncStateInfo
 }
 
 // check reports what an event broke.
-func (h *history) check(e *event, after *set) error {
+func (h *history) check(e *event, after *syncStateInfo) error {
 	before := h.last
 	h.last = after
 	if after == nil {
@@ -54,14 +54,14 @@ func (h *history) check(e *event, after *set) error {
 }
 
 // checkMaster checks that a new master was allowed to become one.
-func (h *history) checkMaster(e *event, before, after *set) error {
+func (h *history) checkMaster(e *event, before, after *syncStateInfo) error {
 	if after.Master == 0 || before != nil && after.Master == before.Master {
 		return nil
 	}
 	switch {
 	case e.Elect == nil:
 		return errors.New("a master without an election")
-	case before.MasterEpoch > 0 && !e.Elect.lives(after.Master):
+	case before.MasterEpoch > 0 && !e.Elect.isAlive(after.Master):
 		return errors.New("the dead were elected")
 	case before.MasterEpoch > 0 && !e.Elect.Unclean && !slices.Contains(before.InSync, after.Master):
 		return fmt.Errorf("%d lacks messages and became master", after.Master)
@@ -70,9 +70,9 @@ func (h *history) checkMaster(e *event, before, after *set) error {
 }
 
 // randomEvent makes an event that often fits the set and often does not.
-func randomEvent(r *rand.Rand, s *set) *event {
+func randomEvent(r *rand.Rand, s *syncStateInfo) *event {
 	if s == nil {
-		s = &set{NextID: firstID}
+		s = &syncStateInfo{NextID: firstID}
 	}
 	id := func() int64 { return r.Int64N(6) }
 	some := func() (ids []int64) {
@@ -86,23 +86,23 @@ func randomEvent(r *rand.Rand, s *set) *event {
 	near := func(n int32) int32 { return n - int32(max(0, r.IntN(8)-6)) }
 	switch n := r.IntN(100); {
 	case n < 15:
-		return &event{Apply: &applyID{"c", id(), replica{"a", fmt.Sprint(r.IntN(3))}}}
+		return &event{Apply: &applyIDEvent{"c", id(), replica{"a", fmt.Sprint(r.IntN(3))}}}
 	case n < 20:
-		return &event{Register: &register{id(), fmt.Sprint(r.IntN(3)), fmt.Sprint(r.IntN(3))}}
+		return &event{Register: &registerEvent{id(), fmt.Sprint(r.IntN(3)), fmt.Sprint(r.IntN(3))}}
 	case n < 60:
-		a := &alter{s.Master, near(s.MasterEpoch), near(s.SetEpoch), some(), some()}
+		a := &alterEvent{s.Master, near(s.MasterEpoch), near(s.SetEpoch), some(), some()}
 		if r.IntN(4) > 0 {
 			a.InSync, a.Alive = append(a.InSync, s.Master), []int64{1, 2, 3, 4, 5}
 		}
 		return &event{Alter: a}
 	case n < 98:
-		e := &elect{ID: id() - 1, Designate: r.IntN(4) == 0, Unclean: r.IntN(20) == 0}
+		e := &electEvent{ID: id() - 1, Designate: r.IntN(4) == 0, Unclean: r.IntN(20) == 0}
 		for _, i := range some() {
 			e.Alive = append(e.Alive, candidate{i, r.Int32N(3), r.Int64N(3), r.Int32N(3)})
 		}
 		return &event{Elect: e}
 	}
-	return &event{Clean: &clean{some(), r.IntN(2) == 0, some()}}
+	return &event{Clean: &cleanEvent{some(), r.IntN(2) == 0, some()}}
 }
 
 // run feeds a machine with random events and returns the first thing that went wrong.
@@ -132,58 +132,58 @@ func TestRandomEvents(t *testing.T) {
 func TestPlantedMistakes(t *testing.T) {
 	t.Parallel()
 	for name, m := range map[string]machine{
-		"a term keeps its number": func(e *event, s *set) (*set, verdict) {
-			after, v := e.on(s)
+		"a term keeps its number": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
+			after, v := e.apply(s)
 			if s != nil && after != nil && e.Elect != nil && after != s {
 				after.MasterEpoch = s.MasterEpoch
 			}
 			return after, v
 		},
-		"a replica that is behind may be master": func(e *event, s *set) (*set, verdict) {
+		"a replica that is behind may be master": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			if e.Elect != nil {
 				careless := *e.Elect
 				careless.Unclean = true
-				return careless.on(s)
+				return careless.apply(s)
 			}
-			return e.on(s)
+			return e.apply(s)
 		},
-		"the dead may be master": func(e *event, s *set) (*set, verdict) {
+		"the dead may be master": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			if e.Elect != nil && s != nil && len(s.InSync) > 0 {
 				careless := *e.Elect
 				careless.Alive = append(lives(s.InSync...), careless.Alive...)
-				return careless.on(s)
+				return careless.apply(s)
 			}
-			return e.on(s)
+			return e.apply(s)
 		},
-		"strangers may be in sync": func(e *event, s *set) (*set, verdict) {
+		"strangers may be in sync": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			if e.Alter != nil && s != nil {
 				crowd := s.clone()
 				for id := int64(1); id < 6; id++ {
 					crowd.Replicas[id] = replica{}
 				}
-				if after, v := e.on(crowd); after != crowd {
+				if after, v := e.apply(crowd); after != crowd {
 					after.Replicas = s.Replicas
 					return after, v
 				}
 			}
-			return e.on(s)
+			return e.apply(s)
 		},
-		"the master may leave the set": func(e *event, s *set) (*set, verdict) {
-			after, v := e.on(s)
-			if e.Alter != nil && v == fine && len(after.InSync) > 1 {
+		"the master may leave the set": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
+			after, v := e.apply(s)
+			if e.Alter != nil && v == statusOK && len(after.InSync) > 1 {
 				after.InSync = slices.DeleteFunc(after.InSync, func(id int64) bool { return id == after.Master })
 			}
 			return after, v
 		},
-		"the set changes within its epoch": func(e *event, s *set) (*set, verdict) {
-			after, v := e.on(s)
-			if e.Alter != nil && v == fine {
+		"the set changes within its epoch": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
+			after, v := e.apply(s)
+			if e.Alter != nil && v == statusOK {
 				after.SetEpoch--
 			}
 			return after, v
 		},
-		"who is forgotten stays master": func(e *event, s *set) (*set, verdict) {
-			after, v := e.on(s)
+		"who is forgotten stays master": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
+			after, v := e.apply(s)
 			if e.Clean != nil && after != nil && after != s {
 				after.Master, after.MasterEpoch, after.InSync = s.Master, s.MasterEpoch, s.InSync
 			}

@@ -30,7 +30,7 @@ func TestSoakLeaders(t *testing.T) {
 			t.Errorf("%d elections though nobody died", now-terms)
 		}
 		// As if its process ended: it does not hand over, and the others hear nothing more.
-		g.nodes[leader].votes.Load().leading.Store(false)
+		g.nodes[leader].consensus.Load().leading.Store(false)
 		began := time.Now()
 		g.stop(leader)
 		g.leader()

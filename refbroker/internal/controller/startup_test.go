@@ -130,7 +130,7 @@ func TestRefusedFolders(t *testing.T) {
 			g := newTrio(t, 1, nil)
 			g.leader()
 			for id := range int64(20) {
-				if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyID{"c", id + 1, replica{"a", "b"}}}); err != nil {
+				if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyIDEvent{"c", id + 1, replica{"a", "b"}}}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -148,7 +148,7 @@ func TestUnfinishedFolder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft-n0")
-	if err := makeFolder(dir, path, &owner{}); err == nil { // there is no first entry without voters
+	if err := createStorage(dir, path, &owner{}); err == nil { // there is no first entry without voters
 		t.Error("a folder without an owner was made")
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -228,10 +228,10 @@ func TestLogWithAGap(t *testing.T) {
 	g.leader()
 	var ends []uint64
 	for id := range int64(6) {
-		if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyID{"c", id + 1, replica{"a", "b"}}}); err != nil {
+		if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyIDEvent{"c", id + 1, replica{"a", "b"}}}); err != nil {
 			t.Fatal(err)
 		}
-		r := g.nodes[0].votes.Load().raft
+		r := g.nodes[0].consensus.Load().raft
 		if ends = append(ends, r.LastIndex()); id == 2 {
 			if err := r.Snapshot().Error(); err != nil {
 				t.Fatal(err)
@@ -241,7 +241,7 @@ func TestLogWithAGap(t *testing.T) {
 	g.lose(firstEntry+1, ends[2])
 	g.start(0)
 	g.leader()
-	if s := g.nodes[0].votes.Load().tables.get("b"); s == nil || len(s.Replicas) != 6 {
+	if s := g.nodes[0].consensus.Load().fsm.get("b"); s == nil || len(s.Replicas) != 6 {
 		t.Errorf("it has %+v", s)
 	}
 	g.lose(ends[4], ends[4])

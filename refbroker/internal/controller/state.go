@@ -14,12 +14,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// set is what controllers know about the replicas of one broker name. A set never changes: an
+// syncStateInfo is what controllers know about the replicas of one broker name. A set never changes: an
 // event makes a new one. So any goroutine may read it.
 //
 // Master is always 0 or in InSync. All ids in InSync are in Replicas. MasterEpoch grows with
 // each change of Master, SetEpoch with each change of InSync.
-type set struct {
+type syncStateInfo struct {
 	Cluster     string            `json:"cluster"`
 	NextID      int64             `json:"nextId"` // larger than all assigned ids
 	Replicas    map[int64]replica `json:"replicas"`
@@ -38,21 +38,21 @@ type replica struct {
 // firstID is the id of the first replica of a broker name.
 const firstID = 1
 
-// verdict is the answer to an event: a response code, and a reason unless it is success.
-type verdict struct {
+// status is the answer to an event: a response code, and a reason unless it is success.
+type status struct {
 	Code   protocol.ResponseCode
 	Remark string
 }
 
-var fine = verdict{}
+var statusOK = status{}
 
 // identity returns the identity of the broker with an id.
-func (s *set) identity(name string, id int64) identity {
+func (s *syncStateInfo) identity(name string, id int64) identity {
 	return identity{s.Cluster, name, id, s.Replicas[id].Addr}
 }
 
 // clone returns a copy to be changed.
-func (s *set) clone() *set {
+func (s *syncStateInfo) clone() *syncStateInfo {
 	c := *s
 	c.Replicas, c.InSync = maps.Clone(s.Replicas), slices.Clone(s.InSync)
 	return &c
@@ -60,7 +60,7 @@ func (s *set) clone() *set {
 
 // setMaster begins the term of a new master. Only the master is in sync, until others have
 // caught up.
-func (s *set) setMaster(id int64) {
+func (s *syncStateInfo) setMaster(id int64) {
 	s.Master = id
 	s.MasterEpoch++
 	s.setInSync([]int64{id})
@@ -68,30 +68,30 @@ func (s *set) setMaster(id int64) {
 
 // dropMaster ends a term without a new master. InSync stays, because only its members may
 // become the next master.
-func (s *set) dropMaster() {
+func (s *syncStateInfo) dropMaster() {
 	s.Master = 0
 	s.MasterEpoch++
 }
 
-func (s *set) setInSync(ids []int64) {
+func (s *syncStateInfo) setInSync(ids []int64) {
 	s.InSync = ids
 	s.SetEpoch++
 }
 
 // masterInfo returns what brokers are told about the master.
-func (s *set) masterInfo() protocol.MasterInfo {
+func (s *syncStateInfo) masterInfo() protocol.MasterInfo {
 	return protocol.MasterInfo{
 		MasterBrokerID: s.Master, MasterAddress: s.Replicas[s.Master].Addr,
 		MasterEpoch: s.MasterEpoch, SyncStateSetEpoch: s.SetEpoch,
 	}
 }
 
-func (s *set) syncState() *protocol.SyncStateSet {
+func (s *syncStateInfo) syncState() *protocol.SyncStateSet {
 	return &protocol.SyncStateSet{SyncStateSet: s.InSync, SyncStateSetEpoch: s.SetEpoch}
 }
 
 // members returns the addresses of all replicas by id.
-func (s *set) members(name string) *protocol.BrokerMemberGroup {
+func (s *syncStateInfo) members(name string) *protocol.BrokerMemberGroup {
 	g := &protocol.BrokerMemberGroup{Cluster: s.Cluster, BrokerName: name, BrokerAddrs: map[int64]string{}}
 	for id, r := range s.Replicas {
 		g.BrokerAddrs[id] = r.Addr
@@ -99,44 +99,44 @@ func (s *set) members(name string) *protocol.BrokerMemberGroup {
 	return g
 }
 
-// tables are the sets by broker name. They are a raft.FSM, and the same on all controllers.
-type tables struct {
+// stateMachine are the sets by broker name. They are a raft.FSM, and the same on all controllers.
+type stateMachine struct {
 	mu   sync.RWMutex
-	sets map[string]*set
+	sets map[string]*syncStateInfo
 }
 
-func newTables() *tables { return &tables{sets: map[string]*set{}} }
+func newStateMachine() *stateMachine { return &stateMachine{sets: map[string]*syncStateInfo{}} }
 
-// outcome is the result of an event.
-type outcome struct {
-	before, after *set
-	verdict
+// applyResult is the result of an event.
+type applyResult struct {
+	before, after *syncStateInfo
+	status
 }
 
 // get returns the set of a broker name, or nil if the name is unknown.
-func (t *tables) get(name string) *set {
+func (t *stateMachine) get(name string) *syncStateInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.sets[name]
 }
 
 // all returns the current sets.
-func (t *tables) all() map[string]*set {
+func (t *stateMachine) all() map[string]*syncStateInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return maps.Clone(t.sets)
 }
 
 // Apply applies an entry of the log and returns an outcome.
-func (t *tables) Apply(l *raft.Log) any {
+func (t *stateMachine) Apply(l *raft.Log) any {
 	var e event
 	if err := json.Unmarshal(l.Data, &e); err != nil {
-		return outcome{verdict: refused(protocol.RespSystemError, "entry %d of the log: %v", l.Index, err)}
+		return applyResult{status: rejected(protocol.RespSystemError, "entry %d of the log: %v", l.Index, err)}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o := outcome{before: t.sets[e.Broker]}
-	if o.after, o.verdict = e.on(o.before); o.after == nil {
+	o := applyResult{before: t.sets[e.Broker]}
+	if o.after, o.status = e.apply(o.before); o.after == nil {
 		delete(t.sets, e.Broker)
 	} else {
 		t.sets[e.Broker] = o.after
@@ -147,14 +147,14 @@ func (t *tables) Apply(l *raft.Log) any {
 // snapshotData holds the tables of one moment, which is safe because sets never change. It is
 // stored as JSON.
 type snapshotData struct {
-	Version int             `json:"version"`
-	Sets    map[string]*set `json:"sets"`
+	Version int                       `json:"version"`
+	Sets    map[string]*syncStateInfo `json:"sets"`
 }
 
 const snapshotVersion = 1
 
 // Snapshot returns the tables as they are now.
-func (t *tables) Snapshot() (raft.FSMSnapshot, error) {
+func (t *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	return &snapshotData{snapshotVersion, t.all()}, nil
 }
 
@@ -170,9 +170,9 @@ func (s *snapshotData) Persist(sink raft.SnapshotSink) error {
 func (s *snapshotData) Release() {}
 
 // Restore replaces the tables by those of a snapshot.
-func (t *tables) Restore(r io.ReadCloser) error {
+func (t *stateMachine) Restore(r io.ReadCloser) error {
 	defer r.Close() //nolint:errcheck // only read from
-	s := snapshotData{Sets: map[string]*set{}}
+	s := snapshotData{Sets: map[string]*syncStateInfo{}}
 	if err := json.NewDecoder(r).Decode(&s); err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}

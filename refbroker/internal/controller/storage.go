@@ -29,11 +29,11 @@ import (
 //
 // A new folder is made under another name, and renamed when it is complete.
 const (
-	ownerFile     = "controller.json"
-	logFile       = "raft.db"
-	ownerVersion  = 1
-	keptSnapshots = 2
-	draft         = ".new" // suffix of a folder that is not complete yet
+	ownerFile         = "controller.json"
+	logFile           = "raft.db"
+	ownerVersion      = 1
+	retainedSnapshots = 2
+	draftSuffix       = ".new" // suffix of a folder that is not complete yet
 )
 
 // owner is the controller that a folder belongs to.
@@ -44,44 +44,44 @@ type owner struct {
 	Peers   []string `json:"peers"` // sorted ids
 }
 
-// folder is an open folder. No other process can open it.
-type folder struct {
+// storage is an open folder. No other process can open it.
+type storage struct {
 	path  string
 	logs  *raftboltdb.BoltStore
 	snaps *raft.FileSnapshotStore
 }
 
-func badStore(format string, args ...any) error {
+func storeErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrStore, fmt.Errorf(format, args...))
 }
 
-// damaged returns an ErrStore that says how the directory at path is damaged, and what to do.
-func damaged(path, format string, args ...any) error {
-	return badStore("%s is damaged (%w); move it away, the other controllers have a copy of its data", path, fmt.Errorf(format, args...))
+// damagedErrorf returns an ErrStore that says how the directory at path is damaged, and what to do.
+func damagedErrorf(path, format string, args ...any) error {
+	return storeErrorf("%s is damaged (%w); move it away, the other controllers have a copy of its data", path, fmt.Errorf(format, args...))
 }
 
-// openFolder opens the controller's folder, and makes it if it does not exist. It does not
+// openStorage opens the controller's folder, and makes it if it does not exist. It does not
 // change a folder that it refuses.
-func openFolder(cfg *Config, g *group) (*folder, error) {
+func openStorage(cfg *Config, g *group) (*storage, error) {
 	name := strings.NewReplacer(":", "_", "/", "_").Replace(g.self.id)
 	path := filepath.Join(cfg.storePath(), "raft-"+name)
-	mine := owner{ownerVersion, g.name, g.self.id, g.ids()}
+	want := owner{ownerVersion, g.name, g.self.id, g.ids()}
 	_, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = makeFolder(cfg.storePath(), path, &mine)
+		err = createStorage(cfg.storePath(), path, &want)
 	}
 	if err == nil {
-		err = checkOwner(path, &mine)
+		err = checkOwner(path, &want)
 	}
 	if err != nil {
 		return nil, err
 	}
-	f, err := open(path)
+	f, err := openRaftFiles(path)
 	if err != nil {
 		return nil, err
 	}
 	if err := f.verify(); err != nil {
-		return nil, errors.Join(damaged(path, "%w", err), f.close())
+		return nil, errors.Join(damagedErrorf(path, "%w", err), f.close())
 	}
 	return f, nil
 }
@@ -91,30 +91,30 @@ func javaStores(storePath, id string) []string {
 	return []string{filepath.Join(storePath, "dledger-"+id), filepath.Join(storePath, "raft_meta")}
 }
 
-func makeFolder(storePath, path string, mine *owner) error {
-	for _, java := range javaStores(storePath, mine.ID) {
+func createStorage(storePath, path string, want *owner) error {
+	for _, java := range javaStores(storePath, want.ID) {
 		if _, err := os.Stat(java); err == nil {
-			return badStore("%s was written by a controller in Java, whose data cannot be read: move it away to begin anew, or set controllerStorePath", java)
+			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: move it away to begin anew, or set controllerStorePath", java)
 		}
 	}
-	begun := path + draft
-	if err := errors.Join(os.RemoveAll(begun), os.MkdirAll(begun, 0o755)); err != nil {
+	draftPath := path + draftSuffix
+	if err := errors.Join(os.RemoveAll(draftPath), os.MkdirAll(draftPath, 0o755)); err != nil {
 		return fmt.Errorf("make controller's folder: %w", err)
 	}
-	text, err := json.Marshal(mine)
+	text, err := json.Marshal(want)
 	if err == nil {
-		err = vfs.WriteFile(vfs.OS, filepath.Join(begun, ownerFile), text, true)
+		err = vfs.WriteFile(vfs.OS, filepath.Join(draftPath, ownerFile), text, true)
 	}
 	if err != nil {
 		return fmt.Errorf("make controller's folder: %w", err)
 	}
-	f, err := open(begun)
+	f, err := openRaftFiles(draftPath)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(f.begin(mine), f.close())
+	err = errors.Join(f.bootstrap(want), f.close())
 	if err == nil {
-		err = errors.Join(os.Rename(begun, path), vfs.OS.SyncDir(storePath))
+		err = errors.Join(os.Rename(draftPath, path), vfs.OS.SyncDir(storePath))
 	}
 	if err != nil {
 		return fmt.Errorf("make controller's folder: %w", err)
@@ -125,77 +125,77 @@ func makeFolder(storePath, path string, mine *owner) error {
 // firstEntry is the index of the log's first entry.
 const firstEntry = 1
 
-// begin writes the first entry, which lists the voters. It is the same on all controllers.
-func (f *folder) begin(mine *owner) error {
+// bootstrap writes the first entry, which lists the voters. It is the same on all controllers.
+func (f *storage) bootstrap(want *owner) error {
 	var c raft.Configuration
-	for _, id := range mine.Peers {
+	for _, id := range want.Peers {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
 	conf := raft.DefaultConfig()
-	conf.LocalID = raft.ServerID(mine.ID)
+	conf.LocalID = raft.ServerID(want.ID)
 	return raft.BootstrapCluster(conf, f.logs, f.logs, f.snaps, nil, c)
 }
 
 // checkOwner refuses a folder that is not this controller's.
-func checkOwner(path string, mine *owner) error {
+func checkOwner(path string, want *owner) error {
 	text, err := os.ReadFile(filepath.Join(path, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return badStore("%s lacks %s and is no controller's; move it away, or set controllerStorePath", path, ownerFile)
+		return storeErrorf("%s lacks %s and is no controller's; move it away, or set controllerStorePath", path, ownerFile)
 	}
 	if err != nil {
 		return fmt.Errorf("read controller's folder: %w", err)
 	}
 	var o owner
 	if err := json.Unmarshal(text, &o); err != nil {
-		return damaged(path, "%s: %w", ownerFile, err)
+		return damagedErrorf(path, "%s: %w", ownerFile, err)
 	}
 	switch {
 	case o.Version != ownerVersion:
-		return badStore("%s has version %d, this program knows %d: use the program that wrote it", path, o.Version, ownerVersion)
-	case o.Group != mine.Group || o.ID != mine.ID:
-		return badStore("%s belongs to controller %s of group %q, not to %s of %q; mend the settings, or set controllerStorePath", path, o.ID, o.Group, mine.ID, mine.Group)
-	case !slices.Equal(o.Peers, mine.Peers):
-		return badStore("%s was made for the controllers %v, the settings name %v; mend the settings, or move the folders of all controllers away to begin anew", path, o.Peers, mine.Peers)
+		return storeErrorf("%s has version %d, this program knows %d: use the program that wrote it", path, o.Version, ownerVersion)
+	case o.Group != want.Group || o.ID != want.ID:
+		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; mend the settings, or set controllerStorePath", path, o.ID, o.Group, want.ID, want.Group)
+	case !slices.Equal(o.Peers, want.Peers):
+		return storeErrorf("%s was made for the controllers %v, the settings name %v; mend the settings, or move the folders of all controllers away to begin anew", path, o.Peers, want.Peers)
 	}
 	return nil
 }
 
-// lockPatience is how long open waits for an earlier process to end.
-const lockPatience = time.Second
+// lockTimeout is how long open waits for an earlier process to end.
+const lockTimeout = time.Second
 
-func open(path string) (f *folder, err error) {
+func openRaftFiles(path string) (f *storage, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a truncated file causes a fault
 	defer recoverDamage(path, &err)
 	name := filepath.Join(path, logFile)
-	if info, missing := os.Stat(name); !strings.HasSuffix(path, draft) && (missing != nil || info.Size() == 0) {
-		return nil, damaged(path, "it lacks %s, or that is empty", logFile)
+	if info, missing := os.Stat(name); !strings.HasSuffix(path, draftSuffix) && (missing != nil || info.Size() == 0) {
+		return nil, damagedErrorf(path, "it lacks %s, or that is empty", logFile)
 	}
-	logs, err := raftboltdb.New(raftboltdb.Options{Path: name, BoltOptions: &bbolt.Options{Timeout: lockPatience}})
+	logs, err := raftboltdb.New(raftboltdb.Options{Path: name, BoltOptions: &bbolt.Options{Timeout: lockTimeout}})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, badStore("%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
+		return nil, storeErrorf("%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("open controller's folder: %w", err)
 	}
 	if err != nil {
-		return nil, damaged(path, "%s: %w", logFile, err)
+		return nil, damagedErrorf(path, "%s: %w", logFile, err)
 	}
-	snaps, err := raft.NewFileSnapshotStore(path, keptSnapshots, io.Discard)
+	snaps, err := raft.NewFileSnapshotStore(path, retainedSnapshots, io.Discard)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open controller's folder: %w", err), logs.Close())
 	}
-	return &folder{path, logs, snaps}, nil
+	return &storage{path, logs, snaps}, nil
 }
 
 // recoverDamage turns a panic from reading damaged pages into an error.
 func recoverDamage(path string, err *error) {
 	if p := recover(); p != nil {
-		*err = damaged(path, "%v", p)
+		*err = damagedErrorf(path, "%v", p)
 	}
 }
 
 // verify reads the whole log, to find damage before the controller uses it.
-func (f *folder) verify() (err error) {
+func (f *storage) verify() (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a truncated file causes a fault
 	defer func() {
 		if p := recover(); p != nil {
@@ -204,7 +204,7 @@ func (f *folder) verify() (err error) {
 	}()
 	first, err1 := f.logs.FirstIndex()
 	last, err2 := f.logs.LastIndex()
-	covered, err3 := f.covered()
+	covered, err3 := f.snapshotIndex()
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
@@ -230,9 +230,9 @@ func (f *folder) verify() (err error) {
 	return nil
 }
 
-// covered returns the last index in the newest snapshot that can be read. The log may lack the
+// snapshotIndex returns the last index in the newest snapshot that can be read. The log may lack the
 // entries up to it.
-func (f *folder) covered() (uint64, error) {
+func (f *storage) snapshotIndex() (uint64, error) {
 	snaps, err := f.snaps.List()
 	for _, s := range snaps {
 		if _, r, err := f.snaps.Open(s.ID); err == nil {
@@ -253,10 +253,10 @@ func verifyEntry(l *raft.Log) error {
 }
 
 // isNew reports whether the log has only the first entry.
-func (f *folder) isNew() bool {
+func (f *storage) isNew() bool {
 	last, err1 := f.logs.LastIndex()
-	covered, err2 := f.covered()
+	covered, err2 := f.snapshotIndex()
 	return errors.Join(err1, err2) == nil && last <= firstEntry && covered == 0
 }
 
-func (f *folder) close() error { return f.logs.Close() }
+func (f *storage) close() error { return f.logs.Close() }

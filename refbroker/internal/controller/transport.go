@@ -35,37 +35,37 @@ import (
 //	   the reason of a refusal; or "yes", if the greeting only asked a question
 const magic = "RAFT"
 
-// greeting is the first message on a connection between controllers.
-type greeting struct {
-	Group string   `json:"group"`
-	From  string   `json:"from"`
-	To    string   `json:"to"`
-	Peers []string `json:"peers"` // sorted ids
-	Token string   `json:"token"` // of the process: tells apart two controllers with the same id
-	Addr  string   `json:"addr"`  // the caller's address in its own settings
-	Asks  bool     `json:"asks"`  // the caller only asks whether the other one has more than an empty log, see newcomer
+// handshake is the first message on a connection between controllers.
+type handshake struct {
+	Group    string   `json:"group"`
+	From     string   `json:"from"`
+	To       string   `json:"to"`
+	Peers    []string `json:"peers"` // sorted ids
+	Token    string   `json:"token"` // of the process: tells apart two controllers with the same id
+	Addr     string   `json:"addr"`  // the caller's address in its own settings
+	QueryLog bool     `json:"asks"`  // the caller only asks whether the other one has more than an empty log, see newcomer
 }
 
-// yes answers the question of a greeting with Asks. An empty answer means no.
-const yes = "yes"
+// hasLogResponse answers the question of a greeting with Asks. An empty answer means no.
+const hasLogResponse = "yes"
 
-// errRefused means that another controller has refused the connection.
-var errRefused = errors.New("refused by the other controller")
+// errRejected means that another controller has refused the connection.
+var errRejected = errors.New("refused by the other controller")
 
-// greetingWithin is how long a caller may take for its greeting, unless patience is longer.
-const greetingWithin = 3 * time.Second
+// handshakeTimeout is how long a caller may take for its greeting, unless patience is longer.
+const handshakeTimeout = 3 * time.Second
 
-// stream makes and accepts the connections of Raft. It is a raft.StreamLayer whose addresses
+// raftStream makes and accepts the connections of Raft. It is a raft.StreamLayer whose addresses
 // are the ids of controllers, because their real addresses may change with the settings.
-type stream struct {
-	group    atomic.Pointer[group]
-	network  vnet.Network
-	token    string
-	log      *slog.Logger
-	grown    func() bool   // whether this controller's log has more than its first entry
-	patience time.Duration // probeTimeout
-	accepted chan net.Conn
-	stop     chan struct{}
+type raftStream struct {
+	group        atomic.Pointer[group]
+	network      vnet.Network
+	token        string
+	log          *slog.Logger
+	hasLog       func() bool   // whether this controller's log has more than its first entry
+	probeTimeout time.Duration // probeTimeout
+	accepted     chan net.Conn
+	stop         chan struct{}
 
 	mu     sync.Mutex
 	closed bool
@@ -73,16 +73,16 @@ type stream struct {
 	warned map[string]bool       // the warnings that were logged
 }
 
-func newStream(network vnet.Network, g *group, token string, log *slog.Logger, grown func() bool) *stream {
-	s := &stream{
-		network: network, token: token, log: log, grown: grown, patience: probeTimeout, accepted: make(chan net.Conn), stop: make(chan struct{}),
+func newRaftStream(network vnet.Network, g *group, token string, log *slog.Logger, hasLog func() bool) *raftStream {
+	s := &raftStream{
+		network: network, token: token, log: log, hasLog: hasLog, probeTimeout: probeTimeout, accepted: make(chan net.Conn), stop: make(chan struct{}),
 		conns: map[net.Conn]struct{}{}, warned: map[string]bool{},
 	}
 	s.group.Store(g)
 	return s
 }
 
-func (s *stream) self() string { return s.group.Load().self.id }
+func (s *raftStream) self() string { return s.group.Load().self.id }
 
 // idAddr is an id as an address.
 type idAddr string
@@ -94,10 +94,10 @@ func (a idAddr) Network() string { return "controller" }
 func (a idAddr) String() string { return string(a) }
 
 // Addr returns this controller's id.
-func (s *stream) Addr() net.Addr { return idAddr(s.self()) }
+func (s *raftStream) Addr() net.Addr { return idAddr(s.self()) }
 
 // Accept returns the next connection whose greeting was accepted.
-func (s *stream) Accept() (net.Conn, error) {
+func (s *raftStream) Accept() (net.Conn, error) {
 	select {
 	case nc := <-s.accepted:
 		return nc, nil
@@ -107,7 +107,7 @@ func (s *stream) Accept() (net.Conn, error) {
 }
 
 // Close ends Accept and all connections.
-func (s *stream) Close() error {
+func (s *raftStream) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
@@ -121,25 +121,25 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// keep makes Close close nc too. It returns false if Close was already called.
-func (s *stream) keep(nc net.Conn) (net.Conn, bool) {
+// track makes Close close nc too. It returns false if Close was already called.
+func (s *raftStream) track(nc net.Conn) (net.Conn, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil, false
 	}
 	s.conns[nc] = struct{}{}
-	return &kept{nc, s}, true
+	return &trackedConn{nc, s}, true
 }
 
-// kept is a connection that is closed with its stream.
-type kept struct {
+// trackedConn is a connection that is closed with its stream.
+type trackedConn struct {
 	net.Conn
-	stream *stream
+	stream *raftStream
 }
 
 // Close closes the connection.
-func (k *kept) Close() error {
+func (k *trackedConn) Close() error {
 	k.stream.mu.Lock()
 	delete(k.stream.conns, k.Conn)
 	k.stream.mu.Unlock()
@@ -147,51 +147,51 @@ func (k *kept) Close() error {
 }
 
 // Dial connects to the controller with an id.
-func (s *stream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *raftStream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	g := s.group.Load()
 	p, ok := g.find(string(id))
 	if !ok {
 		return nil, fmt.Errorf("controller %s has no address in the settings", id)
 	}
-	nc, answer, err := s.call(p.raft, s.greeting(p.id), timeout)
+	nc, resp, err := s.dialAndHandshake(p.raft, s.newHandshake(p.id), timeout)
 	if err != nil {
 		return nil, fmt.Errorf("controller %s at %s: %w", p.id, p.raft, err)
 	}
-	if answer != "" {
-		err = fmt.Errorf("controller %s at %s: %w: %s", p.id, p.raft, errRefused, answer)
-		s.warn(err.Error())
+	if resp != "" {
+		err = fmt.Errorf("controller %s at %s: %w: %s", p.id, p.raft, errRejected, resp)
+		s.warnOnce(err.Error())
 		return nil, errors.Join(err, nc.Close())
 	}
 	return nc, nil
 }
 
-func (s *stream) greeting(to string) greeting {
+func (s *raftStream) newHandshake(to string) handshake {
 	g := s.group.Load()
-	return greeting{Group: g.name, From: g.self.id, To: to, Peers: g.ids(), Token: s.token, Addr: g.self.raft}
+	return handshake{Group: g.name, From: g.self.id, To: to, Peers: g.ids(), Token: s.token, Addr: g.self.raft}
 }
 
-// call connects to an address, sends a greeting and returns the answer.
-func (s *stream) call(addr string, g greeting, timeout time.Duration) (nc net.Conn, answer string, err error) {
+// dialAndHandshake connects to an address, sends a greeting and returns the answer.
+func (s *raftStream) dialAndHandshake(addr string, g handshake, timeout time.Duration) (nc net.Conn, resp string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	socket, err := s.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, "", err
 	}
-	nc, ok := s.keep(socket)
+	nc, ok := s.track(socket)
 	if !ok {
 		return nil, "", errors.Join(net.ErrClosed, socket.Close())
 	}
-	if answer, err = greet(nc, &g, timeout); err != nil {
+	if resp, err = sendHandshake(nc, &g, timeout); err != nil {
 		return nil, "", errors.Join(err, nc.Close())
 	}
-	return nc, answer, nil
+	return nc, resp, nil
 }
 
 const maxWarnings = 64
 
-// warn logs a problem that the user has to mend, but only once.
-func (s *stream) warn(text string) {
+// warnOnce logs a problem that the user has to mend, but only once.
+func (s *raftStream) warnOnce(text string) {
 	s.mu.Lock()
 	again := s.warned[text]
 	if len(s.warned) >= maxWarnings { // texts quote what callers have sent
@@ -204,7 +204,7 @@ func (s *stream) warn(text string) {
 	}
 }
 
-func greet(nc net.Conn, g *greeting, timeout time.Duration) (answer string, err error) {
+func sendHandshake(nc net.Conn, g *handshake, timeout time.Duration) (resp string, err error) {
 	text, err := json.Marshal(g)
 	if err != nil {
 		return "", err
@@ -236,14 +236,14 @@ func readText(r io.Reader) ([]byte, error) {
 	return text, err
 }
 
-// take answers the greeting of a connection. If it accepts it, Accept returns the connection.
-func (s *stream) take(socket net.Conn) {
-	nc, ok := s.keep(socket)
+// handleConn answers the greeting of a connection. If it accepts it, Accept returns the connection.
+func (s *raftStream) handleConn(socket net.Conn) {
+	nc, ok := s.track(socket)
 	if !ok {
 		socket.Close() //nolint:errcheck // it came too late
 		return
 	}
-	if err := s.welcome(nc); err != nil {
+	if err := s.acceptHandshake(nc); err != nil {
 		nc.Close() //nolint:errcheck // it is of no use
 		return
 	}
@@ -254,8 +254,8 @@ func (s *stream) take(socket net.Conn) {
 	}
 }
 
-func (s *stream) welcome(nc net.Conn) error {
-	if err := nc.SetDeadline(time.Now().Add(max(greetingWithin, s.patience))); err != nil {
+func (s *raftStream) acceptHandshake(nc net.Conn) error {
+	if err := nc.SetDeadline(time.Now().Add(max(handshakeTimeout, s.probeTimeout))); err != nil {
 		return err
 	}
 	start := make([]byte, len(magic))
@@ -266,24 +266,24 @@ func (s *stream) welcome(nc net.Conn) error {
 	if err != nil {
 		return err
 	}
-	var g greeting
+	var g handshake
 	if err := json.Unmarshal(text, &g); err != nil {
 		return err
 	}
-	reason := s.objection(&g)
-	if reason == "" && g.Asks && s.grown() {
-		reason = yes
-	} else if reason == "" && !g.Asks {
-		reason = s.twin(&g)
+	reason := s.checkHandshake(&g)
+	if reason == "" && g.QueryLog && s.hasLog() {
+		reason = hasLogResponse
+	} else if reason == "" && !g.QueryLog {
+		reason = s.checkDuplicateID(&g)
 	}
 	if _, err := nc.Write(appendText(nil, []byte(reason))); err != nil || reason != "" {
-		return errors.Join(err, errRefused)
+		return errors.Join(err, errRejected)
 	}
 	return nc.SetDeadline(time.Time{})
 }
 
-// objection returns why a caller does not belong to the group, or "" if it does.
-func (s *stream) objection(g *greeting) string {
+// checkHandshake returns why a caller does not belong to the group, or "" if it does.
+func (s *raftStream) checkHandshake(g *handshake) string {
 	own, self := s.group.Load(), s.self()
 	switch {
 	case g.Group != own.name:
@@ -293,22 +293,22 @@ func (s *stream) objection(g *greeting) string {
 	case !slices.Equal(g.Peers, own.ids()):
 		return fmt.Sprintf("its settings name the controllers %v, not %v", own.ids(), g.Peers)
 	case g.From == self && g.Token != s.token:
-		return runsAlready(self)
+		return alreadyRunning(self)
 	}
 	return ""
 }
 
-// runsAlready is the answer of a controller to another one with the same id.
-func runsAlready(id string) string { return "controller " + id + " runs already" }
+// alreadyRunning is the answer of a controller to another one with the same id.
+func alreadyRunning(id string) string { return "controller " + id + " runs already" }
 
-// lookTimeout is how long twin may search, while the caller waits for its answer.
-func (s *stream) lookTimeout() time.Duration { return s.patience / 2 }
+// lookupTimeout is how long twin may search, while the caller waits for its answer.
+func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
 
-// twin returns an objection if another controller has the caller's id, else "". That is
+// checkDuplicateID returns an objection if another controller has the caller's id, else "". That is
 // possible if the caller's address is not the one in the settings here. Then twin forwards the
 // greeting to that address. The controller there can tell whether it is the caller itself, on
 // a machine with two names.
-func (s *stream) twin(g *greeting) string {
+func (s *raftStream) checkDuplicateID(g *handshake) string {
 	own := s.group.Load()
 	has, _ := own.find(g.From)
 	if g.From == own.self.id || g.Addr == "" || g.Addr == has.raft {
@@ -316,37 +316,37 @@ func (s *stream) twin(g *greeting) string {
 	}
 	forward := *g
 	forward.To = g.From
-	nc, answer, err := s.call(has.raft, forward, s.lookTimeout())
+	nc, resp, err := s.dialAndHandshake(has.raft, forward, s.lookupTimeout())
 	if err == nil {
 		nc.Close() //nolint:errcheck // it has served
 	}
 	switch {
-	case err == nil && answer == "":
+	case err == nil && resp == "":
 		return ""
-	case answer == runsAlready(g.From):
-		return fmt.Sprintf("%s, at %s and not at %s", answer, has.raft, g.Addr)
+	case resp == alreadyRunning(g.From):
+		return fmt.Sprintf("%s, at %s and not at %s", resp, has.raft, g.Addr)
 	}
-	s.warn(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not answer: correct them", g.From, g.Addr, has.raft))
+	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not answer: correct them", g.From, g.Addr, has.raft))
 	return ""
 }
 
-// anyKnows asks the other controllers whether any of them has more than an empty log.
-func (s *stream) anyKnows() bool {
+// anyPeerHasLog asks the other controllers whether any of them has more than an empty log.
+func (s *raftStream) anyPeerHasLog() bool {
 	g := s.group.Load()
-	answers := make(chan bool, len(g.peers))
+	results := make(chan bool, len(g.peers))
 	for _, p := range g.peers {
 		go func() {
-			ask := s.greeting(p.id)
-			ask.Asks = true
-			nc, answer, err := s.call(p.raft, ask, s.lookTimeout())
+			query := s.newHandshake(p.id)
+			query.QueryLog = true
+			nc, resp, err := s.dialAndHandshake(p.raft, query, s.lookupTimeout())
 			if err == nil {
 				nc.Close() //nolint:errcheck // it has served
 			}
-			answers <- answer == yes
+			results <- resp == hasLogResponse
 		}()
 	}
 	for range g.peers {
-		if <-answers {
+		if <-results {
 			return true
 		}
 	}
@@ -355,17 +355,17 @@ func (s *stream) anyKnows() bool {
 
 // probe asks the other controllers whether this one may join them. It ignores those that do
 // not answer, because they will check this one when they start.
-func (s *stream) probe() error {
+func (s *raftStream) probe() error {
 	peers := s.group.Load().peers
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			nc, err := s.Dial(raft.ServerAddress(p.id), s.patience)
+			nc, err := s.Dial(raft.ServerAddress(p.id), s.probeTimeout)
 			if err == nil {
 				err = nc.Close()
 			}
-			if errors.Is(err, errRefused) {
+			if errors.Is(err, errRejected) {
 				errs[i] = err
 			}
 		})

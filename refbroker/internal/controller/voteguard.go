@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// newcomer filters the requests of other controllers to the Raft of a controller with a new
+// voteGuard filters the requests of other controllers to the Raft of a controller with a new
 // folder. It may have lost its old folder, and with it votes and committed entries that the
 // others rely on. With its vote, a candidate that also lacks these entries could become
 // leader, and the entries would be lost.
@@ -17,85 +17,85 @@ import (
 // At first it also refuses it to the others, so that the controllers that still have
 // everything elect a leader without it. After that leader has brought its log up to date, it
 // votes like all others.
-type newcomer struct {
+type voteGuard struct {
 	*raft.NetworkTransport
-	log      *slog.Logger
-	known    func() bool // whether another controller knows anything
-	began    time.Time
-	patience time.Duration
-	rpcs     chan raft.RPC // to Raft
-	stop     <-chan struct{}
-	complete bool
+	log           *slog.Logger
+	anyPeerHasLog func() bool // whether another controller knows anything
+	started       time.Time
+	abstainFor    time.Duration
+	rpcs          chan raft.RPC // to Raft
+	stop          <-chan struct{}
+	caughtUp      bool
 }
 
-// newcomerPatience is how long a newcomer leaves elections to the others. If two of three
+// abstainPeriod is how long a newcomer leaves elections to the others. If two of three
 // controllers have lost their folders, the third can become leader only after this time.
-const newcomerPatience = 5 * time.Second
+const abstainPeriod = 5 * time.Second
 
-var errNewcomer = errors.New("this controller has an empty folder, and does not vote until a leader has sent it the log")
+var errNotCaughtUp = errors.New("this controller has an empty folder, and does not vote until a leader has sent it the log")
 
 // Consumer returns the requests that Raft is to answer.
-func (n *newcomer) Consumer() <-chan raft.RPC { return n.rpcs }
+func (n *voteGuard) Consumer() <-chan raft.RPC { return n.rpcs }
 
 // run passes on requests until stop is closed.
-func (n *newcomer) run(from <-chan raft.RPC) {
+func (n *voteGuard) run(from <-chan raft.RPC) {
 	for {
 		select {
 		case rpc := <-from:
-			if n.refuse(&rpc) {
+			if n.rejectVote(&rpc) {
 				continue
 			}
-			n.pass(rpc)
+			n.forward(rpc)
 		case <-n.stop:
 			return
 		}
 	}
 }
 
-// refuse answers a request for a vote if the vote could do harm, and reports whether it did.
-func (n *newcomer) refuse(rpc *raft.RPC) bool {
+// rejectVote answers a request for a vote if the vote could do harm, and reports whether it did.
+func (n *voteGuard) rejectVote(rpc *raft.RPC) bool {
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		if n.harms(q.LastLogIndex) {
-			rpc.Respond(&raft.RequestVoteResponse{}, errNewcomer)
+		if n.isUnsafeCandidate(q.LastLogIndex) {
+			rpc.Respond(&raft.RequestVoteResponse{}, errNotCaughtUp)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
-		if n.harms(q.LastLogIndex) {
-			rpc.Respond(&raft.RequestPreVoteResponse{}, errNewcomer)
+		if n.isUnsafeCandidate(q.LastLogIndex) {
+			rpc.Respond(&raft.RequestPreVoteResponse{}, errNotCaughtUp)
 			return true
 		}
 	}
 	return false
 }
 
-// harms reports whether a candidate whose log ends at last may lack committed entries.
-func (n *newcomer) harms(last uint64) bool {
+// isUnsafeCandidate reports whether a candidate whose log ends at last may lack committed entries.
+func (n *voteGuard) isUnsafeCandidate(last uint64) bool {
 	switch {
-	case n.complete:
+	case n.caughtUp:
 		return false
 	case last > firstEntry:
-		return time.Since(n.began) < n.patience
+		return time.Since(n.started) < n.abstainFor
 	}
-	return n.known()
+	return n.anyPeerHasLog()
 }
 
-// pass passes a request to Raft. The log is complete when it has all entries that the leader
+// forward passes a request to Raft. The log is complete when it has all entries that the leader
 // knows to be committed.
-func (n *newcomer) pass(rpc raft.RPC) {
-	answer, to := make(chan raft.RPCResponse, 1), rpc.RespChan
-	rpc.RespChan = answer
+func (n *voteGuard) forward(rpc raft.RPC) {
+	resp, to := make(chan raft.RPCResponse, 1), rpc.RespChan
+	rpc.RespChan = resp
 	select {
 	case n.rpcs <- rpc:
 	case <-n.stop:
 		return
 	}
 	select {
-	case a := <-answer:
+	case a := <-resp:
 		q, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if ok && !n.complete && a.Error == nil && a.Response.(*raft.AppendEntriesResponse).Success &&
+		if ok && !n.caughtUp && a.Error == nil && a.Response.(*raft.AppendEntriesResponse).Success &&
 			q.PrevLogEntry+uint64(len(q.Entries)) >= max(q.LeaderCommitIndex, firstEntry+1) {
-			n.complete = true
+			n.caughtUp = true
 			n.log.Info("controller's new folder is up to date")
 		}
 		to <- a

@@ -16,8 +16,8 @@ func TestNewcomerVotes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		from, stop, othersKnow := make(chan raft.RPC), make(chan struct{}), false
-		n := &newcomer{
-			log: slog.New(slog.DiscardHandler), known: func() bool { return othersKnow }, began: time.Now(), patience: time.Minute,
+		n := &voteGuard{
+			log: slog.New(slog.DiscardHandler), anyPeerHasLog: func() bool { return othersKnow }, started: time.Now(), abstainFor: time.Minute,
 			rpcs: make(chan raft.RPC), stop: stop,
 		}
 		go n.run(from)
@@ -31,26 +31,26 @@ func TestNewcomerVotes(t *testing.T) {
 				}
 			}
 		}()
-		ask := func(what string, command any, want bool) {
+		query := func(what string, command any, want bool) {
 			t.Helper()
-			answer := make(chan raft.RPCResponse, 1)
-			from <- raft.RPC{Command: command, RespChan: answer}
-			if a := <-answer; (a.Error == nil) != want {
+			resp := make(chan raft.RPCResponse, 1)
+			from <- raft.RPC{Command: command, RespChan: resp}
+			if a := <-resp; (a.Error == nil) != want {
 				t.Errorf("%s: %v", what, a.Error)
 			}
 		}
-		ask("nobody knows anything", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
+		query("nobody knows anything", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
 		othersKnow = true
-		ask("somebody does, and the candidate does not", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
-		ask("the same, before the vote", &raft.RequestPreVoteRequest{LastLogIndex: 1}, false)
-		ask("the candidate knows something", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
+		query("somebody does, and the candidate does not", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
+		query("the same, before the vote", &raft.RequestPreVoteRequest{LastLogIndex: 1}, false)
+		query("the candidate knows something", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
 		time.Sleep(time.Minute)
-		ask("it has waited for others", &raft.RequestPreVoteRequest{LastLogIndex: 9}, true)
-		ask("not for those who know nothing", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
-		ask("some entries", &raft.AppendEntriesRequest{PrevLogEntry: 1, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
-		ask("still incomplete", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
-		ask("all entries", &raft.AppendEntriesRequest{PrevLogEntry: 5, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
-		ask("up to date", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
+		query("it has waited for others", &raft.RequestPreVoteRequest{LastLogIndex: 9}, true)
+		query("not for those who know nothing", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
+		query("some entries", &raft.AppendEntriesRequest{PrevLogEntry: 1, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
+		query("still incomplete", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
+		query("all entries", &raft.AppendEntriesRequest{PrevLogEntry: 5, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
+		query("up to date", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
 		close(stop)
 	})
 }
@@ -74,12 +74,12 @@ func TestLostFolders(t *testing.T) {
 			}
 		}
 		g.nodes[i] = newController(g.cfgs[i], slog.New(g.log).With("controller", i))
-		g.nodes[i].wait = time.Second
+		g.nodes[i].abstainFor = time.Second
 		if err := g.nodes[i].Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if s := g.nodes[g.leader()].votes.Load().tables.get("b"); s == nil || s.Master != 1 {
+	if s := g.nodes[g.leader()].consensus.Load().fsm.get("b"); s == nil || s.Master != 1 {
 		t.Errorf("the controllers have forgotten everything: %+v", s)
 	}
 }

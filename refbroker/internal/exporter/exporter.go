@@ -43,8 +43,8 @@ type Settings struct {
 	Network vnet.Network // of the node; nil: TCP
 }
 
-// types are the values of metricsExporterType, by their numbers.
-var types = []string{"DISABLE", "OTLP_GRPC", "PROM", "LOG"}
+// exporterTypes are the values of metricsExporterType, by their numbers.
+var exporterTypes = []string{"DISABLE", "OTLP_GRPC", "PROM", "LOG"}
 
 const (
 	otlpGRPC = 1
@@ -53,13 +53,13 @@ const (
 
 // DefaultSettings returns Java's defaults: no exporter.
 func DefaultSettings() Settings {
-	return Settings{Type: types[0], Port: 5557, Timeout: 3_000, Interval: 60_000, LogEvery: 10_000}
+	return Settings{Type: exporterTypes[0], Port: 5557, Timeout: 3_000, Interval: 60_000, LogEvery: 10_000}
 }
 
 // Check returns an error for the first wrong setting.
 func (s *Settings) Check() error {
 	if s.kind() < 0 {
-		return fmt.Errorf("metricsExporterType is %q, want one of %s", s.Type, strings.Join(types, ", "))
+		return fmt.Errorf("metricsExporterType is %q, want one of %s", s.Type, strings.Join(exporterTypes, ", "))
 	}
 	if s.Port < 0 || s.Port > 65535 {
 		return fmt.Errorf("metricsPromExporterPort is %d, want 0 to 65535", s.Port)
@@ -76,24 +76,24 @@ func (s *Settings) Check() error {
 			return fmt.Errorf("%s is %d, want at least %d", t.key, t.is, t.least)
 		}
 	}
-	_, wrongLabel := s.labels()
-	_, wrongHeader := s.headers()
-	_, wrongTarget := s.endpoint()
+	_, labelErr := s.labels()
+	_, headerErr := s.headers()
+	_, targetErr := s.endpoint()
 	if s.Target == "" {
-		wrongTarget = nil
+		targetErr = nil
 	}
-	return cmp.Or(wrongLabel, wrongHeader, wrongTarget)
+	return cmp.Or(labelErr, headerErr, targetErr)
 }
 
 func (s *Settings) kind() int {
-	if n, err := strconv.Atoi(s.Type); err == nil && n >= 0 && n < len(types) {
+	if n, err := strconv.Atoi(s.Type); err == nil && n >= 0 && n < len(exporterTypes) {
 		return n
 	}
-	return slices.Index(types, strings.ToUpper(s.Type))
+	return slices.Index(exporterTypes, strings.ToUpper(s.Type))
 }
 
-// On reports whether the settings ask for an export, and say where to.
-func (s *Settings) On() bool { return s.kind() > 0 && (s.kind() != otlpGRPC || s.Target != "") }
+// Enabled reports whether the settings ask for an export, and say where to.
+func (s *Settings) Enabled() bool { return s.kind() > 0 && (s.kind() != otlpGRPC || s.Target != "") }
 
 var (
 	labelName  = regexp.MustCompile(`.`)                 // any, as in Java: see notInNames
@@ -101,15 +101,15 @@ var (
 )
 
 func (s *Settings) labels() (map[string]string, error) {
-	return pairs("metricsLabel", s.Label, labelName)
+	return parsePairs("metricsLabel", s.Label, labelName)
 }
 
 func (s *Settings) headers() (map[string]string, error) {
-	return pairs("metricsGrpcExporterHeader", s.Header, headerName)
+	return parsePairs("metricsGrpcExporterHeader", s.Header, headerName)
 }
 
-// pairs reads the value of a setting that is a list of names and values.
-func pairs(key, list string, names *regexp.Regexp) (map[string]string, error) {
+// parsePairs reads the value of a setting that is a list of names and values.
+func parsePairs(key, list string, names *regexp.Regexp) (map[string]string, error) {
 	all := map[string]string{}
 	for pair := range strings.SplitSeq(list, ",") {
 		if pair == "" {
@@ -126,21 +126,21 @@ func pairs(key, list string, names *regexp.Regexp) (map[string]string, error) {
 
 // Exporter hands out the metrics of a node until it is closed. A nil Exporter does nothing.
 type Exporter struct {
-	addr string // for scrapes, else ""
-	end  func() error
+	addr     string // for scrapes, else ""
+	shutdown func() error
 }
 
 // ErrListen means that the port for scrapes cannot be opened. Its text is the key of the setting.
 var ErrListen = errors.New("metricsPromExporterPort")
 
-// scope is the label with the name of Java's meter. OpenTelemetry has it beside the metrics.
-const scope = "otel_scope_name"
+// scopeLabel is the label with the name of Java's meter. OpenTelemetry has it beside the metrics.
+const scopeLabel = "otel_scope_name"
 
 // Start exports the metrics of source, if the settings ask for that, and adds the labels of
 // the node to each. host is the address on which the node listens. The Exporter is nil if
 // there is nothing to do.
 func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger, source prometheus.Collector) (*Exporter, error) {
-	if !s.On() {
+	if !s.Enabled() {
 		if s.kind() > 0 {
 			log.Warn("metrics are not exported: metricsGrpcExporterTarget is empty", "metricsExporterType", s.Type)
 		}
@@ -158,9 +158,9 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 	if err := registry.Register(source); err != nil {
 		return nil, fmt.Errorf("metrics: %w", err)
 	}
-	metrics := newLabelled(registry, all, s.kind() == prom, log)
+	metrics := newLabelGatherer(registry, all, s.kind() == prom, log)
 	if s.kind() != prom {
-		return s.push(labels[scope], metrics, log)
+		return s.push(labels[scopeLabel], metrics, log)
 	}
 	if s.Host != "" {
 		host = s.Host
@@ -195,11 +195,11 @@ func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Expor
 	}}
 }
 
-// lastMoment is how long Close waits for a running scrape, or for a last export.
-const lastMoment = time.Second
+// closeTimeout is how long Close waits for a running scrape, or for a last export.
+const closeTimeout = time.Second
 
 func stop(server *http.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), lastMoment)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err := server.Shutdown(ctx)
 	if err != nil {
@@ -221,5 +221,5 @@ func (e *Exporter) Close() error {
 	if e == nil {
 		return nil
 	}
-	return e.end()
+	return e.shutdown()
 }

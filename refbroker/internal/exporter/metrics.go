@@ -19,14 +19,14 @@ import (
 // Counter makes a counter with labels.
 func Counter(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.V2.NewCounterVec(prometheus.CounterVecOpts{
-		CounterOpts: prometheus.CounterOpts{Name: name, Help: help}, VariableLabels: ofAnyText(labels),
+		CounterOpts: prometheus.CounterOpts{Name: name, Help: help}, VariableLabels: sanitizedLabels(labels),
 	})
 }
 
 // Histogram makes a histogram with labels.
 func Histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	return prometheus.V2.NewHistogramVec(prometheus.HistogramVecOpts{
-		HistogramOpts: prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, VariableLabels: ofAnyText(labels),
+		HistogramOpts: prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, VariableLabels: sanitizedLabels(labels),
 	})
 }
 
@@ -34,40 +34,40 @@ func Histogram(name, help string, buckets []float64, labels ...string) *promethe
 func Value(kind prometheus.ValueType, name, help string, value float64, labels ...string) prometheus.Metric {
 	var names, texts []string
 	for i := 0; i < len(labels); i += 2 {
-		names, texts = append(names, labels[i]), append(texts, readable(labels[i+1]))
+		names, texts = append(names, labels[i]), append(texts, toValidUTF8(labels[i+1]))
 	}
 	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, texts...)
 }
 
-func ofAnyText(names []string) prometheus.ConstrainedLabels {
+func sanitizedLabels(names []string) prometheus.ConstrainedLabels {
 	all := make(prometheus.ConstrainedLabels, len(names))
 	for i, name := range names {
-		all[i] = prometheus.ConstrainedLabel{Name: name, Constraint: readable}
+		all[i] = prometheus.ConstrainedLabel{Name: name, Constraint: toValidUTF8}
 	}
 	return all
 }
 
-// readable replaces what is not UTF-8.
-func readable(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
+// toValidUTF8 replaces what is not UTF-8.
+func toValidUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-// labelled gathers the metrics of a node, and adds the labels that all of them have.
-type labelled struct {
+// labelGatherer gathers the metrics of a node, and adds the labels that all of them have.
+type labelGatherer struct {
 	prometheus.Gatherer
-	labels []*dto.LabelPair
-	log    *slog.Logger
-	odd    sync.Once
+	labels  []*dto.LabelPair
+	log     *slog.Logger
+	logOnce sync.Once
 }
 
-// notInNames is what Prometheus does not allow in the name of a label. Java's nodes write one
+// illegalInLabelName is what Prometheus does not allow in the name of a label. Java's nodes write one
 // underscore for all that stands together, and for several underscores.
-var notInNames = regexp.MustCompile(`^[^a-zA-Z][^a-zA-Z0-9]*|[^a-zA-Z0-9]+`)
+var illegalInLabelName = regexp.MustCompile(`^[^a-zA-Z][^a-zA-Z0-9]*|[^a-zA-Z0-9]+`)
 
-func newLabelled(source prometheus.Gatherer, labels map[string]string, forPrometheus bool, log *slog.Logger) *labelled {
-	g := &labelled{Gatherer: source, log: log}
+func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forPrometheus bool, log *slog.Logger) *labelGatherer {
+	g := &labelGatherer{Gatherer: source, log: log}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
-		text := readable(labels[name])
-		if name = readable(name); forPrometheus {
-			name = notInNames.ReplaceAllString(name, "_")
+		text := toValidUTF8(labels[name])
+		if name = toValidUTF8(name); forPrometheus {
+			name = illegalInLabelName.ReplaceAllString(name, "_")
 		}
 		g.labels = append(g.labels, &dto.LabelPair{Name: &name, Value: &text})
 	}
@@ -75,10 +75,10 @@ func newLabelled(source prometheus.Gatherer, labels map[string]string, forPromet
 }
 
 // Gather implements prometheus.Gatherer. If some metrics are impossible, it returns the others.
-func (g *labelled) Gather() ([]*dto.MetricFamily, error) {
+func (g *labelGatherer) Gather() ([]*dto.MetricFamily, error) {
 	all, err := g.Gatherer.Gather()
 	if err != nil && len(all) > 0 {
-		g.odd.Do(func() { g.log.Error("some metrics are not exported; the log has this once", "err", err) })
+		g.logOnce.Do(func() { g.log.Error("some metrics are not exported; the log has this once", "err", err) })
 		err = nil
 	}
 	for _, f := range all {
@@ -91,7 +91,7 @@ func (g *labelled) Gather() ([]*dto.MetricFamily, error) {
 
 // join adds the labels of the node to those of a metric, which count if both have one of the same
 // name. The result is sorted.
-func (g *labelled) join(own []*dto.LabelPair) []*dto.LabelPair {
+func (g *labelGatherer) join(own []*dto.LabelPair) []*dto.LabelPair {
 	all := slices.Concat(own, g.labels)
 	slices.SortStableFunc(all, func(a, b *dto.LabelPair) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return slices.CompactFunc(all, func(a, b *dto.LabelPair) bool { return a.GetName() == b.GetName() })

@@ -66,9 +66,9 @@ func (p *pusher) start(every time.Duration) *Exporter {
 		defer close(done)
 		p.run(ctx, every, closing)
 	}()
-	return &Exporter{end: func() error {
+	return &Exporter{shutdown: func() error {
 		defer cancel()
-		defer time.AfterFunc(lastMoment, cancel).Stop()
+		defer time.AfterFunc(closeTimeout, cancel).Stop()
 		close(closing)
 		<-done
 		return nil
@@ -95,7 +95,7 @@ func (p *pusher) run(ctx context.Context, every time.Duration, closing <-chan st
 func (p *pusher) export(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
-	err := p.try(ctx)
+	err := p.exportOnce(ctx)
 	if err != nil && !p.failed {
 		p.log.Warn("metrics are not exported; the log has this once, until they are", "err", err)
 	} else if err == nil && p.failed {
@@ -104,7 +104,7 @@ func (p *pusher) export(ctx context.Context) {
 	p.failed = err != nil
 }
 
-func (p *pusher) try(ctx context.Context) error {
+func (p *pusher) exportOnce(ctx context.Context) error {
 	all, err := p.source.Gather()
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (p *pusher) try(ctx context.Context) error {
 		return err
 	}
 	if p.delta {
-		p.since, p.sent = now, counts(all)
+		p.since, p.sent = now, countersByKey(all)
 	}
 	return nil
 }
@@ -179,8 +179,8 @@ func (s *Settings) endpoint() (*url.URL, error) {
 func (p *pusher) message(all []*dto.MetricFamily, now time.Time) *otlp.ResourceMetrics {
 	m := &otlp.ScopeMetrics{Scope: &common.InstrumentationScope{Name: p.meter}}
 	for _, f := range all {
-		if news := p.news(f, now); len(news) > 0 {
-			m.Metrics = append(m.Metrics, p.metric(f, news))
+		if changed := p.changedSeries(f, now); len(changed) > 0 {
+			m.Metrics = append(m.Metrics, p.metric(f, changed))
 		}
 	}
 	return &otlp.ResourceMetrics{Resource: &resource.Resource{}, ScopeMetrics: []*otlp.ScopeMetrics{m}}
@@ -192,14 +192,14 @@ type series struct {
 	from, to  uint64      // the time of the counts between them, ns since 1970
 }
 
-// news returns the series of a metric that have something new.
-func (p *pusher) news(f *dto.MetricFamily, now time.Time) (all []series) {
+// changedSeries returns the series of a metric that have something new.
+func (p *pusher) changedSeries(f *dto.MetricFamily, now time.Time) (all []series) {
 	for _, m := range f.Metric {
-		sent := p.sent[key(f, m)]
-		if sent != nil && count(m) == count(sent) {
+		sent := p.sent[seriesKey(f, m)]
+		if sent != nil && sampleCount(m) == sampleCount(sent) {
 			continue
 		}
-		if count(m) < count(sent) { // as when a topic was deleted and made anew
+		if sampleCount(m) < sampleCount(sent) { // as when a topic was deleted and made anew
 			sent = nil
 		}
 		all = append(all, series{m, sent, uint64(p.since.UnixNano()), uint64(now.UnixNano())})
@@ -207,21 +207,21 @@ func (p *pusher) news(f *dto.MetricFamily, now time.Time) (all []series) {
 	return all
 }
 
-// counts returns all series that count something, by their keys.
-func counts(all []*dto.MetricFamily) map[string]*dto.Metric {
+// countersByKey returns all series that count something, by their keys.
+func countersByKey(all []*dto.MetricFamily) map[string]*dto.Metric {
 	found := map[string]*dto.Metric{}
 	for _, f := range all {
 		for _, m := range f.Metric {
 			if m.Gauge == nil {
-				found[key(f, m)] = m
+				found[seriesKey(f, m)] = m
 			}
 		}
 	}
 	return found
 }
 
-// key names a series by its metric and its labels, which are sorted. \xff is in no text.
-func key(f *dto.MetricFamily, m *dto.Metric) string {
+// seriesKey names a series by its metric and its labels, which are sorted. \xff is in no text.
+func seriesKey(f *dto.MetricFamily, m *dto.Metric) string {
 	var b strings.Builder
 	b.WriteString(f.GetName())
 	for _, l := range m.Label {
@@ -230,12 +230,12 @@ func key(f *dto.MetricFamily, m *dto.Metric) string {
 	return b.String()
 }
 
-func count(m *dto.Metric) float64 {
+func sampleCount(m *dto.Metric) float64 {
 	return m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
 }
 
-func (p *pusher) metric(f *dto.MetricFamily, news []series) *otlp.Metric {
-	name, unit := named(f.GetName())
+func (p *pusher) metric(f *dto.MetricFamily, changed []series) *otlp.Metric {
+	name, unit := otlpNameAndUnit(f.GetName())
 	m := &otlp.Metric{Name: name, Description: f.GetHelp(), Unit: unit}
 	counted := otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE
 	if p.delta {
@@ -243,25 +243,25 @@ func (p *pusher) metric(f *dto.MetricFamily, news []series) *otlp.Metric {
 	}
 	switch f.GetType() {
 	case dto.MetricType_COUNTER:
-		m.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{DataPoints: points(news, series.number), AggregationTemporality: counted, IsMonotonic: true}}
+		m.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{DataPoints: points(changed, series.number), AggregationTemporality: counted, IsMonotonic: true}}
 	case dto.MetricType_HISTOGRAM:
-		m.Data = &otlp.Metric_Histogram{Histogram: &otlp.Histogram{DataPoints: points(news, series.histogram), AggregationTemporality: counted}}
+		m.Data = &otlp.Metric_Histogram{Histogram: &otlp.Histogram{DataPoints: points(changed, series.histogram), AggregationTemporality: counted}}
 	default:
-		m.Data = &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: points(news, series.number)}}
+		m.Data = &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: points(changed, series.number)}}
 	}
 	return m
 }
 
-func points[T any](news []series, point func(series) T) (all []T) {
-	for _, s := range news {
+func points[T any](changed []series, point func(series) T) (all []T) {
+	for _, s := range changed {
 		all = append(all, point(s))
 	}
 	return all
 }
 
-// named returns the name and the unit that a metric has for OpenTelemetry in Java's nodes.
+// otlpNameAndUnit returns the name and the unit that a metric has for OpenTelemetry in Java's nodes.
 // The name for Prometheus ends in the unit.
-func named(metric string) (string, string) {
+func otlpNameAndUnit(metric string) (string, string) {
 	for end, unit := range map[string]string{"_milliseconds": "milliseconds", "_microseconds": "us", "_seconds": "seconds", "_bytes": "bytes"} {
 		name, ok := strings.CutSuffix(metric, end)
 		switch {
@@ -312,7 +312,7 @@ func attributes(m *dto.Metric) (all []*common.KeyValue) {
 	for _, l := range m.Label {
 		a := &common.KeyValue{Key: l.GetName(), Value: &common.AnyValue{}}
 		switch l.GetName() {
-		case scope:
+		case scopeLabel:
 			continue
 		case "is_system", "is_retry", "is_long_polling":
 			a.Value.Value = &common.AnyValue_BoolValue{BoolValue: l.GetValue() == "true"}

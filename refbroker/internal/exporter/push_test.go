@@ -69,7 +69,7 @@ var (
 func start(t *testing.T, s Settings, log *slog.Logger) *Exporter {
 	t.Helper()
 	s.Label = "node_room:b12,node_id:x"
-	e, err := Start(&s, "", prometheus.Labels{scope: "broker-meter", "node_id": "broker-a"}, log, newExample())
+	e, err := Start(&s, "", prometheus.Labels{scopeLabel: "broker-meter", "node_id": "broker-a"}, log, newExample())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestCollectorThatDoesNotAnswer(t *testing.T) {
 		if err := e.Close(); err != nil {
 			t.Error(err)
 		}
-		if took, lines := time.Since(began), strings.Count(said.String(), "\n"); asked != 60 || took != lastMoment || lines != 1 {
+		if took, lines := time.Since(began), strings.Count(said.String(), "\n"); asked != 60 || took != closeTimeout || lines != 1 {
 			t.Errorf("asked %d times, closed after %s, log: %s", asked, took, &said)
 		}
 	})
@@ -229,7 +229,7 @@ func TestNamed(t *testing.T) {
 		"rocketmq_finish_message_latency_milliseconds": {"rocketmq_finish_message_latency", "ms"},
 		"rocketmq_delay_message_latency_seconds":       {"rocketmq_delay_message_latency", "seconds"},
 	} {
-		if name, unit := named(metric); name != want[0] || unit != want[1] {
+		if name, unit := otlpNameAndUnit(metric); name != want[0] || unit != want[1] {
 			t.Errorf("%s is %s in %s, want %v", metric, name, unit, want)
 		}
 	}

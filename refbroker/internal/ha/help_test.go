@@ -17,7 +17,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func TestMain(m *testing.M) { leaktest.More(); os.Exit(m.Run()) }
+func TestMain(m *testing.M) { leaktest.RaiseParallelism(); os.Exit(m.Run()) }
 
 const testFileSize = 64 << 10
 

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Left waits for goroutines to end and says which have not within a minute.
-func Left(options ...goleak.Option) error {
+// Check waits for goroutines to end and says which have not within a minute.
+func Check(options ...goleak.Option) error {
 	for deadline := time.Now().Add(time.Minute); ; {
 		if err := goleak.Find(options...); err == nil || time.Now().After(deadline) {
 			return err
@@ -27,7 +27,7 @@ func Left(options ...goleak.Option) error {
 func Main(m *testing.M, options ...goleak.Option) {
 	code := m.Run()
 	if code == 0 {
-		if err := Left(options...); err != nil {
+		if err := Check(options...); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1
 		}
@@ -35,9 +35,9 @@ func Main(m *testing.M, options ...goleak.Option) {
 	os.Exit(code)
 }
 
-// More has more tests run at once than there are cores: for packages whose tests wait
+// RaiseParallelism has more tests run at once than there are cores: for packages whose tests wait
 // more than they work.
-func More() {
+func RaiseParallelism() {
 	flag.Parse()
 	if n := flag.Lookup("test.parallel"); n.Value.String() == n.DefValue {
 		_ = n.Value.Set(strconv.Itoa(4 * runtime.GOMAXPROCS(0)))

@@ -7,10 +7,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// showActing gives the slave that acts as master the broker id 0 in a route, so that
+// exposeActingMaster gives the slave that acts as master the broker id 0 in a route, so that
 // consumers find it. It is only for routes of topics that nobody may write to, not for
 // those with which brokers look for others of their name.
-func showActing(topic string, d *protocol.TopicRouteData) {
+func exposeActingMaster(topic string, d *protocol.TopicRouteData) {
 	if strings.HasPrefix(topic, protocol.PrefixMembers) {
 		return
 	}
@@ -22,41 +22,41 @@ func showActing(topic string, d *protocol.TopicRouteData) {
 		if _, has := b.BrokerAddrs[masterID]; has || !b.EnableActingMaster || writable[b.BrokerName] || len(b.BrokerAddrs) == 0 {
 			continue
 		}
-		least := lowest(b.BrokerAddrs)
-		b.BrokerAddrs[masterID] = b.BrokerAddrs[least]
-		delete(b.BrokerAddrs, least)
+		minimum := minID(b.BrokerAddrs)
+		b.BrokerAddrs[masterID] = b.BrokerAddrs[minimum]
+		delete(b.BrokerAddrs, minimum)
 	}
 }
 
-// minChange is a change of the lowest broker id in a group, about which its members are
+// minIDChange is a change of the lowest broker id in a group, about which its members are
 // told (NOTIFY_MIN_BROKER_ID_CHANGE).
-type minChange struct {
+type minIDChange struct {
 	members map[int64]string // the present members
 	offline string           // the address of the broker that left, or
 	haAddr  string           // the HA address of the broker that came
 }
 
-// minAfterRegister returns the change that a registration has made, or nil if there is
+// minIDChangeAfter returns the change that a registration has made, or nil if there is
 // none. before are the earlier members. If there were none, nobody has to be told.
-func (t *table) minAfterRegister(before map[int64]string, r *registration) *minChange {
-	if len(before) == 0 || r.id >= lowest(before) {
+func (t *routeTable) minIDChangeAfter(before map[int64]string, r *registration) *minIDChange {
+	if len(before) == 0 || r.id >= minID(before) {
 		return nil
 	}
-	return &minChange{members: maps.Clone(t.groups[r.name].BrokerAddrs), haAddr: r.haAddr}
+	return &minIDChange{members: maps.Clone(t.groups[r.name].BrokerAddrs), haAddr: r.haAddr}
 }
 
-// tellMin sends a change to all members that were there before and still are.
-func (n *NameServer) tellMin(c *minChange) {
+// notifyMinID sends a change to all members that were there before and still are.
+func (n *NameServer) notifyMinID(c *minIDChange) {
 	if c == nil || !n.config.Get().NotifyMinBrokerIDChanged || len(c.members) == 0 {
 		return
 	}
-	least := lowest(c.members)
+	minimum := minID(c.members)
 	for id, addr := range c.members {
-		if id == least && c.offline == "" && len(c.members) > 1 {
+		if id == minimum && c.offline == "" && len(c.members) > 1 {
 			continue
 		}
 		cmd := protocol.NewRequest(protocol.CodeNotifyMinBrokerIDChange, &protocol.NotifyMinBrokerIDChangeRequestHeader{
-			MinBrokerID: least, MinBrokerAddr: c.members[least], OfflineBrokerAddr: c.offline, HABrokerAddr: c.haAddr,
+			MinBrokerID: minimum, MinBrokerAddr: c.members[minimum], OfflineBrokerAddr: c.offline, HABrokerAddr: c.haAddr,
 		})
 		if err := n.client.Oneway(addr, cmd); err != nil {
 			n.log.Info("broker is not told who has the lowest id", "addr", addr, "err", err)

@@ -12,30 +12,30 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// outside is another environment. A name server with clusterTest=true asks its name servers
+// remoteEnv is another environment. A name server with clusterTest=true asks its name servers
 // about unknown topics. It finds them through an address server, by the name
 // productEnvName.
-type outside struct {
+type remoteEnv struct {
 	log    *slog.Logger
 	client *remoting.Client
 
 	domain, environment string // of the address server
 }
 
-const outsideTimeout = 3 * time.Second
+const remoteEnvTimeout = 3 * time.Second
 
-func newOutside(cfg Config, log *slog.Logger, encrypted *tls.Config) *outside {
-	return &outside{
+func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEnv {
+	return &remoteEnv{
 		log: log, domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
-		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: outsideTimeout, TLS: encrypted}),
+		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
 	}
 }
 
 // route asks one name server after the other. It returns nil if none knows the topic.
-func (o *outside) route(topic string) *protocol.TopicRouteData {
-	ctx, cancel := context.WithTimeout(context.Background(), outsideTimeout)
+func (o *remoteEnv) route(topic string) *protocol.TopicRouteData {
+	ctx, cancel := context.WithTimeout(context.Background(), remoteEnvTimeout)
 	defer cancel()
-	addrs, err := conf.AskAddressServer(ctx, o.domain, o.environment)
+	addrs, err := conf.FetchNameServers(ctx, o.domain, o.environment)
 	if err != nil {
 		o.log.Warn("other environment not found", "err", err)
 	}
@@ -49,7 +49,7 @@ func (o *outside) route(topic string) *protocol.TopicRouteData {
 	return nil
 }
 
-func (o *outside) query(addr, topic string) (*protocol.TopicRouteData, error) {
+func (o *remoteEnv) query(addr, topic string) (*protocol.TopicRouteData, error) {
 	h := &protocol.GetRouteInfoRequestHeader{Topic: topic, AcceptStandardJSONOnly: true}
 	resp, err := admin.At(o.client, addr).Do(context.Background(), protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h))
 	if err != nil {

@@ -21,8 +21,8 @@ func fail(code protocol.ResponseCode, remark string) *protocol.Command {
 	return &protocol.Command{Status: code, Remark: remark}
 }
 
-// refuse answers a request whose fields cannot be read.
-func refuse(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
+// systemError answers a request whose fields cannot be read.
+func systemError(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
 
 func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	cfg := n.config.Get()
@@ -33,19 +33,19 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
 	topic := h.Topic
 	d := n.table.route(topic)
-	if d == nil && n.outside != nil {
-		d = n.outside.route(topic)
+	if d == nil && n.remoteEnv != nil {
+		d = n.remoteEnv.route(topic)
 	}
 	if d == nil {
 		return fail(protocol.RespTopicNotExist, "No topic route info in name server for the topic: "+topic+faq)
 	}
 	if cfg.SupportActingMaster {
-		showActing(topic, d)
+		exposeActingMaster(topic, d)
 	}
 	if zone := h.ZoneName.Value; strings.EqualFold(h.ZoneMode.Value, "true") && !protocol.IsBlank(zone) {
-		keepNear(zone, d)
+		filterByZone(zone, d)
 	}
-	if cfg.OrderMessageEnable || n.outside != nil {
+	if cfg.OrderMessageEnable || n.remoteEnv != nil {
 		if order, ok := n.kv.get(orderTopics, topic); ok {
 			d.OrderTopicConf = order
 		}
@@ -56,9 +56,9 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	return success(d.Marshal(false))
 }
 
-// keepNear removes the brokers of other zones from a route. It keeps broker names without a
+// filterByZone removes the brokers of other zones from a route. It keeps broker names without a
 // master, because anybody may read from their slaves.
-func keepNear(zone string, d *protocol.TopicRouteData) {
+func filterByZone(zone string, d *protocol.TopicRouteData) {
 	far := map[string]bool{}
 	d.BrokerDatas = slices.DeleteFunc(d.BrokerDatas, func(b protocol.BrokerData) bool {
 		_, led := b.BrokerAddrs[masterID]
@@ -89,11 +89,11 @@ func escapeNonASCII(json []byte) []byte {
 func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBrokerRequestHeader) *protocol.Command {
 	reg := registration{
 		key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID, haAddr: h.HAServerAddr, zone: h.ZoneName,
-		timeout: protocol.Millis(h.HeartbeatTimeoutMillis.Value), newKind: h.EnableActingMaster.Set, acting: h.EnableActingMaster.Value,
-		conn: r.Conn, dropTopic: n.config.Get().DeleteTopicWithBroker,
+		timeout: protocol.Millis(h.HeartbeatTimeoutMillis.Value), isV5: h.EnableActingMaster.Set, acting: h.EnableActingMaster.Value,
+		conn: r.Conn, deleteMissingTopics: n.config.Get().DeleteTopicWithBroker,
 	}
 	if max(len(reg.key.cluster), len(reg.key.addr), len(reg.name), len(reg.haAddr), len(reg.zone)) > maxNameBytes {
-		return refuse(errLongName)
+		return systemError(errLongName)
 	}
 	if h.BodyCRC32 != 0 && int32(crc32.ChecksumIEEE(r.Body)&0x7FFFFFFF) != h.BodyCRC32 {
 		n.log.Warn("registration damaged", "broker", reg.name, "remote", r.Conn.Remote())
@@ -101,32 +101,32 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	}
 	body, err := protocol.DecodeRegisterBrokerBody(r.Body, r.Version)
 	if err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
 	reg.topics, reg.filters = body.TopicConfigs, body.FilterServerList
 	master, change, err := n.table.register(&reg)
 	if err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
 	if r.Conn.Closed() { // the connection may have ended before the broker was in the table
-		n.lost(r.Conn)
+		n.unregisterConn(r.Conn)
 	}
 	if master.isNew { // measurements of a failover read it
 		n.log.Info("broker registered", "cluster", reg.key.cluster, "broker", reg.name, "id", reg.id, "addr", reg.key.addr)
 	}
-	n.tellMin(change)
-	answer := &protocol.Command{}
+	n.notifyMinID(change)
+	resp := &protocol.Command{}
 	if master.masterAddr != "" {
-		answer.Header = &protocol.RegisterBrokerResponseHeader{HAServerAddr: master.haAddr, MasterAddr: master.masterAddr}
+		resp.Header = &protocol.RegisterBrokerResponseHeader{HAServerAddr: master.haAddr, MasterAddr: master.masterAddr}
 	}
 	if table := n.kv.namespace(orderTopics); table != nil && n.config.Get().ReturnOrderConfig {
-		answer.Body = protocol.Marshal(&protocol.KVTable{Table: table})
+		resp.Body = protocol.Marshal(&protocol.KVTable{Table: table})
 	}
-	return answer
+	return resp
 }
 
 func (n *NameServer) unregisterBroker(_ *remoting.Request, h *protocol.UnregisterBrokerRequestHeader) *protocol.Command {
-	if !n.submit(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID}) {
+	if !n.queueUnregistration(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID}) {
 		return fail(protocol.RespSystemError, "")
 	}
 	return success(nil)
@@ -138,15 +138,15 @@ func (n *NameServer) queryDataVersion(r *remoting.Request, h *protocol.QueryData
 	key := brokerKey{h.ClusterName, h.BrokerAddr}
 	var theirs protocol.DataVersion
 	if err := protocol.UnmarshalRequest(r.Body, &theirs); err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
 	ours := n.table.version(key)
 	n.table.refresh(key)
-	answer := protocol.NewResponse(&protocol.QueryDataVersionResponseHeader{Changed: ours == nil || *ours != theirs})
+	resp := protocol.NewResponse(&protocol.QueryDataVersionResponseHeader{Changed: ours == nil || *ours != theirs})
 	if ours != nil {
-		answer.Body = protocol.Marshal(ours)
+		resp.Body = protocol.Marshal(ours)
 	}
-	return answer
+	return resp
 }
 
 func (n *NameServer) heartbeat(_ *remoting.Request, h *protocol.NamesrvHeartbeatRequestHeader) *protocol.Command {
@@ -190,7 +190,7 @@ func (n *NameServer) putKV(r *remoting.Request, h *protocol.KVConfigRequestHeade
 	}
 	namespace, key, value := h.Namespace.Value, h.Key.Value, h.Value.Value
 	if err := n.kv.put(namespace, key, value); err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
 	n.log.Info("key-value put", "namespace", namespace, "key", key, "value", value, "remote", r.Conn.Remote())
 	return success(nil)
@@ -223,11 +223,11 @@ func (n *NameServer) registerTopic(r *remoting.Request, h *protocol.TopicRequest
 	var route protocol.TopicRouteData
 	if len(r.Body) > 0 {
 		if err := protocol.UnmarshalRequest(r.Body, &route); err != nil {
-			return refuse(err)
+			return systemError(err)
 		}
 	}
 	if err := n.table.addTopic(h.Topic, route.QueueDatas); err != nil {
-		return refuse(err)
+		return systemError(err)
 	}
 	return success(nil)
 }
@@ -245,7 +245,7 @@ func (n *NameServer) topicsByCluster(_ *remoting.Request, h *protocol.GetTopicsB
 	if !n.config.Get().EnableTopicList {
 		return disabled()
 	}
-	return topicList(n.table.ofCluster(h.Cluster))
+	return topicList(n.table.clusterTopics(h.Cluster))
 }
 
 func (n *NameServer) systemTopics(*remoting.Request) *protocol.Command {
@@ -289,8 +289,8 @@ func disabled() *protocol.Command { return fail(protocol.RespSystemError, "disab
 // configStorePath for the next start.
 func (n *NameServer) updateConfig(r *remoting.Request) *protocol.Command {
 	cfg := n.config.Get()
-	black := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome")
-	return n.config.ServeUpdate(n.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, black)
+	blacklist := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome")
+	return n.config.ServeUpdate(n.log, r.Conn.Remote(), r.Body, cfg.ConfigStorePath, blacklist)
 }
 
 func (n *NameServer) getConfig(*remoting.Request) *protocol.Command {

@@ -17,8 +17,8 @@ import (
 // orderTopics is the namespace with the ordered topics and their configuration.
 const orderTopics = "ORDER_TOPIC_CONFIG"
 
-// kv is the table of namespaces, keys and values in kvConfig.json.
-type kv struct {
+// kvTable is the table of namespaces, keys and values in kvConfig.json.
+type kvTable struct {
 	path string
 	log  *slog.Logger
 
@@ -27,8 +27,8 @@ type kv struct {
 }
 
 // loadKV reads the file, which need not exist.
-func loadKV(path string, log *slog.Logger) (*kv, error) {
-	k := &kv{path: path, log: log, table: map[string]map[string]string{}}
+func loadKV(path string, log *slog.Logger) (*kvTable, error) {
+	k := &kvTable{path: path, log: log, table: map[string]map[string]string{}}
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(bytes.TrimSpace(data)) == 0 {
 		return k, nil
@@ -48,7 +48,7 @@ func loadKV(path string, log *slog.Logger) (*kv, error) {
 	return k, nil
 }
 
-func (k *kv) get(namespace, key string) (string, bool) {
+func (k *kvTable) get(namespace, key string) (string, bool) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	v, ok := k.table[namespace][key]
@@ -56,14 +56,14 @@ func (k *kv) get(namespace, key string) (string, bool) {
 }
 
 // namespace returns a copy of a namespace, or nil if there is none.
-func (k *kv) namespace(namespace string) map[string]string {
+func (k *kvTable) namespace(namespace string) map[string]string {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return maps.Clone(k.table[namespace])
 }
 
 // put stores a value, unless that would grow the table beyond maxKVBytes.
-func (k *kv) put(namespace, key, value string) error {
+func (k *kvTable) put(namespace, key, value string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if growth := k.growth(namespace, key, value); growth > 0 && k.size()+growth > maxKVBytes {
@@ -77,7 +77,7 @@ func (k *kv) put(namespace, key, value string) error {
 	return nil
 }
 
-func (k *kv) delete(namespace, key string) {
+func (k *kvTable) delete(namespace, key string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.table[namespace], key)
@@ -86,7 +86,7 @@ func (k *kv) delete(namespace, key string) {
 
 // save writes the file. As in Java, an error is only logged, because the change still
 // applies until the process ends.
-func (k *kv) save() {
+func (k *kvTable) save() {
 	data := protocol.Marshal(&protocol.KVConfig{ConfigTable: k.table})
 	if err := conf.Overwrite(k.path, data); err != nil {
 		k.log.Error("key-value table not saved", "path", k.path, "err", err)

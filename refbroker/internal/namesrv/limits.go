@@ -29,7 +29,7 @@ var (
 )
 
 // growth returns by how many bytes a value would grow the table. The caller holds mu.
-func (k *kv) growth(namespace, key, value string) int {
+func (k *kvTable) growth(namespace, key, value string) int {
 	if old, ok := k.table[namespace][key]; ok {
 		return len(value) - len(old)
 	}
@@ -41,7 +41,7 @@ func (k *kv) growth(namespace, key, value string) int {
 }
 
 // size estimates the bytes of the table. The caller holds mu.
-func (k *kv) size() (n int) {
+func (k *kvTable) size() (n int) {
 	for namespace, values := range k.table {
 		n += mapSize + len(namespace)
 		for key, value := range values {
@@ -53,7 +53,7 @@ func (k *kv) size() (n int) {
 
 // reserve adds growth bytes to the size of the table, or returns errRouteLimit. Before it refuses,
 // it measures the table again, at most once a second. The caller holds mu.
-func (t *table) reserve(growth int) error {
+func (t *routeTable) reserve(growth int) error {
 	if growth <= 0 {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (t *table) reserve(growth int) error {
 }
 
 // measure estimates the bytes of the table. The caller holds mu.
-func (t *table) measure() int {
+func (t *routeTable) measure() int {
 	n := len(t.live) * brokerSize
 	for _, names := range t.clusters {
 		n += len(names) * brokerSize
@@ -96,7 +96,7 @@ func (t *table) measure() int {
 
 // growth returns an upper bound of what a registration adds to measure. It is 0 for one that
 // repeats what the table has. The caller holds mu.
-func (t *table) growth(r *registration) int {
+func (t *routeTable) growth(r *registration) int {
 	n := max(0, filtersSize(r.filters)-filtersSize(t.filters[r.key]))
 	if g := t.groups[r.name]; g == nil || g.BrokerAddrs[r.id] != r.key.addr || t.live[r.key] == nil || !t.clusters[r.key.cluster][r.name] {
 		n += 4 * brokerSize
@@ -115,7 +115,7 @@ func (t *table) growth(r *registration) int {
 }
 
 // routeGrowth returns the bytes that the queues of a topic on a broker name would add. The caller holds mu.
-func (t *table) routeGrowth(topic, name string) int {
+func (t *routeTable) routeGrowth(topic, name string) int {
 	switch queues := t.topics[topic]; {
 	case queues == nil:
 		return mapSize + len(topic) + entrySize + len(name)

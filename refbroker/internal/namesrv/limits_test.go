@@ -13,7 +13,7 @@ import (
 func TestRouteLimit(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
-	tb := newTable(func() time.Time { return now })
+	tb := newRouteTable(func() time.Time { return now })
 	register := func(name string, topics ...string) error {
 		_, _, err := tb.register(&registration{key: brokerKey{"c", name}, name: name, topics: broker{topics: topics}.table()})
 		return err

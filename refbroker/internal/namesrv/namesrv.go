@@ -25,21 +25,21 @@ import (
 
 // NameServer is one name server.
 type NameServer struct {
-	config  *conf.Live[Config]
-	log     *slog.Logger
-	table   *table
-	kv      *kv
-	server  *remoting.Server
-	outside *outside         // only with clusterTest, else nil
-	client  *remoting.Client // to brokers
-	addr    netip.AddrPort
-	started time.Time
-	err     error // of wrong settings; Start returns it
-	queue   chan unregistration
-	stop    chan struct{}
-	wg      sync.WaitGroup
+	config    *conf.Live[Config]
+	log       *slog.Logger
+	table     *routeTable
+	kv        *kvTable
+	server    *remoting.Server
+	remoteEnv *remoteEnv       // only with clusterTest, else nil
+	client    *remoting.Client // to brokers
+	addr      netip.AddrPort
+	started   time.Time
+	err       error // of wrong settings; Start returns it
+	queue     chan unregistration
+	stop      chan struct{}
+	wg        sync.WaitGroup
 
-	encrypted *tls.Config // of client; nil: plain
+	clientTLS *tls.Config // of client; nil: plain
 }
 
 // New makes a name server. Call Start to start it.
@@ -48,24 +48,24 @@ func New(cfg Config, log *slog.Logger) *NameServer {
 	n := &NameServer{
 		config: conf.NewLive(&cfg, cfg.File),
 		log:    log,
-		table:  newTable(time.Now),
+		table:  newRouteTable(time.Now),
 		queue:  make(chan unregistration, max(cfg.UnregisterQueueCapacity, 1)),
 		stop:   make(chan struct{}),
 	}
 	options := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
-	encrypted, err := cfg.ToOthers(log)
-	n.encrypted, n.err = encrypted, errors.Join(err, cfg.TLSSettings.Set(&options), cfg.Memory.Check())
+	clientTLS, err := cfg.ClientConfig(log)
+	n.clientTLS, n.err = clientTLS, errors.Join(err, cfg.TLSSettings.ApplyTo(&options), cfg.Memory.Check())
 	n.server = remoting.NewServer(options)
-	n.server.OnConnect(func(c *remoting.Conn) { c.OnClose(func() { n.lost(c) }) })
+	n.server.OnConnect(func(c *remoting.Conn) { c.OnClose(func() { n.unregisterConn(c) }) })
 	if cfg.ClusterTest {
-		n.outside = newOutside(cfg, log, encrypted)
+		n.remoteEnv = newRemoteEnv(cfg, log, clientTLS)
 	}
-	n.handle(cfg)
+	n.registerHandlers(cfg)
 	return n
 }
 
-// tellTimeout is how long a notification to a broker may take, as in Java.
-const tellTimeout = 300 * time.Millisecond
+// notifyTimeout is how long a notification to a broker may take, as in Java.
+const notifyTimeout = 300 * time.Millisecond
 
 // Start loads the key-value table and opens the port.
 func (n *NameServer) Start() error {
@@ -78,7 +78,7 @@ func (n *NameServer) Start() error {
 		return err
 	}
 	n.started = time.Now()
-	n.client = remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: n.log, DialTimeout: tellTimeout, TLS: n.encrypted})
+	n.client = remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: n.log, DialTimeout: notifyTimeout, TLS: n.clientTLS})
 	if n.addr, err = n.server.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(cfg.ListenPort))); err != nil {
 		n.client.Close()
 		return err
@@ -104,8 +104,8 @@ func (n *NameServer) Close() error {
 	if n.client != nil {
 		n.client.Close()
 	}
-	if n.outside != nil {
-		n.outside.client.Close()
+	if n.remoteEnv != nil {
+		n.remoteEnv.client.Close()
 	}
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("stop name server: %w", err)
@@ -113,16 +113,16 @@ func (n *NameServer) Close() error {
 	return nil
 }
 
-// lost unregisters the broker whose connection has ended.
-func (n *NameServer) lost(c *remoting.Conn) {
-	for _, u := range n.table.of(c) {
+// unregisterConn unregisters the broker whose connection has ended.
+func (n *NameServer) unregisterConn(c *remoting.Conn) {
+	for _, u := range n.table.brokersOnConn(c) {
 		n.log.Info("broker's connection ended", "broker", u.name, "id", u.id, "addr", u.key.addr)
-		n.submit(u)
+		n.queueUnregistration(u)
 	}
 }
 
-// submit queues an unregistration. It returns false if the queue is full.
-func (n *NameServer) submit(u unregistration) bool {
+// queueUnregistration queues an unregistration. It returns false if the queue is full.
+func (n *NameServer) queueUnregistration(u unregistration) bool {
 	select {
 	case n.queue <- u:
 		return true
@@ -142,7 +142,7 @@ func (n *NameServer) unregisterLoop() {
 				batch = append(batch, <-n.queue)
 			}
 			for _, change := range n.table.unregister(batch) {
-				n.tellMin(change)
+				n.notifyMinID(change)
 			}
 			n.log.Info("brokers unregistered", "count", len(batch), "first", u.name, "addr", u.key.addr)
 		case <-n.stop:
@@ -158,17 +158,17 @@ func (n *NameServer) scan() {
 		if c := n.table.conn(u.key); c != nil {
 			c.Close()
 		}
-		n.submit(u)
+		n.queueUnregistration(u)
 	}
 }
 
-// handle sets the handlers, on the two pools that Java has.
-func (n *NameServer) handle(cfg Config) {
+// registerHandlers sets the handlers, on the two pools that Java has.
+func (n *NameServer) registerHandlers(cfg Config) {
 	clients := remoting.On(remoting.NewPool("client", cfg.ClientThreads, cfg.ClientQueueCapacity))
 	rest := remoting.On(remoting.NewPool("default", cfg.DefaultThreads, cfg.DefaultQueueCapacity))
 	n.server.Handle(protocol.CodeGetRouteInfoByTopic, remoting.Responder(n.getRoute).Handle, clients)
 	if cfg.ClusterTest {
-		n.server.HandleRest(remoting.Responder(n.getRoute).Handle, rest)
+		n.server.HandleDefault(remoting.Responder(n.getRoute).Handle, rest)
 		return
 	}
 	for code, h := range map[protocol.RequestCode]remoting.Responder{

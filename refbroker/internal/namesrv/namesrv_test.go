@@ -566,7 +566,7 @@ func TestExpiry(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *Config) { c.ScanInterval = 2 })
 	now := time.Now()
-	tbl := newTable(func() time.Time { return now })
+	tbl := newRouteTable(func() time.Time { return now })
 	reg := func(b broker, timeout time.Duration) brokerKey {
 		key := brokerKey{b.cluster, b.addr}
 		tbl.register(&registration{key: key, name: b.name, timeout: timeout, topics: b.table()})

@@ -12,9 +12,9 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// table is what the name server knows about topics and brokers. It is not stored on disk,
+// routeTable is what the name server knows about topics and brokers. It is not stored on disk,
 // because brokers register again every 30 seconds.
-type table struct {
+type routeTable struct {
 	now func() time.Time
 
 	mu       sync.RWMutex
@@ -41,8 +41,8 @@ type liveBroker struct {
 	haAddr  string
 }
 
-func newTable(now func() time.Time) *table {
-	return &table{
+func newRouteTable(now func() time.Time) *routeTable {
+	return &routeTable{
 		now:      now,
 		topics:   map[string]map[string]*protocol.QueueData{},
 		groups:   map[string]*protocol.BrokerData{},
@@ -54,7 +54,7 @@ func newTable(now func() time.Time) *table {
 }
 
 // route returns the route of a topic, or nil if no broker has it.
-func (t *table) route(topic string) *protocol.TopicRouteData {
+func (t *routeTable) route(topic string) *protocol.TopicRouteData {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	d := &protocol.TopicRouteData{FilterServerTable: map[string][]string{}}
@@ -85,7 +85,7 @@ func cloneGroup(g *protocol.BrokerData) protocol.BrokerData {
 }
 
 // clusterInfo returns all brokers, by name and by cluster.
-func (t *table) clusterInfo() *protocol.ClusterInfo {
+func (t *routeTable) clusterInfo() *protocol.ClusterInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	info := &protocol.ClusterInfo{
@@ -102,7 +102,7 @@ func (t *table) clusterInfo() *protocol.ClusterInfo {
 }
 
 // members returns the live brokers of a name.
-func (t *table) members(cluster, name string) *protocol.BrokerMemberGroup {
+func (t *routeTable) members(cluster, name string) *protocol.BrokerMemberGroup {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	m := &protocol.BrokerMemberGroup{Cluster: cluster, BrokerName: name, BrokerAddrs: map[int64]string{}}
@@ -113,7 +113,7 @@ func (t *table) members(cluster, name string) *protocol.BrokerMemberGroup {
 }
 
 // topicList returns the topics for which keep returns true.
-func (t *table) topicList(keep func(map[string]*protocol.QueueData) bool) *protocol.TopicList {
+func (t *routeTable) topicList(keep func(map[string]*protocol.QueueData) bool) *protocol.TopicList {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	list := &protocol.TopicList{}
@@ -128,7 +128,7 @@ func (t *table) topicList(keep func(map[string]*protocol.QueueData) bool) *proto
 
 // systemTopics returns the topics that have the names of clusters and brokers, and the
 // address of one broker.
-func (t *table) systemTopics() *protocol.TopicList {
+func (t *routeTable) systemTopics() *protocol.TopicList {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	all := map[string]bool{}
@@ -139,15 +139,15 @@ func (t *table) systemTopics() *protocol.TopicList {
 	list := &protocol.TopicList{TopicList: slices.Sorted(maps.Keys(all))}
 	for _, name := range slices.Sorted(maps.Keys(t.groups)) {
 		if addrs := t.groups[name].BrokerAddrs; len(addrs) > 0 {
-			list.BrokerAddr = addrs[lowest(addrs)]
+			list.BrokerAddr = addrs[minID(addrs)]
 			break
 		}
 	}
 	return list
 }
 
-// ofCluster returns the topics that brokers of a cluster have.
-func (t *table) ofCluster(cluster string) *protocol.TopicList {
+// clusterTopics returns the topics that brokers of a cluster have.
+func (t *routeTable) clusterTopics(cluster string) *protocol.TopicList {
 	t.mu.RLock()
 	names := maps.Clone(t.clusters[cluster])
 	t.mu.RUnlock()
@@ -162,7 +162,7 @@ func (t *table) ofCluster(cluster string) *protocol.TopicList {
 }
 
 // addTopic adds a topic to registered brokers. If one of them is not registered, it does nothing.
-func (t *table) addTopic(topic string, queues []protocol.QueueData) error {
+func (t *routeTable) addTopic(topic string, queues []protocol.QueueData) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	growth := 0
@@ -181,7 +181,7 @@ func (t *table) addTopic(topic string, queues []protocol.QueueData) error {
 	return nil
 }
 
-func (t *table) setQueues(topic string, q protocol.QueueData) {
+func (t *routeTable) setQueues(topic string, q protocol.QueueData) {
 	if t.topics[topic] == nil {
 		t.topics[topic] = map[string]*protocol.QueueData{}
 	}
@@ -189,7 +189,7 @@ func (t *table) setQueues(topic string, q protocol.QueueData) {
 }
 
 // deleteTopic removes a topic from all brokers, or from those of one cluster.
-func (t *table) deleteTopic(topic, cluster string) {
+func (t *routeTable) deleteTopic(topic, cluster string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if cluster == "" {
@@ -198,13 +198,13 @@ func (t *table) deleteTopic(topic, cluster string) {
 		return
 	}
 	for name := range t.clusters[cluster] {
-		t.dropQueues(topic, name)
+		t.deleteQueues(topic, name)
 		delete(t.mappings[topic], name)
 	}
 }
 
-// dropQueues removes a topic from one broker name.
-func (t *table) dropQueues(topic, name string) {
+// deleteQueues removes a topic from one broker name.
+func (t *routeTable) deleteQueues(topic, name string) {
 	queues, ok := t.topics[topic]
 	if !ok {
 		return
@@ -217,7 +217,7 @@ func (t *table) dropQueues(topic, name string) {
 
 // setPerm changes the permission of all topics of a broker name, and returns their number.
 // The change lasts until the broker registers the topics again.
-func (t *table) setPerm(name string, change func(perm int32) int32) int {
+func (t *routeTable) setPerm(name string, change func(perm int32) int32) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := 0
@@ -231,7 +231,7 @@ func (t *table) setPerm(name string, change func(perm int32) int32) int {
 }
 
 // version returns the data version of a broker's last registration, or nil if there was none.
-func (t *table) version(key brokerKey) *protocol.DataVersion {
+func (t *routeTable) version(key brokerKey) *protocol.DataVersion {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if l := t.live[key]; l != nil {
@@ -242,7 +242,7 @@ func (t *table) version(key brokerKey) *protocol.DataVersion {
 }
 
 // refresh records that a registered broker is alive.
-func (t *table) refresh(key brokerKey) {
+func (t *routeTable) refresh(key brokerKey) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l := t.live[key]; l != nil {
@@ -250,7 +250,7 @@ func (t *table) refresh(key brokerKey) {
 	}
 }
 
-func lowest(addrs map[int64]string) int64 {
+func minID(addrs map[int64]string) int64 {
 	if len(addrs) == 0 {
 		return 0
 	}
@@ -268,18 +268,18 @@ var errNotRegistered = errors.New("register broker failed")
 
 // registration is one REGISTER_BROKER request.
 type registration struct {
-	key       brokerKey
-	name      string
-	id        int64
-	haAddr    string
-	zone      string
-	timeout   time.Duration // 0: defaultTimeout
-	newKind   bool          // from a broker of version 5, which says whether slaves may act as master
-	acting    bool          // slaves may act as master
-	topics    protocol.TopicConfigTable
-	filters   []string // nil: the request has no list
-	conn      *remoting.Conn
-	dropTopic bool // forget the topics that are not among topics
+	key                 brokerKey
+	name                string
+	id                  int64
+	haAddr              string
+	zone                string
+	timeout             time.Duration // 0: defaultTimeout
+	isV5                bool          // from a broker of version 5, which says whether slaves may act as master
+	acting              bool          // slaves may act as master
+	topics              protocol.TopicConfigTable
+	filters             []string // nil: the request has no list
+	conn                *remoting.Conn
+	deleteMissingTopics bool // forget the topics that are not among topics
 }
 
 // unregistration is a request to remove a broker from the table.
@@ -290,19 +290,19 @@ type unregistration struct {
 	conn *remoting.Conn // if set, only while the broker is registered over it
 }
 
-// registered is the answer to a registration. It tells a slave the addresses of its master.
-type registered struct {
+// registerResult is the answer to a registration. It tells a slave the addresses of its master.
+type registerResult struct {
 	haAddr, masterAddr string
 	isNew              bool // the broker was not in the table, or had another id
 }
 
 // register adds a broker and its topics to the table. It returns errNotRegistered or
 // errRouteLimit if it refuses the request.
-func (t *table) register(r *registration) (_ registered, _ *minChange, err error) {
+func (t *routeTable) register(r *registration) (_ registerResult, _ *minIDChange, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := t.reserve(t.growth(r)); err != nil {
-		return registered{}, nil, err
+		return registerResult{}, nil, err
 	}
 	g, first := t.group(r)
 	before := maps.Clone(g.BrokerAddrs)
@@ -310,26 +310,26 @@ func (t *table) register(r *registration) (_ registered, _ *minChange, err error
 	maps.DeleteFunc(g.BrokerAddrs, func(id int64, addr string) bool { return addr == r.key.addr && id != r.id })
 	if t.conflicts(g, r) {
 		delete(t.live, r.key)
-		return registered{}, nil, nil
+		return registerResult{}, nil, nil
 	}
 	old, known := g.BrokerAddrs[r.id]
 	if !known && len(r.topics.TopicConfigTable) == 1 {
-		return registered{}, nil, errNotRegistered
+		return registerResult{}, nil, errNotRegistered
 	}
 	g.BrokerAddrs[r.id] = r.key.addr
 	first = first || old == ""
-	prime := r.newKind && r.id != masterID && r.id == lowest(g.BrokerAddrs)
+	prime := r.isV5 && r.id != masterID && r.id == minID(g.BrokerAddrs)
 	if r.id == masterID || prime {
-		t.takeTopics(r, g, first, prime)
+		t.applyTopics(r, g, first, prime)
 	}
 	t.setLive(r)
-	answer := t.master(g, r)
-	answer.isNew = before[r.id] != r.key.addr
-	return answer, t.minAfterRegister(before, r), nil
+	resp := t.master(g, r)
+	resp.isNew = before[r.id] != r.key.addr
+	return resp, t.minIDChangeAfter(before, r), nil
 }
 
 // group returns the brokers with r's name, and whether r is the first one.
-func (t *table) group(r *registration) (*protocol.BrokerData, bool) {
+func (t *routeTable) group(r *registration) (*protocol.BrokerData, bool) {
 	if t.clusters[r.key.cluster] == nil {
 		t.clusters[r.key.cluster] = map[string]bool{}
 	}
@@ -344,7 +344,7 @@ func (t *table) group(r *registration) (*protocol.BrokerData, bool) {
 }
 
 // conflicts reports whether another living broker has r's id, and was elected in a later term.
-func (t *table) conflicts(g *protocol.BrokerData, r *registration) bool {
+func (t *routeTable) conflicts(g *protocol.BrokerData, r *registration) bool {
 	old, known := g.BrokerAddrs[r.id]
 	if !known || old == r.key.addr {
 		return false
@@ -353,9 +353,9 @@ func (t *table) conflicts(g *protocol.BrokerData, r *registration) bool {
 	return l != nil && l.version.StateVersion > r.topics.DataVersion.StateVersion
 }
 
-func (t *table) takeTopics(r *registration, g *protocol.BrokerData, first, prime bool) {
-	if r.dropTopic && len(r.topics.TopicQueueMappingInfoMap) == 0 {
-		t.dropMissing(r)
+func (t *routeTable) applyTopics(r *registration, g *protocol.BrokerData, first, prime bool) {
+	if r.deleteMissingTopics && len(r.topics.TopicQueueMappingInfoMap) == 0 {
+		t.deleteMissingTopics(r)
 	}
 	l := t.live[r.key]
 	changed := first || l == nil || l.version != r.topics.DataVersion
@@ -372,19 +372,19 @@ func (t *table) takeTopics(r *registration, g *protocol.BrokerData, first, prime
 			Perm: perm, TopicSysFlag: c.TopicSysFlag,
 		})
 	}
-	t.takeMappings(r)
+	t.applyMappings(r)
 }
 
-// dropMissing removes the topics of r's name that r does not have.
-func (t *table) dropMissing(r *registration) {
+// deleteMissingTopics removes the topics of r's name that r does not have.
+func (t *routeTable) deleteMissingTopics(r *registration) {
 	for topic, queues := range t.topics {
 		if _, has := r.topics.TopicConfigTable[topic]; !has && queues[r.name] != nil {
-			t.dropQueues(topic, r.name)
+			t.deleteQueues(topic, r.name)
 		}
 	}
 }
 
-func (t *table) takeMappings(r *registration) {
+func (t *routeTable) applyMappings(r *registration) {
 	for topic, m := range r.topics.TopicQueueMappingInfoMap {
 		if t.mappings[topic] == nil {
 			t.mappings[topic] = map[string]protocol.TopicQueueMappingInfo{}
@@ -393,7 +393,7 @@ func (t *table) takeMappings(r *registration) {
 	}
 }
 
-func (t *table) setLive(r *registration) {
+func (t *routeTable) setLive(r *registration) {
 	t.live[r.key] = &liveBroker{t.now(), cmp.Or(r.timeout, defaultTimeout), r.topics.DataVersion, r.conn, r.haAddr}
 	switch {
 	case len(r.filters) > 0:
@@ -404,21 +404,21 @@ func (t *table) setLive(r *registration) {
 }
 
 // master returns the addresses of r's living master.
-func (t *table) master(g *protocol.BrokerData, r *registration) registered {
+func (t *routeTable) master(g *protocol.BrokerData, r *registration) registerResult {
 	addr, ok := g.BrokerAddrs[masterID]
 	if r.id == masterID || !ok {
-		return registered{}
+		return registerResult{}
 	}
 	l := t.live[brokerKey{r.key.cluster, addr}]
 	if l == nil {
-		return registered{}
+		return registerResult{}
 	}
-	return registered{haAddr: l.haAddr, masterAddr: addr}
+	return registerResult{haAddr: l.haAddr, masterAddr: addr}
 }
 
 // unregister removes brokers. It returns the groups that now have another lowest id, if
 // that broker may act as master.
-func (t *table) unregister(batch []unregistration) (changes []*minChange) {
+func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range batch {
@@ -428,39 +428,39 @@ func (t *table) unregister(batch []unregistration) (changes []*minChange) {
 		delete(t.live, u.key)
 		delete(t.filters, u.key)
 		g := t.groups[u.name]
-		least := false
+		minimum := false
 		if g != nil {
-			least = g.BrokerAddrs[lowest(g.BrokerAddrs)] == u.key.addr
+			minimum = g.BrokerAddrs[minID(g.BrokerAddrs)] == u.key.addr
 			maps.DeleteFunc(g.BrokerAddrs, func(_ int64, addr string) bool { return addr == u.key.addr })
 		}
 		switch {
 		case g == nil:
 		case len(g.BrokerAddrs) == 0:
-			t.dropName(u)
-		case g.EnableActingMaster && lowest(g.BrokerAddrs) > masterID:
+			t.deleteBrokerName(u)
+		case g.EnableActingMaster && minID(g.BrokerAddrs) > masterID:
 			t.wipeWrite(u.name)
 		}
-		if least && g.EnableActingMaster && len(g.BrokerAddrs) > 0 {
-			changes = append(changes, &minChange{members: maps.Clone(g.BrokerAddrs), offline: u.key.addr})
+		if minimum && g.EnableActingMaster && len(g.BrokerAddrs) > 0 {
+			changes = append(changes, &minIDChange{members: maps.Clone(g.BrokerAddrs), offline: u.key.addr})
 		}
 	}
 	return changes
 }
 
-// dropName removes a broker name without brokers, and its topics.
-func (t *table) dropName(u unregistration) {
+// deleteBrokerName removes a broker name without brokers, and its topics.
+func (t *routeTable) deleteBrokerName(u unregistration) {
 	delete(t.groups, u.name)
 	delete(t.clusters[u.key.cluster], u.name)
 	if len(t.clusters[u.key.cluster]) == 0 {
 		delete(t.clusters, u.key.cluster)
 	}
 	for topic := range t.topics {
-		t.dropQueues(topic, u.name)
+		t.deleteQueues(topic, u.name)
 	}
 }
 
 // wipeWrite removes the write permission from all topics of a name that has lost its master.
-func (t *table) wipeWrite(name string) {
+func (t *routeTable) wipeWrite(name string) {
 	for _, queues := range t.topics {
 		if q := queues[name]; q != nil {
 			q.Perm &^= protocol.PermWrite
@@ -469,17 +469,17 @@ func (t *table) wipeWrite(name string) {
 }
 
 // expired returns the brokers that have sent nothing for too long.
-func (t *table) expired() []unregistration {
+func (t *routeTable) expired() []unregistration {
 	now := t.now()
 	return t.find(func(l *liveBroker) bool { return l.updated.Add(l.timeout).Before(now) })
 }
 
-// of returns the brokers that are registered over a connection.
-func (t *table) of(c *remoting.Conn) []unregistration {
+// brokersOnConn returns the brokers that are registered over a connection.
+func (t *routeTable) brokersOnConn(c *remoting.Conn) []unregistration {
 	return t.find(func(l *liveBroker) bool { return l.conn == c })
 }
 
-func (t *table) find(match func(*liveBroker) bool) []unregistration {
+func (t *routeTable) find(match func(*liveBroker) bool) []unregistration {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	var found []unregistration
@@ -499,7 +499,7 @@ func (t *table) find(match func(*liveBroker) bool) []unregistration {
 }
 
 // conn returns the connection over which a broker registered.
-func (t *table) conn(key brokerKey) *remoting.Conn {
+func (t *routeTable) conn(key brokerKey) *remoting.Conn {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if l := t.live[key]; l != nil {

@@ -24,28 +24,28 @@ import (
 // Access control for clients of both protocols is here in the proxy. Brokers cannot do it:
 // if the proxy has credentials of its own, they see all requests as the proxy's.
 
-// errNobody means that no broker knows a user.
-var errNobody = errors.New("nobody has this name")
+// errUnknownUser means that no broker knows a user.
+var errUnknownUser = errors.New("nobody has this name")
 
-func isNobody(err error) bool { return errors.Is(err, errNobody) }
+func isUnknownUser(err error) bool { return errors.Is(err, errUnknownUser) }
 
 const (
-	// longestUser limits the length of a user's name in bytes. Longer names only serve to
+	// maxUserName limits the length of a user's name in bytes. Longer names only serve to
 	// fill the memory.
-	longestUser = 255
-	// nobodyFor is how long a name is remembered as unknown. It is short, because the user
+	maxUserName = 255
+	// unknownUserTTL is how long a name is remembered as unknown. It is short, because the user
 	// may be created at any moment.
-	nobodyFor = 3 * time.Second
+	unknownUserTTL = 3 * time.Second
 )
 
 // user returns the user with a name, or nil if there is none. The name is not verified yet,
 // so anybody may have made it up.
 func (p *Proxy) user(ctx context.Context, name string) (*auth.User, error) {
-	if len(name) > longestUser {
+	if len(name) > maxUserName {
 		return nil, nil
 	}
 	user, err := p.users.get(ctx, name)
-	if isNobody(err) {
+	if isUnknownUser(err) {
 		return nil, nil
 	}
 	return user, err
@@ -55,37 +55,37 @@ func (p *Proxy) user(ctx context.Context, name string) (*auth.User, error) {
 // users, and one that was down or joined later may lack some. So fetchUser asks them in a
 // fixed order, and the first one that knows the user decides.
 func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) {
-	where, err := p.cluster(ctx)
+	rt, err := p.cluster(ctx)
 	if err != nil {
 		return nil, err
 	}
 	err = errors.New("no broker has an address")
-	for _, broker := range slices.Sorted(slices.Values(where.brokers())) {
-		if where.anyAddr(broker) == "" {
+	for _, broker := range slices.Sorted(slices.Values(rt.brokers())) {
+		if rt.anyAddr(broker) == "" {
 			continue
 		}
-		resp, addr, failed := p.askBroker(ctx, where, broker, protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name}))
+		resp, addr, failed := p.invokeBroker(ctx, rt, broker, protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name}))
 		switch {
 		case failed == nil && len(resp.Body) > 0:
-			return p.withList(ctx, addr, name, resp)
+			return p.fetchACL(ctx, addr, name, resp)
 		case failed == nil:
-			err = errNobody
-		case !isNobody(err):
+			err = errUnknownUser
+		case !isUnknownUser(err):
 			err = failed
 		}
 	}
 	return nil, err
 }
 
-// withList returns the user in a broker's answer, with the access control list that
+// fetchACL returns the user in a broker's answer, with the access control list that
 // this broker has.
-func (p *Proxy) withList(ctx context.Context, addr, name string, answer *protocol.Command) (*auth.User, error) {
+func (p *Proxy) fetchACL(ctx context.Context, addr, name string, response *protocol.Command) (*auth.User, error) {
 	node, _ := p.config.Access.Credentials() // checked
-	info, err := decoded[protocol.UserInfo](answer, node.Unseal(answer))
+	info, err := decodeBody[protocol.UserInfo](response, node.Unseal(response))
 	if err != nil {
 		return nil, err
 	}
-	resp, err := p.ask(ctx, addr, protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
+	resp, err := p.invoke(ctx, addr, protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
 	if err != nil {
 		return nil, err
 	}
@@ -98,142 +98,142 @@ func (p *Proxy) withList(ctx context.Context, addr, name string, answer *protoco
 	return auth.NewUser(auth.Account{UserInfo: *info, Policies: list.Policies})
 }
 
-// verdict is the key for the reason, in the context of a call, why the call is refused.
-type verdict struct{}
+// authErrorKey is the key for the reason, in the context of a call, why the call is refused.
+type authErrorKey struct{}
 
-// judge checks the request of a call, and returns the call's context with the verdict.
+// withAuthResult checks the request of a call, and returns the call's context with the verdict.
 // callerOf returns it as an error.
-func (p *Proxy) judge(ctx context.Context, request any) context.Context {
-	if err := p.admit(ctx, request); err != nil {
-		return context.WithValue(ctx, verdict{}, err)
+func (p *Proxy) withAuthResult(ctx context.Context, request any) context.Context {
+	if err := p.authorize(ctx, request); err != nil {
+		return context.WithValue(ctx, authErrorKey{}, err)
 	}
 	return ctx
 }
 
-func (p *Proxy) judgeUnary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (p *Proxy) authorizeUnary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if p.gate != nil && info.Server == any(p) {
-		ctx = p.judge(ctx, r)
+		ctx = p.withAuthResult(ctx, r)
 	}
 	return handler(ctx, r)
 }
 
-// judgeStream is judge for streams with one request. Telemetry checks its requests itself.
-func (p *Proxy) judgeStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+// authorizeStream is judge for streams with one request. Telemetry checks its requests itself.
+func (p *Proxy) authorizeStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if p.gate != nil && srv == any(p) && !info.IsClientStream {
-		s = &judged{contextStream{s, s.Context()}, p}
+		s = &authorizedStream{contextStream{s, s.Context()}, p}
 	}
 	return handler(srv, s)
 }
 
-type judged struct {
+type authorizedStream struct {
 	contextStream
 	p *Proxy
 }
 
-func (s *judged) RecvMsg(m any) error {
+func (s *authorizedStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if err == nil {
-		s.ctx = s.p.judge(s.ctx, m)
+		s.ctx = s.p.withAuthResult(s.ctx, m)
 	}
 	return err
 }
 
-// admit returns why a request of a gRPC client is refused, or nil if it is allowed.
-func (p *Proxy) admit(ctx context.Context, request any) error {
-	return p.admitFor(ctx, request, needsOf(request))
+// authorize returns why a request of a gRPC client is refused, or nil if it is allowed.
+func (p *Proxy) authorize(ctx context.Context, request any) error {
+	return p.authorizeFor(ctx, request, permissionsOf(request))
 }
 
-// admitFor is admit for a request that needs these permissions.
-func (p *Proxy) admitFor(ctx context.Context, request any, needs []auth.Need) error {
+// authorizeFor is admit for a request that needs these permissions.
+func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.Permission) error {
 	if p.gate == nil {
 		return nil
 	}
 	fields, _ := metadata.FromIncomingContext(ctx)
-	proof, err := proofIn(fields)
+	signature, err := signatureFromMetadata(fields)
 	if err != nil {
-		return refusedCall(err)
+		return toUnauthorized(err)
 	}
 	var from netip.AddrPort
-	if who, ok := peer.FromContext(ctx); ok {
-		from, _ = netip.ParseAddrPort(who.Addr.String()) // without a valid address, no rule with addresses matches
+	if client, ok := peer.FromContext(ctx); ok {
+		from, _ = netip.ParseAddrPort(client.Addr.String()) // without a valid address, no rule with addresses matches
 	}
 	name := ""
 	if m, ok := request.(proto.Message); ok {
 		name = v2.Package + "." + string(m.ProtoReflect().Descriptor().Name())
 	}
-	return refusedCall(p.gate.CheckCall(ctx, name, proof, from.Addr(), needs))
+	return toUnauthorized(p.gate.CheckCall(ctx, name, signature, from.Addr(), required))
 }
 
-// refusedCall adds the code of the gRPC protocol to a refusal.
-func refusedCall(err error) error {
-	if no := auth.Refusal(""); errors.As(err, &no) {
-		return refuse(v2.Code_UNAUTHORIZED, "%s", no)
+// toUnauthorized adds the code of the gRPC protocol to a refusal.
+func toUnauthorized(err error) error {
+	if no := auth.Error(""); errors.As(err, &no) {
+		return statusErrorf(v2.Code_UNAUTHORIZED, "%s", no)
 	}
 	return err
 }
 
-// proofIn is proofOf for the metadata of a call.
-func proofIn(fields metadata.MD) (*auth.Proof, error) {
-	return proofOf(strings.Join(fields.Get("authorization"), ""), strings.Join(fields.Get("x-mq-date-time"), ""))
+// signatureFromMetadata is parseSignature for the metadata of a call.
+func signatureFromMetadata(fields metadata.MD) (*auth.Signature, error) {
+	return parseSignature(strings.Join(fields.Get("authorization"), ""), strings.Join(fields.Get("x-mq-date-time"), ""))
 }
 
-// proofOf reads the headers with which a client identifies itself:
+// parseSignature reads the headers with which a client identifies itself:
 //
 //	x-mq-date-time: 20250101T000000Z
 //	authorization: MQv2-HMAC-SHA1 Credential=ACCESS_KEY, SignedHeaders=x-mq-date-time, Signature=HEX
-func proofOf(authorization, dateTime string) (*auth.Proof, error) {
-	proof := &auth.Proof{Text: dateTime}
+func parseSignature(authorization, dateTime string) (*auth.Signature, error) {
+	signature := &auth.Signature{Text: dateTime}
 	if authorization == "" {
-		return proof, nil
+		return signature, nil
 	}
 	if dateTime == "" {
-		return nil, auth.Refusal("datetime is null.")
+		return nil, auth.Error("datetime is null.")
 	}
 	_, items, ok := strings.Cut(authorization, " ")
 	if !ok {
-		return nil, auth.Refusal("authentication header is incorrect.")
+		return nil, auth.Error("authentication header is incorrect.")
 	}
 	for item := range strings.SplitSeq(items, ",") {
 		key, value, ok := strings.Cut(protocol.Trim(item), "=")
 		if !ok {
-			return nil, auth.Refusal("authentication keyValues length is incorrect, actual length=1.")
+			return nil, auth.Error("authentication keyValues length is incorrect, actual length=1.")
 		}
 		switch key {
 		case "Credential":
-			proof.User, _, _ = strings.Cut(value, "/")
+			signature.User, _, _ = strings.Cut(value, "/")
 		case "Signature":
 			var err error
-			if proof.Sum, err = hex.DecodeString(value); err != nil {
-				return nil, auth.Refusal("create authentication context error.")
+			if signature.Sum, err = hex.DecodeString(value); err != nil {
+				return nil, auth.Error("create authentication context error.")
 			}
 		}
 	}
-	return proof, nil
+	return signature, nil
 }
 
-// needsOf returns the permissions that a request of a gRPC client needs.
-func needsOf(request any) []auth.Need {
-	consuming := func(group, topic *v2.Resource) []auth.Need {
-		return []auth.Need{auth.Join(group.GetName()), auth.Subscribe(topic.GetName())}
+// permissionsOf returns the permissions that a request of a gRPC client needs.
+func permissionsOf(request any) []auth.Permission {
+	consuming := func(group, topic *v2.Resource) []auth.Permission {
+		return []auth.Permission{auth.JoinGroup(group.GetName()), auth.Subscribe(topic.GetName())}
 	}
-	joining := func(group *v2.Resource) []auth.Need {
+	joining := func(group *v2.Resource) []auth.Permission {
 		if group.GetName() == "" { // a producer's
 			return nil
 		}
-		return []auth.Need{auth.Join(group.GetName())}
+		return []auth.Permission{auth.JoinGroup(group.GetName())}
 	}
 	switch r := request.(type) {
 	case *v2.SendMessageRequest:
 		if all := r.GetMessages(); len(all) > 0 { // they have one topic
-			needs := []auth.Need{auth.Publish(all[0].GetTopic().GetName())}
-			return auth.AppendLightQueues(needs, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch]) // batches are not dispatched
+			required := []auth.Permission{auth.Publish(all[0].GetTopic().GetName())}
+			return auth.AppendLightQueues(required, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch]) // batches are not dispatched
 		}
 	case *v2.RecallMessageRequest:
-		return []auth.Need{auth.Publish(r.GetTopic().GetName())}
+		return []auth.Permission{auth.Publish(r.GetTopic().GetName())}
 	case *v2.EndTransactionRequest:
-		return []auth.Need{auth.Publish(r.GetTopic().GetName())}
+		return []auth.Permission{auth.Publish(r.GetTopic().GetName())}
 	case *v2.QueryRouteRequest:
-		return []auth.Need{auth.Find(r.GetTopic().GetName())}
+		return []auth.Permission{auth.QueryRoute(r.GetTopic().GetName())}
 	case *v2.QueryAssignmentRequest:
 		return consuming(r.GetGroup(), r.GetTopic())
 	case *v2.ReceiveMessageRequest:
@@ -249,17 +249,17 @@ func needsOf(request any) []auth.Need {
 	case *v2.NotifyClientTerminationRequest:
 		return joining(r.GetGroup())
 	case *v2.TelemetryCommand:
-		return needsOfSettings(r.GetSettings())
+		return settingsPermissions(r.GetSettings())
 	}
 	return nil
 }
 
-func needsOfSettings(s *v2.Settings) (all []auth.Need) {
+func settingsPermissions(s *v2.Settings) (all []auth.Permission) {
 	for _, topic := range s.GetPublishing().GetTopics() {
 		all = append(all, auth.Publish(topic.GetName()))
 	}
 	if sub := s.GetSubscription(); sub != nil {
-		all = append(all, auth.Join(sub.GetGroup().GetName()))
+		all = append(all, auth.JoinGroup(sub.GetGroup().GetName()))
 		for _, entry := range sub.GetSubscriptions() {
 			all = append(all, auth.Subscribe(entry.GetTopic().GetName()))
 		}
@@ -267,8 +267,8 @@ func needsOfSettings(s *v2.Settings) (all []auth.Need) {
 	return all
 }
 
-// admitRemoting returns why a request of a remoting client is refused, or nil if it is allowed.
-func (p *Proxy) admitRemoting(ctx context.Context, r *remoting.Request) error {
+// authorizeRemoting returns why a request of a remoting client is refused, or nil if it is allowed.
+func (p *Proxy) authorizeRemoting(ctx context.Context, r *remoting.Request) error {
 	if p.gate == nil {
 		return nil
 	}
@@ -279,53 +279,53 @@ func (p *Proxy) admitRemoting(ctx context.Context, r *remoting.Request) error {
 // copies it to a topic of the consumer's group. A producer names the half message whose transaction it
 // ends in the same way. So the proxy looks the message up, and authorizes the client on its real topic.
 
-// mayGiveUp returns an error if a gRPC client must not have the message of a receipt handle.
-func (p *Proxy) mayGiveUp(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest, h *handle) error {
-	if !p.config.Access.Authorization || h.log < 0 { // such a handle is refused anyway
+// authorizeDeadLetter returns an error if a gRPC client must not have the message of a receipt handle.
+func (p *Proxy) authorizeDeadLetter(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest, h *receiptHandle) error {
+	if !p.config.Access.Authorization || h.physicalOffset < 0 { // such a handle is refused anyway
 		return nil
 	}
-	m, err := p.lookUp(ctx, h)
+	m, err := p.viewMessage(ctx, h)
 	if err != nil {
 		return err
 	}
-	return p.admitFor(ctx, r, []auth.Need{auth.Found(m, r.GetGroup().GetName())})
+	return p.authorizeFor(ctx, r, []auth.Permission{auth.ReadMessage(m, r.GetGroup().GetName())})
 }
 
-// refusesReference reports whether it has refused r, because that names a message by its physical
+// rejectUnauthorizedOffset reports whether it has refused r, because that names a message by its physical
 // offset on which a remoting client lacks the permission, or which is not found.
-func (p *Proxy) refusesReference(ctx context.Context, r *remoting.Request, broker string) bool {
+func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Request, broker string) bool {
 	if !p.config.Access.Authorization {
 		return false
 	}
 	var phys int64
-	var need func(*protocol.Message) auth.Need
+	var permission func(*protocol.Message) auth.Permission
 	switch r.Code {
 	case protocol.CodeConsumerSendMsgBack:
 		var h protocol.ConsumerSendMsgBackRequestHeader
 		_ = h.Decode(r.Fields) // the broker rejects a malformed header
-		phys, need = h.Offset, func(m *protocol.Message) auth.Need { return auth.Found(m, h.Group) }
+		phys, permission = h.Offset, func(m *protocol.Message) auth.Permission { return auth.ReadMessage(m, h.Group) }
 	case protocol.CodeEndTransaction:
 		var h protocol.EndTransactionRequestHeader
 		_ = h.Decode(r.Fields) // likewise
-		phys, need = h.CommitLogOffset, auth.EndTransaction
+		phys, permission = h.CommitLogOffset, auth.EndTransaction
 	default:
 		return false
 	}
-	m, err := p.lookUp(ctx, &handle{PopInfo: protocol.PopInfo{BrokerName: broker}, log: phys})
+	m, err := p.viewMessage(ctx, &receiptHandle{PopInfo: protocol.PopInfo{BrokerName: broker}, physicalOffset: phys})
 	if err != nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the message: %v", err))
 		return true
 	}
-	if err := p.gate.CheckFound(ctx, &r.Command, r.Conn.Remote().Addr(), need(m)); err != nil {
+	if err := p.gate.CheckMessage(ctx, &r.Command, r.Conn.Remote().Addr(), permission(m)); err != nil {
 		r.Error(protocol.RespNoPermission, err.Error())
 		return true
 	}
 	return false
 }
 
-// mayCheck reports whether the client may get a broker's transaction check, which carries the message.
+// canReceiveCheck reports whether the client may get a broker's transaction check, which carries the message.
 // Any user can join a producer group.
-func (s *session) mayCheck(check *remoting.Request) bool {
+func (s *session) canReceiveCheck(check *remoting.Request) bool {
 	if !s.p.config.Access.Authorization {
 		return true
 	}
@@ -336,14 +336,14 @@ func (s *session) mayCheck(check *remoting.Request) bool {
 	s.mu.Lock()
 	user := s.user
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), s.p.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), s.p.requestTimeout)
 	defer cancel()
-	return s.p.gate.MayEnd(ctx, user, s.down.Remote().Addr(), m.Topic)
+	return s.p.gate.CanEndTransaction(ctx, user, s.down.Remote().Addr(), m.Topic)
 }
 
-// lookUp returns the message at a place in a broker's log.
-func (p *Proxy) lookUp(ctx context.Context, h *handle) (*protocol.Message, error) {
-	resp, err := p.tell(ctx, h, protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: h.log})
+// viewMessage returns the message at a place in a broker's log.
+func (p *Proxy) viewMessage(ctx context.Context, h *receiptHandle) (*protocol.Message, error) {
+	resp, err := p.invokeForHandle(ctx, h, protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: h.physicalOffset})
 	if err != nil {
 		return nil, err
 	}

@@ -42,37 +42,37 @@ func TestAccess(t *testing.T) {
 	f := startFake(t)
 	p := startGuarded(t, f)
 	nobody := dial(t, p.Addr(), "c")
-	refused := func(method string, call func(path string, answer any) error) {
+	rejection := func(method string, call func(path string, response any) error) {
 		t.Helper()
-		var answer v2.HeartbeatResponse // all begin with the status
-		err := call("/"+v2.MessagingService_ServiceDesc.ServiceName+"/"+method, &answer)
-		if s := answer.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "username cannot be null." {
+		var response v2.HeartbeatResponse // all begin with the status
+		err := call("/"+v2.MessagingService_ServiceDesc.ServiceName+"/"+method, &response)
+		if s := response.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "username cannot be null." {
 			t.Errorf("%s: %v, %v", method, s, err)
 		}
 	}
 	for _, m := range v2.MessagingService_ServiceDesc.Methods {
-		refused(m.MethodName, func(path string, answer any) error {
-			return nobody.conn.Invoke(t.Context(), path, &v2.HeartbeatRequest{}, answer)
+		rejection(m.MethodName, func(path string, response any) error {
+			return nobody.conn.Invoke(t.Context(), path, &v2.HeartbeatRequest{}, response)
 		})
 	}
 	for _, d := range v2.MessagingService_ServiceDesc.Streams {
-		refused(d.StreamName, func(path string, answer any) error {
+		rejection(d.StreamName, func(path string, response any) error {
 			s, err := nobody.conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, path)
 			if err != nil {
 				return err
 			}
-			return errors.Join(s.SendMsg(&v2.HeartbeatRequest{}), s.CloseSend(), s.RecvMsg(answer))
+			return errors.Join(s.SendMsg(&v2.HeartbeatRequest{}), s.CloseSend(), s.RecvMsg(response))
 		})
 	}
 	go f.tellUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
 	status := func(c *testClient, topic string) *v2.Status {
 		t.Helper()
-		answer, err := c.SendMessage(t.Context(), send(message(topic, "m", nil)))
+		response, err := c.SendMessage(t.Context(), send(message(topic, "m", nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.GetStatus()
+		return response.GetStatus()
 	}
 	if s := status(alice, "other"); s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "User:alice has no permission to access Topic:other from 127.0.0.1, no matched policies." {
 		t.Errorf("a topic of others: %v", s)
@@ -118,7 +118,7 @@ func TestUserOfBrokers(t *testing.T) {
 	p := startProxy(t, first.addr, func(c *Config) {
 		c.ClusterName, c.Access.Authentication, c.Access.InnerClient = "wide", true, `{"accessKey":"node","secretKey":"node-secret"}`
 	})
-	long := strings.Repeat("x", longestUser+1)
+	long := strings.Repeat("x", maxUserName+1)
 	go first.knowing("", "bob trent victor")
 	go second.knowing("alice bob "+long, "mallory victor")
 	for _, tc := range []struct {
@@ -148,9 +148,9 @@ func TestAccessOfRelay(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startGuarded(t, f)
-	ask := func(who *protocol.Credentials, topic string) *protocol.Command {
+	ask := func(credentials *protocol.Credentials, topic string) *protocol.Command {
 		t.Helper()
-		client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: who})
+		client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: credentials})
 		defer client.Close()
 		a, err := client.Invoke(t.Context(), p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
 		if err != nil {
@@ -227,7 +227,7 @@ func TestMessagesOfOthers(t *testing.T) {
 		p.routes.mu.Lock()
 		defer p.routes.mu.Unlock()
 		e := p.routes.entries["broker-a"]
-		return e.fetched, e.answer != nil
+		return e.fetched, e.loading != nil
 	}
 	before, _ := route()
 	go func() {

@@ -15,42 +15,42 @@ import (
 )
 
 // errNoBroker refuses a handle whose broker is unknown to the name servers.
-var errNoBroker = refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
+var errNoBroker = statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
-// tell sends a request about a popped message to the broker of the message.
-func (p *Proxy) tell(ctx context.Context, h *handle, code protocol.RequestCode, header protocol.Header) (*protocol.Command, error) {
+// invokeForHandle sends a request about a popped message to the broker of the message.
+func (p *Proxy) invokeForHandle(ctx context.Context, h *receiptHandle, code protocol.RequestCode, header protocol.Header) (*protocol.Command, error) {
 	addr, err := p.brokerAddr(ctx, h.BrokerName)
-	if isGone(err) {
+	if isNotFound(err) {
 		return nil, errNoBroker
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the broker of the receipt handle: %w", err)
 	}
-	resp, err := p.ask(ctx, addr, protocol.NewRequest(code, header))
+	resp, err := p.invoke(ctx, addr, protocol.NewRequest(code, header))
 	if err != nil {
-		p.suspect(err, h.BrokerName)
+		p.refreshRoutesOnError(err, h.BrokerName)
 		return nil, fmt.Errorf("%s: %w", h.BrokerName, err)
 	}
 	return resp, nil
 }
 
 // ack acknowledges a message at its broker.
-func (p *Proxy) ack(ctx context.Context, h *handle, topic, group string) error {
-	if err := h.valid(); err != nil {
+func (p *Proxy) ack(ctx context.Context, h *receiptHandle, topic, group string) error {
+	if err := h.checkExpired(); err != nil {
 		return err
 	}
-	_, err := p.tell(ctx, h, protocol.CodeAckMessage, h.AckHeader(topic, group))
+	_, err := p.invokeForHandle(ctx, h, protocol.CodeAckMessage, h.AckHeader(topic, group))
 	return err
 }
 
 // changeInvisible makes a message visible again after d. The returned handle replaces h.
-func (p *Proxy) changeInvisible(ctx context.Context, h *handle, topic, group string, d time.Duration) (handle, error) {
-	if err := h.valid(); err != nil {
-		return handle{}, err
+func (p *Proxy) changeInvisible(ctx context.Context, h *receiptHandle, topic, group string, d time.Duration) (receiptHandle, error) {
+	if err := h.checkExpired(); err != nil {
+		return receiptHandle{}, err
 	}
-	resp, err := p.tell(ctx, h, protocol.CodeChangeMessageInvisibleTime, h.ChangeInvisibleTimeHeader(topic, group, d))
+	resp, err := p.invokeForHandle(ctx, h, protocol.CodeChangeMessageInvisibleTime, h.ChangeInvisibleTimeHeader(topic, group, d))
 	if err != nil {
-		return handle{}, err
+		return receiptHandle{}, err
 	}
 	var changed protocol.ChangeInvisibleTimeResponseHeader
 	err = changed.Decode(resp.Fields)
@@ -67,46 +67,46 @@ func (p *Proxy) AckMessage(ctx context.Context, r *v2.AckMessageRequest) (*v2.Ac
 		return &v2.AckMessageResponse{Status: statusOf(err)}, nil
 	}
 	entries := make([]*v2.AckMessageResultEntry, len(r.GetEntries()))
-	p.sideBySide(len(entries), func(i int) {
+	p.runConcurrently(len(entries), func(i int) {
 		e := r.GetEntries()[i]
 		err := p.ackEntry(ctx, &c, r, e)
 		entries[i] = &v2.AckMessageResultEntry{MessageId: e.GetMessageId(), ReceiptHandle: e.GetReceiptHandle(), Status: statusOf(err)}
 	})
-	return &v2.AckMessageResponse{Status: together(entries), Entries: entries}, nil
+	return &v2.AckMessageResponse{Status: combinedStatus(entries), Entries: entries}, nil
 }
 
-// mostAtOnce is how many requests about popped messages run concurrently.
-const mostAtOnce = 32
+// maxConcurrentRequests is how many requests about popped messages run concurrently.
+const maxConcurrentRequests = 32
 
-// sideBySide calls f with 0 to n-1, mostAtOnce at a time, and waits for all.
-func (p *Proxy) sideBySide(n int, f func(i int)) {
+// runConcurrently calls f with 0 to n-1, maxConcurrentRequests at a time, and waits for all.
+func (p *Proxy) runConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
-	turns := make(chan struct{}, mostAtOnce)
+	turns := make(chan struct{}, maxConcurrentRequests)
 	for i := range n {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			p.guard(func() { f(i) })
+			p.runRecovered(func() { f(i) })
 		})
 	}
 	wg.Wait()
 }
 
 func (p *Proxy) ackEntry(ctx context.Context, c *caller, r *v2.AckMessageRequest, e *v2.AckMessageEntry) (err error) {
-	defer p.recovered("AckMessage", &err)
+	defer p.recoverPanic("AckMessage", &err)
 	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
-	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *handle) error { return p.ack(ctx, h, topic, group) })
+	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error { return p.ack(ctx, h, topic, group) })
 }
 
 // withReceipt makes a client's request about a message. It uses the current handle, because
 // the proxy may have renewed the message. After the request the proxy stops renewing it,
 // unless the client may have to repeat the request.
-func (p *Proxy) withReceipt(client, group, topic, text string, request func(*handle) error) error {
+func (p *Proxy) withReceipt(client, group, topic, text string, request func(*receiptHandle) error) error {
 	h, err := parseHandle(text)
 	if err != nil {
 		return err
 	}
-	one := p.clients.inHand(client, keyOf(group, topic, &h))
+	one := p.clients.findHeld(client, keyOf(group, topic, &h))
 	if one == nil {
 		return request(&h)
 	}
@@ -123,22 +123,22 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*han
 
 // ChangeInvisibleDuration changes when a message is delivered again.
 func (p *Proxy) ChangeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (*v2.ChangeInvisibleDurationResponse, error) {
-	h, err := p.postpone(ctx, r)
+	h, err := p.changeInvisibleDuration(ctx, r)
 	if err != nil { // clients take the handle of every answer, and would have none to acknowledge with
 		return &v2.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: r.GetReceiptHandle()}, nil
 	}
-	return &v2.ChangeInvisibleDurationResponse{Status: ok(), ReceiptHandle: h.String()}, nil
+	return &v2.ChangeInvisibleDurationResponse{Status: statusOK(), ReceiptHandle: h.String()}, nil
 }
 
-func (p *Proxy) postpone(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (handle, error) {
+func (p *Proxy) changeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (receiptHandle, error) {
 	c, err := callerOf(ctx)
 	wait := r.GetInvisibleDuration().AsDuration()
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), p.checkInvisible(wait, 0)); err != nil {
-		return handle{}, err
+		return receiptHandle{}, err
 	}
 	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
-	var next handle
-	err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *handle) (err error) {
+	var next receiptHandle
+	err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *receiptHandle) (err error) {
 		next, err = p.changeInvisible(ctx, h, topic, group, wait)
 		return err
 	})
@@ -147,12 +147,12 @@ func (p *Proxy) postpone(ctx context.Context, r *v2.ChangeInvisibleDurationReque
 
 // checkInvisible returns an error for times that are not allowed, in Java's words, which
 // applications may look for.
-func (p *Proxy) checkInvisible(d, least time.Duration) error {
-	if d < least {
-		return refuse(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: %s, want at least %s", d, least)
+func (p *Proxy) checkInvisible(d, minimum time.Duration) error {
+	if d < minimum {
+		return statusErrorf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: %s, want at least %s", d, minimum)
 	}
-	if most := ms(p.config.MaxInvisibleTime); most > 0 && d > most {
-		return refuse(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too large: %s, want at most %s", d, most)
+	if limit := ms(p.config.MaxInvisibleTime); limit > 0 && d > limit {
+		return statusErrorf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too large: %s, want at most %s", d, limit)
 	}
 	return nil
 }
@@ -162,8 +162,8 @@ func (p *Proxy) ForwardMessageToDeadLetterQueue(ctx context.Context, r *v2.Forwa
 	c, err := callerOf(ctx)
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup())); err == nil {
 		topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
-		err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *handle) error {
-			if err := p.mayGiveUp(ctx, r, h); err != nil {
+		err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *receiptHandle) error {
+			if err := p.authorizeDeadLetter(ctx, r, h); err != nil {
 				return err
 			}
 			return p.toDeadLetter(ctx, h, topic, group, r.GetMessageId())
@@ -173,12 +173,12 @@ func (p *Proxy) ForwardMessageToDeadLetterQueue(ctx context.Context, r *v2.Forwa
 }
 
 // toDeadLetter moves a message to the group's dead letter queue.
-func (p *Proxy) toDeadLetter(ctx context.Context, h *handle, topic, group, id string) error {
-	if h.log < 0 {
-		return refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the place in the commit log")
+func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group, id string) error {
+	if h.physicalOffset < 0 {
+		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the place in the commit log")
 	}
-	_, err := p.tell(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
-		Offset: h.log, Group: group, DelayLevel: -1, OriginMsgID: id, OriginTopic: h.Topic(topic, group),
+	_, err := p.invokeForHandle(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
+		Offset: h.physicalOffset, Group: group, DelayLevel: -1, OriginMsgID: id, OriginTopic: h.Topic(topic, group),
 		MaxReconsumeTimes: protocol.Some[int32](0), BrokerName: h.BrokerName,
 	})
 	if err != nil {
@@ -190,54 +190,56 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *handle, topic, group, id st
 	return nil
 }
 
-// giveBack makes messages visible again soon that no client has received.
-func (p *Proxy) giveBack(messages []received, topic, group string) {
-	ctx, cancel := context.WithTimeout(context.Background(), p.patience)
+// releaseMessages makes messages visible again soon that no client has received.
+func (p *Proxy) releaseMessages(messages []poppedMessage, topic, group string) {
+	ctx, cancel := context.WithTimeout(context.Background(), p.requestTimeout)
 	defer cancel()
-	p.sideBySide(len(messages), func(i int) { p.makeVisibleSoon(ctx, &messages[i].handle, topic, group) })
+	p.runConcurrently(len(messages), func(i int) { p.makeVisibleSoon(ctx, &messages[i].handle, topic, group) })
 }
 
-func (p *Proxy) makeVisibleSoon(ctx context.Context, h *handle, topic, group string) {
+func (p *Proxy) makeVisibleSoon(ctx context.Context, h *receiptHandle, topic, group string) {
 	_, err := p.changeInvisible(ctx, h, topic, group, ms(p.config.InvisibleTimeWhenClear))
-	if err != nil && !errors.As(err, new(*refusal)) {
+	if err != nil && !errors.As(err, new(*statusError)) {
 		p.log.Debug("a message that nobody got comes again late", "topic", topic, "group", group, "err", err)
 	}
 }
 
-// handle is the receipt handle of a message: the broker's PopInfo, followed by the physical
+// receiptHandle is the receipt handle of a message: the broker's PopInfo, followed by the physical
 // offset of the message.
-type handle struct {
+type receiptHandle struct {
 	protocol.PopInfo
-	log int64 // the physical offset; -1: unknown
+	physicalOffset int64 // the physical offset; -1: unknown
 }
 
-func (h *handle) String() string { return h.PopInfo.String() + " " + strconv.FormatInt(h.log, 10) }
+func (h *receiptHandle) String() string {
+	return h.PopInfo.String() + " " + strconv.FormatInt(h.physicalOffset, 10)
+}
 
-func parseHandle(text string) (h handle, err error) {
-	h.log = -1
+func parseHandle(text string) (h receiptHandle, err error) {
+	h.physicalOffset = -1
 	switch parts := strings.Count(text, " ") + 1; {
 	case parts > 9:
-		return h, refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q has %d parts, want 8 or 9", text, parts)
+		return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q has %d parts, want 8 or 9", text, parts)
 	case parts == 9:
 		at := strings.LastIndexByte(text, ' ')
-		if h.log, err = strconv.ParseInt(text[at+1:], 10, 64); err != nil {
-			return h, refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q ends in no number", text)
+		if h.physicalOffset, err = strconv.ParseInt(text[at+1:], 10, 64); err != nil {
+			return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q ends in no number", text)
 		}
 		text = text[:at]
 	}
 	if h.PopInfo, err = protocol.ParsePopInfo(text); err != nil {
-		return h, refuse(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle cannot be read: %v", err)
+		return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle cannot be read: %v", err)
 	}
 	return h, nil
 }
 
-// visible returns when the message becomes visible for others, unless it is acknowledged.
-func (h *handle) visible() time.Time { return time.UnixMilli(h.PopTime + h.InvisibleTime) }
+// visibleAt returns when the message becomes visible for others, unless it is acknowledged.
+func (h *receiptHandle) visibleAt() time.Time { return time.UnixMilli(h.PopTime + h.InvisibleTime) }
 
-// valid returns an error if the time of a handle is over.
-func (h *handle) valid() error {
-	if !time.Now().Before(h.visible()) {
-		return refuse(v2.Code_INVALID_RECEIPT_HANDLE, "receipt handle is expired")
+// checkExpired returns an error if the time of a handle is over.
+func (h *receiptHandle) checkExpired() error {
+	if !time.Now().Before(h.visibleAt()) {
+		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "receipt handle is expired")
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// isGone reports whether a name server or broker has said that a name does not exist.
-func isGone(err error) bool {
+// isNotFound reports whether a name server or broker has said that a name does not exist.
+func isNotFound(err error) bool {
 	return protocol.IsResponseError(err, protocol.RespTopicNotExist, protocol.RespSubscriptionGroupNotExist)
 }
 
@@ -23,32 +23,32 @@ func isNoGroup(err error) bool {
 	return protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist)
 }
 
-// patience is how long a broker may take for a request that does not wait for messages.
-const patience = 2 * time.Second
+// requestTimeout is how long a broker may take for a request that does not wait for messages.
+const requestTimeout = 2 * time.Second
 
-// ask sends a request to a broker or name server, and returns its answer. A code other than
+// invoke sends a request to a broker or name server, and returns its answer. A code other than
 // success, and not in fine, is an error.
-func (p *Proxy) ask(ctx context.Context, addr string, cmd *protocol.Command, fine ...protocol.ResponseCode) (*protocol.Command, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.patience)
+func (p *Proxy) invoke(ctx context.Context, addr string, cmd *protocol.Command, accepted ...protocol.ResponseCode) (*protocol.Command, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
 	resp, err := p.client.Invoke(ctx, addr, cmd)
-	return checked(resp, err, fine...)
+	return checkResponse(resp, err, accepted...)
 }
 
-// checked returns an error for an answer with a code other than success, and not in fine.
-func checked(resp *protocol.Command, err error, fine ...protocol.ResponseCode) (*protocol.Command, error) {
-	if err == nil && resp.Status != protocol.RespSuccess && !slices.Contains(fine, resp.Status) {
+// checkResponse returns an error for an answer with a code other than success, and not in fine.
+func checkResponse(resp *protocol.Command, err error, accepted ...protocol.ResponseCode) (*protocol.Command, error) {
+	if err == nil && resp.Status != protocol.RespSuccess && !slices.Contains(accepted, resp.Status) {
 		return nil, resp.Err()
 	}
 	return resp, err
 }
 
-// suspect asks for routes again after an error that may come from an old route: the broker
+// refreshRoutesOnError asks for routes again after an error that may come from an old route: the broker
 // may have died, is no longer the master, or has lost the queue of a static topic.
-func (p *Proxy) suspect(err error, names ...string) {
-	if isSilence(err) || protocol.IsResponseError(err, staleRouteCodes...) {
+func (p *Proxy) refreshRoutesOnError(err error, names ...string) {
+	if isUnreachable(err) || protocol.IsResponseError(err, staleRouteCodes...) {
 		for _, name := range names {
-			p.routes.doubt(name)
+			p.routes.refreshAsync(name)
 		}
 	}
 }
@@ -63,13 +63,13 @@ var staleRouteCodes = []protocol.ResponseCode{protocol.RespSystemBusy, protocol.
 func (p *Proxy) relayRoute(ctx context.Context, topic string) (*route, error) {
 	r, err := p.routes.get(ctx, topic)
 	if err == nil && slices.ContainsFunc(r.data.BrokerDatas, func(b protocol.BrokerData) bool { return b.BrokerAddrs[0] == "" }) {
-		p.routes.doubt(topic)
+		p.routes.refreshAsync(topic)
 	}
 	return r, err
 }
 
-// isSilence reports whether err means that a node did not answer.
-func isSilence(err error) bool {
+// isUnreachable reports whether err means that a node did not answer.
+func isUnreachable(err error) bool {
 	return errors.Is(err, remoting.ErrConnect) || errors.Is(err, remoting.ErrClosed) || errors.Is(err, remoting.ErrTimeout)
 }
 
@@ -82,13 +82,13 @@ func (p *Proxy) cluster(ctx context.Context) (*route, error) {
 	return r, err
 }
 
-// askAny asks the brokers of a route, in any order, until one has an answer. The broker in the same process
+// invokeAnyBroker asks the brokers of a route, in any order, until one has an answer. The broker in the same process
 // comes first: only its settings hold for the messages that this proxy gives out.
-func (p *Proxy) askAny(ctx context.Context, r *route, cmd *protocol.Command) (*protocol.Command, error) {
+func (p *Proxy) invokeAnyBroker(ctx context.Context, r *route, cmd *protocol.Command) (*protocol.Command, error) {
 	err := fmt.Errorf("no broker has %s", r.topic)
 	names := r.brokers()
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	if own := slices.Index(names, p.only); own > 0 {
+	if own := slices.Index(names, p.localBroker); own > 0 {
 		names[0], names[own] = names[own], names[0]
 	}
 	for _, name := range names {
@@ -96,19 +96,19 @@ func (p *Proxy) askAny(ctx context.Context, r *route, cmd *protocol.Command) (*p
 			continue
 		}
 		var resp *protocol.Command
-		if resp, _, err = p.askBroker(ctx, r, name, cmd); err == nil || isGone(err) {
+		if resp, _, err = p.invokeBroker(ctx, r, name, cmd); err == nil || isNotFound(err) {
 			return resp, err
 		}
 	}
 	return nil, err
 }
 
-// askBroker sends a read-only request to a broker of a cached route, and returns the response and
+// invokeBroker sends a read-only request to a broker of a cached route, and returns the response and
 // the address that it used. If the broker does not respond, the route may predate a failover:
-// askBroker then refreshes it, and repeats the request if the broker has another address now.
-func (p *Proxy) askBroker(ctx context.Context, r *route, name string, cmd *protocol.Command) (resp *protocol.Command, addr string, err error) {
+// invokeBroker then refreshes it, and repeats the request if the broker has another address now.
+func (p *Proxy) invokeBroker(ctx context.Context, r *route, name string, cmd *protocol.Command) (resp *protocol.Command, addr string, err error) {
 	addr = r.anyAddr(name)
-	if resp, err = p.ask(ctx, addr, cmd); !isSilence(err) {
+	if resp, err = p.invoke(ctx, addr, cmd); !isUnreachable(err) {
 		return resp, addr, err
 	}
 	fresh, noRoute := p.routes.reload(ctx, r.topic)
@@ -116,7 +116,7 @@ func (p *Proxy) askBroker(ctx context.Context, r *route, name string, cmd *proto
 		return nil, addr, err
 	}
 	addr = fresh.anyAddr(name)
-	resp, err = p.ask(ctx, addr, cmd)
+	resp, err = p.invoke(ctx, addr, cmd)
 	return resp, addr, err
 }
 
@@ -129,8 +129,8 @@ const (
 	typeMixed       = "MIXED"
 )
 
-// decoded returns the decoded body of an answer.
-func decoded[V any](resp *protocol.Command, err error) (*V, error) {
+// decodeBody returns the decoded body of an answer.
+func decodeBody[V any](resp *protocol.Command, err error) (*V, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -140,12 +140,12 @@ func decoded[V any](resp *protocol.Command, err error) (*V, error) {
 
 // fetchType asks a broker what type of messages a topic accepts.
 func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
-	where, err := p.routes.get(ctx, topic)
+	rt, err := p.routes.get(ctx, topic)
 	if err != nil {
 		return "", err
 	}
 	cmd := protocol.NewRequest(protocol.CodeGetTopicConfig, &protocol.GetTopicConfigRequestHeader{Topic: topic})
-	config, err := decoded[protocol.TopicConfigAndMapping](p.askAny(ctx, where, cmd))
+	config, err := decodeBody[protocol.TopicConfigAndMapping](p.invokeAnyBroker(ctx, rt, cmd))
 	if err != nil {
 		return "", err
 	}
@@ -154,12 +154,12 @@ func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
 
 // fetchGroup asks a broker for the configuration of a consumer group.
 func (p *Proxy) fetchGroup(ctx context.Context, group string) (*protocol.SubscriptionGroupConfig, error) {
-	where, err := p.cluster(ctx)
+	rt, err := p.cluster(ctx)
 	if err != nil {
 		return nil, err
 	}
 	cmd := protocol.NewRequest(protocol.CodeGetSubscriptionGroupConfig, &protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
-	return decoded[protocol.SubscriptionGroupConfig](p.askAny(ctx, where, cmd))
+	return decodeBody[protocol.SubscriptionGroupConfig](p.invokeAnyBroker(ctx, rt, cmd))
 }
 
 // group returns the configuration of a consumer group. A group that does not exist has the
@@ -204,8 +204,8 @@ func exponentialOf(policy *protocol.GroupRetryPolicy) *protocol.ExponentialRetry
 	return policy.ExponentialRetryPolicy
 }
 
-// nextAttempt returns how long a message waits after it was consumed without success.
-func nextAttempt(policy *protocol.GroupRetryPolicy, times int32) time.Duration {
+// retryBackoff returns how long a message waits after it was consumed without success.
+func retryBackoff(policy *protocol.GroupRetryPolicy, times int32) time.Duration {
 	if e := exponentialOf(policy); e != nil {
 		wait := float64(e.Initial) * math.Pow(float64(max(e.Multiplier, 1)), float64(min(max(times, 0), 32)))
 		if e.Initial <= 0 {

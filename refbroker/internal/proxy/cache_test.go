@@ -15,12 +15,12 @@ import (
 func TestCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		asked, failure := 0, error(nil)
+		started, failure := 0, error(nil)
 		c := cache[int]{
-			fetch:   func(context.Context, string) (int, error) { asked++; return asked, failure },
-			gone:    func(err error) bool { return errors.Is(err, io.EOF) },
-			spawn:   func(f func()) { go f() },
-			refresh: 20 * time.Second, expire: time.Minute, most: 2,
+			fetch:      func(context.Context, string) (int, error) { started++; return started, failure },
+			isNotFound: func(err error) bool { return errors.Is(err, io.EOF) },
+			spawn:      func(f func()) { go f() },
+			refresh:    20 * time.Second, expire: time.Minute, maxEntries: 2,
 		}
 		want := func(name string, value int) {
 			t.Helper()
@@ -48,19 +48,19 @@ func TestCache(t *testing.T) {
 		}
 		failure = nil
 		for i, name := range []string{"a", "b", "c", "d"} {
-			want(name, asked+1)
+			want(name, started+1)
 			if len(c.entries) > 2 {
 				t.Errorf("%d entries after %d names", len(c.entries), i+1)
 			}
 		}
 		failure = errors.New("no")
-		c.doubt("d")
+		c.refreshAsync("d")
 		synctest.Wait()
-		want("d", asked-1) // the old value, as nobody knows better
+		want("d", started-1) // the old value, as nobody knows better
 		failure = nil
-		c.doubt("d")
+		c.refreshAsync("d")
 		synctest.Wait()
-		want("d", asked)
+		want("d", started)
 	})
 }
 
@@ -83,15 +83,15 @@ func TestNoFrameIsKept(t *testing.T) {
 	}
 	names := cache[int]{
 		fetch: func(context.Context, string) (int, error) { return 5, nil }, spawn: func(f func()) { go f() },
-		refresh: time.Hour, expire: time.Hour, most: 2,
+		refresh: time.Hour, expire: time.Hour, maxEntries: 2,
 	}
 	if n, err := names.get(t.Context(), topic); n != 5 || err != nil {
 		t.Errorf("%d, %v", n, err)
 	}
-	halves := halfMessages{keep: time.Hour, most: 1}
-	halves.add(halfKey{topic, topic}, half{broker: popped.BrokerName})
+	halves := halfMessages{ttl: time.Hour, maxPerTransaction: 1}
+	halves.add(halfKey{topic, topic}, halfMessage{broker: popped.BrokerName})
 	var c clients
-	c.hold(&popping{caller: caller{id: "c"}}, []received{{handle: handle{PopInfo: popped}}})
+	c.hold(&popRequest{caller: caller{id: "c"}}, []poppedMessage{{handle: receiptHandle{PopInfo: popped}}})
 	clear(frame)
 	if names.entries["T"] == nil {
 		t.Error("the cache keeps a frame")
@@ -99,7 +99,7 @@ func TestNoFrameIsKept(t *testing.T) {
 	if h, found := halves.take(halfKey{"T", "T"}); !found || h.broker != "b" {
 		t.Errorf("a half message keeps a frame: %+v", h)
 	}
-	if one := c.inHand("c", heldKey{broker: "b", offset: 7}); one == nil || one.handle.BrokerName != "b" {
+	if one := c.findHeld("c", heldKey{broker: "b", offset: 7}); one == nil || one.handle.BrokerName != "b" {
 		t.Errorf("a message in a client's hands keeps a frame: %+v", one)
 	}
 }
@@ -109,18 +109,18 @@ func TestNoFrameIsKept(t *testing.T) {
 func TestExactCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		asked, failure := 0, error(nil)
+		started, failure := 0, error(nil)
 		c := cache[int]{
 			fetch: func(_ context.Context, name string) (int, error) {
-				asked++
+				started++
 				if name != "a" && name != "b" {
 					return 0, io.EOF
 				}
-				return asked, failure
+				return started, failure
 			},
-			gone:    func(err error) bool { return errors.Is(err, io.EOF) },
-			spawn:   func(f func()) { go f() },
-			refresh: 20 * time.Second, expire: time.Minute, most: 2, exact: true, missing: 3 * time.Second,
+			isNotFound: func(err error) bool { return errors.Is(err, io.EOF) },
+			spawn:      func(f func()) { go f() },
+			refresh:    20 * time.Second, expire: time.Minute, maxEntries: 2, strict: true, negativeTTL: 3 * time.Second,
 		}
 		want := func(name string, value int, why error) {
 			t.Helper()
@@ -132,7 +132,7 @@ func TestExactCache(t *testing.T) {
 		strangers := func() int {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			return len(c.strange)
+			return len(c.valueless)
 		}
 		want("a", 1, nil)
 		time.Sleep(11 * time.Second)
@@ -145,15 +145,15 @@ func TestExactCache(t *testing.T) {
 		want("a", 3, nil)
 		failure = nil
 		want("b", 5, nil)
-		for i := range 2 * mostMissing {
+		for i := range 2 * maxNegativeEntries {
 			want(strconv.Itoa(i), 0, io.EOF)
 		}
-		before := asked
+		before := started
 		want("0", 0, io.EOF)
 		want("a", 3, nil)
 		want("b", 5, nil)
-		if n := strangers(); asked != before || n != mostMissing {
-			t.Errorf("asked %d times again; %d strangers", asked-before, n)
+		if n := strangers(); started != before || n != maxNegativeEntries {
+			t.Errorf("asked %d times again; %d strangers", started-before, n)
 		}
 		time.Sleep(4 * time.Second)
 		if n := strangers(); n > 0 {
@@ -169,17 +169,17 @@ func TestExactCache(t *testing.T) {
 func BenchmarkFullCache(b *testing.B) {
 	c := cache[int]{
 		fetch: func(context.Context, string) (int, error) { return 0, nil },
-		spawn: func(f func()) { go f() }, refresh: time.Hour, expire: time.Hour, most: 20_000,
+		spawn: func(f func()) { go f() }, refresh: time.Hour, expire: time.Hour, maxEntries: 20_000,
 	}
 	get := func(name int) {
 		if _, err := c.get(b.Context(), strconv.Itoa(name)); err != nil {
 			b.Fatal(err)
 		}
 	}
-	for name := range c.most {
+	for name := range c.maxEntries {
 		get(name)
 	}
-	for name := c.most; b.Loop(); name++ {
+	for name := c.maxEntries; b.Loop(); name++ {
 		get(name)
 	}
 }

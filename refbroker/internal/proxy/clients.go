@@ -18,11 +18,11 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// mostClients is how many clients a proxy accepts.
-const mostClients = 1 << 16
+// maxClients is how many clients a proxy accepts.
+const maxClients = 1 << 16
 
-// longestSettings limits the settings of a client, in bytes.
-const longestSettings = 256 << 10
+// maxSettingsBytes limits the settings of a client, in bytes.
+const maxSettingsBytes = 256 << 10
 
 // clients are the clients of the proxy by their ids.
 type clients struct {
@@ -42,53 +42,53 @@ const maxDetached = 32 << 20
 type client struct {
 	id       string
 	from     caller // as it sent the settings
-	seen     time.Time
+	lastSeen time.Time
 	settings *v2.Settings              // as the client sent them, never changed; nil: none yet
 	commands chan *v2.TelemetryCommand // to its telemetry stream; nil without one
 	cost     int64                     // bytes of settings and from
-	payer    *budget.Account           // is charged for cost; nil: it is part of clients.detached
-	held     map[heldKey]*held
-	waiting  map[*popping]context.CancelFunc // ends its requests for messages
+	account  *budget.Account           // is charged for cost; nil: it is part of clients.detached
+	held     map[heldKey]*heldMessage
+	waiting  map[*popRequest]context.CancelFunc // ends its requests for messages
 }
 
-// meet returns the client with an id, and records that it is alive. It adds unknown
+// getOrAdd returns the client with an id, and records that it is alive. It adds unknown
 // clients, but returns nil if there are too many. The caller holds c.mu.
-func (c *clients) meet(id string) *client {
+func (c *clients) getOrAdd(id string) *client {
 	if c.byID == nil {
 		c.byID, c.producers = map[string]*client{}, map[string]map[*client]bool{}
 	}
 	m := c.byID[id]
 	if m == nil {
-		if len(c.byID) >= mostClients {
+		if len(c.byID) >= maxClients {
 			return nil
 		}
-		m = &client{id: id, held: map[heldKey]*held{}, waiting: map[*popping]context.CancelFunc{}}
+		m = &client{id: id, held: map[heldKey]*heldMessage{}, waiting: map[*popRequest]context.CancelFunc{}}
 		c.byID[id] = m
 	}
-	m.seen = time.Now()
+	m.lastSeen = time.Now()
 	return m
 }
 
-// keepSettings stores the settings of a client, and the channel to its telemetry stream.
-func (c *clients) keepSettings(from *caller, settings *v2.Settings, commands chan *v2.TelemetryCommand) error {
-	if size := proto.Size(settings); size > longestSettings {
-		return refuse(v2.Code_BAD_REQUEST, "the settings have %d bytes, at most %d are allowed", size, longestSettings)
+// storeSettings stores the settings of a client, and the channel to its telemetry stream.
+func (c *clients) storeSettings(from *caller, settings *v2.Settings, commands chan *v2.TelemetryCommand) error {
+	if size := proto.Size(settings); size > maxSettingsBytes {
+		return statusErrorf(v2.Code_BAD_REQUEST, "the settings have %d bytes, at most %d are allowed", size, maxSettingsBytes)
 	}
 	encoded, err := proto.Marshal(settings)
 	if err != nil {
 		return err
 	}
 	// Twice, for the entries in producers.
-	cost := longestMetadata + int64(len(encoded)) + 2*decodedCost(encoded, settings.ProtoReflect().Descriptor(), math.MaxInt64)
+	cost := maxMetadata + int64(len(encoded)) + 2*decodedCost(encoded, settings.ProtoReflect().Descriptor(), math.MaxInt64)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := c.meet(from.id)
+	m := c.getOrAdd(from.id)
 	if m == nil {
-		return refuse(v2.Code_TOO_MANY_REQUESTS, "the proxy has %d clients already", mostClients)
+		return statusErrorf(v2.Code_TOO_MANY_REQUESTS, "the proxy has %d clients already", maxClients)
 	}
-	c.unlist(m)
-	m.cost, m.payer = cost, from.account
-	m.payer.Charge(cost)
+	c.releaseSettings(m)
+	m.cost, m.account = cost, from.account
+	m.account.Charge(cost)
 	m.from, m.settings, m.commands = *from, settings, commands
 	for _, topic := range settings.GetPublishing().GetTopics() {
 		if c.producers[topic.GetName()] == nil {
@@ -99,14 +99,14 @@ func (c *clients) keepSettings(from *caller, settings *v2.Settings, commands cha
 	return nil
 }
 
-// unlist removes a client from the producers, and releases the memory of its settings. The
+// releaseSettings removes a client from the producers, and releases the memory of its settings. The
 // caller holds c.mu.
-func (c *clients) unlist(m *client) {
-	if m.payer == nil {
+func (c *clients) releaseSettings(m *client) {
+	if m.account == nil {
 		c.detached -= m.cost
 	}
-	m.payer.Release(m.cost)
-	m.cost, m.payer = 0, nil
+	m.account.Release(m.cost)
+	m.cost, m.account = 0, nil
 	for _, topic := range m.settings.GetPublishing().GetTopics() {
 		delete(c.producers[topic.GetName()], m)
 		if len(c.producers[topic.GetName()]) == 0 {
@@ -115,37 +115,37 @@ func (c *clients) unlist(m *client) {
 	}
 }
 
-// forget removes a client. The caller holds c.mu.
-func (c *clients) forget(m *client) {
-	c.unlist(m)
+// deleteLocked removes a client. The caller holds c.mu.
+func (c *clients) deleteLocked(m *client) {
+	c.releaseSettings(m)
 	delete(c.byID, m.id)
 }
 
-// left records that a telemetry stream has ended.
-func (c *clients) left(id string, commands chan *v2.TelemetryCommand) {
+// detachStream records that a telemetry stream has ended.
+func (c *clients) detachStream(id string, commands chan *v2.TelemetryCommand) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.byID[id]
 	if m == nil || m.commands != commands {
 		return
 	}
-	m.payer.Release(m.cost)
-	m.commands, m.payer = nil, nil
+	m.account.Release(m.cost)
+	m.commands, m.account = nil, nil
 	if c.detached += m.cost; c.detached > maxDetached {
-		c.unlist(m)
+		c.releaseSettings(m)
 		m.from, m.settings = caller{}, nil
 	}
 }
 
-// heard records that a client is alive, and returns its settings, or nil if it has sent none.
-func (c *clients) heard(id string) *v2.Settings {
+// touch records that a client is alive, and returns its settings, or nil if it has sent none.
+func (c *clients) touch(id string) *v2.Settings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.byID[id]
 	if m == nil {
 		return nil
 	}
-	m.seen = time.Now()
+	m.lastSeen = time.Now()
 	return m.settings
 }
 
@@ -162,13 +162,13 @@ func (c *clients) requestTimeout(id string) time.Duration {
 	return defaultRequestTimeout
 }
 
-// wait returns ctx for a client's request for messages. It now also ends when the client says that it is
+// trackPop returns ctx for a client's request for messages. It now also ends when the client says that it is
 // about to end: some clients do not wait for the last answers, and nobody would handle the messages in them.
-func (c *clients) wait(ctx context.Context, q *popping) (context.Context, func()) {
+func (c *clients) trackPop(ctx context.Context, q *popRequest) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := c.meet(q.caller.id)
+	m := c.getOrAdd(q.caller.id)
 	if m == nil {
 		return ctx, cancel
 	}
@@ -190,26 +190,26 @@ func (c *clients) remove(id string) (gone []*client) {
 			cancel()
 		}
 		gone = append(gone, m)
-		c.forget(m)
+		c.deleteLocked(m)
 	}
 	return gone
 }
 
-// removeSilent removes the clients that have sent nothing since a time, and returns them.
-func (c *clients) removeSilent(since time.Time) (gone []*client) {
+// removeInactive removes the clients that have sent nothing since a time, and returns them.
+func (c *clients) removeInactive(since time.Time) (gone []*client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.byID {
-		if m.seen.Before(since) {
+		if m.lastSeen.Before(since) {
 			gone = append(gone, m)
-			c.forget(m)
+			c.deleteLocked(m)
 		}
 	}
 	return gone
 }
 
-// producing returns the topics that clients send to.
-func (c *clients) producing() map[string]bool {
+// producedTopics returns the topics that clients send to.
+func (c *clients) producedTopics() map[string]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	topics := map[string]bool{}
@@ -219,9 +219,9 @@ func (c *clients) producing() map[string]bool {
 	return topics
 }
 
-// command sends a command to one of the producers of a topic. It returns false if none
+// sendToProducer sends a command to one of the producers of a topic. It returns false if none
 // can receive it.
-func (c *clients) command(topic string, command *v2.TelemetryCommand) bool {
+func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for m := range c.producers[topic] { // any
@@ -244,13 +244,13 @@ type caller struct {
 	account  *budget.Account // of its connection
 }
 
-// longestClientID limits client ids, in bytes. Up to mostClients of them outlive their connections.
-const longestClientID = 512
+// maxClientID limits client ids, in bytes. Up to maxClients of them outlive their connections.
+const maxClientID = 512
 
 // callerOf returns the client that makes a request. It returns an error if the client has
 // no id, or if access control has refused the request.
 func callerOf(ctx context.Context) (caller, error) {
-	if err, refused := ctx.Value(verdict{}).(error); refused {
+	if err, rejection := ctx.Value(authErrorKey{}).(error); rejection {
 		return caller{}, err
 	}
 	fields, _ := metadata.FromIncomingContext(ctx)
@@ -267,25 +267,25 @@ func callerOf(ctx context.Context) (caller, error) {
 	if conn := connOf(ctx); conn != nil {
 		c.account = conn.account
 	}
-	if len(c.clientID) > longestClientID {
-		return c, refuse(v2.Code_BAD_REQUEST, "the client id has %d bytes, at most %d are allowed", len(c.clientID), longestClientID)
+	if len(c.clientID) > maxClientID {
+		return c, statusErrorf(v2.Code_BAD_REQUEST, "the client id has %d bytes, at most %d are allowed", len(c.clientID), maxClientID)
 	}
 	if protocol.IsBlank(c.clientID) {
-		return c, refuse(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
+		return c, statusErrorf(v2.Code_CLIENT_ID_REQUIRED, "client id cannot be empty")
 	}
 	c.id = c.clientID
-	if proof, err := proofIn(fields); err == nil && proof.User != "" {
-		c.id = strconv.Quote(proof.User) + c.clientID
+	if signature, err := signatureFromMetadata(fields); err == nil && signature.User != "" {
+		c.id = strconv.Quote(signature.User) + c.clientID
 	}
 	return c, nil
 }
 
 // timeLeft returns how long the caller waits for its answer, or most if it has set no deadline.
-func timeLeft(ctx context.Context, most time.Duration) time.Duration {
+func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		return ms(time.Until(end).Milliseconds()) // limited, because callers add to it
 	}
-	return most
+	return limit
 }
 
 // connections handles GET_CONSUMER_CONNECTION_LIST, with which RocketMQ's dashboard asks a proxy
@@ -293,22 +293,22 @@ func timeLeft(ctx context.Context, most time.Duration) time.Duration {
 func (s *session) connections(ctx context.Context, r *remoting.Request) {
 	var h protocol.GetConsumerConnectionListRequestHeader
 	_ = h.Decode(r.Fields) // the brokers reject a request without a group
-	body := s.p.clients.consuming(h.ConsumerGroup)
+	body := s.p.clients.consumerConnections(h.ConsumerGroup)
 	if len(body.ConnectionSet) == 0 {
-		s.toAny(ctx, r)
+		s.forwardToAny(ctx, r)
 		return
 	}
 	var theirs protocol.ConsumerConnection
-	answer, _ := s.askAny(ctx, r)
-	if answer != nil && answer.Status == protocol.RespSuccess && protocol.Unmarshal(answer.Body, &theirs) == nil {
+	response, _ := s.invokeAny(ctx, r)
+	if response != nil && response.Status == protocol.RespSuccess && protocol.Unmarshal(response.Body, &theirs) == nil {
 		body.ConnectionSet = append(body.ConnectionSet, theirs.ConnectionSet...)
 		maps.Copy(body.SubscriptionTable, theirs.SubscriptionTable)
 	}
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&body)})
 }
 
-// consuming describes a consumer group and those of its members that are clients of the proxy.
-func (c *clients) consuming(group string) protocol.ConsumerConnection {
+// consumerConnections describes a consumer group and those of its members that are clients of the proxy.
+func (c *clients) consumerConnections(group string) protocol.ConsumerConnection {
 	body := protocol.ConsumerConnection{
 		SubscriptionTable: map[string]protocol.SubscriptionData{}, MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 	}
@@ -340,8 +340,8 @@ func (c *caller) connection() protocol.Connection {
 }
 
 func subscriptionOf(e *v2.SubscriptionEntry) protocol.SubscriptionData {
-	var q popping
-	_ = q.filter(e.GetExpression()) // was checked when the client sent it
+	var q popRequest
+	_ = q.setFilter(e.GetExpression()) // was checked when the client sent it
 	d := protocol.SubscriptionData{Topic: e.GetTopic().GetName(), SubString: q.Expression, ExpressionType: q.ExpressionType, TagsSet: q.tags}
 	d.RecomputeCodes()
 	return d

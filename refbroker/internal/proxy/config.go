@@ -102,11 +102,11 @@ type Config struct {
 	MetricCollectorAddress string `conf:"metricCollectorAddress"`
 	Metrics                exporter.Settings
 
-	Hooks    remoting.Hooks
-	Zone     string        // from $ROCKETMQ_ZONE
-	ZoneMode string        // from $ROCKETMQ_ZONE_MODE; true: only brokers of the zone are used
-	Users    auth.Finder   // finds users and their rights; nil: ask the brokers
-	Patience time.Duration // how long the proxy waits for name servers and brokers; 0: a little less than clients wait
+	Hooks          remoting.Hooks
+	Zone           string        // from $ROCKETMQ_ZONE
+	ZoneMode       string        // from $ROCKETMQ_ZONE_MODE; true: only brokers of the zone are used
+	Users          auth.Finder   // finds users and their rights; nil: ask the brokers
+	RequestTimeout time.Duration // how long the proxy waits for name servers and brokers; 0: a little less than clients wait
 }
 
 // Values of Config.Mode.

@@ -28,11 +28,11 @@ import (
 
 // holding makes a proxy renew messages from a broker for a client.
 func holding(p *Proxy, client, broker string, messages int) {
-	all := make([]received, messages)
+	all := make([]poppedMessage, messages)
 	for i := range all {
 		all[i].handle.PopInfo = protocol.PopInfo{PopTime: popNow(), InvisibleTime: 60_000, BrokerName: broker, QueueOffset: int64(i)}
 	}
-	p.clients.hold(&popping{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
+	p.clients.hold(&popRequest{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
 }
 
 // seldom keeps the proxy from renewing by itself.
@@ -48,9 +48,9 @@ func TestHeldOfTwoTopics(t *testing.T) {
 	for i, topic := range []string{"T", "U"} {
 		r := renewing()
 		r.MessageQueue.Topic = named(topic)
-		answers := c.receiveSoon(r)
+		responses := c.receiveSoon(r)
 		f.give(f.next(protocol.CodePopMessage, "topic", topic), at+int64(i), nil)
-		if a := <-answers; len(a.messages) == 1 {
+		if a := <-responses; len(a.messages) == 1 {
 			got[topic] = a.messages[0]
 		}
 	}
@@ -81,16 +81,16 @@ func TestAckAgain(t *testing.T) {
 	names, down := startNames(t, map[string]string{"broker-a": f.addr})
 	p := startProxy(t, names, seldom)
 	c := dial(t, p.Addr(), "c")
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	at := popNow()
 	f.give(f.next(protocol.CodePopMessage), at, nil)
-	m := (<-answers).messages[0]
+	m := (<-responses).messages[0]
 	p.renewAll()
 	renewed(f.next(protocol.CodeChangeMessageInvisibleTime), at+7)
 	acked := make(chan v2.Code, 1)
 	ack := func() {
-		answer, _ := c.AckMessage(context.Background(), acking(m))
-		acked <- answer.GetStatus().GetCode()
+		response, _ := c.AckMessage(context.Background(), acking(m))
+		acked <- response.GetStatus().GetCode()
 	}
 	go ack()
 	f.next(protocol.CodeAckMessage).Error(protocol.RespSystemError, "so it is")
@@ -123,15 +123,15 @@ func TestPostponeAgain(t *testing.T) {
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
 	handle := fmt.Sprintf("0 %d 60000 0 0 broker-a 0 0 0", popNow())
-	answers := make(chan *v2.ChangeInvisibleDurationResponse, 1)
+	responses := make(chan *v2.ChangeInvisibleDurationResponse, 1)
 	go func() {
-		answer, _ := c.ChangeInvisibleDuration(context.Background(), &v2.ChangeInvisibleDurationRequest{
+		response, _ := c.ChangeInvisibleDuration(context.Background(), &v2.ChangeInvisibleDurationRequest{
 			Topic: &v2.Resource{Name: "T"}, Group: &v2.Resource{Name: "g"}, ReceiptHandle: handle, InvisibleDuration: durationpb.New(time.Minute),
 		})
-		answers <- answer
+		responses <- response
 	}()
 	f.next(protocol.CodeChangeMessageInvisibleTime).Error(protocol.RespSystemBusy, "so")
-	if a := <-answers; a.GetStatus().GetCode() != v2.Code_TOO_MANY_REQUESTS || a.GetReceiptHandle() != handle {
+	if a := <-responses; a.GetStatus().GetCode() != v2.Code_TOO_MANY_REQUESTS || a.GetReceiptHandle() != handle {
 		t.Errorf("got %v, want TOO_MANY_REQUESTS and the handle %s", a, handle)
 	}
 }
@@ -143,10 +143,10 @@ func TestCompressedRequests(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) { c.GrpcMaxInbound = 1 << 20 })
 	c := dial(t, p.Addr(), "c", grpc.WithCompressor(grpc.NewGZIPCompressor())) //nolint:staticcheck // as in newServer
-	answers := make(chan error, 1)
+	responses := make(chan error, 1)
 	try := func(body string) {
 		_, err := c.SendMessage(context.Background(), send(message("T", body, nil)))
-		answers <- err
+		responses <- err
 	}
 	body := strings.Repeat("a", 1000)
 	go try(body)
@@ -156,14 +156,14 @@ func TestCompressedRequests(t *testing.T) {
 			t.Errorf("the broker got %q", r.Body)
 		}
 		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
-	case err := <-answers:
+	case err := <-responses:
 		t.Fatalf("refused: %v", err)
 	}
-	if err := <-answers; err != nil {
+	if err := <-responses; err != nil {
 		t.Error(err)
 	}
 	go try(strings.Repeat("a", 1<<20))
-	if err := <-answers; grpcstatus.Code(err) != codes.ResourceExhausted {
+	if err := <-responses; grpcstatus.Code(err) != codes.ResourceExhausted {
 		t.Errorf("too long when unpacked: %v", err)
 	}
 }
@@ -173,7 +173,7 @@ func TestRestingBroker(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"broker-a": f.addr, "gone": "127.0.0.1:1"})
-	c := dial(t, startProxy(t, names, nil, func(p *Proxy) { p.restFor = late }).Addr(), "c")
+	c := dial(t, startProxy(t, names, nil, func(p *Proxy) { p.isolationPeriod = late }).Addr(), "c")
 	go func() {
 		for {
 			select {
@@ -186,11 +186,11 @@ func TestRestingBroker(t *testing.T) {
 	}()
 	failed := 0
 	for range 8 {
-		answer, err := c.SendMessage(t.Context(), send(message("T", "a", nil)))
+		response, err := c.SendMessage(t.Context(), send(message("T", "a", nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if answer.GetStatus().GetCode() != v2.Code_OK {
+		if response.GetStatus().GetCode() != v2.Code_OK {
 			failed++
 		}
 	}
@@ -259,18 +259,18 @@ func TestUnreadableMessage(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, seldom).Addr(), "c")
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
-	answer := f.popped(r, popNow(), nil)
-	answer.Body = append(answer.Body, "nonsense"...)
-	r.Reply(answer)
+	response := f.popped(r, popNow(), nil)
+	response.Body = append(response.Body, "nonsense"...)
+	r.Reply(response)
 	select {
 	case r := <-f.requests:
 		renewed(r, popNow())
-	case got := <-answers:
+	case got := <-responses:
 		t.Fatalf("nothing was given back: %+v", got)
 	}
-	if got := <-answers; got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR || len(got.messages) > 0 {
+	if got := <-responses; got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR || len(got.messages) > 0 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -291,7 +291,7 @@ func TestProducerConnection(t *testing.T) {
 		conn = beat.Conn
 		done(beat)
 		if i > 0 {
-			done(f.next(protocol.CodeUnregisterClient, "producerGroup", fmt.Sprint("T", i-1), "clientID", proxyProducer))
+			done(f.next(protocol.CodeUnregisterClient, "producerGroup", fmt.Sprint("T", i-1), "clientID", producerClientID))
 		}
 	}
 }
@@ -304,9 +304,9 @@ func TestCloseWaits(t *testing.T) {
 	c := dial(t, p.Addr(), "c")
 	r := receiving("T", "g")
 	r.FilterExpression = tags("Aa")
-	answers := c.receiveSoon(r)
+	responses := c.receiveSoon(r)
 	f.give(f.next(protocol.CodePopMessage), popNow(), []string{"TAGS", "BB"})
-	<-answers
+	<-responses
 	ack := f.next(protocol.CodeAckMessage)
 	cut := make(chan struct{})
 	ack.Conn.OnClose(func() { close(cut) })
@@ -345,21 +345,21 @@ func TestHeldAtClose(t *testing.T) {
 // are told that the proxy ends.
 func TestCloseCutsSilence(t *testing.T) {
 	t.Parallel()
-	for said, cut := range map[string]bool{"P": true, "PRI * ": true, strings.Repeat("x", greetingBytes): false} {
+	for received, cut := range map[string]bool{"P": true, "PRI * ": true, strings.Repeat("x", prefaceBytes): false} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			ours, theirs := net.Pipe()
 			defer ours.Close()
 			defer theirs.Close()
-			go io.WriteString(theirs, said)
+			go io.WriteString(theirs, received)
 			began := time.Now()
 			time.AfterFunc(time.Second, stop)
-			nc, _, err := (&front{running: ctx}).ServerHandshake(ours)
+			nc, _, err := (&transportCredentials{running: ctx}).ServerHandshake(ours)
 			if err == nil {
-				_, err = io.ReadFull(nc, make([]byte, greetingBytes+1))
+				_, err = io.ReadFull(nc, make([]byte, prefaceBytes+1))
 			}
 			if early := time.Since(began) == time.Second; err == nil || early != cut {
-				t.Errorf("after %q: %v after %s", said, err, time.Since(began))
+				t.Errorf("after %q: %v after %s", received, err, time.Since(began))
 			}
 		})
 	}
@@ -385,7 +385,7 @@ func TestEndBeforeHTTP2(t *testing.T) {
 		defer theirs.Close()
 		go io.WriteString(theirs, "GET / HTTP/1.1\r\n")
 		c := &countedConn{Conn: ours}
-		nc, _, err := (&front{running: ctx}).ServerHandshake(c)
+		nc, _, err := (&transportCredentials{running: ctx}).ServerHandshake(c)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -401,26 +401,26 @@ func TestEndBeforeHTTP2(t *testing.T) {
 // Close does not wait until name servers have been asked about all topics.
 func TestCloseWithoutNameServer(t *testing.T) {
 	t.Parallel()
-	asked := make(chan *remoting.Request, 100)
+	started := make(chan *remoting.Request, 100)
 	s := remoting.NewServer(remoting.ServerOptions{})
-	s.HandleRest(func(r *remoting.Request) { asked <- r })
+	s.HandleDefault(func(r *remoting.Request) { started <- r })
 	names, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	p := startProxy(t, names.String(), nil)
-	if err := p.clients.keepSettings(&caller{id: "c"}, producer("A", "B", "C", "D"), nil); err != nil {
+	if err := p.clients.storeSettings(&caller{id: "c"}, producer("A", "B", "C", "D"), nil); err != nil {
 		t.Fatal(err)
 	}
 	task.Notify(p.newProducer)
-	first := <-asked
+	first := <-started
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
 	<-p.running.Done()
 	first.Error(protocol.RespSystemError, "so it is")
 	select {
-	case r := <-asked:
+	case r := <-started:
 		t.Errorf("the proxy is closed and asks for %v", r.Fields)
 	case err := <-closed:
 		if err != nil {
@@ -441,8 +441,8 @@ func TestHungBroker(t *testing.T) {
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"hung": hung.Addr().String(), "broker-a": f.addr})
 	p := startProxy(t, names, func(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 5, 24*3600_000 },
-		func(p *Proxy) { p.patience = 5 * time.Second })
-	holding(p, "c", "hung", 20*mostAtOnce) // enough for 100 s
+		func(p *Proxy) { p.requestTimeout = 5 * time.Second })
+	holding(p, "c", "hung", 20*maxConcurrentRequests) // enough for 100 s
 	holding(p, "c", "broker-a", 1)
 	for _, wait := range []string{"60000", "180000"} {
 		renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "invisibleTime", wait), popNow())
@@ -498,7 +498,7 @@ func TestGroupOfOwnBroker(t *testing.T) {
 	own, other := startFake(t), startFake(t)
 	own.group.ConsumeMessageOrderly = true
 	names, _ := startNames(t, map[string]string{"own": own.addr, "other": other.addr})
-	p := startProxy(t, names, nil, func(p *Proxy) { p.only = "own" })
+	p := startProxy(t, names, nil, func(p *Proxy) { p.localBroker = "own" })
 	for i := range 10 {
 		if g, err := p.group(t.Context(), fmt.Sprint("g", i)); err != nil || !g.ConsumeMessageOrderly {
 			t.Fatalf("%+v, %v", g, err)
@@ -522,11 +522,11 @@ func TestPanics(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	p.types.fetch = func(context.Context, string) (string, error) { panic("planted") }
-	answer, err := dial(t, p.Addr(), "c").SendMessage(t.Context(), send(message("T", "a", nil)))
-	if err != nil || answer.GetStatus().GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
-		t.Errorf("%v, %v", answer, err)
+	response, err := dial(t, p.Addr(), "c").SendMessage(t.Context(), send(message("T", "a", nil)))
+	if err != nil || response.GetStatus().GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
+		t.Errorf("%v, %v", response, err)
 	}
-	p.sideBySide(1, func(int) { panic("planted") })
+	p.runConcurrently(1, func(int) { panic("planted") })
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("x-mq-client-id", "c"))
 	if err := p.Telemetry(panicking{ctx: ctx}); grpcstatus.Code(err) != codes.Internal {
 		t.Errorf("telemetry: %v", err)
@@ -583,15 +583,15 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	long := producer(strings.Repeat("T", longestSettings))
-	if err := new(clients).keepSettings(&caller{id: "c"}, long, nil); err == nil {
+	long := producer(strings.Repeat("T", maxSettingsBytes))
+	if err := new(clients).storeSettings(&caller{id: "c"}, long, nil); err == nil {
 		t.Error("settings may be of any length")
 	}
 	addr := startProxy(t, "127.0.0.1:1", nil).Addr()
-	if _, err := dial(t, addr, strings.Repeat("c", longestMetadata)).Heartbeat(t.Context(), &v2.HeartbeatRequest{}); err == nil {
+	if _, err := dial(t, addr, strings.Repeat("c", maxMetadata)).Heartbeat(t.Context(), &v2.HeartbeatRequest{}); err == nil {
 		t.Error("the id of a client may be of any length")
 	}
-	c, far := dial(t, addr, "c"), endpointsOf(strings.Repeat("h", longestQuestion)+":1")
+	c, far := dial(t, addr, "c"), endpointsOf(strings.Repeat("h", maxRouteRequest)+":1")
 	if a, err := c.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: named("T"), Endpoints: far}); err != nil || a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("a question for a route with long endpoints: %v, %v", a, err)
 	}
@@ -612,8 +612,8 @@ func TestLiteConsumer(t *testing.T) {
 	if err := stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: consumer(lite, "g", "T", "*")}}); err != nil {
 		t.Fatal(err)
 	}
-	if answer, err := stream.Recv(); grpcstatus.Code(err) != codes.Internal {
-		t.Errorf("it is served: %v, %v", answer, err)
+	if response, err := stream.Recv(); grpcstatus.Code(err) != codes.Internal {
+		t.Errorf("it is served: %v, %v", response, err)
 	}
 }
 
@@ -621,22 +621,22 @@ func TestProducersOfTopic(t *testing.T) {
 	t.Parallel()
 	var c clients
 	commands := make(chan *v2.TelemetryCommand, 10)
-	asked := func(want map[string]bool) {
+	started := func(want map[string]bool) {
 		t.Helper()
 		for topic, want := range want {
-			if got := c.command(topic, new(v2.TelemetryCommand)); got != want || c.producing()[topic] != want {
+			if got := c.sendToProducer(topic, new(v2.TelemetryCommand)); got != want || c.producedTopics()[topic] != want {
 				t.Errorf("somebody can be asked about %s: %v, want %v", topic, got, want)
 			}
 		}
 	}
 	for _, topics := range [][]string{{"A", "B"}, {"B", "C"}} {
-		if err := c.keepSettings(&caller{id: "c"}, producer(topics...), commands); err != nil {
+		if err := c.storeSettings(&caller{id: "c"}, producer(topics...), commands); err != nil {
 			t.Fatal(err)
 		}
 	}
-	asked(map[string]bool{"A": false, "B": true, "C": true})
+	started(map[string]bool{"A": false, "B": true, "C": true})
 	c.remove("c")
-	asked(map[string]bool{"A": false, "B": false, "C": false})
+	started(map[string]bool{"A": false, "B": false, "C": false})
 }
 
 func TestOrderCount(t *testing.T) {

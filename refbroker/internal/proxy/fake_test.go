@@ -35,7 +35,7 @@ func startFake(t testing.TB) *fake {
 	s.Handle(protocol.CodeGetSubscriptionGroupConfig, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&f.group)})
 	})
-	s.HandleRest(func(r *remoting.Request) { f.requests <- r })
+	s.HandleDefault(func(r *remoting.Request) { f.requests <- r })
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

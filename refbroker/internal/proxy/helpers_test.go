@@ -26,7 +26,7 @@ func startProxy(t testing.TB, names string, change func(*Config), more ...func(*
 	t.Helper()
 	cfg := DefaultConfig()
 	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.ProxyName = names, "127.0.0.1", 0, "proxy-1"
-	cfg.ConsumerMinPolling, cfg.RemotingListenPort, cfg.Patience = shortPoll, 0, late
+	cfg.ConsumerMinPolling, cfg.RemotingListenPort, cfg.RequestTimeout = shortPoll, 0, late
 	if change != nil {
 		change(&cfg)
 	}
@@ -97,11 +97,11 @@ func (c *testClient) settle(s *v2.Settings) (*v2.Settings, v2.MessagingService_T
 	if err := stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: s}}); err != nil {
 		c.t.Fatal(err)
 	}
-	answer, err := stream.Recv()
+	response, err := stream.Recv()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.GetSettings(), stream
+	return response.GetSettings(), stream
 }
 
 func producer(topics ...string) *v2.Settings {
@@ -134,7 +134,7 @@ func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Mes
 	var status *v2.Status
 	var messages []*v2.Message
 	for timed := false; ; {
-		answer, err := stream.Recv()
+		response, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			if !timed {
 				c.t.Error("the answer to ReceiveMessage does not end with a timestamp")
@@ -145,12 +145,12 @@ func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Mes
 			return status, messages, err
 		}
 		switch timed = false; {
-		case answer.GetStatus() != nil:
-			status = answer.GetStatus()
-		case answer.GetMessage() != nil:
-			messages = append(messages, answer.GetMessage())
+		case response.GetStatus() != nil:
+			status = response.GetStatus()
+		case response.GetMessage() != nil:
+			messages = append(messages, response.GetMessage())
 		default:
-			timed = answer.GetDeliveryTimestamp().IsValid()
+			timed = response.GetDeliveryTimestamp().IsValid()
 		}
 	}
 }

@@ -105,8 +105,8 @@ func (w *twin) warmUp(addr string) {
 	first := &twin{dial(w.t, addr, "first"), w.ctx, w.name}
 	first.settle(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("first"), w.own("W"), "*"))
 	for end := time.Now().Add(late); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		answer, err := first.SendMessage(w.ctx, send(message(w.own("W"), "first", nil)))
-		if err != nil || answer.GetStatus().GetCode() != v2.Code_OK {
+		response, err := first.SendMessage(w.ctx, send(message(w.own("W"), "first", nil)))
+		if err != nil || response.GetStatus().GetCode() != v2.Code_OK {
 			continue
 		}
 		if _, all, err := first.receive(receiving(w.own("W"), w.own("first"))); err == nil && len(all) > 0 {
@@ -240,9 +240,9 @@ func sendRows() []twinRow {
 // one sends a message and receives it, by a group of its own.
 func (w *twin) one(topic, group string, change func(*v2.SystemProperties)) *v2.Message {
 	w.t.Helper()
-	answer, err := w.SendMessage(w.ctx, send(message(w.own(topic), group, change)))
-	if err != nil || answer.GetStatus().GetCode() != v2.Code_OK {
-		w.t.Fatalf("%s: %v, %v", w.name, answer, err)
+	response, err := w.SendMessage(w.ctx, send(message(w.own(topic), group, change)))
+	if err != nil || response.GetStatus().GetCode() != v2.Code_OK {
+		w.t.Fatalf("%s: %v, %v", w.name, response, err)
 	}
 	return w.next(topic, group, group)
 }
@@ -277,15 +277,15 @@ func (w *twin) ack(topic, group string, messages ...*v2.Message) *v2.AckMessageR
 	for _, m := range messages {
 		r.Entries = append(r.Entries, &v2.AckMessageEntry{MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle()})
 	}
-	answer, err := w.AckMessage(w.ctx, r)
+	response, err := w.AckMessage(w.ctx, r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return answer
+	return response
 }
 
 func receiveRows() []twinRow {
-	asked := func(name string, change func(*v2.ReceiveMessageRequest), want v2.Code, why string) twinRow {
+	started := func(name string, change func(*v2.ReceiveMessageRequest), want v2.Code, why string) twinRow {
 		return twinRow{"receive " + name, func(w *twin) (proto.Message, error) {
 			r := receiving(w.own("M"), w.own("nothing"))
 			change(r)
@@ -301,17 +301,17 @@ func receiveRows() []twinRow {
 	}
 	group, tag := "g", "t"
 	return []twinRow{
-		asked("before the settings are known", func(*v2.ReceiveMessageRequest) {}, v2.Code_MESSAGE_NOT_FOUND, "Java fails"),
+		started("before the settings are known", func(*v2.ReceiveMessageRequest) {}, v2.Code_MESSAGE_NOT_FOUND, "Java fails"),
 		{name: "settings of the receiver", do: func(w *twin) (proto.Message, error) {
 			settings, _ := w.settle(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("g"), w.own("N"), "*"))
 			return settings, nil
 		}},
-		asked("nothing", func(*v2.ReceiveMessageRequest) {}, 0, ""),
-		asked("with a short time", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(time.Second) }, 0, ""),
-		asked("for a day", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(24 * time.Hour) }, 0, ""),
-		asked("by empty SQL", func(r *v2.ReceiveMessageRequest) { r.FilterExpression = &v2.FilterExpression{Type: v2.FilterType_SQL} }, 0, ""),
-		asked("by a bad group", func(r *v2.ReceiveMessageRequest) { r.Group = named("a b") }, 0, ""),
-		asked("from a topic that is missing", func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Topic = named("missing") }, 0, ""),
+		started("nothing", func(*v2.ReceiveMessageRequest) {}, 0, ""),
+		started("with a short time", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(time.Second) }, 0, ""),
+		started("for a day", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(24 * time.Hour) }, 0, ""),
+		started("by empty SQL", func(r *v2.ReceiveMessageRequest) { r.FilterExpression = &v2.FilterExpression{Type: v2.FilterType_SQL} }, 0, ""),
+		started("by a bad group", func(r *v2.ReceiveMessageRequest) { r.Group = named("a b") }, 0, ""),
+		started("from a topic that is missing", func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Topic = named("missing") }, 0, ""),
 		got("a plain one", "M", func(s *v2.SystemProperties) { s.Tag, s.Keys = &tag, []string{"k1", "k2"} }),
 		got("one of a group", "F", func(s *v2.SystemProperties) { s.MessageGroup = &group }),
 		got("a timed one", "D", func(s *v2.SystemProperties) { s.DeliveryTimestamp = timestamppb.New(time.Now().Add(time.Second)) }),
@@ -362,13 +362,13 @@ func receiptRows() []twinRow {
 func endRows() []twinRow {
 	return []twinRow{
 		{name: "take back", do: func(w *twin) (proto.Message, error) {
-			answer, err := w.SendMessage(w.ctx, send(message(w.own("D"), "never", func(s *v2.SystemProperties) {
+			response, err := w.SendMessage(w.ctx, send(message(w.own("D"), "never", func(s *v2.SystemProperties) {
 				s.DeliveryTimestamp = timestamppb.New(time.Now().Add(time.Hour))
 			})))
 			if err != nil {
 				return nil, err
 			}
-			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: answer.GetEntries()[0].GetRecallHandle()})
+			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: response.GetEntries()[0].GetRecallHandle()})
 		}},
 		{name: "take back nonsense", do: func(w *twin) (proto.Message, error) {
 			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: "nonsense"})
@@ -377,11 +377,11 @@ func endRows() []twinRow {
 			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("N")), RecallHandle: "nonsense"})
 		}},
 		{name: "commit", do: func(w *twin) (proto.Message, error) {
-			answer, err := w.SendMessage(w.ctx, send(message(w.own("X"), "committed", func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION })))
+			response, err := w.SendMessage(w.ctx, send(message(w.own("X"), "committed", func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION })))
 			if err != nil {
 				return nil, err
 			}
-			return w.end("X", answer.GetEntries()[0], v2.TransactionResolution_COMMIT)
+			return w.end("X", response.GetEntries()[0], v2.TransactionResolution_COMMIT)
 		}},
 		{name: "receive what was committed", do: func(w *twin) (proto.Message, error) {
 			m := w.next("X", "committed", "committed")

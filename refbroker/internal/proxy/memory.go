@@ -296,7 +296,7 @@ const callEnded = -1
 
 func connOf(ctx context.Context) *meteredConn {
 	if from, ok := peer.FromContext(ctx); ok {
-		info, _ := from.AuthInfo.(frontInfo)
+		info, _ := from.AuthInfo.(authInfo)
 		return info.conn
 	}
 	return nil
@@ -453,24 +453,24 @@ func (c *meteredCall) encode(m any) (*mem.BufferSlice, error) {
 	if mem.IsBelowBufferPoolingThreshold(cap(b)) { // gRPC would not call Put; see streamCost
 		return &mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
-	r := &response{conn: c.conn}
+	r := &responseBuffer{conn: c.conn}
 	r.charged.Store(int64(cap(b)))
 	c.conn.addResponse(int64(cap(b)))
-	runtime.AddCleanup(&b, (*response).release, r) // gRPC does not free a response that races with a reset
+	runtime.AddCleanup(&b, (*responseBuffer).release, r) // gRPC does not free a response that races with a reset
 	return &mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
-// response is a mem.BufferPool only to learn when gRPC is done with one encoded response.
-type response struct {
+// responseBuffer is a mem.BufferPool only to learn when gRPC is done with one encoded response.
+type responseBuffer struct {
 	conn    *meteredConn
 	charged atomic.Int64
 }
 
-func (*response) Get(n int) *[]byte { return new(make([]byte, n)) }
+func (*responseBuffer) Get(n int) *[]byte { return new(make([]byte, n)) }
 
-func (r *response) Put(*[]byte) { r.release() }
+func (r *responseBuffer) Put(*[]byte) { r.release() }
 
-func (r *response) release() {
+func (r *responseBuffer) release() {
 	if n := r.charged.Swap(0); n > 0 {
 		r.conn.addResponse(-n)
 	}

@@ -62,7 +62,7 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 	dead := &v2.DeadLetterQueue{}
 	protocol.EachProperty(strings.Clone(text), func(name, value string) bool {
 		value = strings.ToValidUTF8(value, "�")
-		if !reserved[name] {
+		if !systemProperties[name] {
 			user[strings.ToValidUTF8(name, "�")] = value
 		}
 		switch name {
@@ -99,9 +99,9 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 	return user
 }
 
-// reserved are RocketMQ's own properties (MessageConst.STRING_HASH_SET). Applications
+// systemProperties are RocketMQ's own properties (MessageConst.STRING_HASH_SET). Applications
 // cannot set or see them.
-var reserved = map[string]bool{
+var systemProperties = map[string]bool{
 	protocol.PropTraceOn: true, protocol.PropMsgRegion: true, protocol.PropKeys: true, protocol.PropTags: true, protocol.PropWait: true,
 	protocol.PropDelay: true, protocol.PropRetryTopic: true, protocol.PropRealTopic: true, protocol.PropRealQueueID: true,
 	protocol.PropTransactionPrepared: true, protocol.PropProducerGroup: true, protocol.PropMinOffset: true, protocol.PropMaxOffset: true,
@@ -117,14 +117,14 @@ var reserved = map[string]bool{
 	protocol.PropCRC32: true,
 }
 
-// properties builds the properties of a message to be sent.
-type properties struct {
+// propertyBuilder builds the properties of a message to be sent.
+type propertyBuilder struct {
 	p    *Proxy
 	text []byte
 	size int // size of the application's properties in bytes
 }
 
-func (b *properties) set(name, value string) {
+func (b *propertyBuilder) set(name, value string) {
 	if value != "" {
 		b.text = protocol.AppendProperty(b.text, name, value)
 	}
@@ -133,7 +133,7 @@ func (b *properties) set(name, value string) {
 // propertiesOf returns the properties with which a message is stored, or an error if it
 // must be refused.
 func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
-	b := &properties{p: p}
+	b := &propertyBuilder{p: p}
 	system := m.GetSystemProperties()
 	if err := cmp.Or(
 		b.addUser(m.GetUserProperties()), b.addTagAndKeys(system), b.addIdentity(system), b.addTransaction(system),
@@ -145,7 +145,7 @@ func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	b.set(protocol.PropProducerGroup, m.GetTopic().GetName())
 	b.set(protocol.PropBornTimestamp, strconv.FormatInt(bornAt(system), 10))
 	if len(b.text) > protocol.MaxPropertiesLen {
-		return "", refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit", len(b.text), protocol.MaxPropertiesLen)
+		return "", statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit", len(b.text), protocol.MaxPropertiesLen)
 	}
 	return string(b.text), nil
 }
@@ -159,17 +159,17 @@ func bornAt(system *v2.SystemProperties) int64 {
 	return time.Now().UnixMilli()
 }
 
-func (b *properties) addUser(user map[string]string) error {
-	if most := b.p.config.UserPropertyMaxNum; most > 0 && len(user) > most {
-		return refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "%d user properties, at most %d are allowed", len(user), most)
+func (b *propertyBuilder) addUser(user map[string]string) error {
+	if limit := b.p.config.UserPropertyMaxNum; limit > 0 && len(user) > limit {
+		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "%d user properties, at most %d are allowed", len(user), limit)
 	}
 	for _, name := range sortedKeys(user) {
 		value := user[name]
 		switch {
-		case reserved[name]:
-			return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %s is the system's", name)
+		case systemProperties[name]:
+			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %s is the system's", name)
 		case hasControl(name), hasControl(value):
-			return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %q has a control character", name)
+			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %q has a control character", name)
 		}
 		b.set(name, value)
 		b.size += len(name) + len(value)
@@ -177,37 +177,37 @@ func (b *properties) addUser(user map[string]string) error {
 	return nil
 }
 
-func (b *properties) addTagAndKeys(system *v2.SystemProperties) error {
+func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
 	tag, keys := system.GetTag(), system.GetKeys()
 	switch {
 	case tag == "":
 	case protocol.IsBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
-		return refuse(v2.Code_ILLEGAL_MESSAGE_TAG, "the tag %q is blank, or has a | or a control character", tag)
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_TAG, "the tag %q is blank, or has a | or a control character", tag)
 	}
 	b.set(protocol.PropTags, tag)
 	b.size += len(tag)
 	for _, key := range keys {
 		if key != "" && protocol.IsBlank(key) || hasControl(key) {
-			return refuse(v2.Code_ILLEGAL_MESSAGE_KEY, "the key %q is blank or has a control character", key)
+			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_KEY, "the key %q is blank or has a control character", key)
 		}
 		b.size += len(key)
 	}
 	b.set(protocol.PropKeys, strings.Join(keys, " "))
-	if most := b.p.config.MaxUserPropertySize; most > 0 && b.size > most {
-		return refuse(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed", b.size, most)
+	if limit := b.p.config.MaxUserPropertySize; limit > 0 && b.size > limit {
+		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed", b.size, limit)
 	}
 	return nil
 }
 
-func (b *properties) addIdentity(system *v2.SystemProperties) error {
+func (b *propertyBuilder) addIdentity(system *v2.SystemProperties) error {
 	if protocol.IsBlank(system.GetMessageId()) || hasControl(system.GetMessageId()) {
-		return refuse(v2.Code_ILLEGAL_MESSAGE_ID, "the message id %q is blank or has a control character", system.GetMessageId())
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_ID, "the message id %q is blank or has a control character", system.GetMessageId())
 	}
 	b.set(protocol.PropUniqKey, system.GetMessageId())
 	return nil
 }
 
-func (b *properties) addTransaction(system *v2.SystemProperties) error {
+func (b *propertyBuilder) addTransaction(system *v2.SystemProperties) error {
 	if system.GetMessageType() != v2.MessageType_TRANSACTION {
 		return nil
 	}
@@ -215,25 +215,25 @@ func (b *properties) addTransaction(system *v2.SystemProperties) error {
 	if system.GetOrphanedTransactionRecoveryDuration() == nil {
 		return nil
 	}
-	wait, most := system.GetOrphanedTransactionRecoveryDuration().GetSeconds(), b.p.config.MaxTransactionRecovery
-	if most > 0 && wait > most {
-		return refuse(v2.Code_BAD_REQUEST, "the transaction is to be recovered after %d s, at most %d are allowed", wait, most)
+	wait, limit := system.GetOrphanedTransactionRecoveryDuration().GetSeconds(), b.p.config.MaxTransactionRecovery
+	if limit > 0 && wait > limit {
+		return statusErrorf(v2.Code_BAD_REQUEST, "the transaction is to be recovered after %d s, at most %d are allowed", wait, limit)
 	}
 	b.set(protocol.PropCheckImmunityTime, strconv.FormatInt(wait, 10))
 	return nil
 }
 
-func (b *properties) addDelivery(system *v2.SystemProperties) error {
+func (b *propertyBuilder) addDelivery(system *v2.SystemProperties) error {
 	if system.GetDeliveryTimestamp() == nil {
 		return nil
 	}
 	if err := system.GetDeliveryTimestamp().CheckValid(); err != nil {
-		return refuse(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
+		return statusErrorf(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
 	}
 	at := system.GetDeliveryTimestamp().AsTime()
-	wait, most := time.Until(at), ms(b.p.config.MaxDelayTime)
-	if most > 0 && wait > most {
-		return refuse(v2.Code_ILLEGAL_DELIVERY_TIME, "the message is to be delivered in %s, at most %s are allowed", wait, most)
+	wait, limit := time.Until(at), ms(b.p.config.MaxDelayTime)
+	if limit > 0 && wait > limit {
+		return statusErrorf(v2.Code_ILLEGAL_DELIVERY_TIME, "the message is to be delivered in %s, at most %s are allowed", wait, limit)
 	}
 	if b.p.config.UseDelayLevel {
 		b.set(protocol.PropDelay, strconv.Itoa(b.p.delayLevel(wait)))
@@ -252,25 +252,25 @@ func (p *Proxy) delayLevel(wait time.Duration) int {
 	return len(p.delays)
 }
 
-func (b *properties) addGroup(system *v2.SystemProperties) error {
-	group, most := system.GetMessageGroup(), b.p.config.MaxMessageGroupSize
+func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
+	group, limit := system.GetMessageGroup(), b.p.config.MaxMessageGroupSize
 	if group == "" {
 		return nil
 	}
-	if protocol.IsBlank(group) || hasControl(group) || most > 0 && len(group) >= most {
-		return refuse(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or not less than %d bytes", group, most)
+	if protocol.IsBlank(group) || hasControl(group) || limit > 0 && len(group) >= limit {
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or not less than %d bytes", group, limit)
 	}
 	b.set(protocol.PropShardingKey, group)
 	return nil
 }
 
-func (b *properties) addOrigin(system *v2.SystemProperties, remote string) error {
+func (b *propertyBuilder) addOrigin(system *v2.SystemProperties, remote string) error {
 	host, trace := system.GetBornHost(), system.GetTraceContext()
 	if protocol.IsBlank(host) {
 		host = remote
 	}
 	if hasControl(host) || hasControl(trace) {
-		return refuse(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the born host or the trace context has a control character")
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the born host or the trace context has a control character")
 	}
 	b.set(protocol.PropBornHost, host)
 	b.set(protocol.PropTraceContext, trace)
@@ -301,22 +301,22 @@ func typeOf(properties string) string {
 
 func checkTopic(topic *v2.Resource) error {
 	name := topic.GetName()
-	if why := badName(name, protocol.MaxTopicName); why != "" {
-		return refuse(v2.Code_ILLEGAL_TOPIC, "the topic %q %s", name, why)
+	if why := nameProblem(name, protocol.MaxTopicName); why != "" {
+		return statusErrorf(v2.Code_ILLEGAL_TOPIC, "the topic %q %s", name, why)
 	}
 	if protocol.IsSystemTopic(name) {
-		return refuse(v2.Code_ILLEGAL_TOPIC, "the topic %s is the system's", name)
+		return statusErrorf(v2.Code_ILLEGAL_TOPIC, "the topic %s is the system's", name)
 	}
 	return nil
 }
 
 func checkGroup(group *v2.Resource) error {
 	name := group.GetName()
-	if why := badName(name, protocol.MaxGroupName); why != "" {
-		return refuse(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %q %s", name, why)
+	if why := nameProblem(name, protocol.MaxGroupName); why != "" {
+		return statusErrorf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %q %s", name, why)
 	}
 	if strings.HasPrefix(name, protocol.PrefixSystemGroup) {
-		return refuse(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %s is the system's", name)
+		return statusErrorf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %s is the system's", name)
 	}
 	return nil
 }
@@ -325,12 +325,12 @@ func checkTopicAndGroup(topic, group *v2.Resource) error {
 	return cmp.Or(checkTopic(topic), checkGroup(group))
 }
 
-// badName returns what is wrong with the name of a topic or group, or "".
-func badName(name string, longest int) string {
+// nameProblem returns what is wrong with the name of a topic or group, or "".
+func nameProblem(name string, maximum int) string {
 	switch {
 	case protocol.IsBlank(name):
 		return "is blank"
-	case len(name) > longest:
+	case len(name) > maximum:
 		return "is too long"
 	case protocol.HasIllegalRune(name):
 		return "has characters other than ^[%|a-zA-Z0-9_-]+$"

@@ -43,26 +43,26 @@ type Proxy struct {
 
 	config      Config
 	log         *slog.Logger
-	only        string // the only broker to use, which is in the same process; empty: all brokers
+	localBroker string // the only broker to use, which is in the same process; empty: all brokers
 	delays      []time.Duration
 	nameServers atomic.Pointer[[]string]   // replaced as a whole
 	nameServer  atomic.Pointer[nameServer] // the one that answered last; nil: none
 
-	budget   *budget.Budget // for both ports
-	client   *remoting.Client
-	producer *remoting.Client // for the connection on which brokers know the proxy as a producer, see heartbeatProducers
-	server   *grpc.Server
-	listener net.Listener
-	ended    chan struct{} // closed when served is set
-	served   error
-	exporter *exporter.Exporter
-	front    *front
-	relay    *relay // nil if there is no port for remoting clients
+	budget    *budget.Budget // for both ports
+	client    *remoting.Client
+	producer  *remoting.Client // for the connection on which brokers know the proxy as a producer, see heartbeatProducers
+	server    *grpc.Server
+	listener  net.Listener
+	ended     chan struct{} // closed when served is set
+	serveErr  error
+	exporter  *exporter.Exporter
+	transport *transportCredentials
+	relay     *relay // nil if there is no port for remoting clients
 
-	patience      time.Duration // see the constant
-	relayPatience time.Duration // see the constant
-	lastPops      time.Duration // see the constant
-	restFor       time.Duration // see the constant
+	requestTimeout  time.Duration // see the constant
+	relayTimeout    time.Duration // see the constant
+	popDrainTimeout time.Duration // see the constant
+	isolationPeriod time.Duration // see the constant
 
 	routes       cache[*route]
 	types        cache[string] // the message types of topics
@@ -72,18 +72,18 @@ type Proxy struct {
 	clients      clients
 	halfMessages halfMessages
 
-	resting     sync.Map     // names of brokers that did not answer a send; for restFor, others get the messages
-	renewing    sync.Map     // brokers to which renewals are being sent
-	abandoned   atomic.Int64 // pops that wait although their consumer has left, see maxAbandonedPops
-	newProducer chan struct{}
-	registered  map[string]map[string]bool // topics by the address of a broker; only for heartbeatLoop
+	isolatedUntil sync.Map     // names of brokers that did not answer a send; for isolationPeriod, others get the messages
+	renewing      sync.Map     // brokers to which renewals are being sent
+	abandoned     atomic.Int64 // pops that wait although their consumer has left, see maxAbandonedPops
+	newProducer   chan struct{}
+	registered    map[string]map[string]bool // topics by the address of a broker; only for heartbeatLoop
 
 	running  context.Context // until Close
 	stop     context.CancelFunc
-	popping  context.Context // until a while after Close: messages that still arrive from brokers are given back
+	popCtx   context.Context // until a while after Close: messages that still arrive from brokers are given back
 	stopPops context.CancelFunc
 	once     sync.Once
-	closed   error
+	closeErr error
 	work     sync.WaitGroup
 }
 
@@ -95,23 +95,23 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	cfg.Metrics.Network = cfg.Hooks.Network
 	p := &Proxy{
 		config: cfg, log: log, budget: cfg.Memory.New(), ended: make(chan struct{}),
-		patience: cmp.Or(cfg.Patience, patience), relayPatience: cmp.Or(cfg.Patience, relayPatience), lastPops: lastPops, restFor: restFor,
+		requestTimeout: cmp.Or(cfg.RequestTimeout, requestTimeout), relayTimeout: cmp.Or(cfg.RequestTimeout, relayTimeout), popDrainTimeout: popDrainTimeout, isolationPeriod: isolationPeriod,
 		newProducer: make(chan struct{}, 1), registered: map[string]map[string]bool{},
-		halfMessages: halfMessages{keep: ms(cfg.TransactionDataExpire), most: cfg.TransactionDataMaxNum},
+		halfMessages: halfMessages{ttl: ms(cfg.TransactionDataExpire), maxPerTransaction: cfg.TransactionDataMaxNum},
 	}
 	p.running, p.stop = context.WithCancel(context.Background())
-	p.popping, p.stopPops = context.WithCancel(context.Background())
+	p.popCtx, p.stopPops = context.WithCancel(context.Background())
 	names := cfg.nameServers()
 	p.nameServers.Store(&names)
 	if strings.EqualFold(cfg.Mode, Local) {
-		p.only = broker
+		p.localBroker = broker
 	}
 	p.delays, _ = conf.DelayLevels(cfg.MessageDelayLevel) // checked
 	p.routes = newCache(p, "route of", p.fetchRoute, cfg.RouteRefreshSeconds, cfg.RouteExpiredSeconds, cfg.RouteMaxNum)
 	p.types = newCache(p, "settings of topic", p.fetchType, cfg.TopicRefreshSeconds, cfg.TopicExpiredSeconds, cfg.TopicMaxNum)
 	p.groups = newCache(p, "settings of group", p.fetchGroup, cfg.GroupRefreshSeconds, cfg.GroupExpiredSeconds, cfg.GroupMaxNum)
 	p.users = newCache(p, "user", p.fetchUser, cfg.UserRefreshSeconds, cfg.UserExpiredSeconds, cfg.UserMaxNum)
-	p.users.exact, p.users.gone, p.users.missing = true, isNobody, nobodyFor
+	p.users.strict, p.users.isNotFound, p.users.negativeTTL = true, isUnknownUser, unknownUserTTL
 	find := cfg.Users
 	if find == nil {
 		find = p.user
@@ -122,20 +122,20 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 
 // Start starts to serve clients. Call Close even if Start returns an error.
 func (p *Proxy) Start() error {
-	encrypted, err := p.config.TLSClientSettings.Config(p.log, p.config.TLSMode, p.config.TLSTestMode)
+	clientTLS, err := p.config.TLSClientSettings.Config(p.log, p.config.TLSMode, p.config.TLSTestMode)
 	if err != nil {
 		return err
 	}
-	who, _ := p.config.Access.Credentials() // checked
+	credentials, _ := p.config.Access.Credentials() // checked
 	network := vnet.OrTCP(p.config.Hooks.Network)
-	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, Conns: p.config.ClientNum, TLS: encrypted, Credentials: who})
-	p.producer = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, TLS: encrypted, Credentials: who})
+	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, Conns: p.config.ClientNum, TLS: clientTLS, Credentials: credentials})
+	p.producer = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials})
 	p.producer.Handle(protocol.CodeCheckTransactionState, p.checkTransaction)
 	if len(p.config.nameServers()) == 0 {
 		p.findNameServers()
-		p.every(findNamesEvery, p.findNameServers)
+		p.every(nameServerRefreshInterval, p.findNameServers)
 	}
-	if p.front, err = p.newFront(); err != nil {
+	if p.transport, err = p.newTransportCredentials(); err != nil {
 		return err
 	}
 	if p.server, err = p.newServer(); err != nil {
@@ -145,16 +145,16 @@ func (p *Proxy) Start() error {
 	if p.listener, err = network.Listen(addr); err != nil {
 		return fmt.Errorf("listen on %s: %w", addr, err)
 	}
-	if err := errors.Join(p.startRelay(encrypted, who), p.startExporter()); err != nil {
+	if err := errors.Join(p.startRelay(clientTLS, credentials), p.startExporter()); err != nil {
 		return err
 	}
 	go func() {
-		p.served = p.server.Serve(p.listener)
+		p.serveErr = p.server.Serve(p.listener)
 		close(p.ended)
 	}()
 	p.work.Go(p.heartbeatLoop)
 	p.every(ms(p.config.RenewSchedulePeriod), p.renewAll)
-	p.every(min(ms(p.config.ChannelExpired), 10*time.Second), p.clean)
+	p.every(min(ms(p.config.ChannelExpired), 10*time.Second), p.removeExpired)
 	return nil
 }
 
@@ -164,17 +164,17 @@ func (p *Proxy) Ended() <-chan struct{} { return p.ended }
 
 // every calls f from time to time until the proxy is closed.
 func (p *Proxy) every(period time.Duration, f func()) {
-	p.work.Go(func() { task.Every(p.running.Done(), period, func() { p.guard(f) }) })
+	p.work.Go(func() { task.Every(p.running.Done(), period, func() { p.runRecovered(f) }) })
 }
 
-// clean removes clients that are gone, and transactions that nobody has ended.
-func (p *Proxy) clean() {
-	silent := p.clients.removeSilent(time.Now().Add(-ms(p.config.ChannelExpired)))
+// removeExpired removes clients that are gone, and transactions that nobody has ended.
+func (p *Proxy) removeExpired() {
+	silent := p.clients.removeInactive(time.Now().Add(-ms(p.config.ChannelExpired)))
 	for _, m := range silent {
 		p.log.Info("a client has fallen silent", "client", m.from.clientID)
 	}
-	p.releaseHeld(releaseWithin, silent...)
-	p.halfMessages.clean()
+	p.releaseHeld(releaseTimeout, silent...)
+	p.halfMessages.removeExpired()
 }
 
 // Port returns the port for clients.
@@ -191,13 +191,13 @@ func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 // Close stops accepting requests, waits for the running ones, and gives back the messages
 // that clients cannot acknowledge elsewhere. Later calls return the result of the first.
 func (p *Proxy) Close() error {
-	p.once.Do(func() { p.closed = p.close() })
-	return p.closed
+	p.once.Do(func() { p.closeErr = p.close() })
+	return p.closeErr
 }
 
-// lastPops is how long a closing proxy still waits for the answers to its pops. A broker
+// popDrainTimeout is how long a closing proxy still waits for the answers to its pops. A broker
 // that has messages answers at once.
-const lastPops = time.Second
+const popDrainTimeout = time.Second
 
 func (p *Proxy) close() error {
 	p.stop()
@@ -206,15 +206,15 @@ func (p *Proxy) close() error {
 	if p.listener != nil {
 		err = p.stopServing()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), relayEnd)
+	ctx, cancel := context.WithTimeout(context.Background(), relayShutdownTimeout)
 	defer cancel()
 	err = errors.Join(err, p.relay.close(ctx))
-	all := p.clients.removeSilent(time.Now().Add(time.Hour))
+	all := p.clients.removeInactive(time.Now().Add(time.Hour))
 	for _, m := range all {
-		maps.DeleteFunc(m.held, func(_ heldKey, one *held) bool { return one.untouched() })
+		maps.DeleteFunc(m.held, func(_ heldKey, one *heldMessage) bool { return one.neverRenewed() })
 	}
-	p.releaseHeld(releaseWithin, all...)
-	late := time.AfterFunc(p.lastPops-time.Since(began), p.stopPops)
+	p.releaseHeld(releaseTimeout, all...)
+	late := time.AfterFunc(p.popDrainTimeout-time.Since(began), p.stopPops)
 	defer late.Stop()
 	p.work.Wait() // before the clients are closed, because this work still sends requests to brokers
 	for _, c := range []*remoting.Client{p.client, p.producer} {
@@ -232,8 +232,8 @@ func (p *Proxy) stopServing() error {
 	p.server.GracefulStop()
 	select {
 	case <-p.ended:
-		if p.served != nil && !errors.Is(p.served, grpc.ErrServerStopped) {
-			return fmt.Errorf("serve clients: %w", p.served)
+		if p.serveErr != nil && !errors.Is(p.serveErr, grpc.ErrServerStopped) {
+			return fmt.Errorf("serve clients: %w", p.serveErr)
 		}
 	default: // the server never started
 		p.listener.Close() //nolint:errcheck // it may be closed already
@@ -244,7 +244,7 @@ func (p *Proxy) stopServing() error {
 // startExporter exports the only metric of the proxy, if the settings ask for it. A proxy in
 // the process of a broker has none, because the broker's metrics say the same.
 func (p *Proxy) startExporter() (err error) {
-	if p.only != "" {
+	if p.localBroker != "" {
 		return nil
 	}
 	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1: the proxy serves."}, func() float64 { return 1 })

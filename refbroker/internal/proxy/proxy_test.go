@@ -35,12 +35,12 @@ type answer struct {
 }
 
 func (c *testClient) receiveSoon(r *v2.ReceiveMessageRequest) <-chan answer {
-	answers := make(chan answer, 1)
+	responses := make(chan answer, 1)
 	go func() {
 		status, messages, err := c.receive(r)
-		answers <- answer{status, messages, err}
+		responses <- answer{status, messages, err}
 	}()
-	return answers
+	return responses
 }
 
 // renewing is a request of a push consumer.
@@ -63,10 +63,10 @@ func TestRenewal(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 5, 24*3600_000 })
 	c := dial(t, p.Addr(), "c")
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	at := popNow()
 	f.give(f.next(protocol.CodePopMessage, "invisibleTime", "60000", "order", "false", "initMode", "1", "queueId", "-1"), at, nil, []string{"a", "b"})
-	got := <-answers
+	got := <-responses
 	if len(got.messages) != 2 || got.err != nil {
 		t.Fatalf("%+v", got)
 	}
@@ -85,8 +85,8 @@ func TestRenewal(t *testing.T) {
 	}
 	acked := make(chan *v2.AckMessageResponse, 1)
 	go func() {
-		answer, _ := c.AckMessage(context.Background(), acking(got.messages[0]))
-		acked <- answer
+		response, _ := c.AckMessage(context.Background(), acking(got.messages[0]))
+		acked <- response
 	}()
 	renewed(waiting["0"], at+100)
 	renewed(waiting["1"], at+100)
@@ -143,7 +143,7 @@ func TestEndWhileWaiting(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, seldom).Addr(), "c")
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
 	if a, err := c.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil || a.GetStatus().GetCode() != v2.Code_OK {
 		t.Errorf("%v, %v", a, err)
@@ -155,8 +155,8 @@ func TestEndWhileWaiting(t *testing.T) {
 			t.Errorf("invisible for %s ms more", wait)
 		}
 		renewed(r, popNow())
-		<-answers
-	case a := <-answers:
+		<-responses
+	case a := <-responses:
 		if len(a.messages) > 0 {
 			t.Fatalf("it gets %+v", a)
 		}
@@ -174,10 +174,10 @@ func TestUnwanted(t *testing.T) {
 	c := dial(t, p.Addr(), "c")
 	r := receiving("T", "g")
 	r.FilterExpression = tags("Aa || x")
-	answers := c.receiveSoon(r)
+	responses := c.receiveSoon(r)
 	f.give(f.next(protocol.CodePopMessage, "exp", "Aa || x", "expType", "TAG"), popNow(),
 		[]string{"TAGS", "BB"}, []string{"TAGS", "Aa", "times", "2"}, []string{"TAGS", "x", "times", "3", "UNIQ_KEY", "id"})
-	if got := <-answers; len(got.messages) != 1 || got.messages[0].SystemProperties.GetDeliveryAttempt() != 3 {
+	if got := <-responses; len(got.messages) != 1 || got.messages[0].SystemProperties.GetDeliveryAttempt() != 3 {
 		t.Errorf("%+v", got)
 	}
 	seen := map[protocol.RequestCode]int{}
@@ -213,21 +213,21 @@ func TestOrphanedTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked, err := stream.Recv()
+	started, err := stream.Recv()
 	if err != nil {
 		t.Fatal(err)
 	}
-	orphan := asked.GetRecoverOrphanedTransactionCommand()
+	orphan := started.GetRecoverOrphanedTransactionCommand()
 	if string(orphan.GetMessage().GetBody()) != "half" || orphan.GetMessage().GetSystemProperties().GetMessageType() != v2.MessageType_TRANSACTION {
-		t.Errorf("asked %v", asked)
+		t.Errorf("asked %v", started)
 	}
 	for _, want := range []v2.Code{v2.Code_OK, v2.Code_INTERNAL_SERVER_ERROR} { // it ends once
-		answer, err := c.EndTransaction(t.Context(), &v2.EndTransactionRequest{
+		response, err := c.EndTransaction(t.Context(), &v2.EndTransactionRequest{
 			Topic: named("T"), MessageId: "tx", TransactionId: orphan.GetTransactionId(), Resolution: v2.TransactionResolution_ROLLBACK,
 			Source: v2.TransactionSource_SOURCE_SERVER_CHECK,
 		})
-		if err != nil || answer.GetStatus().GetCode() != want {
-			t.Errorf("%v, %v, want %s", answer, err, want)
+		if err != nil || response.GetStatus().GetCode() != want {
+			t.Errorf("%v, %v, want %s", response, err, want)
 		}
 	}
 	f.next(protocol.CodeEndTransaction, "tranStateTableOffset", "5", "commitLogOffset", "77", "commitOrRollback", "12", "fromTransactionCheck", "true", "producerGroup", "T")
@@ -239,10 +239,10 @@ func TestBatch(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
-	answers := make(chan *v2.SendMessageResponse, 1)
+	responses := make(chan *v2.SendMessageResponse, 1)
 	go func() {
-		answer, _ := c.SendMessage(context.Background(), send(message("T", "a", nil), message("T", "b", nil)))
-		answers <- answer
+		response, _ := c.SendMessage(context.Background(), send(message("T", "a", nil), message("T", "b", nil)))
+		responses <- response
 	}()
 	r := f.next(protocol.CodeSendBatchMessage, "m", "true", "b", "T")
 	ids := []string{}
@@ -254,17 +254,17 @@ func TestBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y", QueueOffset: 7}})
-	answer := <-answers
-	entries := answer.GetEntries()
+	response := <-responses
+	entries := response.GetEntries()
 	if len(entries) != 2 || entries[0].Offset != 7 || entries[1].Offset != 8 || !slices.Equal(ids, []string{entries[0].MessageId, entries[1].MessageId}) {
-		t.Errorf("%v for %v", answer, ids)
+		t.Errorf("%v for %v", response, ids)
 	}
 	for name, change := range map[string]func(*v2.SystemProperties){
 		"a transaction":       func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION },
 		"one compressed body": func(s *v2.SystemProperties) { s.BodyEncoding = v2.Encoding_GZIP },
 	} {
-		if answer, err := c.SendMessage(t.Context(), send(message("T", "a", nil), message("T", "b", change))); err != nil || answer.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
-			t.Errorf("%s in a batch: %v, %v", name, answer, err)
+		if response, err := c.SendMessage(t.Context(), send(message("T", "a", nil), message("T", "b", change))); err != nil || response.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
+			t.Errorf("%s in a batch: %v, %v", name, response, err)
 		}
 	}
 }
@@ -314,12 +314,12 @@ func TestSendOutcomes(t *testing.T) {
 		protocol.RespSystemError: v2.Code_INTERNAL_SERVER_ERROR, protocol.RespRequestCodeNotSupported: v2.Code_NOT_IMPLEMENTED,
 	} {
 		go func() { f.next(protocol.CodeSendMessageV2).Error(code, "so it is") }()
-		answer, err := c.SendMessage(t.Context(), send(message("T", "a", nil)))
-		if err != nil || answer.GetStatus().GetCode() != want {
-			t.Errorf("code %d: %v, %v, want %s", code, answer, err, want)
+		response, err := c.SendMessage(t.Context(), send(message("T", "a", nil)))
+		if err != nil || response.GetStatus().GetCode() != want {
+			t.Errorf("code %d: %v, %v, want %s", code, response, err, want)
 		}
-		if said := answer.GetStatus().GetMessage(); len(answer.GetEntries()) == 0 && said != "so it is" {
-			t.Errorf("code %d: the client reads %q, not what the broker said", code, said)
+		if received := response.GetStatus().GetMessage(); len(response.GetEntries()) == 0 && received != "so it is" {
+			t.Errorf("code %d: the client reads %q, not what the broker said", code, received)
 		}
 	}
 }
@@ -330,11 +330,11 @@ func TestSilentClient(t *testing.T) {
 	f := startFake(t)
 	p := startProxy(t, f.addr, func(c *Config) { c.ChannelExpired = 100 })
 	c := dial(t, p.Addr(), "c")
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	f.give(f.next(protocol.CodePopMessage), popNow(), nil)
-	<-answers
+	<-responses
 	renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "invisibleTime", "1000"), popNow())
-	if p.clients.heard("c") != nil {
+	if p.clients.touch("c") != nil {
 		t.Error("the client is still known")
 	}
 }
@@ -367,13 +367,13 @@ func TestFront(t *testing.T) {
 				}
 				return conn, err
 			}))
-			answers := make(chan error, 1)
+			responses := make(chan error, 1)
 			go func() {
 				_, err := c.SendMessage(context.Background(), send(message("T", "a", func(s *v2.SystemProperties) { s.BornHost = "" })))
-				answers <- err
+				responses <- err
 			}()
 			if tc.host == "" {
-				if err := <-answers; grpcstatus.Code(err) != codes.Unavailable {
+				if err := <-responses; grpcstatus.Code(err) != codes.Unavailable {
 					t.Errorf("%v, want no connection", err)
 				}
 				return
@@ -384,7 +384,7 @@ func TestFront(t *testing.T) {
 				t.Errorf("the message comes from %s, want %s", host, tc.host)
 			}
 			r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
-			if err := <-answers; err != nil {
+			if err := <-responses; err != nil {
 				t.Error(err)
 			}
 		})
@@ -408,8 +408,8 @@ func TestTools(t *testing.T) {
 		if err := stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: r}); err != nil {
 			t.Fatal(err)
 		}
-		if answer, err := stream.Recv(); err != nil || len(answer.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
-			t.Errorf("%s: %v, %v", name, answer, err)
+		if response, err := stream.Recv(); err != nil || len(response.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
+			t.Errorf("%s: %v, %v", name, response, err)
 		}
 	}
 	exportertest.Ask(t, p.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt")
@@ -419,17 +419,17 @@ func TestTools(t *testing.T) {
 func TestNothingIsLeft(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	f := startFake(t)
-	p := startProxy(t, f.addr, nil, func(p *Proxy) { p.lastPops = late })
+	p := startProxy(t, f.addr, nil, func(p *Proxy) { p.popDrainTimeout = late })
 	c := dial(t, p.Addr(), "c")
 	_, stream := c.settle(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "*"))
-	answers := c.receiveSoon(renewing())
+	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
 	closed := make(chan error, 1)
 	go func() { closed <- p.Close() }()
 	if _, err := stream.Recv(); grpcstatus.Code(err) != codes.Unavailable {
 		t.Errorf("the telemetry ends with %v", err)
 	}
-	if got := <-answers; got.err != nil || got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
+	if got := <-responses; got.err != nil || got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR {
 		t.Errorf("who waited for messages got %+v", got)
 	}
 	f.give(r, popNow(), nil)
@@ -443,7 +443,7 @@ func TestNothingIsLeft(t *testing.T) {
 		t.Error(err)
 	}
 	c.conn.Close()
-	err := leaktest.Left(before, goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).sweepLoop"), goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).acceptLoop"))
+	err := leaktest.Check(before, goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).sweepLoop"), goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).acceptLoop"))
 	if err != nil {
 		t.Error(err)
 	}
@@ -515,7 +515,7 @@ func TestNextAttempt(t *testing.T) {
 		{doubling, 0, time.Second}, {doubling, 2, 4 * time.Second}, {doubling, 1 << 30, 5 * time.Second},
 		{protocol.GroupRetryPolicy{Type: "EXPONENTIAL"}, 1, 10 * time.Second}, {own, 0, 3 * time.Millisecond}, {own, 5, 4 * time.Millisecond},
 	} {
-		if got := nextAttempt(&tc.policy, tc.times); got != tc.want {
+		if got := retryBackoff(&tc.policy, tc.times); got != tc.want {
 			t.Errorf("%+v after %d times: %s, want %s", tc.policy, tc.times, got, tc.want)
 		}
 	}
@@ -524,7 +524,7 @@ func TestNextAttempt(t *testing.T) {
 func TestHandle(t *testing.T) {
 	t.Parallel()
 	for text, log := range map[string]int64{"1 2 3 4 0 broker-a 5 6 7": 7, "1 2 3 4 0 broker-a 5 6": -1} {
-		if h, err := parseHandle(text); err != nil || h.log != log || h.BrokerName != "broker-a" || h.QueueOffset != 6 {
+		if h, err := parseHandle(text); err != nil || h.physicalOffset != log || h.BrokerName != "broker-a" || h.QueueOffset != 6 {
 			t.Errorf("%s: %+v, %v", text, h, err)
 		}
 	}

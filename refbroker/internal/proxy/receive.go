@@ -16,27 +16,27 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// received is a popped message with its receipt handle.
-type received struct {
+// poppedMessage is a popped message with its receipt handle.
+type poppedMessage struct {
 	protocol.Message
-	handle handle
+	handle receiptHandle
 }
 
-// mostReceived is how many messages a pop can return.
-const mostReceived = 32
+// maxPopMessages is how many messages a pop can return.
+const maxPopMessages = 32
 
 // ReceiveMessage sends messages to a consumer, which then are invisible for others for a
 // while. If there are none, it waits. The last part of the answer is always a timestamp.
 func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingService_ReceiveMessageServer) error {
-	q, err := p.toPop(s.Context(), r)
+	q, err := p.newPopRequest(s.Context(), r)
 	if err != nil {
 		return deliver(s, statusOf(err), q, nil)
 	}
-	ctx, done := p.clients.wait(s.Context(), q)
+	ctx, done := p.clients.trackPop(s.Context(), q)
 	defer done()
 	messages, err := p.pop(ctx, q)
 	if err == nil && len(messages) == 0 {
-		err = refuse(v2.Code_MESSAGE_NOT_FOUND, "no new message")
+		err = statusErrorf(v2.Code_MESSAGE_NOT_FOUND, "no new message")
 	}
 	size := int64(0) // held for as long as the client takes to read the messages
 	for i := range messages {
@@ -44,18 +44,18 @@ func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingServic
 	}
 	q.caller.account.Charge(size)
 	defer q.caller.account.Release(size)
-	var all []*held
+	var all []*heldMessage
 	if len(messages) > 0 && q.renew {
 		all = p.clients.hold(q, messages)
 	}
 	err = deliver(s, statusOf(err), q, messages)
 	if len(messages) > 0 && (err != nil || ctx.Err() != nil) { // clients discard an incomplete answer
-		p.unreceived(q, messages, all)
+		p.releaseUndelivered(q, messages, all)
 	}
 	return err
 }
 
-func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *popping, messages []received) error {
+func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *popRequest, messages []poppedMessage) error {
 	if err := s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_Status{Status: status}}); err != nil {
 		return err
 	}
@@ -68,41 +68,41 @@ func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *p
 	return s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
 }
 
-// unreceived gives back messages that did not reach their consumer. all are the same messages, if the proxy
+// releaseUndelivered gives back messages that did not reach their consumer. all are the same messages, if the proxy
 // renews them. Those that were acknowledged or given back meanwhile are left alone.
-func (p *Proxy) unreceived(q *popping, messages []received, all []*held) {
+func (p *Proxy) releaseUndelivered(q *popRequest, messages []poppedMessage, all []*heldMessage) {
 	if all == nil {
-		p.giveBack(messages, q.Topic, q.ConsumerGroup)
+		p.releaseMessages(messages, q.Topic, q.ConsumerGroup)
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), p.requestTimeout)
 	defer cancel()
-	p.sideBySide(len(all), func(i int) { p.takeBack(ctx, all[i]) })
+	p.runConcurrently(len(all), func(i int) { p.releaseHeldMessage(ctx, all[i]) })
 }
 
-// popping is a request for messages, with what the proxy needs to handle the answer.
-type popping struct {
+// popRequest is a request for messages, with what the proxy needs to handle the answer.
+type popRequest struct {
 	protocol.PopMessageRequestHeader
 	caller   caller
 	addr     string
-	left     time.Duration // until the caller gives up
+	timeLeft time.Duration // until the caller gives up
 	tags     []string      // empty: any
 	attempts int32         // after so many attempts a message is a dead letter
 	renew    bool
 }
 
-// toPop reads the request of a consumer.
-func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*popping, error) {
+// newPopRequest reads the request of a consumer.
+func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) (*popRequest, error) {
 	c, err := callerOf(ctx)
 	topic, group := r.GetMessageQueue().GetTopic(), r.GetGroup()
 	if err = cmp.Or(err, checkTopicAndGroup(topic, group)); err != nil {
 		return nil, err
 	}
-	q := &popping{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageRequestHeader: protocol.PopMessageRequestHeader{
-		ConsumerGroup: group.GetName(), Topic: topic.GetName(), MaxMsgNums: min(max(r.GetBatchSize(), 1), mostReceived),
+	q := &popRequest{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageRequestHeader: protocol.PopMessageRequestHeader{
+		ConsumerGroup: group.GetName(), Topic: topic.GetName(), MaxMsgNums: min(max(r.GetBatchSize(), 1), maxPopMessages),
 		InitMode: protocol.PopFromMax, AttemptID: r.GetAttemptId(),
 	}}
-	if err := cmp.Or(p.setTimes(ctx, q, r), q.filter(r.GetFilterExpression())); err != nil {
+	if err := cmp.Or(p.setTimes(ctx, q, r), q.setFilter(r.GetFilterExpression())); err != nil {
 		return nil, err
 	}
 	settings, err := p.group(ctx, q.ConsumerGroup)
@@ -110,13 +110,13 @@ func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*poppin
 		return nil, err
 	}
 	q.Order, q.attempts = settings.ConsumeMessageOrderly, protocol.Increment(settings.RetryMaxTimes)
-	where, err := p.routes.get(ctx, q.Topic)
+	rt, err := p.routes.get(ctx, q.Topic)
 	if err != nil {
 		return nil, err
 	}
-	from, err := where.toRead(r.GetMessageQueue().GetBroker().GetName())
+	from, err := rt.selectForPop(r.GetMessageQueue().GetBroker().GetName())
 	if err != nil {
-		p.routes.doubt(q.Topic)
+		p.routes.refreshAsync(q.Topic)
 	}
 	q.QueueID, q.BrokerName, q.addr = from.queue, from.broker, from.addr
 	return q, err
@@ -124,7 +124,7 @@ func (p *Proxy) toPop(ctx context.Context, r *v2.ReceiveMessageRequest) (*poppin
 
 // setTimes decides how long messages stay invisible, and how long the broker may
 // wait for some.
-func (p *Proxy) setTimes(ctx context.Context, q *popping, r *v2.ReceiveMessageRequest) error {
+func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessageRequest) error {
 	invisible := r.GetInvisibleDuration().AsDuration()
 	if q.renew {
 		invisible = ms(p.config.DefaultInvisibleTime)
@@ -132,21 +132,21 @@ func (p *Proxy) setTimes(ctx context.Context, q *popping, r *v2.ReceiveMessageRe
 		return err
 	}
 	q.InvisibleTime = invisible.Milliseconds()
-	least, most := ms(p.config.ConsumerMinPolling), ms(p.config.ConsumerMaxPolling)
-	q.left = timeLeft(ctx, most+p.patience)
-	wait := q.left - p.clients.requestTimeout(q.caller.id)/2
+	minimum, limit := ms(p.config.ConsumerMinPolling), ms(p.config.ConsumerMaxPolling)
+	q.timeLeft = timeLeft(ctx, limit+p.requestTimeout)
+	wait := q.timeLeft - p.clients.requestTimeout(q.caller.id)/2
 	if r.GetLongPollingTimeout() != nil {
 		wait = r.GetLongPollingTimeout().AsDuration()
 	}
-	wait = min(max(wait, least), most)
-	if q.left < least {
+	wait = min(max(wait, minimum), limit)
+	if q.timeLeft < minimum {
 		code := v2.Code_ILLEGAL_POLLING_TIME
 		if q.caller.version < "5.0.3" { // older clients do not know the code
 			code = v2.Code_BAD_REQUEST
 		}
-		return refuse(code, "%s are left of the request's time, want at least %s to wait for messages; check the network", q.left, least)
+		return statusErrorf(code, "%s are left of the request's time, want at least %s to wait for messages; check the network", q.timeLeft, minimum)
 	}
-	q.PollTime = min(wait+popEarly, q.left).Milliseconds()
+	q.PollTime = min(wait+popEarly, q.timeLeft).Milliseconds()
 	return nil
 }
 
@@ -154,13 +154,13 @@ func (p *Proxy) setTimes(ctx context.Context, q *popping, r *v2.ReceiveMessageRe
 // Consumers are to wait as long as they asked to: Apache's end-to-end tests measure it.
 const popEarly = 50 * time.Millisecond
 
-// filter sets the filter expression, like RocketMQ's FilterAPI.
-func (q *popping) filter(e *v2.FilterExpression) error {
+// setFilter sets the filter expression, like RocketMQ's FilterAPI.
+func (q *popRequest) setFilter(e *v2.FilterExpression) error {
 	q.ExpressionType, q.Expression = protocol.ExpressionTag, e.GetExpression()
 	if e.GetType() == v2.FilterType_SQL {
 		q.ExpressionType = protocol.ExpressionSQL92
 		if q.Expression == "" {
-			return refuse(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the SQL expression is empty")
+			return statusErrorf(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the SQL expression is empty")
 		}
 		return nil
 	}
@@ -170,7 +170,7 @@ func (q *popping) filter(e *v2.FilterExpression) error {
 	}
 	q.tags = protocol.SplitTags(q.Expression)
 	if len(q.tags) == 0 {
-		return refuse(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the expression %q has no tag", q.Expression)
+		return statusErrorf(v2.Code_ILLEGAL_FILTER_EXPRESSION, "the expression %q has no tag", q.Expression)
 	}
 	return nil
 }
@@ -184,30 +184,30 @@ const maxAbandonedPops = 1024
 
 // pop asks the broker for messages. If the consumer leaves meanwhile, messages that arrive
 // later are given back.
-func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
+func (p *Proxy) pop(ctx context.Context, q *popRequest) ([]poppedMessage, error) {
 	if p.running.Err() != nil {
 		return nil, errStopping
 	}
-	type answer struct {
-		messages []received
+	type response struct {
+		messages []poppedMessage
 		err      error
 	}
-	answers := make(chan answer) // unbuffered, so that nothing is sent to a consumer that has left
-	own, cancel := context.WithTimeout(p.popping, q.left+p.patience)
+	responses := make(chan response) // unbuffered, so that nothing is sent to a consumer that has left
+	own, cancel := context.WithTimeout(p.popCtx, q.timeLeft+p.requestTimeout)
 	p.work.Go(func() {
 		defer cancel()
-		messages, err := p.askPop(own, q)
+		messages, err := p.invokePop(own, q)
 		select {
-		case answers <- answer{messages, err}:
+		case responses <- response{messages, err}:
 		case <-ctx.Done():
-			p.giveBack(messages, q.Topic, q.ConsumerGroup)
+			p.releaseMessages(messages, q.Topic, q.ConsumerGroup)
 		case <-p.running.Done():
-			p.giveBack(messages, q.Topic, q.ConsumerGroup)
+			p.releaseMessages(messages, q.Topic, q.ConsumerGroup)
 		}
 	})
 	select {
-	case a := <-answers:
-		return p.wanted(q, a.messages), a.err
+	case a := <-responses:
+		return p.filterPopped(q, a.messages), a.err
 	case <-ctx.Done():
 		if p.abandoned.Add(1) > maxAbandonedPops {
 			cancel()
@@ -219,16 +219,16 @@ func (p *Proxy) pop(ctx context.Context, q *popping) ([]received, error) {
 	}
 }
 
-func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error) {
-	defer p.recovered("ReceiveMessage", &err)
+func (p *Proxy) invokePop(ctx context.Context, q *popRequest) (_ []poppedMessage, err error) {
+	defer p.recoverPanic("ReceiveMessage", &err)
 	cmd := &protocol.Command{Code: protocol.CodePopMessage, Header: &q.PopMessageRequestHeader}
 	resp, err := p.client.Invoke(ctx, q.addr, cmd)
-	resp, err = checked(resp, err, protocol.RespPollingTimeout, protocol.RespPullNotFound)
+	resp, err = checkResponse(resp, err, protocol.RespPollingTimeout, protocol.RespPullNotFound)
 	switch {
 	case protocol.IsResponseError(err, protocol.RespPollingFull):
-		return nil, refuse(v2.Code_TOO_MANY_REQUESTS, "polling full")
+		return nil, statusErrorf(v2.Code_TOO_MANY_REQUESTS, "polling full")
 	case err != nil:
-		p.suspect(err, q.Topic, q.BrokerName)
+		p.refreshRoutesOnError(err, q.Topic, q.BrokerName)
 		return nil, fmt.Errorf("receive from %s: %w", q.BrokerName, err)
 	case resp.Status != protocol.RespSuccess:
 		return nil, nil
@@ -238,7 +238,7 @@ func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error
 		return nil, err
 	}
 	counts := orderCounts(header.OrderCountInfo)
-	var messages []received
+	var messages []poppedMessage
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := header.Info(m, q.BrokerName)
 		if err != nil {
@@ -247,11 +247,11 @@ func (p *Proxy) askPop(ctx context.Context, q *popping) (_ []received, err error
 		if q.Order && info.Retry == protocol.PopNormal {
 			m.ReconsumeTimes = max(m.ReconsumeTimes, orderCount(counts, m))
 		}
-		messages = append(messages, received{*m, handle{info, m.PhysicalOffset}})
+		messages = append(messages, poppedMessage{*m, receiptHandle{info, m.PhysicalOffset}})
 		return nil
 	})
 	if err != nil { // the consumer gets all messages or none
-		p.giveBack(messages, q.Topic, q.ConsumerGroup)
+		p.releaseMessages(messages, q.Topic, q.ConsumerGroup)
 		return nil, fmt.Errorf("messages of %s: %w", q.BrokerName, err)
 	}
 	return messages, nil
@@ -283,10 +283,10 @@ func orderCount(counts map[string]int32, m *protocol.Message) int32 {
 	return counts[queue]
 }
 
-// wanted removes messages that the consumer must not get: those whose tag only has the same
+// filterPopped removes messages that the consumer must not get: those whose tag only has the same
 // hash as a wanted one, and those that were tried too often.
-func (p *Proxy) wanted(q *popping, messages []received) []received {
-	return slices.DeleteFunc(messages, func(m received) bool {
+func (p *Proxy) filterPopped(q *popRequest, messages []poppedMessage) []poppedMessage {
+	return slices.DeleteFunc(messages, func(m poppedMessage) bool {
 		tag, _ := protocol.Property(m.Properties, protocol.PropTags)
 		var remove func(ctx context.Context) error
 		switch {

@@ -34,11 +34,11 @@ type relay struct {
 	addr   netip.AddrPort
 }
 
-// relaying handles a request of a client, until ctx ends.
-type relaying func(s *session, ctx context.Context, r *remoting.Request)
+// relayHandler handles a request of a client, until ctx ends.
+type relayHandler func(s *session, ctx context.Context, r *remoting.Request)
 
 // Requests that name their broker.
-var relayed = []protocol.RequestCode{
+var forwardedCodes = []protocol.RequestCode{
 	protocol.CodePullMessage, protocol.CodeLitePullMessage, protocol.CodePopMessage, protocol.CodeAckMessage, protocol.CodeBatchAckMessage,
 	protocol.CodeChangeMessageInvisibleTime, protocol.CodeConsumerSendMsgBack, protocol.CodeEndTransaction, protocol.CodeRecallMessage,
 	protocol.CodeUpdateConsumerOffset, protocol.CodeQueryConsumerOffset, protocol.CodeSearchOffsetByTimestamp, protocol.CodeGetMaxOffset,
@@ -46,67 +46,67 @@ var relayed = []protocol.RequestCode{
 }
 
 // Requests that brokers send to clients.
-var fromBrokers = []protocol.RequestCode{
+var brokerRequestCodes = []protocol.RequestCode{
 	protocol.CodeCheckTransactionState, protocol.CodeNotifyConsumerIDsChanged, protocol.CodeResetConsumerClientOffset,
 	protocol.CodeGetConsumerStatusFromClient, protocol.CodeGetConsumerRunningInfo, protocol.CodeConsumeMessageDirectly,
 	protocol.CodePushReplyMessageToClient,
 }
 
 const (
-	relayWorkers = 4096        // many, because they mostly wait, and exist only while there is work
-	relayEnd     = time.Second // how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
-	// relayPatience is how long the proxy waits for a broker's answer to a client's
+	relayWorkers         = 4096        // many, because they mostly wait, and exist only while there is work
+	relayShutdownTimeout = time.Second // how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
+	// relayTimeout is how long the proxy waits for a broker's answer to a client's
 	// request. After 3 s the client would close its connection, which here is the one
 	// to all brokers.
-	relayPatience = 2500 * time.Millisecond
-	lockPatience  = 800 * time.Millisecond // clients wait for 1 s
-	pollPatience  = 5 * time.Second        // added to the time that a poll may wait, because brokers may answer this much later
-	longestPoll   = 5 * time.Minute
-	// backPatience is longer than any broker waits. It only prevents requests from
+	relayTimeout = 2500 * time.Millisecond
+	lockTimeout  = 800 * time.Millisecond // clients wait for 1 s
+	pollGrace    = 5 * time.Second        // added to the time that a poll may wait, because brokers may answer this much later
+	maxPollTime  = 5 * time.Minute
+	// clientResponseTimeout is longer than any broker waits. It only prevents requests from
 	// staying for ever.
-	backPatience = 5 * time.Minute
+	clientResponseTimeout = 5 * time.Minute
 )
 
 // startRelay serves remoting clients. encrypted and who are for the connections to brokers.
 // If who is nil, requests are forwarded with the client's signature.
-func (p *Proxy) startRelay(encrypted *tls.Config, who *protocol.Credentials) error {
+func (p *Proxy) startRelay(clientTLS *tls.Config, credentials *protocol.Credentials) error {
 	if p.config.RemotingListenPort < 0 {
 		return nil
 	}
-	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, TLS: p.front.mode, TLSConfig: p.front.config.Clone(), Budget: p.budget}
+	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, TLS: p.transport.mode, TLSConfig: p.transport.config.Clone(), Budget: p.budget}
 	if options.TLSConfig != nil {
 		options.TLSConfig.NextProtos = nil // of gRPC
 	}
-	upstream := remoting.ClientOptions{Network: p.config.Hooks.Network, Log: p.log, TLS: encrypted, Credentials: who, Budget: p.budget}
+	upstream := remoting.ClientOptions{Network: p.config.Hooks.Network, Log: p.log, TLS: clientTLS, Credentials: credentials, Budget: p.budget}
 	r := &relay{p: p, server: remoting.NewServer(options), client: remoting.NewClient(upstream)}
 	p.relay = r
 	all := remoting.NewPool("relay", relayWorkers, 10_000)
-	r.handle(all, (*session).forward, relayed...)
+	r.handle(all, (*session).forward, forwardedCodes...)
 	r.handle(all, (*session).send, protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage)
 	r.handle(all, (*session).lock, protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ)
 	r.handle(all, (*session).queryAssignment, protocol.CodeQueryAssignment)
-	r.handle(all, (*session).toAny, protocol.CodeCheckClientConfig)
+	r.handle(all, (*session).forwardToAny, protocol.CodeCheckClientConfig)
 	r.handle(all, (*session).connections, protocol.CodeGetConsumerConnectionList)
 	r.handle(all, (*session).route, protocol.CodeGetRouteInfoByTopic)
 	// These wait for the slowest broker, so they have a pool of their own.
 	slow := remoting.NewPool("relay to all", relayWorkers, 10_000)
-	r.handle(slow, (*session).toAll, protocol.CodeHeartBeat, protocol.CodeUnregisterClient)
-	r.handle(slow, (*session).members, protocol.CodeGetConsumerListByGroup)
-	for _, code := range fromBrokers {
-		r.client.Handle(code, func(r *remoting.Request) { r.Conn.Value().(*session).back(r) })
+	r.handle(slow, (*session).forwardToAll, protocol.CodeHeartBeat, protocol.CodeUnregisterClient)
+	r.handle(slow, (*session).consumerList, protocol.CodeGetConsumerListByGroup)
+	for _, code := range brokerRequestCodes {
+		r.client.Handle(code, func(r *remoting.Request) { r.Conn.Value().(*session).forwardToClient(r) })
 	}
-	r.server.OnConnect(r.meet)
+	r.server.OnConnect(r.startSession)
 	var err error
 	r.addr, err = r.server.Listen(net.JoinHostPort(p.config.BindAddress, strconv.Itoa(p.config.RemotingListenPort)))
 	return err
 }
 
-func (r *relay) handle(pool *remoting.Pool, f relaying, codes ...protocol.RequestCode) {
+func (r *relay) handle(pool *remoting.Pool, f relayHandler, codes ...protocol.RequestCode) {
 	for _, code := range codes {
 		r.server.Handle(code, func(q *remoting.Request) {
-			ctx, cancel := context.WithDeadline(context.Background(), q.Arrived.Add(r.patience(&q.Command)))
+			ctx, cancel := context.WithDeadline(context.Background(), q.Arrived.Add(r.timeout(&q.Command)))
 			defer cancel()
-			if err := r.p.admitRemoting(ctx, q); err != nil {
+			if err := r.p.authorizeRemoting(ctx, q); err != nil {
 				q.Error(protocol.RespNoPermission, err.Error())
 				return
 			}
@@ -115,12 +115,12 @@ func (r *relay) handle(pool *remoting.Pool, f relaying, codes ...protocol.Reques
 	}
 }
 
-// patience returns how long the proxy waits for a broker's answer to a request.
-func (r *relay) patience(cmd *protocol.Command) time.Duration {
+// timeout returns how long the proxy waits for a broker's answer to a request.
+func (r *relay) timeout(cmd *protocol.Command) time.Duration {
 	poll := int64(0)
 	switch cmd.Code {
 	case protocol.CodeLockBatchMQ, protocol.CodeUnlockBatchMQ:
-		return min(lockPatience, r.p.relayPatience)
+		return min(lockTimeout, r.p.relayTimeout)
 	case protocol.CodePullMessage, protocol.CodeLitePullMessage:
 		var h protocol.PullMessageRequestHeader
 		if _ = h.Decode(cmd.Fields); h.SysFlag&protocol.PullSuspend != 0 { // the broker rejects a malformed header
@@ -131,9 +131,9 @@ func (r *relay) patience(cmd *protocol.Command) time.Duration {
 		_ = h.Decode(cmd.Fields) // likewise
 		poll = h.PollTime
 	default:
-		return r.p.relayPatience
+		return r.p.relayTimeout
 	}
-	return min(max(ms(poll), 0), longestPoll) + pollPatience + r.p.relayPatience
+	return min(max(ms(poll), 0), maxPollTime) + pollGrace + r.p.relayTimeout
 }
 
 // RemotingAddr returns the address for remoting clients, host:port.
@@ -151,7 +151,7 @@ func (r *relay) close(ctx context.Context) error {
 	return err
 }
 
-func (r *relay) meet(down *remoting.Conn) {
+func (r *relay) startSession(down *remoting.Conn) {
 	s := &session{p: r.p, client: r.client, down: down, up: map[string]*upstream{}, brokers: map[string]bool{}}
 	down.SetValue(s)
 	down.OnClose(func() { r.p.work.Go(s.close) })
@@ -163,11 +163,11 @@ type session struct {
 	client *remoting.Client
 	down   *remoting.Conn // to the client
 
-	mu      sync.Mutex
-	up      map[string]*upstream // by address
-	brokers map[string]bool      // names that the client knows
-	user    string               // access key of its last heartbeat
-	beat    *protocol.Command    // its last heartbeat; nil: none, or it has unregistered something since
+	mu            sync.Mutex
+	up            map[string]*upstream // by address
+	brokers       map[string]bool      // names that the client knows
+	user          string               // access key of its last heartbeat
+	lastHeartbeat *protocol.Command    // its last heartbeat; nil: none, or it has unregistered something since
 }
 
 // upstream is a client's connection to a broker.
@@ -228,7 +228,7 @@ func (s *session) upstream(addr string) *upstream {
 
 func (s *session) dial(addr string, u *upstream) {
 	defer close(u.ready)
-	ctx, cancel := context.WithTimeout(context.Background(), s.p.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), s.p.requestTimeout)
 	defer cancel()
 	if u.conn, u.err = s.client.Dial(ctx, addr); u.err != nil {
 		return
@@ -239,15 +239,15 @@ func (s *session) dial(addr string, u *upstream) {
 		u.err = remoting.ErrClosed
 		return
 	}
-	s.introduce(ctx, addr, u.conn)
+	s.replayHeartbeat(ctx, addr, u.conn)
 }
 
-// introduce repeats the client's last heartbeat on a new connection to a broker. Clients do not notice that
+// replayHeartbeat repeats the client's last heartbeat on a new connection to a broker. Clients do not notice that
 // a broker has started again, or that another one is master now. Until their next heartbeat, half a minute
 // later, the broker would refuse their pulls, and leave them out when others share the queues.
-func (s *session) introduce(ctx context.Context, addr string, c *remoting.Conn) {
+func (s *session) replayHeartbeat(ctx context.Context, addr string, c *remoting.Conn) {
 	s.mu.Lock()
-	beat := s.beat
+	beat := s.lastHeartbeat
 	s.mu.Unlock()
 	if beat == nil {
 		return
@@ -257,13 +257,13 @@ func (s *session) introduce(ctx context.Context, addr string, c *remoting.Conn) 
 	}
 }
 
-// remember keeps a heartbeat for introduce. When the client unregisters, the last one is not true any more.
-func (s *session) remember(r *remoting.Request) {
+// rememberHeartbeat keeps a heartbeat for introduce. When the client unregisters, the last one is not true any more.
+func (s *session) rememberHeartbeat(r *remoting.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.beat = nil
-	if r.Code == protocol.CodeHeartBeat && len(r.Body) <= longestSettings {
-		s.beat = &r.Command
+	s.lastHeartbeat = nil
+	if r.Code == protocol.CodeHeartBeat && len(r.Body) <= maxSettingsBytes {
+		s.lastHeartbeat = &r.Command
 	}
 }
 
@@ -282,16 +282,16 @@ func (s *session) brokerOf(ctx context.Context, r *remoting.Request) (string, er
 	var names []string
 	var unknown error
 	if topic := firstOf(r.Fields, "topic", "b", "originTopic"); topic != "" {
-		where, err := s.p.routes.get(ctx, topic)
+		rt, err := s.p.routes.get(ctx, topic)
 		if err == nil {
-			names = where.brokers()
-		} else if !isGone(err) {
+			names = rt.brokers()
+		} else if !isNotFound(err) {
 			unknown = err
 		}
 	}
 	if len(names) == 0 {
 		var err error
-		if names, err = s.known(ctx); err != nil {
+		if names, err = s.knownBrokers(ctx); err != nil {
 			unknown = err
 		}
 	}
@@ -320,14 +320,14 @@ func (s *session) forward(ctx context.Context, r *remoting.Request) {
 	case name == "":
 		r.Error(protocol.RespVersionNotSupported, "Request doesn't have field bname")
 	default:
-		if !s.p.refusesReference(ctx, r, name) {
+		if !s.p.rejectUnauthorizedOffset(ctx, r, name) {
 			s.forwardTo(ctx, name, r)
 		}
 	}
 }
 
 func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Request) {
-	c, err := s.broker(ctx, name)
+	c, err := s.brokerConn(ctx, name)
 	if err == nil && r.IsOneway() {
 		if err = c.Oneway(&r.Command); err == nil {
 			r.Ignore()
@@ -336,7 +336,7 @@ func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Reques
 	}
 	if err == nil {
 		left := max(timeLeft(ctx, 0), time.Millisecond)
-		err = c.Go(&r.Command, left, func(answer *protocol.Command, err error) { s.reply(name, r, answer, err) })
+		err = c.Go(&r.Command, left, func(response *protocol.Command, err error) { s.reply(name, r, response, err) })
 	}
 	if err != nil {
 		s.reply(name, r, nil, err)
@@ -344,26 +344,26 @@ func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Reques
 }
 
 // reply sends a broker's answer to the client.
-func (s *session) reply(name string, r *remoting.Request, answer *protocol.Command, err error) {
+func (s *session) reply(name string, r *remoting.Request, response *protocol.Command, err error) {
 	if err != nil {
-		s.p.suspect(err, name)
+		s.p.refreshRoutesOnError(err, name)
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no answer of %s: %v", name, err))
 		return
 	}
-	if slices.Contains(staleRouteCodes, answer.Status) {
-		s.p.routes.doubt(name)
+	if slices.Contains(staleRouteCodes, response.Status) {
+		s.p.routes.refreshAsync(name)
 	}
-	r.Reply(answer)
+	r.Reply(response)
 }
 
-// broker returns the client's connection to a broker: to the master or, if there is
+// brokerConn returns the client's connection to a broker: to the master or, if there is
 // none, to a slave.
-func (s *session) broker(ctx context.Context, name string) (*remoting.Conn, error) {
-	where, err := s.p.relayRoute(ctx, name)
+func (s *session) brokerConn(ctx context.Context, name string) (*remoting.Conn, error) {
+	rt, err := s.p.relayRoute(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	addr := where.anyAddr(name)
+	addr := rt.anyAddr(name)
 	if addr == "" {
 		return nil, fmt.Errorf("the broker %s has no address", name)
 	}
@@ -375,14 +375,14 @@ func (s *session) send(ctx context.Context, r *remoting.Request) {
 	var h protocol.SendMessageRequestHeader
 	_ = h.DecodeOf(r.Code, r.Fields) // the broker refuses requests with missing fields
 	if h.Topic != "" {
-		if where, err := s.p.routes.get(ctx, h.Topic); err == nil {
-			s.learn(where) // heartbeats must go to these brokers, so that they can ask the client about transactions
+		if rt, err := s.p.routes.get(ctx, h.Topic); err == nil {
+			s.addKnownBrokers(rt) // heartbeats must go to these brokers, so that they can ask the client about transactions
 		}
 	}
 	if r.Code != protocol.CodeSendBatchMessage && h.Topic != "" {
 		err := s.p.checkType(ctx, h.Topic, typeOf(h.Properties))
-		if refused := (*refusal)(nil); errors.As(err, &refused) {
-			r.Error(protocol.RespMessageIllegal, refused.message)
+		if rejection := (*statusError)(nil); errors.As(err, &rejection) {
+			r.Error(protocol.RespMessageIllegal, rejection.message)
 			return
 		}
 	}
@@ -407,112 +407,112 @@ func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	where, err := s.p.routes.get(ctx, body.Topic)
-	if err == nil && len(where.data.BrokerDatas) == 0 {
+	rt, err := s.p.routes.get(ctx, body.Topic)
+	if err == nil && len(rt.data.BrokerDatas) == 0 {
 		err = fmt.Errorf("no broker has %s", body.Topic)
 	}
 	if err != nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
 		return
 	}
-	names := where.brokers()
+	names := rt.brokers()
 	s.forwardTo(ctx, names[rand.IntN(len(names))], r)
 }
 
-// known returns the names of the brokers that the client knows. If the client has asked for
+// knownBrokers returns the names of the brokers that the client knows. If the client has asked for
 // its routes on another connection, they are unknown here, and known returns all brokers.
-func (s *session) known(ctx context.Context) ([]string, error) {
+func (s *session) knownBrokers(ctx context.Context) ([]string, error) {
 	s.mu.Lock()
 	names := sortedKeys(s.brokers)
 	s.mu.Unlock()
 	if len(names) > 0 {
 		return names, nil
 	}
-	where, err := s.p.cluster(ctx)
+	rt, err := s.p.cluster(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return where.brokers(), nil
+	return rt.brokers(), nil
 }
 
-// learn records the brokers in a route for the client.
-func (s *session) learn(where *route) {
+// addKnownBrokers records the brokers in a route for the client.
+func (s *session) addKnownBrokers(rt *route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range where.data.BrokerDatas {
-		s.brokers[where.data.BrokerDatas[i].BrokerName] = true
+	for i := range rt.data.BrokerDatas {
+		s.brokers[rt.data.BrokerDatas[i].BrokerName] = true
 	}
 }
 
-// toAll sends a request to all brokers that the client knows. The answer is the first
+// forwardToAll sends a request to all brokers that the client knows. The answer is the first
 // success, if there is one.
-func (s *session) toAll(ctx context.Context, r *remoting.Request) {
+func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 	if r.Code == protocol.CodeHeartBeat { // first: a broker may send a check as soon as it has the heartbeat
 		s.mu.Lock()
 		s.user = strings.Clone(firstOf(r.Fields, protocol.FieldAccessKey))
 		s.mu.Unlock()
 	}
-	s.learnSubscriptions(ctx, r)
-	answers, err := s.askAll(ctx, r)
-	s.remember(r)
+	s.addSubscribedBrokers(ctx, r)
+	responses, err := s.invokeAll(ctx, r)
+	s.rememberHeartbeat(r)
 	if err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	agreed := slices.IndexFunc(answers, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
-	answer := answers[max(agreed, 0)]
+	agreed := slices.IndexFunc(responses, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
+	response := responses[max(agreed, 0)]
 	// A broker says in its fields that later heartbeats may leave out the subscriptions. Another
 	// one that starts again would not get them.
-	answer.Fields = nil
-	r.Reply(answer)
+	response.Fields = nil
+	r.Reply(response)
 }
 
-// askAll sends a request to all brokers that the client knows, and returns at least one answer, or an error.
-func (s *session) askAll(ctx context.Context, r *remoting.Request) ([]*protocol.Command, error) {
-	names, err := s.known(ctx)
+// invokeAll sends a request to all brokers that the client knows, and returns at least one answer, or an error.
+func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protocol.Command, error) {
+	names, err := s.knownBrokers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]*protocol.Command, len(names))
+	responses := make([]*protocol.Command, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
-		wg.Go(func() { answers[i], _ = s.ask(ctx, name, r) })
+		wg.Go(func() { responses[i], _ = s.invoke(ctx, name, r) })
 	}
 	wg.Wait()
-	answers = slices.DeleteFunc(answers, func(a *protocol.Command) bool { return a == nil })
-	if len(answers) == 0 {
+	responses = slices.DeleteFunc(responses, func(a *protocol.Command) bool { return a == nil })
+	if len(responses) == 0 {
 		return nil, errors.New("no broker answers the proxy")
 	}
-	return answers, nil
+	return responses, nil
 }
 
-// members handles GET_CONSUMER_LIST_BY_GROUP. Each consumer takes its share of the queues by this list, so
+// consumerList handles GET_CONSUMER_LIST_BY_GROUP. Each consumer takes its share of the queues by this list, so
 // all have to get the same one. The client may know brokers that other members do not use, because it
 // has other topics too: these brokers know only some of the group.
-func (s *session) members(ctx context.Context, r *remoting.Request) {
-	answers, err := s.askAll(ctx, r)
+func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
+	responses, err := s.invokeAll(ctx, r)
 	if err != nil {
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
 	var ids []string
-	for _, a := range answers {
+	for _, a := range responses {
 		var list protocol.ConsumerList
 		if a.Status == protocol.RespSuccess && protocol.Unmarshal(a.Body, &list) == nil {
 			ids = append(ids, list.ConsumerIDList...)
 		}
 	}
 	if len(ids) == 0 {
-		r.Reply(answers[0])
+		r.Reply(responses[0])
 		return
 	}
 	slices.Sort(ids)
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: slices.Compact(ids)})})
 }
 
-// learnSubscriptions finds the brokers for a consumer that has reconnected, because it does
+// addSubscribedBrokers finds the brokers for a consumer that has reconnected, because it does
 // not ask for routes again soon.
-func (s *session) learnSubscriptions(ctx context.Context, r *remoting.Request) {
+func (s *session) addSubscribedBrokers(ctx context.Context, r *remoting.Request) {
 	var beat protocol.HeartbeatData
 	if r.Code != protocol.CodeHeartBeat || protocol.UnmarshalRequest(r.Body, &beat) != nil {
 		return
@@ -522,67 +522,67 @@ func (s *session) learnSubscriptions(ctx context.Context, r *remoting.Request) {
 			if ctx.Err() != nil { // there may be any number, and each unknown one is a request to the name servers
 				return
 			}
-			if where, err := s.p.routes.get(ctx, sub.Topic); err == nil {
-				s.learn(where)
+			if rt, err := s.p.routes.get(ctx, sub.Topic); err == nil {
+				s.addKnownBrokers(rt)
 			}
 		}
 	}
 }
 
-// toAny sends a request to any broker, see askAny, and the answer back to the client.
-func (s *session) toAny(ctx context.Context, r *remoting.Request) {
-	answer, err := s.askAny(ctx, r)
-	if answer == nil {
+// forwardToAny sends a request to any broker, see invokeAny, and the answer back to the client.
+func (s *session) forwardToAny(ctx context.Context, r *remoting.Request) {
+	response, err := s.invokeAny(ctx, r)
+	if response == nil {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy has no broker for the request: %v", err))
 		return
 	}
-	r.Reply(answer)
+	r.Reply(response)
 }
 
-// askAny sends a request to the brokers that the client knows, one after the other, until
+// invokeAny sends a request to the brokers that the client knows, one after the other, until
 // one returns success. Otherwise the answer is the last one that arrived, nil if none did.
-func (s *session) askAny(ctx context.Context, r *remoting.Request) (answer *protocol.Command, err error) {
-	names, err := s.known(ctx)
+func (s *session) invokeAny(ctx context.Context, r *remoting.Request) (response *protocol.Command, err error) {
+	names, err := s.knownBrokers(ctx)
 	for _, name := range names {
 		half, cancel := context.WithTimeout(ctx, timeLeft(ctx, 0)/2) // leaves time for the next broker
-		said, failed := s.ask(half, name, r)
+		received, failed := s.invoke(half, name, r)
 		cancel()
 		if failed != nil {
 			err = failed
 			continue
 		}
-		if answer = said; answer.Status == protocol.RespSuccess {
+		if response = received; response.Status == protocol.RespSuccess {
 			break
 		}
 	}
-	return answer, err
+	return response, err
 }
 
-func (s *session) ask(ctx context.Context, name string, r *remoting.Request) (answer *protocol.Command, err error) {
-	c, err := s.broker(ctx, name)
+func (s *session) invoke(ctx context.Context, name string, r *remoting.Request) (response *protocol.Command, err error) {
+	c, err := s.brokerConn(ctx, name)
 	if err == nil {
-		answer, err = c.Invoke(ctx, &r.Command)
+		response, err = c.Invoke(ctx, &r.Command)
 	}
-	s.p.suspect(err, name)
-	return answer, err
+	s.p.refreshRoutesOnError(err, name)
+	return response, err
 }
 
 // route answers with the route of a topic, in which all brokers have the proxy's address.
 func (s *session) route(ctx context.Context, r *remoting.Request) {
 	var h protocol.GetRouteInfoRequestHeader
 	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
-	where, err := s.p.relayRoute(ctx, h.Topic)
-	var said *protocol.ResponseError
+	rt, err := s.p.relayRoute(ctx, h.Topic)
+	var received *protocol.ResponseError
 	switch {
-	case errors.As(err, &said):
-		r.Error(said.Code, said.Remark)
+	case errors.As(err, &received):
+		r.Error(received.Code, received.Remark)
 		return
 	case err != nil:
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	s.learn(where)
-	data, access := where.data, s.access()
+	s.addKnownBrokers(rt)
+	data, access := rt.data, s.accessAddr()
 	data.BrokerDatas = slices.Clone(data.BrokerDatas)
 	for i := range data.BrokerDatas {
 		addrs := map[int64]string{}
@@ -594,9 +594,9 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: data.Marshal(r.Version >= protocol.VersionStandardJSON || h.AcceptStandardJSONOnly)})
 }
 
-// access returns the address at which clients reach the relay: the one in the settings, or
+// accessAddr returns the address at which clients reach the relay: the one in the settings, or
 // else the one to which this client is connected.
-func (s *session) access() string {
+func (s *session) accessAddr() string {
 	host := cmp.Or(s.p.config.RemotingAccessAddr, s.p.config.LocalServeAddr)
 	if host == "" {
 		host = s.down.Local().Addr().String()
@@ -604,15 +604,15 @@ func (s *session) access() string {
 	return net.JoinHostPort(host, strconv.Itoa(int(s.p.relay.addr.Port())))
 }
 
-// back sends a broker's request to the client, and the answer back to the broker.
-func (s *session) back(r *remoting.Request) {
+// forwardToClient sends a broker's request to the client, and the answer back to the broker.
+func (s *session) forwardToClient(r *remoting.Request) {
 	if r.Code == protocol.CodeCheckTransactionState {
-		if !s.mayCheck(r) {
+		if !s.canReceiveCheck(r) {
 			r.Error(protocol.RespNoPermission, "the client of the proxy may not send to the topic of the message")
 			return
 		}
 		// client-go does not name the broker when it answers with END_TRANSACTION.
-		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, half{broker: firstOf(r.Fields, "bname")})
+		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, halfMessage{broker: firstOf(r.Fields, "bname")})
 	}
 	r.Fields = r.Fields.Unsigned() // Java's brokers pass the administrator's signature on
 	if r.IsOneway() {
@@ -621,12 +621,12 @@ func (s *session) back(r *remoting.Request) {
 		return
 	}
 	gone := func() { r.Error(protocol.RespSystemError, "the client of the proxy does not answer") }
-	err := s.down.Go(&r.Command, backPatience, func(answer *protocol.Command, err error) {
+	err := s.down.Go(&r.Command, clientResponseTimeout, func(response *protocol.Command, err error) {
 		if err != nil {
 			gone()
 			return
 		}
-		r.Reply(answer)
+		r.Reply(response)
 	})
 	if err != nil {
 		gone()

@@ -21,11 +21,11 @@ func asking(t *testing.T, client *remoting.Client, p *Proxy) func(code protocol.
 		for i := 0; i < len(kv); i += 2 {
 			cmd.Fields.Set(kv[i], kv[i+1])
 		}
-		answer, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
+		response, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer
+		return response
 	}
 }
 
@@ -152,10 +152,10 @@ func TestRelayedTransaction(t *testing.T) {
 	p := startProxy(t, f.addr, nil)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
 	t.Cleanup(client.Close)
-	asked := make(chan struct{})
+	started := make(chan struct{})
 	client.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
 		r.Ignore()
-		close(asked)
+		close(started)
 	})
 	ask := asking(t, client, p)
 	conns := make(chan *remoting.Conn, 2)
@@ -176,7 +176,7 @@ func TestRelayedTransaction(t *testing.T) {
 	if err := (<-conns).Oneway(question); err != nil {
 		t.Fatal(err)
 	}
-	<-asked
+	<-started
 	served(protocol.CodeEndTransaction, "transactionId", "id", "bname", "")
 }
 
@@ -278,15 +278,15 @@ func TestRelayWithoutRoutes(t *testing.T) {
 // The proxy asks for no more routes when the client has given up its heartbeat.
 func TestLongHeartbeat(t *testing.T) {
 	t.Parallel()
-	asked := 0
+	started := 0
 	p := &Proxy{}
-	p.routes = cache[*route]{spawn: func(func()) { asked++ }} // and gets no answer
+	p.routes = cache[*route]{spawn: func(func()) { started++ }} // and gets no answer
 	beat := protocol.HeartbeatData{ConsumerDataSet: []protocol.ConsumerData{{SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "A"}, {Topic: "B"}}}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r := &remoting.Request{Command: protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}}
-	if (&session{p: p}).learnSubscriptions(ctx, r); asked > 0 {
-		t.Errorf("it asks for %d routes", asked)
+	if (&session{p: p}).addSubscribedBrokers(ctx, r); started > 0 {
+		t.Errorf("it asks for %d routes", started)
 	}
 }
 
@@ -339,7 +339,7 @@ func TestRelayToSilentBroker(t *testing.T) {
 			ended++
 		}
 	}
-	impatient := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayPatience = 50 * time.Millisecond })
+	impatient := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayTimeout = 50 * time.Millisecond })
 	for _, code := range []protocol.RequestCode{protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		body := protocol.Marshal(&protocol.LockBatchBody{MQSet: []protocol.MessageQueue{{BrokerName: "broker-a"}}})
@@ -363,13 +363,13 @@ func TestConnections(t *testing.T) {
 		t.Helper()
 		go func() { f.next(protocol.CodeGetConsumerConnectionList, "consumerGroup", group).Reply(broker) }()
 		cmd := &protocol.Command{Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}}}
-		answer, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
-		if err != nil || answer.Status != broker.Status && answer.Status != protocol.RespSuccess {
-			t.Fatalf("%+v, %v", answer, err)
+		response, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
+		if err != nil || response.Status != broker.Status && response.Status != protocol.RespSuccess {
+			t.Fatalf("%+v, %v", response, err)
 		}
 		var body protocol.ConsumerConnection
-		if answer.Status == protocol.RespSuccess {
-			if err := protocol.Unmarshal(answer.Body, &body); err != nil {
+		if response.Status == protocol.RespSuccess {
+			if err := protocol.Unmarshal(response.Body, &body); err != nil {
 				t.Fatal(err)
 			}
 		}

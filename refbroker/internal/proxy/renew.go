@@ -18,46 +18,46 @@ type heldKey struct {
 	offset               int64
 }
 
-func keyOf(group, topic string, h *handle) heldKey {
+func keyOf(group, topic string, h *receiptHandle) heldKey {
 	return heldKey{group, topic, h.BrokerName, h.Retry, h.QueueID, h.QueueOffset}
 }
 
-// held is a message that a client has received and not acknowledged. The proxy keeps it
+// heldMessage is a message that a client has received and not acknowledged. The proxy keeps it
 // invisible for others until the client is done with it.
-type held struct {
+type heldMessage struct {
 	heldKey
 	client         string
 	reconsumeTimes int32
 	since          time.Time
 
 	mu      sync.Mutex // held during requests about the message; clients.mu may be locked after it, not before
-	handle  handle
+	handle  receiptHandle
 	renewed int // how often
 	failed  int // how often in a row
 	done    bool
 }
 
 // hold starts to keep messages invisible for others. It returns nil if it does not.
-func (c *clients) hold(q *popping, messages []received) []*held {
+func (c *clients) hold(q *popRequest, messages []poppedMessage) []*heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := c.meet(q.caller.id)
+	m := c.getOrAdd(q.caller.id)
 	if m == nil {
 		return nil // they are delivered again when their time is over
 	}
-	all := make([]*held, len(messages))
+	all := make([]*heldMessage, len(messages))
 	for i := range messages {
 		h := messages[i].handle
 		h.BrokerName = strings.Clone(h.BrokerName) // so that it does not keep its frame in memory
 		key := keyOf(q.ConsumerGroup, q.Topic, &h)
-		all[i] = &held{heldKey: key, client: m.id, reconsumeTimes: messages[i].ReconsumeTimes, since: time.UnixMilli(h.PopTime), handle: h}
+		all[i] = &heldMessage{heldKey: key, client: m.id, reconsumeTimes: messages[i].ReconsumeTimes, since: time.UnixMilli(h.PopTime), handle: h}
 		m.held[key] = all[i]
 	}
 	return all
 }
 
-// inHand returns a message that a client has received, or nil if the proxy does not renew it.
-func (c *clients) inHand(id string, key heldKey) *held {
+// findHeld returns a message that a client has received, or nil if the proxy does not renew it.
+func (c *clients) findHeld(id string, key heldKey) *heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m := c.byID[id]; m != nil {
@@ -67,7 +67,7 @@ func (c *clients) inHand(id string, key heldKey) *held {
 }
 
 // endRenewal stops renewing a message. The caller holds its lock.
-func (c *clients) endRenewal(one *held) {
+func (c *clients) endRenewal(one *heldMessage) {
 	one.done = true
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,13 +77,13 @@ func (c *clients) endRenewal(one *held) {
 }
 
 // due returns, by broker, the messages that would become visible for others within a time.
-func (c *clients) due(within time.Duration) map[string][]*held {
+func (c *clients) due(within time.Duration) map[string][]*heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := map[string][]*held{}
+	all := map[string][]*heldMessage{}
 	for _, m := range c.byID {
 		for _, one := range m.held {
-			if one.due(within) {
+			if one.isDue(within) {
 				all[one.broker] = append(all[one.broker], one)
 			}
 		}
@@ -91,24 +91,24 @@ func (c *clients) due(within time.Duration) map[string][]*held {
 	return all
 }
 
-func (one *held) due(within time.Duration) bool {
+func (one *heldMessage) isDue(within time.Duration) bool {
 	if !one.mu.TryLock() { // a request about the message is running
 		return false
 	}
 	defer one.mu.Unlock()
-	return time.Until(one.handle.visible()) <= within
+	return time.Until(one.handle.visibleAt()) <= within
 }
 
-// untouched reports whether the message has never been renewed. Then the client's own handle is good for a while: the
+// neverRenewed reports whether the message has never been renewed. Then the client's own handle is good for a while: the
 // client can acknowledge the message at another proxy, and may have done so.
-func (one *held) untouched() bool {
+func (one *heldMessage) neverRenewed() bool {
 	one.mu.Lock()
 	defer one.mu.Unlock()
 	return one.renewed+one.failed == 0
 }
 
-// renewals are how long a message stays invisible after each renewal.
-var renewals = []time.Duration{time.Minute, 3 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour}
+// renewalSteps are how long a message stays invisible after each renewal.
+var renewalSteps = []time.Duration{time.Minute, 3 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour}
 
 // renewAll renews all messages that need it, without waiting for the brokers. A broker that
 // hangs gets no further renewals until it has answered the last ones.
@@ -119,19 +119,19 @@ func (p *Proxy) renewAll() {
 		}
 		p.spawn(func() {
 			defer p.renewing.Delete(broker)
-			p.sideBySide(len(due), func(i int) { p.renew(due[i]) })
+			p.runConcurrently(len(due), func(i int) { p.renew(due[i]) })
 		})
 	}
 }
 
 // renew extends the invisible time of a message, unless the client is done with it or gone.
-func (p *Proxy) renew(one *held) {
+func (p *Proxy) renew(one *heldMessage) {
 	one.mu.Lock()
 	defer one.mu.Unlock()
-	if p.running.Err() != nil || p.clients.inHand(one.client, one.heldKey) != one {
+	if p.running.Err() != nil || p.clients.findHeld(one.client, one.heldKey) != one {
 		return
 	}
-	wait, last := renewals[min(one.renewed, len(renewals)-1)], false
+	wait, last := renewalSteps[min(one.renewed, len(renewalSteps)-1)], false
 	if time.Since(one.since) >= ms(p.config.RenewMaxTime) { // as if the client had failed to consume it
 		wait, last = p.retryDelay(one), true
 	}
@@ -149,29 +149,29 @@ func (p *Proxy) renew(one *held) {
 }
 
 // retryDelay returns how long a message waits after it was consumed without success.
-func (p *Proxy) retryDelay(one *held) time.Duration {
+func (p *Proxy) retryDelay(one *heldMessage) time.Duration {
 	var policy protocol.GroupRetryPolicy
 	if config, err := p.group(context.Background(), one.group); err == nil {
 		policy = config.GroupRetryPolicy
 	}
-	return nextAttempt(&policy, one.reconsumeTimes)
+	return retryBackoff(&policy, one.reconsumeTimes)
 }
 
 // isFinal reports whether a request about a message would fail again with the same handle.
 // An unknown broker is not final, because it may be starting.
 func isFinal(err error) bool {
-	return errors.As(err, new(*refusal)) && !errors.Is(err, errNoBroker)
+	return errors.As(err, new(*statusError)) && !errors.Is(err, errNoBroker)
 }
 
-// releaseWithin is how long the proxy tries to give back the messages of clients that are gone.
-const releaseWithin = 5 * time.Second
+// releaseTimeout is how long the proxy tries to give back the messages of clients that are gone.
+const releaseTimeout = 5 * time.Second
 
 // releaseHeld gives back the messages of clients that are gone. It takes little longer than
 // within. Messages that are left then become visible when their time is over.
 func (p *Proxy) releaseHeld(within time.Duration, gone ...*client) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	byBroker := map[string][]*held{}
+	byBroker := map[string][]*heldMessage{}
 	for _, m := range gone {
 		for _, one := range m.held { // without a lock, because nobody else uses m any more
 			byBroker[one.broker] = append(byBroker[one.broker], one)
@@ -179,13 +179,13 @@ func (p *Proxy) releaseHeld(within time.Duration, gone ...*client) {
 	}
 	var wg sync.WaitGroup
 	for _, all := range byBroker {
-		wg.Go(func() { p.sideBySide(len(all), func(i int) { p.takeBack(ctx, all[i]) }) })
+		wg.Go(func() { p.runConcurrently(len(all), func(i int) { p.releaseHeldMessage(ctx, all[i]) }) })
 	}
 	wg.Wait()
 }
 
-// takeBack gives back a message, unless its client is done with it.
-func (p *Proxy) takeBack(ctx context.Context, one *held) {
+// releaseHeldMessage gives back a message, unless its client is done with it.
+func (p *Proxy) releaseHeldMessage(ctx context.Context, one *heldMessage) {
 	if ctx.Err() != nil {
 		return
 	}

@@ -22,22 +22,22 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// target is a queue of a topic, with the address of its broker. Number -1 means any queue
+// queueTarget is a queue of a topic, with the address of its broker. Number -1 means any queue
 // of the broker.
-type target struct {
+type queueTarget struct {
 	topic, broker, addr string
 	queue               int32
 }
 
-// mostQueues limits the queues that a broker may have of a topic.
-const mostQueues = 1 << 16
+// maxQueues limits the queues that a broker may have of a topic.
+const maxQueues = 1 << 16
 
 // route says where the queues of a topic are. It never changes.
 type route struct {
 	topic    string
 	data     protocol.TopicRouteData
-	readable []target // one for each broker
-	writable []target // one for each queue
+	readable []queueTarget // one for each broker
+	writable []queueTarget // one for each queue
 	next     atomic.Uint32
 }
 
@@ -52,7 +52,7 @@ func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 			continue
 		}
 		if addr := r.anyAddr(q.BrokerName); addr != "" && q.Perm&protocol.PermRead != 0 && q.ReadQueueNums > 0 {
-			r.readable = append(r.readable, target{topic, q.BrokerName, addr, -1})
+			r.readable = append(r.readable, queueTarget{topic, q.BrokerName, addr, -1})
 		}
 		if data.OrderTopicConf == "" && q.Perm&protocol.PermWrite != 0 {
 			r.addWritable(q.BrokerName, q.WriteQueueNums)
@@ -67,16 +67,16 @@ func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 	slices.SortFunc(r.readable, compareTargets)
 	slices.SortFunc(r.writable, compareTargets)
 	if leaders := statictopic.Leaders(data); len(leaders) > 0 {
-		r.writable = r.logical(leaders)
+		r.writable = r.logicalQueues(leaders)
 	}
 	return r
 }
 
-// logical returns the logical queues of a static topic on brokers with writable queues. Brokers
+// logicalQueues returns the logical queues of a static topic on brokers with writable queues. Brokers
 // accept messages for no others. In this order, a message group keeps its queue when that moves.
-func (r *route) logical(leaders map[int32]string) (queues []target) {
+func (r *route) logicalQueues(leaders map[int32]string) (queues []queueTarget) {
 	for _, id := range sortedKeys(leaders) {
-		i := slices.IndexFunc(r.writable, func(t target) bool { return t.broker == leaders[id] })
+		i := slices.IndexFunc(r.writable, func(t queueTarget) bool { return t.broker == leaders[id] })
 		if i >= 0 {
 			to := r.writable[i]
 			to.queue = id
@@ -86,7 +86,7 @@ func (r *route) logical(leaders map[int32]string) (queues []target) {
 	return queues
 }
 
-func compareTargets(a, b target) int {
+func compareTargets(a, b queueTarget) int {
 	return protocol.MessageQueue{BrokerName: a.broker, QueueID: a.queue}.Compare(protocol.MessageQueue{BrokerName: b.broker, QueueID: b.queue})
 }
 
@@ -95,8 +95,8 @@ func (r *route) addWritable(broker string, queues int32) {
 	if addr == "" {
 		return
 	}
-	for i := range min(queues, mostQueues) {
-		r.writable = append(r.writable, target{r.topic, broker, addr, i})
+	for i := range min(queues, maxQueues) {
+		r.writable = append(r.writable, queueTarget{r.topic, broker, addr, i})
 	}
 }
 
@@ -131,31 +131,31 @@ func (r *route) anyAddr(broker string) string {
 	return ""
 }
 
-// toRead returns the target for a pop: the broker with the name, if there is one, else the
+// selectForPop returns the target for a pop: the broker with the name, if there is one, else the
 // next one in turn.
-func (r *route) toRead(broker string) (target, error) {
+func (r *route) selectForPop(broker string) (queueTarget, error) {
 	for _, t := range r.readable {
 		if t.broker == broker {
 			return t, nil
 		}
 	}
 	if len(r.readable) == 0 {
-		return target{}, refuse(v2.Code_FORBIDDEN, "no readable queue of %s", r.topic)
+		return queueTarget{}, statusErrorf(v2.Code_FORBIDDEN, "no readable queue of %s", r.topic)
 	}
 	return r.readable[int(r.next.Add(1))%len(r.readable)], nil
 }
 
-// toWrite returns the queue for a message group. Without a group it returns the next queue in turn,
+// selectForSend returns the queue for a message group. Without a group it returns the next queue in turn,
 // and one of a broker that rests only if all do.
-func (r *route) toWrite(group string, rests func(broker string) bool) (to target, err error) {
+func (r *route) selectForSend(group string, isIsolated func(broker string) bool) (to queueTarget, err error) {
 	if len(r.writable) == 0 {
-		return target{}, refuse(v2.Code_FORBIDDEN, "no writable queue of %s", r.topic)
+		return queueTarget{}, statusErrorf(v2.Code_FORBIDDEN, "no writable queue of %s", r.topic)
 	}
 	if group != "" {
 		return r.writable[jumpHash(int64(protocol.JavaHash(group)), len(r.writable))], nil
 	}
 	for range r.writable {
-		if to = r.writable[int(r.next.Add(1))%len(r.writable)]; !rests(to.broker) {
+		if to = r.writable[int(r.next.Add(1))%len(r.writable)]; !isIsolated(to.broker) {
 			break
 		}
 	}
@@ -183,22 +183,22 @@ func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 	if p.config.ZoneMode != "" { // the name server leaves out the brokers of other zones
 		h.ZoneName, h.ZoneMode = protocol.Some(p.config.Zone), protocol.Some(p.config.ZoneMode)
 	}
-	data, err := decoded[protocol.TopicRouteData](p.askNames(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
+	data, err := decodeBody[protocol.TopicRouteData](p.invokeNameServers(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
 	if err != nil {
 		return nil, err
 	}
-	return newRoute(topic, data, p.only), nil
+	return newRoute(topic, data, p.localBroker), nil
 }
 
-// findNamesEvery is how often a proxy asks where the name servers are.
-const findNamesEvery = 10 * time.Second
+// nameServerRefreshInterval is how often a proxy asks where the name servers are.
+const nameServerRefreshInterval = 10 * time.Second
 
 // findNameServers asks the address server where the name servers are. If it does not say that, the
 // earlier ones stay.
 func (p *Proxy) findNameServers() {
-	ctx, cancel := context.WithTimeout(p.running, p.patience)
+	ctx, cancel := context.WithTimeout(p.running, p.requestTimeout)
 	defer cancel()
-	names, err := conf.AskAddressServer(ctx, p.config.NamesrvDomain, p.config.NamesrvPage)
+	names, err := conf.FetchNameServers(ctx, p.config.NamesrvDomain, p.config.NamesrvPage)
 	if err != nil {
 		p.log.Warn("name servers not found", "err", err)
 		return
@@ -206,28 +206,28 @@ func (p *Proxy) findNameServers() {
 	p.nameServers.Store(&names)
 }
 
-var errNoNames = errors.New("no name server is known")
+var errNoNameServer = errors.New("no name server is known")
 
 // nameServer is a name server that has answered.
 type nameServer struct {
-	at   int            // its place in the list
-	conn *remoting.Conn // on which it did
+	index int            // its place in the list
+	conn  *remoting.Conn // on which it did
 }
 
-// askNames asks the name servers one after the other, first the one that answered last. If its connection has
+// invokeNameServers asks the name servers one after the other, first the one that answered last. If its connection has
 // ended since then, it may have started again, and may not have heard of all brokers yet: it comes last.
-func (p *Proxy) askNames(ctx context.Context, cmd *protocol.Command) (resp *protocol.Command, err error) {
+func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (resp *protocol.Command, err error) {
 	names, first := *p.nameServers.Load(), 0
 	if last := p.nameServer.Load(); last != nil {
-		first = last.at
+		first = last.index
 		if last.conn.Closed() {
 			first++
 		}
 	}
-	err = errNoNames
+	err = errNoNameServer
 	for i := range names {
-		one := &nameServer{at: (first + i) % len(names)}
-		resp, err = p.askName(ctx, one, names[one.at], cmd)
+		one := &nameServer{index: (first + i) % len(names)}
+		resp, err = p.invokeNameServer(ctx, one, names[one.index], cmd)
 		if err == nil || protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			p.nameServer.Store(one)
 			return resp, err
@@ -236,13 +236,13 @@ func (p *Proxy) askNames(ctx context.Context, cmd *protocol.Command) (resp *prot
 	return nil, err
 }
 
-func (p *Proxy) askName(ctx context.Context, one *nameServer, addr string, cmd *protocol.Command) (resp *protocol.Command, err error) {
-	ctx, cancel := context.WithTimeout(ctx, p.patience)
+func (p *Proxy) invokeNameServer(ctx context.Context, one *nameServer, addr string, cmd *protocol.Command) (resp *protocol.Command, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
 	if one.conn, err = p.client.Conn(addr); err != nil {
 		return nil, err
 	}
-	return checked(one.conn.Invoke(ctx, cmd))
+	return checkResponse(one.conn.Invoke(ctx, cmd))
 }
 
 // brokerAddr returns the address of a broker's master. Every broker has a topic of
@@ -255,17 +255,17 @@ func (p *Proxy) brokerAddr(ctx context.Context, name string) (string, error) {
 	if addr := r.masterAddr(name); addr != "" {
 		return addr, nil
 	}
-	p.routes.doubt(name) // another master may be elected at any moment
+	p.routes.refreshAsync(name) // another master may be elected at any moment
 	return "", fmt.Errorf("the broker %s has no master", name)
 }
 
-// longestQuestion limits a question about the queues of a topic, in bytes. The answer repeats
+// maxRouteRequest limits a question about the queues of a topic, in bytes. The answer repeats
 // its endpoints and the namespace of its topic for each queue.
-const longestQuestion = 4 << 10
+const maxRouteRequest = 4 << 10
 
-func checkQuestion(r proto.Message) error {
-	if size := proto.Size(r); size > longestQuestion {
-		return refuse(v2.Code_BAD_REQUEST, "the request has %d bytes, at most %d are allowed", size, longestQuestion)
+func checkRouteRequestSize(r proto.Message) error {
+	if size := proto.Size(r); size > maxRouteRequest {
+		return statusErrorf(v2.Code_BAD_REQUEST, "the request has %d bytes, at most %d are allowed", size, maxRouteRequest)
 	}
 	return nil
 }
@@ -279,24 +279,24 @@ func (p *Proxy) QueryRoute(ctx context.Context, r *v2.QueryRouteRequest) (*v2.Qu
 
 func (p *Proxy) queues(ctx context.Context, r *v2.QueryRouteRequest) ([]*v2.MessageQueue, error) {
 	_, err := callerOf(ctx)
-	if err = cmp.Or(err, checkTopic(r.GetTopic()), checkQuestion(r)); err != nil {
+	if err = cmp.Or(err, checkTopic(r.GetTopic()), checkRouteRequestSize(r)); err != nil {
 		return nil, err
 	}
-	where, err := p.routes.get(ctx, r.GetTopic().GetName())
+	rt, err := p.routes.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
-	takes, err := p.types.get(ctx, r.GetTopic().GetName())
+	accepted, err := p.types.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
 	var all []*v2.MessageQueue
-	for i := range where.data.QueueDatas {
-		q := &where.data.QueueDatas[i]
-		addrs := where.broker(q.BrokerName).BrokerAddrs
+	for i := range rt.data.QueueDatas {
+		q := &rt.data.QueueDatas[i]
+		addrs := rt.broker(q.BrokerName).BrokerAddrs
 		for _, id := range sortedKeys(addrs) {
 			broker := &v2.Broker{Name: q.BrokerName, Id: int32(id), Endpoints: p.endpoints(r.GetEndpoints(), addrs[id])}
-			all = appendQueues(all, q, &v2.MessageQueue{Topic: r.GetTopic(), Broker: broker, AcceptMessageTypes: acceptedTypes(takes)})
+			all = appendQueues(all, q, &v2.MessageQueue{Topic: r.GetTopic(), Broker: broker, AcceptMessageTypes: acceptedTypes(accepted)})
 		}
 	}
 	return all, nil
@@ -313,7 +313,7 @@ func acceptedTypes(kind string) []v2.MessageType {
 // appendQueues appends a broker's queues of a topic: first the read-only ones, then the
 // write-only ones, then the others. They are numbered in this order.
 func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, like *v2.MessageQueue) []*v2.MessageQueue {
-	reads, writes := min(max(q.ReadQueueNums, 0), mostQueues), min(max(q.WriteQueueNums, 0), mostQueues)
+	reads, writes := min(max(q.ReadQueueNums, 0), maxQueues), min(max(q.WriteQueueNums, 0), maxQueues)
 	counts := map[v2.Permission]int32{}
 	switch permission := permissionOf(q.Perm); permission {
 	case v2.Permission_READ_WRITE:
@@ -353,20 +353,20 @@ func permissionOf(perm int32) v2.Permission {
 // endpoints returns the address at which clients reach a broker. That is the address
 // to which the client is connected or, if each broker has a proxy in its process,
 // the broker's.
-func (p *Proxy) endpoints(came *v2.Endpoints, broker string) *v2.Endpoints {
+func (p *Proxy) endpoints(requested *v2.Endpoints, broker string) *v2.Endpoints {
 	port := p.Port()
-	if p.only != "" {
+	if p.localBroker != "" {
 		host, _, err := net.SplitHostPort(broker)
 		if err != nil {
-			return came
+			return requested
 		}
 		return endpointsOf(net.JoinHostPort(host, strconv.Itoa(port)))
 	}
 	if p.config.UseEndpointPort {
-		return came
+		return requested
 	}
-	e := &v2.Endpoints{Scheme: came.GetScheme()}
-	for _, a := range came.GetAddresses() {
+	e := &v2.Endpoints{Scheme: requested.GetScheme()}
+	for _, a := range requested.GetAddresses() {
 		e.Addresses = append(e.Addresses, &v2.Address{Host: a.GetHost(), Port: int32(port)})
 	}
 	return e
@@ -381,10 +381,10 @@ func (p *Proxy) QueryAssignment(ctx context.Context, r *v2.QueryAssignmentReques
 
 func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) ([]*v2.Assignment, error) {
 	_, err := callerOf(ctx)
-	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkQuestion(r)); err != nil {
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkRouteRequestSize(r)); err != nil {
 		return nil, err
 	}
-	where, err := p.routes.get(ctx, r.GetTopic().GetName())
+	rt, err := p.routes.get(ctx, r.GetTopic().GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -393,8 +393,8 @@ func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) (
 		return nil, err
 	}
 	var all []*v2.Assignment
-	for _, q := range where.data.QueueDatas {
-		addr := where.anyAddr(q.BrokerName)
+	for _, q := range rt.data.QueueDatas {
+		addr := rt.anyAddr(q.BrokerName)
 		if q.Perm&protocol.PermRead == 0 || q.ReadQueueNums <= 0 || addr == "" {
 			continue
 		}
@@ -404,14 +404,14 @@ func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) (
 		}
 		first, end := int32(-1), int32(0)
 		if group.ConsumeMessageOrderly {
-			first, end = 0, min(q.ReadQueueNums, mostQueues)
+			first, end = 0, min(q.ReadQueueNums, maxQueues)
 		}
 		for id := first; id < end; id++ {
 			all = append(all, &v2.Assignment{MessageQueue: &v2.MessageQueue{Topic: like.Topic, Id: id, Permission: like.Permission, Broker: like.Broker}})
 		}
 	}
 	if len(all) == 0 {
-		return nil, refuse(v2.Code_FORBIDDEN, "no readable queue of %s", r.GetTopic().GetName())
+		return nil, statusErrorf(v2.Code_FORBIDDEN, "no readable queue of %s", r.GetTopic().GetName())
 	}
 	return all, nil
 }

@@ -17,12 +17,12 @@ import (
 // TestZone: a proxy says in which zone it is, so that name servers leave out the brokers of others.
 func TestZone(t *testing.T) {
 	t.Parallel()
-	asked := make(chan string, 1)
+	started := make(chan string, 1)
 	names := remoting.NewServer(remoting.ServerOptions{})
 	names.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
 		f := protocol.FieldReader{Fields: r.Fields}
 		if f.String("topic") == "T" { // the proxy may look for others by itself
-			asked <- f.StringOr("__ZONE_NAME", "none") + " " + f.StringOr("__ZONE_MODE", "none")
+			started <- f.StringOr("__ZONE_NAME", "none") + " " + f.StringOr("__ZONE_MODE", "none")
 		}
 		r.Error(protocol.RespTopicNotExist, "so it is")
 	})
@@ -36,7 +36,7 @@ func TestZone(t *testing.T) {
 		if _, err := p.fetchRoute(t.Context(), "T"); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			t.Error(err)
 		}
-		if got := <-asked; got != want {
+		if got := <-started; got != want {
 			t.Errorf("mode %q: the name server is told %q, want %q", mode, got, want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestAddressServer(t *testing.T) {
 	}))
 	t.Cleanup(web.Close)
 	p := startProxy(t, "", func(c *Config) { c.NamesrvDomain, c.NamesrvPage = web.Listener.Addr().String(), "nsaddr" })
-	if _, err := p.fetchRoute(t.Context(), "T"); !errors.Is(err, errNoNames) {
+	if _, err := p.fetchRoute(t.Context(), "T"); !errors.Is(err, errNoNameServer) {
 		t.Errorf("without a list: %v", err)
 	}
 	list.Store(&names)
@@ -98,18 +98,18 @@ func TestNoNameServer(t *testing.T) {
 	names, down := startNames(t, map[string]string{"broker-a": f.addr})
 	c := dial(t, startProxy(t, names, nil).Addr(), "c")
 	for i := range 3 {
-		answers := make(chan *v2.SendMessageResponse, 1)
+		responses := make(chan *v2.SendMessageResponse, 1)
 		go func() {
-			answer, _ := c.SendMessage(context.Background(), send(message("T", "a", nil)))
-			answers <- answer
+			response, _ := c.SendMessage(context.Background(), send(message("T", "a", nil)))
+			responses <- response
 		}()
 		select {
 		case r := <-f.requests:
 			r.Error(protocol.RespServiceNotAvailable, "so it is")
-		case answer := <-answers:
-			t.Fatalf("message %d did not reach the broker: %v", i, answer)
+		case response := <-responses:
+			t.Fatalf("message %d did not reach the broker: %v", i, response)
 		}
-		<-answers
+		<-responses
 		down.Store(int32(protocol.RespSystemError))
 	}
 }

@@ -21,11 +21,11 @@ func (p *Proxy) SendMessage(ctx context.Context, r *v2.SendMessageRequest) (*v2.
 	if err != nil {
 		return &v2.SendMessageResponse{Status: statusOf(err)}, nil
 	}
-	return &v2.SendMessageResponse{Status: together(entries), Entries: entries}, nil
+	return &v2.SendMessageResponse{Status: combinedStatus(entries), Entries: entries}, nil
 }
 
-// outgoing is a send on its way.
-type outgoing struct {
+// sendRequest is a send on its way.
+type sendRequest struct {
 	topic      string
 	messages   []*v2.Message
 	properties []string // of each message
@@ -37,7 +37,7 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	if err != nil {
 		return nil, err
 	}
-	o, err := p.outgoing(&c, messages)
+	o, err := p.newSendRequest(&c, messages)
 	if err != nil {
 		return nil, err
 	}
@@ -48,33 +48,33 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	if err := p.checkType(ctx, o.topic, o.kind); err != nil {
 		return nil, err
 	}
-	to, err := r.toWrite(groupOf(messages[0]), p.rests)
+	to, err := r.selectForSend(groupOf(messages[0]), p.isIsolated)
 	if err != nil {
-		p.routes.doubt(o.topic) // another master may be elected at any moment
+		p.routes.refreshAsync(o.topic) // another master may be elected at any moment
 		return nil, err
 	}
-	resp, err := p.ask(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout, protocol.RespSlaveNotAvailable)
+	resp, err := p.invoke(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout, protocol.RespSlaveNotAvailable)
 	if err != nil {
-		p.suspect(err, o.topic, to.broker)
-		if isSilence(err) && ctx.Err() == nil { // otherwise the client may have been too impatient
-			p.rest(to.broker)
+		p.refreshRoutesOnError(err, o.topic, to.broker)
+		if isUnreachable(err) && ctx.Err() == nil { // otherwise the client may have been too impatient
+			p.isolate(to.broker)
 		}
 		return nil, fmt.Errorf("send to %s: %w", to.broker, err)
 	}
-	return p.sent(o, &to, resp)
+	return p.sendResults(o, &to, resp)
 }
 
-// restFor is how long a broker that did not answer a send gets no further messages, as long as other
+// isolationPeriod is how long a broker that did not answer a send gets no further messages, as long as other
 // brokers have the topic. Name servers may take two minutes to notice that its machine is gone, and the
 // attempts of a client, which follow each other at once, would all go there.
-const restFor = 10 * time.Second
+const isolationPeriod = 10 * time.Second
 
-func (p *Proxy) rest(broker string) {
-	p.resting.Store(strings.Clone(broker), time.Now().Add(p.restFor))
+func (p *Proxy) isolate(broker string) {
+	p.isolatedUntil.Store(strings.Clone(broker), time.Now().Add(p.isolationPeriod))
 }
 
-func (p *Proxy) rests(broker string) bool {
-	until, ok := p.resting.Load(broker)
+func (p *Proxy) isIsolated(broker string) bool {
+	until, ok := p.isolatedUntil.Load(broker)
 	return ok && time.Now().Before(until.(time.Time))
 }
 
@@ -84,25 +84,25 @@ func isCompressed(m *v2.Message) bool {
 	return m.GetSystemProperties().GetBodyEncoding() == v2.Encoding_GZIP
 }
 
-// outgoing checks messages, and prepares their send.
-func (p *Proxy) outgoing(c *caller, messages []*v2.Message) (*outgoing, error) {
+// newSendRequest checks messages, and prepares their send.
+func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest, error) {
 	if len(messages) == 0 {
-		return nil, refuse(v2.Code_MESSAGE_CORRUPTED, "no message to send")
+		return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "no message to send")
 	}
 	topic := messages[0].GetTopic()
 	if err := checkTopic(topic); err != nil {
 		return nil, err
 	}
-	o := &outgoing{topic: topic.GetName(), messages: messages}
+	o := &sendRequest{topic: topic.GetName(), messages: messages}
 	for _, m := range messages {
 		if m.GetTopic().GetName() != topic.GetName() || m.GetTopic().GetResourceNamespace() != topic.GetResourceNamespace() {
-			return nil, refuse(v2.Code_MESSAGE_CORRUPTED, "messages for %s and %s in one request", topic.GetName(), m.GetTopic().GetName())
+			return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "messages for %s and %s in one request", topic.GetName(), m.GetTopic().GetName())
 		}
 		if groupOf(m) != groupOf(messages[0]) { // each has its queue
-			return nil, refuse(v2.Code_BAD_REQUEST, "messages of the groups %q and %q in one request", groupOf(messages[0]), groupOf(m))
+			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of the groups %q and %q in one request", groupOf(messages[0]), groupOf(m))
 		}
 		if isCompressed(m) != isCompressed(messages[0]) { // a batch has one flag for all its bodies
-			return nil, refuse(v2.Code_BAD_REQUEST, "compressed messages and others in one request")
+			return nil, statusErrorf(v2.Code_BAD_REQUEST, "compressed messages and others in one request")
 		}
 		if err := p.checkBody(m.GetBody()); err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func (p *Proxy) outgoing(c *caller, messages []*v2.Message) (*outgoing, error) {
 		}
 		o.properties = append(o.properties, text)
 		if o.kind = typeOf(text); len(messages) > 1 && (o.kind == typeTransaction || o.kind == typeDelay) {
-			return nil, refuse(v2.Code_BAD_REQUEST, "messages of type %s are sent one by one", o.kind)
+			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of type %s are sent one by one", o.kind)
 		}
 	}
 	return o, nil
@@ -121,10 +121,10 @@ func (p *Proxy) outgoing(c *caller, messages []*v2.Message) (*outgoing, error) {
 
 func (p *Proxy) checkBody(body []byte) error {
 	if len(body) == 0 && p.config.EnableMessageBodyEmptyCheck {
-		return refuse(v2.Code_MESSAGE_BODY_EMPTY, "the message has no body")
+		return statusErrorf(v2.Code_MESSAGE_BODY_EMPTY, "the message has no body")
 	}
-	if most := p.config.MaxMessageSize; most > 0 && len(body) > most {
-		return refuse(v2.Code_MESSAGE_BODY_TOO_LARGE, "a body of %d bytes, at most %d are allowed", len(body), most)
+	if limit := p.config.MaxMessageSize; limit > 0 && len(body) > limit {
+		return statusErrorf(v2.Code_MESSAGE_BODY_TOO_LARGE, "a body of %d bytes, at most %d are allowed", len(body), limit)
 	}
 	return nil
 }
@@ -134,16 +134,16 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 	if !p.config.EnableTopicMessageTypeCheck || strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) {
 		return nil
 	}
-	takes, err := p.types.get(ctx, topic)
-	if err == nil && takes != kind && takes != typeMixed {
-		err = refuse(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s takes messages of type %s, and this one is %s", topic, takes, kind)
+	accepted, err := p.types.get(ctx, topic)
+	if err == nil && accepted != kind && accepted != typeMixed {
+		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s takes messages of type %s, and this one is %s", topic, accepted, kind)
 	}
 	return err
 }
 
 // command returns the request that stores the messages. Several messages become a batch,
 // each with its own properties.
-func (o *outgoing) command(to *target) *protocol.Command {
+func (o *sendRequest) command(to *queueTarget) *protocol.Command {
 	system := o.messages[0].GetSystemProperties()
 	h := &protocol.SendMessageRequestHeader{
 		ProducerGroup: o.topic, Topic: o.topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, QueueID: to.queue,
@@ -170,8 +170,8 @@ func (o *outgoing) command(to *target) *protocol.Command {
 	return &protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}
 }
 
-// sent returns the result for each message.
-func (p *Proxy) sent(o *outgoing, to *target, resp *protocol.Command) ([]*v2.SendResultEntry, error) {
+// sendResults returns the result for each message.
+func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Command) ([]*v2.SendResultEntry, error) {
 	entries := make([]*v2.SendResultEntry, len(o.messages))
 	code := map[protocol.ResponseCode]v2.Code{
 		protocol.RespFlushDiskTimeout:  v2.Code_MASTER_PERSISTENCE_TIMEOUT,
@@ -190,13 +190,13 @@ func (p *Proxy) sent(o *outgoing, to *target, resp *protocol.Command) ([]*v2.Sen
 	}
 	for i, m := range o.messages {
 		entries[i] = &v2.SendResultEntry{
-			Status: ok(), MessageId: m.GetSystemProperties().GetMessageId(), Offset: h.QueueOffset + int64(i),
+			Status: statusOK(), MessageId: m.GetSystemProperties().GetMessageId(), Offset: h.QueueOffset + int64(i),
 			TransactionId: h.TransactionID, RecallHandle: h.RecallHandle,
 		}
 	}
 	if o.kind == typeTransaction {
 		if _, at, err := protocol.ParseOffsetMsgID(h.MsgID); err == nil {
-			p.halfMessages.add(halfKey{o.topic, h.TransactionID}, half{broker: to.broker, queueOffset: h.QueueOffset, logOffset: at})
+			p.halfMessages.add(halfKey{o.topic, h.TransactionID}, halfMessage{broker: to.broker, queueOffset: h.QueueOffset, logOffset: at})
 		}
 	}
 	return entries, nil
@@ -219,16 +219,16 @@ func (p *Proxy) recall(ctx context.Context, r *v2.RecallMessageRequest) (string,
 	}
 	handle, err := protocol.ParseRecallHandle(r.GetRecallHandle())
 	if err != nil {
-		return "", refuse(v2.Code_INTERNAL_SERVER_ERROR, "the %v", err)
+		return "", statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the %v", err)
 	}
 	addr, err := p.brokerAddr(ctx, handle.BrokerName)
 	if err != nil {
-		return "", refuse(v2.Code_BAD_REQUEST, "recall of a message on %s: %v", handle.BrokerName, err)
+		return "", statusErrorf(v2.Code_BAD_REQUEST, "recall of a message on %s: %v", handle.BrokerName, err)
 	}
 	h := &protocol.RecallMessageRequestHeader{Topic: topic, RecallHandle: r.GetRecallHandle(), BrokerName: handle.BrokerName}
-	resp, err := p.ask(ctx, addr, protocol.NewRequest(protocol.CodeRecallMessage, h))
+	resp, err := p.invoke(ctx, addr, protocol.NewRequest(protocol.CodeRecallMessage, h))
 	if err != nil {
-		p.suspect(err, handle.BrokerName)
+		p.refreshRoutesOnError(err, handle.BrokerName)
 		return "", err
 	}
 	var recalled protocol.RecallMessageResponseHeader

@@ -29,13 +29,13 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// mostStreams is how many requests can run at once on a connection. The client has to wait
+// maxStreams is how many requests can run at once on a connection. The client has to wait
 // with further ones.
-const mostStreams = 10_000
+const maxStreams = 10_000
 
-// longestMetadata limits the metadata of a request, in bytes, to what Java's server accepts.
+// maxMetadata limits the metadata of a request, in bytes, to what Java's server accepts.
 // The proxy keeps the ids of clients for a while, and anybody may choose one.
-const longestMetadata = 8 << 10
+const maxMetadata = 8 << 10
 
 // newServer makes the server with all its services: the one for clients, and the standard
 // ones with which tools ask about a gRPC server.
@@ -45,18 +45,18 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 		return nil, err
 	}
 	server := grpc.NewServer(
-		grpc.Creds(p.front),
+		grpc.Creds(p.transport),
 		grpc.MaxRecvMsgSize(p.maxMessage()),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.ForceServerCodecV2(rawCodec{}),
 		// A registered decompressor would have the responses compressed too, which Java's are not.
 		grpc.RPCDecompressor(deferredGzip{}), //nolint:staticcheck // registered ones are what gRPC wants instead
-		grpc.MaxHeaderListSize(longestMetadata),
-		grpc.MaxConcurrentStreams(mostStreams),
+		grpc.MaxHeaderListSize(maxMetadata),
+		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: ms(p.config.GrpcClientIdle)}),
 		// Clients of all languages ping, more often than gRPC allows by default.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(p.recoverUnary, p.judgeUnary), grpc.ChainStreamInterceptor(p.meterStream, p.recoverStream, p.judgeStream),
+		grpc.ChainUnaryInterceptor(p.recoverUnary, p.authorizeUnary), grpc.ChainStreamInterceptor(p.meterStream, p.recoverStream, p.authorizeStream),
 	)
 	s := meteredServer{server, p}
 	v2.Register(s, p)
@@ -69,13 +69,13 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 }
 
 // recoverUnary and recoverStream keep a panic in one request from ending the proxy.
-func (p *Proxy) recoverUnary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (answer any, err error) {
-	defer p.recovered(info.FullMethod, &err)
+func (p *Proxy) recoverUnary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (response any, err error) {
+	defer p.recoverPanic(info.FullMethod, &err)
 	return handler(ctx, r)
 }
 
 func (p *Proxy) recoverStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
-	defer p.recovered(info.FullMethod, &err)
+	defer p.recoverPanic(info.FullMethod, &err)
 	if srv != any(p) { // the proxy's own streams end by themselves
 		ctx, cancel := context.WithCancel(s.Context())
 		defer cancel()
@@ -94,25 +94,25 @@ type contextStream struct {
 func (s *contextStream) Context() context.Context { return s.ctx }
 
 // spawn runs f on another goroutine, for which Close waits.
-func (p *Proxy) spawn(f func()) { p.work.Go(func() { p.guard(f) }) }
+func (p *Proxy) spawn(f func()) { p.work.Go(func() { p.runRecovered(f) }) }
 
-// guard runs f, and keeps a panic in it from ending the proxy.
-func (p *Proxy) guard(f func()) {
+// runRecovered runs f, and keeps a panic in it from ending the proxy.
+func (p *Proxy) runRecovered(f func()) {
 	var err error // the log has it
-	defer p.recovered("in the background", &err)
+	defer p.recoverPanic("in the background", &err)
 	f()
 }
 
-func (p *Proxy) recovered(method string, err *error) {
+func (p *Proxy) recoverPanic(method string, err *error) {
 	if failed := recover(); failed != nil {
 		p.log.Error("handler panicked", "method", method, "panic", failed, "stack", string(debug.Stack()))
 		*err = grpcstatus.Errorf(codes.Internal, "%s failed: %v", method, failed)
 	}
 }
 
-// front accepts connections with or without TLS, and with or without the header of a load
+// transportCredentials accepts connections with or without TLS, and with or without the header of a load
 // balancer. As in Java, one port serves them all.
-type front struct {
+type transportCredentials struct {
 	mode    remoting.TLSMode
 	config  *tls.Config
 	running context.Context
@@ -120,8 +120,8 @@ type front struct {
 	log     *slog.Logger
 }
 
-func (p *Proxy) newFront() (*front, error) {
-	f := &front{running: p.running, budget: p.budget, log: p.log, mode: map[string]remoting.TLSMode{"disabled": remoting.TLSDisabled, "enforcing": remoting.TLSEnforcing}[p.config.TLSMode]}
+func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
+	f := &transportCredentials{running: p.running, budget: p.budget, log: p.log, mode: map[string]remoting.TLSMode{"disabled": remoting.TLSDisabled, "enforcing": remoting.TLSEnforcing}[p.config.TLSMode]}
 	if f.mode == remoting.TLSDisabled {
 		return f, nil
 	}
@@ -142,18 +142,18 @@ func (p *Proxy) newFront() (*front, error) {
 	return f, nil
 }
 
-// frontInfo is the credentials.AuthInfo of a connection, which says nothing about the client.
-type frontInfo struct {
+// authInfo is the credentials.AuthInfo of a connection, which says nothing about the client.
+type authInfo struct {
 	credentials.CommonAuthInfo
 	conn *meteredConn
 }
 
-func (frontInfo) AuthType() string { return "rocketmq" }
+func (authInfo) AuthType() string { return "rocketmq" }
 
 // ServerHandshake implements credentials.TransportCredentials. When the proxy is closed,
 // connections that have not yet begun with HTTP/2 are cut off. gRPC would wait for them
 // before it tells the others that it ends.
-func (f *front) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (f *transportCredentials) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	begun := context.AfterFunc(f.running, func() { nc.Close() })
 	account := f.budget.Open(grpcConnCost, func() {
 		f.log.Warn("connection closed", "remote", nc.RemoteAddr(), "err", budget.ErrEvicted)
@@ -166,63 +166,63 @@ func (f *front) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, er
 		return nil, nil, err
 	}
 	conn := newMeteredConn(inner, account)
-	return &greeting{conn, greetingBytes, begun}, frontInfo{conn: conn}, nil
+	return &prefaceConn{conn, prefaceBytes, begun}, authInfo{conn: conn}, nil
 }
 
-// greetingBytes are the preface of HTTP/2 and the header of the first frame.
-const greetingBytes = 24 + 9
+// prefaceBytes are the preface of HTTP/2 and the header of the first frame.
+const prefaceBytes = 24 + 9
 
-// greeting is a connection that has not yet received the first bytes of HTTP/2.
-type greeting struct {
+// prefaceConn is a connection that has not yet received the first bytes of HTTP/2.
+type prefaceConn struct {
 	net.Conn
-	missing int // bytes
-	begun   func() bool
+	missing     int // bytes
+	prefaceDone func() bool
 }
 
-func (g *greeting) Read(b []byte) (int, error) {
+func (g *prefaceConn) Read(b []byte) (int, error) {
 	n, err := g.Conn.Read(b)
 	if g.missing > 0 {
 		if g.missing -= n; g.missing <= 0 {
-			g.begun()
+			g.prefaceDone()
 		}
 	}
 	return n, err
 }
 
 // Close implements net.Conn. gRPC calls it for connections that do not speak HTTP/2.
-func (g *greeting) Close() error {
-	g.begun()
+func (g *prefaceConn) Close() error {
+	g.prefaceDone()
 	return g.Conn.Close()
 }
 
 // ClientHandshake implements credentials.TransportCredentials: it refuses.
-func (f *front) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (f *transportCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("these credentials are a server's")
 }
 
 // Info implements credentials.TransportCredentials.
-func (f *front) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{} }
+func (f *transportCredentials) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{} }
 
 // Clone implements credentials.TransportCredentials.
-func (f *front) Clone() credentials.TransportCredentials { return f }
+func (f *transportCredentials) Clone() credentials.TransportCredentials { return f }
 
 // OverrideServerName implements credentials.TransportCredentials: servers have none.
-func (f *front) OverrideServerName(string) error { return nil }
+func (f *transportCredentials) OverrideServerName(string) error { return nil }
 
-// refusal is an error with the code for the client.
-type refusal struct {
+// statusError is an error with the code for the client.
+type statusError struct {
 	code    v2.Code
 	message string
 }
 
-func (r *refusal) Error() string { return r.message }
+func (r *statusError) Error() string { return r.message }
 
-func refuse(code v2.Code, format string, args ...any) error {
-	return &refusal{code, fmt.Sprintf(format, args...)}
+func statusErrorf(code v2.Code, format string, args ...any) error {
+	return &statusError{code, fmt.Sprintf(format, args...)}
 }
 
-// ok is the status of a success.
-func ok() *v2.Status { return status(v2.Code_OK) }
+// statusOK is the status of a success.
+func statusOK() *v2.Status { return status(v2.Code_OK) }
 
 func status(code v2.Code) *v2.Status { return &v2.Status{Code: code, Message: code.String()} }
 
@@ -230,16 +230,16 @@ func status(code v2.Code) *v2.Status { return &v2.Status{Code: code, Message: co
 // client as the broker has worded it, as from Java's proxy.
 func statusOf(err error) *v2.Status {
 	if err == nil {
-		return ok()
+		return statusOK()
 	}
 	code := v2.Code_INTERNAL_SERVER_ERROR
-	var refused *refusal
-	var answer *protocol.ResponseError
+	var rejection *statusError
+	var response *protocol.ResponseError
 	switch {
-	case errors.As(err, &refused):
-		code = refused.code
-	case errors.As(err, &answer):
-		return &v2.Status{Code: codeOf(answer.Code), Message: cmp.Or(answer.Remark, err.Error())}
+	case errors.As(err, &rejection):
+		code = rejection.code
+	case errors.As(err, &response):
+		return &v2.Status{Code: codeOf(response.Code), Message: cmp.Or(response.Remark, err.Error())}
 	case errors.Is(err, remoting.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		code = v2.Code_PROXY_TIMEOUT
 	}
@@ -263,8 +263,8 @@ func codeOf(code protocol.ResponseCode) v2.Code {
 	return v2.Code_INTERNAL_SERVER_ERROR
 }
 
-// together returns the status of a request that has a result for each entry.
-func together[E interface{ GetStatus() *v2.Status }](entries []E) *v2.Status {
+// combinedStatus returns the status of a request that has a result for each entry.
+func combinedStatus[E interface{ GetStatus() *v2.Status }](entries []E) *v2.Status {
 	if len(entries) == 0 {
 		return &v2.Status{Code: v2.Code_INTERNAL_SERVER_ERROR, Message: "the request has no entries"}
 	}

@@ -19,9 +19,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// mostCommands is how many commands wait for a client that does not read them. Further ones
+// maxQueuedCommands is how many commands wait for a client that does not read them. Further ones
 // are lost, but brokers ask again.
-const mostCommands = 64
+const maxQueuedCommands = 64
 
 // Telemetry is a stream that is open as long as the client runs. The client sends its
 // settings, and gets those that apply. The proxy also asks it about transactions that
@@ -31,10 +31,10 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	if err != nil {
 		return s.Send(&v2.TelemetryCommand{Status: statusOf(err)})
 	}
-	commands, ended := make(chan *v2.TelemetryCommand, mostCommands), make(chan error, 1)
+	commands, ended := make(chan *v2.TelemetryCommand, maxQueuedCommands), make(chan error, 1)
 	responses := make(chan *v2.TelemetryCommand) // unbuffered: a client that does not read them is not read from
-	defer p.clients.left(c.id, commands)
-	go func() { ended <- p.listen(s, &c, commands, responses) }() // until this method returns at the latest
+	defer p.clients.detachStream(c.id, commands)
+	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // until this method returns at the latest
 	for {
 		select {
 		case command := <-commands:
@@ -46,15 +46,15 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 				return err
 			}
 		case err := <-ended:
-			return errors.Join(err, sendRest(s, commands))
+			return errors.Join(err, sendQueued(s, commands))
 		case <-p.running.Done():
 			return grpcstatus.Error(codes.Unavailable, errStopping.Error())
 		}
 	}
 }
 
-// sendRest sends the waiting commands to a client that has stopped sending.
-func sendRest(s v2.MessagingService_TelemetryServer, commands chan *v2.TelemetryCommand) error {
+// sendQueued sends the waiting commands to a client that has stopped sending.
+func sendQueued(s v2.MessagingService_TelemetryServer, commands chan *v2.TelemetryCommand) error {
 	for {
 		select {
 		case command := <-commands:
@@ -67,33 +67,33 @@ func sendRest(s v2.MessagingService_TelemetryServer, commands chan *v2.Telemetry
 	}
 }
 
-// listen reads what a client sends until the stream ends.
-func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand) (err error) {
-	defer p.recovered("Telemetry", &err)
+// receiveTelemetry reads what a client sends until the stream ends.
+func (p *Proxy) receiveTelemetry(s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand) (err error) {
+	defer p.recoverPanic("Telemetry", &err)
 	for {
-		said, err := s.Recv()
+		received, err := s.Recv()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if err := p.admit(s.Context(), said); err != nil {
+		if err := p.authorize(s.Context(), received); err != nil {
 			select {
 			case responses <- &v2.TelemetryCommand{Status: statusOf(err)}:
 			case <-s.Context().Done():
 			}
 			return nil
 		}
-		if said.GetSettings() == nil { // answers to questions that this proxy does not ask
+		if received.GetSettings() == nil { // answers to questions that this proxy does not ask
 			continue
 		}
-		answer, err := p.applySettings(s.Context(), c, said.GetSettings(), commands)
+		response, err := p.applySettings(s.Context(), c, received.GetSettings(), commands)
 		if err != nil {
 			return telemetryError(err)
 		}
 		select {
-		case responses <- &v2.TelemetryCommand{Status: ok(), Command: &v2.TelemetryCommand_Settings{Settings: answer}}:
+		case responses <- &v2.TelemetryCommand{Status: statusOK(), Command: &v2.TelemetryCommand_Settings{Settings: response}}:
 		case <-s.Context().Done():
 			return s.Context().Err()
 		}
@@ -104,7 +104,7 @@ func (p *Proxy) listen(s v2.MessagingService_TelemetryServer, c *caller, command
 // client has to mend, or a failure of the stream.
 func telemetryError(err error) error {
 	code := codes.Internal
-	if said := statusOf(err).GetCode(); said >= v2.Code_BAD_REQUEST && said < v2.Code_INTERNAL_ERROR {
+	if received := statusOf(err).GetCode(); received >= v2.Code_BAD_REQUEST && received < v2.Code_INTERNAL_ERROR {
 		code = codes.InvalidArgument
 	}
 	return grpcstatus.Error(code, "settings of the client: "+err.Error())
@@ -128,14 +128,14 @@ func (p *Proxy) applySettings(ctx context.Context, c *caller, settings *v2.Setti
 			return nil, err
 		}
 		for _, s := range settings.GetSubscription().GetSubscriptions() {
-			if err := new(popping).filter(s.GetExpression()); err != nil {
+			if err := new(popRequest).setFilter(s.GetExpression()); err != nil {
 				return nil, err
 			}
 		}
 	default:
-		return nil, refuse(v2.Code_BAD_REQUEST, "there is no publishing or subscription data in settings")
+		return nil, statusErrorf(v2.Code_BAD_REQUEST, "there is no publishing or subscription data in settings")
 	}
-	if err := p.clients.keepSettings(c, settings, commands); err != nil {
+	if err := p.clients.storeSettings(c, settings, commands); err != nil {
 		return nil, err
 	}
 	if settings.GetPublishing() != nil {
@@ -154,10 +154,10 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 	if err != nil {
 		return err
 	}
-	settings := p.clients.heard(c.id)
+	settings := p.clients.touch(c.id)
 	switch {
 	case settings == nil:
-		return refuse(v2.Code_UNRECOGNIZED_CLIENT_TYPE, "cannot find client settings for this client")
+		return statusErrorf(v2.Code_UNRECOGNIZED_CLIENT_TYPE, "cannot find client settings for this client")
 	case settings.GetSubscription() != nil:
 		return checkGroup(r.GetGroup())
 	}
@@ -168,7 +168,7 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 func (p *Proxy) NotifyClientTermination(ctx context.Context, _ *v2.NotifyClientTerminationRequest) (*v2.NotifyClientTerminationResponse, error) {
 	c, err := callerOf(ctx)
 	if err == nil {
-		p.releaseHeld(p.patience, p.clients.remove(c.id)...)
+		p.releaseHeld(p.requestTimeout, p.clients.remove(c.id)...)
 	}
 	return &v2.NotifyClientTerminationResponse{Status: statusOf(err)}, nil
 }
@@ -219,9 +219,9 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 	return nil
 }
 
-func exponential(initial, longest time.Duration, multiplier float32) *v2.RetryPolicy_ExponentialBackoff {
+func exponential(initial, maximum time.Duration, multiplier float32) *v2.RetryPolicy_ExponentialBackoff {
 	return &v2.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &v2.ExponentialBackoff{
-		Initial: durationpb.New(initial), Max: durationpb.New(longest), Multiplier: multiplier,
+		Initial: durationpb.New(initial), Max: durationpb.New(maximum), Multiplier: multiplier,
 	}}
 }
 

@@ -14,9 +14,9 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// half is the position of a half message. The proxy knows it from the send, or from the
+// halfMessage is the position of a half message. The proxy knows it from the send, or from the
 // broker's question, and keeps it for a while.
-type half struct {
+type halfMessage struct {
 	broker      string
 	queueOffset int64 // in the broker's queue of half messages
 	logOffset   int64
@@ -28,32 +28,32 @@ type halfKey struct{ topic, transaction string }
 
 // halfMessages are the half messages whose transactions have not ended.
 type halfMessages struct {
-	keep time.Duration
-	most int // how many of one transaction
+	ttl               time.Duration
+	maxPerTransaction int // how many of one transaction
 
 	mu  sync.Mutex
-	all map[halfKey][]half // the latest last
+	all map[halfKey][]halfMessage // the latest last
 }
 
-func (t *halfMessages) add(key halfKey, h half) {
+func (t *halfMessages) add(key halfKey, h halfMessage) {
 	key = halfKey{strings.Clone(key.topic), strings.Clone(key.transaction)} // so that they do not keep their frame in memory
-	h.broker, h.until = strings.Clone(h.broker), time.Now().Add(t.keep)
+	h.broker, h.until = strings.Clone(h.broker), time.Now().Add(t.ttl)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.all == nil {
-		t.all = map[halfKey][]half{}
+		t.all = map[halfKey][]halfMessage{}
 	}
 	list := append(t.all[key], h)
-	t.all[key] = list[max(0, len(list)-t.most):]
+	t.all[key] = list[max(0, len(list)-t.maxPerTransaction):]
 }
 
 // take removes the latest half message of a transaction.
-func (t *halfMessages) take(key halfKey) (half, bool) {
+func (t *halfMessages) take(key halfKey) (halfMessage, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	list := t.all[key]
 	if len(list) == 0 {
-		return half{}, false
+		return halfMessage{}, false
 	}
 	h := list[len(list)-1]
 	if t.all[key] = list[:len(list)-1]; len(list) == 1 {
@@ -62,8 +62,8 @@ func (t *halfMessages) take(key halfKey) (half, bool) {
 	return h, time.Now().Before(h.until)
 }
 
-// clean removes half messages whose time is over.
-func (t *halfMessages) clean() {
+// removeExpired removes half messages whose time is over.
+func (t *halfMessages) removeExpired() {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,16 +85,16 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 		return err
 	}
 	if protocol.IsBlank(r.GetTransactionId()) {
-		return refuse(v2.Code_INVALID_TRANSACTION_ID, "transaction id cannot be empty")
+		return statusErrorf(v2.Code_INVALID_TRANSACTION_ID, "transaction id cannot be empty")
 	}
 	topic := r.GetTopic().GetName()
 	h, found := p.halfMessages.take(halfKey{topic, r.GetTransactionId()})
 	if !found {
-		return refuse(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will ask for its end", r.GetTransactionId())
+		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will ask for its end", r.GetTransactionId())
 	}
 	addr, err := p.brokerAddr(ctx, h.broker)
 	if err != nil {
-		return refuse(v2.Code_BAD_REQUEST, "the broker of the transaction: %v", err)
+		return statusErrorf(v2.Code_BAD_REQUEST, "the broker of the transaction: %v", err)
 	}
 	end := map[v2.TransactionResolution]int32{v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
@@ -118,17 +118,17 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 		return
 	}
 	id := h.TransactionID
-	p.halfMessages.add(halfKey{m.Topic, id}, half{broker: h.BrokerName, queueOffset: h.TranStateTableOffset, logOffset: h.CommitLogOffset})
+	p.halfMessages.add(halfKey{m.Topic, id}, halfMessage{broker: h.BrokerName, queueOffset: h.TranStateTableOffset, logOffset: h.CommitLogOffset})
 	command := &v2.TelemetryCommand{Command: &v2.TelemetryCommand_RecoverOrphanedTransactionCommand{
 		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{Message: toMessage(&m, m.Topic, ""), TransactionId: id},
 	}}
-	if !p.clients.command(m.Topic, command) { // not by group: any producer can name its group after a topic
+	if !p.clients.sendToProducer(m.Topic, command) { // not by group: any producer can name its group after a topic
 		p.log.Warn("nobody can be asked about a transaction: it has no producer here", "topic", m.Topic, "transaction", id)
 	}
 }
 
-// proxyProducer is the client id of the proxy at brokers, as in Java.
-const proxyProducer = "rmq-proxy-producer-client"
+// producerClientID is the client id of the proxy at brokers, as in Java.
+const producerClientID = "rmq-proxy-producer-client"
 
 // heartbeatLoop keeps the proxy known to the brokers.
 func (p *Proxy) heartbeatLoop() {
@@ -141,7 +141,7 @@ func (p *Proxy) heartbeatLoop() {
 		case <-p.running.Done():
 			return
 		}
-		p.guard(func() { p.heartbeatProducers(p.running) })
+		p.runRecovered(func() { p.heartbeatProducers(p.running) })
 	}
 }
 
@@ -153,18 +153,18 @@ func (p *Proxy) heartbeatLoop() {
 // requests have a connection of their own, and the proxy unregisters from topics to which
 // no client sends any more.
 func (p *Proxy) heartbeatProducers(ctx context.Context) {
-	produced := p.clients.producing()
-	for addr, topics := range p.withTransactions(ctx, sortedKeys(produced)) {
+	produced := p.clients.producedTopics()
+	for addr, topics := range p.transactionTopicsByMaster(ctx, sortedKeys(produced)) {
 		if p.registered[addr] == nil {
 			p.registered[addr] = map[string]bool{}
 		}
 		for some := range slices.Chunk(topics, p.config.TransactionHeartbeatBatch) {
-			beat := protocol.HeartbeatData{ClientID: proxyProducer, ConsumerDataSet: []protocol.ConsumerData{}}
+			beat := protocol.HeartbeatData{ClientID: producerClientID, ConsumerDataSet: []protocol.ConsumerData{}}
 			for _, topic := range some {
 				beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: topic})
 				p.registered[addr][topic] = true
 			}
-			if err := p.askProducer(ctx, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}); err != nil && ctx.Err() == nil {
+			if err := p.invokeAsProducer(ctx, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}); err != nil && ctx.Err() == nil {
 				p.log.Warn("a broker does not know whom to ask about transactions", "broker", addr, "err", err)
 			}
 		}
@@ -174,8 +174,8 @@ func (p *Proxy) heartbeatProducers(ctx context.Context) {
 	}
 }
 
-// withTransactions returns the topics for transactions, by the addresses of their masters.
-func (p *Proxy) withTransactions(ctx context.Context, topics []string) map[string][]string {
+// transactionTopicsByMaster returns the topics for transactions, by the addresses of their masters.
+func (p *Proxy) transactionTopicsByMaster(ctx context.Context, topics []string) map[string][]string {
 	all := map[string][]string{}
 	for _, topic := range topics {
 		if ctx.Err() != nil { // there may be thousands, and each takes long while no name server answers
@@ -184,12 +184,12 @@ func (p *Proxy) withTransactions(ctx context.Context, topics []string) map[strin
 		if kind, err := p.types.get(ctx, topic); err != nil || kind != typeTransaction && kind != typeMixed {
 			continue
 		}
-		where, err := p.routes.get(ctx, topic)
+		rt, err := p.routes.get(ctx, topic)
 		if err != nil {
 			continue
 		}
-		for _, b := range where.data.BrokerDatas {
-			if addr := where.masterAddr(b.BrokerName); addr != "" {
+		for _, b := range rt.data.BrokerDatas {
+			if addr := rt.masterAddr(b.BrokerName); addr != "" {
 				all[addr] = append(all[addr], topic)
 			}
 		}
@@ -207,8 +207,8 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 		}
 		delete(p.registered[addr], topic)
 		if err == nil { // otherwise the broker notices when the connection ends
-			h := &protocol.UnregisterClientRequestHeader{ClientID: proxyProducer, ProducerGroup: topic}
-			err = p.askProducer(ctx, addr, protocol.NewRequest(protocol.CodeUnregisterClient, h))
+			h := &protocol.UnregisterClientRequestHeader{ClientID: producerClientID, ProducerGroup: topic}
+			err = p.invokeAsProducer(ctx, addr, protocol.NewRequest(protocol.CodeUnregisterClient, h))
 		}
 	}
 	if len(p.registered[addr]) == 0 {
@@ -216,10 +216,10 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 	}
 }
 
-// askProducer is ask on the connection for the proxy as a producer.
-func (p *Proxy) askProducer(ctx context.Context, addr string, cmd *protocol.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, p.patience)
+// invokeAsProducer is ask on the connection for the proxy as a producer.
+func (p *Proxy) invokeAsProducer(ctx context.Context, addr string, cmd *protocol.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
-	_, err := checked(p.producer.Invoke(ctx, addr, cmd))
+	_, err := checkResponse(p.producer.Invoke(ctx, addr, cmd))
 	return err
 }

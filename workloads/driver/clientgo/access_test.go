@@ -22,7 +22,7 @@ func TestAccess(t *testing.T) {
 	var signed, unsigned atomic.Int64
 	hush := protocol.NewSecret("hush")
 	server := remoting.NewServer(remoting.ServerOptions{TLS: remoting.TLSEnforcing})
-	server.HandleRest(func(r *remoting.Request) {
+	server.HandleDefault(func(r *remoting.Request) {
 		if who, _ := r.Fields.Get(protocol.FieldAccessKey); who == "bench" && r.SignedWith(hush) {
 			signed.Add(1)
 		} else {

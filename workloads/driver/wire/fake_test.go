@@ -69,7 +69,7 @@ func startFakeCluster(t testing.TB, opts remoting.ServerOptions, handle func(*re
 		locks: map[string]string{},
 	}
 	f.server = remoting.NewServer(opts)
-	f.server.HandleRest(f.serve)
+	f.server.HandleDefault(f.serve)
 	handle(f.server)
 	addr, err := f.server.Listen("127.0.0.1:0")
 	if err != nil {
