@@ -16,7 +16,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Clients with credentials and ordinary rights are served by brokers that ask for them, and others are not.
+// Brokers with access control serve clients with credentials and ordinary permissions, and reject others.
 func TestClientGoAccess(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{

@@ -26,7 +26,7 @@ func TestClientGoBehindProxy(t *testing.T) {
 	cfg := proxy.DefaultConfig()
 	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.RemotingListenPort = c.NameServer(), "127.0.0.1", 0, 0
 	cfg.RequestTimeout = time.Minute
-	cfg.RemotingAccessAddr = "localhost" // to clients another server than 127.0.0.1, which gives them routes
+	cfg.RemotingAccessAddr = "localhost" // clients must see it as another server than 127.0.0.1, which gives them routes
 	front, err := proxy.New(cfg, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestClientGoBehindProxy(t *testing.T) {
 	newConsumer(t, c, "g", "T", "*", one.take, consumer.WithNameServer(names))
 	leaving := newConsumer(t, c, "g", "T", "*", two.take, consumer.WithNameServer(names))
 	members := func() int {
-		resp := ask(t, c.Brokers()[0].Addr, protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
+		resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
 		return strings.Count(string(resp.Body), "@")
 	}
 	eventually(t, "the broker knows both consumers", func() bool { return members() == 2 })

@@ -25,8 +25,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// These tests hold the cluster to what the official Go client expects. They are
-// not for the race detector, which finds races of that client with itself.
+// These tests run the official Go client against the cluster. They are excluded from race builds, because that
+// client has data races of its own.
 
 func init() { rlog.SetLogLevel("fatal") }
 
@@ -140,7 +140,7 @@ func createTopic(t *testing.T, c *refbroker.Cluster, name string, queues int) {
 	t.Helper()
 	n := fmt.Sprint(queues)
 	for _, b := range c.Brokers() {
-		ask(t, b.Addr, protocol.CodeUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", n,
+		mustInvoke(t, b.Addr, protocol.CodeUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", n,
 			"writeQueueNums", n, "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")
 	}
 }
@@ -235,7 +235,7 @@ func TestClientGoGroup(t *testing.T) {
 	})
 }
 
-// forgetOffsets removes what a broadcast consumer leaves in the home folder.
+// forgetOffsets removes the offsets that a broadcast consumer leaves in the home directory.
 func forgetOffsets(t *testing.T, group string) {
 	home, err := os.UserHomeDir()
 	if err != nil {
@@ -291,7 +291,7 @@ func TestClientGoRetry(t *testing.T) {
 func topics(t *testing.T, c *refbroker.Cluster) []string {
 	t.Helper()
 	var list protocol.TopicList
-	if err := protocol.Unmarshal(ask(t, c.NameServer(), protocol.CodeGetAllTopicListFromNameServer).Body, &list); err != nil {
+	if err := protocol.Unmarshal(mustInvoke(t, c.NameServer(), protocol.CodeGetAllTopicListFromNameServer).Body, &list); err != nil {
 		t.Fatal(err)
 	}
 	return list.TopicList
@@ -348,9 +348,8 @@ func TestClientGoPullConsumer(t *testing.T) {
 	}
 }
 
-// TestClientGoKeepsItsPlace restarts the cluster in the same folder. A group continues
-// at its offset.
-func TestClientGoKeepsItsPlace(t *testing.T) {
+// TestClientGoResumesAfterRestart restarts the cluster in the same directory. A group continues at its offset.
+func TestClientGoResumesAfterRestart(t *testing.T) {
 	t.Parallel()
 	cfg := refbroker.Config{Dir: t.TempDir()}
 	c := startCluster(t, cfg)
@@ -359,11 +358,11 @@ func TestClientGoKeepsItsPlace(t *testing.T) {
 	in := newInbox()
 	first := newConsumer(t, c, "g", "T", "*", in.take)
 	in.wait(t, 1)
-	eventually(t, "the group's place is stored", func() bool { // the client may not know yet that the message was taken
+	eventually(t, "the group's place is stored", func() bool { // the client may not have committed the message yet
 		if err := first.(interface{ PersistConsumerOffset() error }).PersistConsumerOffset(); err != nil {
 			t.Fatal(err)
 		}
-		resp := ask(t, c.Brokers()[0].Addr, protocol.CodeQueryConsumerOffset, "consumerGroup", "g", "topic", "T", "queueId", queue)
+		resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeQueryConsumerOffset, "consumerGroup", "g", "topic", "T", "queueId", queue)
 		offset, _ := resp.Fields.Get("offset")
 		return offset == "1"
 	})

@@ -20,18 +20,18 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// verdicts decides about transactions by the bodies: "commit now" and "roll back
-// now" at once, "commit later" and "roll back later" when it is asked.
-type verdicts struct {
+// transactionListener ends transactions by their bodies: "commit now" and "roll back now" at once, "commit
+// later" and "roll back later" when the broker checks them.
+type transactionListener struct {
 	mu    sync.Mutex
 	asked []string
 }
 
-func (v *verdicts) ExecuteLocalTransaction(m *primitive.Message) primitive.LocalTransactionState {
+func (v *transactionListener) ExecuteLocalTransaction(m *primitive.Message) primitive.LocalTransactionState {
 	return verdict(string(m.Body), "now")
 }
 
-func (v *verdicts) CheckLocalTransaction(m *primitive.MessageExt) primitive.LocalTransactionState {
+func (v *transactionListener) CheckLocalTransaction(m *primitive.MessageExt) primitive.LocalTransactionState {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.asked = append(v.asked, string(m.Body))
@@ -48,15 +48,14 @@ func verdict(body, when string) primitive.LocalTransactionState {
 	return primitive.RollbackMessageState
 }
 
-// TestClientGoTransactions has the official client send messages in transactions. The
-// broker is to ask about those that have not ended, and about no others.
+// The broker checks the official client's open transactions, and no others.
 func TestClientGoTransactions(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{
 		"transactionTimeOut": "3600000", "transactionCheckInterval": "100", "transactionOpBatchInterval": "50", "endTransactionThreadPoolNums": "1",
 	}})
 	createTopic(t, c, "T", 2)
-	v := &verdicts{}
+	v := &transactionListener{}
 	p, err := rocketmq.NewTransactionProducer(v,
 		producer.WithNameServer([]string{c.NameServer()}), producer.WithInstanceName(instance()), producer.WithGroupName("transactions"),
 		producer.WithSendMsgTimeout(time.Minute))
@@ -75,7 +74,7 @@ func TestClientGoTransactions(t *testing.T) {
 	}
 	in := newInbox()
 	newConsumer(t, c, "g", "T", "*", in.take)
-	in.wait(t, 1) // so both have ended that end now: one thread deals with them in their order
+	in.wait(t, 1) // both immediate transactions have ended now, because one thread handles them in order
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
 	soon := &protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("transactionTimeOut=1")}
@@ -97,7 +96,7 @@ func TestClientGoTransactions(t *testing.T) {
 	}
 }
 
-// TestClientGoTimer has the official client send a message for a time.
+// The official client sends a message with a delivery time.
 func TestClientGoTimer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{"timerPrecisionMs": "100"}})

@@ -44,8 +44,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Fatalf("not in time: %s", what)
 }
 
-// ask sends a request and returns the answer, which must be a success.
-func ask(t *testing.T, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
+// mustInvoke sends a request and returns the response, which must be a success.
+func mustInvoke(t *testing.T, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
@@ -63,14 +63,14 @@ func ask(t *testing.T, addr string, code protocol.RequestCode, kv ...string) *pr
 	return resp
 }
 
-// TestNothingIsLeft runs before the parallel tests.
-func TestNothingIsLeft(t *testing.T) {
+// TestNoGoroutineLeak runs before the parallel tests.
+func TestNoGoroutineLeak(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Brokers: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ask(t, c.Brokers()[0].Addr, protocol.CodeGetAllTopicConfig)
+	mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeGetAllTopicConfig)
 	if err := c.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestLongMessage(t *testing.T) {
 	})
 }
 
-// TestManyClusters starts clusters side by side and asks each for its brokers.
+// TestManyClusters starts clusters concurrently and checks that each knows only its own brokers.
 func TestManyClusters(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
@@ -112,7 +112,7 @@ func TestManyClusters(t *testing.T) {
 				return
 			}
 			var info protocol.ClusterInfo
-			if err := protocol.Unmarshal(ask(t, c.NameServer(), protocol.CodeGetBrokerClusterInfo).Body, &info); err != nil {
+			if err := protocol.Unmarshal(mustInvoke(t, c.NameServer(), protocol.CodeGetBrokerClusterInfo).Body, &info); err != nil {
 				t.Error(err)
 			}
 			for _, n := range c.Brokers() {
@@ -146,7 +146,7 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// TestEnforcedTLS: nodes that take no plain connections reach each other.
+// Nodes that enforce TLS reach each other.
 func TestEnforcedTLS(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -165,7 +165,7 @@ func TestSettings(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{"brokerClusterName": "mine", "defaultTopicQueueNums": "3"}})
 	var route protocol.TopicRouteData
-	body := ask(t, c.NameServer(), protocol.CodeGetRouteInfoByTopic, "topic", "TBW102", "acceptStandardJsonOnly", "true").Body
+	body := mustInvoke(t, c.NameServer(), protocol.CodeGetRouteInfoByTopic, "topic", "TBW102", "acceptStandardJsonOnly", "true").Body
 	if err := protocol.Unmarshal(body, &route); err != nil {
 		t.Fatal(err)
 	}

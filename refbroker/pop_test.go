@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// popUntil pops messages of the topic Popped until done says so of one, and
-// acknowledges those that it is told to.
+// popUntil pops from the topic Popped until handle returns done, and acknowledges the messages for which it
+// returns ack.
 func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Message) (ack, done bool)) {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
@@ -38,7 +38,7 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 			info, err := h.Info(m, "broker-a")
 			ack, done := handle(m)
 			if end = end || done; ack && err == nil {
-				ask(t, master.Addr, protocol.CodeAckMessage, "consumerGroup", "G", "topic", info.Topic("Popped", "G"),
+				mustInvoke(t, master.Addr, protocol.CodeAckMessage, "consumerGroup", "G", "topic", info.Topic("Popped", "G"),
 					"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())
 			}
 			return err
@@ -82,8 +82,8 @@ func TestPopFailover(t *testing.T) {
 	})
 }
 
-// sendTo sends a message until a master has stored it. A master that was busy for long
-// refuses messages until the controllers have confirmed its role.
+// sendTo retries a send until a master has stored it. A master that was stalled rejects sends until the
+// controllers have confirmed its role.
 func sendTo(t *testing.T, c *refbroker.Cluster, topic, body string) {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{})

@@ -34,7 +34,7 @@ func TestClusterProxy(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			makeTopic(t, c.Brokers()[0].Addr, kind)
-			sent, err := client.SendMessage(t.Context(), proxytest.Sending(kind, kind, change))
+			sent, err := client.SendMessage(t.Context(), proxytest.SendRequest(kind, kind, change))
 			if err != nil || sent.GetStatus().GetCode() != v2.Code_OK {
 				t.Fatalf("%v, %v", sent, err)
 			}
@@ -55,7 +55,7 @@ func TestClusterProxy(t *testing.T) {
 // of that type.
 func makeTopic(t *testing.T, broker, kind string) {
 	t.Helper()
-	ask(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", kind, "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
+	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", kind, "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false", "attributes", "+message.type="+kind)
 }
 
@@ -106,8 +106,8 @@ func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2
 	}
 }
 
-// After a master has died, the proxy asks for the route again at once. With the settings of
-// this test it would otherwise do so only after an hour.
+// After a master has died, the proxy refreshes the route at once. With the settings of this test it would
+// otherwise do so only after an hour.
 func TestProxyFollowsMaster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1})
@@ -128,9 +128,9 @@ func TestProxyFollowsMaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	makeTopic(t, master.Addr, "NORMAL")
-	proxytest.SendAtLast(t, client, "NORMAL")
+	proxytest.SendUntilStored(t, client, "NORMAL")
 	if err := c.Kill(master.Addr); err != nil {
 		t.Fatal(err)
 	}
-	proxytest.SendAtLast(t, client, "NORMAL")
+	proxytest.SendUntilStored(t, client, "NORMAL")
 }

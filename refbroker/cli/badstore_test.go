@@ -21,7 +21,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// badStore is the folder of a store that a test damages, with its settings.
+// badStore is a store directory that a test damages, with its settings.
 type badStore struct {
 	t    *testing.T
 	root string
@@ -104,9 +104,9 @@ const (
 	firstQueue          = "consumequeue/Orders/0/00000000000000000000"
 )
 
-// refused are folders that the broker does not start with. Each sentence names
-// the file and what to do; ROOT stands for the folder.
-var refused = []struct {
+// rejectedStores are directories with which the broker does not start. Each message names the file and what to
+// do; ROOT stands for the directory.
+var rejectedStores = []struct {
 	name string
 	make func(*badStore)
 	want string
@@ -161,19 +161,17 @@ var refused = []struct {
 	{"nonsense in deleteWhen", func(b *badStore) { b.conf += "deleteWhen=4am\n" }, `deleteWhen has "4am", want hours from 00 to 23 separated by semicolons`},
 }
 
-// TestBadStoreIsRefused starts the broker's process on folders that it cannot
-// work with.
-func TestBadStoreIsRefused(t *testing.T) {
+func TestBadStoreIsRejected(t *testing.T) {
 	t.Parallel()
 	good := t.TempDir()
 	writeStore(t, good)
-	for _, row := range refused {
+	for _, row := range rejectedStores {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			b := copyStore(t, good)
 			row.make(b)
 			code, text := b.run(nil)
-			b.says(code, 2, text, row.want)
+			b.wantOutput(code, 2, text, row.want)
 		})
 	}
 }
@@ -191,7 +189,7 @@ func TestStoreWithoutPermission(t *testing.T) {
 	}
 	t.Cleanup(func() { os.Chmod(b.root, 0o755) })
 	code, text := b.run(as)
-	b.says(code, 2, text, "permission denied", "ROOT", "run as a user who may, or name another place in the file given with -c")
+	b.wantOutput(code, 2, text, "permission denied", "ROOT", "run as a user who may, or name another place in the file given with -c")
 }
 
 // TestDamagedStoreStarts: the broker repairs what it can, logs that, and serves the rest.
@@ -220,7 +218,7 @@ func TestDamagedStoreStarts(t *testing.T) {
 			b := copyStore(t, good)
 			row.make(b)
 			code, text := b.run(nil)
-			b.says(code, 0, text, row.want...)
+			b.wantOutput(code, 0, text, row.want...)
 		})
 	}
 }
@@ -308,7 +306,7 @@ func (s stopWhenReady) Write(p []byte) (int, error) {
 	return io.Discard.Write(p)
 }
 
-func (b *badStore) says(code, wantCode int, text string, want ...string) {
+func (b *badStore) wantOutput(code, wantCode int, text string, want ...string) {
 	b.t.Helper()
 	if code != wantCode {
 		b.t.Errorf("exit code %d, want %d", code, wantCode)
@@ -332,7 +330,7 @@ func (b *badStore) says(code, wantCode int, text string, want ...string) {
 	}
 }
 
-// untouched checks that a refused start has left no lock and no mark of a crash.
+// untouched checks that a rejected start has left no lock and no abort file.
 func (b *badStore) untouched() error {
 	if _, err := os.Stat(b.path("abort")); err == nil {
 		return fmt.Errorf("a start that was refused left %s", b.path("abort"))
@@ -342,9 +340,8 @@ func (b *badStore) untouched() error {
 	return nil
 }
 
-// TestLockedStoreIsRefused: the folder is open elsewhere. A Java broker holds the
-// same lock, see TestLockExcludes.
-func TestLockedStoreIsRefused(t *testing.T) {
+// The store is open in another process. A Java broker holds the same lock; see TestLockExcludes.
+func TestLockedStoreIsRejected(t *testing.T) {
 	t.Parallel()
 	b := copyStore(t, "")
 	cfg := broker.DefaultConfig().Storage
@@ -355,5 +352,5 @@ func TestLockedStoreIsRefused(t *testing.T) {
 	}
 	defer s.Close()
 	code, text := b.run(nil)
-	b.says(code, 2, text, "Lock failed,MQ already started: ROOT", "stop the other broker or set storePathRootDir in the file given with -c")
+	b.wantOutput(code, 2, text, "Lock failed,MQ already started: ROOT", "stop the other broker or set storePathRootDir in the file given with -c")
 }

@@ -78,8 +78,8 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 	return serve(cmd, b, bootLine(&cfg, b.Addr()))
 }
 
-// startBroker starts a broker. Its errors say what the user can do. If ctx ends before the
-// store is recovered, the error is store.ErrStopped.
+// startBroker starts a broker, and adds advice to errors that the user can fix. If ctx ends before the store is
+// recovered, the error is store.ErrStopped.
 func startBroker(ctx context.Context, cfg broker.Config, where string, log *slog.Logger) (*broker.Broker, error) {
 	b, err := broker.New(cfg, log)
 	if err != nil {
@@ -91,7 +91,7 @@ func startBroker(ctx context.Context, cfg broker.Config, where string, log *slog
 	return b, nil
 }
 
-// config returns the settings in force: Java's defaults, then the file, then the flags.
+// config returns the effective settings: Java's defaults, overridden by the file, then by the flags.
 func (f *brokerFlags) config(log *slog.Logger) (broker.Config, error) {
 	cfg := broker.DefaultConfig()
 	file, err := f.load(log, &cfg)

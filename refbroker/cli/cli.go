@@ -1,5 +1,6 @@
-// Package cli is the command line of refbroker. It runs each role of a cluster as a
-// process of its own, with the flags and files of Java's scripts, and looks into stores.
+// Package cli is the command line of refbroker. It runs each role of a cluster as a process of its own, with
+// the flags and files of Java's scripts (NamesrvStartup, BrokerStartup and so on), and inspects stores. It is
+// outside internal only because both cmd/refbroker and cmd/rmqbench call it.
 package cli
 
 import (
@@ -31,26 +32,25 @@ import (
 const (
 	exitOK     = 0
 	exitFailed = 1
-	exitUsage  = 2 // wrong flags, configuration or surroundings: the user can mend it
+	exitUsage  = 2 // wrong flags, configuration or environment
 )
 
-// usageError is a mistake that the user can mend. Its text says what is wrong, where,
-// and what to do.
+// usageError is an error that the user can fix. Its text says what is wrong, where, and what to do.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-// Run runs a command of refbroker, such as "broker", "-n", "127.0.0.1:9876". A node runs
-// until ctx ends or the process receives SIGINT, SIGTERM or SIGHUP. When it is ready, it
-// writes Java's "boot success" line to stdout. Logs and errors go to stderr.
+// Run runs a command of refbroker, such as "broker", "-n", "127.0.0.1:9876". A node runs until ctx ends or the
+// process receives SIGINT, SIGTERM or SIGHUP. When it is ready, it writes Java's "boot success" line to stdout.
+// Logs and errors go to stderr.
 //
-// Run returns the exit code: 0 if all went well, 1 if the command failed, and 2 if the
-// user can mend it: wrong flags or settings, a port in use, a folder without rights.
+// Run returns the exit code: 0 on success, 1 if the command failed, and 2 for an error that the user can fix:
+// wrong flags or settings, a port in use, a directory without permission.
 func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	endings := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		endings = append(endings, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, endings...)
@@ -68,7 +68,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	fmt.Fprintf(stderr, "refbroker: %v\n", err) //nolint:errcheck // nowhere else to say it
 	switch {
-	case errors.Is(err, store.ErrStopped): // as somebody wanted
+	case errors.Is(err, store.ErrStopped): // a signal interrupted the recovery
 		return exitOK
 	case errors.As(err, new(usageError)):
 		return exitUsage
@@ -121,7 +121,7 @@ func version() string {
 	return "unknown"
 }
 
-// noArgs refuses what is neither a flag nor a command.
+// noArgs rejects positional arguments.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return usagef("unknown command or argument %q; see %s --help", args[0], cmd.CommandPath())
@@ -129,8 +129,8 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// nodeArgs is noArgs for nodes. Many users give settings as arguments, such as
-// autoCreateTopicEnable=true. They have no effect, but as in Java the node starts.
+// nodeArgs is noArgs for nodes. Many users pass settings as arguments, such as autoCreateTopicEnable=true. As
+// in Java, they have no effect and the node starts, but with a warning.
 func nodeArgs(cmd *cobra.Command, args []string) error {
 	settings := slices.IndexFunc(args, func(word string) bool { return !strings.Contains(word, "=") })
 	if settings >= 0 {
@@ -205,7 +205,7 @@ func (f *nodeFlags) load(log *slog.Logger, targets ...any) (*conf.Properties, er
 	return p, nil
 }
 
-// startError adds to the error of a start what the user can do about it.
+// startError adds advice to a startup error that the user can fix. portKey is the setting of the node's port.
 func startError(err error, portKey string) error {
 	if errors.Is(err, exporter.ErrListen) {
 		portKey = exporter.ErrListen.Error()
@@ -219,7 +219,7 @@ func startError(err error, portKey string) error {
 	return err
 }
 
-// serve prints the line ready, waits for the end of the command's context, and closes the node.
+// serve prints the ready line, waits for the command's context to end, and closes the node.
 func serve(cmd *cobra.Command, node io.Closer, ready string) error {
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), ready)
 	if err == nil {

@@ -162,7 +162,7 @@ func TestNodeWithoutNameServer(t *testing.T) {
 	b.stop()
 }
 
-func TestNodeRefuses(t *testing.T) {
+func TestNodeStartErrors(t *testing.T) {
 	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -228,7 +228,7 @@ func TestNodeRefuses(t *testing.T) {
 	}
 }
 
-// TestWrongFrameLimit: nodes refuse a wrong limit of frames in one sentence.
+// Nodes reject an invalid frame limit with a one-line error.
 func TestWrongFrameLimit(t *testing.T) {
 	t.Setenv("JAVA_OPT_EXT", "-Dcom.rocketmq.remoting.frameMaxLength=32m")
 	for _, role := range []string{"namesrv", "broker", "controller"} {

@@ -109,22 +109,22 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 	return c.Close()
 }
 
-// container is a process with several brokers.
+// container runs several brokers in one process (Java: BrokerContainer).
 type container struct {
-	ctx     context.Context // until it is told to stop
+	ctx     context.Context // ends when the process is told to stop
 	live    *conf.Live[containerConfig]
-	path    string // of its settings
+	path    string // of its configuration file
 	log     *slog.Logger
 	server  *remoting.Server
 	started time.Time
 
-	mu      sync.Mutex // brokers come and go one after the other
+	mu      sync.Mutex // serializes adding and removing brokers
 	closed  bool
 	brokers map[brokerIdentity]*broker.Broker
-	all     atomic.Pointer[[]*broker.Broker] // the brokers, for masters, which must not wait for mu
+	all     atomic.Pointer[[]*broker.Broker] // a copy of brokers for masters, which must not wait for mu
 }
 
-// brokerIdentity is what removeBroker calls a broker.
+// brokerIdentity names a broker in REMOVE_BROKER.
 type brokerIdentity struct {
 	cluster, name string
 	id            int64
@@ -132,7 +132,7 @@ type brokerIdentity struct {
 
 func (i brokerIdentity) String() string { return fmt.Sprintf("%s:%s:%d", i.cluster, i.name, i.id) }
 
-// startContainer starts a container without brokers. When ctx ends, it recovers no more stores.
+// startContainer starts a container without brokers. When ctx ends, store recovery is interrupted.
 func startContainer(ctx context.Context, cfg containerConfig, file *conf.Properties, path string, log *slog.Logger) (*container, error) {
 	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	if err := errors.Join(cfg.TLSSettings.ApplyTo(&options), cfg.Memory.Check()); err != nil {
@@ -160,7 +160,7 @@ func (c *container) add(path string) (id brokerIdentity, err error) {
 		return id, err
 	}
 	cfg.Beside = c.masters
-	cfg.HAListenPort = 0 // the one after listenPort: many files have the default port, which only one broker can use
+	cfg.HAListenPort = 0 // listenPort + 1: many files have the default port, which only one broker can use
 	id = brokerIdentity{cfg.BrokerClusterName, cfg.BrokerName, cfg.BrokerID}
 	if cfg.BrokerRole != broker.RoleSlave {
 		id.id = 0
@@ -182,14 +182,14 @@ func (c *container) add(path string) (id brokerIdentity, err error) {
 	return id, nil
 }
 
-// publishBrokers makes masters know the brokers of now. The caller holds mu.
+// publishBrokers updates c.all. The caller holds mu.
 func (c *container) publishBrokers() {
 	all := slices.Collect(maps.Values(c.brokers))
 	c.all.Store(&all)
 }
 
-// masters returns the addresses of the masters in the container. A slave that acts for its own master
-// stores messages there.
+// masters returns the addresses of the masters in the container. A slave that is acting master stores messages
+// there.
 func (c *container) masters() (addrs []string) {
 	all := c.all.Load()
 	if all == nil {
@@ -209,7 +209,7 @@ func (c *container) Close() error {
 	defer c.mu.Unlock()
 	c.closed = true
 	errs := make(chan error, len(c.brokers))
-	for _, b := range c.brokers { // at once: each may wait for others
+	for _, b := range c.brokers { // concurrently, because each may wait for others
 		go func() { errs <- b.Close() }()
 	}
 	var all error

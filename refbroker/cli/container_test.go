@@ -12,7 +12,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// A container begins with one broker, gets another one, and loses the first.
+// A container starts with one broker, adds a second one, and removes the first.
 func TestContainer(t *testing.T) {
 	t.Parallel()
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
@@ -24,7 +24,7 @@ func TestContainer(t *testing.T) {
 	}
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
-	ask := func(addr string, code protocol.RequestCode, want protocol.ResponseCode, fields ...protocol.Field) string {
+	invoke := func(addr string, code protocol.RequestCode, want protocol.ResponseCode, fields ...protocol.Field) string {
 		t.Helper()
 		resp, err := client.Invoke(context.Background(), addr, &protocol.Command{Code: code, Fields: fields})
 		if err != nil {
@@ -37,21 +37,21 @@ func TestContainer(t *testing.T) {
 	}
 
 	second := protocol.Field{Key: "configPath", Value: brokerConf(t, "brokerName=broker-b")}
-	ask(at[1], protocol.CodeAddBroker, protocol.RespSuccess, second)
-	if no := ask(at[1], protocol.CodeAddBroker, protocol.RespSystemError, second); !strings.Contains(no, "already been added") {
+	invoke(at[1], protocol.CodeAddBroker, protocol.RespSuccess, second)
+	if no := invoke(at[1], protocol.CodeAddBroker, protocol.RespSystemError, second); !strings.Contains(no, "already been added") {
 		t.Errorf("added twice: %s", no)
 	}
-	if no := ask(at[1], protocol.CodeAddBroker, protocol.RespSystemError, protocol.Field{Key: "configPath", Value: "/none/b.conf"}); !strings.Contains(no, "/none/b.conf does not exist") {
+	if no := invoke(at[1], protocol.CodeAddBroker, protocol.RespSystemError, protocol.Field{Key: "configPath", Value: "/none/b.conf"}); !strings.Contains(no, "/none/b.conf does not exist") {
 		t.Errorf("a file that is missing: %s", no)
 	}
-	if lines := ask(at[1], protocol.CodeGetBrokerConfig, protocol.RespSuccess); !strings.Contains(lines, "namesrvAddr="+ns.addr()) {
+	if lines := invoke(at[1], protocol.CodeGetBrokerConfig, protocol.RespSuccess); !strings.Contains(lines, "namesrvAddr="+ns.addr()) {
 		t.Errorf("settings: %s", lines)
 	}
 
 	first := protocol.Fields{{Key: "brokerClusterName", Value: "DefaultCluster"}, {Key: "brokerName", Value: "broker-a"}, {Key: "brokerId", Value: "0"}}
-	ask(at[1], protocol.CodeRemoveBroker, protocol.RespSuccess, first...)
-	ask(at[1], protocol.CodeRemoveBroker, protocol.RespBrokerNotExist, first...)
-	if info := ask(ns.addr(), protocol.CodeGetBrokerClusterInfo, protocol.RespSuccess); strings.Contains(info, "broker-a") || !strings.Contains(info, "broker-b") {
+	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespSuccess, first...)
+	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespBrokerNotExist, first...)
+	if info := invoke(ns.addr(), protocol.CodeGetBrokerClusterInfo, protocol.RespSuccess); strings.Contains(info, "broker-a") || !strings.Contains(info, "broker-b") {
 		t.Errorf("the cluster is %s", info)
 	}
 	if code := c.stop(); code != 0 {
@@ -86,7 +86,7 @@ func TestMastersOfContainer(t *testing.T) {
 	}
 }
 
-func TestContainerRefuses(t *testing.T) {
+func TestContainerStartErrors(t *testing.T) {
 	t.Parallel()
 	own := write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1")
 	same := brokerConf(t)

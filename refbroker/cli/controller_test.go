@@ -26,8 +26,8 @@ func controllerSettings(t *testing.T, more ...string) (settings []string, addr s
 	}, more...), host + ":9878"
 }
 
-// awaitLead waits until the controller at an address leads.
-func awaitLead(t *testing.T, addr string) {
+// awaitLeader waits until the controller at an address leads.
+func awaitLeader(t *testing.T, addr string) {
 	t.Helper()
 	client := remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler)})
 	defer client.Close()
@@ -53,7 +53,7 @@ func TestControllerNode(t *testing.T) {
 	if n.ready != "The Controller Server boot success. serializeType=JSON" {
 		t.Errorf("says %q", n.ready)
 	}
-	awaitLead(t, addr)
+	awaitLeader(t, addr)
 	if code := n.stop(); code != 0 {
 		t.Errorf("exit code %d: %s", code, n.stderr)
 	}
@@ -64,13 +64,13 @@ func TestControllerInNameServer(t *testing.T) {
 	t.Parallel()
 	settings, addr := controllerSettings(t, "enableControllerInNamesrv = true")
 	n := startNode(t, "namesrv", "-c", namesrvConf(t, settings...))
-	awaitLead(t, addr)
+	awaitLeader(t, addr)
 	if code := n.stop(); code != 0 {
 		t.Errorf("exit code %d: %s", code, n.stderr)
 	}
 }
 
-func TestControllerNodeRefuses(t *testing.T) {
+func TestControllerStartErrors(t *testing.T) {
 	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -112,7 +112,7 @@ func (f *nodeFlags) runController(cmd *cobra.Command, log *slog.Logger) (err err
 	return serve(cmd, c, "The Controller Server boot success. serializeType="+serializeType())
 }
 
-// startController starts a controller. Its errors say what the user can do.
+// startController starts a controller, and adds advice to errors that the user can fix.
 func startController(cfg controller.Config, log *slog.Logger) (*controller.Controller, error) {
 	c := controller.New(cfg, log)
 	if err := c.Start(); err != nil {

@@ -149,8 +149,8 @@ func startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (
 	return b, nil
 }
 
-// inheritAccessControl makes a proxy check clients by the rules of the broker in its process: the
-// broker itself cannot, because it sees all their requests as the proxy's.
+// inheritAccessControl makes a proxy enforce the access control of the broker in its process. The broker
+// cannot, because it sees all requests as the proxy's.
 func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) error {
 	access := &cfg.Access
 	access.Authentication = access.Authentication || own.Access.Authentication
@@ -163,10 +163,10 @@ func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) e
 	return nil
 }
 
-// config returns the settings in force: Java's defaults, then the file, then the flags.
+// config returns the effective settings: Java's defaults, overridden by the file, then by the flags.
 func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 	cfg := proxy.DefaultConfig()
-	if err := loadTLS(log, nil, &cfg, new(remoting.TLSSettings)); err != nil { // it has settings of other nodes too
+	if err := loadTLS(log, nil, &cfg, new(remoting.TLSSettings)); err != nil { // the file has the settings of other nodes too
 		return cfg, err
 	}
 	if path := cmp.Or(f.configPath, installedFile("rmq-proxy.json")); path != "" {

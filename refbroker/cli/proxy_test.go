@@ -32,7 +32,7 @@ func TestProxyNodes(t *testing.T) {
 		}
 		topic := &v2.Resource{Name: "broker-a"} // which every broker has
 		client, _ := proxytest.Dial(t, m[1], "c")
-		proxytest.SendAtLast(t, client, "broker-a")
+		proxytest.SendUntilStored(t, client, "broker-a")
 		route, err := client.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: topic})
 		if err != nil || len(route.GetMessageQueues()) == 0 {
 			t.Fatalf("route: %v, %v", route, err)
@@ -66,11 +66,11 @@ func TestGuardedProxy(t *testing.T) {
 	n := startNodeUntil(t, "rocketmq-proxy startup", args()...)
 	addr := proxyAddr.FindStringSubmatch(n.ready)[1]
 	nobody, _ := proxytest.Dial(t, addr, "c")
-	if a, err := nobody.SendMessage(t.Context(), proxytest.Sending("broker-a", "x", nil)); err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
+	if a, err := nobody.SendMessage(t.Context(), proxytest.SendRequest("broker-a", "x", nil)); err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
 		t.Errorf("nobody: %v, %v", a, err)
 	}
 	root, _ := proxytest.Dial(t, addr, "c", proxytest.Signed("root", "root-secret"))
-	proxytest.SendAtLast(t, root, "broker-a")
+	proxytest.SendUntilStored(t, root, "broker-a")
 	if n.stop() != 0 || ns.stop() != 0 {
 		t.Errorf("not stopped in order: %s", n.stderr)
 	}

@@ -12,9 +12,8 @@ import (
 	"rmqbench/refbroker/internal/namesrv"
 )
 
-// Schema tells which settings a node accepts, without starting one. It is derived from the
-// configuration structs that the nodes use. A role is the name of a command: "broker",
-// "namesrv" or "controller".
+// Schema describes which settings a node accepts, without starting one. It is derived from the nodes'
+// configuration structs. A role is the name of a command: "broker", "namesrv" or "controller".
 type Schema struct{}
 
 // Keys returns the sorted keys of a role, or nil if there is no such role.
@@ -38,9 +37,9 @@ func (Schema) CheckValue(role, key, value string) error {
 	return nil
 }
 
-// Effective returns the values that a node uses if its configuration file has settings. They
-// differ from the given ones where the node overrides a value. Unknown keys are left out. The
-// error is the one with which the node would refuse to start.
+// Effective returns the values that a node uses if its configuration file has settings. They differ from the
+// given ones where the node overrides a value. Unknown keys are left out. The error is the one with which the
+// node would fail to start.
 func (Schema) Effective(role string, settings map[string]string) (map[string]string, error) {
 	cfg, check := defaultConfig(role)
 	if cfg == nil {

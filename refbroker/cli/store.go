@@ -47,7 +47,7 @@ running one it shows a moment.`,
 	return cmd
 }
 
-// open opens the store in the folder that args name, or that the configuration file names.
+// open opens the store in the directory that args or the configuration file name.
 func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 	cfg := inspect.DefaultSettings()
 	if f.configFile != "" {
@@ -82,15 +82,15 @@ func atMostOneDir(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// interruptible returns a command that ends as soon as its context does, under what is being read:
-// a store may be large, and reading needs no orderly end.
+// interruptible wraps run so that the command returns as soon as its context ends, even during a read: a store
+// may be large, and reading needs no cleanup.
 func interruptible(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		done := make(chan error, 1)
 		go func() { done <- run(cmd, args) }()
 		select {
 		case err := <-done:
-			if errors.Is(err, syscall.EPIPE) { // the reader of the output has enough, as head does
+			if errors.Is(err, syscall.EPIPE) { // the reader of the output has exited, as head does
 				return nil
 			}
 			if cmd.Context().Err() == nil {
@@ -119,7 +119,7 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 				return fmt.Errorf("verify %s: %w", dir.Root, err)
 			}
 			err = printResult(f, cmd.OutOrStdout(), report, printReport)
-			if !report.Sound { // also when nobody reads why
+			if !report.Sound { // even if the report could not be written
 				return fmt.Errorf("%w: %d in %s, see above", errDamaged, report.Errors, report.Folder)
 			}
 			return err
@@ -161,7 +161,7 @@ func printReport(w io.Writer, r *inspect.Report) error {
 	return err
 }
 
-// dumpKinds are what dump prints.
+// dumpKinds are the subcommands of dump.
 var dumpKinds = []struct {
 	use, short, example string
 	run                 func(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) error

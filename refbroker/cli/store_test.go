@@ -93,8 +93,8 @@ func damage(t *testing.T, path string) {
 	}
 }
 
-// TestStoreOfDefaultFolder: without storePathRootDir in the file, the store is where a broker has it.
-func TestStoreOfDefaultFolder(t *testing.T) {
+// Without storePathRootDir in the file, the store commands use the broker's default directory.
+func TestDefaultStoreDir(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	file := filepath.Join(home, "broker.conf")

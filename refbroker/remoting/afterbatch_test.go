@@ -12,13 +12,13 @@ import (
 
 const codeBatched protocol.RequestCode = 11
 
-// putOff answers after its batch.
-type putOff struct {
+// deferredReply replies after its batch.
+type deferredReply struct {
 	r     *Request
 	event func(string)
 }
 
-func (p *putOff) Finish() {
+func (p *deferredReply) Finish() {
 	body := string(p.r.Body)
 	p.event("finish " + body)
 	if body == "panics" {
@@ -38,7 +38,7 @@ func TestAfterBatch(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(codeBatched, func(r *Request) {
 			event("handle " + string(r.Body))
-			r.Conn.AfterBatch(&putOff{r, event})
+			r.Conn.AfterBatch(&deferredReply{r, event})
 		}, Inline())
 	})
 	nc, err := net.Dial("tcp", g.addr)
@@ -66,7 +66,7 @@ func TestAfterBatch(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%s\nwant %s", fmt.Sprint(got), want)
 	}
-	for range 3 { // and of a batch of one the answer comes
+	for range 3 { // a batch of one request gets its response too
 		resp, err := g.invoke(codeBatched, "alone")
 		if err != nil || string(resp.Body) != "alone" {
 			t.Errorf("%v, %v", resp, err)

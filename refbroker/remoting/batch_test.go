@@ -10,20 +10,20 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// batchOf gathers an echo for each of the bodies; answers gets what comes back.
-func batchOf(t *testing.T, b *Batch, answers chan string, bodies ...string) {
+// batchOf adds an echo for each of the bodies to b. The results go to responses.
+func batchOf(t *testing.T, b *Batch, responses chan string, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
 		err := b.Go(&protocol.Command{Code: codeInline, Body: []byte(body)}, func(resp *protocol.Command, err error) {
 			switch {
 			case errors.Is(err, ErrTooMany):
-				answers <- body + ": too many"
+				responses <- body + ": too many"
 			case errors.Is(err, ErrConnect):
-				answers <- body + ": cannot connect"
+				responses <- body + ": cannot connect"
 			case err != nil:
-				answers <- body + ": " + err.Error()
+				responses <- body + ": " + err.Error()
 			default:
-				answers <- string(resp.Body)
+				responses <- string(resp.Body)
 			}
 		})
 		if err != nil {
@@ -32,11 +32,11 @@ func batchOf(t *testing.T, b *Batch, answers chan string, bodies ...string) {
 	}
 }
 
-func expect(t *testing.T, answers chan string, want ...string) {
+func expect(t *testing.T, responses chan string, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		select {
-		case got := <-answers:
+		case got := <-responses:
 			if got != w {
 				t.Errorf("answer %q, want %q", got, w)
 			}
@@ -44,59 +44,58 @@ func expect(t *testing.T, answers chan string, want ...string) {
 			t.Fatalf("no answer, want %q", w)
 		}
 	}
-	if len(answers) > 0 {
-		t.Errorf("one more answer: %q", <-answers)
+	if len(responses) > 0 {
+		t.Errorf("one more answer: %q", <-responses)
 	}
 }
 
-// TestBatch: gathered calls wait for Release and are then answered in their
-// order, over and over, beside calls that are made alone.
+// Batched calls wait for Release and complete in order, repeatedly, alongside single calls.
 func TestBatch(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, answers := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
-	b.Release() // of nothing
+	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b.Release() // an empty batch
 	for round := range 50 {
 		var bodies []string
 		for i := range 1 + round%7 {
 			bodies = append(bodies, fmt.Sprint(round, " ", i, strings.Repeat("x", round*i)))
 		}
-		batchOf(t, b, answers, bodies...)
+		batchOf(t, b, responses, bodies...)
 		g.mustEcho("alone")
-		expect(t, answers)
+		expect(t, responses)
 		b.Release()
-		expect(t, answers, bodies...)
+		expect(t, responses, bodies...)
 	}
 }
 
-// TestBatchLeavesByItself: a large batch is sent before Release.
-func TestBatchLeavesByItself(t *testing.T) {
+// TestFullBatchIsSentWithoutRelease: a large batch is sent before Release.
+func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, answers := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
 	large := strings.Repeat("x", maxBatchBytes)
-	batchOf(t, b, answers, "small", large)
-	expect(t, answers, "small", large)
+	batchOf(t, b, responses, "small", large)
+	expect(t, responses, "small", large)
 	err := b.Go(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}, func(*protocol.Command, error) { t.Error("done was called") })
 	if !errors.Is(err, protocol.ErrFrameTooLarge) {
 		t.Errorf("a frame that is too large: %v", err)
 	}
-	batchOf(t, b, answers, "after it")
+	batchOf(t, b, responses, "after it")
 	b.Release()
-	expect(t, answers, "after it")
+	expect(t, responses, "after it")
 }
 
-// TestBatchInPart: if a batch has more calls than may be in flight, only the first ones are sent.
-func TestBatchInPart(t *testing.T) {
+// TestPartialBatch: if a batch has more calls than may be in flight, only the first ones are sent.
+func TestPartialBatch(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{MaxInFlight: 2}, nil)
-	b, answers := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
 	for range 3 {
-		batchOf(t, b, answers, "a", "b", "c")
+		batchOf(t, b, responses, "a", "b", "c")
 		b.Release()
 		got := map[string]int{}
 		for range 3 {
-			got[<-answers]++
+			got[<-responses]++
 		}
 		if got["a"] != 1 || got["b"] != 1 || got["c: too many"] != 1 {
 			t.Errorf("answers %v", got)
@@ -109,43 +108,42 @@ func TestBatchInPart(t *testing.T) {
 func TestBatchWithoutConnection(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, answers := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
 	g.mustEcho("connected")
 	c, err := g.client.Conn(g.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Close()
-	batchOf(t, b, answers, "a", "b")
+	batchOf(t, b, responses, "a", "b")
 	b.Release()
-	expect(t, answers, "a", "b")
+	expect(t, responses, "a", "b")
 
 	dead := g.client.Batch("127.0.0.1:1", time.Minute) // where no test listens
 	// While it dials, and when that has failed.
 	for range 2 {
-		batchOf(t, dead, answers, "a", "b")
+		batchOf(t, dead, responses, "a", "b")
 		dead.Release()
-		expect(t, answers, "a: cannot connect", "b: cannot connect")
+		expect(t, responses, "a: cannot connect", "b: cannot connect")
 	}
 	g.client.Close()
-	batchOf(t, b, answers, "a")
+	batchOf(t, b, responses, "a")
 	b.Release()
-	expect(t, answers, "a: cannot connect")
+	expect(t, responses, "a: cannot connect")
 }
 
-// TestLateAnswers: answers that are read together go to their calls, and are ignored if a
-// call has timed out.
-func TestLateAnswers(t *testing.T) {
+// Responses that are read together go to their calls, and are ignored if a call has timed out.
+func TestLateResponses(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	answers := make(chan string, 100)
+	responses := make(chan string, 100)
 	call := func(body string, timeout time.Duration) *Request {
 		err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater, Body: []byte(body)}, timeout, func(resp *protocol.Command, err error) {
 			if err != nil {
-				answers <- body + " late"
+				responses <- body + " late"
 				return
 			}
-			answers <- string(resp.Body)
+			responses <- string(resp.Body)
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -154,10 +152,10 @@ func TestLateAnswers(t *testing.T) {
 	}
 	for range 10 {
 		late, first, second := call("a", time.Millisecond), call("b", time.Minute), call("c", time.Minute)
-		expect(t, answers, "a late")
+		expect(t, responses, "a late")
 		for _, r := range []*Request{late, first, second} {
 			echo(r)
 		}
-		expect(t, answers, "b", "c")
+		expect(t, responses, "b", "c")
 	}
 }

@@ -56,7 +56,7 @@ func benchmarkEcho(b *testing.B, conns, flight int) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "msg/s")
 }
 
-// BenchmarkSweep looks for late calls on 20,000 connections, and shows which part of a core that takes.
+// BenchmarkSweep sweeps 20,000 connections, and reports which fraction of a core that takes.
 func BenchmarkSweep(b *testing.B) {
 	cl := NewClient(ClientOptions{})
 	cl.Close()

@@ -9,16 +9,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Callback gets the answer to a call, or the error that there was none.
+// Callback receives the response to a call, or the error that ended it.
 type Callback func(resp *protocol.Command, err error)
 
 // maxSlots bounds the calls in flight on a connection: the slot is the low
 // half of the opaque.
 const maxSlots = 1 << 16
 
-// callTable are the calls in flight on one connection. An opaque is generation<<16 | slot.
-// So an array access finds the call of an answer, and a late answer is not taken for
-// the answer to the next call in its slot.
+// callTable holds the calls in flight on one connection. An opaque is generation<<16 | slot, so an array access
+// finds the call for a response, and a late response cannot be mistaken for one to the slot's next call.
 type callTable struct {
 	limit    int
 	slots    []call
@@ -30,13 +29,12 @@ type callTable struct {
 
 type call struct {
 	done     Callback
-	deadline int64 // nanoseconds since 1970; MaxInt64: none
+	deadline int64 // see clockTime; MaxInt64: none
 	opaque   int32
 	used     bool
-	keep     bool // done keeps the answer
+	keep     bool // done keeps the response, so it must not be recycled
 }
 
-// add takes a slot for a call.
 func (t *callTable) add(done Callback, deadline int64, keep bool) (*call, error) {
 	if len(t.free) == 0 {
 		if len(t.slots) >= t.limit {
@@ -81,7 +79,7 @@ func (t *callTable) take(opaque int32) (call, bool) {
 	return s, true
 }
 
-// takeExpired removes the calls whose deadline has passed.
+// takeExpired removes and returns the calls whose deadline has passed.
 func (t *callTable) takeExpired(now int64) []call {
 	if t.inFlight == 0 || now < t.earliest {
 		return nil
@@ -112,7 +110,7 @@ func (t *callTable) takeAll() []call {
 	return all
 }
 
-// start sends a request whose answer goes to done. A timeout of 0 is none.
+// start sends a request whose response goes to done, and returns its opaque. A timeout of 0 means none.
 func (c *Conn) start(cmd *protocol.Command, timeout time.Duration, done Callback, keep bool) (int32, error) {
 	cmd = signCommand(cmd, c.signer)
 	deadline := c.deadline(timeout)
@@ -144,7 +142,8 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 	return int64(time.Since(clockZero) + timeout)
 }
 
-// checkCanCall returns an error if no call can be made now. The caller holds c.mu.
+// checkCanCall returns an error if the connection is closed or too much output is pending. The caller holds
+// c.mu.
 func (c *Conn) checkCanCall() error {
 	if c.closed {
 		return unsentError{c.err}
@@ -155,7 +154,7 @@ func (c *Conn) checkCanCall() error {
 	return nil
 }
 
-// unsentError is the error of a call on a connection that had ended already.
+// unsentError is the error of a call on a connection that was already closed.
 type unsentError struct{ error }
 
 func (u unsentError) Unwrap() error { return u.error }
@@ -176,7 +175,7 @@ func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
 // RocketMQ 4.0 does not know GO, and closes the connection on an unknown name.
 const language = protocol.LanguageJava
 
-// signCommand returns cmd signed with the credentials by.
+// signCommand returns a signed copy of cmd, or cmd itself if by is nil.
 func signCommand(cmd *protocol.Command, by *protocol.Credentials) *protocol.Command {
 	if by == nil {
 		return cmd
@@ -185,7 +184,8 @@ func signCommand(cmd *protocol.Command, by *protocol.Credentials) *protocol.Comm
 	return &proven
 }
 
-// outgoingRequest returns cmd as it is sent.
+// outgoingRequest returns a copy of cmd with the flag, and with the default language and version if it has
+// none.
 func outgoingRequest(cmd *protocol.Command, flag int32) protocol.Command {
 	out := *cmd
 	out.Flag = flag
@@ -195,24 +195,24 @@ func outgoingRequest(cmd *protocol.Command, flag int32) protocol.Command {
 	return out
 }
 
-// pendingResponse is a response with the call that waited for it.
+// pendingResponse is a response that was read but not yet delivered to its call.
 type pendingResponse struct {
 	*Request
 	call call
 }
 
-// maxResponseBatch is how many responses are read before the first is handed over.
+// maxResponseBatch is how many responses are read before the first one is delivered.
 const maxResponseBatch = 16
 
-// queueResponse keeps a response until up to maxResponseBatch are read, and then delivers them
-// together: finding their calls takes the lock that senders need too.
+// queueResponse collects responses to deliver them together, because looking up their calls takes the lock that
+// senders need too.
 func (c *Conn) queueResponse(r *Request) {
 	if c.responses = append(c.responses, pendingResponse{Request: r}); len(c.responses) == maxResponseBatch || r.class < 0 {
 		c.deliverResponses()
 	}
 }
 
-// deliverResponses hands the responses that were read to the calls that wait for them.
+// deliverResponses passes the collected responses to their callbacks.
 func (c *Conn) deliverResponses() {
 	if len(c.responses) == 0 {
 		return
@@ -225,7 +225,7 @@ func (c *Conn) deliverResponses() {
 	c.mu.Unlock()
 	for i := range c.responses {
 		a := &c.responses[i]
-		if a.call.done != nil { // else it came too late
+		if a.call.done != nil { // nil: the call has timed out
 			a.call.done(&a.Command, nil)
 		}
 		c.release(a.cost)
@@ -237,7 +237,7 @@ func (c *Conn) deliverResponses() {
 	c.responses = c.responses[:0]
 }
 
-// waiter waits for one answer.
+// waiter is the reusable channel and callback of one Invoke.
 type waiter struct {
 	result   chan callResult
 	complete Callback

@@ -17,8 +17,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Client sends requests. It makes the connection to an address at the first request,
-// keeps it, and makes a new one when it has ended.
+// Client sends requests (Java: NettyRemotingClient). It connects to an address at the first request, keeps the
+// connection, and reconnects after it has closed. It is safe for concurrent use.
 type Client struct {
 	opts   ClientOptions
 	routes *routes
@@ -32,7 +32,7 @@ type Client struct {
 	closed bool
 }
 
-// endpoint is an address with its connections.
+// endpoint holds the connections to one address.
 type endpoint struct {
 	next  atomic.Uint32
 	slots []atomic.Pointer[Conn]
@@ -43,15 +43,15 @@ type endpoint struct {
 }
 
 const (
-	// clientTick is the time between two looks for late calls. With more than 2,000 connections, as a proxy
-	// may have them, it is connTick for each: many times what it takes to look at one.
+	// clientTick is the interval between sweeps for expired calls. With more than 2,000 connections, as in a
+	// proxy, the interval is connTick for each connection, which is many times the cost of sweeping one.
 	clientTick = 10 * time.Millisecond
 	connTick   = 5 * time.Microsecond
 	// redialDelay keeps a storm of calls to a dead address from becoming a storm of dials.
 	redialDelay = 20 * time.Millisecond
 )
 
-// NewClient makes a client. Call Close when it is no longer needed.
+// NewClient returns a client, which must be closed with Close.
 func NewClient(opts ClientOptions) *Client {
 	opts.setDefaults()
 	cl := &Client{
@@ -70,8 +70,9 @@ func (cl *Client) Handle(code protocol.RequestCode, h Handler, opts ...RouteOpti
 	cl.routes.handle(code, h, opts...)
 }
 
-// Invoke sends a request to addr and waits for its answer, which the caller may keep.
-// If ctx has no deadline, the client's timeout applies.
+// Invoke sends a request to addr and waits for the response, which the caller may keep. If ctx has no deadline,
+// the client's timeout applies. The error wraps ErrConnect, ErrClosed, ErrTimeout, ErrTooMany or the cause of
+// ctx; a response with an error code is not an error.
 func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -90,17 +91,16 @@ func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command
 	}
 }
 
-// closedBeforeSend reports whether a call failed because its connection ended
-// between Conn and the call: another one may do.
+// closedBeforeSend reports whether a call failed because its connection had just closed. It is safe to repeat
+// on a new one.
 func closedBeforeSend(err error) bool { return err != nil && errors.As(err, new(unsentError)) }
 
-// Go sends a request to addr with the client's timeout, and calls done with the
-// answer; see Conn.Go.
+// Go sends a request to addr with the client's timeout, and calls done with the response; see Conn.Go.
 func (cl *Client) Go(addr string, cmd *protocol.Command, done Callback) error {
 	return cl.GoTimeout(addr, cmd, cl.opts.Timeout, done)
 }
 
-// GoTimeout is Go with another timeout than the client's.
+// GoTimeout is Go with an explicit timeout.
 func (cl *Client) GoTimeout(addr string, cmd *protocol.Command, timeout time.Duration, done Callback) error {
 	for again := true; ; again = false {
 		c, err := cl.Conn(addr)
@@ -113,7 +113,7 @@ func (cl *Client) GoTimeout(addr string, cmd *protocol.Command, timeout time.Dur
 	}
 }
 
-// Oneway sends a request to addr that asks for no answer.
+// Oneway sends a request to addr that expects no response.
 func (cl *Client) Oneway(addr string, cmd *protocol.Command) error {
 	for again := true; ; again = false {
 		c, err := cl.Conn(addr)
@@ -126,9 +126,8 @@ func (cl *Client) Oneway(addr string, cmd *protocol.Command) error {
 	}
 }
 
-// Conn returns a connection to addr. If the client has several to an address, it
-// returns them in turn. Conn does not wait until a new connection is established:
-// calls on it are sent as soon as it is, or fail with ErrConnect.
+// Conn returns a connection to addr, round robin if there are several. It does not wait for a new connection to
+// be established: calls on it are sent as soon as it is, or fail with ErrConnect.
 func (cl *Client) Conn(addr string) (*Conn, error) {
 	v, ok := cl.byAddr.Load(addr)
 	if !ok {
@@ -169,7 +168,7 @@ func (t *endpoint) recordDial(err error) {
 	t.failed, t.retryAt = err, time.Now().Add(redialDelay)
 }
 
-// Dial makes a connection for the caller alone: the client uses it for no other call.
+// Dial opens a dedicated connection, which the client uses for no other calls.
 func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	result := make(chan error, 1)
 	c, err := cl.startConn(addr, func(err error) { result <- err })
@@ -188,8 +187,8 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	return c, nil
 }
 
-// startConn returns a connection that can be used at once, and connects it on another
-// goroutine, which calls dialled with the outcome.
+// startConn returns a connection that can be used at once. It dials on another goroutine, which calls dialled
+// with the result.
 func (cl *Client) startConn(addr string, dialled func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, connLimits{
 		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
@@ -270,7 +269,7 @@ func (cl *Client) sweepLoop() {
 	}
 }
 
-// sweep finds late calls and idle connections. It returns when to look again.
+// sweep times out calls and closes idle connections. It returns the time until the next sweep.
 func (cl *Client) sweep(now time.Time) time.Duration {
 	all := cl.openConns()
 	for _, c := range all {
@@ -294,11 +293,11 @@ func (cl *Client) Close() {
 	cl.wg.Wait()
 }
 
-// maxBatchBytes is how many bytes a Batch gathers before it sends them without Release.
+// maxBatchBytes is the size at which a Batch sends its requests without waiting for Release.
 const maxBatchBytes = 64 << 10
 
-// Batch gathers requests to one address, and sends them in one write and under one
-// lock of the connection. It is for one goroutine.
+// Batch collects requests to one address and sends them in one write, taking the connection's lock once. It is
+// not safe for concurrent use.
 type Batch struct {
 	client  *Client
 	addr    string
@@ -309,7 +308,7 @@ type Batch struct {
 
 type batchedCall struct {
 	done Callback
-	end  int // of its frame
+	end  int // of its frame in Batch.frames
 }
 
 // Batch returns an empty Batch for requests to addr. All have the same timeout.
@@ -317,10 +316,9 @@ func (cl *Client) Batch(addr string, timeout time.Duration) *Batch {
 	return &Batch{client: cl, addr: addr, timeout: timeout}
 }
 
-// Go adds a request. It copies cmd before it returns, and always uses the binary
-// encoding. done gets the answer or an error, as with Conn.Go. An error that wraps
-// ErrConnect or ErrTooMany means that nothing was sent; done gets it while Go or
-// Release runs. If Go returns an error, done is never called.
+// Go adds a request. It copies cmd before it returns, and always uses the binary encoding. done receives the
+// response or an error, as with Conn.Go. An error that wraps ErrConnect or ErrTooMany means that nothing was
+// sent; done receives it during Go or Release. If Go returns an error, done is never called.
 func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
 	c := outgoingRequest(signCommand(cmd, b.client.opts.Credentials), 0)
 	c.Encoding = protocol.Binary
@@ -336,7 +334,7 @@ func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
 	return nil
 }
 
-// Release sends the gathered requests.
+// Release sends the collected requests.
 func (b *Batch) Release() {
 	if len(b.calls) == 0 {
 		return
@@ -349,7 +347,7 @@ func (b *Batch) Release() {
 	b.calls, b.frames = b.calls[:0], b.frames[:0]
 }
 
-// send sends the gathered requests. It returns how many were sent, and why the others were not.
+// send returns how many of the collected requests it has sent, and the error for the rest.
 func (b *Batch) send() (int, error) {
 	for again := true; ; again = false {
 		c, err := b.client.Conn(b.addr)
@@ -363,7 +361,7 @@ func (b *Batch) send() (int, error) {
 	}
 }
 
-// markUnsent makes err one that tells the caller that nothing was sent.
+// markUnsent wraps err in ErrConnect, unless it already tells the caller that nothing was sent.
 func markUnsent(err error) error {
 	if err == nil || errors.Is(err, ErrConnect) || errors.Is(err, ErrTooMany) {
 		return err
@@ -371,7 +369,7 @@ func markUnsent(err error) error {
 	return fmt.Errorf("%w: %w", ErrConnect, err)
 }
 
-// startBatch makes the calls of a batch, as many as may be in flight.
+// startBatch starts as many calls of a batch as the in-flight limit allows, and returns their number.
 func (c *Conn) startBatch(b *Batch) (int, error) {
 	c.mu.Lock()
 	if err := c.checkCanCall(); err != nil {
@@ -392,11 +390,11 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 	return len(b.calls), nil
 }
 
-// enqueueBatch queues the frames of a batch up to end and has them written. The
-// caller holds c.mu; enqueueBatch unlocks it.
+// enqueueBatch queues the first end bytes of a batch for writing. The caller holds c.mu; enqueueBatch unlocks
+// it.
 func (c *Conn) enqueueBatch(b *Batch, end int) {
 	o := &c.output
-	if len(o.buf) == 0 { // no need to copy them
+	if len(o.buf) == 0 { // swap the buffers instead of copying
 		o.buf, b.frames = b.frames[:end], o.buf
 	} else {
 		o.buf = append(o.buf, b.frames[:end]...)

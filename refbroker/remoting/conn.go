@@ -18,28 +18,27 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Conn is a connection, on the side of a client or of a server. Its methods may be
-// called from any goroutine.
+// Conn is a connection of a Client or a Server. It is safe for concurrent use.
 type Conn struct {
 	log      *slog.Logger
 	routes   *routes
-	encoding *Encoding // forced, nil: as the request
+	encoding *Encoding // nil: responses use the encoding of their requests
 	limits   connLimits
 
 	nc     net.Conn        // set before the reader starts, under mu
 	raw    syscall.RawConn // of nc when it is plain TCP
 	addrs  atomic.Pointer[connAddrs]
-	target string                // what a client dialled, else empty
+	target string                // the address that a client dialed; empty on a server
 	signer *protocol.Credentials // nil: requests are not signed
 
 	frames     frameReader
 	arrived    time.Time
-	responses  []pendingResponse // read, and not yet delivered; only for the reader
-	batch      []Finisher        // to be called before the reader waits; only for the reader
-	unanswered atomic.Int64      // requests not answered yet
+	responses  []pendingResponse // read but not yet delivered; reader only
+	batch      []Finisher        // run before the reader blocks; reader only
+	unanswered atomic.Int64      // the peer's requests without a response yet
 	draining   atomic.Bool       // no more requests are accepted
 	active     atomic.Bool       // something was read or written since the last sweep
-	lastActive int64             // time of the last sweep that found it active; only for the sweeper
+	lastActive int64             // the last sweep that found it active; sweeper only
 	done       chan struct{}
 
 	account *budget.Account // nil: no budget
@@ -57,18 +56,16 @@ type Conn struct {
 	value   any
 }
 
-// connAddrs are the ends of a connection.
 type connAddrs struct {
 	peer, local netip.AddrPort // of the socket
-	remote      netip.AddrPort // peer, or what the proxy protocol says
+	remote      netip.AddrPort // peer, or the source in the PROXY protocol header
 }
 
-// connLimits of a connection.
 type connLimits struct {
-	frame    int // length of a frame
+	frame    int // maximum length of a frame
 	idle     time.Duration
 	pause    int64 // pending output at which reading pauses; 0: never
-	pending  int64 // pending output that is too much
+	pending  int64 // pending output above which calls fail, or a server closes the connection
 	inFlight int
 	blocking bool           // the reader may block in a write
 	budget   *budget.Budget // nil: none
@@ -90,15 +87,14 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
 	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
-	c.mu.Lock() // an eviction must not overtake the assignment
+	c.mu.Lock() // an eviction must not run before c.account is set
 	defer c.mu.Unlock()
 	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
 	c.frames.account, c.frames.reserve = c.account, c.reserveFrame
 	return c
 }
 
-// Remote returns the address of the client: the one that a load balancer named with the
-// proxy protocol, else Peer.
+// Remote returns the client's address from the PROXY protocol header if there was one, else Peer.
 func (c *Conn) Remote() netip.AddrPort { return c.addrs.Load().remote }
 
 // Peer returns the address of the other end of the socket.
@@ -110,7 +106,7 @@ func (c *Conn) Local() netip.AddrPort { return c.addrs.Load().local }
 // Pending returns how many bytes wait to be written.
 func (c *Conn) Pending() int64 { return c.output.pending.Load() }
 
-// Unanswered returns how many of the peer's requests are not answered yet.
+// Unanswered returns how many of the peer's requests have no response yet.
 func (c *Conn) Unanswered() int64 { return c.unanswered.Load() }
 
 // Value returns the value that SetValue stored.
@@ -152,7 +148,7 @@ func (c *Conn) Done() <-chan struct{} { return c.done }
 // Close ends the connection. Calls in flight fail with ErrClosed.
 func (c *Conn) Close() { c.closeWithError(net.ErrClosed) }
 
-// closeWithError ends the connection for a reason; the goroutine that serves it cleans up.
+// closeWithError marks the connection as closed and interrupts its I/O. The reader then runs cleanup.
 func (c *Conn) closeWithError(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,7 +184,7 @@ func (c *Conn) name() string {
 	return c.Remote().String()
 }
 
-// attach gives the connection its socket. It fails if it was closed meanwhile.
+// attach gives the connection its socket. It fails if the connection was closed in the meantime.
 func (c *Conn) attach(nc net.Conn) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -246,7 +242,7 @@ func (c *Conn) readLoop() error {
 	}
 }
 
-// waitForClose writes the answers that are ready, and accepts no more requests.
+// waitForClose writes the responses that are ready and reads nothing more until the connection is closed.
 func (c *Conn) waitForClose() error {
 	c.beforeRead()
 	<-c.done
@@ -260,12 +256,12 @@ type Finisher interface {
 	Finish()
 }
 
-// AfterBatch calls f.Finish after all requests that were read together are handled,
-// and before their answers are written. So several requests can share one wait, such
-// as a flush of the disk. Only handlers of Inline routes may call it, before they return.
+// AfterBatch calls f.Finish after all requests from the same read have been handled, and before their responses
+// are written. This lets several requests share one wait, such as a write to the commit log. Only handlers of
+// Inline routes may call it, before they return.
 func (c *Conn) AfterBatch(f Finisher) { c.batch = append(c.batch, f) }
 
-// finishBatch delivers the answers that were read, and does the work that handlers postponed.
+// finishBatch delivers the collected responses and runs the work that handlers have postponed.
 func (c *Conn) finishBatch() {
 	c.deliverResponses()
 	for i := 0; i < len(c.batch); i++ {
@@ -284,8 +280,8 @@ func (c *Conn) finish(f Finisher) {
 	f.Finish()
 }
 
-// beforeRead writes the answers to the last batch of frames. It waits while too many
-// bytes are pending because the peer reads too slowly.
+// beforeRead finishes the last batch of frames and writes its responses. It blocks while too much output is
+// pending because the peer reads too slowly.
 func (c *Conn) beforeRead() {
 	c.finishBatch()
 	c.mu.Lock()
@@ -311,7 +307,7 @@ func (c *Conn) afterRead() {
 	c.mu.Unlock()
 }
 
-// cleanup runs after the reader has ended. Everything that waits for the peer fails.
+// cleanup runs after the reader has ended. It fails the calls in flight and runs the OnClose hooks.
 func (c *Conn) cleanup() {
 	c.mu.Lock()
 	calls := c.calls.takeAll()
@@ -335,15 +331,14 @@ func (c *Conn) cleanup() {
 	}
 }
 
-// clockZero is the zero of clockTime.
 var clockZero = time.Now()
 
-// clockTime returns t as nanoseconds on the monotonic clock. When NTP sets the
-// machine's time forward, no call times out and no connection counts as idle.
+// clockTime returns t in nanoseconds on the monotonic clock, so that a jump of the wall clock neither times out
+// calls nor makes connections idle.
 func clockTime(t time.Time) int64 { return int64(t.Sub(clockZero)) }
 
-// sweep closes the connection if it is idle, and ends calls that have timed out. Only
-// one goroutine calls it. A client's connection is not idle while a call waits.
+// sweep closes the connection if it is idle, and fails calls that have timed out. Only one goroutine calls it.
+// A client's connection is not idle while a call is in flight.
 func (c *Conn) sweep(now int64) {
 	if c.active.Swap(false) || c.target != "" && c.InFlight() > 0 {
 		c.lastActive = now
@@ -361,8 +356,7 @@ func (c *Conn) sweep(now int64) {
 
 func (c *Conn) timeoutError() error { return fmt.Errorf("%s: %w", c.name(), ErrTimeout) }
 
-// Oneway sends a request that asks for no answer. A nil error does not mean that the
-// peer received it.
+// Oneway sends a request that expects no response. A nil error does not mean that the peer received it.
 func (c *Conn) Oneway(cmd *protocol.Command) error {
 	cmd = signCommand(cmd, c.signer)
 	c.mu.Lock()
@@ -379,7 +373,7 @@ func (c *Conn) Oneway(cmd *protocol.Command) error {
 	return nil
 }
 
-// Invoke sends a request and waits for its answer, which the caller may keep.
+// Invoke sends a request and waits for the response, which the caller may keep.
 func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 	w := waiters.Get().(*waiter)
 	defer waiters.Put(w)
@@ -405,18 +399,18 @@ func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Com
 	return nil, fmt.Errorf("%s: %w", c.name(), context.Cause(ctx))
 }
 
-// Go sends a request and calls done with the answer, or with ErrTimeout or ErrClosed.
-// It does not block, and copies cmd before it returns. If it returns an error, nothing
-// was sent and done is never called.
+// Go sends a request and calls done with the response, or with ErrTimeout or ErrClosed. A timeout of 0 means
+// none. Go does not block, and copies cmd before it returns. If it returns an error, nothing was sent and done
+// is never called.
 //
-// done runs in the reader of the connection and must not block. resp and everything in
-// it are valid until done returns.
+// done runs in the connection's reader and must not block. resp and everything in it are valid until done
+// returns.
 func (c *Conn) Go(cmd *protocol.Command, timeout time.Duration, done Callback) error {
 	_, err := c.start(cmd, timeout, done, false)
 	return err
 }
 
-// InFlight returns how many calls wait for their answers.
+// InFlight returns how many calls are waiting for a response.
 func (c *Conn) InFlight() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,9 +22,8 @@ import (
 	"unicode/utf16"
 )
 
-// This file reads private keys that are encrypted with a password: PKCS#8
-// (RFC 5958), with the schemes PBES2 (RFC 8018), which OpenSSL takes by default, and
-// two of PKCS#12 (RFC 7292), which are what Java 8 reads and RocketMQ's guide makes.
+// This file reads password-protected PKCS#8 private keys (RFC 5958). It supports PBES2 (RFC 8018), which is
+// OpenSSL's default, and the two PKCS#12 schemes (RFC 7292) that Java 8 reads and RocketMQ's TLS guide uses.
 
 // Object identifiers of the schemes.
 const (
@@ -34,7 +33,7 @@ const (
 	oidPBE3DES = "1.2.840.113549.1.12.1.3" // PBE-SHA1-3DES
 )
 
-// pbkdf2Hashes are the hashes of PBKDF2 by their object identifiers, with the default.
+// pbkdf2Hashes maps object identifiers to hashes. An absent identifier means SHA-1.
 var pbkdf2Hashes = map[string]func() hash.Hash{
 	"": sha1.New, "1.2.840.113549.2.7": sha1.New, "1.2.840.113549.2.9": sha256.New,
 	"1.2.840.113549.2.10": sha512.New384, "1.2.840.113549.2.11": sha512.New,
@@ -53,7 +52,7 @@ var pbes2Ciphers = map[string]struct {
 
 var errPassword = errors.New("the key is encrypted, and not with this password")
 
-// decryptPEM returns a file in PEM with its private key decrypted, if it was encrypted.
+// decryptPEM returns the decrypted private key of a PEM file, or the file itself if its key is not encrypted.
 func decryptPEM(file []byte, password string) ([]byte, error) {
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "ENCRYPTED PRIVATE KEY" {
@@ -155,7 +154,7 @@ func decryptPBE(oid string, params, data []byte, password string) ([]byte, error
 	return decryptCBC(block, derive(purposeIV, des.BlockSize), data)
 }
 
-// decryptCBC decrypts and takes off the padding, whose bytes say how many they are.
+// decryptCBC decrypts data and removes its PKCS#7 padding.
 func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	size := block.BlockSize()
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {
@@ -170,13 +169,13 @@ func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	return plain[:len(plain)-padding], nil
 }
 
-// Purposes of what derivePKCS12 returns.
+// The ID byte of RFC 7292, appendix B.3.
 const (
 	purposeKey byte = 1
 	purposeIV  byte = 2
 )
 
-// derivePKCS12 makes size bytes of a password with SHA-1, as appendix B.2 of RFC 7292 has it.
+// derivePKCS12 derives size bytes from a password with SHA-1 (RFC 7292, appendix B.2).
 func derivePKCS12(purpose byte, password string, salt []byte, iterations, size int) []byte {
 	var units []byte
 	for _, u := range utf16.Encode([]rune(password + "\x00")) {
@@ -193,7 +192,7 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 			return out[:size]
 		}
 		step := repeatToBlocks(sum[:])
-		for block := range slices.Chunk(in, sha1.BlockSize) { // each, a large number, grows by step + 1
+		for block := range slices.Chunk(in, sha1.BlockSize) { // add step + 1 to each block as a big-endian number
 			carry := 1
 			for i := len(block) - 1; i >= 0; i-- {
 				carry += int(block[i]) + int(step[i])
@@ -204,7 +203,7 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 	}
 }
 
-// repeatToBlocks repeats b until it fills blocks of SHA-1.
+// repeatToBlocks repeats b up to the next multiple of SHA-1's block size.
 func repeatToBlocks(b []byte) []byte {
 	size := (len(b) + sha1.BlockSize - 1) / sha1.BlockSize * sha1.BlockSize
 	return bytes.Repeat(b, size/max(len(b), 1)+1)[:size]

@@ -65,13 +65,13 @@ func (r *Request) recycle() {
 	requestPools[r.class].Put(r)
 }
 
-// frameReader cuts a stream into frames. Its buffer grows only when reads fill it.
+// frameReader splits a stream into frames. Its buffer grows only when reads fill it.
 type frameReader struct {
 	src        io.Reader
-	limit      int // of the length of a frame
+	limit      int // maximum length of a frame
 	buf        []byte
 	start, end int
-	filled     bool // the last read filled it
+	filled     bool // the last read filled buf
 	// beforeRead runs whenever the reader is about to wait for the peer.
 	beforeRead func()
 	afterRead  func()
@@ -89,7 +89,7 @@ func (f *frameReader) next() (*Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	if size <= minReadBuffer/2 { // read past its end if more has come, rather than only up to it
+	if size <= minReadBuffer/2 { // a small frame goes through buf, so that the same read gets the next frames too
 		if err := f.fill(4 + size); err != nil {
 			return nil, err
 		}
@@ -112,8 +112,8 @@ func (f *frameReader) next() (*Request, error) {
 	return r, nil
 }
 
-// readRest fills frame, whose first n bytes are there, up to size. It allocates memory for
-// the bytes that have arrived, not for the length that the peer announced.
+// readRest reads frame from byte n up to size. It allocates memory for the bytes that have arrived, not for the
+// length that the peer announced.
 func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 	for n < size {
 		if n == len(frame) {
@@ -129,7 +129,7 @@ func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 	return frame, nil
 }
 
-// fill reads until at least n bytes are buffered; n fits into the smallest buffer.
+// fill reads until at least n bytes are buffered. n must not exceed minReadBuffer.
 func (f *frameReader) fill(n int) error {
 	for f.end-f.start < n {
 		f.makeRoom()

@@ -41,7 +41,7 @@ func TestHalfFrames(t *testing.T) {
 	}
 }
 
-func TestBadFramesCloseWithoutAnswer(t *testing.T) {
+func TestBadFramesCloseWithoutResponse(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	be := func(n ...uint32) (b []byte) {
@@ -98,14 +98,14 @@ func TestFrameLimit(t *testing.T) {
 	}
 }
 
-// greedy is an endless stream that records the largest buffer it was given.
-type greedy struct {
+// endlessReader is an endless stream that records the largest buffer it was given.
+type endlessReader struct {
 	head    []byte
 	left    int
 	largest int
 }
 
-func (g *greedy) Read(p []byte) (int, error) {
+func (g *endlessReader) Read(p []byte) (int, error) {
 	g.largest = max(g.largest, len(p))
 	if n := copy(p, g.head); n > 0 {
 		g.head = g.head[n:]
@@ -122,7 +122,7 @@ func (g *greedy) Read(p []byte) (int, error) {
 // The reader allocates memory for the bytes that have arrived, not for the announced length.
 func TestLengthAllocatesNothing(t *testing.T) {
 	t.Parallel()
-	src := &greedy{head: []byte{12, 0xff, 0, 0}, left: 1 << 20}
+	src := &endlessReader{head: []byte{12, 0xff, 0, 0}, left: 1 << 20}
 	f := frameReader{src: src, limit: maxFrameLimit}
 	if _, err := f.next(); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)

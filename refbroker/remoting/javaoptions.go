@@ -12,10 +12,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// JavaProperties returns the properties among the options of a JVM, such as
-// "-Xmx1g -Dtls.enable=true". People who run Java's scripts set them in JAVA_OPT, and in
-// JAVA_OPT_EXT, which counts if both have a property. As the scripts do, JavaProperties
-// splits the options at blanks, even within quotes.
+// JavaProperties returns the -D properties among the JVM options in JAVA_OPT and JAVA_OPT_EXT, such as "-Xmx1g
+// -Dtls.enable=true". JAVA_OPT_EXT takes precedence. Like Java's start scripts, it splits options at white
+// space, even within quotes.
 func JavaProperties() map[string]string {
 	all := map[string]string{}
 	for option := range strings.FieldsFuncSeq(os.Getenv("JAVA_OPT")+" "+os.Getenv("JAVA_OPT_EXT"), isShellSpace) {
@@ -27,10 +26,9 @@ func JavaProperties() map[string]string {
 	return all
 }
 
-// ToolNameServers asks an address server for the name servers, as Java's tools do if
-// nobody has named any. The properties say which one: rocketmq.namesrv.domain, host or
-// host:port, and the page rocketmq.namesrv.domain.subgroup, by default nsaddr. Without the
-// first, ToolNameServers returns none.
+// ToolNameServers fetches the name servers from an address server, as Java's tools do if none are given. The
+// property rocketmq.namesrv.domain (host or host:port) names the server, and rocketmq.namesrv.domain.subgroup
+// the page, by default nsaddr. Without the first property it returns nil.
 func ToolNameServers(ctx context.Context, properties map[string]string) ([]string, error) {
 	domain := properties["rocketmq.namesrv.domain"]
 	if domain == "" {
@@ -39,18 +37,16 @@ func ToolNameServers(ctx context.Context, properties map[string]string) ([]strin
 	return conf.FetchNameServers(ctx, domain, cmp.Or(properties["rocketmq.namesrv.domain.subgroup"], "nsaddr"))
 }
 
-// maxFrameLimit bounds FrameLimit. The first byte of a frame is the highest of its length.
-// Below this limit it is at most 12, and the first byte of anything else that a connection
-// may begin with is at least 13.
+// maxFrameLimit bounds FrameLimit. A frame begins with the high byte of its length, which below this limit is
+// at most 12. Everything else that may begin a connection starts with 13 or more.
 const maxFrameLimit = 13 << 24
 
-// FrameLimit returns the length of the longest frame that servers and clients send and
-// accept, in bytes, its length field included: protocol.MaxFrame, or what Java's property
-// com.rocketmq.remoting.frameMaxLength allows. A server accepts a frame only if it is no
-// longer than a quarter of its memory budget.
+// FrameLimit returns the maximum length of a frame in bytes, including its length field: protocol.MaxFrame, or
+// the value of Java's property com.rocketmq.remoting.frameMaxLength. A server also rejects frames longer than a
+// quarter of its memory budget.
 //
-// An error says how the property is wrong, and comes with protocol.MaxFrame, which servers
-// and clients use then. A program should call FrameLimit when it starts, and show the error.
+// If the property is invalid, FrameLimit returns an error together with protocol.MaxFrame, which servers and
+// clients then use. A program should call it at startup and report the error.
 func FrameLimit() (int, error) {
 	const property = "com.rocketmq.remoting.frameMaxLength"
 	value, set := JavaProperties()[property]

@@ -15,9 +15,9 @@ import (
 // What a connection counts against the node's memory budget, in bytes.
 const (
 	connCost      = 16 << 10 // goroutine stacks and the smallest buffers
-	tlsCost       = 48 << 10 // record buffers, and a handshake that is not finished
+	tlsCost       = 48 << 10 // record buffers and an unfinished handshake
 	requestCost   = 2 << 10  // a Request with typicalFields fields and the state of its handler
-	partCost      = 256      // a body that is written from where it is, without its segments
+	partCost      = 256      // the bookkeeping of a bodyPart, without its segments
 	typicalFields = 32
 	// maxScratch is the most memory that a recycled Request keeps in Scratch.
 	maxScratch = 256 << 10
@@ -35,8 +35,8 @@ const (
 // It bounds the time that requests of other connections wait behind them.
 const maxQueued = 512
 
-// queueWeight returns as how many requests one counts that has others ahead of it, so that
-// many connections together cannot make a queue long either.
+// queueWeight returns how much a request counts against maxQueued. The weight grows with the queue, so that
+// many connections together cannot make it long either.
 func queueWeight(ahead int) int64 { return int64(min(1+ahead/128, maxQueued/8)) }
 
 // maxRequestHeader limits the header of a request to a server, in bytes. The largest field
@@ -44,8 +44,8 @@ func queueWeight(ahead int) int64 { return int64(min(1+ahead/128, maxQueued/8)) 
 // six times as much.
 const maxRequestHeader = 1 << 20
 
-// frameCost returns the memory for a frame of size bytes until it is answered. Beyond a few
-// KiB that includes two copies: the store's, or those of a JSON decoder.
+// frameCost returns the memory that a frame of size bytes holds until its response. Beyond a few KiB that
+// includes two copies: the store's, or those of a JSON decoder.
 func frameCost(size int) int64 {
 	cost := int64(requestCost + size)
 	if class := classOf(size); class >= 0 {
@@ -113,8 +113,8 @@ func (c *Conn) wakeReader() {
 	}
 }
 
-// reserveDecoded reserves the memory that a request takes beyond frameCost when its handler
-// has decoded it. An error is the reason to refuse the request.
+// reserveDecoded reserves the memory that a decoded request takes beyond frameCost. After an error the request
+// must be rejected.
 func (r *Request) reserveDecoded() error {
 	if r.Conn.account == nil {
 		return nil
@@ -134,9 +134,9 @@ func (r *Request) reserveDecoded() error {
 	return nil
 }
 
-// ReserveScratch reserves n bytes that the handler is about to allocate for r, and may keep
-// in Scratch. They are released when r is answered. It may wait, and only handlers of Inline
-// routes may call it. After an error the handler should refuse r.
+// ReserveScratch reserves n bytes that the handler is about to allocate for r, and may keep in Scratch. They
+// are released with the response. It may block, and only handlers of Inline routes may call it. After an error
+// the handler should reject r.
 func (r *Request) ReserveScratch(n int64) error {
 	if n <= r.scratchSize {
 		return nil
@@ -153,9 +153,9 @@ func (r *Request) ReserveScratch(n int64) error {
 // not views of mapped files. They count against the budget until they are written.
 func (r *Request) SegmentsOnHeap(n int) { r.heapSegments += int64(n) }
 
-// MayHold reports whether r may wait for a long time, as a long poll does. It is false if
-// nobody would get the response, or the connection already holds its share of the budget.
-// A handler that holds r must answer or ignore it soon after the connection has ended.
+// MayHold reports whether r may wait for a long time, as a long poll does. It is false if nobody would receive
+// the response, or the connection already holds its share of the budget. A handler that holds r must reply to
+// it or ignore it soon after the connection has closed.
 func (r *Request) MayHold() bool {
 	return !r.IsOneway() && !r.Conn.account.Exceeds(holdShare) && !r.Conn.Closed()
 }
@@ -164,9 +164,9 @@ func (r *Request) MayHold() bool {
 // handlers keep on behalf of the peer. It is nil on a client without a budget.
 func (c *Conn) Account() *budget.Account { return c.account }
 
-// accountOutput makes the account follow the unwritten output. Copied bytes count twice,
-// because their buffer grows by copying. Segments that are views of mapped files count only
-// with their slice headers. Less than 4 KiB is part of connCost. The caller holds c.mu.
+// accountOutput charges the account for the unwritten output. Copied bytes count twice, because their buffer
+// grows by copying. Segments that are views of mapped files count only with their slice headers. Less than 4
+// KiB is part of connCost. The caller holds c.mu.
 func (c *Conn) accountOutput() {
 	o := &c.output
 	cost := (2*(o.pending.Load()-o.partBytes) + o.partCosts) &^ (4<<10 - 1)
@@ -181,8 +181,8 @@ func (c *Conn) accountOutput() {
 	o.charged = cost
 }
 
-// canKeepBuffer reports whether an output buffer of size bytes may be kept for reuse. Two buffers
-// take turns. The caller holds c.mu.
+// canKeepBuffer reports whether an output buffer of size bytes may be kept for reuse. It charges for two,
+// because two buffers alternate. The caller holds c.mu.
 func (c *Conn) canKeepBuffer(size int) bool {
 	o := &c.output
 	if size > o.keep && size <= keepBuffer && c.account.TryAddFixed(2*int64(size-o.keep)) {
@@ -191,8 +191,8 @@ func (c *Conn) canKeepBuffer(size int) bool {
 	return size <= o.keep
 }
 
-// otherCostFactor is the memory assumed for each byte that another protocol has read and not
-// yet answered. A decoder may turn one byte into a struct.
+// otherCostFactor is the memory assumed for each byte that another protocol has read and not yet responded to.
+// A decoder may turn one byte into a struct.
 const otherCostFactor = 128
 
 // meteredConn is a connection of another protocol, which alternates between requests and

@@ -82,7 +82,7 @@ func TestQueuedRequestsOfOneConnectionAreBounded(t *testing.T) {
 	const codeBlocks = 1003
 	pool, proceed := NewPool("one", 1, 10*maxQueued), make(chan struct{})
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		g.server.Handle(codeBlocks, func(*Request) { <-proceed }, On(pool)) // one-way, and never answered
+		g.server.Handle(codeBlocks, func(*Request) { <-proceed }, On(pool)) // one-way, and never replied to
 	})
 	go g.raw().Write(bytes.Repeat(frame(t, protocol.Command{Code: codeBlocks, Flag: protocol.FlagOneway}), 2*maxQueued))
 	eventually(t, "a paused reader", func() bool {
@@ -137,7 +137,7 @@ func TestIdleConnectionsAreBounded(t *testing.T) {
 	wantReleased(t, g, b)
 }
 
-func TestRequestsTooLargeToDecodeAreRefused(t *testing.T) {
+func TestRequestsTooLargeToDecodeAreRejected(t *testing.T) {
 	t.Parallel()
 	g, b := startWithBudget(t, nil)
 	resp, err := g.invoke(codeEcho, strings.Repeat("x", 300<<10))

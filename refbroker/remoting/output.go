@@ -12,37 +12,35 @@ import (
 )
 
 const (
-	copyBelow     = 8 << 10   // smaller bodies are copied into the buffer, larger ones written from where they are
-	writeChunk    = 1 << 20   // most bytes given to the system in one write
+	copyBelow     = 8 << 10   // smaller bodies are copied into the buffer; larger ones are written in place
+	writeChunk    = 1 << 20   // maximum bytes of one write
 	keepBuffer    = 256 << 10 // larger output buffers are not kept
 	minKeepBuffer = 2 << 10   // smaller ones are part of connCost
-	directBelow   = 32 << 10  // most bytes written by the caller itself
-	directCalls   = 2         // with more calls in flight, the writer writes
+	directBelow   = 32 << 10  // maximum bytes that the caller writes itself
+	directCalls   = 2         // with more calls in flight, the writer goroutine writes
 )
 
-// output is what waits to be written on a connection. The mutex of the connection
-// guards it.
+// output is the data that waits to be written on a connection. Conn.mu guards it.
 //
-// The goroutine that sets writing owns the write side of the socket, and clears writing
-// when nothing waits any more. held means that the reader is handling a batch of frames
-// and will flush after it.
+// The goroutine that sets writing owns the write side of the socket, and clears writing when nothing is left.
+// corked means that the reader is handling a batch of frames and will flush after it.
 type output struct {
-	limit       int        // of the length of a frame
+	limit       int        // maximum length of a frame
 	buf         []byte     // encoded commands
 	parts       []bodyPart // bodies that go between them
-	spare       []byte     // the buffer last written, to be used again
+	spare       []byte     // the last written buffer, for reuse
 	spares      []bodyPart
-	head        []byte // of a write that was cut short; its rest goes first
-	headWritten int    // how much of head was written
+	head        []byte // the buffer of a partial write, whose rest goes first
+	headWritten int
 	corked      bool
 	writing     bool
 	waiting     bool // the reader waits for space
-	writer      bool // the writer goroutine runs
+	writer      bool // the writer goroutine has been started
 	pending     atomic.Int64
 	space       sync.Cond
 	wake        chan struct{}
-	vector      net.Buffers // what the current write still has to write
-	vectors     net.Buffers // the memory of vector
+	vector      net.Buffers // the rest of the current vectored write
+	vectors     net.Buffers // the backing array of vector
 	direct      directWrite
 
 	// For the memory budget, in bytes; see accountOutput and canKeepBuffer.
@@ -110,7 +108,7 @@ func (o *output) append(cmd *protocol.Command, body bodyPart) error {
 	return nil
 }
 
-// drop discards what waits, and returns the parts whose memory is to be released.
+// drop discards the pending output, and returns the parts that must be freed.
 func (o *output) drop() []bodyPart {
 	parts := o.parts
 	o.buf, o.parts, o.head, o.spare, o.spares = nil, nil, nil, nil, nil
@@ -147,9 +145,9 @@ func (c *Conn) send(out *protocol.Command, body bodyPart) {
 	}
 }
 
-// flushSoon has what waits written, without blocking. The caller holds c.mu; flushSoon
-// unlocks it. With few calls in flight the caller writes itself, which saves a switch of
-// goroutines. With many, the writer puts several into one write.
+// flushSoon starts writing the pending output, without blocking. The caller holds c.mu; flushSoon unlocks it.
+// With few calls in flight the caller writes itself, which saves a goroutine switch. With many, the writer
+// goroutine combines several into one write.
 func (c *Conn) flushSoon(reader bool) {
 	o := &c.output
 	switch {
@@ -164,8 +162,8 @@ func (c *Conn) flushSoon(reader bool) {
 	}
 }
 
-// writeDirect writes what the socket takes at once, and leaves the rest to the writer.
-// The caller holds c.mu; writeDirect unlocks it.
+// writeDirect writes what the socket accepts without blocking, and leaves the rest to the writer. The caller
+// holds c.mu; writeDirect unlocks it.
 func (c *Conn) writeDirect() {
 	o := &c.output
 	o.writing = true
@@ -210,7 +208,7 @@ func (c *Conn) writeLoop() {
 	}
 }
 
-// flush writes until nothing waits, unless somebody else is doing that already.
+// flush writes all pending output, unless another goroutine is already writing.
 func (c *Conn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,7 +223,7 @@ func (c *Conn) flush() {
 	o.writing = false
 }
 
-// writeOnce writes what waits. It unlocks c.mu while it writes.
+// writeOnce writes the output that is pending now. It unlocks c.mu while it writes.
 func (c *Conn) writeOnce() {
 	o := &c.output
 	buf, parts, cut := o.head, []bodyPart(nil), o.headWritten
@@ -317,7 +315,6 @@ func (c *Conn) write(buf []byte, parts []bodyPart) error {
 	return c.writeBuffer(buf[from:])
 }
 
-// writeVector writes all of v in as few writes as it takes.
 func (c *Conn) writeVector(v net.Buffers) error {
 	c.output.vector = v
 	_, err := c.output.vector.WriteTo(c.nc)
@@ -343,10 +340,10 @@ type directWrite struct {
 	buf  []byte
 	n    int
 	err  error
-	call func(fd uintptr) bool // made once, because making it allocates
+	call func(fd uintptr) bool // cached, because a method value allocates
 }
 
-// write returns how much the socket took.
+// write returns how many bytes the socket accepted.
 func (d *directWrite) write(raw syscall.RawConn, buf []byte) (int, error) {
 	if d.call == nil {
 		d.call = d.attempt

@@ -8,9 +8,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Pool runs handlers on a limited number of goroutines. Requests wait for one in a
-// queue of limited length. Goroutines exist only while there is work, so a Pool need
-// not be closed.
+// Pool runs handlers on a bounded number of goroutines, with a bounded queue (Java: ThreadPoolExecutor and
+// BrokerFastFailure). Goroutines exist only while there is work, so a Pool need not be closed. It is safe for
+// concurrent use.
 type Pool struct {
 	name    string
 	workers int
@@ -26,13 +26,13 @@ type Pool struct {
 	armed   bool
 }
 
-// NewPool makes a pool with at most workers goroutines and queue waiting requests.
+// NewPool returns a pool with at most workers goroutines and queue waiting requests.
 func NewPool(name string, workers, queue int) *Pool {
 	return &Pool{name: name, workers: max(workers, 1), limit: max(queue, 1)}
 }
 
-// MaxWait limits how long a request waits: after d it is not run any more, but answered
-// with SYSTEM_BUSY. 0 is no limit. It returns p. Call it before the pool is used.
+// MaxWait limits how long a request waits: after d it is rejected with SYSTEM_BUSY. 0 means no limit. It
+// returns p, and must be called before the pool is used.
 func (p *Pool) MaxWait(d time.Duration) *Pool {
 	p.maxWait = d
 	return p
@@ -137,7 +137,7 @@ func (p *Pool) armExpiry() {
 	p.expiry.Reset(wait)
 }
 
-// rejectExpired refuses the requests that have waited too long.
+// rejectExpired rejects the requests that have waited longer than maxWait.
 func (p *Pool) rejectExpired() {
 	for {
 		p.mu.Lock()

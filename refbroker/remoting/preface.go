@@ -15,13 +15,13 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// What a connection may begin with. The first byte tells which it is. That of a
-// frame is less than all others: see maxFrameLimit.
+// The first byte of a connection selects what follows. That of a frame is less than all others; see
+// maxFrameLimit.
 const (
 	tlsHello         = 0x16
 	proxyV1MaxLen    = 107 // line ending included
 	proxyV2FixedLen  = 16
-	proxyV2MaxLen    = 1 << 12 // longer than all TLVs in use
+	proxyV2MaxLen    = 1 << 12 // room for all TLVs in common use
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -37,12 +37,10 @@ var (
 	errHandedOver = errors.New("handed over to another protocol")
 )
 
-// HandleOther shares the server's ports with another protocol. Connections that begin
-// with the byte first go to f, which reads that byte again. f owns the connection: the
-// server applies neither idle time nor TLS to it, only the memory budget.
-// Shutdown does not close it, but waits
-// until f returns. first must be 13 or more, because frames begin with less. Call
-// HandleOther before Listen.
+// HandleOther shares the server's ports with another protocol. Connections whose first byte is first go to f,
+// which reads that byte again. f owns the connection: the server applies neither the idle timeout nor TLS to
+// it, only the memory budget. Shutdown does not close it, but waits until f returns. first must be 13 or more,
+// because frames begin with less. Call HandleOther before Listen.
 func (s *Server) HandleOther(first byte, f func(net.Conn)) { s.otherFirst, s.other = first, f }
 
 // handOver gives the socket of a connection to the other protocol, and ends the Conn.
@@ -60,7 +58,7 @@ func (s *Server) handOver(c *Conn) error {
 	return errHandedOver
 }
 
-// readPreface deals with what may come before the first frame: the proxy protocol, then TLS.
+// readPreface handles what may precede the first frame: a PROXY protocol header, then a TLS handshake.
 func (s *Server) readPreface(c *Conn) error {
 	if err := c.frames.fill(1); err != nil {
 		return err
@@ -206,11 +204,10 @@ func (b *bufferedConn) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
-// Unwrap prepares a connection for another protocol as Server does for its own: it
-// reads the header of the proxy protocol if there is one, and starts TLS as mode says.
-// RemoteAddr of the returned connection is the address from the header. On an error nc
-// stays open. The client has to send first. The read deadline that Unwrap sets for it is
-// still set when Unwrap returns.
+// Unwrap prepares an accepted connection for another protocol, as Server does for its own: it consumes a PROXY
+// protocol header if there is one, and starts TLS according to mode. RemoteAddr of the result is the source
+// address in that header. The client must send first; the read deadline that Unwrap sets for that is still set
+// when it returns. On an error nc stays open.
 func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
 	if err := nc.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err

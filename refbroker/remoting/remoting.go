@@ -1,17 +1,16 @@
-// Package remoting carries commands of package protocol over TCP. A Client sends
-// requests, a Server answers them. Both use the type Conn, and on a Conn either side
-// may send requests to the other.
+// Package remoting carries the commands of package protocol over TCP (Java: the module rocketmq-remoting). A
+// Client sends requests and a Server handles them. Both use Conn, on which either end may send requests.
 //
-// Many requests can be in flight on a connection at once. Answers come in any order
-// and are matched by opaque. Frames that become ready together leave in one write.
-// Every resource has a limit: requests wait in queues of fixed length, and are
-// refused with SYSTEM_BUSY when the queue is full; a connection whose peer does not
-// read is no longer read from; the number of calls in flight is limited. The memory
-// of all connections together is limited by the node's budget (memory.go).
+// Many requests can be in flight on a connection. Responses come in any order and are matched by opaque. Frames
+// that become ready together leave in one write, and the steady state does not allocate.
 //
-// A connection has one reader goroutine, which also runs inline handlers and the
-// callbacks of answers. A writer goroutine is started when there is something to write
-// that the reader does not write itself.
+// Every resource is bounded. Requests wait in queues of fixed length, and are rejected with SYSTEM_BUSY when
+// the queue is full. A connection whose peer does not read is no longer read from. The number of calls in
+// flight is limited, and the node's budget limits the memory of all connections together.
+//
+// Each connection has one reader goroutine, which also runs inline handlers and response callbacks, so these
+// must not block. A writer goroutine starts when there is output that neither the reader nor the caller writes
+// itself.
 package remoting
 
 import (
@@ -29,18 +28,18 @@ import (
 
 // Errors of a call. They may be wrapped in an error that names the address.
 var (
-	// ErrClosed: the connection ended. The peer may or may not have received the request.
+	// ErrClosed means that the connection closed. The peer may or may not have received the request.
 	ErrClosed = errors.New("connection closed")
-	// ErrTimeout: no answer in time. The peer may or may not have received the request.
+	// ErrTimeout means that no response came in time. The peer may or may not have received the request.
 	ErrTimeout = errors.New("no answer in time")
-	// ErrConnect: no connection could be made. Nothing was sent.
+	// ErrConnect means that no connection could be established. Nothing was sent.
 	ErrConnect = errors.New("cannot connect")
-	// ErrTooMany: too many calls are in flight, or too many bytes wait to be written.
-	// Nothing was sent.
+	// ErrTooMany means that too many calls are in flight, or too many bytes wait to be written. Nothing was
+	// sent.
 	ErrTooMany = errors.New("too many requests in flight")
 )
 
-// Remarks of the answers that refuse a request. They resemble Java's.
+// Remarks of SYSTEM_BUSY responses, modeled on Java's.
 const (
 	remarkOverload   = "[OVERLOAD]system busy, start flow control for a while"
 	remarkCleanQueue = "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: %dms, size of queue: %d"
@@ -65,21 +64,21 @@ type TLSMode uint8
 
 // The TLS modes.
 const (
-	TLSPermissive TLSMode = iota // both, told apart by the first byte
+	TLSPermissive TLSMode = iota // both, detected by the first byte
 	TLSDisabled
 	TLSEnforcing
 )
 
 // How many bytes may wait to be written on a connection.
 const (
-	pausePending  = 1 << 20   // above it a server reads nothing more from it
-	serverPending = 256 << 20 // above it a server closes it, because its peer does not read its answers
+	pausePending  = 1 << 20   // above it a server stops reading from the connection
+	serverPending = 256 << 20 // above it a server closes the connection, because the peer does not read its responses
 	clientPending = 64 << 20  // above it a client's calls fail with ErrTooMany
 )
 
-// ServerOptions configure a Server; the zero value has Java's defaults. Answers have the
-// encoding of their requests, unless the environment variable ROCKETMQ_SERIALIZE_TYPE is
-// JSON or ROCKETMQ, which then applies as in Java.
+// ServerOptions configure a Server; the zero value has Java's defaults. Responses have the encoding of their
+// requests, unless the environment variable ROCKETMQ_SERIALIZE_TYPE is JSON or ROCKETMQ, which then applies as
+// in Java.
 type ServerOptions struct {
 	Hooks
 
@@ -87,7 +86,7 @@ type ServerOptions struct {
 	Idle time.Duration // a connection without traffic for this long is closed; default 120 s, negative: never
 
 	TLS       TLSMode
-	TLSConfig *tls.Config // default: a self-signed certificate, made when first needed
+	TLSConfig *tls.Config // default: a self-signed certificate, generated on first use
 
 	Budget *budget.Budget // the node's memory budget; default: one of budget.DefaultLimit for this server alone
 
@@ -105,7 +104,7 @@ type ClientOptions struct {
 	Timeout     time.Duration // of calls without a timeout of their own, default 3 s
 	Idle        time.Duration // default 120 s, negative: never
 	TLS         *tls.Config   // nil: plain
-	Encoding    Encoding      // of requests, and of answers to requests of the server
+	Encoding    Encoding      // of requests, and of responses to the server's requests
 	MaxInFlight int           // calls in flight per connection, default and at most 65536
 
 	Credentials *protocol.Credentials // sign all requests; nil: requests are not signed

@@ -23,8 +23,8 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // Codes of the servers in these tests.
 const (
-	codeEcho   protocol.RequestCode = 1000 // answers with the request's body
-	codeLater  protocol.RequestCode = 1001 // is answered when the test says so
+	codeEcho   protocol.RequestCode = 1000 // responds with the request's body
+	codeLater  protocol.RequestCode = 1001 // the test replies to it
 	codePanics protocol.RequestCode = 1002
 	codeInline protocol.RequestCode = 10 // echo in the reader
 )
@@ -130,18 +130,18 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func TestAnswersOutOfOrder(t *testing.T) {
+func TestResponsesOutOfOrder(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	const n = 100
-	answers := make(chan string, n)
+	responses := make(chan string, n)
 	for i := range n {
 		err := g.client.Go(g.addr, &protocol.Command{Code: codeLater, Body: fmt.Append(nil, i)}, func(resp *protocol.Command, err error) {
 			if err != nil {
-				answers <- err.Error()
+				responses <- err.Error()
 				return
 			}
-			answers <- fmt.Sprintf("%d=%s", i, resp.Body)
+			responses <- fmt.Sprintf("%d=%s", i, resp.Body)
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -155,7 +155,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 		echo(held[n-1-i])
 	}
 	for range n {
-		a := <-answers
+		a := <-responses
 		if asked, got, ok := strings.Cut(a, "="); !ok || asked != got {
 			t.Errorf("answer %s", a)
 		}
@@ -486,8 +486,7 @@ func TestEncodingFollowsRequest(t *testing.T) {
 	}
 }
 
-// A request that is recycled must stay whole until it is answered, however
-// many come and go meanwhile.
+// A recycled request must stay intact until its reply, however many others are handled meanwhile.
 func TestRecycledRequestIsHeld(t *testing.T) {
 	t.Parallel()
 	held := make(chan *Request, 100)
@@ -520,16 +519,16 @@ func TestRecycledRequestIsHeld(t *testing.T) {
 	wg.Wait()
 }
 
-func TestShutdownAnswersWhatIsInHand(t *testing.T) {
+func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	go func() {
 		resp, err := g.invoke(codeLater, "in hand")
 		if err == nil && string(resp.Body) != "in hand" {
 			err = fmt.Errorf("body %q", resp.Body)
 		}
-		answer <- err
+		result <- err
 	}()
 	r := <-g.later
 	down := make(chan error, 1)
@@ -547,7 +546,7 @@ func TestShutdownAnswersWhatIsInHand(t *testing.T) {
 	default:
 	}
 	echo(r)
-	if err := <-answer; err != nil {
+	if err := <-result; err != nil {
 		t.Error(err)
 	}
 	if err := <-down; err != nil {
@@ -561,15 +560,15 @@ func TestShutdownAnswersWhatIsInHand(t *testing.T) {
 func TestShutdownGivesUp(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	answer := make(chan error, 1)
-	go func() { _, err := g.invoke(codeLater, ""); answer <- err }()
+	result := make(chan error, 1)
+	go func() { _, err := g.invoke(codeLater, ""); result <- err }()
 	<-g.later
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	if err := g.server.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("shutdown: %v", err)
 	}
-	if err := <-answer; !errors.Is(err, ErrClosed) {
+	if err := <-result; !errors.Is(err, ErrClosed) {
 		t.Errorf("in hand: %v", err)
 	}
 }

@@ -20,8 +20,7 @@ func Inline() RouteOption { return func(r *route) { r.inline, r.recycled = true,
 // On runs the handler on a pool.
 func On(p *Pool) RouteOption { return func(r *route) { r.pool = p } }
 
-// Recycled uses the memory of the Request again after Reply. It is for handlers that
-// keep nothing of a request after they have answered it.
+// Recycled reuses the Request after Reply. The handler must keep nothing of it beyond that.
 func Recycled() RouteOption { return func(r *route) { r.recycled = true } }
 
 type route struct {
@@ -39,7 +38,7 @@ type routes struct {
 	low        [lowCodes]*route
 	high       map[protocol.RequestCode]*route
 	fallback   *route
-	pool       *Pool // of routes that name none
+	pool       *Pool // for routes without a pool of their own
 	onResponse func(r *Request, code protocol.ResponseCode)
 	guard      func(*Request) error
 
@@ -117,8 +116,7 @@ func (t *routes) dispatch(r *Request) {
 	}
 }
 
-// run calls the handler. If the handler panics, which is a bug in it, the peer gets an
-// error and the process goes on.
+// run calls the handler. If the handler panics, the peer gets SYSTEM_ERROR and the process continues.
 func (r *Request) run() {
 	conn, code := r.Conn, r.Code
 	if conn.account.Evicted() {
@@ -126,7 +124,7 @@ func (r *Request) run() {
 		return
 	}
 	var cost int64
-	if r.IsOneway() && !r.route.inline { // its handler need not answer it
+	if r.IsOneway() && !r.route.inline { // its handler need not end it
 		cost, r.cost = r.cost, 0
 	}
 	defer func() {

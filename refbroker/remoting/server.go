@@ -18,7 +18,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Server answers requests on any number of addresses.
+// Server serves requests on any number of addresses (Java: NettyRemotingServer). Handlers and hooks must be set
+// before Listen; the other methods are safe for concurrent use.
 type Server struct {
 	opts   ServerOptions
 	routes *routes
@@ -39,7 +40,7 @@ type Server struct {
 
 const serverTick = 100 * time.Millisecond
 
-// NewServer makes a server without addresses or handlers.
+// NewServer returns a server without addresses or handlers.
 func NewServer(opts ServerOptions) *Server {
 	opts.setDefaults()
 	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
@@ -64,8 +65,7 @@ func (s *Server) Handle(code protocol.RequestCode, h Handler, opts ...RouteOptio
 	s.routes.handle(code, h, opts...)
 }
 
-// HandleDefault sets the handler of all other codes. Without it they are answered with
-// code 3, REQUEST_CODE_NOT_SUPPORTED.
+// HandleDefault sets the handler for all other codes. Without it they get REQUEST_CODE_NOT_SUPPORTED.
 func (s *Server) HandleDefault(h Handler, opts ...RouteOption) {
 	s.routes.fallback = s.routes.newRoute(h, opts)
 }
@@ -75,18 +75,16 @@ func (s *Server) HandleDefault(h Handler, opts ...RouteOption) {
 // OnConnect before Listen.
 func (s *Server) OnConnect(f func(*Conn)) { s.onConnect = f }
 
-// Guard calls f with every request before its handler. If f returns an error, the
-// request is refused with that error and code 16, NO_PERMISSION. f runs in the reader
-// of the connection and must not block. Call Guard before Listen.
+// Guard calls f with every request before its handler. If f returns an error, the request is rejected with
+// NO_PERMISSION and the error as its remark. f runs in the connection's reader and must not block. Call Guard
+// before Listen.
 func (s *Server) Guard(f func(*Request) error) { s.routes.guard = f }
 
-// OnResponse calls f with every request and the code of its answer, before the answer is
-// sent. For one-way requests f gets the code too, although no answer is sent. Call
-// OnResponse before Listen.
+// OnResponse calls f with every request and its response code, before the response is sent. It does so for
+// one-way requests too. Call OnResponse before Listen.
 func (s *Server) OnResponse(f func(r *Request, code protocol.ResponseCode)) { s.routes.onResponse = f }
 
-// Listen starts to serve on addr, host:port. It returns the address; if the port was 0,
-// with the port that the system chose.
+// Listen starts serving on addr, host:port, and returns the bound address. Port 0 chooses a free port.
 func (s *Server) Listen(addr string) (netip.AddrPort, error) {
 	l, err := vnet.OrTCP(s.opts.Network).Listen(addr)
 	if err != nil {
@@ -121,7 +119,7 @@ func (s *Server) acceptLoop(l net.Listener) {
 	}
 }
 
-// startConn makes a connection of a socket and serves it on its own goroutine.
+// startConn serves an accepted socket on its own goroutine.
 func (s *Server) startConn(nc net.Conn) {
 	c := newConn(s.opts.Log, s.routes, connLimits{
 		frame: s.opts.frame, idle: s.opts.Idle, pause: pausePending, pending: s.opts.pending, inFlight: maxSlots, blocking: true,
@@ -160,7 +158,7 @@ func (s *Server) serve(c *Conn) {
 	}
 }
 
-// isAbnormalClose reports whether a connection ended for another reason than the usual ones.
+// isAbnormalClose reports whether a connection was closed because of what the peer did.
 func isAbnormalClose(err error) bool {
 	unusual := []error{protocol.ErrBadFrame, errSlowReader, errBadProxy, errTLSOnly, errNoTLS, budget.ErrEvicted, budget.ErrTooLarge}
 	return slices.ContainsFunc(unusual, func(target error) bool { return errors.Is(err, target) })
@@ -193,9 +191,8 @@ func (s *Server) sweepLoop() {
 	})
 }
 
-// Shutdown stops accepting connections and requests, waits until all accepted requests
-// are answered or ctx ends, and then closes everything. If ctx ended first, it returns
-// the error of ctx.
+// Shutdown stops accepting connections and requests, waits until all accepted requests have their responses or
+// ctx ends, and then closes all connections. If ctx ended first, it returns the error of ctx.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	again := s.closing
@@ -219,7 +216,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Close closes everything at once, without waiting for requests to be answered.
+// Close closes all listeners and connections at once, without waiting for responses.
 func (s *Server) Close() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -227,7 +224,7 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// drain waits until no connection owes an answer or has one unwritten.
+// drain waits until no connection has an unanswered request or unwritten output.
 func (s *Server) drain(ctx context.Context) error {
 	busy := func(c *Conn) bool { return c.unanswered.Load() > 0 || c.output.pending.Load() > 0 }
 	for slices.ContainsFunc(s.Conns(), busy) {

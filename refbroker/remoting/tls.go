@@ -21,17 +21,17 @@ import (
 	"rmqbench/refbroker/internal/conf"
 )
 
-// TLSSettings are Java's TLS settings of a node, with their Java names. Embed them in a
-// configuration struct. Files that change are read again.
+// TLSSettings are Java's TLS settings of a node. Embed them in a configuration struct. Files that change are
+// reloaded.
 type TLSSettings struct {
 	Mode        string `conf:"tls.server.mode" oneof:"disabled|permissive|enforcing"`
-	SelfSigned  bool   `conf:"tls.test.mode.enable"` // make a certificate at start, and ignore the paths
+	SelfSigned  bool   `conf:"tls.test.mode.enable"` // generate a certificate, and ignore the paths
 	CertPath    string `conf:"tls.server.certPath"`
 	KeyPath     string `conf:"tls.server.keyPath"` // PEM
 	KeyPassword string `conf:"tls.server.keyPassword"`
 	ClientAuth  string `conf:"tls.server.need.client.auth" oneof:"none|optional|require"`
-	AuthClient  string `conf:"tls.server.authClient" oneof:"|true|false"` // verify who signed the certificates of clients; empty: true if TrustPath is set
-	TrustPath   string `conf:"tls.server.trustCertPath"`                  // authorities that may have signed them; empty: those that the system trusts
+	AuthClient  string `conf:"tls.server.authClient" oneof:"|true|false"` // verify the clients' certificate chains; empty: true if TrustPath is set
+	TrustPath   string `conf:"tls.server.trustCertPath"`                  // trusted CAs; empty: the system's
 	ConfigFile  string `conf:"tls.config.file"`                           // a file with more of these settings; the command reads it, not this package
 	TLSClientSettings
 }
@@ -81,27 +81,24 @@ func WarnIgnored(log *slog.Logger, paths ...string) {
 	}
 }
 
-// ClientConfig returns the TLS configuration for the connections that the node makes to
-// other nodes, nil for none.
+// ClientConfig returns the TLS configuration for the node's outgoing connections, or nil if they are plain.
 func (s *TLSSettings) ClientConfig(log *slog.Logger) (*tls.Config, error) {
 	return s.TLSClientSettings.Config(log, s.Mode, s.SelfSigned)
 }
 
-// TLSClientSettings are Java's TLS settings for the connections that a node makes to
-// other nodes, with their Java names. Embed them in a configuration struct. Files that
-// change are read again.
+// TLSClientSettings are Java's TLS settings for a node's outgoing connections. Embed them in a configuration
+// struct. Files that change are reloaded.
 type TLSClientSettings struct {
 	Enable            string `conf:"tls.enable" oneof:"|true|false"` // empty: true if the node's own servers enforce TLS
 	UseTLS            string `conf:"useTLS" oneof:"|true|false"`     // overrides Enable; Java saves it in a node's file
-	AuthServer        bool   `conf:"tls.client.authServer"`          // verify who signed the certificates of servers; their names are never checked
-	ClientTrustPath   string `conf:"tls.client.trustCertPath"`       // authorities that may have signed them; empty: those that the system trusts
-	ClientCertPath    string `conf:"tls.client.certPath"`            // shown to servers that ask for it
+	AuthServer        bool   `conf:"tls.client.authServer"`          // verify the servers' certificate chains; host names are never checked
+	ClientTrustPath   string `conf:"tls.client.trustCertPath"`       // trusted CAs; empty: the system's
+	ClientCertPath    string `conf:"tls.client.certPath"`            // presented to servers that request it
 	ClientKeyPath     string `conf:"tls.client.keyPath"`             // PEM
 	ClientKeyPassword string `conf:"tls.client.keyPassword"`
 }
 
-// UsesTLS reports whether the connections of a node whose servers have a
-// tls.server.mode are encrypted.
+// UsesTLS reports whether outgoing connections use TLS, given the node's own tls.server.mode.
 func (s *TLSClientSettings) UsesTLS(mode string) bool {
 	wanted := cmp.Or(s.UseTLS, s.Enable)
 	return wanted == "true" || wanted == "" && mode == "enforcing"
@@ -134,12 +131,10 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 	return c, err
 }
 
-// ToolTLSConfig returns the value for ClientOptions.TLS of a program that is no node, from the
-// properties that Java's tools take from the options of their JVM: tls.enable=true,
-// tls.client.certPath, … (TlsSystemConfig). Without tls.enable=true or
-// tls.server.mode=enforcing it is nil. The file that tls.config.file names may have the other
-// ones, else /etc/rocketmq/tls.properties. ToolTLSConfig fails when a file that is named cannot
-// be used.
+// ToolTLSConfig returns ClientOptions.TLS for a command line tool, from the JVM properties that Java's tools
+// read: tls.enable, tls.client.certPath and so on (TlsSystemConfig). It is nil without tls.enable=true or
+// tls.server.mode=enforcing. The other properties may also be in the file named by tls.config.file, by default
+// /etc/rocketmq/tls.properties. It fails if a named file is unusable.
 func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	own := &conf.Properties{}
 	for key, value := range properties {
@@ -156,8 +151,8 @@ func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	return s.ClientConfig(log)
 }
 
-// SelfSigned returns a TLS configuration with a new self-signed certificate, as Java's
-// server makes it in test mode (tls.test.mode.enable, on by default).
+// SelfSigned returns a TLS configuration with a new self-signed certificate, like that of Java's server in test
+// mode (tls.test.mode.enable, on by default).
 func SelfSigned() (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -187,9 +182,9 @@ func SelfSigned() (*tls.Config, error) {
 	}, nil
 }
 
-// reloader is a value that is loaded from files, and loaded again when they change:
-// certificates are renewed while their node runs. Each TLS handshake checks the files,
-// which is cheap compared to the handshake.
+// reloader holds a value that is loaded from files, and reloads it when they change, so that certificates can
+// be renewed while the node runs. Each TLS handshake checks the files, which is cheap compared to the
+// handshake.
 type reloader[T any] struct {
 	paths []string
 	load  func(files [][]byte) (T, error)
@@ -199,9 +194,8 @@ type reloader[T any] struct {
 	value T
 }
 
-// newReloader returns a function that returns the value which load makes of the files. It
-// fails if the files cannot be used now. If they change later and cannot be used then,
-// that is logged, and the old value stays.
+// newReloader returns a getter for the value that load builds from the files. It fails if the files are
+// unusable now. If they become unusable later, the getter logs that and returns the last good value.
 func newReloader[T any](log *slog.Logger, load func(files [][]byte) (T, error), paths ...string) (func() T, error) {
 	r := &reloader[T]{paths: paths, load: load}
 	return func() T {
@@ -259,10 +253,9 @@ func Certificate(log *slog.Logger, certPath, keyPath, password string) (func() *
 	}, certPath, keyPath)
 }
 
-// newVerifier returns a check of the certificate of the other side, if it showed one. An
-// authority from the file at path has to have signed it, or, if path is empty, one that
-// the system trusts. The name in the certificate is not checked, because nodes are known
-// by address.
+// newVerifier returns a check of the peer's certificate, if it presented one. It must be signed by a CA in the
+// file at path, or by one that the system trusts if path is empty. The host name is not checked, because nodes
+// are known by address.
 func newVerifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (func(tls.ConnectionState) error, error) {
 	trusted := func() *x509.CertPool { return nil }
 	if path != "" {

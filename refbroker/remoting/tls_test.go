@@ -80,7 +80,7 @@ func TestTLSSettings(t *testing.T) {
 	}
 }
 
-// TestTLSClientAuth: which clients a server accepts that asks for certificates.
+// Which clients a server accepts that requests certificates.
 func TestTLSClientAuth(t *testing.T) {
 	t.Parallel()
 	cert, key, _ := certificate(t)
@@ -164,8 +164,8 @@ func TestEncryptedKeys(t *testing.T) {
 	}
 }
 
-// TestTLSToOthers: which servers a node trusts, and which certificate it shows them.
-func TestTLSToOthers(t *testing.T) {
+// Which servers a node trusts, and which certificate it presents to them.
+func TestTLSClientConfig(t *testing.T) {
 	t.Parallel()
 	cert, key, _ := certificate(t)
 	stranger, _, _ := certificate(t)
@@ -204,8 +204,8 @@ func TestTLSToOthers(t *testing.T) {
 	}
 }
 
-// TestTLSOfTool: how Java's tools reach a server that wants to know its clients.
-func TestTLSOfTool(t *testing.T) {
+// A tool reaches a server that requires client certificates, with the properties of Java's tools.
+func TestToolTLSConfig(t *testing.T) {
 	t.Parallel()
 	cert, key, _ := certificate(t)
 	file := filepath.Join(t.TempDir(), "tls.properties")
@@ -239,7 +239,7 @@ func TestTLSOfTool(t *testing.T) {
 	}
 }
 
-func TestTLSSettingsRefuse(t *testing.T) {
+func TestInvalidTLSSettings(t *testing.T) {
 	t.Parallel()
 	cert, key, _ := certificate(t)
 	for _, tc := range []struct {
@@ -257,7 +257,7 @@ func TestTLSSettingsRefuse(t *testing.T) {
 	}
 }
 
-// TestIgnoredCertificates: somebody who sets paths, and not test mode, learns that they are ignored.
+// Certificate paths that test mode ignores cause a warning.
 func TestIgnoredCertificates(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

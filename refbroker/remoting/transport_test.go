@@ -39,7 +39,7 @@ func TestSlowReader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	steady := func() bool { // the server has stopped: two looks apart see the same
+	steady := func() bool { // the server has stopped reading: two samples are equal
 		before := served.Load()
 		g.mustEcho("others are served")
 		time.Sleep(20 * time.Millisecond)
@@ -57,8 +57,8 @@ func TestSlowReader(t *testing.T) {
 	}
 }
 
-// hold waits for n requests of codeLater. It gets them all before one is
-// answered: a server whose peer does not read its answers reads no requests.
+// hold waits for n requests of codeLater. It gets them all before the first reply, because a server stops
+// reading from a peer that does not read its responses.
 func (g *rig) hold(n int) []*Request {
 	held := make([]*Request, n)
 	for i := range held {
@@ -118,7 +118,7 @@ func TestSegments(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if i%3 == 0 { // answers of both kinds in one batch
+			if i%3 == 0 { // responses of both kinds in one batch
 				g.mustEcho("between")
 			}
 		}
@@ -359,9 +359,9 @@ func TestIdleBySweep(t *testing.T) {
 		after time.Duration
 		want  bool
 	}{
-		{false, time.Second, false}, // sees that it talked
+		{false, time.Second, false}, // the sweep sees the traffic
 		{false, 119 * time.Second, false},
-		{true, time.Second, false}, // it would have been too long
+		{true, time.Second, false}, // without the traffic it would be idle now
 		{false, 119 * time.Second, false},
 		{false, time.Second, true},
 	} {
@@ -519,7 +519,7 @@ func TestNoAllocations(t *testing.T) {
 	}
 }
 
-// FuzzFrameReader feeds a stream in pieces of all sizes and compares with cutting it at once.
+// FuzzFrameReader feeds a stream in pieces of all sizes, and compares the frames with those of a single read.
 func FuzzFrameReader(f *testing.F) {
 	one := frame(f, protocol.Command{Code: 5, Body: []byte("body")})
 	f.Add(append(append([]byte{}, one...), one...), uint16(1))

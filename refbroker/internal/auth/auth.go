@@ -1,17 +1,9 @@
-// Package auth is access control: the users and access control lists of RocketMQ 5.3,
-// called ACL 2.0 there.
+// Package auth implements the users and access control lists of RocketMQ 5.3, called ACL 2.0 (Java: the module
+// rocketmq-auth). Users stores the accounts of a broker. Gate authenticates a request, derives the permissions
+// that it requires, and checks them against the user's rules, of which the most specific one decides.
 //
-//	settings.go  the settings, with Java's keys
-//	users.go     users and their file
-//	changes.go   what administrators change
-//	migrate.go   users and lists of ACL 1.0
-//	rules.go     what a list means
-//	needs.go     what a request needs
-//	auth.go      the decision
-//	refusals.go  what the log says of it
-//
-// The reader of a connection checks each request itself. So users are read without a
-// lock, and a request that is allowed costs no allocation.
+// Each connection's reader checks its own requests. Users are therefore immutable and read without a lock, and
+// an allowed request does not allocate. A change writes the whole file before it takes effect.
 package auth
 
 import (
@@ -28,14 +20,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Error is the reason why a request is refused, in the words of Java's broker.
+// Error is the reason why a request is rejected, meant for the client and mostly in the words of Java's broker.
+// Other errors of this package are failures of the node.
 type Error string
 
 func (r Error) Error() string { return string(r) }
 
 func reject(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
 
-// Gate allows or refuses requests.
+// Gate authenticates and authorizes requests. It is safe for concurrent use.
 type Gate struct {
 	settings       Settings
 	cluster        string
@@ -48,8 +41,7 @@ type Gate struct {
 // Finder returns the user with a name, or nil if there is none.
 type Finder func(ctx context.Context, name string) (*User, error)
 
-// NewGate makes the gate of a broker or proxy. cluster is the name of its cluster. The gate
-// is nil if access control is off.
+// NewGate returns the gate of a broker or proxy in the named cluster, or nil if access control is off.
 func NewGate(s *Settings, cluster string, find Finder, log *slog.Logger) *Gate {
 	if !s.Authentication && !s.Authorization {
 		return nil
@@ -60,15 +52,13 @@ func NewGate(s *Settings, cluster string, find Finder, log *slog.Logger) *Gate {
 	}
 }
 
-// Signature is the signature of a client of the gRPC protocol: a text, and its HMAC with the
-// client's secret key.
+// Signature authenticates a gRPC client: Sum is the HMAC of Text with the user's secret key.
 type Signature struct {
 	User, Text string
 	Sum        []byte
 }
 
-// CheckCall returns why a call of the gRPC protocol is refused, or nil if it is allowed.
-// name is the name of the request.
+// CheckCall returns nil if a gRPC call is allowed, else the reason. name is the full name of its request type.
 func (g *Gate) CheckCall(ctx context.Context, name string, p *Signature, from netip.Addr, required []Permission) error {
 	user, err := g.authenticate(ctx, p.User, g.authnWhitelist[name], func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) })
 	if err == nil && g.settings.Authorization && !g.authzWhitelist[name] {
@@ -81,7 +71,7 @@ func (g *Gate) CheckCall(ctx context.Context, name string, p *Signature, from ne
 // same key, so with any text allowed, the signature of a remoting request would be a valid Proof.
 func isDateTime(text string) bool { return strings.Trim(text, "0123456789TZ:.+-") == "" }
 
-// Check returns why a request of the remoting protocol is refused, or nil if it is allowed.
+// Check returns nil if a remoting request is allowed, else the reason.
 func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr) error {
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.authenticate(ctx, name, isWhitelisted(g.authnWhitelist, cmd.Code), cmd.SignedWith)
@@ -102,7 +92,7 @@ func (g *Gate) Check(ctx context.Context, cmd *protocol.Command, from netip.Addr
 // maxClockSkew is how far the time in a bound signature may be from this node's.
 const maxClockSkew = 15 * time.Minute
 
-// checkBinding returns why a request with a valid signature is refused as a possible replay, or nil.
+// checkBinding returns an error if a request with a valid signature may be a replay.
 func (g *Gate) checkBinding(user *User, cmd *protocol.Command) error {
 	at, bound := cmd.BoundAt()
 	switch {
@@ -114,8 +104,8 @@ func (g *Gate) checkBinding(user *User, cmd *protocol.Command) error {
 	return nil
 }
 
-// AuthenticatedSuper returns the superuser who has signed a request, or nil if none has. Unlike Check,
-// it makes no exception for the whitelists.
+// AuthenticatedSuper returns the superuser who signed a request, or nil. Unlike Check, it makes no exception
+// for the whitelists.
 func (g *Gate) AuthenticatedSuper(ctx context.Context, cmd *protocol.Command) *User {
 	name, _ := cmd.Fields.Get(protocol.FieldAccessKey)
 	user, err := g.user(ctx, name)
@@ -125,9 +115,8 @@ func (g *Gate) AuthenticatedSuper(ctx context.Context, cmd *protocol.Command) *U
 	return user
 }
 
-// CheckMessage is for requests that name a message by its offset in the log, after Check has
-// allowed them. need is the permission for that message. CheckMessage returns nil if the user
-// has it, else the reason.
+// CheckMessage authorizes a request that names a message by its physical offset, after Check has allowed it. It
+// returns nil if the user has the permission for that message, else the reason.
 func (g *Gate) CheckMessage(ctx context.Context, cmd *protocol.Command, from netip.Addr, permission Permission) error {
 	if !g.needsAuthorization(cmd) {
 		return nil
@@ -140,7 +129,7 @@ func (g *Gate) CheckMessage(ctx context.Context, cmd *protocol.Command, from net
 	return g.logRejection(name, from, err)
 }
 
-// CanEndTransaction reports whether a user at an address may end transactions of a topic. It logs no refusal.
+// CanEndTransaction reports whether a user at an address may end transactions of a topic. It logs nothing.
 func (g *Gate) CanEndTransaction(ctx context.Context, name string, from netip.Addr, topic string) bool {
 	if !g.needsAuthorization(&protocol.Command{Code: protocol.CodeEndTransaction}) {
 		return true
@@ -149,13 +138,12 @@ func (g *Gate) CanEndTransaction(ctx context.Context, name string, from netip.Ad
 	return err == nil && user.authorize(name, []Permission{Publish(topic)}, from) == nil
 }
 
-// needsAuthorization reports whether a request needs permissions.
 func (g *Gate) needsAuthorization(cmd *protocol.Command) bool {
 	return g.settings.Authorization && !isWhitelisted(g.authzWhitelist, cmd.Code)
 }
 
-// authenticate returns the user with a name, or nil if there is none. With free, the request needs
-// no signature. Otherwise signed reports whether it is signed with the user's secret.
+// authenticate returns the named user, or nil if there is none. Unless the request is whitelisted, signed must
+// confirm that it is signed with the user's secret.
 func (g *Gate) authenticate(ctx context.Context, name string, whitelisted bool, signed func(*protocol.Secret) bool) (*User, error) {
 	user, err := g.user(ctx, name)
 	if err != nil || whitelisted || !g.settings.Authentication {
@@ -170,7 +158,7 @@ func (g *Gate) authenticate(ctx context.Context, name string, whitelisted bool, 
 	return user, nil
 }
 
-// logRejection logs a refusal and returns it.
+// logRejection logs err, if it is not nil, and returns it.
 func (g *Gate) logRejection(name string, from netip.Addr, err error) error {
 	if err != nil {
 		g.rejections.add(time.Now(), name, from, err.Error())
@@ -195,8 +183,7 @@ func (g *Gate) user(ctx context.Context, name string) (*User, error) {
 
 const errSignature = Error("check signature failed.")
 
-// checkActive returns an error if a user cannot sign requests. u is nil if there is no user
-// with the name.
+// checkActive returns an error if the user is unknown (u is nil) or disabled.
 func (u *User) checkActive(name string) error {
 	switch {
 	case name == "":
@@ -209,8 +196,7 @@ func (u *User) checkActive(name string) error {
 	return nil
 }
 
-// authorize returns an error if u lacks a permission for one of the needs. u is nil if there
-// is no user with the name.
+// authorize returns an error if u lacks one of the required permissions. u is nil for an unknown user.
 func (u *User) authorize(name string, required []Permission, from netip.Addr) error {
 	if len(required) == 0 || u.isActiveSuper() {
 		return nil
@@ -242,11 +228,11 @@ func forbidden(name string, permission Permission, from netip.Addr, why string) 
 
 const (
 	rejectionLogInterval = time.Minute
-	maxRejections        = 500 // how many are remembered; further ones are not logged for a while
+	maxRejections        = 500 // entries; beyond that, new kinds of rejections are not logged for a while
 	maxLoggedBytes       = 300 // bytes of a name or a reason in the log, because a client may have chosen them
 )
 
-// rejectionLog logs refused requests: at most one line a minute for each user, address and reason.
+// rejectionLog logs rejected requests: at most one line a minute for each user, address and reason.
 type rejectionLog struct {
 	log     *slog.Logger
 	mu      sync.Mutex
@@ -259,7 +245,7 @@ type rejectionKey struct {
 	reason string
 }
 
-// rejectionEntry is the time of the last line, and how many refusals were not logged since.
+// rejectionEntry has the time of the last log line, and the number of rejections that were suppressed since.
 type rejectionEntry struct {
 	at         time.Time
 	suppressed int

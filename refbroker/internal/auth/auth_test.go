@@ -157,9 +157,9 @@ func TestActions(t *testing.T) {
 	}
 }
 
-// TestFound: to get a message, a user needs the right to read the topic that it is in, or
+// TestReadMessage: to get a message, a user needs the right to read the topic that it is in, or
 // the one that it is for.
-func TestFound(t *testing.T) {
+func TestReadMessage(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ topic, real, group, want string }{
 		{"T", "", "", "Topic:T"}, {"T", "other", "g", "Topic:T"}, {"%DLQ%g", "", "g", "Topic:%DLQ%g"}, {"%RETRY%h", "", "g", "Group:h"},
@@ -179,8 +179,8 @@ func TestFound(t *testing.T) {
 	}
 }
 
-// TestFoundInSharedRetryTopic: a message of group a_b and topic c does not pass for one of group a and topic b_c.
-func TestFoundInSharedRetryTopic(t *testing.T) {
+// TestReadMessageInSharedRetryTopic: a message of group a_b and topic c does not pass for one of group a and topic b_c.
+func TestReadMessageInSharedRetryTopic(t *testing.T) {
 	t.Parallel()
 	m := protocol.Message{Topic: "%RETRY%a_b_c", Properties: "1ST_POP_TIME\x011\x02ORIGIN_GROUP\x01a_b"}
 	for group, want := range map[string]string{"a_b": "Topic:c", "a": "Group:a_b_c"} {
@@ -190,9 +190,8 @@ func TestFoundInSharedRetryTopic(t *testing.T) {
 	}
 }
 
-// TestRefusals: each refusal is logged once a minute, with the number of those that
-// were not logged.
-func TestRefusals(t *testing.T) {
+// Each rejection is logged once a minute, with the number of those that were suppressed.
+func TestRejectionLog(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	l := rejectionLog{log: slog.New(slog.NewTextHandler(&out, nil)), entries: map[rejectionKey]rejectionEntry{}}
@@ -218,7 +217,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestGate: requests are allowed, or refused in the words of Java's broker.
+// Requests are allowed, or rejected in the words of Java's broker.
 func TestGate(t *testing.T) {
 	t.Parallel()
 	u := openUsers(t)
@@ -271,8 +270,8 @@ func TestGate(t *testing.T) {
 	}
 }
 
-// TestNeeds has a request for each way of naming resources.
-func TestNeeds(t *testing.T) {
+// TestPermissions has a request for each way of naming resources.
+func TestPermissions(t *testing.T) {
 	t.Parallel()
 	body := func(v any) []byte { return protocol.Marshal(v) }
 	for _, tt := range []struct {
@@ -423,8 +422,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestPrepare makes the users of the settings and of ACL 1.0, once.
-func TestPrepare(t *testing.T) {
+// TestCreateInitial makes the users of the settings and of ACL 1.0, once.
+func TestCreateInitial(t *testing.T) {
 	t.Parallel()
 	u, home := openUsers(t), t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(home, "conf", "acl"), 0o755), os.WriteFile(filepath.Join(home, "conf", "plain_acl.yml"), []byte(`

@@ -15,8 +15,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// v1Account is a user of ACL 1.0, in conf/plain_acl.yml or a file of the folder conf/acl.
-// Rights are PUB, SUB, both with | between them, or DENY.
+// v1Account is a user of ACL 1.0, in conf/plain_acl.yml or a file in conf/acl. Rights are PUB, SUB, PUB|SUB or
+// DENY.
 type v1Account struct {
 	AccessKey        verbatim `yaml:"accessKey"`
 	SecretKey        verbatim `yaml:"secretKey"`
@@ -27,7 +27,8 @@ type v1Account struct {
 	GroupPerms       []string `yaml:"groupPerms"`
 }
 
-// verbatim is a text that may look like a number: the password 01234567 is none, and keeps its first digit.
+// verbatim is a string that may look like a number, such as the password 01234567, which must keep its leading
+// zero.
 type verbatim string
 
 // UnmarshalYAML reads a value as it is written.
@@ -43,7 +44,7 @@ func (v *verbatim) UnmarshalYAML(read func(any) error) error {
 	return read((*string)(v))
 }
 
-// migrate creates the users of ACL 1.0 that do not exist yet. It reads them from RocketMQ's folder.
+// migrate creates the users of ACL 1.0 that do not exist yet. home is RocketMQ's installation directory.
 func (u *Users) migrate(home string) error {
 	if home == "" {
 		return errors.New("migrateAuthFromV1Enabled is true: say with the environment variable ROCKETMQ_HOME in whose folder conf the files plain_acl.yml are")

@@ -6,7 +6,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Permission is a permission that a request needs: for at least one of the actions on a resource.
+// Permission is required by a request. It is granted if at least one of its actions is allowed on its resource.
 type Permission struct {
 	kind    kind
 	name    string
@@ -22,11 +22,11 @@ func Subscribe(topic string) Permission { return permissionOn(topicKind, topic, 
 // JoinGroup returns the permission for consuming in a group.
 func JoinGroup(group string) Permission { return permissionOn(groupKind, group, actSub) }
 
-// QueryRoute returns the permission for asking for the route of a topic.
+// QueryRoute returns the permission for querying the route of a topic.
 func QueryRoute(topic string) Permission { return permissionOn(topicKind, topic, actPub|actSub) }
 
-// ReadMessage returns the permission for reading a message that was looked up in the log: the
-// right to read its real topic. group is the group for which the user asks, if any.
+// ReadMessage returns the permission for reading a message that was looked up in the commit log: the right to
+// read its real topic. group is the group in the request, if any.
 func ReadMessage(m *protocol.Message, group string) Permission {
 	owner, owned := protocol.Property(m.Properties, protocol.PropOriginGroup) // groups may share a POP retry topic
 	if _, popped := protocol.Property(m.Properties, protocol.PropFirstPopTime); popped && (!owned || owner == group) {
@@ -68,13 +68,13 @@ func isBrokerOnlyTopic(topic string) bool {
 	return strings.HasPrefix(topic, protocol.PrefixSystemTopic) && !strings.HasPrefix(topic, protocol.PrefixTraces)
 }
 
-// isSuperOnly reports whether only superusers may do it: no permission is enough.
+// isSuperOnly reports whether no ACL entry can grant the permission.
 func (n *Permission) isSuperOnly() bool {
 	return n.kind == topicKind && n.actions == actPub && isBrokerOnlyTopic(n.name)
 }
 
-// needsLiteral reports whether only an entry with the whole name allows it. That holds for consuming
-// and changing internal topics and groups: a wildcard would bypass every Deny on a real topic.
+// needsLiteral reports whether only an entry with the whole name grants the permission. That holds for
+// consuming and changing internal topics and groups: a wildcard would bypass every Deny on a real topic.
 func (n *Permission) needsLiteral() bool {
 	if n.actions&(actGet|actPub) != 0 {
 		return false
@@ -84,7 +84,7 @@ func (n *Permission) needsLiteral() bool {
 
 func (n *Permission) resource() string { return kinds[n.kind] + ":" + n.name }
 
-// permissionOn returns the need of a request about a topic or a group. A retry topic, %RETRY%group or
+// permissionOn returns the permission for actions on a topic or group. A retry topic, %RETRY%group or
 // %RETRY%group+topic, counts as its group.
 func permissionOn(k kind, name string, a action) Permission {
 	group, isRetry := strings.CutPrefix(name, protocol.PrefixRetry)
@@ -98,9 +98,9 @@ func permissionOn(k kind, name string, a action) Permission {
 	return Permission{groupKind, group, a}
 }
 
-// permissionOnPopped is about for the topic that holds a message which group has popped. The group's POP
-// retry topic counts as the topic that it is for. Other requests must not use this rule:
-// %RETRY%a_b is also the retry topic of the group a_b.
+// permissionOnPopped is permissionOn for the topic that holds a message which group has popped. The group's POP
+// retry topic counts as its original topic. Other requests must not use this rule: %RETRY%a_b is also the retry
+// topic of the group a_b.
 func permissionOnPopped(name string, a action, group string) Permission {
 	rest, isRetry := strings.CutPrefix(name, protocol.PrefixRetry)
 	if topic, own := strings.CutPrefix(rest, group); isRetry && own && group != "" && len(topic) > 1 && (topic[0] == '_' || topic[0] == '+') {
@@ -138,18 +138,17 @@ type fieldUsage uint8
 
 const (
 	required      fieldUsage = iota
-	replyTopic               // it names the topic of a reply; the cluster's reply topic needs no permission
-	routeTopic               // it names the topic of a route; the reply topic and the template of new topics need no permission
-	poppedTopic              // it names the topic that holds a popped message
-	lmqProperties            // it holds the properties of a message, which may name light message queues
-	optional                 // it may be missing
-	halfTopic                // like optional, and it may be the half topic, which a producer copies from a Java broker's check
-	commaList                // it may be missing, and names several with commas between them
+	replyTopic               // the topic of a reply; the cluster's reply topic needs no permission
+	routeTopic               // the topic of a route; the reply topic and the template of new topics need no permission
+	poppedTopic              // the topic that holds a popped message
+	lmqProperties            // the properties of a message, which may name light message queues
+	optional                 // may be missing, like all that follow
+	halfTopic                // may be the half topic, which a producer copies from a Java broker's check
+	commaList                // several names
 	semicolonList
 )
 
-// requestRule describes the permissions that a request needs. Without fields, the resource
-// is the cluster.
+// requestRule describes the permissions that a request requires. Without fields, the resource is the cluster.
 type requestRule struct {
 	actions action
 	fields  []resourceField
@@ -165,22 +164,20 @@ var (
 	lmqFieldV2         = resourceField{"i", topicKind, lmqProperties}
 )
 
-// requestRules lists which permissions requests need. It has all requests to brokers and
-// proxies that have an annotation in Java, or a rule in its
-// DefaultAuthorizationContextBuilder. If the body names the resources, the request is in
-// bodyPermissions. All other requests are allowed to every known user. The last ones in the table
-// have no rule in Java.
+// requestRules covers all requests to brokers and proxies that have an annotation in Java, or a rule in its
+// DefaultAuthorizationContextBuilder, and some that do not. Requests whose body names the resources are in
+// bodyPermissions. All other requests are allowed to every authenticated user.
 var requestRules = map[protocol.RequestCode]requestRule{
 	protocol.CodeSendMessage:                     {actPub, []resourceField{topicField, lmqFieldV1}},
 	protocol.CodeSendMessageV2:                   {actPub, []resourceField{{"b", topicKind, required}, lmqFieldV2}},
 	protocol.CodeSendBatchMessage:                {actPub, []resourceField{{"b", topicKind, required}, lmqFieldV2}},
-	protocol.CodeSendReplyMessage:                {actPub, []resourceField{{"topic", topicKind, replyTopic}, lmqFieldV1}}, // Java forgets both
+	protocol.CodeSendReplyMessage:                {actPub, []resourceField{{"topic", topicKind, replyTopic}, lmqFieldV1}}, // Java checks neither reply code
 	protocol.CodeSendReplyMessageV2:              {actPub, []resourceField{{"b", topicKind, replyTopic}, lmqFieldV2}},
 	protocol.CodeRecallMessage:                   {actPub, []resourceField{topicField}},
 	protocol.CodeEndTransaction:                  {actPub, []resourceField{{"topic", topicKind, halfTopic}}},
 	protocol.CodeGetRouteInfoByTopic:             {actPub | actSub | actGet, []resourceField{{"topic", topicKind, routeTopic}}},
 	protocol.CodePullMessage:                     {actSub, []resourceField{consumerGroupField, topicField}},
-	protocol.CodeLitePullMessage:                 {actSub, []resourceField{consumerGroupField, topicField}}, // Java forgets it
+	protocol.CodeLitePullMessage:                 {actSub, []resourceField{consumerGroupField, topicField}}, // Java does not check it
 	protocol.CodePopMessage:                      {actSub, []resourceField{consumerGroupField, topicField}},
 	protocol.CodePeekMessage:                     {actSub, []resourceField{consumerGroupField, topicField}},
 	protocol.CodeNotification:                    {actSub, []resourceField{consumerGroupField, topicField}},

@@ -48,7 +48,7 @@ const (
 	anyName
 )
 
-// rule is an entry of a list, ready to be compared with requests.
+// rule is a parsed ACL entry.
 type rule struct {
 	kind    kind
 	pattern pattern
@@ -58,7 +58,7 @@ type rule struct {
 	deny    bool
 }
 
-// The policies of a list. Entries of the second one count only if none of the first matches.
+// The policies of an ACL. Default entries apply only if no custom entry matches.
 const (
 	policyCustom  = "Custom"
 	policyDefault = "Default"
@@ -112,7 +112,6 @@ func (r *rule) resource() string {
 	return kinds[r.kind] + ":" + r.name + "*"
 }
 
-// parseEntry reads an entry of a list.
 func parseEntry(e *protocol.PolicyEntryInfo) (rule, error) {
 	r, ok := parseResource(e.Resource)
 	if !ok {
@@ -154,8 +153,7 @@ func parsePrefix(text string) (netip.Prefix, error) {
 	return addr.Prefix(addr.BitLen())
 }
 
-// parsePolicies makes rules from a list, in such an order that the first one that matches a
-// request decides.
+// parsePolicies returns the rules of an ACL, ordered so that the first one that matches a request decides.
 func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 	var all []rule
 	for _, policy := range []string{policyCustom, policyDefault} {
@@ -193,9 +191,8 @@ func compareRules(a, b rule) int {
 	return 1
 }
 
-// ruleFor returns the rule that decides about a need, or nil if there is none. For each
-// action the first matching rule decides. One allowed action is enough, and then that
-// rule is returned.
+// ruleFor returns the rule that decides a permission, or nil if none matches. For each action the first
+// matching rule decides. One allowed action is enough, and then that rule is returned.
 func (u *User) ruleFor(n *Permission, from netip.Addr) (denied *rule) {
 	open := n.actions
 	for i := range u.rules {

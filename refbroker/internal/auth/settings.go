@@ -9,16 +9,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Settings are the settings of Java's AuthConfig. Those of its caches are missing, because
-// here there are none: all users are in memory.
+// Settings are the settings of Java's AuthConfig, without those of its caches: all users are in memory.
 type Settings struct {
 	Authentication          bool   `conf:"authenticationEnabled"` // requests have to be signed
 	AuthenticationProvider  string `conf:"authenticationProvider"`
 	AuthenticationMetadata  string `conf:"authenticationMetadataProvider"`
 	AuthenticationStrategy  string `conf:"authenticationStrategy"`
 	AuthenticationWhitelist string `conf:"authenticationWhitelist"` // codes of requests, or names of gRPC's, separated by commas
-	// RequireBinding refuses superusers' requests with a plain signature, which can be replayed as other
-	// requests. Java does not have this setting, and its nodes and tools cannot sign in the other way.
+	// RequireBinding rejects superusers' requests with a plain signature, which can be replayed as other
+	// requests. Java does not have this setting, and its nodes and tools cannot bind signatures.
 	RequireBinding bool `conf:"authenticationRequireBinding"`
 
 	Authorization          bool   `conf:"authorizationEnabled"` // requests need rights
@@ -95,7 +94,6 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil
 }
 
-// parseWhitelist reads a whitelist.
 func parseWhitelist(text string) map[string]bool {
 	all := map[string]bool{}
 	for name := range strings.SplitSeq(text, ",") {
@@ -112,7 +110,7 @@ func (u *Users) CreateInitial(s *Settings, home string) error {
 	if err != nil {
 		return err
 	}
-	if inner, _ := s.Credentials(); inner != nil { // checked
+	if inner, _ := s.Credentials(); inner != nil { // validated by Check
 		err = u.createIfMissing(protocol.UserInfo{Username: inner.AccessKey, Password: inner.SecretKey, UserType: superType})
 	}
 	if first != nil && err == nil {

@@ -16,13 +16,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Account is a user in the form of the file and of requests from administrators.
+// Account is a user as it appears in the file and in admin requests.
 type Account struct {
 	protocol.UserInfo
 	Policies []protocol.PolicyInfo `json:"policies,omitempty"`
 }
 
-// User is a user in the form that checks of requests need. It never changes.
+// User is an Account with its secret and rules prepared for checking requests. It is immutable.
 type User struct {
 	Account
 	secret *protocol.Secret
@@ -37,8 +37,8 @@ const (
 	disabled   = "disable"
 )
 
-// NewUser makes a user from an account. Without a type it is a normal user. An account
-// without a password is an error, because anybody could sign as that user.
+// NewUser prepares an account. Without a type it is a normal user. An account without a password is an error,
+// because anybody could sign as that user.
 func NewUser(a Account) (*User, error) {
 	if a.Password == "" {
 		return nil, fmt.Errorf("user %s: the password is missing; brokers tell it to superusers only", a.Username)
@@ -58,15 +58,14 @@ func (u *User) isActiveSuper() bool { return u != nil && u.IsSuper() && !u.disab
 // IsSuper reports whether u is a superuser.
 func (u *User) IsSuper() bool { return protocol.EqualsIgnoreCase(u.UserType, superType) }
 
-// Users are the users of a broker. They are stored in one file, which only its owner may
-// read. Before Load there are none.
+// Users are the users of a broker, stored in one file that only its owner may read. There are none before Load;
+// after it, Users is safe for concurrent use.
 type Users struct {
 	path    string
 	current atomic.Pointer[map[string]*User]
 	mu      sync.Mutex // held while they change
 }
 
-// usersFile is the content of the file.
 type usersFile struct {
 	Users []Account `json:"users"`
 }
@@ -211,8 +210,8 @@ func (u *Users) Update(info protocol.UserInfo) error {
 	})
 }
 
-// set copies the fields that are set in info. It refuses unknown types and states: Java's
-// brokers ignore them, and a user who was to be "disabled", not "disable", goes on.
+// set copies the fields that are set in info, and rejects unknown types and states. Java's brokers ignore
+// those, so a user set to "disabled" instead of "disable" stays enabled.
 func (a *Account) set(info protocol.UserInfo) error {
 	if !protocol.IsBlank(info.Password) {
 		a.Password = info.Password
@@ -220,7 +219,7 @@ func (a *Account) set(info protocol.UserInfo) error {
 	return errors.Join(setEnum(&a.UserType, info.UserType, superType, normalType), setEnum(&a.UserStatus, info.UserStatus, enabled, disabled))
 }
 
-// setEnum replaces a word by another of the known ones, unless that is blank.
+// setEnum sets *word to the known value that equals next, ignoring case. A blank next changes nothing.
 func setEnum(word *string, next string, known ...string) error {
 	at := indexFold(known, next)
 	switch {
@@ -245,7 +244,7 @@ func (u *Users) Delete(name string) error {
 	})
 }
 
-// subjectKey is the prefix of a user's name in the subject of a list.
+// subjectKey precedes the user's name in the subject of an ACL.
 const subjectKey = "User:"
 
 // userOf returns the name of the user in a subject.
@@ -256,7 +255,7 @@ func userOf(subject string) (string, error) {
 	return subject[len(subjectKey):], nil
 }
 
-// Grant adds policies to the list of a subject. An entry replaces the one for the same resource.
+// Grant adds policies to the ACL of a subject. An entry replaces the one for the same resource.
 func (u *Users) Grant(subject string, policies []protocol.PolicyInfo) error {
 	name, err := userOf(subject)
 	if err != nil {
@@ -271,7 +270,7 @@ func (u *Users) Grant(subject string, policies []protocol.PolicyInfo) error {
 	})
 }
 
-// mergePolicies returns the old list with more policies, in Java's spelling. It changes neither argument.
+// mergePolicies returns old with the entries of more, in Java's spelling. It changes neither argument.
 func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, error) {
 	more = slices.DeleteFunc(slices.Clone(more), func(p protocol.PolicyInfo) bool { return len(p.Entries) == 0 })
 	if len(more) == 0 {
@@ -291,10 +290,11 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 				return nil, err
 			}
 			entry := r.normalizeEntry(p.Entries[i])
-			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers leave unknown ones out, also of what is to be denied
+			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers drop unknown actions, even from a Deny
 				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
-			// Java's brokers accept these, as a name that nothing has, or as a shorter prefix than was meant.
+			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than
+			// intended.
 			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
 				return nil, reject("%s is no resource: want a name, or a prefix with one * at its end.", given)
 			}
@@ -308,7 +308,7 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 	return all, nil
 }
 
-// policyOf finds or adds the policy of a type, custom or policyDefault.
+// policyOf finds or adds the policy of a type.
 func policyOf(all *[]protocol.PolicyInfo, of string) *protocol.PolicyInfo {
 	for i := range *all {
 		if (*all)[i].PolicyType == of {
@@ -323,7 +323,7 @@ func entryOf(p *protocol.PolicyInfo, resource string) int {
 	return slices.IndexFunc(p.Entries, func(e protocol.PolicyEntryInfo) bool { return e.Resource == resource })
 }
 
-// normalizeEntry returns e, from which r was made, in Java's spelling.
+// normalizeEntry returns e, from which r was parsed, in Java's spelling.
 func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
 	e.Resource, e.Decision = r.resource(), allow
 	if r.deny {
@@ -339,10 +339,10 @@ func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryIn
 	return e
 }
 
-// Revoke removes the list of a subject. With a resource, it removes only the entry for that
-// resource in a policy, and fails if there is none. Without a policy, as Java's mqadmin asks, that
-// is the entry in force: the custom one, else the default one. A text that is no resource is
-// refused: Java's brokers remove the list.
+// Revoke removes the ACL of a subject. With a resource, it removes only that entry from a policy, and fails if
+// there is none. Without a policy, which is how Java's mqadmin sends it, the effective entry is removed: the
+// custom one, else the default one. A malformed resource is rejected, whereas Java's brokers remove the whole
+// ACL.
 func (u *Users) Revoke(subject, policy, resource string) error {
 	name, err := userOf(subject)
 	if err != nil {
@@ -368,7 +368,7 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 	})
 }
 
-// removeEntry returns a list without the entry for a resource, see Revoke. It does not change its argument.
+// removeEntry returns a copy of old without the entry for a resource; see Revoke.
 func removeEntry(old []protocol.PolicyInfo, policy, resource string) ([]protocol.PolicyInfo, error) {
 	all := slices.Clone(old)
 	for _, of := range []string{policyCustom, policyDefault} {
@@ -381,7 +381,7 @@ func removeEntry(old []protocol.PolicyInfo, policy, resource string) ([]protocol
 	return nil, reject("The acl has no entry for %s.", strings.TrimSpace(policy+" "+resource))
 }
 
-// ACL returns the list of a subject, or nil if it has none.
+// ACL returns the access control list of a subject, or nil if it has none.
 func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	name, err := userOf(subject)
 	if err != nil {
@@ -397,8 +397,8 @@ func (u *Users) ACL(subject string) (*protocol.ACLInfo, error) {
 	return &protocol.ACLInfo{Subject: subjectKey + name, Policies: user.Policies}, nil
 }
 
-// ACLs returns the lists of all subjects that contain the text subject. Of each list it
-// returns the entries whose resource contains the text resource.
+// ACLs returns the ACLs of all subjects that contain subject, each with the entries whose resource contains
+// resource.
 func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
 	var all []protocol.ACLInfo
 	for _, user := range u.List("") {

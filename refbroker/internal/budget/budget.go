@@ -1,6 +1,6 @@
-// Package budget bounds the memory that a node spends on its peers: buffers of connections,
-// partial frames, decoded requests, held polls and unwritten responses. Java has no
-// counterpart; it limits each queue by its number of entries.
+// Package budget bounds the memory that a node spends on its peers: connection buffers, partial frames, decoded
+// requests, held polls and unwritten responses. Java has no counterpart; it limits each queue by its number of
+// entries.
 //
 // A node has one Budget, and each connection has an Account in it. Three rules apply:
 //
@@ -12,7 +12,8 @@
 //   - Connections. If the fixed costs of connections alone exceed three quarters of the
 //     limit, those that have been idle longest are closed.
 //
-// Below the limit, reserving and releasing take two atomic updates each, and no lock.
+// All methods are safe for concurrent use. Below the limit, reserving and releasing take two atomic updates
+// each, and no lock.
 package budget
 
 import (
@@ -35,8 +36,8 @@ const (
 // stallTimeout is how long reservations wait without progress before connections are evicted.
 const stallTimeout = 400 * time.Millisecond
 
-// starvationRounds is after how many stallTimeouts of continuous waiting connections are
-// evicted although smaller reservations are still granted.
+// starvationRounds is the number of stallTimeouts of continuous waiting after which connections are evicted
+// even though smaller reservations are still being granted.
 const starvationRounds = 8
 
 // lightShare is the divisor of the limit up to which an account does not wait for room, but
@@ -412,7 +413,7 @@ func (b *Budget) grant() {
 	b.waiting.Store(len(b.waiters) > 0)
 }
 
-// startStallPeriod begins a period in which the accounts record the fewest bytes they hold.
+// startStallPeriod begins a period in which each account records the minimum that it holds.
 func (b *Budget) startStallPeriod() {
 	for a := range b.accounts {
 		a.minHeld.Store(a.Held())
@@ -421,9 +422,8 @@ func (b *Budget) startStallPeriod() {
 	time.AfterFunc(stallTimeout, b.checkStall)
 }
 
-// checkStall ends a period of watch. Accounts are weighed by what they held throughout the
-// period, so that a client whose large request is passing through is not mistaken for one
-// that sits on memory.
+// checkStall ends a stall period. Accounts are weighed by what they held throughout the period, so that a
+// client whose large request is passing through is not mistaken for one that hoards memory.
 func (b *Budget) checkStall() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -54,7 +54,7 @@ func TestStallEvictsThoseThatSitOnMemory(t *testing.T) {
 		b := New(testLimit)
 		passing, sitting, lighter := openHolding(b, 380*kib), openHolding(b, 300*kib), openHolding(b, 250*kib)
 		done := reserveAsync(openHolding(b, 0), 260*kib)
-		passing.Release(200 * kib) // its request is answered, and the next one arrives
+		passing.Release(200 * kib) // its request ends, and the next one arrives
 		passing.Charge(200 * kib)
 		time.Sleep(stallTimeout - time.Nanosecond)
 		if len(done) != 0 || sitting.Evicted() {

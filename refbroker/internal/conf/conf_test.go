@@ -50,7 +50,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseRefusesBadUnicode(t *testing.T) {
+func TestParseRejectsBadUnicode(t *testing.T) {
 	t.Parallel()
 	for _, in := range []string{`a=\u12`, `a=\u12g4`, `\u=1`} {
 		if _, err := Parse("broker.conf", []byte("x=1\n"+in)); err == nil || !strings.Contains(err.Error(), "broker.conf:2") {

@@ -15,9 +15,8 @@ import (
 
 const maxAddressList = 64 << 10
 
-// FetchNameServers asks a web server for the name servers of an environment. The answer
-// is a line of addresses, separated by semicolons. The port of domain is 8080 unless it
-// names another.
+// FetchNameServers gets the name servers of an environment from an address server (Java: DefaultTopAddressing).
+// The response is one line of addresses, separated by semicolons. The default port of domain is 8080.
 func FetchNameServers(ctx context.Context, domain, environment string) ([]string, error) {
 	if !strings.Contains(domain, ":") {
 		domain += ":8080"
@@ -47,8 +46,7 @@ func FetchNameServers(ctx context.Context, domain, environment string) ([]string
 	return list, nil
 }
 
-// tlsFile is where Java looks for the TLS settings that the programs of a machine share, its
-// default tls.config.file.
+// tlsFile is Java's default tls.config.file, with the TLS settings that all programs on a machine share.
 const tlsFile = "/etc/rocketmq/tls.properties"
 
 // LoadTLS reads the shared TLS settings into targets. The file is the one that
@@ -70,9 +68,9 @@ func LoadTLS(log *slog.Logger, own *Properties, targets ...any) error {
 	return nil
 }
 
-// Home returns the default parent folder of RocketMQ's stores and settings. It is $HOME or,
-// for a service without that variable, the home folder of the user in the system's
-// database. If there is neither, it is "", and no node starts.
+// Home returns the default parent directory of RocketMQ's stores and settings: $HOME or, for a service without
+// that variable, the user's home directory from the system's database. If there is neither, it returns "", and
+// no node starts.
 func Home() string {
 	if home := os.Getenv("HOME"); home != "" {
 		return home
@@ -87,6 +85,5 @@ func Home() string {
 // NameServers returns the environment variable NAMESRV_ADDR: addresses separated by ";".
 func NameServers() string { return os.Getenv("NAMESRV_ADDR") }
 
-// RocketMQHome returns the environment variable ROCKETMQ_HOME. Java does not start without
-// it. We do, because none of our files are there.
+// RocketMQHome returns the environment variable ROCKETMQ_HOME. Unlike Java's, these nodes start without it.
 func RocketMQHome() string { return os.Getenv("ROCKETMQ_HOME") }

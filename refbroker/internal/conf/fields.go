@@ -13,8 +13,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Problem is an entry that could not be used. Java ignores such entries silently. We ignore
-// them too, but log them.
+// Problem is an entry that could not be applied. Java ignores such entries silently; nodes here ignore and log
+// them.
 type Problem struct {
 	File   string
 	Line   int // 0: not from a file
@@ -31,8 +31,8 @@ func (p Problem) Error() string {
 	return fmt.Sprintf("%s: %s: %s", where, p.Key, p.Reason)
 }
 
-// Warn logs the problems of one file: the unknown keys in one line, because the file of a Java
-// broker may have many, and each of the others in its own.
+// Warn logs the problems of one file. All unknown keys share one line, because a Java broker's file may have
+// many.
 func Warn(log *slog.Logger, problems []Problem) {
 	var unknown []string
 	for _, p := range problems {
@@ -77,8 +77,8 @@ func Apply(p *Properties, targets ...any) []Problem {
 	return problems
 }
 
-// Format returns the settings of targets as sorted lines key=value, without passwords. This
-// is the form of the answers to GET_…_CONFIG requests. extra adds keys that no target has.
+// Format returns the settings of targets as sorted key=value lines, without passwords, as in the responses to
+// GET_…_CONFIG. extra adds keys that no target has.
 func Format(extra map[string]string, targets ...any) string {
 	values := map[string]string{}
 	maps.Copy(values, extra)
@@ -98,14 +98,14 @@ func Values(targets ...any) map[string]string {
 // Keys returns the sorted keys of targets.
 func Keys(targets ...any) []string { return slices.Sorted(maps.Keys(indexFields(targets))) }
 
-// FormatOnly is Format for the given keys, as far as a target has them.
+// FormatOnly is Format for those of the given keys that a target has.
 func FormatOnly(keys []string, targets ...any) string {
 	values := Values(targets...)
 	maps.DeleteFunc(values, func(key, _ string) bool { return !slices.Contains(keys, key) })
 	return formatLines(values)
 }
 
-// formatPublic returns the lines that anybody may see.
+// formatPublic formats values without those that may hold a secret.
 func formatPublic(values map[string]string) string {
 	maps.DeleteFunc(values, func(key, value string) bool {
 		name := strings.ToLower(key)
@@ -128,7 +128,7 @@ func formatLines(values map[string]string) string {
 	return b.String()
 }
 
-// formatEscaped returns the lines for a file, with escapes. The lines in answers have none, as in Java.
+// formatEscaped formats values for a file. As in Java, the lines in responses are not escaped.
 func formatEscaped(values map[string]string) string {
 	escaped := make(map[string]string, len(values))
 	for key, value := range values {

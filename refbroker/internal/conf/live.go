@@ -21,10 +21,11 @@ import (
 // ErrBlacklisted means that a setting must not be changed at run time.
 var ErrBlacklisted = errors.New("can not update config in black list")
 
-// Live is a configuration that can change at run time. Get returns a snapshot, which never changes.
+// Live is a configuration that can change at run time (Java: Configuration). Get returns an immutable snapshot
+// without locking. It is safe for concurrent use once Check is set.
 type Live[T any] struct {
-	// Check, if it is set, is called by Update with the new configuration. It may change
-	// it, or return an error to refuse it.
+	// Check, if set, is called by Update with the new configuration. It may normalize it, or return an error to
+	// reject it.
 	Check func(next *T) error
 
 	current atomic.Pointer[T]
@@ -34,8 +35,8 @@ type Live[T any] struct {
 	explicit map[string]bool // keys that were set in the file or by an update
 }
 
-// NewLive makes a live configuration from a copy of *v. file, which may be nil, is the file
-// that v was read from. As in Java, its keys without a field are kept and shown.
+// NewLive returns a live configuration with a copy of *v. file, which may be nil, is the file that v was read
+// from. As in Java, its unknown keys are kept and shown.
 func NewLive[T any](v *T, file *Properties) *Live[T] {
 	l := &Live[T]{extra: map[string]string{}, explicit: map[string]bool{}}
 	own := *v
@@ -70,7 +71,7 @@ func (l *Live[T]) Update(p *Properties, blacklist ...string) ([]Problem, error) 
 	next := *l.current.Load()
 	all := Apply(p, &next)
 	for _, problem := range all {
-		if problem.Reason != unknownKey { // whoever changes a setting does not read the log
+		if problem.Reason != unknownKey { // an error, because the administrator would not see a log line
 			return nil, fmt.Errorf("%s: %s", problem.Key, problem.Reason)
 		}
 	}
@@ -128,10 +129,9 @@ func (l *Live[T]) ServeUpdate(log *slog.Logger, remote netip.AddrPort, body []by
 	return &protocol.Command{}
 }
 
-// Lines returns the settings as sorted lines key=value, without passwords. As in Java,
-// empty settings and TLS settings are missing if nobody has set them. They have other
-// sources, the environment and the file with TLS settings for all nodes of a machine, and a
-// saved line would override these for ever.
+// Lines returns the settings as sorted key=value lines, without passwords. As in Java, empty settings and TLS
+// settings are left out unless they were set explicitly. They also come from the environment and from the
+// machine's shared TLS file, which a saved line would override permanently.
 func (l *Live[T]) Lines() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,11 +162,11 @@ func (l *Live[T]) Save(path string) error {
 	return nil
 }
 
-// Overwrite writes a new file and renames it to path. If path is a link, it stays one. The mode
-// of the file stays too; a new one can be read by everybody.
+// Overwrite replaces the file at path atomically. A symbolic link stays a link, and the file keeps its mode; a
+// new file is world-readable.
 //
-// If that is impossible, for example because the file itself is a mount, Overwrite writes into
-// the old file. It does not do that when the disk is full, because the content would be lost.
+// If the rename is impossible, for example because the file itself is a mount point, Overwrite writes into the
+// old file. It does not do that when the disk is full, because the content would be lost.
 func Overwrite(path string, data []byte) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target

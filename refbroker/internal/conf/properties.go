@@ -1,7 +1,7 @@
-// Package conf reads the configuration files of RocketMQ into structs with tags, writes
-// them, and changes settings at run time. The files are Java properties
-// (java.util.Properties), with comments, three kinds of separators, escapes and
-// continuation lines.
+// Package conf reads RocketMQ's configuration files into tagged structs, writes them, and changes settings at
+// run time (Java: MixAll.properties2Object and Configuration). The files are java.util.Properties, with
+// comments, three kinds of separators, escapes and continuation lines. An entry that cannot be applied never
+// stops a node: it is returned as a Problem. Only Live is safe for concurrent use.
 package conf
 
 import (
@@ -56,9 +56,8 @@ func Load(path string) (*Properties, error) {
 	return Parse(path, data)
 }
 
-// Parse reads data like java.util.Properties, except that it recognises UTF-8. Other
-// text is taken for ISO 8859-1. The only possible error is a malformed \u escape, which
-// Java refuses too.
+// Parse reads data like java.util.Properties, except that valid UTF-8 is read as such and not as ISO 8859-1. It
+// fails on a malformed \u escape, as Java does, and on more than 1 MiB or 8,192 lines.
 func Parse(name string, data []byte) (*Properties, error) {
 	if len(data) > maxPropertiesSize || max(bytes.Count(data, []byte("\n")), bytes.Count(data, []byte("\r"))) > maxPropertiesLines {
 		return nil, fmt.Errorf("%s: more than %d bytes or %d lines of settings", name, maxPropertiesSize, maxPropertiesLines)
@@ -199,7 +198,7 @@ func unescape(s string) (string, error) {
 	return string(utf16.Decode(units)), nil
 }
 
-// escape returns text that unescape reads. It is ASCII, because Java takes files for ISO 8859-1.
+// escape is the inverse of unescape. The result is ASCII, because Java reads files as ISO 8859-1.
 func escape(s string, key bool) string {
 	var b strings.Builder
 	for i, r := range s {

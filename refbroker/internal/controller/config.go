@@ -26,7 +26,7 @@ type Config struct {
 	MaxIdle     int    `conf:"serverChannelMaxIdleTimeSeconds"`
 
 	Type      string `conf:"controllerType" oneof:"DLedger|jRaft"`
-	StorePath string `conf:"controllerStorePath"` // empty: ~/<type>Controller; each controller has a folder of its own in it
+	StorePath string `conf:"controllerStorePath"` // empty: ~/<type>Controller; each controller has its own directory in it
 
 	// The controllers of the group, if the type is DLedger.
 	Group  string `conf:"controllerDLegerGroup"`
@@ -41,11 +41,11 @@ type Config struct {
 	JRaftElectionTimeout int    `conf:"jRaftElectionTimeoutMs"`
 	JRaftSnapshotSeconds int    `conf:"jRaftSnapshotIntervalSecs"`
 
-	ScanInterval       int64 `conf:"scanNotActiveBrokerInterval"` // an upper limit: the controller looks at least twice a second
+	ScanInterval       int64 `conf:"scanNotActiveBrokerInterval"` // an upper limit: the controller scans at least twice a second
 	ScanMasterInterval int64 `conf:"scanInactiveMasterInterval"`
 	ElectRetries       int   `conf:"electMasterMaxRetryCount"`
 	Unclean            bool  `conf:"enableElectUncleanMaster"`
-	VerifiedReads      bool  `conf:"processReadEvent"` // before each answer a majority has to confirm the leader
+	VerifiedReads      bool  `conf:"processReadEvent"` // a majority must confirm the leader before each read
 	Notify             bool  `conf:"notifyBrokerRoleChanged"`
 
 	Threads       int `conf:"controllerThreadPoolNums"`
@@ -89,7 +89,7 @@ const (
 	typeJRaft   = "jRaft"
 )
 
-// storePath returns the folder that the controllers of this machine share.
+// storePath returns the directory that the controllers on this machine share.
 func (c *Config) storePath() string {
 	if c.StorePath != "" {
 		return c.StorePath
@@ -97,11 +97,11 @@ func (c *Config) storePath() string {
 	return filepath.Join(conf.Home(), c.Type+"Controller")
 }
 
-// Errors of Start that the user can mend. Their text says how.
+// Errors of Start that the user can fix. The errors that wrap them say how.
 var (
-	// ErrConfig: the settings contradict each other, or those of other controllers.
+	// ErrConfig means that the settings contradict each other, or those of other controllers.
 	ErrConfig = errors.New("bad controller settings")
-	// ErrStore: the folder is in use, damaged, or belongs to another controller.
+	// ErrStore means that the directory is in use, damaged, or belongs to another controller.
 	ErrStore = errors.New("controller's folder cannot be used")
 )
 

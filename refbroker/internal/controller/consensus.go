@@ -17,7 +17,7 @@ import (
 	"rmqbench/refbroker/internal/task"
 )
 
-// consensus is this controller's part in Raft.
+// consensus is this controller's Raft node.
 type consensus struct {
 	raft      *raft.Raft
 	fsm       *stateMachine
@@ -25,26 +25,26 @@ type consensus struct {
 	storage   *storage
 	leading   atomic.Bool // is the leader, and has applied everything from earlier leaders
 	stop      chan struct{}
-	ended     chan struct{} // closed when Raft has ended, which answers nothing after that
+	ended     chan struct{} // closed when Raft has shut down, after which it completes no future
 	wg        sync.WaitGroup
 }
 
-// errNotLeader means that this controller is not the leader: the broker has to ask another.
+// errNotLeader means that the broker must send its request to another controller.
 var errNotLeader = errors.New("not the leader")
 
-// electionTimeout is the least time without a heartbeat after which a follower starts an
-// election. A new leader is there after one to two such times. With pre-vote, a follower
-// starts an election only if it would win it, so a slow one does not disturb the others.
+// electionTimeout is the minimum time without a heartbeat after which a follower starts an election. A new
+// leader is elected within one to two such times. With pre-vote, a follower starts an election only if it would
+// win it, so a slow one does not disturb the others.
 const electionTimeout = 500 * time.Millisecond
 
 const (
 	rpcTimeout        = 3 * time.Second // of Raft's connections
-	applyTimeout      = 3 * time.Second // as long as brokers wait before they ask again
+	applyTimeout      = 3 * time.Second // the brokers' timeout before they retry
 	trailingLogs      = 1024            // entries kept before a snapshot, for followers that are a little behind
 	snapshotThreshold = 4096            // entries
 )
 
-// singleNodeTimeout is the election timeout of a single controller, which has nobody to wait for.
+// singleNodeTimeout is the election timeout of a group of one controller.
 const singleNodeTimeout = 20 * time.Millisecond
 
 func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
@@ -65,7 +65,7 @@ func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 	return rc
 }
 
-// raftLog returns a logger for Raft that writes to ours, at lower levels.
+// raftLog returns a logger for Raft that forwards to log.
 func raftLog(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 	l.RegisterSink(raftLogSink{log})
@@ -74,8 +74,8 @@ func raftLog(log *slog.Logger) hclog.Logger {
 
 type raftLogSink struct{ log *slog.Logger }
 
-// Accept logs a line of Raft at a lower level than Raft's own: Raft reports a peer that is
-// down as an error, but it is not an error of this process.
+// Accept logs at a lower level than Raft asks for: Raft reports a peer that is down as an error, but it is not
+// an error of this process.
 func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	if level >= hclog.Error {
@@ -84,8 +84,7 @@ func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any
 	s.log.Log(context.Background(), to, "raft: "+msg, args...)
 }
 
-// startRaft starts Raft. Whenever this controller has become leader, led is called on another
-// goroutine.
+// startRaft starts the Raft node. Whenever it has become leader, onLeadership is called on another goroutine.
 func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstainFor time.Duration, onLeadership func()) (*consensus, error) {
 	c := &consensus{fsm: newStateMachine(), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
 	rc := raftConfig(cfg, s.group.Load(), log)
@@ -129,7 +128,8 @@ func (c *consensus) watchLeadership(changes <-chan bool, log *slog.Logger, onLea
 	}
 }
 
-// catchUp waits until everything that earlier leaders have committed is in the tables.
+// catchUp waits until the state machine has applied everything that earlier leaders committed. It returns false
+// if leadership is lost first.
 func (c *consensus) catchUp() bool {
 	for c.raft.State() == raft.Leader {
 		if c.await(c.raft.Barrier(applyTimeout)) == nil {
@@ -139,8 +139,8 @@ func (c *consensus) catchUp() bool {
 	return false
 }
 
-// await waits for the answer to a request to Raft. It does not rely on Raft alone, because
-// Raft leaves some requests without an answer when it shuts down.
+// await waits for a future. Raft never completes some futures when it shuts down, so await also watches for
+// that.
 func (c *consensus) await(f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -152,8 +152,8 @@ func (c *consensus) await(f raft.Future) error {
 	}
 }
 
-// propose makes all controllers apply an event, and returns the outcome. After an error that
-// wraps errNotLeader the event may still be applied or not.
+// propose replicates an event and returns its result. After an error that wraps errNotLeader, the event may or
+// may not be applied.
 func (c *consensus) propose(e *event) (applyResult, error) {
 	if !c.leading.Load() {
 		return applyResult{}, errNotLeader
@@ -178,9 +178,9 @@ func leaderError(err error) error {
 	return fmt.Errorf("the controllers did not agree on the change: %w", err)
 }
 
-// checkReadable returns an error if brokers must not be answered from the tables of this controller.
-// With verified, a majority confirms that this controller is the leader. Without it, an old
-// leader that was cut off may give old answers for up to an election timeout.
+// checkReadable returns an error if reads must not be served from this controller's state. With verified, a
+// majority confirms that it is the leader. Without it, a partitioned former leader may serve stale reads for up
+// to an election timeout.
 func (c *consensus) checkReadable(verified bool) error {
 	if !c.leading.Load() {
 		return errNotLeader
@@ -193,7 +193,7 @@ func (c *consensus) checkReadable(verified bool) error {
 	return nil
 }
 
-// close leaves the group. If this controller is the leader, it first hands that over.
+// close shuts Raft down. A leader first transfers its leadership.
 func (c *consensus) close() error {
 	if c.leading.Swap(false) {
 		_ = c.raft.LeadershipTransfer().Error() // fails if there is no other controller
@@ -206,7 +206,7 @@ func (c *consensus) close() error {
 }
 
 // retryingStableStore is a raft.StableStore that waits while the disk is full or failing. Without it Raft
-// ends the process when it cannot store its term.
+// panics when it cannot store its term.
 type retryingStableStore struct {
 	raft.StableStore
 	log  *slog.Logger

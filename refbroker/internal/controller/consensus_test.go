@@ -23,7 +23,7 @@ func (f *fullDisk) SetUint64(key []byte, n uint64) error {
 	return f.StableStore.SetUint64(key, n)
 }
 
-func TestPatientStore(t *testing.T) {
+func TestRetryingStableStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		stop, log := make(chan struct{}), &events{}
@@ -45,16 +45,16 @@ func TestPatientStore(t *testing.T) {
 	})
 }
 
-// forgotten is a request that Raft will never answer.
-type forgotten struct{ never chan struct{} }
+// abandonedFuture is a future that Raft never completes.
+type abandonedFuture struct{ never chan struct{} }
 
-func (f forgotten) Error() error { <-f.never; return nil }
+func (f abandonedFuture) Error() error { <-f.never; return nil }
 
-// TestForgotten: a controller that stops does not wait for answers that Raft never gives.
-func TestForgotten(t *testing.T) {
+// A stopping controller does not wait for futures that Raft never completes.
+func TestAbandonedFuture(t *testing.T) {
 	t.Parallel()
 	c := &consensus{ended: make(chan struct{})}
-	f := forgotten{make(chan struct{})}
+	f := abandonedFuture{make(chan struct{})}
 	defer close(f.never)
 	close(c.ended)
 	if err := c.await(f); !errors.Is(err, raft.ErrRaftShutdown) {

@@ -1,14 +1,17 @@
-// Package controller is RocketMQ's Controller. It knows the replicas of each broker name,
-// elects one of them as master, and elects another when the master dies.
+// Package controller is RocketMQ's controller (Java: ControllerManager with DLedgerController or
+// JRaftController). It tracks the replicas and the SyncStateSet of each broker name, elects a master, and
+// elects another when the master dies.
 //
-// All controllers apply the same events in the same order, through Raft. The result of an
-// event is a pure function (event.on) of the event and the current state, so all
-// controllers come to the same one. Brokers send their heartbeats to all controllers, and
-// each controller decides from them which brokers are alive. The leader adds this to the
-// events, so that their results do not depend on what the others have seen.
+// All controllers apply the same events in the same order, through hashicorp/raft. The result of an event is a
+// pure function (event.apply) of the event and the current state, which is immutable and replaced as a whole.
+// Liveness is not replicated: brokers send heartbeats to all controllers, and the leader copies its view into
+// each event. Elections that the controller starts are serialized for each broker name.
 //
-// To measure a failover, read the leader's log: it has "master lost", "master elected" and
-// "replicas notified", with the time since the loss.
+// Brokers of Java and of refbroker can use these controllers, but the Raft protocol and the stored data are not
+// Java's, so one group cannot mix both kinds.
+//
+// To measure a failover, read the leader's log: it has "master lost", "master elected" and "replicas notified",
+// with the time since the loss.
 package controller
 
 import (
@@ -32,30 +35,30 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Controller is one controller of a group.
+// Controller is one member of a controller group. It is safe for concurrent use after Start has returned.
 type Controller struct {
 	config     *conf.Live[Config]
 	log        *slog.Logger
-	err        error // of wrong settings; Start returns it
+	err        error // from invalid settings; Start returns it
 	server     *remoting.Server
 	client     *remoting.Client // to brokers
 	stream     *raftStream
 	live       *liveness
 	abstainFor time.Duration             // abstainPeriod
-	consensus  atomic.Pointer[consensus] // nil until Start is through
+	consensus  atomic.Pointer[consensus] // nil until Start has started Raft
 	addr       netip.AddrPort
 
-	metrics       *metrics // nil if the settings want no metrics
+	metrics       *metrics // nil if metrics are disabled
 	exporter      *exporter.Exporter
-	electionLocks sync.Map // broker name → *sync.Mutex, see turn
+	electionLocks sync.Map // broker name → *sync.Mutex
 
 	stop   chan struct{}
 	wg     sync.WaitGroup
-	mu     sync.Mutex // of done
-	closed bool       // Close was called
+	mu     sync.Mutex // guards closed
+	closed bool
 }
 
-// New makes a controller. Call Start to start it.
+// New returns a controller that is not started yet. A nil log means slog.Default().
 func New(cfg Config, log *slog.Logger) *Controller {
 	log = cmp.Or(log, slog.Default())
 	cfg.Metrics.Network = cfg.Hooks.Network
@@ -92,12 +95,11 @@ func New(cfg Config, log *slog.Logger) *Controller {
 	return c
 }
 
-// probeTimeout is how long Start waits for the answers of the other controllers.
+// probeTimeout is how long Start waits for the other controllers to respond.
 const probeTimeout = 500 * time.Millisecond
 
-// Start joins the other controllers and begins to serve brokers. The user can mend errors
-// that wrap ErrConfig or ErrStore, and ports that are in use. After such an error nothing
-// has changed on disk.
+// Start joins the other controllers and begins to serve brokers. The user can fix errors that wrap ErrConfig or
+// ErrStore, and ports that are in use. After such an error nothing has changed on disk.
 func (c *Controller) Start() error {
 	if c.err != nil {
 		return c.err
@@ -159,8 +161,8 @@ func (c *Controller) group() *group { return c.stream.group.Load() }
 // Addr returns the address that brokers use.
 func (c *Controller) Addr() netip.AddrPort { return c.addr }
 
-// Close stops the controller. If it is the leader, it first hands that over. It also
-// answers the requests that it has accepted.
+// Close stops the controller. A leader first transfers its leadership. Accepted requests get up to a second to
+// finish.
 func (c *Controller) Close() error {
 	c.mu.Lock()
 	again := c.closed
@@ -198,13 +200,13 @@ func (c *Controller) spawn(f func()) {
 	}
 }
 
-// hasLog reports whether this controller has entries of any leader in its log.
+// hasLog reports whether this controller's log has entries from any leader.
 func (c *Controller) hasLog() bool {
 	cons := c.consensus.Load()
 	return cons != nil && cons.raft.LastIndex() > firstEntry
 }
 
-// leading returns this controller's part in Raft if it is the leader, else nil.
+// leading returns the Raft node if it is the leader, else nil.
 func (c *Controller) leading() *consensus {
 	if cons := c.consensus.Load(); cons != nil && cons.leading.Load() {
 		return cons
@@ -221,7 +223,6 @@ func (c *Controller) leaderState(name string) *syncStateInfo {
 	return nil
 }
 
-// propose has an event applied by all controllers.
 func (c *Controller) propose(e *event) (applyResult, error) {
 	cons := c.leading()
 	if cons == nil {
@@ -233,9 +234,8 @@ func (c *Controller) propose(e *event) (applyResult, error) {
 	return o, err
 }
 
-// registerHandlers sets the handlers. Heartbeats are handled in the reader, and reading requests have
-// a pool of their own. So neither has to wait for changes, which wait for the disks of a
-// majority.
+// registerHandlers runs heartbeats in the reader, and gives reads a pool of their own. So neither waits behind
+// changes, which wait for the disks of a majority.
 func (c *Controller) registerHandlers(cfg Config) {
 	c.server.Handle(protocol.CodeBrokerHeartbeat, c.heartbeat, remoting.Inline())
 	c.handleOn(remoting.NewPool("questions", cfg.Threads, cfg.QueueCapacity), handlers{

@@ -23,18 +23,18 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// A request that Raft never answers waits for ever, see TestForgotten.
+// A future that Raft never completes leaks its goroutine; see TestAbandonedFuture.
 func TestMain(m *testing.M) {
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
-// patience bounds waits for what has to happen, on a machine that may be busy.
-const patience = 60 * time.Second
+// testTimeout bounds waits for what has to happen, on a machine that may be busy.
+const testTimeout = 60 * time.Second
 
 // await waits until f holds.
 func await(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !f(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !f(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not in time: %s", what)
 		}
@@ -45,7 +45,7 @@ func await(t testing.TB, what string, f func() bool) {
 // that are only busy.
 func newController(cfg Config, log *slog.Logger) *Controller {
 	c := New(cfg, log)
-	c.stream.probeTimeout = patience
+	c.stream.probeTimeout = testTimeout
 	return c
 }
 
@@ -109,8 +109,8 @@ func (e *events) dump(t *testing.T) {
 	}
 }
 
-// trio are the controllers of a test, on addresses of their own.
-type trio struct {
+// testGroup are the controllers of a test, on addresses of their own.
+type testGroup struct {
 	t      *testing.T
 	cfgs   []Config
 	nodes  []*Controller
@@ -118,10 +118,10 @@ type trio struct {
 	client *remoting.Client
 }
 
-// newTrio starts n controllers. Each has an address in 127.0.0.0/8 that no other test has.
-func newTrio(t *testing.T, n int, set func(*Config)) *trio {
+// newTestGroup starts n controllers. Each has an address in 127.0.0.0/8 that no other test has.
+func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 	t.Helper()
-	g := &trio{t: t, log: &events{}, client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: patience})}
+	g := &testGroup{t: t, log: &events{}, client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: testTimeout})}
 	var peers []string
 	var hosts []string
 	for i := range n {
@@ -156,14 +156,14 @@ func newTrio(t *testing.T, n int, set func(*Config)) *trio {
 	return g
 }
 
-func (g *trio) start(i int) {
+func (g *testGroup) start(i int) {
 	g.nodes[i] = newController(g.cfgs[i], slog.New(g.log).With("controller", i))
 	if err := g.nodes[i].Start(); err != nil {
 		g.t.Errorf("start controller %d: %v", i, err)
 	}
 }
 
-func (g *trio) stop(i int) {
+func (g *testGroup) stop(i int) {
 	if g.nodes[i] == nil {
 		return
 	}
@@ -174,7 +174,7 @@ func (g *trio) stop(i int) {
 }
 
 // leader waits for a leader and returns its number.
-func (g *trio) leader() (leader int) {
+func (g *testGroup) leader() (leader int) {
 	g.t.Helper()
 	await(g.t, "a leader", func() bool {
 		for i, n := range g.nodes {
@@ -188,7 +188,7 @@ func (g *trio) leader() (leader int) {
 	return leader
 }
 
-func (g *trio) addr(i int) string {
+func (g *testGroup) addr(i int) string {
 	group, err := g.cfgs[i].group()
 	if err != nil {
 		g.t.Fatal(err)
@@ -196,8 +196,8 @@ func (g *trio) addr(i int) string {
 	return group.self.addr
 }
 
-// ask asks the leader and decodes the answer's header and body.
-func (g *trio) ask(code protocol.RequestCode, header protocol.Header, body any, result protocol.HeaderDecoder, resultBody any) protocol.ResponseCode {
+// invoke sends a request to the leader and decodes the response's header and body.
+func (g *testGroup) invoke(code protocol.RequestCode, header protocol.Header, body any, result protocol.HeaderDecoder, resultBody any) protocol.ResponseCode {
 	g.t.Helper()
 	cmd := &protocol.Command{Code: code}
 	if header != nil {
@@ -227,7 +227,7 @@ func (g *trio) ask(code protocol.RequestCode, header protocol.Header, body any, 
 
 // fakeBroker speaks to the controllers as a broker does.
 type fakeBroker struct {
-	g       *trio
+	g       *testGroup
 	id      int64
 	offset  int64
 	server  *remoting.Server
@@ -239,7 +239,7 @@ type fakeBroker struct {
 }
 
 // broker applies for an id, registers and begins to send heartbeats.
-func (g *trio) broker(id, offset int64) *fakeBroker {
+func (g *testGroup) broker(id, offset int64) *fakeBroker {
 	g.t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
 	b := &fakeBroker{
@@ -261,11 +261,11 @@ func (g *trio) broker(id, offset int64) *fakeBroker {
 	b.addr = at.String()
 	g.t.Cleanup(b.kill)
 	apply := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, CheckCode: b.addr + ";1"}
-	if code := g.ask(protocol.CodeControllerApplyBrokerID, &apply, nil, nil, nil); code != 0 {
+	if code := g.invoke(protocol.CodeControllerApplyBrokerID, &apply, nil, nil, nil); code != 0 {
 		g.t.Fatalf("apply for id %d: %d", id, code)
 	}
 	register := protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr}
-	if code := g.ask(protocol.CodeControllerRegisterBroker, &register, nil, nil, nil); code != 0 {
+	if code := g.invoke(protocol.CodeControllerRegisterBroker, &register, nil, nil, nil); code != 0 {
 		g.t.Fatalf("register id %d: %d", id, code)
 	}
 	b.beat(long)
@@ -312,10 +312,10 @@ func (b *fakeBroker) kill() {
 	b.server.Close()
 }
 
-// toldOf waits until the broker has been told that id is master, and returns the master's epoch.
-func (b *fakeBroker) toldOf(id int64) int32 {
+// awaitMaster waits until the broker has been told that id is master, and returns the master's epoch.
+func (b *fakeBroker) awaitMaster(id int64) int32 {
 	b.g.t.Helper()
-	for timeout := time.After(patience); ; {
+	for timeout := time.After(testTimeout); ; {
 		select {
 		case m := <-b.told:
 			if m.MasterBrokerID == id {
@@ -327,11 +327,11 @@ func (b *fakeBroker) toldOf(id int64) int32 {
 	}
 }
 
-// elect makes a broker ask to be master. The answer may be lost with the leader. A broker
-// that asks again is told that it already is master.
-func (g *trio) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCode) {
+// elect requests an election for a broker. The response may be lost with the leader; the retry then learns that
+// the broker already is master.
+func (g *testGroup) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCode) {
 	g.t.Helper()
-	code = g.ask(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
+	code = g.invoke(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
 	if code == protocol.RespControllerMasterStillExist && m.MasterBrokerID == id {
 		code = protocol.RespSuccess
 	}
@@ -339,28 +339,28 @@ func (g *trio) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCod
 }
 
 // sync makes the replicas of broker name b be in sync.
-func (g *trio) sync(ids ...int64) {
+func (g *testGroup) sync(ids ...int64) {
 	g.t.Helper()
 	await(g.t, fmt.Sprintf("%v in sync", ids), func() bool {
 		var info protocol.GetReplicaInfoResponseHeader
 		var set protocol.SyncStateSet
-		g.ask(protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: "b"}, nil, &info, &set)
+		g.invoke(protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: "b"}, nil, &info, &set)
 		if slices.Equal(set.SyncStateSet, ids) {
 			return true
 		}
 		q := protocol.AlterSyncStateSetRequestHeader{BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch}
 		set.SyncStateSet = ids
-		return g.ask(protocol.CodeControllerAlterSyncStateSet, &q, &set, nil, nil) == protocol.RespSuccess
+		return g.invoke(protocol.CodeControllerAlterSyncStateSet, &q, &set, nil, nil) == protocol.RespSuccess
 	})
 }
 
-const long = 10 * time.Minute // of a heartbeat's life: only its connection tells
+const long = 10 * time.Minute // a heartbeat timeout that never expires: only a closed connection counts
 
 // TestDeadMemberStays: a replica can leave the set although another one in it has sent no heartbeat. The
 // master may still hear from that one.
 func TestDeadMemberStays(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	g.broker(1, 0)
 	g.broker(2, 0)
 	dead := g.broker(3, 0)
@@ -384,7 +384,7 @@ func TestFailover(t *testing.T) {
 	} {
 		t.Run(tc.cause, func(t *testing.T) {
 			t.Parallel()
-			g := newTrio(t, 3, nil)
+			g := newTestGroup(t, 3, nil)
 			one, two, three := g.broker(1, 100), g.broker(2, 50), g.broker(3, 70)
 			if m, code := g.elect(1); code != 0 || m.MasterBrokerID != 1 || m.MasterAddress != one.addr || m.MasterEpoch != 1 {
 				t.Fatalf("first election: %+v, %d", m, code)
@@ -394,7 +394,7 @@ func TestFailover(t *testing.T) {
 				t.Errorf("election beside a master: %d", code)
 			}
 			tc.end(one)
-			if e2, e3 := two.toldOf(3), three.toldOf(3); e2 != 2 || e3 != 2 {
+			if e2, e3 := two.awaitMaster(3), three.awaitMaster(3); e2 != 2 || e3 != 2 {
 				t.Errorf("epochs %d and %d, want 2", e2, e3)
 			}
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
@@ -419,16 +419,16 @@ func TestFailover(t *testing.T) {
 // The leader of the controllers and the master die together: the next leader replaces the master.
 func TestLeaderAndMasterDie(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 3, nil)
+	g := newTestGroup(t, 3, nil)
 	one, two := g.broker(1, 100), g.broker(2, 50)
 	g.elect(1)
 	g.sync(1, 2)
 	dead := g.leader()
-	g.nodes[dead].consensus.Load().leading.Store(false) // it decides nothing any more and hands nothing over
+	g.nodes[dead].consensus.Load().leading.Store(false) // it decides nothing any more, and does not transfer its leadership
 	one.kill()
 	began := time.Now()
 	g.stop(dead)
-	if epoch := two.toldOf(2); epoch != 2 {
+	if epoch := two.awaitMaster(2); epoch != 2 {
 		t.Errorf("epoch %d, want 2", epoch)
 	}
 	t.Logf("another master after %s", time.Since(began))
@@ -443,11 +443,11 @@ func TestLeaderAndMasterDie(t *testing.T) {
 // time for a heartbeat yet is not replaced.
 func TestRestart(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 3, func(c *Config) { c.VerifiedReads = true })
+	g := newTestGroup(t, 3, func(c *Config) { c.VerifiedReads = true })
 	one, two := g.broker(1, 100), g.broker(2, 50)
 	g.elect(1)
 	g.sync(1, 2)
-	two.toldOf(1)
+	two.awaitMaster(1)
 	for i := range g.nodes {
 		if err := g.nodes[i].consensus.Load().raft.Snapshot().Error(); err != nil && i == g.leader() {
 			t.Error(err)
@@ -464,12 +464,12 @@ func TestRestart(t *testing.T) {
 		}
 	}
 	var registered protocol.RegisterBrokerToControllerResponseHeader
-	g.ask(protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2, BrokerAddress: two.addr}, nil, &registered, nil)
+	g.invoke(protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2, BrokerAddress: two.addr}, nil, &registered, nil)
 	if m, code := g.elect(2); registered.MasterBrokerID != 1 || code != protocol.RespControllerMasterStillExist || m.MasterAddress != one.addr {
 		t.Errorf("a replica that starts now finds %+v, and asks to be master: code %d, %+v", registered, code, m)
 	}
 	var info protocol.BrokerReplicasInfo
-	g.ask(protocol.CodeControllerGetSyncStateData, nil, []string{"b", "unknown"}, nil, &info)
+	g.invoke(protocol.CodeControllerGetSyncStateData, nil, []string{"b", "unknown"}, nil, &info)
 	b := info.ReplicasInfoTable["b"]
 	if len(info.ReplicasInfoTable) != 1 || b.MasterBrokerID == nil || *b.MasterBrokerID != 1 || b.MasterEpoch != 1 || len(b.InSyncReplicas) != 2 {
 		t.Errorf("%+v", info)
@@ -482,7 +482,7 @@ func TestRestart(t *testing.T) {
 // A set without a master gets one as soon as a replica appears that may be it.
 func TestMasterComesBack(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	one, two := g.broker(1, 100), g.broker(2, 50)
 	g.elect(1)
 	one.kill() // alone in sync
@@ -493,10 +493,10 @@ func TestMasterComesBack(t *testing.T) {
 	again := &fakeBroker{g: g, id: 1, addr: one.addr, client: remoting.NewClient(remoting.ClientOptions{})}
 	defer again.client.Close()
 	again.beat(long)
-	if epoch := two.toldOf(1); epoch != 1 {
+	if epoch := two.awaitMaster(1); epoch != 1 {
 		t.Errorf("first master's epoch is %d", epoch)
 	}
-	if epoch := two.toldOf(1); epoch != 3 {
+	if epoch := two.awaitMaster(1); epoch != 3 {
 		t.Errorf("epoch %d, want 3: one without a master lies between", epoch)
 	}
 }
@@ -504,7 +504,7 @@ func TestMasterComesBack(t *testing.T) {
 // With enableElectUncleanMaster, set at run time, a replica that lacks messages takes over.
 func TestUncleanAtRunTime(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, func(c *Config) { c.ScanMasterInterval = 50 })
+	g := newTestGroup(t, 1, func(c *Config) { c.ScanMasterInterval = 50 })
 	one, two := g.broker(1, 100), g.broker(2, 50)
 	g.elect(1)
 	one.kill()
@@ -513,7 +513,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 	if err != nil || resp.Status != 0 {
 		t.Fatalf("%+v, %v", resp, err)
 	}
-	two.toldOf(2)
+	two.awaitMaster(2)
 	if saved, err := os.ReadFile(g.cfgs[0].ConfigStorePath); err != nil || !strings.Contains(string(saved), "enableElectUncleanMaster=true") {
 		t.Errorf("saved %s, %v", saved, err)
 	}
@@ -521,7 +521,7 @@ func TestUncleanAtRunTime(t *testing.T) {
 
 func TestNotLeader(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 3, nil)
+	g := newTestGroup(t, 3, nil)
 	for code := range map[protocol.RequestCode]bool{
 		protocol.CodeControllerAlterSyncStateSet: true, protocol.CodeControllerElectMaster: true, protocol.CodeControllerRegisterBroker: true,
 		protocol.CodeControllerGetReplicaInfo: true, protocol.CodeControllerGetSyncStateData: true, protocol.CodeCleanBrokerData: true,
@@ -533,7 +533,7 @@ func TestNotLeader(t *testing.T) {
 		if code == protocol.CodeControllerAlterSyncStateSet {
 			cmd.Body = []byte(`{"syncStateSet":[1],"syncStateSetEpoch":1}`)
 		}
-		await(t, fmt.Sprintf("%d to be refused by a follower", code), func() bool { // another one may lead at any time
+		await(t, fmt.Sprintf("%d to be refused by a follower", code), func() bool { // leadership may change at any time
 			resp, err := g.client.Invoke(t.Context(), g.addr((g.leader()+1)%3), cmd)
 			return err == nil && resp.Status == protocol.RespControllerNotLeader
 		})
@@ -556,7 +556,7 @@ func TestNotLeader(t *testing.T) {
 // The settings of Java's other kind of controller, with a port for brokers and one for controllers.
 func TestJRaftSettings(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 3, func(c *Config) {
+	g := newTestGroup(t, 3, func(c *Config) {
 		at := regexp.MustCompile(`n\d-([0-9.]+):\d+;?`)
 		c.Type, c.Group, c.SelfID = typeJRaft, "", ""
 		c.JRaftPeers = strings.TrimSuffix(at.ReplaceAllString(c.Peers, "$1:9880,"), ",")
@@ -584,10 +584,10 @@ func TestJRaftSettings(t *testing.T) {
 	}
 }
 
-// Bytes that are not a greeting end their connection and nothing else.
+// Bytes that are not a handshake close their connection and nothing else.
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	for _, garbage := range []string{"RAFT\xff\xff{", "RAFT\x00\x02{}", "RAFT\x00\x02[]", "RUST\x00\x02{}", "R", "GET / HTTP/1.1\r\n\r\n", "\x00\x00\x00\x08\x00\x00\x00\xff{}{}"} {
 		nc, err := net.Dial("tcp", g.addr(0))
 		if err != nil {
@@ -608,7 +608,7 @@ func TestGarbageOnThePort(t *testing.T) {
 // Requests that cannot be granted, and the code that says why.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	g.broker(1, 1)
 	name := protocol.Field{Key: "brokerName", Value: "b"}
 	for _, tc := range []struct {

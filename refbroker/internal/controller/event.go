@@ -21,9 +21,9 @@ type event struct {
 	Clean    *cleanEvent    `json:"clean,omitempty"`
 }
 
-// apply applies the event to a set, and returns the new set and the reply. It is a pure
-// function, so all controllers get the same result. A nil set means that the broker name is
-// unknown. If nothing changes, on returns s itself.
+// apply returns the state after the event, and the status for the response. It is a pure function, so all
+// controllers get the same result. A nil state means that the broker name is unknown. If nothing changes, apply
+// returns s itself.
 func (e *event) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	switch {
 	case e.Apply != nil:
@@ -77,8 +77,8 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	return next, statusOK
 }
 
-// registerEvent sets the address of a broker. It fails while a broker with the same id is alive at
-// another address, because one of the two has a copy of the other's folder.
+// registerEvent sets the address of a broker. It fails while a broker with the same id is alive at another
+// address, because one of the two has a copy of the other's store.
 type registerEvent struct {
 	ID       int64  `json:"id"`
 	Addr     string `json:"addr"`
@@ -111,7 +111,7 @@ func checkRegistered(s *syncStateInfo, id int64) status {
 	return statusOK
 }
 
-// alterEvent is a master's request to change the set of replicas that are in sync.
+// alterEvent is a master's request to change the SyncStateSet.
 type alterEvent struct {
 	Master      int64   `json:"master"`
 	MasterEpoch int32   `json:"masterEpoch"`
@@ -161,8 +161,8 @@ func (a *alterEvent) check(s *syncStateInfo, ids []int64) status {
 
 // cleanEvent removes replicas that will not come back.
 type cleanEvent struct {
-	IDs         []int64 `json:"ids"`    // none: all
-	EvenIfAlive bool    `json:"living"` // even if they are alive
+	IDs         []int64 `json:"ids"` // none: all
+	EvenIfAlive bool    `json:"living"`
 	Alive       []int64 `json:"alive"`
 }
 
@@ -208,15 +208,15 @@ func (c *cleanEvent) removeReplicas(s *syncStateInfo) *syncStateInfo {
 
 // electEvent elects a master for a broker name, unless the current one is alive.
 type electEvent struct {
-	// ID is the broker that asks or, with Designate, the one that is to be master. It is
-	// protocol.AnyBroker if the controller itself starts the election.
+	// ID is the requesting broker or, with Designate, the one that is to be master. It is protocol.AnyBroker if
+	// the controller itself starts the election.
 	ID        int64       `json:"id"`
 	Designate bool        `json:"designate,omitempty"`
-	Unclean   bool        `json:"unclean,omitempty"` // if no replica in sync is alive, elect another one, which may lose messages
+	Unclean   bool        `json:"unclean,omitempty"` // if no in-sync replica is alive, elect another one, which may lose messages
 	Alive     []candidate `json:"alive"`
 }
 
-// candidate is a living replica, with the values of its last heartbeat.
+// candidate is a live replica, with the values of its last heartbeat.
 type candidate struct {
 	ID        int64 `json:"id"`
 	Epoch     int32 `json:"epoch"` // the last one in its log
@@ -246,8 +246,8 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	return s, rejected(protocol.RespControllerMasterNotAvailable, "the master is gone and no living broker can follow: in sync are %v", s.InSync)
 }
 
-// choose returns the id of the best master, or 0 if there is none. If the set never had a
-// master, it is the broker that asks, because no replica has messages yet.
+// choose returns the id of the best master, or 0 if there is none. The very first master is the requesting
+// broker, because no replica has messages yet.
 func (e *electEvent) choose(s *syncStateInfo) int64 {
 	if _, known := s.Replicas[e.ID]; known && s.MasterEpoch == 0 && (!e.Designate || e.isAlive(e.ID)) {
 		return e.ID
@@ -263,9 +263,8 @@ func (e *electEvent) isAlive(id int64) bool {
 	return slices.ContainsFunc(e.Alive, func(c candidate) bool { return c.ID == id })
 }
 
-// chooseAmong chooses among the living replicas for which may is true. With Designate it is the
-// designated one or none. Otherwise it is the current master, or else the replica with the
-// longest log.
+// chooseAmong chooses among the live replicas that are eligible. With Designate it is the designated one or
+// none. Otherwise it is the current master, or else the replica with the longest log.
 func (e *electEvent) chooseAmong(s *syncStateInfo, eligible func(id int64) bool) int64 {
 	var fit []candidate
 	for _, c := range e.Alive {

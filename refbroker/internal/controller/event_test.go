@@ -29,8 +29,8 @@ func with(change func(s *syncStateInfo)) *syncStateInfo {
 
 func masterless(s *syncStateInfo) { s.Master, s.MasterEpoch = 0, 3 }
 
-// lives makes candidates with the given ids. Each has fewer messages than the one before it.
-func lives(ids ...int64) []candidate {
+// candidates makes candidates with the given ids. Each has fewer messages than the one before it.
+func candidates(ids ...int64) []candidate {
 	var all []candidate
 	for i, id := range ids {
 		all = append(all, candidate{ID: id, Epoch: 2, MaxOffset: int64(1000 - i)})
@@ -84,20 +84,20 @@ func TestEvents(t *testing.T) {
 
 		{"elect for nobody", nil, event{Elect: &electEvent{ID: 1}}, nil, 2010},
 		{"the first to ask", first, event{Elect: &electEvent{ID: 1}}, elected, 0},
-		{"a stranger asks first", first, event{Elect: &electEvent{ID: 7, Alive: lives(1)}}, nil, 2012},
+		{"a stranger asks first", first, event{Elect: &electEvent{ID: 7, Alive: candidates(1)}}, nil, 2012},
 		{"the first is designated and dead", first, event{Elect: &electEvent{ID: 1, Designate: true}}, nil, 2012},
-		{"the master lives", three(), event{Elect: &electEvent{ID: -1, Alive: lives(2, 1)}}, nil, 2011},
-		{"a slave asks, the master lives", three(), event{Elect: &electEvent{ID: 2, Alive: lives(2, 1)}}, nil, 2011},
-		{"the master is dead", three(), event{Elect: &electEvent{ID: -1, Alive: lives(3, 2)}}, became(2), 0},
-		{"only a replica that is behind lives", three(), event{Elect: &electEvent{ID: -1, Alive: lives(3)}}, with(masterless), 2004},
-		{"only a replica that is behind lives and asks", three(), event{Elect: &electEvent{ID: 3, Alive: lives(3)}}, nil, 2012},
-		{"still no master", with(masterless), event{Elect: &electEvent{ID: -1, Alive: lives(3)}}, nil, 2004},
-		{"better lose messages", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(3)}}, became(3), 0},
-		{"complete before unclean", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(3, 2)}}, became(2), 0},
-		{"a stranger lives", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: lives(9)}}, with(masterless), 2004},
-		{"designated", three(), event{Elect: &electEvent{ID: 2, Designate: true, Alive: lives(1, 2, 3)}}, became(2), 0},
-		{"designated, behind", three(), event{Elect: &electEvent{ID: 3, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2012},
-		{"designated, master already", three(), event{Elect: &electEvent{ID: 1, Designate: true, Alive: lives(1, 2, 3)}}, nil, 2011},
+		{"the master lives", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(2, 1)}}, nil, 2011},
+		{"a slave asks, the master lives", three(), event{Elect: &electEvent{ID: 2, Alive: candidates(2, 1)}}, nil, 2011},
+		{"the master is dead", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(3, 2)}}, became(2), 0},
+		{"only a replica that is behind lives", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(3)}}, with(masterless), 2004},
+		{"only a replica that is behind lives and asks", three(), event{Elect: &electEvent{ID: 3, Alive: candidates(3)}}, nil, 2012},
+		{"still no master", with(masterless), event{Elect: &electEvent{ID: -1, Alive: candidates(3)}}, nil, 2004},
+		{"better lose messages", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: candidates(3)}}, became(3), 0},
+		{"complete before unclean", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: candidates(3, 2)}}, became(2), 0},
+		{"a stranger lives", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: candidates(9)}}, with(masterless), 2004},
+		{"designated", three(), event{Elect: &electEvent{ID: 2, Designate: true, Alive: candidates(1, 2, 3)}}, became(2), 0},
+		{"designated, behind", three(), event{Elect: &electEvent{ID: 3, Designate: true, Alive: candidates(1, 2, 3)}}, nil, 2012},
+		{"designated, master already", three(), event{Elect: &electEvent{ID: 1, Designate: true, Alive: candidates(1, 2, 3)}}, nil, 2011},
 
 		{"clean nobody", nil, event{Clean: &cleanEvent{}}, nil, 2009},
 		{"clean all with a master", three(), event{Clean: &cleanEvent{}}, nil, 2009},
@@ -159,8 +159,8 @@ func TestElectPolicy(t *testing.T) {
 	}
 }
 
-// TestRestoreRefuses: a damaged snapshot is an error at the start, not a panic later.
-func TestRestoreRefuses(t *testing.T) {
+// TestRestoreDamagedSnapshot: a damaged snapshot is an error at the start, not a panic later.
+func TestRestoreDamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, snapshot := range []string{`{"version":1,"sets":null}`, `{"version":1,"sets":{"a":null}}`, `{"version":9}`, `{`} {
 		if err := new(stateMachine).Restore(io.NopCloser(strings.NewReader(snapshot))); err == nil {

@@ -12,22 +12,22 @@ import (
 // Messages in the leader's log about a failover. rmqbench reads the first two. All have the
 // attributes cluster, broker (its name) and id.
 const (
-	logLost     = "master lost"       // cause, silent: since its last heartbeat
+	logLost     = "master lost"       // cause, silent: time since its last heartbeat
 	logElected  = "master elected"    // addr, epoch, sinceLoss
 	logNotified = "replicas notified" // replicas: how many, epoch, sinceLoss
-	logChanged  = "role confirmed"    // by a replica, which has changed its role; epoch, sinceLoss
+	logChanged  = "role confirmed"    // a replica has changed its role; epoch, sinceLoss
 )
 
 const (
 	watchInterval = 500 * time.Millisecond
-	// stallThreshold: after a pause of this length the process itself was not running, and the
-	// heartbeats of that time are still waiting to be read.
+	// stallThreshold is the delay of a tick that means that the process itself was stalled. The heartbeats of
+	// that time are still waiting to be read.
 	stallThreshold = time.Second
 	// roleTimeout is how long a replica may take to change its role.
 	roleTimeout = 10 * time.Second
 )
 
-// watch looks for brokers without heartbeats and, on the leader, for sets without a master.
+// watch expires heartbeats and, on the leader, scans for broker names without a master.
 func (c *Controller) watch() {
 	cfg := c.config.Get()
 	interval := max(min(watchInterval, time.Duration(cfg.ScanInterval)*time.Millisecond), time.Millisecond)
@@ -47,7 +47,6 @@ func (c *Controller) watch() {
 	})
 }
 
-// handleLosses handles the loss of brokers.
 func (c *Controller) handleLosses(losses []brokerLoss) {
 	for _, l := range losses {
 		c.log.Info("broker lost", "cluster", l.cluster, "broker", l.name, "id", l.id, "addr", l.addr, "cause", l.cause, "silent", l.silent)
@@ -55,14 +54,13 @@ func (c *Controller) handleLosses(losses []brokerLoss) {
 	}
 }
 
-// onLeadership begins the term of this controller as leader. It handles what happened while there was
-// no leader.
+// onLeadership runs when this controller has become leader. It handles what happened while there was no leader.
 func (c *Controller) onLeadership() {
 	c.live.restartTimeouts()
 	c.scanMasters()
 }
 
-// scanMasters looks for sets whose master is dead, or that have none although a replica could be it.
+// scanMasters starts an election for each broker name whose master is dead or missing.
 func (c *Controller) scanMasters() {
 	cons := c.leading()
 	if cons == nil {
@@ -77,8 +75,8 @@ func (c *Controller) scanMasters() {
 	}
 }
 
-// lockElection locks the election of a master for a broker name. The caller calls end when it is
-// done. The next one then finds that nothing is left to do.
+// lockElection serializes the elections for a broker name, and returns the function that unlocks. Whoever comes
+// next finds that nothing is left to do.
 func (c *Controller) lockElection(name string) (end func()) {
 	v, _ := c.electionLocks.LoadOrStore(name, new(sync.Mutex))
 	mu := v.(*sync.Mutex)
@@ -97,8 +95,8 @@ func (c *Controller) replaceMaster(l brokerLoss) {
 	c.runElection(l.name, l.at)
 }
 
-// electIfMasterless elects a master for a set that has lost its own, if a living replica can be it. A set
-// that never had a master gets one when its first broker asks.
+// electIfMasterless elects a master for a broker name that has lost its own, if a live replica is eligible. One
+// that never had a master gets it when its first broker requests an election.
 func (c *Controller) electIfMasterless(name string) {
 	defer c.lockElection(name)()
 	s := c.leaderState(name)
@@ -110,9 +108,9 @@ func (c *Controller) electIfMasterless(name string) {
 	}
 }
 
-// newElection returns an election that the controller itself starts. A silent replica may have been lost
-// together with the master. If it was elected, only it would be in sync, and none of the others
-// could replace it. So it is a candidate only if there is no other one in sync.
+// newElection returns an election that the controller itself starts. A replica without a recent heartbeat may
+// have been lost together with the master. If it were elected, it would be the only one in sync, and no other
+// could replace it. So it is a candidate only if no other in-sync replica is.
 func (c *Controller) newElection(name string, s *syncStateInfo) *electEvent {
 	e := &electEvent{ID: protocol.AnyBroker, Alive: c.live.alive(name, s, true)}
 	if e.choose(s) == 0 {
@@ -121,7 +119,7 @@ func (c *Controller) newElection(name string, s *syncStateInfo) *electEvent {
 	return e
 }
 
-// runElection elects a master. since is when the old one was lost.
+// runElection elects a master, with retries. since is when the old one was lost.
 func (c *Controller) runElection(name string, since time.Time) {
 	for range max(c.config.Get().ElectRetries, 1) {
 		s := c.leaderState(name)
@@ -140,7 +138,7 @@ func (c *Controller) runElection(name string, since time.Time) {
 	}
 }
 
-// announceElection logs the outcome of an election, and notifies the replicas.
+// announceElection logs the result of an election, and notifies the replicas.
 func (c *Controller) announceElection(name string, o applyResult, since time.Time) {
 	if o.after == nil || o.Code != protocol.RespSuccess {
 		if o.Code == protocol.RespControllerMasterNotAvailable {
@@ -161,8 +159,8 @@ func (c *Controller) announceElection(name string, o applyResult, since time.Tim
 		"replicas", len(s.Replicas), "sinceLoss", time.Since(since))
 }
 
-// notify tells a replica who the master is, even if the replica seems dead: an old master that
-// only hangs reads it as soon as it runs again.
+// notify tells a replica who the master is, even if the replica seems dead: a stalled old master reads it as
+// soon as it runs again.
 func (c *Controller) notify(name string, id int64, s *syncStateInfo, since time.Time) {
 	addr := s.Replicas[id].Addr
 	cmd := &protocol.Command{
@@ -184,8 +182,8 @@ func (c *Controller) notify(name string, id int64, s *syncStateInfo, since time.
 	}
 }
 
-// onBrokerAlive handles a broker that has become alive. Its set may need it as master, and it may
-// have missed who the master is.
+// onBrokerAlive handles a broker's first heartbeat after a gap. Its group may need it as master, and it may
+// have missed a role change.
 func (c *Controller) onBrokerAlive(who identity) {
 	c.log.Info("broker appeared", "cluster", who.cluster, "broker", who.name, "id", who.id, "addr", who.addr)
 	c.spawn(func() {

@@ -17,10 +17,9 @@ func fail(code protocol.ResponseCode, remark string) *protocol.Command {
 	return &protocol.Command{Status: code, Remark: remark}
 }
 
-// systemError answers a request that cannot be read.
 func systemError(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
 
-// consensusError answers a request that this controller cannot decide.
+// consensusError returns the response for a failed proposal or read.
 func consensusError(err error) *protocol.Command {
 	if errors.Is(err, errNotLeader) {
 		return fail(protocol.RespControllerNotLeader, "this controller is not the leader; ask any controller who is")
@@ -28,7 +27,7 @@ func consensusError(err error) *protocol.Command {
 	return fail(protocol.RespSystemError, err.Error())
 }
 
-// newResponse makes the response for a verdict, with a header, and with a body if it is not nil.
+// newResponse returns a response with a status. header and body may be nil.
 func newResponse(v status, header protocol.Header, body any) *protocol.Command {
 	cmd := &protocol.Command{Status: v.Code, Remark: v.Remark, Header: header}
 	if body != nil {
@@ -59,7 +58,7 @@ func (c *Controller) heartbeat(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// metadata lists the controllers and names the leader. Any controller can answer it.
+// metadata lists the controllers and names the leader. Followers serve it too.
 func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 	g := c.group()
 	m := protocol.GetMetaDataResponseHeader{Group: g.name}
@@ -89,7 +88,7 @@ func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBroker
 	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
 }
 
-// readableConsensus returns the consensus if this controller may answer from its tables.
+// readableConsensus returns the Raft node, and an error if it must not serve reads.
 func (c *Controller) readableConsensus() (*consensus, error) {
 	cons := c.leading()
 	if cons == nil {
@@ -244,7 +243,7 @@ func (c *Controller) cleanBrokerData(_ *remoting.Request, q *protocol.CleanContr
 	return newResponse(o.status, nil, nil)
 }
 
-// replicasInfo describes a set for mqadmin.
+// replicasInfo describes a replica group for mqadmin.
 func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.ReplicasInfo {
 	m := s.masterInfo()
 	info := protocol.ReplicasInfo{MasterAddress: m.MasterAddress, MasterEpoch: m.MasterEpoch, SyncStateSetEpoch: m.SyncStateSetEpoch}
@@ -264,8 +263,8 @@ func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.Replic
 	return info
 }
 
-// updateConfig changes settings in the running process, and saves them to the file
-// configStorePath. A later start uses them only if it is given that file.
+// updateConfig changes settings at run time, and saves them to configStorePath. A later start uses them only if
+// it is given that file.
 func (c *Controller) updateConfig(r *remoting.Request) *protocol.Command {
 	cfg := c.config.Get()
 	blacklist := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "rocketmqHome")

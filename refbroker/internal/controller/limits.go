@@ -58,7 +58,7 @@ func (c *Controller) admitHeartbeat(who identity) error {
 	return nil
 }
 
-// isRegistered reports whether this controller's tables have a broker with this id and address.
+// isRegistered reports whether this controller's state has a broker with this id and address.
 func (c *Controller) isRegistered(who identity) bool {
 	cons := c.consensus.Load()
 	if cons == nil {
@@ -72,8 +72,8 @@ func (c *Controller) isRegistered(who identity) bool {
 	return ok && s.identity(who.name, who.id) == who
 }
 
-// makeRoom reports whether a broker's heartbeat may be recorded. That of a registered broker always
-// may: if the tables are full, they forget the unregistered brokers, which no election considers.
+// makeRoom reports whether a broker's heartbeat may be recorded. That of a registered broker always may: if the
+// tables are full, the unregistered brokers are dropped, which no election considers.
 func (l *liveness) makeRoom(who identity, registered func(identity) bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,20 +10,20 @@ import (
 
 func TestBrokerLimits(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	c := g.nodes[g.leader()]
 	const refused = protocol.RespControllerInvalidRequest
 	apply := func(name string, want protocol.ResponseCode) {
 		t.Helper()
 		q := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, CheckCode: "a:1;1"}
-		if code := g.ask(protocol.CodeControllerApplyBrokerID, &q, nil, nil, nil); code != want {
+		if code := g.invoke(protocol.CodeControllerApplyBrokerID, &q, nil, nil, nil); code != want {
 			t.Errorf("id for %.10s: code %d, want %d", name, code, want)
 		}
 	}
 	beat := func(name string, want protocol.ResponseCode) {
 		t.Helper()
 		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds()}
-		if code := g.ask(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != want {
+		if code := g.invoke(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != want {
 			t.Errorf("heartbeat of %.10s: code %d, want %d", name, code, want)
 		}
 	}

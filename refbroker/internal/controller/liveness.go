@@ -11,40 +11,39 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// identity identifies a broker by its id and its address. The id alone is not enough, because
-// a broker that was started with a copy of another's folder has the same id.
+// identity identifies a broker by its id and its address. The id alone is not enough, because a broker that was
+// started with a copy of another's store has the same id.
 type identity struct {
 	cluster, name string
 	id            int64
 	addr          string
 }
 
-// The reasons in the log why a broker counts as dead.
+// Causes of a brokerLoss, as they appear in the log.
 const (
-	causeDisconnected     = "connection ended" // its process has ended; noticed after milliseconds
-	causeHeartbeatTimeout = "no heartbeat"     // it hangs or cannot be reached
+	causeDisconnected     = "connection ended" // its process has exited; noticed within milliseconds
+	causeHeartbeatTimeout = "no heartbeat"     // it is stalled or unreachable
 )
 
-// brokerLoss is a broker that is no longer alive.
+// brokerLoss describes a broker that is no longer alive.
 type brokerLoss struct {
 	identity
 	cause   string
 	silent  time.Duration // since its last heartbeat
 	at      time.Time
-	timeout time.Duration // the time-out in its last heartbeat
+	timeout time.Duration // from its last heartbeat
 }
 
-// liveness knows which brokers are alive. A broker is alive while its connection is open and
-// its last heartbeat is not older than the time-out in that heartbeat. Brokers send heartbeats
-// to all controllers, so a new leader knows at once who is alive.
+// liveness tracks which brokers are alive (Java: BrokerHeartbeatManager). A broker is alive while its
+// connection is open and its last heartbeat is not older than the timeout in that heartbeat. Brokers send
+// heartbeats to all controllers, so a new leader knows at once who is alive.
 type liveness struct {
 	mu    sync.Mutex
-	since time.Time // when this controller started, or began to lead
+	since time.Time // when this controller started, or became leader
 	live  map[identity]*lastHeartbeat
 	lost  map[identity]brokerLoss
 }
 
-// lastHeartbeat is the last heartbeat of a broker.
 type lastHeartbeat struct {
 	conn *remoting.Conn
 	last time.Time
@@ -74,12 +73,12 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 	return appeared
 }
 
-// removeConn handles the end of a connection, and returns the brokers that were lost with it.
+// removeConn removes and returns the brokers whose connection has closed.
 func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
 	return l.remove(causeDisconnected, func(_ identity, p *lastHeartbeat) bool { return p.conn == conn })
 }
 
-// expire returns the brokers whose heartbeats have stopped.
+// expire removes and returns the brokers whose heartbeat has timed out.
 func (l *liveness) expire() []brokerLoss {
 	now := time.Now()
 	return l.remove(causeHeartbeatTimeout, func(_ identity, p *lastHeartbeat) bool { return now.Sub(p.last) > p.timeout })
@@ -101,10 +100,9 @@ func (l *liveness) remove(cause string, dead func(identity, *lastHeartbeat) bool
 	return all
 }
 
-// restartTimeouts is called when this controller becomes leader. A master may continue until the time-out
-// of the last heartbeat that the old leader and a majority have answered. The new leader may
-// not have received that heartbeat. So it counts the silence of all brokers from now on. A
-// connection that has ended still counts at once.
+// restartTimeouts is called when this controller becomes leader. A master's lease runs until the timeout of the
+// last heartbeat that the old leader and a majority acknowledged. The new leader may have missed that
+// heartbeat, so it starts all timeouts again. A closed connection still counts at once.
 func (l *liveness) restartTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,8 +112,7 @@ func (l *liveness) restartTimeouts() {
 	}
 }
 
-// extendTimeouts gives brokers more time for their heartbeats, after a pause in which this process
-// did not run and could not receive them.
+// extendTimeouts gives brokers more time after this process was stalled and could not read their heartbeats.
 func (l *liveness) extendTimeouts(pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,8 +121,8 @@ func (l *liveness) extendTimeouts(pause time.Duration) {
 	}
 }
 
-// alive returns the living replicas of a set, sorted by id. With prompt, it leaves out those that
-// have been silent for half of their time-out.
+// alive returns the live replicas of a broker name, sorted by id. With recentOnly, it leaves out those whose
+// last heartbeat is older than half their timeout.
 func (l *liveness) alive(name string, s *syncStateInfo, recentOnly bool) []candidate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -150,19 +147,18 @@ func (l *liveness) countByName() map[identity]int {
 	return all
 }
 
-// isAlive reports whether a broker is alive.
 func (l *liveness) isAlive(who identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.live[who] != nil
 }
 
-// defaultTimeout is for heartbeats without a time-out, as in Java, and for brokers from which
-// this controller has never had a heartbeat.
+// defaultTimeout is Java's default heartbeat timeout. It applies to brokers from which this controller has
+// never had a heartbeat.
 const defaultTimeout = 10 * time.Second
 
-// checkDead returns how a broker was lost. ok is false if it is not known to be dead. Each new
-// leader first gives silent and unknown brokers the time of one heartbeat.
+// checkDead returns how a broker was lost, and whether it is known to be dead. A new leader first gives silent
+// and unknown brokers one heartbeat timeout.
 func (l *liveness) checkDead(who identity) (brokerLoss, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,9 +173,9 @@ func (l *liveness) checkDead(who identity) (brokerLoss, bool) {
 	return lost, lost.cause != causeHeartbeatTimeout || now.Sub(l.since) > lost.timeout
 }
 
-// mayBeAlive reports whether a broker is not known to be dead. After a restart of the controllers, a
-// replica may register or ask for an election before the master has sent its next heartbeat. It must
-// not replace that master, which may have messages that the replica lacks.
+// mayBeAlive reports whether a broker is not known to be dead. After a restart of the controllers, a replica
+// may register or request an election before the master has sent its next heartbeat. It must not replace that
+// master, which may have messages that the replica lacks.
 func (l *liveness) mayBeAlive(who identity) bool {
 	_, dead := l.checkDead(who)
 	return !dead

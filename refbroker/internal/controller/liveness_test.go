@@ -94,7 +94,7 @@ func TestLiveness(t *testing.T) {
 // its time-out is not over yet.
 func TestLostTogether(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	one, two, three := g.broker(1, 100), g.broker(2, 70), g.broker(3, 50)
 	g.elect(1)
 	g.sync(1, 2, 3)
@@ -107,7 +107,7 @@ func TestLostTogether(t *testing.T) {
 	l.live[identity{"c", "b", 2, two.addr}].last = time.Now().Add(-long * 2 / 3)
 	l.mu.Unlock()
 	one.kill()
-	if epoch := three.toldOf(3); epoch != 2 {
+	if epoch := three.awaitMaster(3); epoch != 2 {
 		t.Errorf("it leads in epoch %d, want 2", epoch)
 	}
 }

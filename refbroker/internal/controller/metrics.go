@@ -13,13 +13,12 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// metrics are the controller's metrics in the form of Prometheus, with the names and labels of Java's
-// ControllerMetricsManager. A nil value counts nothing.
+// metrics has the names and labels of Java's ControllerMetricsManager. It is a prometheus.Collector.
 type metrics struct {
 	c               *Controller
 	requests        *prometheus.CounterVec
 	latency         *prometheus.HistogramVec
-	proposals       *prometheus.CounterVec // events in Raft's log
+	proposals       *prometheus.CounterVec
 	proposalLatency *prometheus.HistogramVec
 	elections       *prometheus.CounterVec
 }
@@ -43,7 +42,7 @@ func newMetrics(c *Controller) *metrics {
 	}
 }
 
-// startExporter exports the metrics, if the settings ask for it.
+// startExporter starts the exporter, if the settings enable one.
 func (c *Controller) startExporter() (err error) {
 	g := c.group()
 	c.exporter, err = exporter.Start(&c.config.Get().Metrics, c.config.Get().BindAddress, prometheus.Labels{
@@ -52,7 +51,6 @@ func (c *Controller) startExporter() (err error) {
 	return err
 }
 
-// recordResponse counts an answered request.
 func (m *metrics) recordResponse(r *remoting.Request, code protocol.ResponseCode) {
 	name, status := r.Code.Name(), "success"
 	if r.Code == protocol.CodeBrokerHeartbeat {
@@ -65,7 +63,7 @@ func (m *metrics) recordResponse(r *remoting.Request, code protocol.ResponseCode
 	m.latency.WithLabelValues(name).Observe(float64(time.Since(r.Arrived)) / 1e3)
 }
 
-// recordProposal counts an event, and its outcome.
+// recordProposal counts an event and its result. m may be nil.
 func (m *metrics) recordProposal(e *event, o *applyResult, took time.Duration, err error) {
 	if m == nil {
 		return
@@ -80,7 +78,6 @@ func (m *metrics) recordProposal(e *event, o *applyResult, took time.Duration, e
 	m.proposalLatency.WithLabelValues("append", status).Observe(float64(took.Nanoseconds()) / 1e3)
 }
 
-// recordElection counts an election by its outcome.
 func (m *metrics) recordElection(name string, o *applyResult) {
 	cluster, result := "", "no_master_elected"
 	if o.after != nil {
@@ -122,7 +119,7 @@ func (c *Controller) role() float64 {
 	return map[raft.RaftState]float64{raft.Candidate: 1, raft.Follower: 2, raft.Leader: 3}[cons.raft.State()]
 }
 
-// dirSize returns the size of all files in a folder. It ignores files that disappear meanwhile.
+// dirSize returns the size of all files in a directory. It ignores files that disappear meanwhile.
 func dirSize(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {

@@ -10,14 +10,14 @@ import (
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	g := newTestGroup(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	g.broker(1, 0)
 	g.broker(2, 0)
 	if _, code := g.elect(1); code != protocol.RespSuccess {
 		t.Fatalf("no master: code %d", code)
 	}
 	g.elect(2)
-	got := exportertest.Ask(t, g.nodes[0].exporter.Addr())
+	got := exportertest.Fetch(t, g.nodes[0].exporter.Addr())
 	got.SameAsJava(t, "testdata/metrics-5.3.3.txt")
 	for _, c := range []struct {
 		name   string
@@ -40,12 +40,12 @@ func TestMetrics(t *testing.T) {
 // controller still has metrics.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	g := newTestGroup(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds()}
-	if code := g.ask(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != protocol.RespSuccess {
+	if code := g.invoke(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != protocol.RespSuccess {
 		t.Fatalf("heartbeat: code %d", code)
 	}
-	if n := exportertest.Ask(t, g.nodes[0].exporter.Addr()).Value("active_broker_num", "broker_set=\uFFFD"); n != 1 {
+	if n := exportertest.Fetch(t, g.nodes[0].exporter.Addr()).Value("active_broker_num", "broker_set=\uFFFD"); n != 1 {
 		t.Errorf("%v replicas live, want 1", n)
 	}
 }

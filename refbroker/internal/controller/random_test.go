@@ -10,7 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// machine applies events by the rules, or by a version of them with a mistake.
+// machine applies events by the rules, or by a version of them with a planted bug.
 type machine func(e *event, s *syncStateInfo) (*syncStateInfo, status)
 
 func rules(e *event, s *syncStateInfo) (*syncStateInfo, status) { return e.apply(s) }
@@ -128,8 +128,8 @@ func TestRandomEvents(t *testing.T) {
 	}
 }
 
-// Rules with a mistake each: the same events have to find it.
-func TestPlantedMistakes(t *testing.T) {
+// Rules with one planted bug each: the same events must find it.
+func TestPlantedBugs(t *testing.T) {
 	t.Parallel()
 	for name, m := range map[string]machine{
 		"a term keeps its number": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
@@ -150,7 +150,7 @@ func TestPlantedMistakes(t *testing.T) {
 		"the dead may be master": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			if e.Elect != nil && s != nil && len(s.InSync) > 0 {
 				careless := *e.Elect
-				careless.Alive = append(lives(s.InSync...), careless.Alive...)
+				careless.Alive = append(candidates(s.InSync...), careless.Alive...)
 				return careless.apply(s)
 			}
 			return e.apply(s)

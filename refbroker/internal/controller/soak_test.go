@@ -13,7 +13,7 @@ import (
 // Leaders die one after the other on an overloaded machine. The test measures how long there is
 // no leader, and checks that no living leader loses its role.
 func TestSoakLeaders(t *testing.T) {
-	g := newTrio(t, 3, nil)
+	g := newTestGroup(t, 3, nil)
 	for range 2 * runtime.GOMAXPROCS(0) {
 		hog := exec.Command("sh", "-c", "while :; do :; done")
 		if err := hog.Start(); err != nil {

@@ -51,7 +51,7 @@ func TestGroupSettings(t *testing.T) {
 	}
 }
 
-// files returns the names and contents of all files in a folder.
+// files returns the names and contents of all files in a directory.
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -70,8 +70,8 @@ func files(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// mustRefuse checks that a controller does not start, and changes nothing on disk.
-func mustRefuse(t *testing.T, cfg Config, kind error, words ...string) {
+// mustNotStart checks that a controller does not start, and changes nothing on disk.
+func mustNotStart(t *testing.T, cfg Config, kind error, words ...string) {
 	t.Helper()
 	before := files(t, cfg.StorePath)
 	c := newController(cfg, slog.New(slog.DiscardHandler))
@@ -98,7 +98,7 @@ func mustRefuse(t *testing.T, cfg Config, kind error, words ...string) {
 	}
 }
 
-func TestRefusedFolders(t *testing.T) {
+func TestRejectedDirectories(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name   string
@@ -127,7 +127,7 @@ func TestRefusedFolders(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			g := newTrio(t, 1, nil)
+			g := newTestGroup(t, 1, nil)
 			g.leader()
 			for id := range int64(20) {
 				if _, err := g.nodes[0].propose(&event{Broker: "b", Apply: &applyIDEvent{"c", id + 1, replica{"a", "b"}}}); err != nil {
@@ -137,14 +137,13 @@ func TestRefusedFolders(t *testing.T) {
 			g.stop(0)
 			cfg := g.cfgs[0]
 			tc.damage(t, filepath.Join(cfg.StorePath, "raft-n0"), &cfg)
-			mustRefuse(t, cfg, ErrStore, tc.words...)
+			mustNotStart(t, cfg, ErrStore, tc.words...)
 		})
 	}
 }
 
-// TestUnfinishedFolder: a folder that could not be made whole does not get its name. The next start
-// would find it damaged.
-func TestUnfinishedFolder(t *testing.T) {
+// A directory that could not be completed is not renamed. The next start would find it damaged.
+func TestUnfinishedDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft-n0")
@@ -187,7 +186,7 @@ func cut(t *testing.T, dir string, size int64) {
 }
 
 // lose deletes entries from the log of a controller that runs alone.
-func (g *trio) lose(from, to uint64) {
+func (g *testGroup) lose(from, to uint64) {
 	g.t.Helper()
 	g.stop(0)
 	logs, err := raftboltdb.NewBoltStore(filepath.Join(g.cfgs[0].StorePath, "raft-n0", logFile))
@@ -199,8 +198,8 @@ func (g *trio) lose(from, to uint64) {
 	}
 }
 
-// refuses checks that the controller does not start again, and says why.
-func (g *trio) refuses(why string) {
+// wantStartError checks that the controller does not start again, and says why.
+func (g *testGroup) wantStartError(why string) {
 	g.t.Helper()
 	c := newController(g.cfgs[0], slog.New(slog.DiscardHandler))
 	if err := c.Start(); !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), why) {
@@ -214,17 +213,17 @@ func (g *trio) refuses(why string) {
 // If a snapshot has replaced the beginning of the log, the log cannot be used without it.
 func TestLostSnapshots(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	g.leader()
 	g.lose(firstEntry, firstEntry)
-	g.refuses("begins with entry 2, and no snapshot has the entries before it")
+	g.wantStartError("begins with entry 2, and no snapshot has the entries before it")
 }
 
 // A controller that got a snapshot from another one has the log's first entries, and those
 // after the snapshot. It starts, unless an entry is missing that no snapshot has.
 func TestLogWithAGap(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	g.leader()
 	var ends []uint64
 	for id := range int64(6) {
@@ -245,27 +244,27 @@ func TestLogWithAGap(t *testing.T) {
 		t.Errorf("it has %+v", s)
 	}
 	g.lose(ends[4], ends[4])
-	g.refuses(fmt.Sprintf("entry %d of the log", ends[4]))
+	g.wantStartError(fmt.Sprintf("entry %d of the log", ends[4]))
 }
 
 // Controllers of different groups notice that at once, and so do two with the same id.
-func TestRefusedByOthers(t *testing.T) {
+func TestRejectedByPeers(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 2, nil)
+	g := newTestGroup(t, 2, nil)
 	elsewhere := func(change func(*Config)) Config {
 		cfg := g.cfgs[0]
 		cfg.StorePath = storetest.TempDir(t)
 		change(&cfg)
 		return cfg
 	}
-	mustRefuse(t, elsewhere(func(*Config) {}), syscall.EADDRINUSE)
+	mustNotStart(t, elsewhere(func(*Config) {}), syscall.EADDRINUSE)
 	twin := elsewhere(func(c *Config) { c.BindAddress = "127.0.0.1" })
-	mustRefuse(t, twin, ErrConfig, "controller n0 runs already")
+	mustNotStart(t, twin, ErrConfig, "controller n0 runs already")
 	moved := elsewhere(func(c *Config) { // its own address differs from the one in the others' settings
 		c.Peers = strings.Replace(c.Peers, "n0-"+c.BindAddress, "n0-127.9.9.8", 1)
 		c.BindAddress = "127.9.9.8"
 	})
-	mustRefuse(t, moved, ErrConfig, "controller n0 runs already, at "+g.addr(0)+" and not at 127.9.9.8:9878", "mend")
+	mustNotStart(t, moved, ErrConfig, "controller n0 runs already, at "+g.addr(0)+" and not at 127.9.9.8:9878", "mend")
 	g.stop(0)
 	c := newController(moved, slog.New(g.log))
 	if err := c.Start(); err != nil {
@@ -281,18 +280,18 @@ func TestRefusedByOthers(t *testing.T) {
 	more := elsewhere(func(c *Config) {
 		c.Peers, c.SelfID, c.BindAddress = c.Peers+";n2-127.9.9.9:9878", "n2", "127.9.9.9"
 	})
-	mustRefuse(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "mend")
+	mustNotStart(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "mend")
 	other := elsewhere(func(c *Config) {
 		c.Group, c.SelfID, c.BindAddress = "group2", "n1", g.cfgs[1].BindAddress
 		g.stop(1)
 	})
-	mustRefuse(t, other, ErrConfig, `its group is "group1", not "group2"`)
+	mustNotStart(t, other, ErrConfig, `its group is "group1", not "group2"`)
 }
 
-// Two controllers with the same folder but different ports: the second does not start.
-func TestLockedFolder(t *testing.T) {
+// Two controllers with the same directory but different ports: the second does not start.
+func TestLockedDirectory(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 1, nil)
+	g := newTestGroup(t, 1, nil)
 	cfg := g.cfgs[0]
 	cfg.Peers = "n0-127.9.9.9:9879"
 	cfg.BindAddress = "127.9.9.9"

@@ -14,11 +14,11 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// syncStateInfo is what controllers know about the replicas of one broker name. A set never changes: an
-// event makes a new one. So any goroutine may read it.
+// syncStateInfo is the replicated state of one broker name (Java: SyncStateInfo and BrokerReplicaInfo). It is
+// immutable, because an event makes a new one, so any goroutine may read it.
 //
-// Master is always 0 or in InSync. All ids in InSync are in Replicas. MasterEpoch grows with
-// each change of Master, SetEpoch with each change of InSync.
+// Master is always 0 or in InSync. All ids in InSync are in Replicas. MasterEpoch grows with each change of
+// Master, SetEpoch with each change of InSync.
 type syncStateInfo struct {
 	Cluster     string            `json:"cluster"`
 	NextID      int64             `json:"nextId"` // larger than all assigned ids
@@ -32,13 +32,13 @@ type syncStateInfo struct {
 // replica is a broker with its permanent id.
 type replica struct {
 	Addr      string `json:"addr"`
-	CheckCode string `json:"checkCode"` // a broker that repeats its application sends the same one
+	CheckCode string `json:"checkCode"` // the same when a broker retries its application
 }
 
 // firstID is the id of the first replica of a broker name.
 const firstID = 1
 
-// status is the answer to an event: a response code, and a reason unless it is success.
+// status is the response to an event: a code, and a remark unless it is success.
 type status struct {
 	Code   protocol.ResponseCode
 	Remark string
@@ -46,7 +46,6 @@ type status struct {
 
 var statusOK = status{}
 
-// identity returns the identity of the broker with an id.
 func (s *syncStateInfo) identity(name string, id int64) identity {
 	return identity{s.Cluster, name, id, s.Replicas[id].Addr}
 }
@@ -58,16 +57,15 @@ func (s *syncStateInfo) clone() *syncStateInfo {
 	return &c
 }
 
-// setMaster begins the term of a new master. Only the master is in sync, until others have
-// caught up.
+// setMaster begins the epoch of a new master. Only the master is in sync until others have caught up.
 func (s *syncStateInfo) setMaster(id int64) {
 	s.Master = id
 	s.MasterEpoch++
 	s.setInSync([]int64{id})
 }
 
-// dropMaster ends a term without a new master. InSync stays, because only its members may
-// become the next master.
+// dropMaster ends an epoch without a new master. InSync stays, because only its members may become the next
+// master.
 func (s *syncStateInfo) dropMaster() {
 	s.Master = 0
 	s.MasterEpoch++
@@ -78,7 +76,6 @@ func (s *syncStateInfo) setInSync(ids []int64) {
 	s.SetEpoch++
 }
 
-// masterInfo returns what brokers are told about the master.
 func (s *syncStateInfo) masterInfo() protocol.MasterInfo {
 	return protocol.MasterInfo{
 		MasterBrokerID: s.Master, MasterAddress: s.Replicas[s.Master].Addr,
@@ -99,7 +96,8 @@ func (s *syncStateInfo) members(name string) *protocol.BrokerMemberGroup {
 	return g
 }
 
-// stateMachine are the sets by broker name. They are a raft.FSM, and the same on all controllers.
+// stateMachine holds the replicated state of all broker names (Java: ReplicasInfoManager). It implements
+// raft.FSM.
 type stateMachine struct {
 	mu   sync.RWMutex
 	sets map[string]*syncStateInfo
@@ -107,27 +105,25 @@ type stateMachine struct {
 
 func newStateMachine() *stateMachine { return &stateMachine{sets: map[string]*syncStateInfo{}} }
 
-// applyResult is the result of an event.
 type applyResult struct {
 	before, after *syncStateInfo
 	status
 }
 
-// get returns the set of a broker name, or nil if the name is unknown.
+// get returns the state of a broker name, or nil if the name is unknown.
 func (t *stateMachine) get(name string) *syncStateInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.sets[name]
 }
 
-// all returns the current sets.
 func (t *stateMachine) all() map[string]*syncStateInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return maps.Clone(t.sets)
 }
 
-// Apply applies an entry of the log and returns an outcome.
+// Apply implements raft.FSM. It returns an applyResult.
 func (t *stateMachine) Apply(l *raft.Log) any {
 	var e event
 	if err := json.Unmarshal(l.Data, &e); err != nil {
@@ -144,8 +140,8 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 	return o
 }
 
-// snapshotData holds the tables of one moment, which is safe because sets never change. It is
-// stored as JSON.
+// snapshotData is a snapshot, stored as JSON. It shares the states with the state machine, which is safe
+// because they are immutable.
 type snapshotData struct {
 	Version int                       `json:"version"`
 	Sets    map[string]*syncStateInfo `json:"sets"`
@@ -153,12 +149,12 @@ type snapshotData struct {
 
 const snapshotVersion = 1
 
-// Snapshot returns the tables as they are now.
+// Snapshot implements raft.FSM.
 func (t *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	return &snapshotData{snapshotVersion, t.all()}, nil
 }
 
-// Persist writes the snapshot.
+// Persist implements raft.FSMSnapshot.
 func (s *snapshotData) Persist(sink raft.SnapshotSink) error {
 	if err := json.NewEncoder(sink).Encode(s); err != nil {
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
@@ -166,10 +162,10 @@ func (s *snapshotData) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release has nothing to do.
+// Release implements raft.FSMSnapshot.
 func (s *snapshotData) Release() {}
 
-// Restore replaces the tables by those of a snapshot.
+// Restore implements raft.FSM.
 func (t *stateMachine) Restore(r io.ReadCloser) error {
 	defer r.Close() //nolint:errcheck // only read from
 	s := snapshotData{Sets: map[string]*syncStateInfo{}}

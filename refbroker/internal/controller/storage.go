@@ -21,22 +21,22 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// A controller stores its data in a folder of its own, <controllerStorePath>/raft-<id>:
+// A controller stores its data in <controllerStorePath>/raft-<id>:
 //
-//	controller.json    the controller that it belongs to
-//	raft.db            log, term and vote of Raft, a bbolt file
-//	snapshots/         the tables as of some entry of the log, a folder each
+//	controller.json    the controller that the directory belongs to
+//	raft.db            Raft's log, term and vote, in a bbolt file
+//	snapshots/         one directory for each snapshot of the state machine
 //
-// A new folder is made under another name, and renamed when it is complete.
+// A new directory is created under another name, and renamed when it is complete.
 const (
 	ownerFile         = "controller.json"
 	logFile           = "raft.db"
 	ownerVersion      = 1
 	retainedSnapshots = 2
-	draftSuffix       = ".new" // suffix of a folder that is not complete yet
+	draftSuffix       = ".new" // of a directory that is not complete yet
 )
 
-// owner is the controller that a folder belongs to.
+// owner is the content of ownerFile.
 type owner struct {
 	Version int      `json:"version"`
 	Group   string   `json:"group"`
@@ -44,7 +44,7 @@ type owner struct {
 	Peers   []string `json:"peers"` // sorted ids
 }
 
-// storage is an open folder. No other process can open it.
+// storage is a controller's open directory, which no other process can open.
 type storage struct {
 	path  string
 	logs  *raftboltdb.BoltStore
@@ -60,8 +60,8 @@ func damagedErrorf(path, format string, args ...any) error {
 	return storeErrorf("%s is damaged (%w); move it away, the other controllers have a copy of its data", path, fmt.Errorf(format, args...))
 }
 
-// openStorage opens the controller's folder, and makes it if it does not exist. It does not
-// change a folder that it refuses.
+// openStorage opens the controller's directory, and creates it if it does not exist. It does not change a
+// directory that it rejects.
 func openStorage(cfg *Config, g *group) (*storage, error) {
 	name := strings.NewReplacer(":", "_", "/", "_").Replace(g.self.id)
 	path := filepath.Join(cfg.storePath(), "raft-"+name)
@@ -136,7 +136,7 @@ func (f *storage) bootstrap(want *owner) error {
 	return raft.BootstrapCluster(conf, f.logs, f.logs, f.snaps, nil, c)
 }
 
-// checkOwner refuses a folder that is not this controller's.
+// checkOwner rejects a directory that is not this controller's.
 func checkOwner(path string, want *owner) error {
 	text, err := os.ReadFile(filepath.Join(path, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -20,19 +20,18 @@ import (
 	"rmqbench/refbroker/internal/vnet"
 )
 
-// Controllers exchange Raft's messages on the port that brokers use, as in Java. Such a
-// connection begins with a greeting, so that controllers of different groups notice it before
-// they vote for each other:
+// Controllers exchange Raft's messages on the port that brokers use, as in Java. Such a connection begins with
+// a handshake, so that controllers of different groups notice it before they vote for each other:
 //
 //	bytes  field
 //	    4  "RAFT"; frames of brokers begin with another byte
 //	    2  length of what follows, big-endian
-//	       greeting as JSON
+//	       handshake as JSON
 //
-// The answer:
+// The response:
 //
-//	2  length of what follows, big-endian; 0: welcome
-//	   the reason of a refusal; or "yes", if the greeting only asked a question
+//	2  length of what follows, big-endian; 0: accepted
+//	   the reason for a rejection, or hasLogResponse
 const magic = "RAFT"
 
 // handshake is the first message on a connection between controllers.
@@ -41,18 +40,17 @@ type handshake struct {
 	From     string   `json:"from"`
 	To       string   `json:"to"`
 	Peers    []string `json:"peers"` // sorted ids
-	Token    string   `json:"token"` // of the process: tells apart two controllers with the same id
+	Token    string   `json:"token"` // of the process, to tell two controllers with the same id apart
 	Addr     string   `json:"addr"`  // the caller's address in its own settings
-	QueryLog bool     `json:"asks"`  // the caller only asks whether the other one has more than an empty log, see newcomer
+	QueryLog bool     `json:"asks"`  // only query whether the peer's log is non-empty; see voteGuard
 }
 
-// hasLogResponse answers the question of a greeting with Asks. An empty answer means no.
+// hasLogResponse is the positive response to QueryLog. The negative one is empty.
 const hasLogResponse = "yes"
 
-// errRejected means that another controller has refused the connection.
 var errRejected = errors.New("refused by the other controller")
 
-// handshakeTimeout is how long a caller may take for its greeting, unless patience is longer.
+// handshakeTimeout is how long a caller may take for its handshake, unless raftStream.probeTimeout is longer.
 const handshakeTimeout = 3 * time.Second
 
 // raftStream makes and accepts the connections of Raft. It is a raft.StreamLayer whose addresses
@@ -62,8 +60,8 @@ type raftStream struct {
 	network      vnet.Network
 	token        string
 	log          *slog.Logger
-	hasLog       func() bool   // whether this controller's log has more than its first entry
-	probeTimeout time.Duration // probeTimeout
+	hasLog       func() bool // whether this controller's log has more than its first entry
+	probeTimeout time.Duration
 	accepted     chan net.Conn
 	stop         chan struct{}
 
@@ -87,10 +85,10 @@ func (s *raftStream) self() string { return s.group.Load().self.id }
 // idAddr is an id as an address.
 type idAddr string
 
-// Network returns "controller".
+// Network implements net.Addr.
 func (a idAddr) Network() string { return "controller" }
 
-// String returns the id.
+// String implements net.Addr.
 func (a idAddr) String() string { return string(a) }
 
 // Addr returns this controller's id.
@@ -138,7 +136,7 @@ type trackedConn struct {
 	stream *raftStream
 }
 
-// Close closes the connection.
+// Close implements net.Conn.
 func (k *trackedConn) Close() error {
 	k.stream.mu.Lock()
 	delete(k.stream.conns, k.Conn)
@@ -170,7 +168,7 @@ func (s *raftStream) newHandshake(to string) handshake {
 	return handshake{Group: g.name, From: g.self.id, To: to, Peers: g.ids(), Token: s.token, Addr: g.self.raft}
 }
 
-// dialAndHandshake connects to an address, sends a greeting and returns the answer.
+// dialAndHandshake returns a new connection to addr, and the peer's response to the handshake.
 func (s *raftStream) dialAndHandshake(addr string, g handshake, timeout time.Duration) (nc net.Conn, resp string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -190,7 +188,7 @@ func (s *raftStream) dialAndHandshake(addr string, g handshake, timeout time.Dur
 
 const maxWarnings = 64
 
-// warnOnce logs a problem that the user has to mend, but only once.
+// warnOnce logs a configuration problem that the user has to fix.
 func (s *raftStream) warnOnce(text string) {
 	s.mu.Lock()
 	again := s.warned[text]
@@ -236,7 +234,7 @@ func readText(r io.Reader) ([]byte, error) {
 	return text, err
 }
 
-// handleConn answers the greeting of a connection. If it accepts it, Accept returns the connection.
+// handleConn responds to the handshake on a connection, and passes it to Accept if it is accepted.
 func (s *raftStream) handleConn(socket net.Conn) {
 	nc, ok := s.track(socket)
 	if !ok {
@@ -298,16 +296,16 @@ func (s *raftStream) checkHandshake(g *handshake) string {
 	return ""
 }
 
-// alreadyRunning is the answer of a controller to another one with the same id.
+// alreadyRunning is a controller's response to another one with the same id.
 func alreadyRunning(id string) string { return "controller " + id + " runs already" }
 
-// lookupTimeout is how long twin may search, while the caller waits for its answer.
+// lookupTimeout limits a nested handshake, during which another controller waits for its response.
 func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
 
-// checkDuplicateID returns an objection if another controller has the caller's id, else "". That is
-// possible if the caller's address is not the one in the settings here. Then twin forwards the
-// greeting to that address. The controller there can tell whether it is the caller itself, on
-// a machine with two names.
+// checkDuplicateID returns the reason for a rejection if another controller has the caller's id, else "". That
+// is possible if the caller's address is not the one in the settings here. The handshake is then forwarded to
+// the configured address: the controller there can tell whether it is the caller itself, on a machine with two
+// names.
 func (s *raftStream) checkDuplicateID(g *handshake) string {
 	own := s.group.Load()
 	has, _ := own.find(g.From)
@@ -330,7 +328,7 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	return ""
 }
 
-// anyPeerHasLog asks the other controllers whether any of them has more than an empty log.
+// anyPeerHasLog reports whether any reachable controller has a non-empty log.
 func (s *raftStream) anyPeerHasLog() bool {
 	g := s.group.Load()
 	results := make(chan bool, len(g.peers))
@@ -353,8 +351,8 @@ func (s *raftStream) anyPeerHasLog() bool {
 	return false
 }
 
-// probe asks the other controllers whether this one may join them. It ignores those that do
-// not answer, because they will check this one when they start.
+// probe checks that the other controllers accept this one. It ignores those that do not respond, because they
+// will check this one when they start.
 func (s *raftStream) probe() error {
 	peers := s.group.Load().peers
 	errs := make([]error, len(peers))

@@ -8,19 +8,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// voteGuard filters the requests of other controllers to the Raft of a controller with a new
-// folder. It may have lost its old folder, and with it votes and committed entries that the
-// others rely on. With its vote, a candidate that also lacks these entries could become
-// leader, and the entries would be lost.
+// voteGuard filters the Raft requests to a controller whose directory is new. It may have lost its old
+// directory, and with it votes and committed entries that the others rely on. With its vote, a candidate that
+// also lacks these entries could become leader, and the entries would be lost.
 //
-// So it refuses its vote to candidates with an empty log, as long as any controller has more.
-// At first it also refuses it to the others, so that the controllers that still have
-// everything elect a leader without it. After that leader has brought its log up to date, it
-// votes like all others.
+// So it denies its vote to candidates with an empty log, as long as any controller has more. At first it also
+// denies it to the others, so that the controllers with a complete log elect a leader without it. After that
+// leader has brought its log up to date, it votes normally.
 type voteGuard struct {
 	*raft.NetworkTransport
 	log           *slog.Logger
-	anyPeerHasLog func() bool // whether another controller knows anything
+	anyPeerHasLog func() bool
 	started       time.Time
 	abstainFor    time.Duration
 	rpcs          chan raft.RPC // to Raft
@@ -28,16 +26,16 @@ type voteGuard struct {
 	caughtUp      bool
 }
 
-// abstainPeriod is how long a newcomer leaves elections to the others. If two of three
-// controllers have lost their folders, the third can become leader only after this time.
+// abstainPeriod is how long a voteGuard leaves elections to the others. If two of three controllers have lost
+// their directories, the third can become leader only after this time.
 const abstainPeriod = 5 * time.Second
 
 var errNotCaughtUp = errors.New("this controller has an empty folder, and does not vote until a leader has sent it the log")
 
-// Consumer returns the requests that Raft is to answer.
+// Consumer returns the requests that pass the filter.
 func (n *voteGuard) Consumer() <-chan raft.RPC { return n.rpcs }
 
-// run passes on requests until stop is closed.
+// run forwards requests until stop is closed.
 func (n *voteGuard) run(from <-chan raft.RPC) {
 	for {
 		select {
@@ -52,7 +50,7 @@ func (n *voteGuard) run(from <-chan raft.RPC) {
 	}
 }
 
-// rejectVote answers a request for a vote if the vote could do harm, and reports whether it did.
+// rejectVote denies a vote request from an unsafe candidate, and reports whether it did.
 func (n *voteGuard) rejectVote(rpc *raft.RPC) bool {
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
@@ -80,7 +78,7 @@ func (n *voteGuard) isUnsafeCandidate(last uint64) bool {
 	return n.anyPeerHasLog()
 }
 
-// forward passes a request to Raft. The log is complete when it has all entries that the leader
+// forward passes a request to Raft. The controller has caught up when its log has all entries that the leader
 // knows to be committed.
 func (n *voteGuard) forward(rpc raft.RPC) {
 	resp, to := make(chan raft.RPCResponse, 1), rpc.RespChan

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Which candidates a controller with a new folder votes for, and until when.
-func TestNewcomerVotes(t *testing.T) {
+// Which candidates a controller with a new directory votes for, and until when.
+func TestVoteGuard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		from, stop, othersKnow := make(chan raft.RPC), make(chan struct{}), false
@@ -55,11 +55,11 @@ func TestNewcomerVotes(t *testing.T) {
 	})
 }
 
-// Two of three controllers lose their folders. The third still has everything, and the two do
-// not start an empty group without it.
-func TestLostFolders(t *testing.T) {
+// Two of three controllers lose their directories. The third still has everything, and the two do not start an
+// empty group without it.
+func TestLostDirectories(t *testing.T) {
 	t.Parallel()
-	g := newTrio(t, 3, nil)
+	g := newTestGroup(t, 3, nil)
 	g.broker(1, 100)
 	g.elect(1)
 	keeper := g.leader()

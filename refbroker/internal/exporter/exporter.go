@@ -1,6 +1,10 @@
-// Package exporter hands out the metrics of a node, with the settings, names and labels of
-// Java's nodes. Prometheus asks for them; a collector of OpenTelemetry, or the log, gets them
-// at intervals (push.go).
+// Package exporter publishes a node's metrics with the settings, names and labels of Java's nodes
+// (BrokerMetricsManager and its siblings). Nodes record into Prometheus instruments. The exporter serves them
+// for scrapes, or converts them to OTLP and pushes them to a collector or the log at intervals, from one
+// goroutine.
+//
+// The conversion does not use OpenTelemetry's Prometheus bridge, which yields only cumulative floats with
+// string attributes: metricsInDelta, and Java's integer values and typed attributes, would be lost.
 package exporter
 
 import (
@@ -29,12 +33,12 @@ import (
 type Settings struct {
 	Type  string `conf:"metricsExporterType"` // a name of types, or its number
 	Label string `conf:"metricsLabel"`        // more labels, "name:value,name:value"
-	Delta bool   `conf:"metricsInDelta"`      // counts begin anew after each export, except for Prometheus
+	Delta bool   `conf:"metricsInDelta"`      // reset the counts after each push; no effect on Prometheus
 
 	Port int    `conf:"metricsPromExporterPort"` // 0: any free port
 	Host string `conf:"metricsPromExporterHost"` // empty: where the node listens
 
-	Target   string `conf:"metricsGrpcExporterTarget"`            // http://host:port of a collector, or https://, which may be left out
+	Target   string `conf:"metricsGrpcExporterTarget"`            // http://host:port of a collector, or [https://]host:port
 	Header   string `conf:"metricsGrpcExporterHeader"`            // of each request, "name:value,name:value"
 	Timeout  int64  `conf:"metricGrpcExporterTimeOutInMills"`     // 0: the interval
 	Interval int64  `conf:"metricGrpcExporterIntervalInMills"`    // of OTLP_GRPC
@@ -92,7 +96,7 @@ func (s *Settings) kind() int {
 	return slices.Index(exporterTypes, strings.ToUpper(s.Type))
 }
 
-// Enabled reports whether the settings ask for an export, and say where to.
+// Enabled reports whether the settings select an exporter and give it a target.
 func (s *Settings) Enabled() bool { return s.kind() > 0 && (s.kind() != otlpGRPC || s.Target != "") }
 
 var (
@@ -108,7 +112,7 @@ func (s *Settings) headers() (map[string]string, error) {
 	return parsePairs("metricsGrpcExporterHeader", s.Header, headerName)
 }
 
-// parsePairs reads the value of a setting that is a list of names and values.
+// parsePairs parses a setting of the form name:value,name:value.
 func parsePairs(key, list string, names *regexp.Regexp) (map[string]string, error) {
 	all := map[string]string{}
 	for pair := range strings.SplitSeq(list, ",") {
@@ -124,7 +128,7 @@ func parsePairs(key, list string, names *regexp.Regexp) (map[string]string, erro
 	return all, nil
 }
 
-// Exporter hands out the metrics of a node until it is closed. A nil Exporter does nothing.
+// Exporter publishes the metrics of a node until it is closed. A nil Exporter does nothing.
 type Exporter struct {
 	addr     string // for scrapes, else ""
 	shutdown func() error
@@ -133,12 +137,13 @@ type Exporter struct {
 // ErrListen means that the port for scrapes cannot be opened. Its text is the key of the setting.
 var ErrListen = errors.New("metricsPromExporterPort")
 
-// scopeLabel is the label with the name of Java's meter. OpenTelemetry has it beside the metrics.
+// scopeLabel is the label with the name of Java's meter. In OTLP it is the instrumentation scope, not an
+// attribute.
 const scopeLabel = "otel_scope_name"
 
-// Start exports the metrics of source, if the settings ask for that, and adds the labels of
-// the node to each. host is the address on which the node listens. The Exporter is nil if
-// there is nothing to do.
+// Start exports the metrics of source, and adds the node's labels to each. host is the address on which the
+// node listens. It returns nil if the settings enable no exporter. The error wraps ErrListen if the port for
+// scrapes cannot be opened.
 func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger, source prometheus.Collector) (*Exporter, error) {
 	if !s.Enabled() {
 		if s.kind() > 0 {
@@ -181,7 +186,7 @@ const (
 func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Exporter {
 	addr, served := l.Addr().String(), make(chan error, 1)
 	server := &http.Server{
-		Handler:     promhttp.HandlerFor(metrics, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}), // Java's answers any path
+		Handler:     promhttp.HandlerFor(metrics, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}), // any path, as in Java
 		ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 	}
 	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()
@@ -216,7 +221,7 @@ func (e *Exporter) Addr() string {
 	return e.addr
 }
 
-// Close ends the export. A collector, or the log, gets the metrics once more.
+// Close stops the exporter. A collector or the log gets one last export.
 func (e *Exporter) Close() error {
 	if e == nil {
 		return nil

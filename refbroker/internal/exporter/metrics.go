@@ -13,24 +13,24 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// The text of labels may come from requests, which can name topics, groups and brokers with any
-// bytes. The library panics at what is not UTF-8, so all metrics with labels are made here.
+// Label values may come from requests, which can name topics, groups and brokers with any bytes. The Prometheus
+// library panics on invalid UTF-8, so all metrics with labels must be created here.
 
-// Counter makes a counter with labels.
+// Counter returns a counter whose label values may be any bytes.
 func Counter(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.V2.NewCounterVec(prometheus.CounterVecOpts{
 		CounterOpts: prometheus.CounterOpts{Name: name, Help: help}, VariableLabels: sanitizedLabels(labels),
 	})
 }
 
-// Histogram makes a histogram with labels.
+// Histogram returns a histogram whose label values may be any bytes.
 func Histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	return prometheus.V2.NewHistogramVec(prometheus.HistogramVecOpts{
 		HistogramOpts: prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, VariableLabels: sanitizedLabels(labels),
 	})
 }
 
-// Value makes a metric with one value. labels are names and texts alternately.
+// Value returns a constant metric. labels alternates names and values, which may be any bytes.
 func Value(kind prometheus.ValueType, name, help string, value float64, labels ...string) prometheus.Metric {
 	var names, texts []string
 	for i := 0; i < len(labels); i += 2 {
@@ -47,7 +47,6 @@ func sanitizedLabels(names []string) prometheus.ConstrainedLabels {
 	return all
 }
 
-// toValidUTF8 replaces what is not UTF-8.
 func toValidUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
 // labelGatherer gathers the metrics of a node, and adds the labels that all of them have.
@@ -58,8 +57,8 @@ type labelGatherer struct {
 	logOnce sync.Once
 }
 
-// illegalInLabelName is what Prometheus does not allow in the name of a label. Java's nodes write one
-// underscore for all that stands together, and for several underscores.
+// illegalInLabelName matches what Prometheus does not allow in a label name. Like Java's nodes, it collapses a
+// run of such characters and underscores into one underscore.
 var illegalInLabelName = regexp.MustCompile(`^[^a-zA-Z][^a-zA-Z0-9]*|[^a-zA-Z0-9]+`)
 
 func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forPrometheus bool, log *slog.Logger) *labelGatherer {
@@ -74,7 +73,7 @@ func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forP
 	return g
 }
 
-// Gather implements prometheus.Gatherer. If some metrics are impossible, it returns the others.
+// Gather implements prometheus.Gatherer. If some metrics are inconsistent, it returns the others.
 func (g *labelGatherer) Gather() ([]*dto.MetricFamily, error) {
 	all, err := g.Gatherer.Gather()
 	if err != nil && len(all) > 0 {
@@ -89,8 +88,7 @@ func (g *labelGatherer) Gather() ([]*dto.MetricFamily, error) {
 	return all, err
 }
 
-// join adds the labels of the node to those of a metric, which count if both have one of the same
-// name. The result is sorted.
+// join returns the sorted labels of a metric and of the node. On a name clash the metric's label wins.
 func (g *labelGatherer) join(own []*dto.LabelPair) []*dto.LabelPair {
 	all := slices.Concat(own, g.labels)
 	slices.SortStableFunc(all, func(a, b *dto.LabelPair) int { return cmp.Compare(a.GetName(), b.GetName()) })

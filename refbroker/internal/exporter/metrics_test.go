@@ -24,7 +24,7 @@ func serveLabelled(t *testing.T, setting string, log *slog.Logger, source promet
 		t.Fatal(err)
 	}
 	defer e.Close() //nolint:errcheck // nothing is under way
-	return exportertest.Ask(t, e.Addr())
+	return exportertest.Fetch(t, e.Addr())
 }
 
 // TestLabelsOfSettings: they may have any name, as in Java, also one that a metric or the node has.
@@ -71,9 +71,9 @@ func (o odd) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// TestNamesThatAreNoText: requests can name groups with any bytes. That ends neither the node nor its
-// metrics, also if two of them look the same.
-func TestNamesThatAreNoText(t *testing.T) {
+// Requests can name groups with any bytes. That breaks neither the node nor its metrics, even if two names look
+// the same.
+func TestInvalidUTF8Labels(t *testing.T) {
 	t.Parallel()
 	var said bytes.Buffer
 	o := odd{Counter("seen_total", "Requests.", "group")}

@@ -25,23 +25,22 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// pusher gathers the metrics of a node at intervals, as for a scrape, and sends them in the
-// form of OpenTelemetry. The form: opentelemetry/proto/metrics/v1/metrics.proto in
-// https://github.com/open-telemetry/opentelemetry-proto.
+// pusher gathers a node's metrics at intervals and sends them as OTLP
+// (opentelemetry/proto/metrics/v1/metrics.proto in https://github.com/open-telemetry/opentelemetry-proto).
 type pusher struct {
 	source  prometheus.Gatherer
 	meter   string
 	log     *slog.Logger
 	send    func(context.Context, *otlp.ResourceMetrics) error
 	timeout time.Duration // of one export
-	delta   bool          // counts begin anew after each export that has arrived
+	delta   bool          // reset the counts after each successful export
 
 	since  time.Time              // when the counts began
-	sent   map[string]*dto.Metric // with delta, what had been counted until then
-	failed bool                   // the last export
+	sent   map[string]*dto.Metric // with delta: the counts of the last successful export
+	failed bool                   // the last export failed
 }
 
-// push begins to send the metrics of source to where the settings say.
+// push starts a pusher for the exporter that the settings select.
 func (s *Settings) push(meter string, source prometheus.Gatherer, log *slog.Logger) (*Exporter, error) {
 	p := &pusher{source: source, meter: meter, log: log, delta: s.Delta, since: time.Now()}
 	p.send = p.toLog
@@ -83,7 +82,7 @@ func (p *pusher) run(ctx context.Context, every time.Duration, closing <-chan st
 		case <-t.C:
 			p.export(ctx)
 		case <-closing:
-			if !p.failed { // nobody waits again for a collector that does not answer
+			if !p.failed { // do not delay the shutdown for a collector that is down
 				p.export(ctx)
 			}
 			return
@@ -128,8 +127,8 @@ func (p *pusher) toLog(_ context.Context, all *otlp.ResourceMetrics) error {
 	return err
 }
 
-// toCollector returns a function that sends metrics to the collector in the settings. It
-// connects anew each time, because a connection that has failed waits before it tries again.
+// toCollector returns a function that sends metrics to the configured collector. It uses a new connection each
+// time, because a failed gRPC connection backs off before it retries.
 func (s *Settings) toCollector() (func(context.Context, *otlp.ResourceMetrics) error, error) {
 	to, err := s.endpoint()
 	if err != nil {
@@ -175,7 +174,7 @@ func (s *Settings) endpoint() (*url.URL, error) {
 	return u, nil
 }
 
-// message puts what is new in the metrics into the form of OpenTelemetry.
+// message converts the changed series to OTLP.
 func (p *pusher) message(all []*dto.MetricFamily, now time.Time) *otlp.ResourceMetrics {
 	m := &otlp.ScopeMetrics{Scope: &common.InstrumentationScope{Name: p.meter}}
 	for _, f := range all {
@@ -186,20 +185,21 @@ func (p *pusher) message(all []*dto.MetricFamily, now time.Time) *otlp.ResourceM
 	return &otlp.ResourceMetrics{Resource: &resource.Resource{}, ScopeMetrics: []*otlp.ScopeMetrics{m}}
 }
 
-// series is one series of a metric, and what the target has of its counts already.
+// series is one time series, with the counts that have already been exported.
 type series struct {
-	now, sent *dto.Metric // sent is nil for nothing
-	from, to  uint64      // the time of the counts between them, ns since 1970
+	now, sent *dto.Metric // sent is nil if nothing was exported
+	from, to  uint64      // the period of the counts, ns since 1970
 }
 
-// changedSeries returns the series of a metric that have something new.
+// changedSeries returns the series of a metric that have changed since the last export. Without delta, that is
+// all.
 func (p *pusher) changedSeries(f *dto.MetricFamily, now time.Time) (all []series) {
 	for _, m := range f.Metric {
 		sent := p.sent[seriesKey(f, m)]
 		if sent != nil && sampleCount(m) == sampleCount(sent) {
 			continue
 		}
-		if sampleCount(m) < sampleCount(sent) { // as when a topic was deleted and made anew
+		if sampleCount(m) < sampleCount(sent) { // a reset, as when a topic was deleted and created again
 			sent = nil
 		}
 		all = append(all, series{m, sent, uint64(p.since.UnixNano()), uint64(now.UnixNano())})
@@ -207,7 +207,7 @@ func (p *pusher) changedSeries(f *dto.MetricFamily, now time.Time) (all []series
 	return all
 }
 
-// countersByKey returns all series that count something, by their keys.
+// countersByKey returns all series but gauges, by seriesKey.
 func countersByKey(all []*dto.MetricFamily) map[string]*dto.Metric {
 	found := map[string]*dto.Metric{}
 	for _, f := range all {
@@ -220,7 +220,7 @@ func countersByKey(all []*dto.MetricFamily) map[string]*dto.Metric {
 	return found
 }
 
-// seriesKey names a series by its metric and its labels, which are sorted. \xff is in no text.
+// seriesKey identifies a series by its metric and its sorted labels. \xff does not occur in UTF-8.
 func seriesKey(f *dto.MetricFamily, m *dto.Metric) string {
 	var b strings.Builder
 	b.WriteString(f.GetName())
@@ -259,13 +259,13 @@ func points[T any](changed []series, point func(series) T) (all []T) {
 	return all
 }
 
-// otlpNameAndUnit returns the name and the unit that a metric has for OpenTelemetry in Java's nodes.
-// The name for Prometheus ends in the unit.
+// otlpNameAndUnit returns the name and unit that Java's nodes use in OTLP. The Prometheus name ends in the
+// unit.
 func otlpNameAndUnit(metric string) (string, string) {
 	for end, unit := range map[string]string{"_milliseconds": "milliseconds", "_microseconds": "us", "_seconds": "seconds", "_bytes": "bytes"} {
 		name, ok := strings.CutSuffix(metric, end)
 		switch {
-		case ok && strings.HasSuffix(name, "_behind"): // here it is a part of Java's name too
+		case ok && strings.HasSuffix(name, "_behind"): // the unit is part of Java's name too
 			return metric, unit
 		case ok && name == "rocketmq_finish_message_latency":
 			return name, "ms"
@@ -276,7 +276,7 @@ func otlpNameAndUnit(metric string) (string, string) {
 	return metric, ""
 }
 
-// number returns a gauge or what is new of a counter: whole numbers, as all of Java's are.
+// number returns the value of a gauge or the increase of a counter, as an integer like all of Java's.
 func (s series) number() *otlp.NumberDataPoint {
 	value := s.now.GetGauge().GetValue() + s.now.GetCounter().GetValue() - s.sent.GetCounter().GetValue()
 	return &otlp.NumberDataPoint{
@@ -284,8 +284,7 @@ func (s series) number() *otlp.NumberDataPoint {
 	}
 }
 
-// histogram returns what is new of a histogram. Prometheus counts the samples below each
-// bound, OpenTelemetry those between two bounds.
+// histogram returns the increase of a histogram. Prometheus's buckets are cumulative; OTLP's are not.
 func (s series) histogram() *otlp.HistogramDataPoint {
 	now, sent := s.now.GetHistogram(), s.sent.GetHistogram()
 	sum := now.GetSampleSum() - sent.GetSampleSum()

@@ -152,7 +152,7 @@ func TestDelta(t *testing.T) {
 		step.change()
 		lost = step.lost
 		p.export(t.Context())
-		counted, began, ended := news(got)
+		counted, began, ended := countsOf(got)
 		if counted != step.want || began != uint64(from.UnixNano()) {
 			t.Errorf("step %d: %q from %d, want %q from %d", i, counted, began, step.want, from.UnixNano())
 		}
@@ -165,8 +165,8 @@ func TestDelta(t *testing.T) {
 	}
 }
 
-// news returns the counts in an export, and its times.
-func news(all *otlp.ResourceMetrics) (counted string, from, to uint64) {
+// countsOf returns the counts in an export, and its times.
+func countsOf(all *otlp.ResourceMetrics) (counted string, from, to uint64) {
 	for _, m := range all.ScopeMetrics[0].Metrics {
 		for _, d := range m.GetHistogram().GetDataPoints() {
 			counted += fmt.Sprint(d.BucketCounts, " ")
@@ -181,14 +181,14 @@ func news(all *otlp.ResourceMetrics) (counted string, from, to uint64) {
 	return counted, from, to
 }
 
-// TestCollectorThatDoesNotAnswer: it holds up nobody, and the log names it once.
-func TestCollectorThatDoesNotAnswer(t *testing.T) {
+// A collector that does not respond blocks nothing, and is logged once.
+func TestUnresponsiveCollector(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		asked := 0
+		exports := 0
 		p := &pusher{source: newExample(), timeout: 3 * time.Second, log: slog.New(slog.NewTextHandler(&said, nil)), send: func(ctx context.Context, _ *otlp.ResourceMetrics) error {
-			asked++
+			exports++
 			<-ctx.Done()
 			return ctx.Err()
 		}}
@@ -198,14 +198,14 @@ func TestCollectorThatDoesNotAnswer(t *testing.T) {
 		if err := e.Close(); err != nil {
 			t.Error(err)
 		}
-		if took, lines := time.Since(began), strings.Count(said.String(), "\n"); asked != 60 || took != closeTimeout || lines != 1 {
-			t.Errorf("asked %d times, closed after %s, log: %s", asked, took, &said)
+		if took, lines := time.Since(began), strings.Count(said.String(), "\n"); exports != 60 || took != closeTimeout || lines != 1 {
+			t.Errorf("asked %d times, closed after %s, log: %s", exports, took, &said)
 		}
 	})
 }
 
-// TestCollectorHasToProveWhoItIs: without http:// the connection is encrypted.
-func TestCollectorHasToProveWhoItIs(t *testing.T) {
+// Without http:// the connection uses TLS, and the collector's certificate is verified.
+func TestCollectorCertificateIsVerified(t *testing.T) {
 	t.Parallel()
 	other := httptest.NewUnstartedServer(nil)
 	other.EnableHTTP2, other.Config.ErrorLog = true, log.New(io.Discard, "", 0)
@@ -221,8 +221,8 @@ func TestCollectorHasToProveWhoItIs(t *testing.T) {
 	}
 }
 
-// TestNamed: names and units are those of Java's nodes.
-func TestNamed(t *testing.T) {
+// TestOTLPNameAndUnit: names and units are those of Java's nodes.
+func TestOTLPNameAndUnit(t *testing.T) {
 	t.Parallel()
 	for metric, want := range map[string][2]string{
 		"rocketmq_rpc_latency_milliseconds":            {"rocketmq_rpc_latency", "milliseconds"},

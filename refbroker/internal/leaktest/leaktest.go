@@ -1,5 +1,5 @@
-// Package leaktest finds goroutines that tests leave behind. goleak alone gives them
-// less than half a second to end, which is too short on a busy machine.
+// Package leaktest finds goroutines that tests leave behind. goleak alone waits less than half a second for
+// them to end, which is too short on a busy machine.
 package leaktest
 
 import (
@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Check waits for goroutines to end and says which have not within a minute.
+// Check waits up to a minute for other goroutines to end, and returns an error that lists the remaining ones.
 func Check(options ...goleak.Option) error {
 	for deadline := time.Now().Add(time.Minute); ; {
 		if err := goleak.Find(options...); err == nil || time.Now().After(deadline) {
@@ -35,8 +35,8 @@ func Main(m *testing.M, options ...goleak.Option) {
 	os.Exit(code)
 }
 
-// RaiseParallelism has more tests run at once than there are cores: for packages whose tests wait
-// more than they work.
+// RaiseParallelism sets -test.parallel to four times GOMAXPROCS unless it was given. It is for packages whose
+// tests mostly wait.
 func RaiseParallelism() {
 	flag.Parse()
 	if n := flag.Lookup("test.parallel"); n.Value.String() == n.DefValue {

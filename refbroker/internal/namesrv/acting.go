@@ -7,9 +7,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// exposeActingMaster gives the slave that acts as master the broker id 0 in a route, so that
-// consumers find it. It is only for routes of topics that nobody may write to, not for
-// those with which brokers look for others of their name.
+// exposeActingMaster gives the acting master the broker id 0 in a route, so that consumers find it. It applies
+// only to broker names on which the topic is not writable, and not to the topics that brokers use to find their
+// replicas.
 func exposeActingMaster(topic string, d *protocol.TopicRouteData) {
 	if strings.HasPrefix(topic, protocol.PrefixMembers) {
 		return
@@ -28,16 +28,15 @@ func exposeActingMaster(topic string, d *protocol.TopicRouteData) {
 	}
 }
 
-// minIDChange is a change of the lowest broker id in a group, about which its members are
-// told (NOTIFY_MIN_BROKER_ID_CHANGE).
+// minIDChange is a change of the lowest broker id in a replica group (NOTIFY_MIN_BROKER_ID_CHANGE).
 type minIDChange struct {
-	members map[int64]string // the present members
+	members map[int64]string // the current members
 	offline string           // the address of the broker that left, or
-	haAddr  string           // the HA address of the broker that came
+	haAddr  string           // the HA address of the broker that joined
 }
 
-// minIDChangeAfter returns the change that a registration has made, or nil if there is
-// none. before are the earlier members. If there were none, nobody has to be told.
+// minIDChangeAfter returns the change that a registration has caused, or nil. before are the previous members;
+// if there were none, there is nobody to notify.
 func (t *routeTable) minIDChangeAfter(before map[int64]string, r *registration) *minIDChange {
 	if len(before) == 0 || r.id >= minID(before) {
 		return nil
@@ -45,7 +44,7 @@ func (t *routeTable) minIDChangeAfter(before map[int64]string, r *registration) 
 	return &minIDChange{members: maps.Clone(t.groups[r.name].BrokerAddrs), haAddr: r.haAddr}
 }
 
-// notifyMinID sends a change to all members that were there before and still are.
+// notifyMinID sends a change to the members that were there before and still are.
 func (n *NameServer) notifyMinID(c *minIDChange) {
 	if c == nil || !n.config.Get().NotifyMinBrokerIDChanged || len(c.members) == 0 {
 		return

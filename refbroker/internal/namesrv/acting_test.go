@@ -31,7 +31,7 @@ func TestActingMaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { server.Close() }) //nolint:errcheck // the test is over
-	// The name server tells things once, and connects within 300 ms or not at all.
+	// The name server sends a notification only once, and connects within 300 ms or not at all.
 	eventually(t, "a connection to the slave", func() bool {
 		_, err := g.ns.client.Invoke(t.Context(), at.String(), &protocol.Command{})
 		return err == nil

@@ -12,9 +12,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// remoteEnv is another environment. A name server with clusterTest=true asks its name servers
-// about unknown topics. It finds them through an address server, by the name
-// productEnvName.
+// remoteEnv is the environment productEnvName, whose name servers are queried for unknown topics if clusterTest
+// is true (Java: ClusterTestRequestProcessor). An address server lists them.
 type remoteEnv struct {
 	log    *slog.Logger
 	client *remoting.Client
@@ -31,7 +30,7 @@ func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEn
 	}
 }
 
-// route asks one name server after the other. It returns nil if none knows the topic.
+// route queries the name servers in order. It returns nil if none knows the topic.
 func (o *remoteEnv) route(topic string) *protocol.TopicRouteData {
 	ctx, cancel := context.WithTimeout(context.Background(), remoteEnvTimeout)
 	defer cancel()

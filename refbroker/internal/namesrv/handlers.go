@@ -21,7 +21,6 @@ func fail(code protocol.ResponseCode, remark string) *protocol.Command {
 	return &protocol.Command{Status: code, Remark: remark}
 }
 
-// systemError answers a request whose fields cannot be read.
 func systemError(err error) *protocol.Command { return fail(protocol.RespSystemError, err.Error()) }
 
 func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
@@ -56,8 +55,8 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 	return success(d.Marshal(false))
 }
 
-// filterByZone removes the brokers of other zones from a route. It keeps broker names without a
-// master, because anybody may read from their slaves.
+// filterByZone removes the brokers of other zones from a route. It keeps broker names without a master, because
+// anybody may read from their slaves.
 func filterByZone(zone string, d *protocol.TopicRouteData) {
 	far := map[string]bool{}
 	d.BrokerDatas = slices.DeleteFunc(d.BrokerDatas, func(b protocol.BrokerData) bool {
@@ -111,7 +110,7 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	if r.Conn.Closed() { // the connection may have ended before the broker was in the table
 		n.unregisterConn(r.Conn)
 	}
-	if master.isNew { // measurements of a failover read it
+	if master.isNew { // failover measurements read this log line
 		n.log.Info("broker registered", "cluster", reg.key.cluster, "broker", reg.name, "id", reg.id, "addr", reg.key.addr)
 	}
 	n.notifyMinID(change)
@@ -132,8 +131,8 @@ func (n *NameServer) unregisterBroker(_ *remoting.Request, h *protocol.Unregiste
 	return success(nil)
 }
 
-// queryDataVersion tells a broker whether the name server lacks its latest changes. The
-// request also counts as a heartbeat.
+// queryDataVersion tells a broker whether the name server lacks its latest changes. It also counts as a
+// heartbeat.
 func (n *NameServer) queryDataVersion(r *remoting.Request, h *protocol.QueryDataVersionRequestHeader) *protocol.Command {
 	key := brokerKey{h.ClusterName, h.BrokerAddr}
 	var theirs protocol.DataVersion
@@ -285,8 +284,7 @@ func topicList(list *protocol.TopicList) *protocol.Command { return success(prot
 
 func disabled() *protocol.Command { return fail(protocol.RespSystemError, "disable") }
 
-// updateConfig changes settings in the running process, and saves them to the file
-// configStorePath for the next start.
+// updateConfig changes settings at run time, and saves them to configStorePath for the next start.
 func (n *NameServer) updateConfig(r *remoting.Request) *protocol.Command {
 	cfg := n.config.Get()
 	blacklist := conf.BlackList(cfg.ConfigBlackList, "configBlackList", "configStorePath", "kvConfigPath", "rocketmqHome")

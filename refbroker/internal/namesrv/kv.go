@@ -17,7 +17,7 @@ import (
 // orderTopics is the namespace with the ordered topics and their configuration.
 const orderTopics = "ORDER_TOPIC_CONFIG"
 
-// kvTable is the table of namespaces, keys and values in kvConfig.json.
+// kvTable holds namespaces, keys and values, and saves them to kvConfig.json (Java: KVConfigManager).
 type kvTable struct {
 	path string
 	log  *slog.Logger

@@ -7,8 +7,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Limits of the tables, which the memory budget does not cover. They refuse only requests that
-// make a table larger, and do not apply when kvConfig.json is loaded.
+// Limits of the tables, which the memory budget does not cover. They reject only requests that make a table
+// larger, and do not apply when kvConfig.json is loaded.
 const (
 	maxRouteBytes = 128 << 20 // estimated memory of brokers and routes: about a million topic-broker pairs
 	maxKVBytes    = 16 << 20  // estimated memory of the key-value table
@@ -51,8 +51,8 @@ func (k *kvTable) size() (n int) {
 	return n
 }
 
-// reserve adds growth bytes to the size of the table, or returns errRouteLimit. Before it refuses,
-// it measures the table again, at most once a second. The caller holds mu.
+// reserve adds growth bytes to the size of the table, or returns errRouteLimit. Before it rejects, it measures
+// the table again, at most once a second. The caller holds mu.
 func (t *routeTable) reserve(growth int) error {
 	if growth <= 0 {
 		return nil

@@ -1,5 +1,9 @@
-// Package namesrv is RocketMQ's name server. Brokers register with it and send their topics.
-// Clients ask it which brokers have a topic.
+// Package namesrv is RocketMQ's name server (Java: NamesrvController). Brokers register with their topics, and
+// clients query the route of a topic.
+//
+// Routes are only in memory, and name servers do not talk to each other: each learns everything from the
+// brokers. A broker is removed when it unregisters, when the connection of its last registration closes, or
+// when its heartbeat times out. Handlers run on two pools, and one lock guards the route table.
 package namesrv
 
 import (
@@ -23,7 +27,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// NameServer is one name server.
+// NameServer serves routes and a small key-value table. It is safe for concurrent use after Start has returned.
 type NameServer struct {
 	config    *conf.Live[Config]
 	log       *slog.Logger
@@ -34,15 +38,15 @@ type NameServer struct {
 	client    *remoting.Client // to brokers
 	addr      netip.AddrPort
 	started   time.Time
-	err       error // of wrong settings; Start returns it
+	err       error // from invalid settings; Start returns it
 	queue     chan unregistration
 	stop      chan struct{}
 	wg        sync.WaitGroup
 
-	clientTLS *tls.Config // of client; nil: plain
+	clientTLS *tls.Config // nil: plain
 }
 
-// New makes a name server. Call Start to start it.
+// New returns a name server that is not started yet. A nil log means slog.Default().
 func New(cfg Config, log *slog.Logger) *NameServer {
 	log = cmp.Or(log, slog.Default())
 	n := &NameServer{
@@ -91,7 +95,7 @@ func (n *NameServer) Start() error {
 // Addr returns the address that it listens on.
 func (n *NameServer) Addr() netip.AddrPort { return n.addr }
 
-// Close stops listening and ends all connections.
+// Close stops listening, waits up to a second for running requests, and closes all connections.
 func (n *NameServer) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -113,7 +117,7 @@ func (n *NameServer) Close() error {
 	return nil
 }
 
-// unregisterConn unregisters the broker whose connection has ended.
+// unregisterConn unregisters the brokers whose connection has closed.
 func (n *NameServer) unregisterConn(c *remoting.Conn) {
 	for _, u := range n.table.brokersOnConn(c) {
 		n.log.Info("broker's connection ended", "broker", u.name, "id", u.id, "addr", u.key.addr)
@@ -162,7 +166,7 @@ func (n *NameServer) scan() {
 	}
 }
 
-// registerHandlers sets the handlers, on the two pools that Java has.
+// registerHandlers puts the handlers on the same two pools as in Java.
 func (n *NameServer) registerHandlers(cfg Config) {
 	clients := remoting.On(remoting.NewPool("client", cfg.ClientThreads, cfg.ClientQueueCapacity))
 	rest := remoting.On(remoting.NewPool("default", cfg.DefaultThreads, cfg.DefaultQueueCapacity))
@@ -213,7 +217,7 @@ type Config struct {
 
 	ClusterTest           bool   `conf:"clusterTest"`
 	ProductEnvName        string `conf:"productEnvName"`
-	AddressServerDomain   string `conf:"rmqAddressServerDomain"`   // the address server that clusterTest asks for the other environment
+	AddressServerDomain   string `conf:"rmqAddressServerDomain"`   // the address server of clusterTest
 	AddressServerSubGroup string `conf:"rmqAddressServerSubGroup"` //
 	OrderMessageEnable    bool   `conf:"orderMessageEnable"`
 	ReturnOrderConfig     bool   `conf:"returnOrderTopicConfigToBroker"`
@@ -224,7 +228,7 @@ type Config struct {
 	DeleteTopicWithBroker bool   `conf:"deleteTopicWithBrokerRegistration"`
 
 	SupportActingMaster      bool `conf:"supportActingMaster"`      // consumers find a slave that acts as master
-	NotifyMinBrokerIDChanged bool `conf:"notifyMinBrokerIdChanged"` // brokers are told at once which one acts as master
+	NotifyMinBrokerIDChanged bool `conf:"notifyMinBrokerIdChanged"` // notify brokers at once when the acting master changes
 
 	ScanInterval            int64 `conf:"scanNotActiveBrokerInterval"`
 	UnregisterQueueCapacity int   `conf:"unRegisterBrokerQueueCapacity"`
@@ -242,7 +246,7 @@ type Config struct {
 	File  *conf.Properties // the file given with -c; its unknown keys are kept and shown
 }
 
-// DefaultConfig returns Java's defaults, with the files in the folder namesrv of the user's home.
+// DefaultConfig returns Java's defaults, with the files in ~/namesrv.
 func DefaultConfig() Config {
 	home := filepath.Join(conf.Home(), "namesrv")
 	return Config{

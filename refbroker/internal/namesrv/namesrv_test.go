@@ -62,7 +62,7 @@ func startConfig(t *testing.T, cfg Config) *rig {
 	return g
 }
 
-// call sends a request with fields "key=value" and returns the answer.
+// call sends a request with fields "key=value" and returns the response.
 func (g *rig) call(code protocol.RequestCode, body string, fields ...string) *protocol.Command {
 	g.t.Helper()
 	return g.callVersion(477, code, []byte(body), fields...)
@@ -375,7 +375,7 @@ func TestRegisterConflict(t *testing.T) {
 		want  string
 	}{
 		{brokerA, 3, brokerA.addr},
-		{other, 2, brokerA.addr}, // of an earlier term: refused, with success
+		{other, 2, brokerA.addr}, // of an earlier epoch: ignored, with success
 		{other, 3, other.addr},
 	} {
 		if resp := g.call(protocol.CodeRegisterBroker, body(step.state), step.b.fields()...); resp.Status != 0 {
@@ -386,7 +386,7 @@ func TestRegisterConflict(t *testing.T) {
 	}
 }
 
-func TestRegisterAnswersSlave(t *testing.T) {
+func TestRegisterResponseToSlave(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1}
@@ -480,7 +480,7 @@ func TestRegisterBodies(t *testing.T) {
 	}
 }
 
-func TestRegisterRefuses(t *testing.T) {
+func TestInvalidRegistrations(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
 	good := `{"topicConfigSerializeWrapper":{"dataVersion":{},"topicConfigTable":{}}}`
@@ -609,7 +609,7 @@ func TestExpiry(t *testing.T) {
 	g.mustRegister(brokerB)
 	(&rig{t: t, ns: g.ns, client: other}).mustRegister(mortal)
 	g.ns.table.mu.Lock()
-	g.ns.table.live[brokerKey{"C", mortal.addr}].updated = time.Now().Add(-90 * time.Second) // who names no time has 120 s
+	g.ns.table.live[brokerKey{"C", mortal.addr}].updated = time.Now().Add(-90 * time.Second) // the default timeout is 120 s
 	g.ns.table.mu.Unlock()
 	eventually(t, "the silent broker leaves", func() bool { return g.names() == "C b" })
 }

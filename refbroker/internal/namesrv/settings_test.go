@@ -74,8 +74,8 @@ func TestKV(t *testing.T) {
 	again.body(`{"table":{"k":"w"}}`, protocol.CodeGetKVListByNamespace, "namespace=N")
 }
 
-// TestKVFileStaysWhatItIs: another user's name server may have to read it, and it may be a link.
-func TestKVFileStaysWhatItIs(t *testing.T) {
+// TestKVFileKeepsModeAndLink: another user's name server may have to read it, and it may be a link.
+func TestKVFileKeepsModeAndLink(t *testing.T) {
 	t.Parallel()
 	for name, file := range map[string]string{"new": "", "link": "mounted.json"} {
 		t.Run(name, func(t *testing.T) {
@@ -100,7 +100,7 @@ func TestKVFileStaysWhatItIs(t *testing.T) {
 	}
 }
 
-func TestKVFileThatIsNone(t *testing.T) {
+func TestMalformedKVFile(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	if err := os.WriteFile(cfg.KVConfigPath, []byte("listenPort=1"), 0o644); err != nil {

@@ -12,8 +12,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// routeTable is what the name server knows about topics and brokers. It is not stored on disk,
-// because brokers register again every 30 seconds.
+// routeTable holds topics and brokers (Java: RouteInfoManager). It is not saved, because brokers register again
+// every 30 seconds.
 type routeTable struct {
 	now func() time.Time
 
@@ -262,8 +262,8 @@ const (
 	defaultTimeout = 120 * time.Second // for a broker that does not send a timeout
 )
 
-// errNotRegistered refuses a request with a single topic from a broker that is not registered yet.
-// The text is Java's.
+// errNotRegistered rejects a single-topic registration from a broker that is not registered yet. The text is
+// Java's.
 var errNotRegistered = errors.New("register broker failed")
 
 // registration is one REGISTER_BROKER request.
@@ -274,12 +274,12 @@ type registration struct {
 	haAddr              string
 	zone                string
 	timeout             time.Duration // 0: defaultTimeout
-	isV5                bool          // from a broker of version 5, which says whether slaves may act as master
+	isV5                bool          // the broker sent enableActingMaster, as version 5 does
 	acting              bool          // slaves may act as master
 	topics              protocol.TopicConfigTable
 	filters             []string // nil: the request has no list
 	conn                *remoting.Conn
-	deleteMissingTopics bool // forget the topics that are not among topics
+	deleteMissingTopics bool // delete the routes of topics that are not in topics
 }
 
 // unregistration is a request to remove a broker from the table.
@@ -290,14 +290,13 @@ type unregistration struct {
 	conn *remoting.Conn // if set, only while the broker is registered over it
 }
 
-// registerResult is the answer to a registration. It tells a slave the addresses of its master.
+// registerResult tells a slave the addresses of its master.
 type registerResult struct {
 	haAddr, masterAddr string
 	isNew              bool // the broker was not in the table, or had another id
 }
 
-// register adds a broker and its topics to the table. It returns errNotRegistered or
-// errRouteLimit if it refuses the request.
+// register adds a broker and its topics to the table. It fails with errNotRegistered or errRouteLimit.
 func (t *routeTable) register(r *registration) (_ registerResult, _ *minIDChange, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -343,7 +342,7 @@ func (t *routeTable) group(r *registration) (*protocol.BrokerData, bool) {
 	return g, !known
 }
 
-// conflicts reports whether another living broker has r's id, and was elected in a later term.
+// conflicts reports whether another live broker has r's id and was elected in a later epoch.
 func (t *routeTable) conflicts(g *protocol.BrokerData, r *registration) bool {
 	old, known := g.BrokerAddrs[r.id]
 	if !known || old == r.key.addr {
@@ -403,7 +402,7 @@ func (t *routeTable) setLive(r *registration) {
 	}
 }
 
-// master returns the addresses of r's living master.
+// master returns the addresses of r's master, if that is alive.
 func (t *routeTable) master(g *protocol.BrokerData, r *registration) registerResult {
 	addr, ok := g.BrokerAddrs[masterID]
 	if r.id == masterID || !ok {
@@ -423,7 +422,7 @@ func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange)
 	defer t.mu.Unlock()
 	for _, u := range batch {
 		if l := t.live[u.key]; u.conn != nil && l != nil && l.conn != u.conn {
-			continue // the broker has come back
+			continue // the broker has registered again on another connection
 		}
 		delete(t.live, u.key)
 		delete(t.filters, u.key)
@@ -468,7 +467,7 @@ func (t *routeTable) wipeWrite(name string) {
 	}
 }
 
-// expired returns the brokers that have sent nothing for too long.
+// expired returns the brokers whose heartbeat has timed out.
 func (t *routeTable) expired() []unregistration {
 	now := t.now()
 	return t.find(func(l *liveBroker) bool { return l.updated.Add(l.timeout).Before(now) })

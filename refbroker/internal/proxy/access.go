@@ -21,8 +21,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Access control for clients of both protocols is here in the proxy. Brokers cannot do it:
-// if the proxy has credentials of its own, they see all requests as the proxy's.
+// The proxy enforces access control for clients of both protocols. Brokers cannot: if the proxy has credentials
+// of its own, they see all requests as the proxy's.
 
 // errUnknownUser means that no broker knows a user.
 var errUnknownUser = errors.New("nobody has this name")
@@ -30,11 +30,10 @@ var errUnknownUser = errors.New("nobody has this name")
 func isUnknownUser(err error) bool { return errors.Is(err, errUnknownUser) }
 
 const (
-	// maxUserName limits the length of a user's name in bytes. Longer names only serve to
-	// fill the memory.
+	// maxUserName limits a user's name, in bytes, so that made-up names cannot fill the cache.
 	maxUserName = 255
-	// unknownUserTTL is how long a name is remembered as unknown. It is short, because the user
-	// may be created at any moment.
+	// unknownUserTTL is how long a name is cached as unknown. It is short, because the user may be created at
+	// any moment.
 	unknownUserTTL = 3 * time.Second
 )
 
@@ -51,9 +50,9 @@ func (p *Proxy) user(ctx context.Context, name string) (*auth.User, error) {
 	return user, err
 }
 
-// fetchUser asks the brokers for a user and the user's rights. Each broker has its own
-// users, and one that was down or joined later may lack some. So fetchUser asks them in a
-// fixed order, and the first one that knows the user decides.
+// fetchUser fetches a user and its ACL. Each broker has its own users, and one that was down or joined later
+// may lack some. So fetchUser queries the brokers in a fixed order, and the first one that knows the user
+// decides.
 func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) {
 	rt, err := p.cluster(ctx)
 	if err != nil {
@@ -77,10 +76,9 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 	return nil, err
 }
 
-// fetchACL returns the user in a broker's answer, with the access control list that
-// this broker has.
+// fetchACL returns the user in a broker's response, with its ACL from the same broker.
 func (p *Proxy) fetchACL(ctx context.Context, addr, name string, response *protocol.Command) (*auth.User, error) {
-	node, _ := p.config.Access.Credentials() // checked
+	node, _ := p.config.Access.Credentials() // validated by New
 	info, err := decodeBody[protocol.UserInfo](response, node.Unseal(response))
 	if err != nil {
 		return nil, err
@@ -98,11 +96,11 @@ func (p *Proxy) fetchACL(ctx context.Context, addr, name string, response *proto
 	return auth.NewUser(auth.Account{UserInfo: *info, Policies: list.Policies})
 }
 
-// authErrorKey is the key for the reason, in the context of a call, why the call is refused.
+// authErrorKey is the context key of the error with which access control has rejected a call.
 type authErrorKey struct{}
 
-// withAuthResult checks the request of a call, and returns the call's context with the verdict.
-// callerOf returns it as an error.
+// withAuthResult authorizes a call's request, and returns its context with the error, if any. callerOf returns
+// that error, so that each method reports it in its own response type.
 func (p *Proxy) withAuthResult(ctx context.Context, request any) context.Context {
 	if err := p.authorize(ctx, request); err != nil {
 		return context.WithValue(ctx, authErrorKey{}, err)
@@ -117,7 +115,7 @@ func (p *Proxy) authorizeUnary(ctx context.Context, r any, info *grpc.UnaryServe
 	return handler(ctx, r)
 }
 
-// authorizeStream is judge for streams with one request. Telemetry checks its requests itself.
+// authorizeStream is withAuthResult for streams with one request. Telemetry checks its requests itself.
 func (p *Proxy) authorizeStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if p.gate != nil && srv == any(p) && !info.IsClientStream {
 		s = &authorizedStream{contextStream{s, s.Context()}, p}
@@ -138,12 +136,12 @@ func (s *authorizedStream) RecvMsg(m any) error {
 	return err
 }
 
-// authorize returns why a request of a gRPC client is refused, or nil if it is allowed.
+// authorize returns nil if a gRPC request is allowed, else the reason.
 func (p *Proxy) authorize(ctx context.Context, request any) error {
 	return p.authorizeFor(ctx, request, permissionsOf(request))
 }
 
-// authorizeFor is admit for a request that needs these permissions.
+// authorizeFor is authorize with explicit permissions.
 func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.Permission) error {
 	if p.gate == nil {
 		return nil
@@ -164,7 +162,7 @@ func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.P
 	return toUnauthorized(p.gate.CheckCall(ctx, name, signature, from.Addr(), required))
 }
 
-// toUnauthorized adds the code of the gRPC protocol to a refusal.
+// toUnauthorized gives an auth.Error the code UNAUTHORIZED.
 func toUnauthorized(err error) error {
 	if no := auth.Error(""); errors.As(err, &no) {
 		return statusErrorf(v2.Code_UNAUTHORIZED, "%s", no)
@@ -172,12 +170,11 @@ func toUnauthorized(err error) error {
 	return err
 }
 
-// signatureFromMetadata is parseSignature for the metadata of a call.
 func signatureFromMetadata(fields metadata.MD) (*auth.Signature, error) {
 	return parseSignature(strings.Join(fields.Get("authorization"), ""), strings.Join(fields.Get("x-mq-date-time"), ""))
 }
 
-// parseSignature reads the headers with which a client identifies itself:
+// parseSignature parses the headers with which a client identifies itself:
 //
 //	x-mq-date-time: 20250101T000000Z
 //	authorization: MQv2-HMAC-SHA1 Credential=ACCESS_KEY, SignedHeaders=x-mq-date-time, Signature=HEX
@@ -217,7 +214,7 @@ func permissionsOf(request any) []auth.Permission {
 		return []auth.Permission{auth.JoinGroup(group.GetName()), auth.Subscribe(topic.GetName())}
 	}
 	joining := func(group *v2.Resource) []auth.Permission {
-		if group.GetName() == "" { // a producer's
+		if group.GetName() == "" { // a producer
 			return nil
 		}
 		return []auth.Permission{auth.JoinGroup(group.GetName())}
@@ -267,7 +264,7 @@ func settingsPermissions(s *v2.Settings) (all []auth.Permission) {
 	return all
 }
 
-// authorizeRemoting returns why a request of a remoting client is refused, or nil if it is allowed.
+// authorizeRemoting returns nil if a remoting request is allowed, else the reason.
 func (p *Proxy) authorizeRemoting(ctx context.Context, r *remoting.Request) error {
 	if p.gate == nil {
 		return nil
@@ -275,13 +272,13 @@ func (p *Proxy) authorizeRemoting(ctx context.Context, r *remoting.Request) erro
 	return p.gate.Check(ctx, &r.Command, r.Conn.Remote().Addr())
 }
 
-// A message that a consumer gives up or sends back is named by its offset in the log, and the broker
-// copies it to a topic of the consumer's group. A producer names the half message whose transaction it
-// ends in the same way. So the proxy looks the message up, and authorizes the client on its real topic.
+// A consumer names a message that it dead-letters or sends back by its physical offset, and the broker copies
+// it to a topic of the consumer's group. A producer names the half message whose transaction it ends in the
+// same way. So the proxy looks the message up, and authorizes the client on its real topic.
 
-// authorizeDeadLetter returns an error if a gRPC client must not have the message of a receipt handle.
+// authorizeDeadLetter returns an error if a gRPC client may not read the message of a receipt handle.
 func (p *Proxy) authorizeDeadLetter(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest, h *receiptHandle) error {
-	if !p.config.Access.Authorization || h.physicalOffset < 0 { // such a handle is refused anyway
+	if !p.config.Access.Authorization || h.physicalOffset < 0 { // toDeadLetter rejects such a handle
 		return nil
 	}
 	m, err := p.viewMessage(ctx, h)
@@ -291,8 +288,8 @@ func (p *Proxy) authorizeDeadLetter(ctx context.Context, r *v2.ForwardMessageToD
 	return p.authorizeFor(ctx, r, []auth.Permission{auth.ReadMessage(m, r.GetGroup().GetName())})
 }
 
-// rejectUnauthorizedOffset reports whether it has refused r, because that names a message by its physical
-// offset on which a remoting client lacks the permission, or which is not found.
+// rejectUnauthorizedOffset rejects r, and returns true, if r names a message by its physical offset that does
+// not exist or on which the client lacks the permission.
 func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Request, broker string) bool {
 	if !p.config.Access.Authorization {
 		return false
@@ -341,7 +338,7 @@ func (s *session) canReceiveCheck(check *remoting.Request) bool {
 	return s.p.gate.CanEndTransaction(ctx, user, s.down.Remote().Addr(), m.Topic)
 }
 
-// viewMessage returns the message at a place in a broker's log.
+// viewMessage fetches the message at a handle's physical offset.
 func (p *Proxy) viewMessage(ctx context.Context, h *receiptHandle) (*protocol.Message, error) {
 	resp, err := p.invokeForHandle(ctx, h, protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: h.physicalOffset})
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// startGuarded starts a proxy with access control. It asks brokers with the credentials of
-// the user node.
+// startGuarded starts a proxy with access control. It signs its requests to brokers as the user node.
 func startGuarded(t *testing.T, f *fake) *Proxy {
 	t.Helper()
 	return startProxy(t, f.addr, func(c *Config) {
@@ -24,8 +23,8 @@ func startGuarded(t *testing.T, f *fake) *Proxy {
 	})
 }
 
-// tellUser answers the questions about a user that a proxy has not met yet.
-func (f *fake) tellUser(name string, entries ...protocol.PolicyEntryInfo) {
+// serveUser responds to the proxy's lookup of a user that it has not cached yet.
+func (f *fake) serveUser(name string, entries ...protocol.PolicyEntryInfo) {
 	r := f.next(protocol.CodeAuthGetUser, "username", name, protocol.FieldAccessKey, "node")
 	if !r.SignedWith(protocol.NewSecret("node-secret")) {
 		f.t.Error("the proxy does not sign")
@@ -36,7 +35,7 @@ func (f *fake) tellUser(name string, entries ...protocol.PolicyEntryInfo) {
 	})
 }
 
-// TestAccess: calls are refused if the client does not identify itself, or lacks a permission.
+// Calls are rejected if the client does not identify itself, or lacks a permission.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
@@ -64,7 +63,7 @@ func TestAccess(t *testing.T) {
 			return errors.Join(s.SendMsg(&v2.HeartbeatRequest{}), s.CloseSend(), s.RecvMsg(response))
 		})
 	}
-	go f.tellUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
+	go f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
 	status := func(c *testClient, topic string) *v2.Status {
 		t.Helper()
@@ -88,8 +87,8 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// knowing answers what a proxy asks about users, of whom the broker knows some, and cannot say about others.
-func (f *fake) knowing(known, failing string) {
+// serveUsers responds to user lookups: it knows the user known, and fails for the user failing.
+func (f *fake) serveUsers(known, failing string) {
 	for {
 		select {
 		case r := <-f.requests:
@@ -110,7 +109,7 @@ func (f *fake) knowing(known, failing string) {
 	}
 }
 
-// TestUserOfBrokers: one that was down or joined later lacks users. The list is of the broker that knows the user.
+// A broker that was down or joined later lacks users. The ACL comes from the broker that knows the user.
 func TestUserOfBrokers(t *testing.T) {
 	t.Parallel()
 	first, second := startFake(t), startFake(t)
@@ -119,8 +118,8 @@ func TestUserOfBrokers(t *testing.T) {
 		c.ClusterName, c.Access.Authentication, c.Access.InnerClient = "wide", true, `{"accessKey":"node","secretKey":"node-secret"}`
 	})
 	long := strings.Repeat("x", maxUserName+1)
-	go first.knowing("", "bob trent victor")
-	go second.knowing("alice bob "+long, "mallory victor")
+	go first.serveUsers("", "bob trent victor")
+	go second.serveUsers("alice bob "+long, "mallory victor")
 	for _, tc := range []struct {
 		name          string
 		exists, fails bool
@@ -131,7 +130,7 @@ func TestUserOfBrokers(t *testing.T) {
 		{"mallory", false, false},
 		{"trent", false, false},
 		{"victor", false, true},
-		{long, false, false}, // and nobody is asked
+		{long, false, false}, // no broker is queried
 	} {
 		user, err := p.user(t.Context(), tc.name)
 		if (user != nil) != tc.exists || (err != nil) != tc.fails {
@@ -148,9 +147,9 @@ func TestAccessOfRelay(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startGuarded(t, f)
-	ask := func(credentials *protocol.Credentials, topic string) *protocol.Command {
+	invoke := func(credentials *protocol.Credentials, topic string) *protocol.Command {
 		t.Helper()
-		client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: credentials})
+		client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: credentials})
 		defer client.Close()
 		a, err := client.Invoke(t.Context(), p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
 		if err != nil {
@@ -158,11 +157,11 @@ func TestAccessOfRelay(t *testing.T) {
 		}
 		return a
 	}
-	if a := ask(nil, "T"); a.Status != protocol.RespNoPermission || a.Remark != "username cannot be null." {
+	if a := invoke(nil, "T"); a.Status != protocol.RespNoPermission || a.Remark != "username cannot be null." {
 		t.Errorf("nobody: %+v", a)
 	}
 	go func() {
-		f.tellUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Get"}, Decision: "Allow"})
+		f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Get"}, Decision: "Allow"})
 		r := f.next(protocol.CodeGetMaxOffset, protocol.FieldAccessKey, "node")
 		if !r.SignedWith(protocol.NewSecret("node-secret")) {
 			t.Error("the proxy hands on what it did not sign")
@@ -170,10 +169,10 @@ func TestAccessOfRelay(t *testing.T) {
 		r.Reply(&protocol.Command{Remark: "of the broker"})
 	}()
 	alice := &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}
-	if a := ask(alice, "T"); a.Remark != "of the broker" {
+	if a := invoke(alice, "T"); a.Remark != "of the broker" {
 		t.Errorf("alice: %+v", a)
 	}
-	if a := ask(alice, "other"); a.Status != protocol.RespNoPermission {
+	if a := invoke(alice, "other"); a.Status != protocol.RespNoPermission {
 		t.Errorf("alice, about another topic: %+v", a)
 	}
 }
@@ -184,12 +183,12 @@ func TestMessagesOfOthers(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startGuarded(t, f)
-	go f.tellUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Sub"}, Decision: "Allow"},
+	go f.serveUser("alice", protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Sub"}, Decision: "Allow"},
 		protocol.PolicyEntryInfo{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"})
 	if _, err := p.user(t.Context(), "alice"); err != nil {
 		t.Fatal(err)
 	}
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
 	t.Cleanup(client.Close)
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
 	const receipt = "0 0 0 0 0 broker-a 0 0 7"

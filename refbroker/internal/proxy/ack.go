@@ -14,10 +14,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// errNoBroker refuses a handle whose broker is unknown to the name servers.
+// errNoBroker rejects a handle whose broker is unknown to the name servers.
 var errNoBroker = statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
-// invokeForHandle sends a request about a popped message to the broker of the message.
+// invokeForHandle sends a request to the master that holds a popped message.
 func (p *Proxy) invokeForHandle(ctx context.Context, h *receiptHandle, code protocol.RequestCode, header protocol.Header) (*protocol.Command, error) {
 	addr, err := p.brokerAddr(ctx, h.BrokerName)
 	if isNotFound(err) {
@@ -34,7 +34,6 @@ func (p *Proxy) invokeForHandle(ctx context.Context, h *receiptHandle, code prot
 	return resp, nil
 }
 
-// ack acknowledges a message at its broker.
 func (p *Proxy) ack(ctx context.Context, h *receiptHandle, topic, group string) error {
 	if err := h.checkExpired(); err != nil {
 		return err
@@ -98,9 +97,8 @@ func (p *Proxy) ackEntry(ctx context.Context, c *caller, r *v2.AckMessageRequest
 	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error { return p.ack(ctx, h, topic, group) })
 }
 
-// withReceipt makes a client's request about a message. It uses the current handle, because
-// the proxy may have renewed the message. After the request the proxy stops renewing it,
-// unless the client may have to repeat the request.
+// withReceipt runs a client's request about a message. It uses the current handle, because the proxy may have
+// renewed the message. Afterwards the proxy stops renewing it, unless the client may retry the request.
 func (p *Proxy) withReceipt(client, group, topic, text string, request func(*receiptHandle) error) error {
 	h, err := parseHandle(text)
 	if err != nil {
@@ -115,7 +113,7 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*rec
 	h = one.handle
 	if err = request(&h); err == nil || isFinal(err) {
 		p.clients.endRenewal(one)
-	} else if errors.Is(err, errNoBroker) { // the broker exists, because the message came from it
+	} else if errors.Is(err, errNoBroker) { // not final: the broker exists, because the message came from it
 		err = fmt.Errorf("the broker %s is not there now", h.BrokerName)
 	}
 	return err
@@ -124,7 +122,7 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*rec
 // ChangeInvisibleDuration changes when a message is delivered again.
 func (p *Proxy) ChangeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (*v2.ChangeInvisibleDurationResponse, error) {
 	h, err := p.changeInvisibleDuration(ctx, r)
-	if err != nil { // clients take the handle of every answer, and would have none to acknowledge with
+	if err != nil { // clients adopt the handle of every response, and would have none to acknowledge with
 		return &v2.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: r.GetReceiptHandle()}, nil
 	}
 	return &v2.ChangeInvisibleDurationResponse{Status: statusOK(), ReceiptHandle: h.String()}, nil
@@ -145,8 +143,8 @@ func (p *Proxy) changeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisib
 	return next, err
 }
 
-// checkInvisible returns an error for times that are not allowed, in Java's words, which
-// applications may look for.
+// checkInvisible returns an error for an invisible time that is out of range, in Java's words, which
+// applications may match.
 func (p *Proxy) checkInvisible(d, minimum time.Duration) error {
 	if d < minimum {
 		return statusErrorf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: %s, want at least %s", d, minimum)
@@ -190,7 +188,7 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group
 	return nil
 }
 
-// releaseMessages makes messages visible again soon that no client has received.
+// releaseMessages makes messages that no client has received visible again soon.
 func (p *Proxy) releaseMessages(messages []poppedMessage, topic, group string) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.requestTimeout)
 	defer cancel()
@@ -236,7 +234,7 @@ func parseHandle(text string) (h receiptHandle, err error) {
 // visibleAt returns when the message becomes visible for others, unless it is acknowledged.
 func (h *receiptHandle) visibleAt() time.Time { return time.UnixMilli(h.PopTime + h.InvisibleTime) }
 
-// checkExpired returns an error if the time of a handle is over.
+// checkExpired returns an error if the invisible time of a handle is over.
 func (h *receiptHandle) checkExpired() error {
 	if !time.Now().Before(h.visibleAt()) {
 		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "receipt handle is expired")

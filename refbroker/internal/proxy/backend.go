@@ -14,7 +14,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// isNotFound reports whether a name server or broker has said that a name does not exist.
+// isNotFound reports whether a name server or broker has responded that a topic or group does not exist.
 func isNotFound(err error) bool {
 	return protocol.IsResponseError(err, protocol.RespTopicNotExist, protocol.RespSubscriptionGroupNotExist)
 }
@@ -23,11 +23,11 @@ func isNoGroup(err error) bool {
 	return protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist)
 }
 
-// requestTimeout is how long a broker may take for a request that does not wait for messages.
+// requestTimeout is how long a broker may take for a request that is not a long poll.
 const requestTimeout = 2 * time.Second
 
-// invoke sends a request to a broker or name server, and returns its answer. A code other than
-// success, and not in fine, is an error.
+// invoke sends a request to a broker and returns the response. A code that is neither success nor in accepted
+// is an error.
 func (p *Proxy) invoke(ctx context.Context, addr string, cmd *protocol.Command, accepted ...protocol.ResponseCode) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
@@ -35,7 +35,7 @@ func (p *Proxy) invoke(ctx context.Context, addr string, cmd *protocol.Command, 
 	return checkResponse(resp, err, accepted...)
 }
 
-// checkResponse returns an error for an answer with a code other than success, and not in fine.
+// checkResponse turns a response whose code is neither success nor in accepted into an error.
 func checkResponse(resp *protocol.Command, err error, accepted ...protocol.ResponseCode) (*protocol.Command, error) {
 	if err == nil && resp.Status != protocol.RespSuccess && !slices.Contains(accepted, resp.Status) {
 		return nil, resp.Err()
@@ -43,8 +43,8 @@ func checkResponse(resp *protocol.Command, err error, accepted ...protocol.Respo
 	return resp, err
 }
 
-// refreshRoutesOnError asks for routes again after an error that may come from an old route: the broker
-// may have died, is no longer the master, or has lost the queue of a static topic.
+// refreshRoutesOnError refreshes the named routes after an error that may come from a stale route: the broker
+// may have died, may no longer be the master, or may have lost the queue of a static topic.
 func (p *Proxy) refreshRoutesOnError(err error, names ...string) {
 	if isUnreachable(err) || protocol.IsResponseError(err, staleRouteCodes...) {
 		for _, name := range names {
@@ -68,7 +68,7 @@ func (p *Proxy) relayRoute(ctx context.Context, topic string) (*route, error) {
 	return r, err
 }
 
-// isUnreachable reports whether err means that a node did not answer.
+// isUnreachable reports whether err means that a node did not respond.
 func isUnreachable(err error) bool {
 	return errors.Is(err, remoting.ErrConnect) || errors.Is(err, remoting.ErrClosed) || errors.Is(err, remoting.ErrTimeout)
 }
@@ -82,8 +82,9 @@ func (p *Proxy) cluster(ctx context.Context) (*route, error) {
 	return r, err
 }
 
-// invokeAnyBroker asks the brokers of a route, in any order, until one has an answer. The broker in the same process
-// comes first: only its settings hold for the messages that this proxy gives out.
+// invokeAnyBroker tries the brokers of a route in random order until one succeeds or reports that the name does
+// not exist. The broker in the same process comes first: only its settings apply to the messages that this
+// proxy delivers.
 func (p *Proxy) invokeAnyBroker(ctx context.Context, r *route, cmd *protocol.Command) (*protocol.Command, error) {
 	err := fmt.Errorf("no broker has %s", r.topic)
 	names := r.brokers()
@@ -129,7 +130,7 @@ const (
 	typeMixed       = "MIXED"
 )
 
-// decodeBody returns the decoded body of an answer.
+// decodeBody decodes the JSON body of a response, or passes on err.
 func decodeBody[V any](resp *protocol.Command, err error) (*V, error) {
 	if err != nil {
 		return nil, err
@@ -138,7 +139,7 @@ func decodeBody[V any](resp *protocol.Command, err error) (*V, error) {
 	return v, protocol.Unmarshal(resp.Body, v)
 }
 
-// fetchType asks a broker what type of messages a topic accepts.
+// fetchType fetches the type of messages that a topic accepts.
 func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
 	rt, err := p.routes.get(ctx, topic)
 	if err != nil {
@@ -152,7 +153,6 @@ func (p *Proxy) fetchType(ctx context.Context, topic string) (string, error) {
 	return cmp.Or(config.Attributes["message.type"], typeNormal), nil
 }
 
-// fetchGroup asks a broker for the configuration of a consumer group.
 func (p *Proxy) fetchGroup(ctx context.Context, group string) (*protocol.SubscriptionGroupConfig, error) {
 	rt, err := p.cluster(ctx)
 	if err != nil {
@@ -162,9 +162,8 @@ func (p *Proxy) fetchGroup(ctx context.Context, group string) (*protocol.Subscri
 	return decodeBody[protocol.SubscriptionGroupConfig](p.invokeAnyBroker(ctx, rt, cmd))
 }
 
-// group returns the configuration of a consumer group. A group that does not exist has the
-// defaults. If no broker answers, that is an error, because with the defaults an ordered
-// group would not consume in order.
+// group returns the configuration of a consumer group. A group that does not exist has the defaults. If no
+// broker responds, that is an error, because with the defaults an ordered group would not consume in order.
 func (p *Proxy) group(ctx context.Context, name string) (*protocol.SubscriptionGroupConfig, error) {
 	config, err := p.groups.get(ctx, name)
 	if isNoGroup(err) {
@@ -174,14 +173,14 @@ func (p *Proxy) group(ctx context.Context, name string) (*protocol.SubscriptionG
 	return config, err
 }
 
-// retryDelays are the waits for a group without a retry policy.
+// retryDelays are the backoff of a group without a retry policy.
 var retryDelays = []time.Duration{
 	time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute,
 	5 * time.Minute, 6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute,
 	30 * time.Minute, time.Hour, 2 * time.Hour,
 }
 
-// delaysOf returns the waits of a group's policy CUSTOMIZED.
+// delaysOf returns the backoff of a CUSTOMIZED retry policy.
 func delaysOf(policy *protocol.GroupRetryPolicy) []time.Duration {
 	if policy.CustomizedRetryPolicy == nil || len(policy.CustomizedRetryPolicy.Next) == 0 {
 		return retryDelays
@@ -193,7 +192,7 @@ func delaysOf(policy *protocol.GroupRetryPolicy) []time.Duration {
 	return all
 }
 
-// exponentialOf returns a group's policy EXPONENTIAL, nil if it has another.
+// exponentialOf returns the parameters of an EXPONENTIAL retry policy, or nil for another type.
 func exponentialOf(policy *protocol.GroupRetryPolicy) *protocol.ExponentialRetryPolicy {
 	if policy.Type != "EXPONENTIAL" {
 		return nil
@@ -204,7 +203,8 @@ func exponentialOf(policy *protocol.GroupRetryPolicy) *protocol.ExponentialRetry
 	return policy.ExponentialRetryPolicy
 }
 
-// retryBackoff returns how long a message waits after it was consumed without success.
+// retryBackoff returns the delay before a message is redelivered that has been retried the given number of
+// times.
 func retryBackoff(policy *protocol.GroupRetryPolicy, times int32) time.Duration {
 	if e := exponentialOf(policy); e != nil {
 		wait := float64(e.Initial) * math.Pow(float64(max(e.Multiplier, 1)), float64(min(max(times, 0), 32)))

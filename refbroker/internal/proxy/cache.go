@@ -9,28 +9,29 @@ import (
 	"time"
 )
 
-// cache keeps the answers of name servers and brokers about names. A value older than
-// refresh is still returned, while the cache asks for a new one. A value that nobody has
-// used for the time expire is not returned any more. Errors are not kept.
+// cache holds values that are fetched by name from name servers and brokers (Java: a LoadingCache with
+// refreshAfterWrite and expireAfterAccess). A value older than refresh is still returned while a new one is
+// fetched. A value that was not used for expire is dropped. At most one fetch runs for each name. Errors are
+// not cached, except for negativeTTL.
 type cache[V any] struct {
 	what            string // describes the values, for errors
 	fetch           func(ctx context.Context, name string) (V, error)
 	isNotFound      func(error) bool // whether an error means that the name does not exist
 	spawn           func(func())
 	refresh, expire time.Duration
-	maxEntries      int           // names
-	strict          bool          // return a value older than refresh only if nobody answers
-	negativeTTL     time.Duration // how long a name is remembered as one that does not exist
+	maxEntries      int
+	strict          bool          // return a value older than refresh only if its refresh fails
+	negativeTTL     time.Duration // how long a name is cached as nonexistent
 
 	mu        sync.Mutex
 	entries   map[string]*cacheEntry[V]
-	valueless map[string]*cacheEntry[V] // names without a value; apart, so that many of them do not replace entries with a value
+	valueless map[string]*cacheEntry[V] // kept apart, so that many unknown names do not evict entries with a value
 }
 
-// maxNegativeEntries is how many names a cache remembers as not existing.
+// maxNegativeEntries is how many names are cached as nonexistent.
 const maxNegativeEntries = 1000
 
-// newCache makes a cache whose times are in seconds.
+// newCache returns a cache. refresh and expire are in seconds.
 func newCache[V any](p *Proxy, what string, fetch func(context.Context, string) (V, error), refresh, expire int64, limit int) cache[V] {
 	return cache[V]{what: what, fetch: fetch, isNotFound: isNotFound, spawn: p.spawn, refresh: seconds(refresh), expire: seconds(expire), maxEntries: limit}
 }
@@ -39,12 +40,11 @@ func newCache[V any](p *Proxy, what string, fetch func(context.Context, string) 
 type cacheEntry[V any] struct {
 	value   V
 	err     error         // why there is no value
-	fetched time.Time     // when the value was asked for
-	used    time.Time     // when somebody wanted it
-	loading chan struct{} // closed when there is an answer; nil if no request is running
+	fetched time.Time     // when the last fetch began
+	used    time.Time     // the last access
+	loading chan struct{} // closed when the running fetch ends; nil if none is running
 }
 
-// get returns the value of a name.
 func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,7 +59,7 @@ func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 	return e.value, e.err
 }
 
-// wait waits for an answer. The caller holds c.mu, which wait unlocks meanwhile.
+// wait waits for a fetch to end. The caller holds c.mu, which is unlocked meanwhile.
 func (c *cache[V]) wait(ctx context.Context, response chan struct{}) error {
 	c.mu.Unlock()
 	defer c.mu.Lock()
@@ -71,8 +71,7 @@ func (c *cache[V]) wait(ctx context.Context, response chan struct{}) error {
 	}
 }
 
-// entry finds or makes the entry of a name, and asks for its value if necessary. The
-// caller holds c.mu.
+// entry finds or adds the entry of a name, and starts a fetch if it needs one. The caller holds c.mu.
 func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 	e := c.entries[name]
 	if e != nil && e.loading == nil && now.Sub(e.used) > c.expire {
@@ -100,7 +99,7 @@ func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 	return e
 }
 
-// startLoad starts to ask for the value of an entry. The caller holds c.mu.
+// startLoad starts a fetch unless one is running. The caller holds c.mu.
 func (c *cache[V]) startLoad(name string, e *cacheEntry[V]) {
 	if e.loading == nil {
 		e.loading = make(chan struct{})
@@ -108,7 +107,7 @@ func (c *cache[V]) startLoad(name string, e *cacheEntry[V]) {
 	}
 }
 
-// evict keeps the number of entries below the limit. The caller holds c.mu.
+// evict keeps the number of entries below maxEntries. The caller holds c.mu.
 func (c *cache[V]) evict(now time.Time) {
 	if len(c.entries) < max(c.maxEntries, 1) {
 		return
@@ -118,7 +117,7 @@ func (c *cache[V]) evict(now time.Time) {
 			delete(c.entries, name)
 		}
 	}
-	for name := range c.entries { // any, and several, because it takes long to look through all
+	for name := range c.entries { // evict several at random, because the scan above is slow
 		if len(c.entries) < max(c.maxEntries-c.maxEntries/16, 1) {
 			return
 		}
@@ -126,7 +125,6 @@ func (c *cache[V]) evict(now time.Time) {
 	}
 }
 
-// load asks for the value of a name.
 func (c *cache[V]) load(name string, e *cacheEntry[V]) {
 	var value V
 	started := time.Now()
@@ -163,8 +161,8 @@ func (c *cache[V]) finishLoad(name string, e *cacheEntry[V], started time.Time, 
 	e.loading = nil
 }
 
-// dropValueless removes a name without a value. If the name does not exist, it does that only
-// after a while. The caller holds c.mu.
+// dropValueless removes a name without a value: after negativeTTL if it does not exist, else at once. The
+// caller holds c.mu.
 func (c *cache[V]) dropValueless(name string, err error) {
 	if c.negativeTTL <= 0 || !c.isNotFound(err) || len(c.valueless) > maxNegativeEntries {
 		delete(c.valueless, name)
@@ -177,8 +175,8 @@ func (c *cache[V]) dropValueless(name string, err error) {
 	})
 }
 
-// reload asks for the value of a name again and waits for the response. Like get, it returns the
-// old value if there is no response.
+// reload fetches the value of a name again and waits for it. Like get, it returns the old value if the fetch
+// fails.
 func (c *cache[V]) reload(ctx context.Context, name string) (V, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,7 +191,7 @@ func (c *cache[V]) reload(ctx context.Context, name string) (V, error) {
 	return e.value, e.err
 }
 
-// refreshAsync asks for the value of a name again at once. Until there is an answer, the old value stays.
+// refreshAsync starts a fetch for a cached name. The old value stays until it ends.
 func (c *cache[V]) refreshAsync(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

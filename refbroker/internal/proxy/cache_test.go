@@ -32,7 +32,7 @@ func TestCache(t *testing.T) {
 		want("a", 1)
 		want("a", 1)
 		time.Sleep(21 * time.Second)
-		want("a", 1) // and is asked for again
+		want("a", 1) // and starts a refresh
 		want("a", 2)
 		time.Sleep(time.Minute + time.Second)
 		want("a", 3)
@@ -56,7 +56,7 @@ func TestCache(t *testing.T) {
 		failure = errors.New("no")
 		c.refreshAsync("d")
 		synctest.Wait()
-		want("d", started-1) // the old value, as nobody knows better
+		want("d", started-1) // the old value, because the refresh failed
 		failure = nil
 		c.refreshAsync("d")
 		synctest.Wait()
@@ -64,8 +64,7 @@ func TestCache(t *testing.T) {
 	})
 }
 
-// TestNoFrameIsKept: texts point into the frames in which they came, and frames may be long. The
-// proxy keeps copies.
+// Decoded strings point into their frames, which may be large. The proxy keeps only copies.
 func TestNoFrameIsKept(t *testing.T) {
 	t.Parallel()
 	frame, err := protocol.AppendCommand(nil, &protocol.Command{Fields: protocol.Fields{{Key: "topic", Value: "T"}, {Key: "extraInfo", Value: "0 0 0 0 0 b 0 7"}}}, protocol.MaxFrame)
@@ -104,9 +103,9 @@ func TestNoFrameIsKept(t *testing.T) {
 	}
 }
 
-// TestExactCache: it returns no old value if there is a newer one. Names that do not exist
-// are forgotten, and do not replace others.
-func TestExactCache(t *testing.T) {
+// A strict cache returns no old value if there is a newer one. Nonexistent names expire, and do not evict
+// others.
+func TestStrictCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		started, failure := 0, error(nil)
@@ -136,7 +135,7 @@ func TestExactCache(t *testing.T) {
 		}
 		want("a", 1, nil)
 		time.Sleep(11 * time.Second)
-		want("a", 1, nil) // and is asked for again
+		want("a", 1, nil) // and starts a refresh
 		want("a", 2, nil)
 		time.Sleep(21 * time.Second)
 		want("a", 3, nil)
@@ -161,11 +160,11 @@ func TestExactCache(t *testing.T) {
 		}
 		failure = io.EOF
 		time.Sleep(21 * time.Second)
-		want("a", 0, io.EOF) // is out at once
+		want("a", 0, io.EOF) // evicted at once
 	})
 }
 
-// BenchmarkFullCache asks for names that are not in a cache with as many entries as it may have.
+// BenchmarkFullCache looks up names that are not in a full cache.
 func BenchmarkFullCache(b *testing.B) {
 	c := cache[int]{
 		fetch: func(context.Context, string) (int, error) { return 0, nil },

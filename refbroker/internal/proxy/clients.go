@@ -24,12 +24,11 @@ const maxClients = 1 << 16
 // maxSettingsBytes limits the settings of a client, in bytes.
 const maxSettingsBytes = 256 << 10
 
-// clients are the clients of the proxy by their ids.
+// clients tracks the gRPC clients of the proxy by id (Java: GrpcClientSettingsManager and GrpcChannelManager).
 type clients struct {
 	mu   sync.Mutex
 	byID map[string]*client
-	// producers are the producers of each topic, to find one quickly when a broker asks
-	// about a transaction.
+	// producers indexes the clients by the topics that they send to, for transaction checks.
 	producers map[string]map[*client]bool
 	detached  int64 // bytes of the settings of clients without a telemetry stream
 }
@@ -41,18 +40,18 @@ const maxDetached = 32 << 20
 // client is a client of the proxy. clients.mu guards its fields.
 type client struct {
 	id       string
-	from     caller // as it sent the settings
+	from     caller // the caller that sent the settings
 	lastSeen time.Time
 	settings *v2.Settings              // as the client sent them, never changed; nil: none yet
 	commands chan *v2.TelemetryCommand // to its telemetry stream; nil without one
 	cost     int64                     // bytes of settings and from
 	account  *budget.Account           // is charged for cost; nil: it is part of clients.detached
 	held     map[heldKey]*heldMessage
-	waiting  map[*popRequest]context.CancelFunc // ends its requests for messages
+	waiting  map[*popRequest]context.CancelFunc // cancels its running pops
 }
 
-// getOrAdd returns the client with an id, and records that it is alive. It adds unknown
-// clients, but returns nil if there are too many. The caller holds c.mu.
+// getOrAdd returns the client with an id, and records that it is alive. It returns nil if the client is new and
+// there are already maxClients. The caller holds c.mu.
 func (c *clients) getOrAdd(id string) *client {
 	if c.byID == nil {
 		c.byID, c.producers = map[string]*client{}, map[string]map[*client]bool{}
@@ -99,8 +98,8 @@ func (c *clients) storeSettings(from *caller, settings *v2.Settings, commands ch
 	return nil
 }
 
-// releaseSettings removes a client from the producers, and releases the memory of its settings. The
-// caller holds c.mu.
+// releaseSettings removes a client from the producers, and releases the memory of its settings. The caller
+// holds c.mu.
 func (c *clients) releaseSettings(m *client) {
 	if m.account == nil {
 		c.detached -= m.cost
@@ -115,7 +114,6 @@ func (c *clients) releaseSettings(m *client) {
 	}
 }
 
-// deleteLocked removes a client. The caller holds c.mu.
 func (c *clients) deleteLocked(m *client) {
 	c.releaseSettings(m)
 	delete(c.byID, m.id)
@@ -152,7 +150,7 @@ func (c *clients) touch(id string) *v2.Settings {
 // defaultRequestTimeout is the clients' default.
 const defaultRequestTimeout = 3 * time.Second
 
-// requestTimeout returns how long a client waits for the answer to a plain request.
+// requestTimeout returns a client's timeout for requests other than long polls.
 func (c *clients) requestTimeout(id string) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,8 +160,9 @@ func (c *clients) requestTimeout(id string) time.Duration {
 	return defaultRequestTimeout
 }
 
-// trackPop returns ctx for a client's request for messages. It now also ends when the client says that it is
-// about to end: some clients do not wait for the last answers, and nobody would handle the messages in them.
+// trackPop returns a context for a pop that also ends when the client announces its termination: some clients
+// do not wait for their last responses, and nobody would handle the messages in them. The caller must call the
+// returned function when the pop is over.
 func (c *clients) trackPop(ctx context.Context, q *popRequest) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	c.mu.Lock()
@@ -181,7 +180,7 @@ func (c *clients) trackPop(ctx context.Context, q *popRequest) (context.Context,
 	}
 }
 
-// remove removes a client that is about to end, and returns it, or nothing if there is none.
+// remove removes a terminating client and cancels its pops. The result has that client, or is empty.
 func (c *clients) remove(id string) (gone []*client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,9 +223,9 @@ func (c *clients) producedTopics() map[string]bool {
 func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for m := range c.producers[topic] { // any
+	for m := range c.producers[topic] { // in random order
 		select {
-		case m.commands <- command: // never happens if commands is nil
+		case m.commands <- command: // a nil channel is never ready
 			return true
 		default:
 		}
@@ -234,9 +233,9 @@ func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) boo
 	return false
 }
 
-// caller is the client that makes a request, from the metadata.
+// caller describes the client of a gRPC call, from its metadata.
 type caller struct {
-	id       string          // identifies the client in the proxy: its user, if any, and clientID, so that users cannot act as each other's clients
+	id       string          // the user, if any, and clientID, so that users cannot act as each other's clients
 	clientID string          // x-mq-client-id
 	version  string          // x-mq-client-version
 	language string          // x-mq-language
@@ -247,8 +246,8 @@ type caller struct {
 // maxClientID limits client ids, in bytes. Up to maxClients of them outlive their connections.
 const maxClientID = 512
 
-// callerOf returns the client that makes a request. It returns an error if the client has
-// no id, or if access control has refused the request.
+// callerOf returns the client of a call. It fails if the client has no valid id, or if access control has
+// rejected the request.
 func callerOf(ctx context.Context) (caller, error) {
 	if err, rejection := ctx.Value(authErrorKey{}).(error); rejection {
 		return caller{}, err
@@ -280,16 +279,16 @@ func callerOf(ctx context.Context) (caller, error) {
 	return c, nil
 }
 
-// timeLeft returns how long the caller waits for its answer, or most if it has set no deadline.
+// timeLeft returns the time until the deadline of ctx, or limit if it has none.
 func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
-		return ms(time.Until(end).Milliseconds()) // limited, because callers add to it
+		return ms(time.Until(end).Milliseconds()) // clamped, because callers add to it
 	}
 	return limit
 }
 
-// connections handles GET_CONSUMER_CONNECTION_LIST, with which RocketMQ's dashboard asks a proxy
-// who is in a group. Brokers know only remoting clients; the proxy adds its gRPC clients.
+// connections handles GET_CONSUMER_CONNECTION_LIST, with which RocketMQ's dashboard lists the members of a
+// group. Brokers know only remoting clients; the proxy adds its gRPC clients.
 func (s *session) connections(ctx context.Context, r *remoting.Request) {
 	var h protocol.GetConsumerConnectionListRequestHeader
 	_ = h.Decode(r.Fields) // the brokers reject a request without a group
@@ -331,8 +330,8 @@ func (c *clients) consumerConnections(group string) protocol.ConsumerConnection 
 	return body
 }
 
-// connection describes the caller to tools. RocketMQ has no numbers for the versions of gRPC
-// clients, and Java's proxy gives its own instead.
+// connection describes the caller to tools. RocketMQ has no version numbers for gRPC clients, so this gives the
+// proxy's own, as Java does.
 func (c *caller) connection() protocol.Connection {
 	one := protocol.Connection{ClientID: c.clientID, ClientAddr: c.remote, Version: protocol.Version}
 	_ = one.Language.UnmarshalText([]byte(c.language)) // never fails
@@ -341,7 +340,7 @@ func (c *caller) connection() protocol.Connection {
 
 func subscriptionOf(e *v2.SubscriptionEntry) protocol.SubscriptionData {
 	var q popRequest
-	_ = q.setFilter(e.GetExpression()) // was checked when the client sent it
+	_ = q.setFilter(e.GetExpression()) // validated when the client sent it
 	d := protocol.SubscriptionData{Topic: e.GetTopic().GetName(), SubString: q.Expression, ExpressionType: q.ExpressionType, TagsSet: q.tags}
 	d.RecomputeCodes()
 	return d

@@ -36,11 +36,11 @@ type Config struct {
 	ClientNum           int    `conf:"rocketmqMQClientNum"` // connections to each broker
 
 	RemotingListenPort int    `conf:"remotingListenPort"` // negative: none
-	RemotingAccessAddr string `conf:"remotingAccessAddr"` // the address that remoting clients are told; empty: LocalServeAddr
+	RemotingAccessAddr string `conf:"remotingAccessAddr"` // the address in the routes for remoting clients; empty: LocalServeAddr
 	LocalServeAddr     string `conf:"localServeAddr"`     // the address of the machine; empty: the one to which a client is connected
 
 	TLSMode     string `conf:"tls.server.mode" oneof:"disabled|permissive|enforcing"`
-	TLSTestMode bool   `conf:"tlsTestModeEnable"` // make a certificate at the start, and ignore the paths
+	TLSTestMode bool   `conf:"tlsTestModeEnable"` // generate a certificate, and ignore the paths
 	TLSKeyPath  string `conf:"tlsKeyPath"`
 	TLSCertPath string `conf:"tlsCertPath"`
 	remoting.TLSClientSettings
@@ -71,7 +71,7 @@ type Config struct {
 	ConsumerMinPolling        int64 `conf:"grpcClientConsumerMinLongPollingTimeoutMillis"`
 	ConsumerMaxPolling        int64 `conf:"grpcClientConsumerMaxLongPollingTimeoutMillis"`
 	ConsumerBatchSize         int32 `conf:"grpcClientConsumerLongPollingBatchSize"`
-	ChannelExpired            int64 `conf:"channelExpiredTimeout"` // a client that sends nothing for this time counts as gone
+	ChannelExpired            int64 `conf:"channelExpiredTimeout"` // a client that sends nothing for this long is removed
 
 	RouteRefreshSeconds int64 `conf:"topicRouteServiceCacheRefreshSeconds"`
 	RouteExpiredSeconds int64 `conf:"topicRouteServiceCacheExpiredSeconds"`
@@ -105,13 +105,13 @@ type Config struct {
 	Hooks          remoting.Hooks
 	Zone           string        // from $ROCKETMQ_ZONE
 	ZoneMode       string        // from $ROCKETMQ_ZONE_MODE; true: only brokers of the zone are used
-	Users          auth.Finder   // finds users and their rights; nil: ask the brokers
-	RequestTimeout time.Duration // how long the proxy waits for name servers and brokers; 0: a little less than clients wait
+	Users          auth.Finder   // finds users and their ACLs; nil: fetch them from the brokers
+	RequestTimeout time.Duration // for requests to name servers and brokers; 0: a little less than the clients' timeouts
 }
 
 // Values of Config.Mode.
 const (
-	Cluster = "CLUSTER" // a process of its own before any number of brokers
+	Cluster = "CLUSTER" // a process of its own in front of any number of brokers
 	Local   = "LOCAL"   // with one broker in its process
 )
 

@@ -70,10 +70,10 @@ func TestRequestsAfterFailover(t *testing.T) {
 	respondAll(slave, protocol.RespSystemBusy) // as brokers reject sends while they are slaves
 	relayed := func(code protocol.RequestCode, kv ...string) func(*testing.T, *Proxy) func() bool {
 		return func(t *testing.T, p *Proxy) func() bool {
-			client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+			client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 			t.Cleanup(client.Close)
 			return func() bool {
-				resp := asking(t, client, p)(code, kv...)
+				resp := relayInvoker(t, client, p)(code, kv...)
 				var route protocol.TopicRouteData
 				if code == protocol.CodeGetRouteInfoByTopic && protocol.Unmarshal(resp.Body, &route) == nil {
 					return route.BrokerDatas[0].BrokerAddrs[0] != ""
@@ -102,7 +102,7 @@ func TestRequestsAfterFailover(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			succeeds := tc.attempt(t, startAfterFailover(t, tc.stale))
-			for deadline := time.Now().Add(late); !succeeds(); {
+			for deadline := time.Now().Add(testTimeout); !succeeds(); {
 				if time.Now().After(deadline) {
 					t.Fatal("the proxy still uses the stale route")
 				}

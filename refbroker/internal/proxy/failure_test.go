@@ -35,14 +35,14 @@ func holding(p *Proxy, client, broker string, messages int) {
 	p.clients.hold(&popRequest{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
 }
 
-// seldom keeps the proxy from renewing by itself.
-func seldom(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 3600_000, 24*3600_000 }
+// noAutoRenew keeps the proxy from renewing by itself.
+func noAutoRenew(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 3600_000, 24*3600_000 }
 
 // Messages of two topics have the same queue and offset.
 func TestHeldOfTwoTopics(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	c := dial(t, startProxy(t, f.addr, seldom).Addr(), "c")
+	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	at := popNow()
 	got := map[string]*v2.Message{}
 	for i, topic := range []string{"T", "U"} {
@@ -67,7 +67,7 @@ func TestHeldOfTwoTopics(t *testing.T) {
 			t.Errorf("acknowledged with %s, want the time %d", info, at+int64(i))
 		}
 		done(r)
-		if err := <-acked; err != nil { // messages that are not acknowledged are given back at the end
+		if err := <-acked; err != nil { // unacknowledged messages are released at the end
 			t.Error(err)
 		}
 	}
@@ -79,7 +79,7 @@ func TestAckAgain(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	names, down := startNames(t, map[string]string{"broker-a": f.addr})
-	p := startProxy(t, names, seldom)
+	p := startProxy(t, names, noAutoRenew)
 	c := dial(t, p.Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	at := popNow()
@@ -102,7 +102,7 @@ func TestAckAgain(t *testing.T) {
 	clear(p.routes.entries)
 	p.routes.mu.Unlock()
 	go ack()
-	if code := <-acked; code != v2.Code_INTERNAL_SERVER_ERROR { // clients give up what has an INVALID_RECEIPT_HANDLE
+	if code := <-acked; code != v2.Code_INTERNAL_SERVER_ERROR { // clients do not retry after INVALID_RECEIPT_HANDLE
 		t.Errorf("the broker is not there: %s", code)
 	}
 	down.Store(0)
@@ -117,8 +117,8 @@ func TestAckAgain(t *testing.T) {
 	}
 }
 
-// Clients take the receipt handle of every answer, also when a message could not be postponed.
-func TestPostponeAgain(t *testing.T) {
+// Clients adopt the receipt handle of every response, even if ChangeInvisibleDuration failed.
+func TestFailedChangeInvisibleKeepsHandle(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
@@ -136,8 +136,7 @@ func TestPostponeAgain(t *testing.T) {
 	}
 }
 
-// TestCompressedRequests: gRPC may compress requests, but a small one must not take all memory.
-// The client has nothing to unpack a compressed answer with.
+// Requests may be compressed, but a small one must not take all memory. Responses are never compressed.
 func TestCompressedRequests(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
@@ -168,12 +167,12 @@ func TestCompressedRequests(t *testing.T) {
 	}
 }
 
-// After a broker has not answered a message, others get the next ones.
-func TestRestingBroker(t *testing.T) {
+// After a broker has not responded to a send, other brokers get the next ones.
+func TestIsolatedBroker(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"broker-a": f.addr, "gone": "127.0.0.1:1"})
-	c := dial(t, startProxy(t, names, nil, func(p *Proxy) { p.isolationPeriod = late }).Addr(), "c")
+	c := dial(t, startProxy(t, names, nil, func(p *Proxy) { p.isolationPeriod = testTimeout }).Addr(), "c")
 	go func() {
 		for {
 			select {
@@ -199,8 +198,8 @@ func TestRestingBroker(t *testing.T) {
 	}
 }
 
-// breaking is the stream of a client that goes away after some answers.
-type breaking struct {
+// brokenStream is the stream of a client that disconnects after some responses.
+type brokenStream struct {
 	grpc.ServerStream
 	ctx   context.Context
 	leave context.CancelFunc
@@ -208,9 +207,9 @@ type breaking struct {
 	err   error
 }
 
-func (s *breaking) Context() context.Context { return s.ctx }
+func (s *brokenStream) Context() context.Context { return s.ctx }
 
-func (s *breaking) Send(*v2.ReceiveMessageResponse) error {
+func (s *brokenStream) Send(*v2.ReceiveMessageResponse) error {
 	if s.left--; s.left > 0 {
 		return nil
 	}
@@ -218,11 +217,11 @@ func (s *breaking) Send(*v2.ReceiveMessageResponse) error {
 	return s.err
 }
 
-// Clients discard an incomplete answer, so all its messages go to others.
-func TestBrokenAnswer(t *testing.T) {
+// Clients discard an incomplete response, so all its messages are released.
+func TestIncompleteResponse(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	p := startProxy(t, f.addr, seldom)
+	p := startProxy(t, f.addr, noAutoRenew)
 	broken := errors.New("broken")
 	for _, tc := range []struct {
 		at  int // of the status, two messages and a timestamp
@@ -231,7 +230,7 @@ func TestBrokenAnswer(t *testing.T) {
 		ctx, cancel := context.WithCancel(metadata.NewIncomingContext(t.Context(), metadata.Pairs("x-mq-client-id", "c")))
 		ended := make(chan error, 1)
 		go func() {
-			ended <- p.ReceiveMessage(renewing(), &breaking{ctx: ctx, leave: cancel, left: tc.at, err: tc.err})
+			ended <- p.ReceiveMessage(renewing(), &brokenStream{ctx: ctx, leave: cancel, left: tc.at, err: tc.err})
 		}()
 		f.give(f.next(protocol.CodePopMessage), popNow(), nil, nil)
 		for i := range 2 {
@@ -258,7 +257,7 @@ func TestBrokenAnswer(t *testing.T) {
 func TestUnreadableMessage(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	c := dial(t, startProxy(t, f.addr, seldom).Addr(), "c")
+	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
 	response := f.popped(r, popNow(), nil)
@@ -283,7 +282,7 @@ func TestProducerConnection(t *testing.T) {
 	c := dial(t, startProxy(t, f.addr, nil).Addr(), "c")
 	var conn *remoting.Conn
 	for i := range 8 {
-		c.settle(producer(fmt.Sprint("T", i)))
+		c.sendSettings(producer(fmt.Sprint("T", i)))
 		beat := f.next(protocol.CodeHeartBeat)
 		if conn != nil && beat.Conn != conn {
 			t.Fatal("heartbeats come on several connections")
@@ -315,7 +314,7 @@ func TestCloseWaits(t *testing.T) {
 	select {
 	case <-cut:
 		t.Error("the connection was closed before the broker had answered")
-	case <-time.After(200 * time.Millisecond): // it would have been by now
+	case <-time.After(200 * time.Millisecond): // Close would have returned by now
 	}
 	done(ack)
 	if err := <-closed; err != nil {
@@ -323,12 +322,12 @@ func TestCloseWaits(t *testing.T) {
 	}
 }
 
-// Clients go on with the messages that they have when a proxy ends, and acknowledge them at the next one. Only
-// those that were renewed have to come again, because their clients do not know the new handles.
+// When a proxy stops, clients keep their messages and acknowledge them at the next one. Only renewed messages
+// must be released, because their clients do not know the new handles.
 func TestHeldAtClose(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	p := startProxy(t, f.addr, seldom)
+	p := startProxy(t, f.addr, noAutoRenew)
 	holding(p, "c", "broker-a", 1)
 	p.renewAll()
 	renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "invisibleTime", "60000"), popNow())
@@ -343,7 +342,7 @@ func TestHeldAtClose(t *testing.T) {
 
 // Close does not wait for clients that connect and send nothing, or not enough. The others
 // are told that the proxy ends.
-func TestCloseCutsSilence(t *testing.T) {
+func TestCloseDropsSilentConnections(t *testing.T) {
 	t.Parallel()
 	for received, cut := range map[string]bool{"P": true, "PRI * ": true, strings.Repeat("x", prefaceBytes): false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -398,7 +397,7 @@ func TestEndBeforeHTTP2(t *testing.T) {
 	})
 }
 
-// Close does not wait until name servers have been asked about all topics.
+// Close does not wait for the route lookups of all topics.
 func TestCloseWithoutNameServer(t *testing.T) {
 	t.Parallel()
 	started := make(chan *remoting.Request, 100)
@@ -429,8 +428,7 @@ func TestCloseWithoutNameServer(t *testing.T) {
 	}
 }
 
-// If a broker accepts requests and answers none, messages from other brokers are still
-// renewed and given back.
+// If a broker accepts requests and never responds, messages from other brokers are still renewed and released.
 func TestHungBroker(t *testing.T) {
 	t.Parallel()
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
@@ -467,8 +465,7 @@ func TestHungBroker(t *testing.T) {
 	}
 }
 
-// The settings of a group come from any broker that answers. While none does, the defaults
-// are not used.
+// The settings of a group come from any broker that responds. While none does, the defaults are not used.
 func TestGroupOfDeadBroker(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
@@ -566,7 +563,7 @@ func TestHealthWatch(t *testing.T) {
 	if err := p.Close(); err != nil {
 		t.Error(err)
 	}
-	if _, err := watch.Recv(); grpcstatus.Code(err) != codes.Canceled { // Unavailable, if the server had to cut it off
+	if _, err := watch.Recv(); grpcstatus.Code(err) != codes.Canceled { // Unavailable, if the server had to force it closed
 		t.Errorf("the watch ends with %v", err)
 	}
 }
@@ -600,8 +597,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// A consumer of lite topics names the parent topic. It is refused, because it would get all
-// messages of that.
+// A consumer of lite topics names the parent topic. It is rejected, because it would get all messages of that
+// topic.
 func TestLiteConsumer(t *testing.T) {
 	t.Parallel()
 	stream, err := dial(t, startProxy(t, startFake(t).addr, nil).Addr(), "c").Telemetry(t.Context())

@@ -11,14 +11,14 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// fake is a name server and a broker in one. The test gets the important requests, and
-// answers them itself.
+// fake is a name server and a broker in one. It passes sends, pops and acknowledgements to the test, which
+// replies to them.
 type fake struct {
 	t        testing.TB
 	addr     string
-	second   string                 // address of the broker that the topic "wide" has as well; empty: addr
-	requests chan *remoting.Request // sends, pops and what follows on them
-	kind     string                 // of messages that topics take
+	second   string // address of the broker that the topic "wide" has as well; empty: addr
+	requests chan *remoting.Request
+	kind     string // of messages that topics accept
 	group    protocol.SubscriptionGroupConfig
 }
 
@@ -77,7 +77,7 @@ func (f *fake) next(code protocol.RequestCode, kv ...string) *remoting.Request {
 			}
 		}
 		return r
-	case <-time.After(late):
+	case <-time.After(testTimeout):
 		f.t.Fatalf("no %s came", code.Name())
 		return nil
 	}
@@ -86,7 +86,7 @@ func (f *fake) next(code protocol.RequestCode, kv ...string) *remoting.Request {
 // popNow is the time of a pop that happens now, in ms.
 func popNow() int64 { return time.Now().UnixMilli() }
 
-// give answers a pop with messages, whose properties are name, value, name, value, …
+// give replies to a pop with messages, whose properties are name, value, name, value, …
 func (f *fake) give(r *remoting.Request, at int64, messages ...[]string) {
 	r.Reply(f.popped(r, at, messages...))
 }
@@ -114,7 +114,7 @@ func (f *fake) popped(r *remoting.Request, at int64, messages ...[]string) *prot
 	}}
 }
 
-// renewed answers a CHANGE_MESSAGE_INVISIBLETIME with a new time of the pop.
+// renewed replies to a CHANGE_MESSAGE_INVISIBLETIME with a new pop time.
 func renewed(r *remoting.Request, at int64) {
 	invisible, _ := r.Fields.Get("invisibleTime")
 	r.Reply(&protocol.Command{Fields: protocol.Fields{

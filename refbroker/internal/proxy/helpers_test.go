@@ -18,15 +18,15 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// late is when a test gives up.
-const late = 2 * time.Minute
+// testTimeout is how long a test waits for something that must happen.
+const testTimeout = 2 * time.Minute
 
 // startProxy starts a proxy for the brokers of a name server.
 func startProxy(t testing.TB, names string, change func(*Config), more ...func(*Proxy)) *Proxy {
 	t.Helper()
 	cfg := DefaultConfig()
 	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.ProxyName = names, "127.0.0.1", 0, "proxy-1"
-	cfg.ConsumerMinPolling, cfg.RemotingListenPort, cfg.RequestTimeout = shortPoll, 0, late
+	cfg.ConsumerMinPolling, cfg.RemotingListenPort, cfg.RequestTimeout = shortPoll, 0, testTimeout
 	if change != nil {
 		change(&cfg)
 	}
@@ -87,8 +87,8 @@ func message(topic, body string, change func(*v2.SystemProperties)) *v2.Message 
 
 func send(m ...*v2.Message) *v2.SendMessageRequest { return &v2.SendMessageRequest{Messages: m} }
 
-// settle sends settings and returns the answer, with the stream that stays open.
-func (c *testClient) settle(s *v2.Settings) (*v2.Settings, v2.MessagingService_TelemetryClient) {
+// sendSettings sends settings and returns the response, with the stream that stays open.
+func (c *testClient) sendSettings(s *v2.Settings) (*v2.Settings, v2.MessagingService_TelemetryClient) {
 	c.t.Helper()
 	stream, err := c.Telemetry(context.Background())
 	if err != nil {
@@ -123,7 +123,7 @@ func tags(expression string) *v2.FilterExpression {
 	return &v2.FilterExpression{Type: v2.FilterType_TAG, Expression: expression}
 }
 
-// receive asks for messages and returns all that comes.
+// receive calls ReceiveMessage and returns the whole response.
 func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -163,15 +163,15 @@ func receiving(topic, group string) *v2.ReceiveMessageRequest {
 	}
 }
 
-// tell sends a request to a broker, which must succeed.
-func tell(t testing.TB, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
+// mustInvoke sends a request to a broker, which must succeed.
+func mustInvoke(t testing.TB, addr string, code protocol.RequestCode, kv ...string) *protocol.Command {
 	t.Helper()
-	return tellBody(t, addr, code, nil, kv...)
+	return mustInvokeBody(t, addr, code, nil, kv...)
 }
 
-func tellBody(t testing.TB, addr string, code protocol.RequestCode, body []byte, kv ...string) *protocol.Command {
+func mustInvokeBody(t testing.TB, addr string, code protocol.RequestCode, body []byte, kv ...string) *protocol.Command {
 	t.Helper()
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	defer client.Close()
 	cmd := &protocol.Command{Code: code, Body: body}
 	for i := 0; i < len(kv); i += 2 {
@@ -187,6 +187,6 @@ func tellBody(t testing.TB, addr string, code protocol.RequestCode, body []byte,
 // makeTopic makes a topic with two queues that takes messages of a type.
 func makeTopic(t testing.TB, broker, topic, kind string) {
 	t.Helper()
-	tell(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums", "2", "writeQueueNums", "2",
+	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums", "2", "writeQueueNums", "2",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "+message.type="+kind)
 }

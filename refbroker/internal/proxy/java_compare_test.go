@@ -32,8 +32,7 @@ func (w *twin) own(name string) string { return name + "-" + w.name }
 // plain removes the suffix that own adds.
 func plain(name string) string { before, _, _ := strings.Cut(name, "-"); return before }
 
-// alike compares answers, but ignores ids, times, positions and the text of errors, which
-// always differ.
+// alike compares responses, but ignores ids, times, positions and error texts, which always differ.
 var alike = cmp.Options{
 	protocmp.Transform(),
 	protocmp.IgnoreFields(&v2.Status{}, "message"),
@@ -48,8 +47,8 @@ var alike = cmp.Options{
 	protocmp.IgnoreFields(&v2.DeadLetterQueue{}, "message_id"),
 }
 
-// twinRow is a request of a client. Both proxies must give the same answer. If ours has
-// another code, why says the reason.
+// twinRow is a request of a client. Both proxies must give the same response. If ours has another code, why
+// gives the reason.
 type twinRow struct {
 	name string
 	do   func(w *twin) (proto.Message, error)
@@ -70,7 +69,7 @@ func TestSameAsJava(t *testing.T) {
 		clients[name].warmUp(addr)
 		group := protocol.NewSubscriptionGroupConfig("ordered-" + name)
 		group.ConsumeMessageOrderly, group.RetryMaxTimes = true, 3
-		tellBody(t, broker, protocol.CodeUpdateAndCreateSubscriptionGroup, protocol.Marshal(&group))
+		mustInvokeBody(t, broker, protocol.CodeUpdateAndCreateSubscriptionGroup, protocol.Marshal(&group))
 	}
 	var rows []twinRow
 	for _, some := range [][]twinRow{routeRows(), settingsRows(), sendRows(), receiveRows(), receiptRows(), endRows()} {
@@ -98,13 +97,12 @@ func TestSameAsJava(t *testing.T) {
 	}
 }
 
-// warmUp sends and receives until that succeeds: a Java machine that has done neither yet
-// may need longer for it than requests have.
+// warmUp sends and receives until that succeeds: a cold JVM may need longer than the request timeout.
 func (w *twin) warmUp(addr string) {
 	w.t.Helper()
 	first := &twin{dial(w.t, addr, "first"), w.ctx, w.name}
-	first.settle(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("first"), w.own("W"), "*"))
-	for end := time.Now().Add(late); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	first.sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("first"), w.own("W"), "*"))
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		response, err := first.SendMessage(w.ctx, send(message(w.own("W"), "first", nil)))
 		if err != nil || response.GetStatus().GetCode() != v2.Code_OK {
 			continue
@@ -173,13 +171,13 @@ func settingsRows() (rows []twinRow) {
 	for _, group := range []string{"g", "", "a b"} {
 		rows = append(rows, twinRow{name: "heartbeat of the group " + group, do: func(w *twin) (proto.Message, error) {
 			c := dial(w.t, w.conn.Target(), w.own("beating"))
-			c.settle(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("g"), w.own("N"), "*"))
+			c.sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("g"), w.own("N"), "*"))
 			return c.Heartbeat(w.ctx, &v2.HeartbeatRequest{ClientType: v2.ClientType_SIMPLE_CONSUMER, Group: named(group)})
 		}})
 	}
 	return append(rows, twinRow{name: "the end of a client", do: func(w *twin) (proto.Message, error) {
 		c := dial(w.t, w.conn.Target(), w.own("ending"))
-		c.settle(producer(w.own("N")))
+		c.sendSettings(producer(w.own("N")))
 		return c.NotifyClientTermination(w.ctx, &v2.NotifyClientTerminationRequest{})
 	}})
 }
@@ -250,7 +248,7 @@ func (w *twin) one(topic, group string, change func(*v2.SystemProperties)) *v2.M
 // next receives until a message with the body comes, and acknowledges others.
 func (w *twin) next(topic, group, body string) *v2.Message {
 	w.t.Helper()
-	for end := time.Now().Add(late); time.Now().Before(end); {
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); {
 		status, all, err := w.receive(receiving(w.own(topic), w.own(group)))
 		if code := status.GetCode(); err != nil || code != v2.Code_OK && code != v2.Code_MESSAGE_NOT_FOUND {
 			w.t.Fatalf("%s receives %v, %v", w.name, status, err)
@@ -303,7 +301,7 @@ func receiveRows() []twinRow {
 	return []twinRow{
 		started("before the settings are known", func(*v2.ReceiveMessageRequest) {}, v2.Code_MESSAGE_NOT_FOUND, "Java fails"),
 		{name: "settings of the receiver", do: func(w *twin) (proto.Message, error) {
-			settings, _ := w.settle(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("g"), w.own("N"), "*"))
+			settings, _ := w.sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, w.own("g"), w.own("N"), "*"))
 			return settings, nil
 		}},
 		started("nothing", func(*v2.ReceiveMessageRequest) {}, 0, ""),

@@ -34,7 +34,7 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 	p.Java.Options = []string{"-XX:TieredStopAtLevel=1", "-XX:-UseG1GC", "-XX:+UseSerialGC", "-Dtls.server.mode=disabled"}
 	for key, value := range map[string]string{
 		"recallMessageEnable": "true", "enableMixedMessageType": "true", "brokerFastFailureEnable": "false",
-		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300", // it would keep a processor busy
+		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300", // it would keep a CPU busy
 	} {
 		p.Settings[key] = value
 	}
@@ -43,7 +43,7 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := c.Stop(t.Context()); err != nil { // has ended, so Java is killed: in order it would take half a minute
+		if err := c.Stop(t.Context()); err != nil { // the context has ended, so Java is killed: a clean stop would take half a minute
 			t.Error(err)
 		}
 	})
@@ -90,7 +90,7 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stuck := time.AfterFunc(5*late, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(5*testTimeout, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it would wait for the end of its transactions
 		_ = cmd.Wait()

@@ -282,7 +282,7 @@ func (s *meteredStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(encoded)
 }
 
-// meteredCall accounts for a running call and for the last request that it has received.
+// meteredCall charges the budget for a running call and for the last request that it has received.
 type meteredCall struct {
 	ctx      context.Context
 	conn     *meteredConn
@@ -421,9 +421,9 @@ const (
 	fieldCost   = 32 // an element of a list, which grows by copying
 )
 
-// decodedCost estimates the memory of the encoded message b when it is decoded, without the
-// contents of strings. It stops counting above limit, and at bytes that Unmarshal will refuse.
-// No request has a recursive type, so the depth is that of the schema.
+// decodedCost estimates the memory of the encoded message b when it is decoded, without the contents of
+// strings. It stops counting above limit, and at bytes that Unmarshal will reject. No request has a recursive
+// type, so the depth is that of the schema.
 func decodedCost(b []byte, desc protoreflect.MessageDescriptor, limit int64) int64 {
 	cost := int64(messageCost)
 	for len(b) > 0 && cost <= limit {

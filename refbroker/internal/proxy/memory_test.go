@@ -41,14 +41,14 @@ func wantServed(t *testing.T, c *testClient) {
 
 func awaitUsed(t *testing.T, p *Proxy, want int64) {
 	t.Helper()
-	for deadline := time.Now().Add(late); p.budget.Used() != want; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); p.budget.Used() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d bytes of the budget are used, want %d", p.budget.Used(), want)
 		}
 	}
 }
 
-func TestRequestsThatExpandAreRefusedBeforeDecoding(t *testing.T) {
+func TestRequestsThatExpandAreRejectedBeforeDecoding(t *testing.T) {
 	t.Parallel()
 	p := startWithSmallBudget(t)
 	empty := make([]*v2.Message, 10_000) // 20 KB when encoded
@@ -115,7 +115,7 @@ func TestStreamsShareOneBudget(t *testing.T) {
 			wantServed(t, good)
 			select {
 			case <-dialHTTP2(t, p.Addr(), method, 400, data):
-			case <-time.After(late):
+			case <-time.After(testTimeout):
 				t.Fatal("the connection stays open")
 			}
 			awaitUsed(t, p, grpcConnCost)

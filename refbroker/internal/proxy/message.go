@@ -31,7 +31,7 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	attempt, offset := protocol.Increment(m.ReconsumeTimes), m.QueueOffset
 	system := &v2.SystemProperties{
 		MessageId:      protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
-		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // against damage, not attackers
+		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // detects corruption, not tampering
 		BodyEncoding:   encoding,
 		MessageType:    messageTypes[typeOf(m.Properties)],
 		BornTimestamp:  timestamppb.New(time.UnixMilli(m.BornTimestamp)),
@@ -130,8 +130,7 @@ func (b *propertyBuilder) set(name, value string) {
 	}
 }
 
-// propertiesOf returns the properties with which a message is stored, or an error if it
-// must be refused.
+// propertiesOf returns the properties with which a message is stored, or the first reason to reject it.
 func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	b := &propertyBuilder{p: p}
 	system := m.GetSystemProperties()

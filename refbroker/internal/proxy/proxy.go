@@ -1,12 +1,15 @@
-// Package proxy is the proxy of RocketMQ 5. Its clients use gRPC. The proxy uses the
-// remoting protocol with name servers and brokers, which may be ours or Java's. It stores
-// nothing on disk.
+// Package proxy is the proxy of RocketMQ 5 (Java: the module rocketmq-proxy). It serves gRPC clients on one
+// port and relays remoting clients on another. Towards name servers and brokers, which may be refbroker's or
+// Java's, it speaks the remoting protocol.
 //
-//	a client's request ── server.go ── one file for each family of requests ── backend.go ── brokers
+// The proxy stores nothing on disk. Routes, topic types, groups and users are cached, and refreshed in the
+// background or after an error. Its only other state is its clients, the messages whose invisible time it
+// renews for them, and open transactions; if that is lost, brokers redeliver the messages and check the
+// transactions.
 //
-// Access control comes first (access.go). Answers about topics and groups are cached
-// (cache.go). The clients are in clients.go, and the messages that they have
-// received in renew.go. memory.go and codec.go hold gRPC to the node's memory budget.
+// Every request is charged to the node's memory budget before it is decoded, and authorized before it is
+// handled. Each gRPC call runs on its own goroutine, and Close waits for all background work. The only nested
+// locks are heldMessage.mu, then clients.mu.
 package proxy
 
 import (
@@ -37,7 +40,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Proxy is one proxy.
+// Proxy implements the gRPC MessagingService. It is safe for concurrent use after Start has returned.
 type Proxy struct {
 	v2.UnimplementedMessagingServiceServer
 
@@ -46,7 +49,7 @@ type Proxy struct {
 	localBroker string // the only broker to use, which is in the same process; empty: all brokers
 	delays      []time.Duration
 	nameServers atomic.Pointer[[]string]   // replaced as a whole
-	nameServer  atomic.Pointer[nameServer] // the one that answered last; nil: none
+	nameServer  atomic.Pointer[nameServer] // the one that responded last; nil: none
 
 	budget    *budget.Budget // for both ports
 	client    *remoting.Client
@@ -59,10 +62,10 @@ type Proxy struct {
 	transport *transportCredentials
 	relay     *relay // nil if there is no port for remoting clients
 
-	requestTimeout  time.Duration // see the constant
-	relayTimeout    time.Duration // see the constant
-	popDrainTimeout time.Duration // see the constant
-	isolationPeriod time.Duration // see the constant
+	requestTimeout  time.Duration // These four default to the constants of the same name.
+	relayTimeout    time.Duration
+	popDrainTimeout time.Duration
+	isolationPeriod time.Duration
 
 	routes       cache[*route]
 	types        cache[string] // the message types of topics
@@ -72,7 +75,7 @@ type Proxy struct {
 	clients      clients
 	halfMessages halfMessages
 
-	isolatedUntil sync.Map     // names of brokers that did not answer a send; for isolationPeriod, others get the messages
+	isolatedUntil sync.Map     // broker name → time.Time; see isolationPeriod
 	renewing      sync.Map     // brokers to which renewals are being sent
 	abandoned     atomic.Int64 // pops that wait although their consumer has left, see maxAbandonedPops
 	newProducer   chan struct{}
@@ -80,14 +83,15 @@ type Proxy struct {
 
 	running  context.Context // until Close
 	stop     context.CancelFunc
-	popCtx   context.Context // until a while after Close: messages that still arrive from brokers are given back
+	popCtx   context.Context // ends popDrainTimeout after Close, so that messages that still arrive are released
 	stopPops context.CancelFunc
 	once     sync.Once
 	closeErr error
 	work     sync.WaitGroup
 }
 
-// New makes a proxy. In mode LOCAL it uses only one broker, whose name is broker.
+// New returns a proxy that is not started yet, or an error if cfg is invalid. In mode LOCAL it uses only the
+// broker with the given name.
 func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
@@ -106,7 +110,7 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	if strings.EqualFold(cfg.Mode, Local) {
 		p.localBroker = broker
 	}
-	p.delays, _ = conf.DelayLevels(cfg.MessageDelayLevel) // checked
+	p.delays, _ = conf.DelayLevels(cfg.MessageDelayLevel) // validated above
 	p.routes = newCache(p, "route of", p.fetchRoute, cfg.RouteRefreshSeconds, cfg.RouteExpiredSeconds, cfg.RouteMaxNum)
 	p.types = newCache(p, "settings of topic", p.fetchType, cfg.TopicRefreshSeconds, cfg.TopicExpiredSeconds, cfg.TopicMaxNum)
 	p.groups = newCache(p, "settings of group", p.fetchGroup, cfg.GroupRefreshSeconds, cfg.GroupExpiredSeconds, cfg.GroupMaxNum)
@@ -126,7 +130,7 @@ func (p *Proxy) Start() error {
 	if err != nil {
 		return err
 	}
-	credentials, _ := p.config.Access.Credentials() // checked
+	credentials, _ := p.config.Access.Credentials() // validated by New
 	network := vnet.OrTCP(p.config.Hooks.Network)
 	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, Conns: p.config.ClientNum, TLS: clientTLS, Credentials: credentials})
 	p.producer = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials})
@@ -162,12 +166,12 @@ func (p *Proxy) Start() error {
 // Close, or because of an error, which Close then returns.
 func (p *Proxy) Ended() <-chan struct{} { return p.ended }
 
-// every calls f from time to time until the proxy is closed.
+// every calls f periodically until the proxy is closed.
 func (p *Proxy) every(period time.Duration, f func()) {
 	p.work.Go(func() { task.Every(p.running.Done(), period, func() { p.runRecovered(f) }) })
 }
 
-// removeExpired removes clients that are gone, and transactions that nobody has ended.
+// removeExpired removes inactive clients and expired half messages.
 func (p *Proxy) removeExpired() {
 	silent := p.clients.removeInactive(time.Now().Add(-ms(p.config.ChannelExpired)))
 	for _, m := range silent {
@@ -177,7 +181,7 @@ func (p *Proxy) removeExpired() {
 	p.halfMessages.removeExpired()
 }
 
-// Port returns the port for clients.
+// Port returns the gRPC port.
 func (p *Proxy) Port() int {
 	if p.listener == nil {
 		return p.config.GrpcServerPort
@@ -185,18 +189,18 @@ func (p *Proxy) Port() int {
 	return p.listener.Addr().(*net.TCPAddr).Port
 }
 
-// Addr returns the address for clients, host:port.
+// Addr returns the gRPC address, host:port.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// Close stops accepting requests, waits for the running ones, and gives back the messages
-// that clients cannot acknowledge elsewhere. Later calls return the result of the first.
+// Close stops accepting requests, waits for the running ones, and releases the messages that clients cannot
+// acknowledge at another proxy. Later calls return the result of the first.
 func (p *Proxy) Close() error {
 	p.once.Do(func() { p.closeErr = p.close() })
 	return p.closeErr
 }
 
-// popDrainTimeout is how long a closing proxy still waits for the answers to its pops. A broker
-// that has messages answers at once.
+// popDrainTimeout is how long a closing proxy still waits for the responses to its pops. A broker that has
+// messages responds at once.
 const popDrainTimeout = time.Second
 
 func (p *Proxy) close() error {
@@ -225,7 +229,7 @@ func (p *Proxy) close() error {
 	return errors.Join(err, p.exporter.Close())
 }
 
-// stopServing waits for running requests, for as long as the settings say.
+// stopServing waits up to grpcShutdownTimeSeconds for running calls.
 func (p *Proxy) stopServing() error {
 	late := time.AfterFunc(seconds(p.config.GrpcShutdownSeconds), p.server.Stop)
 	defer late.Stop()

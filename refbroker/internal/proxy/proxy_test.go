@@ -27,18 +27,18 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// answer is the answer to a ReceiveMessage.
-type answer struct {
+// receiveResult is the response to a ReceiveMessage.
+type receiveResult struct {
 	status   *v2.Status
 	messages []*v2.Message
 	err      error
 }
 
-func (c *testClient) receiveSoon(r *v2.ReceiveMessageRequest) <-chan answer {
-	responses := make(chan answer, 1)
+func (c *testClient) receiveSoon(r *v2.ReceiveMessageRequest) <-chan receiveResult {
+	responses := make(chan receiveResult, 1)
 	go func() {
 		status, messages, err := c.receive(r)
-		responses <- answer{status, messages, err}
+		responses <- receiveResult{status, messages, err}
 	}()
 	return responses
 }
@@ -56,8 +56,7 @@ func acking(m *v2.Message) *v2.AckMessageRequest {
 	}}}
 }
 
-// A message that a consumer has in hand stays invisible for others, and goes back
-// when the consumer ends.
+// A received message stays invisible to others, and is released when its consumer terminates.
 func TestRenewal(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
@@ -119,8 +118,8 @@ func TestRenewal(t *testing.T) {
 	<-ended
 }
 
-// Messages that arrive for a consumer that has left are given back.
-func TestNobodyThere(t *testing.T) {
+// Messages that arrive for a consumer that has left are released.
+func TestMessagesForDepartedConsumer(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
@@ -130,7 +129,7 @@ func TestNobodyThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350") // shortPoll, and 50 ms because brokers answer early
+	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350") // shortPoll, and 50 ms because brokers respond early
 	cancel()
 	stream.Recv()
 	c.Heartbeat(t.Context(), &v2.HeartbeatRequest{}) // after the end of the request, on its connection
@@ -142,7 +141,7 @@ func TestNobodyThere(t *testing.T) {
 func TestEndWhileWaiting(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	c := dial(t, startProxy(t, f.addr, seldom).Addr(), "c")
+	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
 	if a, err := c.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil || a.GetStatus().GetCode() != v2.Code_OK {
@@ -166,7 +165,7 @@ func TestEndWhileWaiting(t *testing.T) {
 
 // Messages that the consumer does not get: of another tag with the same hash, and
 // those that were tried too often.
-func TestUnwanted(t *testing.T) {
+func TestFilteredMessages(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	f.group.RetryMaxTimes = 2
@@ -194,13 +193,13 @@ func TestUnwanted(t *testing.T) {
 	}
 }
 
-// A broker asks about a half message, a producer of the topic answers.
+// A broker checks a half message, and a producer of the topic ends it.
 func TestOrphanedTransaction(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
-	_, stream := c.settle(producer("T"))
+	_, stream := c.sendSettings(producer("T"))
 	beat := f.next(protocol.CodeHeartBeat)
 	if !strings.Contains(string(beat.Body), `"groupName":"T"`) {
 		t.Errorf("heartbeat %s", beat.Body)
@@ -339,16 +338,15 @@ func TestSilentClient(t *testing.T) {
 	}
 }
 
-// One port takes plain connections and TLS, each with or without the header of a
-// load balancer.
-func TestFront(t *testing.T) {
+// One port accepts plain connections and TLS, each with or without a PROXY protocol header.
+func TestTransports(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	secure := credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
 	for _, tc := range []struct {
 		name, mode, header string
 		creds              credentials.TransportCredentials
-		host               string // of the client, as the message has it; empty: refused
+		host               string // of the client, as the message has it; empty: rejected
 	}{
 		{"plain", "permissive", "", insecure.NewCredentials(), "127.0.0.1:"},
 		{"TLS", "permissive", "", secure, "127.0.0.1:"},
@@ -391,8 +389,8 @@ func TestFront(t *testing.T) {
 	}
 }
 
-// Tools that know nothing of RocketMQ can ask the server about itself.
-func TestTools(t *testing.T) {
+// The server has gRPC's standard health and reflection services.
+func TestStandardServices(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, "127.0.0.1:1", func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	c := dial(t, p.Addr(), "")
@@ -412,16 +410,16 @@ func TestTools(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, response, err)
 		}
 	}
-	exportertest.Ask(t, p.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt")
+	exportertest.Fetch(t, p.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt")
 }
 
-// TestNothingIsLeft runs before the parallel tests.
-func TestNothingIsLeft(t *testing.T) {
+// TestNoGoroutineLeak runs before the parallel tests.
+func TestNoGoroutineLeak(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	f := startFake(t)
-	p := startProxy(t, f.addr, nil, func(p *Proxy) { p.popDrainTimeout = late })
+	p := startProxy(t, f.addr, nil, func(p *Proxy) { p.popDrainTimeout = testTimeout })
 	c := dial(t, p.Addr(), "c")
-	_, stream := c.settle(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "*"))
+	_, stream := c.sendSettings(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "*"))
 	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
 	closed := make(chan error, 1)
@@ -502,7 +500,7 @@ func TestRoute(t *testing.T) {
 	}
 }
 
-func TestNextAttempt(t *testing.T) {
+func TestRetryBackoff(t *testing.T) {
 	t.Parallel()
 	doubling := protocol.GroupRetryPolicy{Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 5000, Multiplier: 2}}
 	own := protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1, 2, 3, 4}}}

@@ -25,8 +25,8 @@ type poppedMessage struct {
 // maxPopMessages is how many messages a pop can return.
 const maxPopMessages = 32
 
-// ReceiveMessage sends messages to a consumer, which then are invisible for others for a
-// while. If there are none, it waits. The last part of the answer is always a timestamp.
+// ReceiveMessage pops messages for a consumer, which then are invisible to others for a while. If there are
+// none, it long-polls. The last part of the response is always a timestamp.
 func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingService_ReceiveMessageServer) error {
 	q, err := p.newPopRequest(s.Context(), r)
 	if err != nil {
@@ -49,7 +49,7 @@ func (p *Proxy) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingServic
 		all = p.clients.hold(q, messages)
 	}
 	err = deliver(s, statusOf(err), q, messages)
-	if len(messages) > 0 && (err != nil || ctx.Err() != nil) { // clients discard an incomplete answer
+	if len(messages) > 0 && (err != nil || ctx.Err() != nil) { // clients discard an incomplete response
 		p.releaseUndelivered(q, messages, all)
 	}
 	return err
@@ -68,8 +68,8 @@ func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *p
 	return s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
 }
 
-// releaseUndelivered gives back messages that did not reach their consumer. all are the same messages, if the proxy
-// renews them. Those that were acknowledged or given back meanwhile are left alone.
+// releaseUndelivered releases messages that did not reach their consumer. all are the same messages, if the
+// proxy renews them. Those that were acknowledged or released meanwhile are left alone.
 func (p *Proxy) releaseUndelivered(q *popRequest, messages []poppedMessage, all []*heldMessage) {
 	if all == nil {
 		p.releaseMessages(messages, q.Topic, q.ConsumerGroup)
@@ -80,18 +80,18 @@ func (p *Proxy) releaseUndelivered(q *popRequest, messages []poppedMessage, all 
 	p.runConcurrently(len(all), func(i int) { p.releaseHeldMessage(ctx, all[i]) })
 }
 
-// popRequest is a request for messages, with what the proxy needs to handle the answer.
+// popRequest is a pop, with what the proxy needs to handle its response.
 type popRequest struct {
 	protocol.PopMessageRequestHeader
 	caller   caller
 	addr     string
-	timeLeft time.Duration // until the caller gives up
+	timeLeft time.Duration // until the caller's deadline
 	tags     []string      // empty: any
 	attempts int32         // after so many attempts a message is a dead letter
 	renew    bool
 }
 
-// newPopRequest reads the request of a consumer.
+// newPopRequest validates a consumer's request and chooses the broker.
 func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) (*popRequest, error) {
 	c, err := callerOf(ctx)
 	topic, group := r.GetMessageQueue().GetTopic(), r.GetGroup()
@@ -122,8 +122,7 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	return q, err
 }
 
-// setTimes decides how long messages stay invisible, and how long the broker may
-// wait for some.
+// setTimes sets the invisible time and the polling time.
 func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessageRequest) error {
 	invisible := r.GetInvisibleDuration().AsDuration()
 	if q.renew {
@@ -150,8 +149,8 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 	return nil
 }
 
-// popEarly is how long before the end of its time brokers answer a pop that found nothing.
-// Consumers are to wait as long as they asked to: Apache's end-to-end tests measure it.
+// popEarly is how long before its deadline brokers respond to an empty pop. It is added to the polling time,
+// because consumers expect to wait as long as they requested: Apache's end-to-end tests measure it.
 const popEarly = 50 * time.Millisecond
 
 // setFilter sets the filter expression, like RocketMQ's FilterAPI.
@@ -177,13 +176,12 @@ func (q *popRequest) setFilter(e *v2.FilterExpression) error {
 
 var errStopping = errors.New("the proxy is stopping")
 
-// maxAbandonedPops is how many pops go on waiting after their consumer has left, which no
-// connection's account pays for. Messages that arrive for further ones are not given back,
-// but become visible again when their invisible time is over.
+// maxAbandonedPops is how many pops keep waiting after their consumer has left, which no connection's account
+// is charged for. Further ones are canceled, and their messages become visible again only when their invisible
+// time is over.
 const maxAbandonedPops = 1024
 
-// pop asks the broker for messages. If the consumer leaves meanwhile, messages that arrive
-// later are given back.
+// pop pops messages from the broker. If the consumer leaves meanwhile, messages that arrive later are released.
 func (p *Proxy) pop(ctx context.Context, q *popRequest) ([]poppedMessage, error) {
 	if p.running.Err() != nil {
 		return nil, errStopping

@@ -20,13 +20,11 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// relay is the proxy's second port, for remoting clients. They use the proxy as their
-// name server. It tells them its own address as that of every broker, and forwards
-// their requests.
+// relay is the proxy's port for remoting clients (Java: RemotingProtocolServer). They use the proxy as their
+// name server. Its routes give the proxy's own address for every broker, and it forwards their requests.
 //
-// The proxy has separate connections to the brokers for each client. So brokers see each
-// client as if it had connected itself: they know who consumes, who has locked a queue, and
-// whom to ask about a transaction.
+// The proxy has separate connections to the brokers for each client. So brokers see each client as if it had
+// connected directly: they know who consumes, who has locked a queue, and where to send a transaction check.
 type relay struct {
 	p      *Proxy
 	server *remoting.Server
@@ -55,27 +53,26 @@ var brokerRequestCodes = []protocol.RequestCode{
 const (
 	relayWorkers         = 4096        // many, because they mostly wait, and exist only while there is work
 	relayShutdownTimeout = time.Second // how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
-	// relayTimeout is how long the proxy waits for a broker's answer to a client's
-	// request. After 3 s the client would close its connection, which here is the one
-	// to all brokers.
+	// relayTimeout is how long the proxy waits for a broker's response to a client's request. After 3 s the
+	// client would close its connection, which here is the one to all brokers.
 	relayTimeout = 2500 * time.Millisecond
 	lockTimeout  = 800 * time.Millisecond // clients wait for 1 s
-	pollGrace    = 5 * time.Second        // added to the time that a poll may wait, because brokers may answer this much later
+	pollGrace    = 5 * time.Second        // added to the polling time, because brokers may respond this much later
 	maxPollTime  = 5 * time.Minute
-	// clientResponseTimeout is longer than any broker waits. It only prevents requests from
-	// staying for ever.
+	// clientResponseTimeout is longer than any broker waits for a client. It only keeps requests from staying
+	// forever.
 	clientResponseTimeout = 5 * time.Minute
 )
 
-// startRelay serves remoting clients. encrypted and who are for the connections to brokers.
-// If who is nil, requests are forwarded with the client's signature.
+// startRelay serves remoting clients. clientTLS and credentials are for the connections to brokers. Without
+// credentials, requests are forwarded with the client's signature.
 func (p *Proxy) startRelay(clientTLS *tls.Config, credentials *protocol.Credentials) error {
 	if p.config.RemotingListenPort < 0 {
 		return nil
 	}
 	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, TLS: p.transport.mode, TLSConfig: p.transport.config.Clone(), Budget: p.budget}
 	if options.TLSConfig != nil {
-		options.TLSConfig.NextProtos = nil // of gRPC
+		options.TLSConfig.NextProtos = nil // "h2" is for the gRPC port
 	}
 	upstream := remoting.ClientOptions{Network: p.config.Hooks.Network, Log: p.log, TLS: clientTLS, Credentials: credentials, Budget: p.budget}
 	r := &relay{p: p, server: remoting.NewServer(options), client: remoting.NewClient(upstream)}
@@ -115,7 +112,7 @@ func (r *relay) handle(pool *remoting.Pool, f relayHandler, codes ...protocol.Re
 	}
 }
 
-// timeout returns how long the proxy waits for a broker's answer to a request.
+// timeout returns how long the proxy waits for a broker's response to a request.
 func (r *relay) timeout(cmd *protocol.Command) time.Duration {
 	poll := int64(0)
 	switch cmd.Code {
@@ -145,7 +142,7 @@ func (r *relay) close(ctx context.Context) error {
 	}
 	err := r.server.Shutdown(ctx)
 	r.client.Close()
-	if errors.Is(err, context.DeadlineExceeded) { // clients that wait for messages ask again elsewhere
+	if errors.Is(err, context.DeadlineExceeded) { // clients repeat their long polls elsewhere
 		return nil
 	}
 	return err
@@ -157,7 +154,7 @@ func (r *relay) startSession(down *remoting.Conn) {
 	down.OnClose(func() { r.p.work.Go(s.close) })
 }
 
-// session is a client of the relay, with its connections.
+// session is a client of the relay, with its connections to the brokers.
 type session struct {
 	p      *Proxy
 	client *remoting.Client
@@ -167,7 +164,7 @@ type session struct {
 	up            map[string]*upstream // by address
 	brokers       map[string]bool      // names that the client knows
 	user          string               // access key of its last heartbeat
-	lastHeartbeat *protocol.Command    // its last heartbeat; nil: none, or it has unregistered something since
+	lastHeartbeat *protocol.Command    // nil: none, or the client has unregistered since
 }
 
 // upstream is a client's connection to a broker.
@@ -207,7 +204,7 @@ func (s *session) conn(ctx context.Context, addr string) (*remoting.Conn, error)
 			delete(s.up, addr)
 		}
 		s.mu.Unlock()
-		if u.err != nil { // otherwise the connection has ended: make a new one
+		if u.err != nil { // otherwise the connection has closed: dial again
 			return nil, u.err
 		}
 	}
@@ -242,9 +239,9 @@ func (s *session) dial(addr string, u *upstream) {
 	s.replayHeartbeat(ctx, addr, u.conn)
 }
 
-// replayHeartbeat repeats the client's last heartbeat on a new connection to a broker. Clients do not notice that
-// a broker has started again, or that another one is master now. Until their next heartbeat, half a minute
-// later, the broker would refuse their pulls, and leave them out when others share the queues.
+// replayHeartbeat repeats the client's last heartbeat on a new connection to a broker. Clients do not notice
+// that a broker has restarted, or that another one is master now. Until their next heartbeat, half a minute
+// later, the broker would reject their pulls and leave them out of the rebalance.
 func (s *session) replayHeartbeat(ctx context.Context, addr string, c *remoting.Conn) {
 	s.mu.Lock()
 	beat := s.lastHeartbeat
@@ -257,7 +254,8 @@ func (s *session) replayHeartbeat(ctx context.Context, addr string, c *remoting.
 	}
 }
 
-// rememberHeartbeat keeps a heartbeat for introduce. When the client unregisters, the last one is not true any more.
+// rememberHeartbeat keeps a heartbeat for replayHeartbeat. An UNREGISTER_CLIENT request makes the last one
+// obsolete.
 func (s *session) rememberHeartbeat(r *remoting.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -267,14 +265,13 @@ func (s *session) rememberHeartbeat(r *remoting.Request) {
 	}
 }
 
-// brokerOf returns the name of the broker for a request. If the request does not name it,
-// brokerOf returns the only possible broker. If there are several, the name is empty. An
-// error means that the name servers did not answer.
+// brokerOf returns the name of the broker for a request. If the request does not name it, brokerOf returns the
+// only possible broker, or "" if there are several. An error means that the name servers did not respond.
 func (s *session) brokerOf(ctx context.Context, r *remoting.Request) (string, error) {
 	if name := firstOf(r.Fields, "bname", "n"); name != "" {
 		return name, nil
 	}
-	if r.Code == protocol.CodeEndTransaction { // see back
+	if r.Code == protocol.CodeEndTransaction { // see forwardToClient
 		if h, known := s.p.halfMessages.take(halfKey{transaction: firstOf(r.Fields, "transactionId")}); known && h.broker != "" {
 			return h.broker, nil
 		}
@@ -311,7 +308,7 @@ func firstOf(fields protocol.Fields, keys ...string) string {
 	return ""
 }
 
-// forward sends a request to its broker, and the answer back to the client.
+// forward sends a request to its broker, and the response back to the client.
 func (s *session) forward(ctx context.Context, r *remoting.Request) {
 	name, err := s.brokerOf(ctx, r)
 	switch {
@@ -343,7 +340,7 @@ func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Reques
 	}
 }
 
-// reply sends a broker's answer to the client.
+// reply sends a broker's response, or the error, to the client.
 func (s *session) reply(name string, r *remoting.Request, response *protocol.Command, err error) {
 	if err != nil {
 		s.p.refreshRoutesOnError(err, name)
@@ -370,13 +367,13 @@ func (s *session) brokerConn(ctx context.Context, name string) (*remoting.Conn, 
 	return s.conn(ctx, addr)
 }
 
-// send is forward for sends. It refuses messages of a type that the topic does not accept.
+// send is forward for sends. It rejects messages of a type that the topic does not accept.
 func (s *session) send(ctx context.Context, r *remoting.Request) {
 	var h protocol.SendMessageRequestHeader
-	_ = h.DecodeOf(r.Code, r.Fields) // the broker refuses requests with missing fields
+	_ = h.DecodeOf(r.Code, r.Fields) // the broker rejects a malformed header
 	if h.Topic != "" {
 		if rt, err := s.p.routes.get(ctx, h.Topic); err == nil {
-			s.addKnownBrokers(rt) // heartbeats must go to these brokers, so that they can ask the client about transactions
+			s.addKnownBrokers(rt) // these brokers need the client's heartbeats, to send it transaction checks
 		}
 	}
 	if r.Code != protocol.CodeSendBatchMessage && h.Topic != "" {
@@ -419,8 +416,8 @@ func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 	s.forwardTo(ctx, names[rand.IntN(len(names))], r)
 }
 
-// knownBrokers returns the names of the brokers that the client knows. If the client has asked for
-// its routes on another connection, they are unknown here, and known returns all brokers.
+// knownBrokers returns the names of the brokers in the client's routes. If the client got its routes on another
+// connection, it returns all brokers.
 func (s *session) knownBrokers(ctx context.Context) ([]string, error) {
 	s.mu.Lock()
 	names := sortedKeys(s.brokers)
@@ -435,7 +432,6 @@ func (s *session) knownBrokers(ctx context.Context) ([]string, error) {
 	return rt.brokers(), nil
 }
 
-// addKnownBrokers records the brokers in a route for the client.
 func (s *session) addKnownBrokers(rt *route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -444,8 +440,8 @@ func (s *session) addKnownBrokers(rt *route) {
 	}
 }
 
-// forwardToAll sends a request to all brokers that the client knows. The answer is the first
-// success, if there is one.
+// forwardToAll sends a request to all brokers that the client knows. The response is the first success, if
+// there is one.
 func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 	if r.Code == protocol.CodeHeartBeat { // first: a broker may send a check as soon as it has the heartbeat
 		s.mu.Lock()
@@ -461,13 +457,14 @@ func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 	}
 	agreed := slices.IndexFunc(responses, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
 	response := responses[max(agreed, 0)]
-	// A broker says in its fields that later heartbeats may leave out the subscriptions. Another
-	// one that starts again would not get them.
+	// A broker's response fields allow later heartbeats to omit the subscriptions. Another broker that restarts
+	// would then not get them.
 	response.Fields = nil
 	r.Reply(response)
 }
 
-// invokeAll sends a request to all brokers that the client knows, and returns at least one answer, or an error.
+// invokeAll sends a request to all brokers that the client knows, and returns at least one response, or an
+// error.
 func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protocol.Command, error) {
 	names, err := s.knownBrokers(ctx)
 	if err != nil {
@@ -486,9 +483,8 @@ func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protoc
 	return responses, nil
 }
 
-// consumerList handles GET_CONSUMER_LIST_BY_GROUP. Each consumer takes its share of the queues by this list, so
-// all have to get the same one. The client may know brokers that other members do not use, because it
-// has other topics too: these brokers know only some of the group.
+// consumerList handles GET_CONSUMER_LIST_BY_GROUP. Consumers rebalance by this list, so all must get the same
+// one. It is the union over the client's brokers, because a broker that only some members use knows only those.
 func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
 	responses, err := s.invokeAll(ctx, r)
 	if err != nil {
@@ -510,8 +506,8 @@ func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: slices.Compact(ids)})})
 }
 
-// addSubscribedBrokers finds the brokers for a consumer that has reconnected, because it does
-// not ask for routes again soon.
+// addSubscribedBrokers finds the brokers for a consumer that has reconnected, because it will not query its
+// routes again soon.
 func (s *session) addSubscribedBrokers(ctx context.Context, r *remoting.Request) {
 	var beat protocol.HeartbeatData
 	if r.Code != protocol.CodeHeartBeat || protocol.UnmarshalRequest(r.Body, &beat) != nil {
@@ -529,7 +525,7 @@ func (s *session) addSubscribedBrokers(ctx context.Context, r *remoting.Request)
 	}
 }
 
-// forwardToAny sends a request to any broker, see invokeAny, and the answer back to the client.
+// forwardToAny replies with the result of invokeAny.
 func (s *session) forwardToAny(ctx context.Context, r *remoting.Request) {
 	response, err := s.invokeAny(ctx, r)
 	if response == nil {
@@ -539,8 +535,8 @@ func (s *session) forwardToAny(ctx context.Context, r *remoting.Request) {
 	r.Reply(response)
 }
 
-// invokeAny sends a request to the brokers that the client knows, one after the other, until
-// one returns success. Otherwise the answer is the last one that arrived, nil if none did.
+// invokeAny tries the brokers that the client knows in order, until one returns success. Otherwise it returns
+// the last response, or nil if there was none.
 func (s *session) invokeAny(ctx context.Context, r *remoting.Request) (response *protocol.Command, err error) {
 	names, err := s.knownBrokers(ctx)
 	for _, name := range names {
@@ -567,7 +563,7 @@ func (s *session) invoke(ctx context.Context, name string, r *remoting.Request) 
 	return response, err
 }
 
-// route answers with the route of a topic, in which all brokers have the proxy's address.
+// route replies with the route of a topic, in which all brokers have the proxy's address.
 func (s *session) route(ctx context.Context, r *remoting.Request) {
 	var h protocol.GetRouteInfoRequestHeader
 	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
@@ -604,14 +600,14 @@ func (s *session) accessAddr() string {
 	return net.JoinHostPort(host, strconv.Itoa(int(s.p.relay.addr.Port())))
 }
 
-// forwardToClient sends a broker's request to the client, and the answer back to the broker.
+// forwardToClient sends a broker's request to the client, and the response back to the broker.
 func (s *session) forwardToClient(r *remoting.Request) {
 	if r.Code == protocol.CodeCheckTransactionState {
 		if !s.canReceiveCheck(r) {
 			r.Error(protocol.RespNoPermission, "the client of the proxy may not send to the topic of the message")
 			return
 		}
-		// client-go does not name the broker when it answers with END_TRANSACTION.
+		// client-go does not name the broker in the END_TRANSACTION that follows.
 		s.p.halfMessages.add(halfKey{transaction: firstOf(r.Fields, "transactionId")}, halfMessage{broker: firstOf(r.Fields, "bname")})
 	}
 	r.Fields = r.Fields.Unsigned() // Java's brokers pass the administrator's signature on

@@ -13,8 +13,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// asking returns a function that sends requests with the given fields to the relay of a proxy.
-func asking(t *testing.T, client *remoting.Client, p *Proxy) func(code protocol.RequestCode, kv ...string) *protocol.Command {
+// relayInvoker returns a function that sends requests with the given fields to the relay of a proxy.
+func relayInvoker(t *testing.T, client *remoting.Client, p *Proxy) func(code protocol.RequestCode, kv ...string) *protocol.Command {
 	return func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		t.Helper()
 		cmd := &protocol.Command{Code: code, Version: 449}
@@ -35,37 +35,37 @@ func TestRelay(t *testing.T) {
 	f := startFake(t)
 	f.kind = typeNormal
 	p := startProxy(t, f.addr, nil)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	client.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) { r.Reply(&protocol.Command{Remark: "running"}) })
-	ask := asking(t, client, p)
-	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} { // the client may have asked for its routes on another connection
+	invoke := relayInvoker(t, client, p)
+	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} { // the client may have got its routes on another connection
 		go func() { f.next(code).Reply(&protocol.Command{Remark: "of the broker"}) }()
-		if a := ask(code); a.Status != protocol.RespSuccess || a.Remark != "of the broker" {
+		if a := invoke(code); a.Status != protocol.RespSuccess || a.Remark != "of the broker" {
 			t.Fatalf("%s before there was a route: %+v", code.Name(), a)
 		}
 	}
-	if a := ask(protocol.CodeGetMaxOffset, "topic", "wide"); a.Status != protocol.RespVersionNotSupported {
+	if a := invoke(protocol.CodeGetMaxOffset, "topic", "wide"); a.Status != protocol.RespVersionNotSupported {
 		t.Errorf("for one of two brokers without a name: %+v", a)
 	}
-	if a := ask(protocol.CodeGetRouteInfoByTopic, "topic", "missing"); a.Status != protocol.RespTopicNotExist {
+	if a := invoke(protocol.CodeGetRouteInfoByTopic, "topic", "missing"); a.Status != protocol.RespTopicNotExist {
 		t.Errorf("route of a topic that is missing: %+v", a)
 	}
-	if a := ask(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `"brokerAddrs":{"0":"`+p.RemotingAddr()+`"}`) {
+	if a := invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `"brokerAddrs":{"0":"`+p.RemotingAddr()+`"}`) {
 		t.Errorf("route %s", a.Body)
 	}
-	if a := ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i", "DELAY\x011\x02"); a.Status != protocol.RespMessageIllegal {
+	if a := invoke(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i", "DELAY\x011\x02"); a.Status != protocol.RespMessageIllegal {
 		t.Errorf("a delayed message to a plain topic: %+v", a)
 	}
 	for _, kv := range [][]string{{"topic", "T"}, {"topic", "T", "bname", "broker-a"}} { // it knows one broker by now
 		go func() {
 			f.next(protocol.CodeGetMaxOffset, "topic", "T").Reply(&protocol.Command{Status: 19, Remark: "so", Body: []byte("it is")})
 		}()
-		if a := ask(protocol.CodeGetMaxOffset, kv...); a.Status != 19 || a.Remark != "so" || string(a.Body) != "it is" {
+		if a := invoke(protocol.CodeGetMaxOffset, kv...); a.Status != 19 || a.Remark != "so" || string(a.Body) != "it is" {
 			t.Errorf("answer %+v", a)
 		}
 	}
-	if a := ask(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
+	if a := invoke(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
 		t.Errorf("for a broker that is missing: %+v", a)
 	}
 	if err := client.Oneway(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{{Key: "bname", Value: "broker-a"}}}); err != nil {
@@ -78,7 +78,7 @@ func TestRelay(t *testing.T) {
 		conns <- r.Conn
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"}}})
 	}()
-	if a := ask(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 { // what one broker has, another may lack
+	if a := invoke(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 { // what one broker has, another may lack
 		t.Errorf("heartbeat: %+v", a)
 	}
 	known := <-conns
@@ -88,7 +88,7 @@ func TestRelay(t *testing.T) {
 	ended := make(chan struct{})
 	known.OnClose(func() { close(ended) })
 	client.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), late)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	select {
 	case <-ended:
@@ -101,11 +101,11 @@ func TestRelay(t *testing.T) {
 func TestRelayAddress(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	for want, access := range map[string]string{"192.0.2.1": "", "192.0.2.2": "192.0.2.2"} {
 		p := startProxy(t, f.addr, func(c *Config) { c.LocalServeAddr, c.RemotingAccessAddr = "192.0.2.1", access })
-		if a := asking(t, client, p)(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `{"0":"`+want+`:`) {
+		if a := relayInvoker(t, client, p)(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `{"0":"`+want+`:`) {
 			t.Errorf("want %s in the route %s", want, a.Body)
 		}
 	}
@@ -117,10 +117,10 @@ func TestConsumerList(t *testing.T) {
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"broker-a": f.addr, "broker-b": f.addr})
 	p := startProxy(t, names, nil)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
-	ask := asking(t, client, p)
-	ask(protocol.CodeGetRouteInfoByTopic, "topic", "T") // now the client knows both brokers
+	invoke := relayInvoker(t, client, p)
+	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T") // now the client knows both brokers
 	for want, lists := range map[string][][]string{"[here there]": {{"here"}, {"here", "there"}}, "[there]": {nil, {"there"}}, "[]": {nil, nil}} {
 		go func() {
 			for _, ids := range lists {
@@ -132,7 +132,7 @@ func TestConsumerList(t *testing.T) {
 				r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ConsumerList{ConsumerIDList: ids})})
 			}
 		}()
-		a := ask(protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
+		a := invoke(protocol.CodeGetConsumerListByGroup, "consumerGroup", "g")
 		var got protocol.ConsumerList
 		if a.Status == protocol.RespSuccess {
 			if err := protocol.Unmarshal(a.Body, &got); err != nil {
@@ -145,19 +145,19 @@ func TestConsumerList(t *testing.T) {
 	}
 }
 
-// When a broker has asked client-go about a transaction, the answer does not name the broker.
+// client-go's END_TRANSACTION after a transaction check does not name the broker.
 func TestRelayedTransaction(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	started := make(chan struct{})
 	client.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
 		r.Ignore()
 		close(started)
 	})
-	ask := asking(t, client, p)
+	invoke := relayInvoker(t, client, p)
 	conns := make(chan *remoting.Conn, 2)
 	served := func(code protocol.RequestCode, kv ...string) {
 		t.Helper()
@@ -166,11 +166,11 @@ func TestRelayedTransaction(t *testing.T) {
 			conns <- r.Conn
 			r.Reply(&protocol.Command{Remark: "of the broker"})
 		}()
-		if a := ask(code, kv...); a.Remark != "of the broker" {
+		if a := invoke(code, kv...); a.Remark != "of the broker" {
 			t.Fatalf("%s: %+v", code.Name(), a)
 		}
 	}
-	ask(protocol.CodeGetRouteInfoByTopic, "topic", "wide") // now the client knows two brokers
+	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "wide") // now the client knows two brokers
 	served(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a")
 	question := &protocol.Command{Code: protocol.CodeCheckTransactionState, Fields: protocol.Fields{{Key: "transactionId", Value: "id"}, {Key: "bname", Value: "broker-a"}}}
 	if err := (<-conns).Oneway(question); err != nil {
@@ -180,14 +180,14 @@ func TestRelayedTransaction(t *testing.T) {
 	served(protocol.CodeEndTransaction, "transactionId", "id", "bname", "")
 }
 
-// A broker that has started again, or is a new master, hears of the client before it gets the client's pull.
-func TestRelayIntroduces(t *testing.T) {
+// A restarted broker or a new master gets the client's heartbeat before its pull.
+func TestRelayReplaysHeartbeat(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
-	ask := asking(t, client, p)
+	invoke := relayInvoker(t, client, p)
 	served := func(code protocol.RequestCode) *remoting.Conn {
 		t.Helper()
 		conns := make(chan *remoting.Conn, 1)
@@ -196,7 +196,7 @@ func TestRelayIntroduces(t *testing.T) {
 			conns <- r.Conn
 			done(r)
 		}()
-		ask(code)
+		invoke(code)
 		return <-conns
 	}
 	for _, tc := range []struct {
@@ -208,7 +208,7 @@ func TestRelayIntroduces(t *testing.T) {
 	} {
 		served(tc.last).Close()
 		pulled := make(chan *protocol.Command, 1)
-		pull := func() { pulled <- ask(protocol.CodePullMessage, "bname", "broker-a") }
+		pull := func() { pulled <- invoke(protocol.CodePullMessage, "bname", "broker-a") }
 		go pull()
 		var got []protocol.RequestCode
 		for over := false; !over; {
@@ -251,22 +251,22 @@ func TestRelayToOldMaster(t *testing.T) {
 			}
 		}
 	}()
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
-	ask := asking(t, client, p)
-	for end := time.Now().Add(late); ask(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a").Status != protocol.RespSuccess; {
+	invoke := relayInvoker(t, client, p)
+	for end := time.Now().Add(testTimeout); invoke(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a").Status != protocol.RespSuccess; {
 		if time.Now().After(end) {
 			t.Fatal("the old master still gets the messages")
 		}
 	}
 }
 
-// A request without a broker name gets another error if the name servers do not answer.
+// A request without a broker name gets another error if the name servers do not respond.
 func TestRelayWithoutRoutes(t *testing.T) {
 	t.Parallel()
 	names, down := startNames(t, nil)
 	down.Store(int32(protocol.RespSystemError))
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	cmd := &protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: "T"}}}
 	a, err := client.Invoke(t.Context(), startProxy(t, names, nil).RemotingAddr(), cmd)
@@ -275,12 +275,12 @@ func TestRelayWithoutRoutes(t *testing.T) {
 	}
 }
 
-// The proxy asks for no more routes when the client has given up its heartbeat.
+// The proxy stops looking up routes for a heartbeat that has timed out.
 func TestLongHeartbeat(t *testing.T) {
 	t.Parallel()
 	started := 0
 	p := &Proxy{}
-	p.routes = cache[*route]{spawn: func(func()) { started++ }} // and gets no answer
+	p.routes = cache[*route]{spawn: func(func()) { started++ }} // the fetch never ends
 	beat := protocol.HeartbeatData{ConsumerDataSet: []protocol.ConsumerData{{SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "A"}, {Topic: "B"}}}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -290,12 +290,12 @@ func TestLongHeartbeat(t *testing.T) {
 	}
 }
 
-// If a broker does not answer, clients still get an answer in time, and requests to other
-// brokers do not wait.
+// If a broker does not respond, clients still get a response in time, and requests to other brokers do not
+// wait.
 func TestRelayToSilentBroker(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	p := startProxy(t, f.addr, nil)
 	beats := make(chan error, 100)
@@ -350,14 +350,14 @@ func TestRelayToSilentBroker(t *testing.T) {
 	}
 }
 
-// Tools ask a proxy who consumes for a group: gRPC clients, which only the proxy knows, and others.
+// A group's connection list has the gRPC clients, which only the proxy knows, and the remoting clients.
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	p := startProxy(t, f.addr, nil)
-	dial(t, p.Addr(), "push-1").settle(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "a||b"))
-	dial(t, p.Addr(), "other").settle(consumer(v2.ClientType_SIMPLE_CONSUMER, "other", "U", "*"))
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late})
+	dial(t, p.Addr(), "push-1").sendSettings(consumer(v2.ClientType_PUSH_CONSUMER, "g", "T", "a||b"))
+	dial(t, p.Addr(), "other").sendSettings(consumer(v2.ClientType_SIMPLE_CONSUMER, "other", "U", "*"))
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	list := func(group string, broker *protocol.Command) protocol.ConsumerConnection {
 		t.Helper()

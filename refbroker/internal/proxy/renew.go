@@ -22,8 +22,8 @@ func keyOf(group, topic string, h *receiptHandle) heldKey {
 	return heldKey{group, topic, h.BrokerName, h.Retry, h.QueueID, h.QueueOffset}
 }
 
-// heldMessage is a message that a client has received and not acknowledged. The proxy keeps it
-// invisible for others until the client is done with it.
+// heldMessage is a message that a client has received and not acknowledged. The proxy renews its invisible time
+// until the client is done with it (Java: DefaultReceiptHandleManager).
 type heldMessage struct {
 	heldKey
 	client         string
@@ -32,18 +32,18 @@ type heldMessage struct {
 
 	mu      sync.Mutex // held during requests about the message; clients.mu may be locked after it, not before
 	handle  receiptHandle
-	renewed int // how often
-	failed  int // how often in a row
+	renewed int // successful renewals
+	failed  int // consecutive failed renewals
 	done    bool
 }
 
-// hold starts to keep messages invisible for others. It returns nil if it does not.
+// hold starts renewing messages. It returns nil if there is no room for the client.
 func (c *clients) hold(q *popRequest, messages []poppedMessage) []*heldMessage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.getOrAdd(q.caller.id)
 	if m == nil {
-		return nil // they are delivered again when their time is over
+		return nil // they are redelivered when their invisible time is over
 	}
 	all := make([]*heldMessage, len(messages))
 	for i := range messages {
@@ -99,8 +99,8 @@ func (one *heldMessage) isDue(within time.Duration) bool {
 	return time.Until(one.handle.visibleAt()) <= within
 }
 
-// neverRenewed reports whether the message has never been renewed. Then the client's own handle is good for a while: the
-// client can acknowledge the message at another proxy, and may have done so.
+// neverRenewed reports whether the client's own handle is still the current one. The client can then
+// acknowledge the message at another proxy, and may have done so.
 func (one *heldMessage) neverRenewed() bool {
 	one.mu.Lock()
 	defer one.mu.Unlock()
@@ -110,8 +110,8 @@ func (one *heldMessage) neverRenewed() bool {
 // renewalSteps are how long a message stays invisible after each renewal.
 var renewalSteps = []time.Duration{time.Minute, 3 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour}
 
-// renewAll renews all messages that need it, without waiting for the brokers. A broker that
-// hangs gets no further renewals until it has answered the last ones.
+// renewAll starts the renewals that are due, without waiting for them. A stalled broker gets no further
+// renewals until the last ones have ended.
 func (p *Proxy) renewAll() {
 	for broker, due := range p.clients.due(ms(p.config.RenewAheadTime)) {
 		if _, busy := p.renewing.LoadOrStore(broker, true); busy {
@@ -148,7 +148,7 @@ func (p *Proxy) renew(one *heldMessage) {
 	}
 }
 
-// retryDelay returns how long a message waits after it was consumed without success.
+// retryDelay returns the backoff of the message's group for its next attempt.
 func (p *Proxy) retryDelay(one *heldMessage) time.Duration {
 	var policy protocol.GroupRetryPolicy
 	if config, err := p.group(context.Background(), one.group); err == nil {
@@ -163,11 +163,11 @@ func isFinal(err error) bool {
 	return errors.As(err, new(*statusError)) && !errors.Is(err, errNoBroker)
 }
 
-// releaseTimeout is how long the proxy tries to give back the messages of clients that are gone.
+// releaseTimeout is how long the proxy tries to release the messages of clients that are gone.
 const releaseTimeout = 5 * time.Second
 
-// releaseHeld gives back the messages of clients that are gone. It takes little longer than
-// within. Messages that are left then become visible when their time is over.
+// releaseHeld releases the messages of clients that are gone. It takes little longer than within. The remaining
+// messages become visible when their invisible time is over.
 func (p *Proxy) releaseHeld(within time.Duration, gone ...*client) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
@@ -184,7 +184,7 @@ func (p *Proxy) releaseHeld(within time.Duration, gone ...*client) {
 	wg.Wait()
 }
 
-// releaseHeldMessage gives back a message, unless its client is done with it.
+// releaseHeldMessage releases a message, unless its client is done with it.
 func (p *Proxy) releaseHeldMessage(ctx context.Context, one *heldMessage) {
 	if ctx.Err() != nil {
 		return

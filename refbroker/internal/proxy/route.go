@@ -22,8 +22,7 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// queueTarget is a queue of a topic, with the address of its broker. Number -1 means any queue
-// of the broker.
+// queueTarget is a queue of a topic, with the address of its broker. Queue -1 means any queue of the broker.
 type queueTarget struct {
 	topic, broker, addr string
 	queue               int32
@@ -32,7 +31,7 @@ type queueTarget struct {
 // maxQueues limits the queues that a broker may have of a topic.
 const maxQueues = 1 << 16
 
-// route says where the queues of a topic are. It never changes.
+// route lists the queues of a topic. It is immutable, except for the round robin counter.
 type route struct {
 	topic    string
 	data     protocol.TopicRouteData
@@ -131,8 +130,7 @@ func (r *route) anyAddr(broker string) string {
 	return ""
 }
 
-// selectForPop returns the target for a pop: the broker with the name, if there is one, else the
-// next one in turn.
+// selectForPop returns the named broker if it is readable, else the next one in round robin order.
 func (r *route) selectForPop(broker string) (queueTarget, error) {
 	for _, t := range r.readable {
 		if t.broker == broker {
@@ -145,8 +143,8 @@ func (r *route) selectForPop(broker string) (queueTarget, error) {
 	return r.readable[int(r.next.Add(1))%len(r.readable)], nil
 }
 
-// selectForSend returns the queue for a message group. Without a group it returns the next queue in turn,
-// and one of a broker that rests only if all do.
+// selectForSend returns the queue for a message group. Without a group it returns the next queue in round robin
+// order, skipping isolated brokers unless all are.
 func (r *route) selectForSend(group string, isIsolated func(broker string) bool) (to queueTarget, err error) {
 	if len(r.writable) == 0 {
 		return queueTarget{}, statusErrorf(v2.Code_FORBIDDEN, "no writable queue of %s", r.topic)
@@ -177,7 +175,6 @@ func jumpHash(key int64, n int) int {
 	}
 }
 
-// fetchRoute asks the name servers for the route of a topic.
 func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 	h := &protocol.GetRouteInfoRequestHeader{Topic: topic, AcceptStandardJSONOnly: true}
 	if p.config.ZoneMode != "" { // the name server leaves out the brokers of other zones
@@ -190,11 +187,10 @@ func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 	return newRoute(topic, data, p.localBroker), nil
 }
 
-// nameServerRefreshInterval is how often a proxy asks where the name servers are.
+// nameServerRefreshInterval is how often the address server is queried.
 const nameServerRefreshInterval = 10 * time.Second
 
-// findNameServers asks the address server where the name servers are. If it does not say that, the
-// earlier ones stay.
+// findNameServers fetches the name servers from the address server. If that fails, the previous list stays.
 func (p *Proxy) findNameServers() {
 	ctx, cancel := context.WithTimeout(p.running, p.requestTimeout)
 	defer cancel()
@@ -208,14 +204,14 @@ func (p *Proxy) findNameServers() {
 
 var errNoNameServer = errors.New("no name server is known")
 
-// nameServer is a name server that has answered.
+// nameServer is a name server that has responded.
 type nameServer struct {
-	index int            // its place in the list
-	conn  *remoting.Conn // on which it did
+	index int            // in the list
+	conn  *remoting.Conn // on which it responded
 }
 
-// invokeNameServers asks the name servers one after the other, first the one that answered last. If its connection has
-// ended since then, it may have started again, and may not have heard of all brokers yet: it comes last.
+// invokeNameServers tries the name servers in order, beginning with the one that responded last. If its
+// connection has closed since, it may have restarted and not know all brokers yet, so it comes last.
 func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (resp *protocol.Command, err error) {
 	names, first := *p.nameServers.Load(), 0
 	if last := p.nameServer.Load(); last != nil {
@@ -259,8 +255,8 @@ func (p *Proxy) brokerAddr(ctx context.Context, name string) (string, error) {
 	return "", fmt.Errorf("the broker %s has no master", name)
 }
 
-// maxRouteRequest limits a question about the queues of a topic, in bytes. The answer repeats
-// its endpoints and the namespace of its topic for each queue.
+// maxRouteRequest limits QueryRoute and QueryAssignment requests, in bytes. The response repeats their
+// endpoints and namespace for each queue.
 const maxRouteRequest = 4 << 10
 
 func checkRouteRequestSize(r proto.Message) error {
@@ -372,8 +368,7 @@ func (p *Proxy) endpoints(requested *v2.Endpoints, broker string) *v2.Endpoints 
 	return e
 }
 
-// QueryAssignment says from where a consumer receives: from each broker or, in an ordered
-// group, from each queue.
+// QueryAssignment lists what a consumer receives from: each broker or, in an ordered group, each queue.
 func (p *Proxy) QueryAssignment(ctx context.Context, r *v2.QueryAssignmentRequest) (*v2.QueryAssignmentResponse, error) {
 	assignments, err := p.assignments(ctx, r)
 	return &v2.QueryAssignmentResponse{Status: statusOf(err), Assignments: assignments}, nil

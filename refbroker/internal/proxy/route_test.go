@@ -42,7 +42,7 @@ func TestZone(t *testing.T) {
 	}
 }
 
-// startNames starts a name server for brokers by name. While down holds a code, it answers with that.
+// startNames starts a name server for brokers by name. While down holds a code, it responds with that.
 func startNames(t *testing.T, brokers map[string]string) (addr string, down *atomic.Int32) {
 	t.Helper()
 	var data protocol.TopicRouteData
@@ -67,7 +67,7 @@ func startNames(t *testing.T, brokers map[string]string) (addr string, down *ato
 	return at.String(), down
 }
 
-// TestAddressServer: a proxy asks an address server where the name servers are.
+// A proxy gets its name servers from an address server.
 func TestAddressServer(t *testing.T) {
 	t.Parallel()
 	names, _ := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})
@@ -114,8 +114,8 @@ func TestNoNameServer(t *testing.T) {
 	}
 }
 
-// A name server that has started again does not know all brokers yet, so the next one is asked.
-func TestNameServerStartsAgain(t *testing.T) {
+// A restarted name server does not know all brokers yet, so the next one is queried.
+func TestNameServerRestart(t *testing.T) {
 	t.Parallel()
 	first, down := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})
 	second, _ := startNames(t, map[string]string{"broker-a": "127.0.0.1:1"})

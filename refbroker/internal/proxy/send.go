@@ -24,7 +24,7 @@ func (p *Proxy) SendMessage(ctx context.Context, r *v2.SendMessageRequest) (*v2.
 	return &v2.SendMessageResponse{Status: combinedStatus(entries), Entries: entries}, nil
 }
 
-// sendRequest is a send on its way.
+// sendRequest is a validated SendMessage call.
 type sendRequest struct {
 	topic      string
 	messages   []*v2.Message
@@ -56,7 +56,7 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	resp, err := p.invoke(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout, protocol.RespSlaveNotAvailable)
 	if err != nil {
 		p.refreshRoutesOnError(err, o.topic, to.broker)
-		if isUnreachable(err) && ctx.Err() == nil { // otherwise the client may have been too impatient
+		if isUnreachable(err) && ctx.Err() == nil { // otherwise the client's own deadline may have been too short
 			p.isolate(to.broker)
 		}
 		return nil, fmt.Errorf("send to %s: %w", to.broker, err)
@@ -64,9 +64,9 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 	return p.sendResults(o, &to, resp)
 }
 
-// isolationPeriod is how long a broker that did not answer a send gets no further messages, as long as other
-// brokers have the topic. Name servers may take two minutes to notice that its machine is gone, and the
-// attempts of a client, which follow each other at once, would all go there.
+// isolationPeriod is how long a broker that did not respond to a send gets no further messages, as long as
+// other brokers have the topic. Name servers may take two minutes to notice that its machine is down, and a
+// client's immediate retries would all go there.
 const isolationPeriod = 10 * time.Second
 
 func (p *Proxy) isolate(broker string) {
@@ -84,7 +84,6 @@ func isCompressed(m *v2.Message) bool {
 	return m.GetSystemProperties().GetBodyEncoding() == v2.Encoding_GZIP
 }
 
-// newSendRequest checks messages, and prepares their send.
 func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest, error) {
 	if len(messages) == 0 {
 		return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "no message to send")
@@ -98,7 +97,7 @@ func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest,
 		if m.GetTopic().GetName() != topic.GetName() || m.GetTopic().GetResourceNamespace() != topic.GetResourceNamespace() {
 			return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "messages for %s and %s in one request", topic.GetName(), m.GetTopic().GetName())
 		}
-		if groupOf(m) != groupOf(messages[0]) { // each has its queue
+		if groupOf(m) != groupOf(messages[0]) { // each group has its own queue
 			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of the groups %q and %q in one request", groupOf(messages[0]), groupOf(m))
 		}
 		if isCompressed(m) != isCompressed(messages[0]) { // a batch has one flag for all its bodies

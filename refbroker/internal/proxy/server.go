@@ -37,8 +37,8 @@ const maxStreams = 10_000
 // The proxy keeps the ids of clients for a while, and anybody may choose one.
 const maxMetadata = 8 << 10
 
-// newServer makes the server with all its services: the one for clients, and the standard
-// ones with which tools ask about a gRPC server.
+// newServer returns the gRPC server with the messaging service, and the standard services for health, channelz
+// and reflection.
 func (p *Proxy) newServer() (*grpc.Server, error) {
 	resolver, err := v2.NewResolver()
 	if err != nil {
@@ -76,7 +76,7 @@ func (p *Proxy) recoverUnary(ctx context.Context, r any, info *grpc.UnaryServerI
 
 func (p *Proxy) recoverStream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	defer p.recoverPanic(info.FullMethod, &err)
-	if srv != any(p) { // the proxy's own streams end by themselves
+	if srv != any(p) { // end the standard services' streams with the proxy; its own end by themselves
 		ctx, cancel := context.WithCancel(s.Context())
 		defer cancel()
 		defer context.AfterFunc(p.running, cancel)()
@@ -96,9 +96,9 @@ func (s *contextStream) Context() context.Context { return s.ctx }
 // spawn runs f on another goroutine, for which Close waits.
 func (p *Proxy) spawn(f func()) { p.work.Go(func() { p.runRecovered(f) }) }
 
-// runRecovered runs f, and keeps a panic in it from ending the proxy.
+// runRecovered runs f, and logs a panic in it instead of crashing.
 func (p *Proxy) runRecovered(f func()) {
-	var err error // the log has it
+	var err error // already logged
 	defer p.recoverPanic("in the background", &err)
 	f()
 }
@@ -110,8 +110,8 @@ func (p *Proxy) recoverPanic(method string, err *error) {
 	}
 }
 
-// transportCredentials accepts connections with or without TLS, and with or without the header of a load
-// balancer. As in Java, one port serves them all.
+// transportCredentials accepts connections with or without TLS, and with or without a PROXY protocol header. As
+// in Java, one port serves them all.
 type transportCredentials struct {
 	mode    remoting.TLSMode
 	config  *tls.Config
@@ -142,7 +142,7 @@ func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
 	return f, nil
 }
 
-// authInfo is the credentials.AuthInfo of a connection, which says nothing about the client.
+// authInfo is the credentials.AuthInfo of a connection. It only carries the connection to its calls.
 type authInfo struct {
 	credentials.CommonAuthInfo
 	conn *meteredConn
@@ -150,9 +150,8 @@ type authInfo struct {
 
 func (authInfo) AuthType() string { return "rocketmq" }
 
-// ServerHandshake implements credentials.TransportCredentials. When the proxy is closed,
-// connections that have not yet begun with HTTP/2 are cut off. gRPC would wait for them
-// before it tells the others that it ends.
+// ServerHandshake implements credentials.TransportCredentials. When the proxy is closed, so are the connections
+// that have not yet sent the HTTP/2 preface. gRPC would wait for them before it sends GOAWAY to the others.
 func (f *transportCredentials) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	begun := context.AfterFunc(f.running, func() { nc.Close() })
 	account := f.budget.Open(grpcConnCost, func() {
@@ -172,7 +171,7 @@ func (f *transportCredentials) ServerHandshake(nc net.Conn) (net.Conn, credentia
 // prefaceBytes are the preface of HTTP/2 and the header of the first frame.
 const prefaceBytes = 24 + 9
 
-// prefaceConn is a connection that has not yet received the first bytes of HTTP/2.
+// prefaceConn calls prefaceDone when it has read the first bytes of HTTP/2.
 type prefaceConn struct {
 	net.Conn
 	missing     int // bytes
@@ -195,7 +194,7 @@ func (g *prefaceConn) Close() error {
 	return g.Conn.Close()
 }
 
-// ClientHandshake implements credentials.TransportCredentials: it refuses.
+// ClientHandshake implements credentials.TransportCredentials. It always fails.
 func (f *transportCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("these credentials are a server's")
 }
@@ -209,7 +208,7 @@ func (f *transportCredentials) Clone() credentials.TransportCredentials { return
 // OverrideServerName implements credentials.TransportCredentials: servers have none.
 func (f *transportCredentials) OverrideServerName(string) error { return nil }
 
-// statusError is an error with the code for the client.
+// statusError is an error with the status code for a gRPC client.
 type statusError struct {
 	code    v2.Code
 	message string
@@ -221,13 +220,12 @@ func statusErrorf(code v2.Code, format string, args ...any) error {
 	return &statusError{code, fmt.Sprintf(format, args...)}
 }
 
-// statusOK is the status of a success.
 func statusOK() *v2.Status { return status(v2.Code_OK) }
 
 func status(code v2.Code) *v2.Status { return &v2.Status{Code: code, Message: code.String()} }
 
-// statusOf returns the status for an error. nil is a success. A broker's answer goes on to the
-// client as the broker has worded it, as from Java's proxy.
+// statusOf returns the status for an error; nil is a success. As in Java's proxy, a broker's remark is passed
+// on unchanged.
 func statusOf(err error) *v2.Status {
 	if err == nil {
 		return statusOK()

@@ -19,13 +19,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// maxQueuedCommands is how many commands wait for a client that does not read them. Further ones
-// are lost, but brokers ask again.
+// maxQueuedCommands is how many commands wait for a client that does not read them. Further ones are dropped,
+// but brokers repeat their checks.
 const maxQueuedCommands = 64
 
-// Telemetry is a stream that is open as long as the client runs. The client sends its
-// settings, and gets those that apply. The proxy also asks it about transactions that
-// nobody has ended.
+// Telemetry is a stream that is open as long as the client runs. The client sends its settings, and gets those
+// that apply. The proxy also sends it transaction checks.
 func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	c, err := callerOf(s.Context())
 	if err != nil {
@@ -34,7 +33,7 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	commands, ended := make(chan *v2.TelemetryCommand, maxQueuedCommands), make(chan error, 1)
 	responses := make(chan *v2.TelemetryCommand) // unbuffered: a client that does not read them is not read from
 	defer p.clients.detachStream(c.id, commands)
-	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // until this method returns at the latest
+	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // ends when this method returns, at the latest
 	for {
 		select {
 		case command := <-commands:
@@ -85,7 +84,7 @@ func (p *Proxy) receiveTelemetry(s v2.MessagingService_TelemetryServer, c *calle
 			}
 			return nil
 		}
-		if received.GetSettings() == nil { // answers to questions that this proxy does not ask
+		if received.GetSettings() == nil { // responses to commands that this proxy never sends
 			continue
 		}
 		response, err := p.applySettings(s.Context(), c, received.GetSettings(), commands)
@@ -100,8 +99,8 @@ func (p *Proxy) receiveTelemetry(s v2.MessagingService_TelemetryServer, c *calle
 	}
 }
 
-// telemetryError returns the error with which a stream ends: one that the user of the
-// client has to mend, or a failure of the stream.
+// telemetryError returns the gRPC error that ends a stream: InvalidArgument if the client's settings are wrong,
+// else Internal.
 func telemetryError(err error) error {
 	code := codes.Internal
 	if received := statusOf(err).GetCode(); received >= v2.Code_BAD_REQUEST && received < v2.Code_INTERNAL_ERROR {
@@ -164,7 +163,7 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 	return nil
 }
 
-// NotifyClientTermination removes a client that is about to end. Its messages go to others.
+// NotifyClientTermination removes a terminating client, and releases its messages to other consumers.
 func (p *Proxy) NotifyClientTermination(ctx context.Context, _ *v2.NotifyClientTerminationRequest) (*v2.NotifyClientTerminationResponse, error) {
 	c, err := callerOf(ctx)
 	if err == nil {

@@ -12,7 +12,7 @@ import (
 // addProducer makes a user with Pub on topic T known to the proxy.
 func (f *fake) addProducer(p *Proxy, name string) {
 	f.t.Helper()
-	go f.tellUser(name, protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
+	go f.serveUser(name, protocol.PolicyEntryInfo{Resource: "Topic:T", Actions: []string{"Pub"}, Decision: "Allow"})
 	if _, err := p.user(f.t.Context(), name); err != nil {
 		f.t.Fatal(err)
 	}
@@ -25,9 +25,9 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 	f := startFake(t)
 	p := startGuarded(t, f)
 	f.addProducer(p, "alice")
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: late, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
 	t.Cleanup(client.Close)
-	ask := asking(t, client, p)
+	invoke := relayInvoker(t, client, p)
 	for topic, want := range map[string]protocol.ResponseCode{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
 		go func() {
 			r := <-f.requests
@@ -41,7 +41,7 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 			}
 			done(r)
 		}()
-		if got := ask(protocol.CodeEndTransaction, "commitLogOffset", "7", "bname", "broker-a"); got.Status != want {
+		if got := invoke(protocol.CodeEndTransaction, "commitLogOffset", "7", "bname", "broker-a"); got.Status != want {
 			t.Errorf("a transaction of %s: code %d %s, want %d", topic, got.Status, got.Remark, want)
 		}
 	}
@@ -73,7 +73,7 @@ func TestClientIDOfOtherTenant(t *testing.T) {
 	f.addProducer(p, "alice")
 	f.addProducer(p, "eve")
 	alice, eve := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret")), dial(t, p.Addr(), "c", proxytest.Signed("eve", "eve-secret"))
-	alice.settle(producer())
+	alice.sendSettings(producer())
 	if _, err := eve.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil {
 		t.Fatal(err)
 	}

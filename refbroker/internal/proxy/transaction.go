@@ -14,8 +14,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// halfMessage is the position of a half message. The proxy knows it from the send, or from the
-// broker's question, and keeps it for a while.
+// halfMessage is the position of a half message. The proxy learns it from the send or from the broker's check,
+// and keeps it for a while.
 type halfMessage struct {
 	broker      string
 	queueOffset int64 // in the broker's queue of half messages
@@ -29,7 +29,7 @@ type halfKey struct{ topic, transaction string }
 // halfMessages are the half messages whose transactions have not ended.
 type halfMessages struct {
 	ttl               time.Duration
-	maxPerTransaction int // how many of one transaction
+	maxPerTransaction int
 
 	mu  sync.Mutex
 	all map[halfKey][]halfMessage // the latest last
@@ -62,7 +62,6 @@ func (t *halfMessages) take(key halfKey) (halfMessage, bool) {
 	return h, time.Now().Before(h.until)
 }
 
-// removeExpired removes half messages whose time is over.
 func (t *halfMessages) removeExpired() {
 	now := time.Now()
 	t.mu.Lock()
@@ -106,8 +105,8 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	return p.client.Oneway(addr, cmd)
 }
 
-// checkTransaction passes a broker's question about a half message to one of the producers
-// of its topic. The broker gets no answer to it: the producer ends the transaction instead.
+// checkTransaction forwards a broker's CHECK_TRANSACTION_STATE to one of the producers of its topic. The broker
+// gets no response: the producer ends the transaction instead.
 func (p *Proxy) checkTransaction(r *remoting.Request) {
 	defer r.Ignore()
 	var m protocol.Message
@@ -145,13 +144,11 @@ func (p *Proxy) heartbeatLoop() {
 	}
 }
 
-// heartbeatProducers registers the proxy as a producer at the brokers of all topics for
-// transactions. Brokers ask producers about half messages whose transaction has not ended.
-// The producer group has the name of the topic.
+// heartbeatProducers registers the proxy as a producer at the brokers of all transaction topics, so that they
+// send it transaction checks. The producer group has the name of the topic.
 //
-// Brokers close the connection of a producer that sends no more heartbeats. So these
-// requests have a connection of their own, and the proxy unregisters from topics to which
-// no client sends any more.
+// Brokers close the connection of a producer that sends no more heartbeats. So these requests have a connection
+// of their own, and the proxy unregisters from topics to which no client sends any more.
 func (p *Proxy) heartbeatProducers(ctx context.Context) {
 	produced := p.clients.producedTopics()
 	for addr, topics := range p.transactionTopicsByMaster(ctx, sortedKeys(produced)) {
@@ -174,11 +171,10 @@ func (p *Proxy) heartbeatProducers(ctx context.Context) {
 	}
 }
 
-// transactionTopicsByMaster returns the topics for transactions, by the addresses of their masters.
 func (p *Proxy) transactionTopicsByMaster(ctx context.Context, topics []string) map[string][]string {
 	all := map[string][]string{}
 	for _, topic := range topics {
-		if ctx.Err() != nil { // there may be thousands, and each takes long while no name server answers
+		if ctx.Err() != nil { // there may be thousands, and each is slow while no name server responds
 			return nil
 		}
 		if kind, err := p.types.get(ctx, topic); err != nil || kind != typeTransaction && kind != typeMixed {
@@ -216,7 +212,7 @@ func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced m
 	}
 }
 
-// invokeAsProducer is ask on the connection for the proxy as a producer.
+// invokeAsProducer is invoke on the connection on which the proxy is a producer.
 func (p *Proxy) invokeAsProducer(ctx context.Context, addr string, cmd *protocol.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Collector is a collector of OpenTelemetry.
+// Collector is an OTLP collector for tests.
 type Collector struct {
 	collector.UnimplementedMetricsServiceServer
 	URL string
@@ -40,7 +40,7 @@ func (e Export) Value(name string) (sum int64) {
 	return sum
 }
 
-// NewCollector starts a collector, which the end of the test stops.
+// NewCollector starts a collector, which stops when the test ends.
 func NewCollector(t testing.TB) *Collector {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

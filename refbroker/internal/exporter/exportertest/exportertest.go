@@ -1,4 +1,4 @@
-// Package exportertest looks at what an exporter serves, for tests.
+// Package exportertest scrapes and collects an exporter's metrics in tests.
 package exportertest
 
 import (
@@ -17,8 +17,8 @@ import (
 // Scrape holds metrics by name.
 type Scrape map[string]*dto.MetricFamily
 
-// Ask scrapes the exporter at addr.
-func Ask(t testing.TB, addr string) Scrape {
+// Fetch scrapes the exporter at addr.
+func Fetch(t testing.TB, addr string) Scrape {
 	t.Helper()
 	resp, err := http.Get("http://" + addr + "/metrics")
 	if err != nil {
@@ -49,9 +49,8 @@ func has(m *dto.Metric, label string) bool {
 	return slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName()+"="+l.GetValue() == label })
 }
 
-// SameAsJava holds names and labels against those in a file that a Java node
-// served: "name label label…" in each line. Names that begin with one of without
-// have to be missing.
+// SameAsJava compares names and labels with those that a Java node served, given as a file with lines "name
+// label label…". Metrics whose names begin with one of without must be absent.
 func (s Scrape) SameAsJava(t testing.TB, file string, without ...string) {
 	t.Helper()
 	text, err := os.ReadFile(file)

@@ -1,4 +1,4 @@
-// Package proxytest has a gRPC client of the proxy, for tests.
+// Package proxytest provides a gRPC client of the proxy for tests.
 package proxytest
 
 import (
@@ -19,11 +19,11 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Dial connects to a proxy as the official clients do, over TLS unless more says
-// otherwise. A client without an id does not say who it is.
+// Dial connects to a proxy as the official clients do, over TLS unless more overrides that. With an empty id it
+// sends no client metadata.
 func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingServiceClient, *grpc.ClientConn) {
 	t.Helper()
-	known := func(ctx context.Context) context.Context {
+	withMetadata := func(ctx context.Context) context.Context {
 		if id == "" {
 			return ctx
 		}
@@ -31,11 +31,11 @@ func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingS
 	}
 	conn, err := grpc.NewClient(addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})),
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, r, answer any, c *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			return call(known(ctx), v2.Method(method), r, answer, c, opts...)
+		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, r, reply any, c *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			return call(withMetadata(ctx), v2.Method(method), r, reply, c, opts...)
 		}),
 		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, call grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			return call(known(ctx), d, c, v2.Method(method), opts...)
+			return call(withMetadata(ctx), d, c, v2.Method(method), opts...)
 		}),
 	}, more...)...)
 	if err != nil {
@@ -45,9 +45,8 @@ func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingS
 	return v2.NewMessagingServiceClient(conn), conn
 }
 
-// Sending returns the request to send one message. change, if not nil, sets what a plain
-// message does not have.
-func Sending(topic, body string, change func(*v2.SystemProperties)) *v2.SendMessageRequest {
+// SendRequest returns a request that sends one message. change, if not nil, may alter its system properties.
+func SendRequest(topic, body string, change func(*v2.SystemProperties)) *v2.SendMessageRequest {
 	system := &v2.SystemProperties{MessageId: protocol.NewUniqKey(), MessageType: v2.MessageType_NORMAL}
 	if change != nil {
 		change(system)
@@ -55,11 +54,12 @@ func Sending(topic, body string, change func(*v2.SystemProperties)) *v2.SendMess
 	return &v2.SendMessageRequest{Messages: []*v2.Message{{Topic: &v2.Resource{Name: topic}, Body: []byte(body), SystemProperties: system}}}
 }
 
-// SendAtLast sends a message until a broker has taken it: the proxy gives each attempt two seconds.
-func SendAtLast(t testing.TB, client v2.MessagingServiceClient, topic string) {
+// SendUntilStored retries a send until a broker has stored it, because the proxy gives each attempt only two
+// seconds.
+func SendUntilStored(t testing.TB, client v2.MessagingServiceClient, topic string) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
-		sent, err := client.SendMessage(t.Context(), Sending(topic, "x", nil))
+		sent, err := client.SendMessage(t.Context(), SendRequest(topic, "x", nil))
 		if err != nil || time.Now().After(deadline) {
 			t.Fatalf("%v, %v", sent, err)
 		}
@@ -69,7 +69,7 @@ func SendAtLast(t testing.TB, client v2.MessagingServiceClient, topic string) {
 	}
 }
 
-// Signed has a client sign its calls as a user.
+// Signed returns an option that signs all calls as a user.
 func Signed(user, secret string) grpc.DialOption {
 	return grpc.WithPerRPCCredentials(signer{user, secret})
 }
