@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"time"
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
@@ -25,7 +26,7 @@ func ExampleStart() {
 	nameServer := []string{cluster.NameServer()}
 
 	p, err := producer.NewDefaultProducer(
-		producer.WithNameServer(nameServer), producer.WithGroupName("shop"), producer.WithInstanceName("example-producer"))
+		producer.WithNameServer(nameServer), producer.WithGroupName("shop"), producer.WithInstanceName("example-producer"), producer.WithSendMsgTimeout(time.Minute))
 	if err != nil {
 		log.Fatal(err)
 	}

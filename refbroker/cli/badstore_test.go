@@ -138,7 +138,7 @@ var rejectedStores = []struct {
 	{"unreadable topics.json and .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "}") },
 		"repair one of them, or remove both to start without their content"},
 	{"root is a file", func(b *badStore) { b.remove(""); b.write("", "x") },
-		"ROOT: not a directory; move away what is in its place, or set storePathRootDir"},
+		"ROOT: not a directory; remove what is in the way, or set storePathRootDir"},
 	{"commitlog is a file", func(b *badStore) { b.remove("commitlog"); b.write("commitlog", "x") },
 		"ROOT/commitlog: not a directory; move away what is in its place"},
 	{"index is a file", func(b *badStore) { b.remove("index"); b.write("index", "x") },
@@ -189,7 +189,7 @@ func TestStoreWithoutPermission(t *testing.T) {
 	}
 	t.Cleanup(func() { os.Chmod(b.root, 0o755) })
 	code, text := b.run(as)
-	b.wantOutput(code, 2, text, "permission denied", "ROOT", "run as a user who may, or name another place in the file given with -c")
+	b.wantOutput(code, 2, text, "permission denied", "ROOT", "run as a user with permission, or set another path or port in the file given with -c")
 }
 
 // TestDamagedStoreStarts: the broker repairs what it can, logs that, and serves the rest.

@@ -66,7 +66,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return exitOK
 	}
-	fmt.Fprintf(stderr, "refbroker: %v\n", err) //nolint:errcheck // nowhere else to say it
+	fmt.Fprintf(stderr, "refbroker: %v\n", err) //nolint:errcheck // nowhere left to report it
 	switch {
 	case errors.Is(err, store.ErrStopped): // a signal interrupted the recovery
 		return exitOK
@@ -137,7 +137,7 @@ func nodeArgs(cmd *cobra.Command, args []string) error {
 		return noArgs(cmd, args[settings:])
 	}
 	for _, word := range args {
-		fmt.Fprintf(cmd.ErrOrStderr(), "refbroker: %s has no effect here: settings belong into the file of -c\n", word) //nolint:errcheck // see Run
+		fmt.Fprintf(cmd.ErrOrStderr(), "refbroker: %s has no effect here: put settings in the file given with -c\n", word) //nolint:errcheck // see Run
 	}
 	return nil
 }
@@ -186,7 +186,7 @@ func loadTLS(log *slog.Logger, own *conf.Properties, targets ...any) error {
 // load reads the configuration file, if there is one, into targets.
 func (f *nodeFlags) load(log *slog.Logger, targets ...any) (*conf.Properties, error) {
 	if conf.Home() == "" {
-		return nil, usagef("this user has no home folder, under which nodes keep their files; set the environment variable HOME")
+		return nil, usagef("this user has no home directory, where nodes keep their files; set the environment variable HOME")
 	}
 	if f.configFile == "" {
 		return nil, loadTLS(log, nil, targets...)
@@ -214,7 +214,7 @@ func startError(err error, portKey string) error {
 		return usagef("the port is in use: %w; stop the other process or set %s in the file given with -c", err, portKey)
 	}
 	if errors.Is(err, syscall.EACCES) || errors.Is(err, fs.ErrPermission) {
-		return usagef("permission denied: %w; run as a user who may, or name another place in the file given with -c", err)
+		return usagef("permission denied: %w; run as a user with permission, or set another path or port in the file given with -c", err)
 	}
 	return err
 }

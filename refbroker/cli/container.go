@@ -148,7 +148,7 @@ func startContainer(ctx context.Context, cfg containerConfig, file *conf.Propert
 	if err != nil {
 		return nil, errors.Join(startError(err, "listenPort"), c.server.Close())
 	}
-	log.Info("brokers can be added and removed", "address", addr)
+	log.Info("container started", "address", addr)
 	return c, nil
 }
 
@@ -168,7 +168,7 @@ func (c *container) add(path string) (id brokerIdentity, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return id, errors.New("the container stops")
+		return id, errors.New("the container is stopping")
 	}
 	if c.brokers[id] != nil {
 		return id, usagef("%s has already been added to current broker container", id)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,9 @@ import (
 // controllerSettings are those of conf/controller/controller-standalone.conf, with an
 // address that no other test has.
 func controllerSettings(t *testing.T, more ...string) (settings []string, addr string) {
+	if runtime.GOOS != "linux" {
+		t.Skip("loopback addresses other than 127.0.0.1 need Linux")
+	}
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(250), rand.IntN(250), 2+rand.IntN(250))
 	return append([]string{
 		"controllerDLegerGroup = group1", "controllerDLegerPeers = n0-" + host + ":9878", "controllerDLegerSelfId = n0",

@@ -22,7 +22,7 @@ func namesrvCommand() *cobra.Command {
 		Short: "Run a name server, as mqnamesrv does",
 		Example: `  refbroker namesrv
   refbroker namesrv -c namesrv.conf      # with listenPort=9877 in it
-  refbroker namesrv -c namesrv.conf -p   # what would be in force
+  refbroker namesrv -c namesrv.conf -p   # print the effective settings
   refbroker namesrv -c conf/controller/quick-start/namesrv.conf   # with a controller in it`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.runNamesrv),
@@ -85,7 +85,7 @@ the master. It listens on the port that controllerDLegerPeers gives it, for
 brokers and for the other controllers, as Java's does.`,
 		Example: `  refbroker controller -c conf/controller/controller-standalone.conf
   refbroker controller -c conf/controller/cluster-3n-independent/controller-n0.conf
-  refbroker controller -c controller.conf -p   # what would be in force`,
+  refbroker controller -c controller.conf -p   # print the effective settings`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.runController),
 	}
@@ -127,7 +127,7 @@ func controllerStartError(err error) error {
 		return usagef("%w", err)
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR), errors.Is(err, fs.ErrExist),
 		errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
-		return usagef("%w; move away what is in its place, or set controllerStorePath in the file given with -c", err)
+		return usagef("%w; remove what is in the way, or set controllerStorePath in the file given with -c", err)
 	}
 	return startError(err, "another port in controllerDLegerPeers")
 }

@@ -36,9 +36,9 @@ func proxyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "proxy [-n ADDR] [-pc FILE] [-pm cluster|local] [-bc FILE]",
 		Short: "Run a proxy for the gRPC clients of RocketMQ 5, as mqproxy does",
-		Long: `proxy takes the gRPC clients of RocketMQ 5 to brokers. In the mode cluster it stands
-before all brokers that the name servers know; in the mode local it has one broker in
-its process, and every broker is to have its own.`,
+		Long: `proxy connects the gRPC clients of RocketMQ 5 to brokers. In cluster mode it serves
+all brokers that the name servers know. In local mode it runs one broker in its own
+process, and every broker needs such a proxy.`,
 		Example: `  refbroker proxy -n 127.0.0.1:9876
   refbroker proxy -n 127.0.0.1:9876 -pc rmq-proxy.json       # with {"grpcServerPort": 18081} in it
   refbroker proxy -n 127.0.0.1:9876 -pm local -bc broker.conf`,
@@ -91,7 +91,7 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	}
 	p, err := proxy.New(cfg, name, log)
 	if err != nil {
-		return errors.Join(usagef("%w; mend it in the file given with -pc, or the flags", err), stop())
+		return errors.Join(usagef("%w; fix it in the file given with -pc, or the flags", err), stop())
 	}
 	if err := p.Start(); err != nil {
 		return errors.Join(proxyStartError(err), p.Close(), stop())
@@ -157,7 +157,7 @@ func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) e
 	access.Authorization = access.Authorization || own.Access.Authorization
 	access.InnerClient = cmp.Or(access.InnerClient, own.Access.InnerClient)
 	if own.Access.Authentication && access.InnerClient == "" {
-		return usagef("authenticationEnabled is true in %s, and the proxy in the broker's process has nothing to sign its requests with: "+
+		return usagef("authenticationEnabled is true in %s, and the proxy in the broker's process has no credentials to sign its requests: "+
 			"set innerClientAuthenticationCredentials there, too", where)
 	}
 	return nil

@@ -30,18 +30,18 @@ func storeCommand() *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Look into the folder of a message store, of a Go or a Java broker",
-		Long: `store reads the folder that storePathRootDir names, without changing it: verify
-checks every file and every reference between files, dump prints records, queue
-units and index entries, stats counts. It works while the broker is stopped; of a
-running one it shows a moment.`,
+		Short: "Inspect the store directory of a Go or Java broker",
+		Long: `store reads the directory that storePathRootDir names, without changing it. verify
+checks every file and every reference between files, dump prints records, consume
+queue entries and index entries, and stats counts them. It is meant for a stopped
+broker; the files of a running one may change while they are read.`,
 		Example: `  refbroker store verify ~/store
   refbroker store dump records ~/store --topic Orders --limit 10
   refbroker store stats ~/store`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "", "the broker's `FILE`, when it moves the commit log or changes the index sizes")
+	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "", "the broker's configuration `FILE`; needed if it moves the commit log or changes the index sizes")
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	cmd.AddCommand(verifyCommand(&f), dumpCommand(&f), statsCommand(&f))
 	return cmd
@@ -62,7 +62,7 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 		cfg.MoveTo(args[0])
 	}
 	if cfg.StorePathRootDir == "" {
-		return nil, usagef("no store is named: give its folder, or the broker's file with -c")
+		return nil, usagef("no store given: pass its directory, or the broker's configuration file with -c")
 	}
 	if cfg.MaxHashSlotNum < 1 || cfg.MaxIndexNum < 2 {
 		return nil, usagef("maxHashSlotNum is %d and maxIndexNum is %d in %s, want at least 1 and 2", cfg.MaxHashSlotNum, cfg.MaxIndexNum, f.configFile)
@@ -77,7 +77,7 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 // atMostOneDir accepts one argument DIR, or none when -c names the store.
 func atMostOneDir(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
-		return usagef("one folder is enough, got %s; see %s --help", strings.Join(args, " "), cmd.CommandPath())
+		return usagef("want one directory, got %s; see %s --help", strings.Join(args, " "), cmd.CommandPath())
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 // progressTo prints every second how much of the store has been read.
 func progressTo(w io.Writer) inspect.Progress {
 	return func(done, total int64) {
-		fmt.Fprintf(w, "read %d of at most %d MB of the commit log\n", done>>20, total>>20) //nolint:errcheck // it only comforts
+		fmt.Fprintf(w, "read %d of at most %d MB of the commit log\n", done>>20, total>>20) //nolint:errcheck // progress is optional
 	}
 }
 
@@ -150,7 +150,7 @@ func printReport(w io.Writer, r *inspect.Report) error {
 		if f.Offset != nil {
 			at = fmt.Sprintf(" byte %d", *f.Offset)
 		}
-		fmt.Fprintf(w, "%-7s %s%s: %s\n", f.Level, f.File, at, f.What) //nolint:errcheck // the last line tells
+		fmt.Fprintf(w, "%-7s %s%s: %s\n", f.Level, f.File, at, f.What) //nolint:errcheck // the last write returns it
 	}
 	verdict := "sound"
 	if !r.Sound {
@@ -166,30 +166,30 @@ var dumpKinds = []struct {
 	use, short, example string
 	run                 func(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) error
 }{
-	{"records", "Print records of the commit log, --from a byte of it", "--from 1024 --limit 20 --body", dumpRecords},
-	{"queue", "Print units of a consume queue, --from an offset of it", "--topic Orders --queue 0", dumpQueue},
-	{"index", "Print entries of the index, --from an entry's number", "--key 'Orders#42'", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Index(f, out) }},
+	{"records", "Print commit log records; --from is a physical offset", "--from 1024 --limit 20 --body", dumpRecords},
+	{"queue", "Print consume queue entries; --from is a queue offset", "--topic Orders --queue 0", dumpQueue},
+	{"index", "Print index entries; --from is an entry number", "--key 'Orders#42'", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Index(f, out) }},
 	{"checkpoint", "Print the checkpoint", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Checkpoint(f, out) }},
-	{"timer", "Print units of the timer log, --from a byte of it", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Timer(f, out) }},
+	{"timer", "Print timer log entries; --from is a byte offset", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Timer(f, out) }},
 }
 
 func dumpCommand(f *storeFlags) *cobra.Command {
 	var d inspect.Dump
 	dump := &cobra.Command{
 		Use:   "dump",
-		Short: "Print records, queue units, index entries, the checkpoint or timers",
+		Short: "Print records, consume queue entries, index entries, the checkpoint or timers",
 		Example: `  refbroker store dump records ~/store --topic Orders --limit 10
   refbroker store dump queue ~/store --topic Orders --queue 0`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := dump.PersistentFlags()
-	flags.Int64Var(&d.From, "from", 0, "where to begin")
-	flags.Int64Var(&d.Limit, "limit", 0, "how many lines at most; 0 for all")
-	flags.StringVar(&d.Topic, "topic", "", "records or units of this `TOPIC`")
-	flags.Int32Var(&d.Queue, "queue", -1, "and of this queue `ID`")
+	flags.Int64Var(&d.From, "from", 0, "position to start from")
+	flags.Int64Var(&d.Limit, "limit", 0, "maximum number of lines; 0 for all")
+	flags.StringVar(&d.Topic, "topic", "", "only records or entries of this `TOPIC`")
+	flags.Int32Var(&d.Queue, "queue", -1, "only those of this queue `ID`")
 	flags.StringVar(&d.Key, "key", "", "index entries of this `TOPIC#KEY`")
-	flags.BoolVar(&d.Body, "body", false, "records with their bodies")
+	flags.BoolVar(&d.Body, "body", false, "print the bodies of records")
 	for _, kind := range dumpKinds {
 		dump.AddCommand(&cobra.Command{
 			Use: kind.use + " [DIR]", Short: kind.short, Args: atMostOneDir,
@@ -223,7 +223,7 @@ func dumpRecords(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) err
 
 func dumpQueue(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error {
 	if d.Topic == "" || d.Queue < 0 {
-		return usagef("which queue is not said: give --topic and --queue")
+		return usagef("no queue given: pass --topic and --queue")
 	}
 	return d.Units(f, out)
 }
@@ -257,7 +257,7 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 	if s.Running {
 		state = "open in a broker"
 	}
-	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Folder, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush tells
+	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Folder, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush returns it
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	printRow(t, "PART", "FILES", "LENGTH", "ON DISK")
 	for _, u := range s.Disk {
@@ -281,11 +281,11 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 func printRow(w io.Writer, cells ...any) {
 	for i, c := range cells {
 		if i > 0 {
-			io.WriteString(w, "\t") //nolint:errcheck // Flush tells
+			io.WriteString(w, "\t") //nolint:errcheck // Flush returns it
 		}
-		fmt.Fprint(w, c) //nolint:errcheck // Flush tells
+		fmt.Fprint(w, c) //nolint:errcheck // Flush returns it
 	}
-	io.WriteString(w, "\n") //nolint:errcheck // Flush tells
+	io.WriteString(w, "\n") //nolint:errcheck // Flush returns it
 }
 
 // formatMillis formats a time in ms since 1970, "-" for 0.

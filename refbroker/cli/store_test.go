@@ -40,7 +40,7 @@ func TestStoreCommands(t *testing.T) {
 		{"store stats " + dir + "/store", exitOK, "\nOnce ", ""},
 		{"store dump checkpoint -c " + file, exitOK, "physicMsgTimestamp", ""},
 		{"store dump records -c " + file, exitOK, "", ""},
-		{"store dump queue -c " + file, exitUsage, "", "which queue is not said: give --topic and --queue"},
+		{"store dump queue -c " + file, exitUsage, "", "no queue given: pass --topic and --queue"},
 		{"store dump queue --topic T --queue 0 -c " + file, exitFailed, "", "topic T has no queue 0"},
 		{"store dump records --limit -5 -c " + file, exitUsage, "", "--limit is -5"},
 		{"store dump index --key k -c " + file, exitUsage, "", "a key is TOPIC#KEY"},

@@ -318,7 +318,7 @@ func (c *Conn) cleanup() {
 	err, nc := c.err, c.nc
 	c.mu.Unlock()
 	if nc != nil {
-		nc.Close() //nolint:errcheck // nothing is left to be saved
+		nc.Close() //nolint:errcheck // no data is pending
 	}
 	for i := range calls {
 		calls[i].done(nil, err)

@@ -50,7 +50,7 @@ var pbes2Ciphers = map[string]struct {
 	"2.16.840.1.101.3.4.1.42": {32, aes.NewCipher},
 }
 
-var errPassword = errors.New("the key is encrypted, and not with this password")
+var errPassword = errors.New("the password of the encrypted key is wrong")
 
 // decryptPEM returns the decrypted private key of a PEM file, or the file itself if its key is not encrypted.
 func decryptPEM(file []byte, password string) ([]byte, error) {

@@ -31,7 +31,7 @@ var (
 	// ErrClosed means that the connection closed. The peer may or may not have received the request.
 	ErrClosed = errors.New("connection closed")
 	// ErrTimeout means that no response came in time. The peer may or may not have received the request.
-	ErrTimeout = errors.New("no answer in time")
+	ErrTimeout = errors.New("timeout waiting for the response")
 	// ErrConnect means that no connection could be established. Nothing was sent.
 	ErrConnect = errors.New("cannot connect")
 	// ErrTooMany means that too many calls are in flight, or too many bytes wait to be written. Nothing was

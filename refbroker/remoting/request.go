@@ -129,7 +129,7 @@ func (r *Request) claim() bool {
 	if r.state.CompareAndSwap(statePending, stateReplied) {
 		return true
 	}
-	r.Conn.log.Error("request answered twice", "code", r.Code, "remote", r.Conn.Remote())
+	r.Conn.log.Error("handler replied twice to a request", "code", r.Code, "remote", r.Conn.Remote())
 	return false
 }
 

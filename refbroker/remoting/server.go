@@ -220,7 +220,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) Close() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	s.Shutdown(ctx) //nolint:errcheck // it says that it did not wait
+	s.Shutdown(ctx) //nolint:errcheck // only the canceled context
 	return nil
 }
 

@@ -66,7 +66,7 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 		return nil
 	}
 	if s.AuthClient == "false" || s.AuthClient == "" && s.TrustPath == "" {
-		log.Warn("clients may show any certificate; to have them verified, set tls.server.trustCertPath or tls.server.authClient=true")
+		log.Warn("client certificates are not verified; to verify them, set tls.server.trustCertPath or tls.server.authClient=true")
 		return nil
 	}
 	o.TLSConfig.VerifyConnection, err = newVerifier(log, "tls.server.trustCertPath", s.TrustPath, x509.ExtKeyUsageClientAuth)
@@ -77,7 +77,7 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 // default, ignores them.
 func WarnIgnored(log *slog.Logger, paths ...string) {
 	if path := cmp.Or(paths...); path != "" {
-		log.Warn("TLS is in test mode, which ignores certificates: to have them used, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
+		log.Warn("TLS is in test mode, which ignores certificates; to use them, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 	if !s.UsesTLS(mode) {
 		return nil, nil
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} //nolint:gosec // nodes are known by address: see verifier
+	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true} //nolint:gosec // nodes are known by address: see newVerifier
 	if test {
 		WarnIgnored(log, s.ClientCertPath, s.ClientKeyPath, s.ClientTrustPath)
 		return c, nil
@@ -156,11 +156,11 @@ func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 func SelfSigned() (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key for TLS: %w", err)
+		return nil, fmt.Errorf("generate a TLS key: %w", err)
 	}
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
-		return nil, fmt.Errorf("make a serial number for TLS: %w", err)
+		return nil, fmt.Errorf("generate a serial number: %w", err)
 	}
 	now := time.Now()
 	template := &x509.Certificate{
@@ -174,7 +174,7 @@ func SelfSigned() (*tls.Config, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate for TLS: %w", err)
+		return nil, fmt.Errorf("generate a TLS certificate: %w", err)
 	}
 	return &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
@@ -202,7 +202,7 @@ func newReloader[T any](log *slog.Logger, load func(files [][]byte) (T, error), 
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if err := r.reload(); err != nil {
-			log.Warn("changed files of TLS cannot be used, what they held before stays in force", "files", paths, "err", err)
+			log.Warn("changed TLS files are unusable; keeping the previous ones", "files", paths, "err", err)
 		}
 		return r.value
 	}, r.reload()
@@ -280,7 +280,7 @@ func newVerifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (
 func parseCertPool(files [][]byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(files[0]) {
-		return nil, errors.New("holds no certificate in PEM")
+		return nil, errors.New("contains no PEM certificate")
 	}
 	return pool, nil
 }

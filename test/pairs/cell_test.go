@@ -351,7 +351,7 @@ func (l *clusterLog) denials() (reasons []string) {
 	defer l.mu.Unlock()
 	for _, r := range l.records {
 		for a := range r.Attrs {
-			if r.Message == "request refused" && a.Key == "reason" {
+			if r.Message == "request rejected" && a.Key == "reason" {
 				reasons = append(reasons, a.Value.String())
 			}
 		}

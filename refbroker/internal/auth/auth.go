@@ -176,7 +176,7 @@ func (g *Gate) user(ctx context.Context, name string) (*User, error) {
 	}
 	user, err := g.find(ctx, name)
 	if err != nil {
-		return nil, fmt.Errorf("it is not known who %s is: %w", name, err)
+		return nil, fmt.Errorf("look up user %s: %w", name, err)
 	}
 	return user, nil
 }
@@ -268,7 +268,7 @@ func (l *rejectionLog) add(now time.Time, user string, from netip.Addr, why stri
 		}
 	}
 	l.entries[key] = rejectionEntry{at: now}
-	l.log.Warn("request refused", "user", key.user, "from", from, "reason", key.reason, "alsoSinceLastTime", last.suppressed)
+	l.log.Warn("request rejected", "user", key.user, "from", from, "reason", key.reason, "suppressed", last.suppressed)
 }
 
 // truncate returns a short copy, which does not keep a whole frame in memory.

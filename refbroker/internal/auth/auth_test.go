@@ -384,7 +384,7 @@ func TestChanges(t *testing.T) {
 		"The source ip is invalid.":           u.Grant("User:a", policies("Allow Pub Topic:T 10.0.0")),
 		"The decision is null or illegal.":    u.Grant("User:a", policies("Perhaps Pub Topic:T")),
 		"The acl is not exist.":               u.Revoke("User:b", "", ""),
-		"T is no resource such as Topic:a":    u.Revoke("User:a", "", "T"),
+		"T is not a resource such as Topic:a": u.Revoke("User:a", "", "T"),
 		"The subject is not exist.":           u.Revoke("User:c", "", ""),
 		"username can not be blank":           u.Delete(" "),
 	} {

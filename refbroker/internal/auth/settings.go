@@ -51,7 +51,7 @@ func (s *Settings) Check() error {
 	} {
 		name, known := strings.CutPrefix(class.value, java)
 		if class.value != "" && !(known && slices.Contains(class.known, name)) {
-			return fmt.Errorf("%s is %s, want %s%s or nothing: there are no classes of others here", class.key, class.value, java, strings.Join(class.known, " or "+java))
+			return fmt.Errorf("%s is %s, want %s%s or nothing: custom Java classes are not supported", class.key, class.value, java, strings.Join(class.known, " or "+java))
 		}
 	}
 	if s.RequireBinding && !s.Authentication {

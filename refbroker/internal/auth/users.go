@@ -41,7 +41,7 @@ const (
 // because anybody could sign as that user.
 func NewUser(a Account) (*User, error) {
 	if a.Password == "" {
-		return nil, fmt.Errorf("user %s: the password is missing; brokers tell it to superusers only", a.Username)
+		return nil, fmt.Errorf("user %s: the password is missing; brokers reveal it only to superusers", a.Username)
 	}
 	rules, err := parsePolicies(a.Policies)
 	if err != nil {
@@ -86,7 +86,7 @@ func (u *Users) Load(path string) error {
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("the users in %s cannot be read: %w; mend the file, or remove it to start without users", path, err)
+		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it to start without users", path, err)
 	}
 	u.current.Store(&all)
 	return nil
@@ -296,7 +296,7 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than
 			// intended.
 			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
-				return nil, reject("%s is no resource: want a name, or a prefix with one * at its end.", given)
+				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
 			if at := entryOf(own, entry.Resource); at >= 0 {
 				own.Entries[at] = entry
@@ -361,7 +361,7 @@ func (u *Users) Revoke(subject, policy, resource string) error {
 		}
 		r, ok := parseResource(resource)
 		if !ok {
-			return nil, reject("%s is no resource such as Topic:a", resource)
+			return nil, reject("%s is not a resource such as Topic:a", resource)
 		}
 		old.Policies, err = removeEntry(old.Policies, policy, r.resource())
 		return old, err

@@ -32,16 +32,16 @@ func FetchNameServers(ctx context.Context, domain, environment string) ([]string
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", req.URL, resp.Status)
+		return nil, fmt.Errorf("%s responded with %s", req.URL, resp.Status)
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAddressList))
 	if err != nil {
-		return nil, fmt.Errorf("answer of %s: %w", req.URL, err)
+		return nil, fmt.Errorf("response of %s: %w", req.URL, err)
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n")
 	list := strings.FieldsFunc(first, func(r rune) bool { return r == ';' || r == '\r' || r == ' ' })
 	if len(list) == 0 {
-		return nil, fmt.Errorf("%s lists nobody", req.URL)
+		return nil, fmt.Errorf("%s lists no name servers", req.URL)
 	}
 	return list, nil
 }

@@ -224,7 +224,7 @@ func escape(s string, key bool) string {
 func ParseJSON(name string, data []byte) (*Properties, error) {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(data, &members); err != nil {
-		return nil, fmt.Errorf("%s is no JSON object: %w", name, err)
+		return nil, fmt.Errorf("%s is not a JSON object: %w", name, err)
 	}
 	p := &Properties{Name: name}
 	for _, key := range slices.Sorted(maps.Keys(members)) {

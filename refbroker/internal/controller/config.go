@@ -102,7 +102,7 @@ var (
 	// ErrConfig means that the settings contradict each other, or those of other controllers.
 	ErrConfig = errors.New("bad controller settings")
 	// ErrStore means that the directory is in use, damaged, or belongs to another controller.
-	ErrStore = errors.New("controller's folder cannot be used")
+	ErrStore = errors.New("controller's directory cannot be used")
 )
 
 // peer is one controller.

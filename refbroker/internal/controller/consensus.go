@@ -116,7 +116,7 @@ func (c *consensus) watchLeadership(changes <-chan bool, log *slog.Logger, onLea
 		case leads := <-changes:
 			c.leading.Store(false)
 			if !leads {
-				log.Info("controller leads no longer", "term", c.raft.CurrentTerm())
+				log.Info("controller lost leadership", "term", c.raft.CurrentTerm())
 			} else if c.catchUp() {
 				log.Info("controller leads", "term", c.raft.CurrentTerm())
 				c.leading.Store(true)
@@ -175,7 +175,7 @@ func leaderError(err error) error {
 			return fmt.Errorf("%w: %w", errNotLeader, err)
 		}
 	}
-	return fmt.Errorf("the controllers did not agree on the change: %w", err)
+	return fmt.Errorf("the controllers did not commit the change: %w", err)
 }
 
 // checkReadable returns an error if reads must not be served from this controller's state. With verified, a
@@ -224,7 +224,7 @@ func (p *retryingStableStore) SetUint64(key []byte, n uint64) error {
 			return nil
 		}
 		if tries == 0 {
-			p.log.Error("controller waits for its disk", "err", err)
+			p.log.Error("cannot write Raft's term; retrying", "err", err)
 		}
 		if !task.Sleep(p.stop, diskRetryDelay) {
 			return nil

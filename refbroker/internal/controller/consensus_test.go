@@ -31,7 +31,7 @@ func TestRetryingStableStore(t *testing.T) {
 		if err := p.SetUint64([]byte("term"), 7); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := p.GetUint64([]byte("term")); n != 7 || err != nil || len(log.find("controller waits for its disk")) != 1 {
+		if n, err := p.GetUint64([]byte("term")); n != 7 || err != nil || len(log.find("cannot write Raft's term; retrying")) != 1 {
 			t.Errorf("%d, %v", n, err)
 		}
 		close(stop)

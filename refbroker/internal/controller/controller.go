@@ -108,7 +108,7 @@ func (c *Controller) Start() error {
 		return err
 	}
 	if err := c.stream.probe(); err != nil {
-		return configErrorf("%w; mend the settings of the one or the other", err)
+		return configErrorf("%w; fix the settings of one of them", err)
 	}
 	cfg := c.config.Get()
 	f, err := openStorage(cfg, c.group())
@@ -125,7 +125,7 @@ func (c *Controller) Start() error {
 	}
 	c.scanMasters() // this controller may have become leader before c.votes was set
 	c.wg.Go(c.watch)
-	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "folder", f.path)
+	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "dir", f.path)
 	return nil
 }
 
@@ -180,7 +180,7 @@ func (c *Controller) Close() error {
 		c.stream.Close() //nolint:errcheck // it has no error
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		c.server.Shutdown(ctx) //nolint:errcheck // a broker without an answer asks another controller
+		c.server.Shutdown(ctx) //nolint:errcheck // brokers retry at another controller
 	}
 	c.client.Close()
 	c.wg.Wait()
@@ -238,7 +238,7 @@ func (c *Controller) propose(e *event) (applyResult, error) {
 // changes, which wait for the disks of a majority.
 func (c *Controller) registerHandlers(cfg Config) {
 	c.server.Handle(protocol.CodeBrokerHeartbeat, c.heartbeat, remoting.Inline())
-	c.handleOn(remoting.NewPool("questions", cfg.Threads, cfg.QueueCapacity), handlers{
+	c.handleOn(remoting.NewPool("reads", cfg.Threads, cfg.QueueCapacity), handlers{
 		protocol.CodeControllerGetMetadataInfo:  c.metadata,
 		protocol.CodeControllerGetReplicaInfo:   remoting.WithHeader(c.replicaInfo),
 		protocol.CodeControllerGetSyncStateData: c.syncStateData,

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -121,6 +122,9 @@ type testGroup struct {
 // newTestGroup starts n controllers. Each has an address in 127.0.0.0/8 that no other test has.
 func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("loopback addresses other than 127.0.0.1 need Linux")
+	}
 	g := &testGroup{t: t, log: &events{}, client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: testTimeout})}
 	var peers []string
 	var hosts []string

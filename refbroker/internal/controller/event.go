@@ -37,7 +37,7 @@ func (e *event) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case e.Clean != nil:
 		return e.Clean.apply(s)
 	}
-	return s, rejected(protocol.RespRequestCodeNotSupported, "an event that this version does not know")
+	return s, rejected(protocol.RespRequestCodeNotSupported, "unknown event, probably from a newer version")
 }
 
 func rejected(code protocol.ResponseCode, format string, args ...any) status {
@@ -60,7 +60,7 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case s == nil:
 		s = &syncStateInfo{Cluster: a.Cluster, NextID: firstID}
 	case s.Cluster != a.Cluster:
-		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; mend brokerClusterName or brokerName", s.Cluster, a.Cluster)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName", s.Cluster, a.Cluster)
 	}
 	if has, taken := s.Replicas[a.ID]; taken {
 		if has.CheckCode == a.CheckCode {
@@ -93,7 +93,7 @@ func (r *registerEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case was == r.Addr:
 		return s, statusOK
 	case r.LiveAddr != "" && was == r.LiveAddr:
-		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d lives at %s", r.ID, r.LiveAddr)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d is alive at %s", r.ID, r.LiveAddr)
 	}
 	next := s.clone()
 	next.Replicas[r.ID] = replica{r.Addr, s.Replicas[r.ID].CheckCode}
@@ -237,13 +237,13 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 		next.setMaster(master)
 		return next, statusOK
 	case e.ID != protocol.AnyBroker:
-		return s, rejected(protocol.RespControllerElectMasterFailed, "no living broker can be master: in sync are %v", s.InSync)
+		return s, rejected(protocol.RespControllerElectMasterFailed, "no live broker can be master; the SyncStateSet is %v", s.InSync)
 	}
 	if s.Master != 0 {
 		s = s.clone()
 		s.dropMaster()
 	}
-	return s, rejected(protocol.RespControllerMasterNotAvailable, "the master is gone and no living broker can follow: in sync are %v", s.InSync)
+	return s, rejected(protocol.RespControllerMasterNotAvailable, "the master is gone and no live broker can replace it; the SyncStateSet is %v", s.InSync)
 }
 
 // choose returns the id of the best master, or 0 if there is none. The very first master is the requesting

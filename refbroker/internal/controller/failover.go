@@ -35,7 +35,7 @@ func (c *Controller) watch() {
 	task.Every(c.stop, interval, func() {
 		now := time.Now()
 		if pause := now.Sub(last) - interval; pause > stallThreshold {
-			c.log.Warn("controller did not run", "for", pause)
+			c.log.Warn("controller was stalled", "for", pause)
 			c.live.extendTimeouts(pause)
 		}
 		last = now

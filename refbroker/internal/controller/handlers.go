@@ -22,7 +22,7 @@ func systemError(err error) *protocol.Command { return fail(protocol.RespSystemE
 // consensusError returns the response for a failed proposal or read.
 func consensusError(err error) *protocol.Command {
 	if errors.Is(err, errNotLeader) {
-		return fail(protocol.RespControllerNotLeader, "this controller is not the leader; ask any controller who is")
+		return fail(protocol.RespControllerNotLeader, "this controller is not the leader; any controller's metadata names the leader")
 	}
 	return fail(protocol.RespSystemError, err.Error())
 }
@@ -44,7 +44,7 @@ func (c *Controller) heartbeat(r *remoting.Request) {
 		return
 	}
 	if h.BrokerID == 0 {
-		r.Error(protocol.RespControllerInvalidRequest, "a heartbeat needs the broker id that a controller gave")
+		r.Error(protocol.RespControllerInvalidRequest, "a heartbeat needs the broker id that a controller assigned")
 		return
 	}
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}

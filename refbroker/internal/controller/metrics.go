@@ -34,10 +34,10 @@ func newMetrics(c *Controller) *metrics {
 	}
 	return &metrics{
 		c:               c,
-		requests:        exporter.Counter("request_total", "Requests answered.", "request_type", "request_handle_status"),
-		latency:         histogram("request_latency_microseconds", "Time from a request to its answer.", "request_type"),
-		proposals:       exporter.Counter("dledger_op_total", "Changes brought before the other controllers.", "dledger_operation", "dLedger_operation_status"),
-		proposalLatency: histogram("dledger_op_latency_microseconds", "Time until they agreed.", "dledger_operation", "dLedger_operation_status"),
+		requests:        exporter.Counter("request_total", "Requests handled.", "request_type", "request_handle_status"),
+		latency:         histogram("request_latency_microseconds", "Time from a request to its response.", "request_type"),
+		proposals:       exporter.Counter("dledger_op_total", "Events proposed to the Raft log.", "dledger_operation", "dLedger_operation_status"),
+		proposalLatency: histogram("dledger_op_latency_microseconds", "Time until an event was committed.", "dledger_operation", "dLedger_operation_status"),
 		elections:       exporter.Counter("election_total", "Elections of a master.", "cluster", "broker_set", "election_result"),
 	}
 }
@@ -104,10 +104,10 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- exporter.Value(prometheus.GaugeValue, name, help, value, labels...)
 	}
 	for set, n := range m.c.live.countByName() {
-		gauge("active_broker_num", "Replicas that live.", float64(n), "cluster", set.cluster, "broker_set", set.name)
+		gauge("active_broker_num", "Live replicas.", float64(n), "cluster", set.cluster, "broker_set", set.name)
 	}
 	gauge("role", "1 candidate, 2 follower, 3 leader.", m.c.role())
-	gauge("dledger_disk_usage_bytes", "Size of the controller's folder.", float64(dirSize(m.c.config.Get().storePath())))
+	gauge("dledger_disk_usage_bytes", "Size of the controller's directory.", float64(dirSize(m.c.config.Get().storePath())))
 }
 
 // role returns this controller's role in Raft, as Java's number.

@@ -270,7 +270,7 @@ func TestRejectedByPeers(t *testing.T) {
 	if err := c.Start(); err != nil {
 		t.Errorf("a controller that has moved: %v", err)
 	}
-	if told := g.log.find("controllers do not fit together"); len(told) != 1 || !strings.Contains(told[0]["reason"], "the settings here have it at "+g.addr(0)) {
+	if told := g.log.find("controller settings do not match"); len(told) != 1 || !strings.Contains(told[0]["reason"], "the settings here have it at "+g.addr(0)) {
 		t.Errorf("told %v", told)
 	}
 	if err := c.Close(); err != nil {

@@ -177,11 +177,11 @@ func (t *stateMachine) Restore(r io.ReadCloser) error {
 	}
 	for name, one := range s.Sets {
 		if one == nil {
-			return fmt.Errorf("read snapshot: it has nothing about %s", name)
+			return fmt.Errorf("read snapshot: the state of %s is null", name)
 		}
 	}
 	if s.Sets == nil {
-		return errors.New("read snapshot: it has no replicas at all, not even none")
+		return errors.New("read snapshot: its table of broker names is null")
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

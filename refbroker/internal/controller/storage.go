@@ -94,19 +94,19 @@ func javaStores(storePath, id string) []string {
 func createStorage(storePath, path string, want *owner) error {
 	for _, java := range javaStores(storePath, want.ID) {
 		if _, err := os.Stat(java); err == nil {
-			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: move it away to begin anew, or set controllerStorePath", java)
+			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: move it away to start empty, or set controllerStorePath", java)
 		}
 	}
 	draftPath := path + draftSuffix
 	if err := errors.Join(os.RemoveAll(draftPath), os.MkdirAll(draftPath, 0o755)); err != nil {
-		return fmt.Errorf("make controller's folder: %w", err)
+		return fmt.Errorf("create the controller's directory: %w", err)
 	}
 	text, err := json.Marshal(want)
 	if err == nil {
 		err = vfs.WriteFile(vfs.OS, filepath.Join(draftPath, ownerFile), text, true)
 	}
 	if err != nil {
-		return fmt.Errorf("make controller's folder: %w", err)
+		return fmt.Errorf("create the controller's directory: %w", err)
 	}
 	f, err := openRaftFiles(draftPath)
 	if err != nil {
@@ -117,7 +117,7 @@ func createStorage(storePath, path string, want *owner) error {
 		err = errors.Join(os.Rename(draftPath, path), vfs.OS.SyncDir(storePath))
 	}
 	if err != nil {
-		return fmt.Errorf("make controller's folder: %w", err)
+		return fmt.Errorf("create the controller's directory: %w", err)
 	}
 	return nil
 }
@@ -140,10 +140,10 @@ func (f *storage) bootstrap(want *owner) error {
 func checkOwner(path string, want *owner) error {
 	text, err := os.ReadFile(filepath.Join(path, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return storeErrorf("%s lacks %s and is no controller's; move it away, or set controllerStorePath", path, ownerFile)
+		return storeErrorf("%s lacks %s and is not a controller's directory; move it away, or set controllerStorePath", path, ownerFile)
 	}
 	if err != nil {
-		return fmt.Errorf("read controller's folder: %w", err)
+		return fmt.Errorf("read the controller's directory: %w", err)
 	}
 	var o owner
 	if err := json.Unmarshal(text, &o); err != nil {
@@ -153,9 +153,9 @@ func checkOwner(path string, want *owner) error {
 	case o.Version != ownerVersion:
 		return storeErrorf("%s has version %d, this program knows %d: use the program that wrote it", path, o.Version, ownerVersion)
 	case o.Group != want.Group || o.ID != want.ID:
-		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; mend the settings, or set controllerStorePath", path, o.ID, o.Group, want.ID, want.Group)
+		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; fix the settings, or set controllerStorePath", path, o.ID, o.Group, want.ID, want.Group)
 	case !slices.Equal(o.Peers, want.Peers):
-		return storeErrorf("%s was made for the controllers %v, the settings name %v; mend the settings, or move the folders of all controllers away to begin anew", path, o.Peers, want.Peers)
+		return storeErrorf("%s was made for the controllers %v, the settings name %v; fix the settings, or move the directories of all controllers away to start empty", path, o.Peers, want.Peers)
 	}
 	return nil
 }
@@ -175,14 +175,14 @@ func openRaftFiles(path string) (f *storage, err error) {
 		return nil, storeErrorf("%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("open controller's folder: %w", err)
+		return nil, fmt.Errorf("open the controller's directory: %w", err)
 	}
 	if err != nil {
 		return nil, damagedErrorf(path, "%s: %w", logFile, err)
 	}
 	snaps, err := raft.NewFileSnapshotStore(path, retainedSnapshots, io.Discard)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open controller's folder: %w", err), logs.Close())
+		return nil, errors.Join(fmt.Errorf("open the controller's directory: %w", err), logs.Close())
 	}
 	return &storage{path, logs, snaps}, nil
 }

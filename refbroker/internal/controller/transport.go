@@ -48,7 +48,7 @@ type handshake struct {
 // hasLogResponse is the positive response to QueryLog. The negative one is empty.
 const hasLogResponse = "yes"
 
-var errRejected = errors.New("refused by the other controller")
+var errRejected = errors.New("rejected by the other controller")
 
 // handshakeTimeout is how long a caller may take for its handshake, unless raftStream.probeTimeout is longer.
 const handshakeTimeout = 3 * time.Second
@@ -113,7 +113,7 @@ func (s *raftStream) Close() error {
 	}
 	s.closed = true
 	for nc := range s.conns {
-		nc.Close() //nolint:errcheck // nothing is left to be saved
+		nc.Close() //nolint:errcheck // no data is pending
 	}
 	clear(s.conns)
 	return nil
@@ -198,7 +198,7 @@ func (s *raftStream) warnOnce(text string) {
 	s.warned[text] = true
 	s.mu.Unlock()
 	if !again {
-		s.log.Warn("controllers do not fit together", "reason", text)
+		s.log.Warn("controller settings do not match", "reason", text)
 	}
 }
 
@@ -215,7 +215,7 @@ func sendHandshake(nc net.Conn, g *handshake, timeout time.Duration) (resp strin
 	}
 	text, err = readText(nc)
 	if err != nil {
-		return "", fmt.Errorf("it does not answer like a controller of this program: %w", err)
+		return "", fmt.Errorf("it does not respond like a refbroker controller: %w", err)
 	}
 	return string(text), nc.SetDeadline(time.Time{})
 }
@@ -258,7 +258,7 @@ func (s *raftStream) acceptHandshake(nc net.Conn) error {
 	}
 	start := make([]byte, len(magic))
 	if _, err := io.ReadFull(nc, start); err != nil || string(start) != magic {
-		return errors.Join(err, fmt.Errorf("greeting begins with %q", start))
+		return errors.Join(err, fmt.Errorf("handshake begins with %q", start))
 	}
 	text, err := readText(nc)
 	if err != nil {
@@ -297,7 +297,7 @@ func (s *raftStream) checkHandshake(g *handshake) string {
 }
 
 // alreadyRunning is a controller's response to another one with the same id.
-func alreadyRunning(id string) string { return "controller " + id + " runs already" }
+func alreadyRunning(id string) string { return "controller " + id + " is already running" }
 
 // lookupTimeout limits a nested handshake, during which another controller waits for its response.
 func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
@@ -316,7 +316,7 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	forward.To = g.From
 	nc, resp, err := s.dialAndHandshake(has.raft, forward, s.lookupTimeout())
 	if err == nil {
-		nc.Close() //nolint:errcheck // it has served
+		nc.Close() //nolint:errcheck // only the handshake was needed
 	}
 	switch {
 	case err == nil && resp == "":
@@ -324,7 +324,7 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	case resp == alreadyRunning(g.From):
 		return fmt.Sprintf("%s, at %s and not at %s", resp, has.raft, g.Addr)
 	}
-	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not answer: correct them", g.From, g.Addr, has.raft))
+	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them", g.From, g.Addr, has.raft))
 	return ""
 }
 
@@ -338,7 +338,7 @@ func (s *raftStream) anyPeerHasLog() bool {
 			query.QueryLog = true
 			nc, resp, err := s.dialAndHandshake(p.raft, query, s.lookupTimeout())
 			if err == nil {
-				nc.Close() //nolint:errcheck // it has served
+				nc.Close() //nolint:errcheck // only the handshake was needed
 			}
 			results <- resp == hasLogResponse
 		}()

@@ -30,7 +30,7 @@ type voteGuard struct {
 // their directories, the third can become leader only after this time.
 const abstainPeriod = 5 * time.Second
 
-var errNotCaughtUp = errors.New("this controller has an empty folder, and does not vote until a leader has sent it the log")
+var errNotCaughtUp = errors.New("this controller has an empty directory, and does not vote until a leader has sent it the log")
 
 // Consumer returns the requests that pass the filter.
 func (n *voteGuard) Consumer() <-chan raft.RPC { return n.rpcs }
@@ -94,7 +94,7 @@ func (n *voteGuard) forward(rpc raft.RPC) {
 		if ok && !n.caughtUp && a.Error == nil && a.Response.(*raft.AppendEntriesResponse).Success &&
 			q.PrevLogEntry+uint64(len(q.Entries)) >= max(q.LeaderCommitIndex, firstEntry+1) {
 			n.caughtUp = true
-			n.log.Info("controller's new folder is up to date")
+			n.log.Info("new controller has caught up with the log")
 		}
 		to <- a
 	case <-n.stop:

@@ -190,7 +190,7 @@ func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Expor
 		ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 	}
 	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()
-	log.Info("metrics are served", "url", "http://"+addr+"/metrics")
+	log.Info("serving metrics", "url", "http://"+addr+"/metrics")
 	return &Exporter{addr, func() error {
 		err := stop(server)
 		if ended := <-served; !errors.Is(ended, http.ErrServerClosed) {

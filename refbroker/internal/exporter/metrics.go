@@ -77,7 +77,7 @@ func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forP
 func (g *labelGatherer) Gather() ([]*dto.MetricFamily, error) {
 	all, err := g.Gatherer.Gather()
 	if err != nil && len(all) > 0 {
-		g.logOnce.Do(func() { g.log.Error("some metrics are not exported; the log has this once", "err", err) })
+		g.logOnce.Do(func() { g.log.Error("some metrics are not exported; this is logged only once", "err", err) })
 		err = nil
 	}
 	for _, f := range all {

@@ -53,7 +53,7 @@ func (s *Settings) push(meter string, source prometheus.Gatherer, log *slog.Logg
 		every = time.Duration(s.Interval) * time.Millisecond
 	}
 	p.timeout = cmp.Or(time.Duration(s.Timeout)*time.Millisecond, every)
-	log.Info("metrics are sent", "metricsExporterType", s.Type, "every", every)
+	log.Info("pushing metrics", "metricsExporterType", s.Type, "every", every)
 	return p.start(every), nil
 }
 
@@ -96,9 +96,9 @@ func (p *pusher) export(ctx context.Context) {
 	defer cancel()
 	err := p.exportOnce(ctx)
 	if err != nil && !p.failed {
-		p.log.Warn("metrics are not exported; the log has this once, until they are", "err", err)
+		p.log.Warn("metrics export failed; further failures are not logged until it succeeds", "err", err)
 	} else if err == nil && p.failed {
-		p.log.Info("metrics are exported again")
+		p.log.Info("metrics export recovered")
 	}
 	p.failed = err != nil
 }

@@ -58,7 +58,7 @@ func (n *NameServer) notifyMinID(c *minIDChange) {
 			MinBrokerID: minimum, MinBrokerAddr: c.members[minimum], OfflineBrokerAddr: c.offline, HABrokerAddr: c.haAddr,
 		})
 		if err := n.client.Oneway(addr, cmd); err != nil {
-			n.log.Info("broker is not told who has the lowest id", "addr", addr, "err", err)
+			n.log.Info("cannot notify a broker of the lowest broker id", "addr", addr, "err", err)
 		}
 	}
 }

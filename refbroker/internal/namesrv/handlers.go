@@ -95,7 +95,7 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 		return systemError(errLongName)
 	}
 	if h.BodyCRC32 != 0 && int32(crc32.ChecksumIEEE(r.Body)&0x7FFFFFFF) != h.BodyCRC32 {
-		n.log.Warn("registration damaged", "broker", reg.name, "remote", r.Conn.Remote())
+		n.log.Warn("registration has a wrong checksum", "broker", reg.name, "remote", r.Conn.Remote())
 		return fail(protocol.RespSystemError, "crc32 not match")
 	}
 	body, err := protocol.DecodeRegisterBrokerBody(r.Body, r.Version)

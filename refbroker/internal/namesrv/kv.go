@@ -38,7 +38,7 @@ func loadKV(path string, log *slog.Logger) (*kvTable, error) {
 	}
 	var file protocol.KVConfig
 	if err := protocol.Unmarshal(data, &file); err != nil {
-		return nil, fmt.Errorf("kvConfigPath %s holds something else than a key-value table, mend it or move it away: %w", path, err)
+		return nil, fmt.Errorf("kvConfigPath %s is not a key-value table; fix it or move it away: %w", path, err)
 	}
 	for namespace, values := range file.ConfigTable {
 		if values != nil {

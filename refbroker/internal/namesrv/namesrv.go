@@ -120,7 +120,7 @@ func (n *NameServer) Close() error {
 // unregisterConn unregisters the brokers whose connection has closed.
 func (n *NameServer) unregisterConn(c *remoting.Conn) {
 	for _, u := range n.table.brokersOnConn(c) {
-		n.log.Info("broker's connection ended", "broker", u.name, "id", u.id, "addr", u.key.addr)
+		n.log.Info("broker's connection closed", "broker", u.name, "id", u.id, "addr", u.key.addr)
 		n.queueUnregistration(u)
 	}
 }
@@ -131,7 +131,7 @@ func (n *NameServer) queueUnregistration(u unregistration) bool {
 	case n.queue <- u:
 		return true
 	default:
-		n.log.Warn("too many brokers leave at once", "broker", u.name, "addr", u.key.addr)
+		n.log.Warn("unregistration queue is full", "broker", u.name, "addr", u.key.addr)
 		return false
 	}
 }
@@ -158,7 +158,7 @@ func (n *NameServer) unregisterLoop() {
 // scan unregisters brokers whose heartbeat has timed out.
 func (n *NameServer) scan() {
 	for _, u := range n.table.expired() {
-		n.log.Warn("broker not heard of in time", "broker", u.name, "id", u.id, "addr", u.key.addr)
+		n.log.Warn("broker heartbeat timed out", "broker", u.name, "id", u.id, "addr", u.key.addr)
 		if c := n.table.conn(u.key); c != nil {
 			c.Close()
 		}

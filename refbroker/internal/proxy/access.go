@@ -25,7 +25,7 @@ import (
 // of its own, they see all requests as the proxy's.
 
 // errUnknownUser means that no broker knows a user.
-var errUnknownUser = errors.New("nobody has this name")
+var errUnknownUser = errors.New("unknown user")
 
 func isUnknownUser(err error) bool { return errors.Is(err, errUnknownUser) }
 
@@ -310,7 +310,7 @@ func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Reques
 	}
 	m, err := p.viewMessage(ctx, &receiptHandle{PopInfo: protocol.PopInfo{BrokerName: broker}, physicalOffset: phys})
 	if err != nil {
-		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the message: %v", err))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy cannot find the message: %v", err))
 		return true
 	}
 	if err := p.gate.CheckMessage(ctx, &r.Command, r.Conn.Remote().Addr(), permission(m)); err != nil {

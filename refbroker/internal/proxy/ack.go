@@ -114,7 +114,7 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*rec
 	if err = request(&h); err == nil || isFinal(err) {
 		p.clients.endRenewal(one)
 	} else if errors.Is(err, errNoBroker) { // not final: the broker exists, because the message came from it
-		err = fmt.Errorf("the broker %s is not there now", h.BrokerName)
+		err = fmt.Errorf("the broker %s is currently unavailable", h.BrokerName)
 	}
 	return err
 }
@@ -173,7 +173,7 @@ func (p *Proxy) ForwardMessageToDeadLetterQueue(ctx context.Context, r *v2.Forwa
 // toDeadLetter moves a message to the group's dead letter queue.
 func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group, id string) error {
 	if h.physicalOffset < 0 {
-		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the place in the commit log")
+		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the commit log offset")
 	}
 	_, err := p.invokeForHandle(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
 		Offset: h.physicalOffset, Group: group, DelayLevel: -1, OriginMsgID: id, OriginTopic: h.Topic(topic, group),
@@ -183,7 +183,7 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group
 		return err
 	}
 	if err := p.ack(ctx, h, topic, group); err != nil { // the message will be delivered again, and become a dead letter twice
-		p.log.Warn("a message became a dead letter and was not acknowledged", "topic", topic, "group", group, "handle", h.String(), "err", err)
+		p.log.Warn("dead-lettered message could not be acknowledged", "topic", topic, "group", group, "handle", h.String(), "err", err)
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (p *Proxy) releaseMessages(messages []poppedMessage, topic, group string) {
 func (p *Proxy) makeVisibleSoon(ctx context.Context, h *receiptHandle, topic, group string) {
 	_, err := p.changeInvisible(ctx, h, topic, group, ms(p.config.InvisibleTimeWhenClear))
 	if err != nil && !errors.As(err, new(*statusError)) {
-		p.log.Debug("a message that nobody got comes again late", "topic", topic, "group", group, "err", err)
+		p.log.Debug("undelivered message could not be released early", "topic", topic, "group", group, "err", err)
 	}
 }
 
@@ -221,7 +221,7 @@ func parseHandle(text string) (h receiptHandle, err error) {
 	case parts == 9:
 		at := strings.LastIndexByte(text, ' ')
 		if h.physicalOffset, err = strconv.ParseInt(text[at+1:], 10, 64); err != nil {
-			return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q ends in no number", text)
+			return h, statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle %q does not end in a number", text)
 		}
 		text = text[:at]
 	}

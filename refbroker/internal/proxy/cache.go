@@ -128,7 +128,7 @@ func (c *cache[V]) evict(now time.Time) {
 func (c *cache[V]) load(name string, e *cacheEntry[V]) {
 	var value V
 	started := time.Now()
-	err := errors.New("the answer could not be dealt with")
+	err := errors.New("the fetch panicked")
 	defer func() { c.finishLoad(name, e, started, value, err) }() // even if fetch panics, because others are waiting
 	if value, err = c.fetch(context.Background(), name); err != nil {
 		err = fmt.Errorf("%s %s: %w", c.what, name, err)

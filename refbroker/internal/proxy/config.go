@@ -155,7 +155,7 @@ func (c *Config) Check() error {
 	case c.EnableACL:
 		return errors.New("enableACL is set, which is access control as it was before RocketMQ 5.3, and this proxy would serve everybody; set authenticationEnabled and authorizationEnabled")
 	case len(c.nameServers()) == 0 && c.NamesrvDomain == "":
-		return fmt.Errorf("no name server is named; give one with -n, namesrvAddr or $NAMESRV_ADDR")
+		return fmt.Errorf("no name server is configured; give one with -n, namesrvAddr or $NAMESRV_ADDR")
 	case c.ConsumerMinPolling > c.ConsumerMaxPolling:
 		return fmt.Errorf("grpcClientConsumerMinLongPollingTimeoutMillis is %d, more than grpcClientConsumerMaxLongPollingTimeoutMillis, %d",
 			c.ConsumerMinPolling, c.ConsumerMaxPolling)

@@ -449,8 +449,11 @@ func TestHungBroker(t *testing.T) {
 		t.Error("it waited for the broker that hangs")
 	}
 	ended := make(chan struct{})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	start := time.Now()
 	go func() {
-		p.releaseHeld(2*time.Second, p.clients.remove("c")...)
+		p.releaseHeldUntil(ctx, p.clients.remove("c"))
 		close(ended)
 	}()
 	for wait := ""; wait != "1000"; {
@@ -458,6 +461,10 @@ func TestHungBroker(t *testing.T) {
 		wait, _ = r.Fields.Get("invisibleTime")
 		renewed(r, popNow())
 	}
+	if time.Since(start) > time.Minute {
+		t.Error("the release waited for the stalled broker")
+	}
+	cancel()
 	select {
 	case <-ended:
 	case <-time.After(time.Minute):

@@ -166,7 +166,7 @@ func (b *propertyBuilder) addUser(user map[string]string) error {
 		value := user[name]
 		switch {
 		case systemProperties[name]:
-			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %s is the system's", name)
+			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %s is a system property", name)
 		case hasControl(name), hasControl(value):
 			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the property %q has a control character", name)
 		}
@@ -257,7 +257,7 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 		return nil
 	}
 	if protocol.IsBlank(group) || hasControl(group) || limit > 0 && len(group) >= limit {
-		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or not less than %d bytes", group, limit)
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or has %d bytes or more", group, limit)
 	}
 	b.set(protocol.PropShardingKey, group)
 	return nil
@@ -304,7 +304,7 @@ func checkTopic(topic *v2.Resource) error {
 		return statusErrorf(v2.Code_ILLEGAL_TOPIC, "the topic %q %s", name, why)
 	}
 	if protocol.IsSystemTopic(name) {
-		return statusErrorf(v2.Code_ILLEGAL_TOPIC, "the topic %s is the system's", name)
+		return statusErrorf(v2.Code_ILLEGAL_TOPIC, "the topic %s is a system topic", name)
 	}
 	return nil
 }
@@ -315,7 +315,7 @@ func checkGroup(group *v2.Resource) error {
 		return statusErrorf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %q %s", name, why)
 	}
 	if strings.HasPrefix(name, protocol.PrefixSystemGroup) {
-		return statusErrorf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %s is the system's", name)
+		return statusErrorf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the consumer group %s is a system group", name)
 	}
 	return nil
 }

@@ -175,7 +175,7 @@ func (p *Proxy) every(period time.Duration, f func()) {
 func (p *Proxy) removeExpired() {
 	silent := p.clients.removeInactive(time.Now().Add(-ms(p.config.ChannelExpired)))
 	for _, m := range silent {
-		p.log.Info("a client has fallen silent", "client", m.from.clientID)
+		p.log.Info("removed inactive client", "client", m.from.clientID)
 	}
 	p.releaseHeld(releaseTimeout, silent...)
 	p.halfMessages.removeExpired()
@@ -251,7 +251,7 @@ func (p *Proxy) startExporter() (err error) {
 	if p.localBroker != "" {
 		return nil
 	}
-	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1: the proxy serves."}, func() float64 { return 1 })
+	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1 while the proxy is running."}, func() float64 { return 1 })
 	p.exporter, err = exporter.Start(&p.config.Metrics, p.config.BindAddress, prometheus.Labels{
 		"otel_scope_name": "broker-meter", "cluster": p.config.ProxyClusterName, "node_type": "proxy", "node_id": p.config.ProxyName,
 		"proxy_mode": strings.ToLower(p.config.Mode),

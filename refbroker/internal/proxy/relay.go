@@ -250,7 +250,7 @@ func (s *session) replayHeartbeat(ctx context.Context, addr string, c *remoting.
 		return
 	}
 	if _, err := c.Invoke(ctx, beat); err != nil {
-		s.p.log.Debug("a broker does not know a client before its next heartbeat", "broker", addr, "err", err)
+		s.p.log.Debug("cannot replay a client's heartbeat", "broker", addr, "err", err)
 	}
 }
 
@@ -313,7 +313,7 @@ func (s *session) forward(ctx context.Context, r *remoting.Request) {
 	name, err := s.brokerOf(ctx, r)
 	switch {
 	case err != nil:
-		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy cannot find the broker of the request: %v", err))
 	case name == "":
 		r.Error(protocol.RespVersionNotSupported, "Request doesn't have field bname")
 	default:
@@ -344,7 +344,7 @@ func (s *session) forwardTo(ctx context.Context, name string, r *remoting.Reques
 func (s *session) reply(name string, r *remoting.Request, response *protocol.Command, err error) {
 	if err != nil {
 		s.p.refreshRoutesOnError(err, name)
-		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no answer of %s: %v", name, err))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy got no response from %s: %v", name, err))
 		return
 	}
 	if slices.Contains(staleRouteCodes, response.Status) {
@@ -409,7 +409,7 @@ func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 		err = fmt.Errorf("no broker has %s", body.Topic)
 	}
 	if err != nil {
-		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy does not find the broker of the request: %v", err))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("the proxy cannot find the broker of the request: %v", err))
 		return
 	}
 	names := rt.brokers()
@@ -478,7 +478,7 @@ func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protoc
 	wg.Wait()
 	responses = slices.DeleteFunc(responses, func(a *protocol.Command) bool { return a == nil })
 	if len(responses) == 0 {
-		return nil, errors.New("no broker answers the proxy")
+		return nil, errors.New("no broker responds to the proxy")
 	}
 	return responses, nil
 }
@@ -616,7 +616,7 @@ func (s *session) forwardToClient(r *remoting.Request) {
 		r.Ignore()
 		return
 	}
-	gone := func() { r.Error(protocol.RespSystemError, "the client of the proxy does not answer") }
+	gone := func() { r.Error(protocol.RespSystemError, "the client of the proxy does not respond") }
 	err := s.down.Go(&r.Command, clientResponseTimeout, func(response *protocol.Command, err error) {
 		if err != nil {
 			gone()

@@ -141,7 +141,7 @@ func (p *Proxy) renew(one *heldMessage) {
 		one.renewed++
 	} else {
 		one.failed++
-		p.log.Warn("a message that is being consumed could not be kept from others", "topic", one.topic, "group", one.group, "times", one.failed, "err", err)
+		p.log.Warn("cannot renew the invisible time of a message", "topic", one.topic, "group", one.group, "times", one.failed, "err", err)
 	}
 	if last || one.failed >= p.config.MaxRenewRetryTimes && err != nil || isFinal(err) {
 		p.clients.endRenewal(one)
@@ -171,6 +171,10 @@ const releaseTimeout = 5 * time.Second
 func (p *Proxy) releaseHeld(within time.Duration, gone ...*client) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
+	p.releaseHeldUntil(ctx, gone)
+}
+
+func (p *Proxy) releaseHeldUntil(ctx context.Context, gone []*client) {
 	byBroker := map[string][]*heldMessage{}
 	for _, m := range gone {
 		for _, one := range m.held { // without a lock, because nobody else uses m any more

@@ -135,7 +135,7 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 	}
 	accepted, err := p.types.get(ctx, topic)
 	if err == nil && accepted != kind && accepted != typeMixed {
-		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s takes messages of type %s, and this one is %s", topic, accepted, kind)
+		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s accepts messages of type %s, and this one is %s", topic, accepted, kind)
 	}
 	return err
 }
@@ -185,7 +185,7 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 	}
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
-		return nil, fmt.Errorf("answer of %s to a message: %w", to.broker, err)
+		return nil, fmt.Errorf("response of %s to a send: %w", to.broker, err)
 	}
 	for i, m := range o.messages {
 		entries[i] = &v2.SendResultEntry{

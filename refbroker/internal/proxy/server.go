@@ -50,7 +50,7 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.ForceServerCodecV2(rawCodec{}),
 		// A registered decompressor would have the responses compressed too, which Java's are not.
-		grpc.RPCDecompressor(deferredGzip{}), //nolint:staticcheck // registered ones are what gRPC wants instead
+		grpc.RPCDecompressor(deferredGzip{}), //nolint:staticcheck // deprecated in favor of registration
 		grpc.MaxHeaderListSize(maxMetadata),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: ms(p.config.GrpcClientIdle)}),
@@ -196,7 +196,7 @@ func (g *prefaceConn) Close() error {
 
 // ClientHandshake implements credentials.TransportCredentials. It always fails.
 func (f *transportCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are a server's")
+	return nil, nil, errors.New("these credentials are only for servers")
 }
 
 // Info implements credentials.TransportCredentials.

@@ -89,7 +89,7 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	topic := r.GetTopic().GetName()
 	h, found := p.halfMessages.take(halfKey{topic, r.GetTransactionId()})
 	if !found {
-		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will ask for its end", r.GetTransactionId())
+		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will check it later", r.GetTransactionId())
 	}
 	addr, err := p.brokerAddr(ctx, h.broker)
 	if err != nil {
@@ -122,7 +122,7 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{Message: toMessage(&m, m.Topic, ""), TransactionId: id},
 	}}
 	if !p.clients.sendToProducer(m.Topic, command) { // not by group: any producer can name its group after a topic
-		p.log.Warn("nobody can be asked about a transaction: it has no producer here", "topic", m.Topic, "transaction", id)
+		p.log.Warn("transaction check dropped: no producer of the topic is connected", "topic", m.Topic, "transaction", id)
 	}
 }
 
@@ -162,7 +162,7 @@ func (p *Proxy) heartbeatProducers(ctx context.Context) {
 				p.registered[addr][topic] = true
 			}
 			if err := p.invokeAsProducer(ctx, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}); err != nil && ctx.Err() == nil {
-				p.log.Warn("a broker does not know whom to ask about transactions", "broker", addr, "err", err)
+				p.log.Warn("cannot register at a broker for transaction checks", "broker", addr, "err", err)
 			}
 		}
 	}
