@@ -45,7 +45,7 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 	if err != nil {
 		return nil, err
 	}
-	encrypted, err := remoting.TLSOfTool(java)
+	encrypted, err := remoting.ToolTLSConfig(java)
 	if err != nil {
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
@@ -130,7 +130,7 @@ func (c *invocation) resolveNameServers() error {
 	ctx, done := context.WithTimeout(c.ctx, requestTimeout)
 	defer done()
 	var err error
-	if c.nameServers, err = remoting.NameServersOfTool(ctx, c.jvmProperties); err != nil {
+	if c.nameServers, err = remoting.ToolNameServers(ctx, c.jvmProperties); err != nil {
 		return fmt.Errorf("asking rocketmq.namesrv.domain for the name servers: %w", err)
 	}
 	if len(c.nameServers) == 0 {

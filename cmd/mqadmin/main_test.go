@@ -280,7 +280,7 @@ func TestOneNameServerDown(t *testing.T) {
 	var request atomic.Int32
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
-	s.HandleRest(func(r *remoting.Request) {
+	s.HandleDefault(func(r *remoting.Request) {
 		request.Add(1)
 		r.Ignore()
 		r.Conn.Close()

@@ -125,10 +125,10 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		log.Info("only this machine reaches the broker; for others set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
 	transport := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
-	if err := cfg.TLSSettings.Set(&transport); err != nil {
+	if err := cfg.TLSSettings.ApplyTo(&transport); err != nil {
 		return nil, err
 	}
-	encrypted, err := cfg.ToOthers(log)
+	encrypted, err := cfg.ClientConfig(log)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 	b.stats, b.role = stats.New(b.tables.Topics.IsSystem), role.New(b.cfg)
-	if cfg.Metrics.On() {
+	if cfg.Metrics.Enabled() {
 		b.metrics = stats.NewMetrics(b.tables.Topics.IsSystem)
 	}
 	if cfg.EnableControllerMode {

@@ -26,7 +26,7 @@ import (
 
 // Raft leaves some requests of the controllers without an answer, as in package controller.
 func TestMain(m *testing.M) {
-	leaktest.More()
+	leaktest.RaiseParallelism()
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 

@@ -135,7 +135,7 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	p.ok(protocol.CodeHeartBeat, nil, &beat)
 	p.beat(p.c, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
 	conn := p.b.clients.Registry.ReplyConn("c")
-	eventually(t, "only the groups charged", func() bool { return conn.Owed() == 0 && conn.Account().Held() < 1<<20 })
+	eventually(t, "only the groups charged", func() bool { return conn.Unanswered() == 0 && conn.Account().Held() < 1<<20 })
 	if held := conn.Account().Held(); held < 1000*clients.MemberCost+100_000 {
 		t.Errorf("the connection is charged %d bytes", held)
 	}

@@ -31,7 +31,7 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 	p.send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
 	p.pullAll("orders", 0, 2) // they are in the queue
 	p.pull(pullHeader("G", "orders", 0, 0, 0, "*"))
-	exportertest.Ask(t, p.b.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt", notOffered...)
+	exportertest.Fetch(t, p.b.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt", notOffered...)
 }
 
 func TestMetricsCount(t *testing.T) {
@@ -59,7 +59,7 @@ func TestMetricsCount(t *testing.T) {
 		p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
 	}
 	p.pull(pullHeader("G", "orders", 0, 0, 0, "*"))
-	got := exportertest.Ask(t, p.b.exporter.Addr())
+	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
 		name   string
 		labels []string
@@ -108,7 +108,7 @@ func TestMetricsOfGroups(t *testing.T) {
 	if again := p.pop("G", "T"); len(again.messages) != 2 {
 		t.Fatalf("%q come again, want both", again.bodies())
 	}
-	got := exportertest.Ask(t, p.b.exporter.Addr())
+	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
 		name   string
 		labels []string
@@ -147,7 +147,7 @@ func TestMetricsOfAnyName(t *testing.T) {
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
 	p.send(meta.TopicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
-	got := exportertest.Ask(t, p.b.exporter.Addr())
+	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, name := range []string{"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total"} {
 		if n := got.Value(name, "topic=\uFFFD"); n != 1 {
 			t.Errorf("%s is %v, want 1", name, n)

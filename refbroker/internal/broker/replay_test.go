@@ -14,7 +14,7 @@ func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
 	p.t.Helper()
 	impostor, got := remoting.NewServer(remoting.ServerOptions{}), make(chan *protocol.Command, 1)
 	defer impostor.Close()
-	impostor.HandleRest(func(r *remoting.Request) {
+	impostor.HandleDefault(func(r *remoting.Request) {
 		got <- &protocol.Command{Code: r.Code, Fields: r.Fields, Body: r.Body}
 		r.Reply(r.Response())
 	})

@@ -27,7 +27,7 @@ func (b *Broker) newServers() {
 			}
 		})
 		if b.metrics != nil {
-			s.OnAnswer(b.metrics.ObserveResponse)
+			s.OnResponse(b.metrics.ObserveResponse)
 		}
 		if b.acl.Enabled() {
 			s.Guard(b.acl.Check)
@@ -149,7 +149,7 @@ func (b *Broker) bindPair(cfg *Config) error {
 // checkOrphaned has the polls of conn dropped if it has ended. Call it when conn ends, and after
 // holding one of its requests, because it may have ended just before.
 func (b *Broker) checkOrphaned(conn *remoting.Conn) {
-	if conn.Closed() && conn.Owed() > 0 {
+	if conn.Closed() && conn.Unanswered() > 0 {
 		task.Notify(b.orphaned)
 	}
 }

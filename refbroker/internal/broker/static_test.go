@@ -175,7 +175,7 @@ func TestSilentPart(t *testing.T) {
 	b.send("O", 0, "m", "")
 	asked := make(chan *remoting.Request, 1)
 	silent := remoting.NewServer(remoting.ServerOptions{})
-	silent.HandleRest(func(r *remoting.Request) { asked <- r })
+	silent.HandleDefault(func(r *remoting.Request) { asked <- r })
 	addr, err := silent.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ func (a *Manager) Load(cfg *config.Config) error {
 
 // CreateInitialUsers creates the users that the settings name.
 func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
-	if err := a.users.Prepare(&cfg.Access, conf.RocketMQHome()); err != nil {
+	if err := a.users.CreateInitial(&cfg.Access, conf.RocketMQHome()); err != nil {
 		return err
 	}
 	if cfg.Access.Authentication && len(a.users.List("")) == 0 {
@@ -85,20 +85,20 @@ func (a *Manager) Check(r *remoting.Request) error {
 	return a.gate.Check(context.Background(), &r.Command, r.Conn.Remote().Addr())
 }
 
-// Authorize returns an auth.Refusal if the sender of a request lacks a permission that depends on
+// Authorize returns an auth.Error if the sender of a request lacks a permission that depends on
 // the message that the request refers to.
-func (a *Manager) Authorize(r *remoting.Request, need auth.Need) error {
+func (a *Manager) Authorize(r *remoting.Request, need auth.Permission) error {
 	if !a.Enabled() {
 		return nil
 	}
-	return a.gate.CheckFound(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
+	return a.gate.CheckMessage(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
 }
 
 // ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the
 // message in it. Every handler that takes such an offset goes through resolve: it proves that a
 // record was stored there (else store.ErrNotFound), and that the sender has the permission that
-// need returns for it (else an auth.Refusal).
-func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Need) ([]byte, *protocol.Message, error) {
+// need returns for it (else an auth.Error).
+func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Permission) ([]byte, *protocol.Message, error) {
 	var record []byte
 	m := new(protocol.Message)
 	err := s.LookupUntrusted(phys, func(found []byte) (err error) {
@@ -116,7 +116,7 @@ func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64,
 }
 
 // ResolveMsgID is resolve for an offset message id.
-func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Need) (record []byte, m *protocol.Message, err error) {
+func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Permission) (record []byte, m *protocol.Message, err error) {
 	_, phys, err := protocol.ParseOffsetMsgID(id)
 	if err == nil {
 		record, m, err = a.ResolveOffset(s, r, phys, need)
@@ -128,19 +128,19 @@ func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, n
 }
 
 // ReadBy returns the permission for reading a message, for resolve. group may be empty.
-func ReadBy(group string) func(*protocol.Message) auth.Need {
-	return func(m *protocol.Message) auth.Need { return auth.Found(m, group) }
+func ReadBy(group string) func(*protocol.Message) auth.Permission {
+	return func(m *protocol.Message) auth.Permission { return auth.ReadMessage(m, group) }
 }
 
 // MayCheckTransaction reports whether a producer may be asked about a half message of a topic. Any user can
 // join a producer group, and a check carries the message.
 func (a *Manager) MayCheckTransaction(user string, addr netip.Addr, topic string) bool {
-	return !a.Enabled() || a.gate.MayEnd(context.Background(), user, addr, topic)
+	return !a.Enabled() || a.gate.CanEndTransaction(context.Background(), user, addr, topic)
 }
 
 // RejectIfDenied refuses a request if err is a refusal of resolve, and reports whether it is.
 func RejectIfDenied(r *remoting.Request, err error) bool {
-	no := auth.Refusal("")
+	no := auth.Error("")
 	if !errors.As(err, &no) {
 		return false
 	}
@@ -152,7 +152,7 @@ func RejectIfDenied(r *remoting.Request, err error) bool {
 // that names no user counts as one.
 func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
 	if a.authenticates {
-		return a.gate.ProvenSuper(context.Background(), &r.Command) != nil
+		return a.gate.AuthenticatedSuper(context.Background(), &r.Command) != nil
 	}
 	name, _ := r.Fields.Get(protocol.FieldAccessKey)
 	by := a.users.Find(name)
@@ -160,7 +160,7 @@ func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
 }
 
 // superOnly is the answer to an ordinary user who tries to change or to create a superuser.
-const superOnly = auth.Refusal("The super user can only be update by super user")
+const superOnly = auth.Error("The super user can only be update by super user")
 
 // createUser handles AUTH_CREATE_USER.
 func (a *Manager) createUser(r *remoting.Request) {
@@ -216,7 +216,7 @@ func (a *Manager) deleteUser(r *remoting.Request) {
 
 // respond answers a request that changes users or their rights.
 func (a *Manager) respond(r *remoting.Request, err error) {
-	var refused auth.Refusal
+	var refused auth.Error
 	switch {
 	case err == nil:
 		r.Reply(r.Response())
@@ -234,7 +234,7 @@ func (a *Manager) respond(r *remoting.Request, err error) {
 func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, body any) {
 	var reader *auth.User
 	if a.authenticates {
-		if reader = a.gate.ProvenSuper(context.Background(), &r.Command); reader == nil {
+		if reader = a.gate.AuthenticatedSuper(context.Background(), &r.Command); reader == nil {
 			for i := range users {
 				users[i].Password = ""
 			}

@@ -38,7 +38,7 @@ func (p *Processor) queryMessage(r *remoting.Request) {
 	last, phys := p.Store.QueryKeys(topic, key, limit, begin, end, func(record []byte) {
 		var m protocol.Message
 		_, err := protocol.DecodeMessage(record, &m)
-		if err == nil && len(records)+len(record) <= maxQueryBytes && p.ACL.Authorize(r, auth.Found(&m, "")) == nil {
+		if err == nil && len(records)+len(record) <= maxQueryBytes && p.ACL.Authorize(r, auth.ReadMessage(&m, "")) == nil {
 			records = append(records, record...)
 		}
 	})

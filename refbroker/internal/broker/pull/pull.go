@@ -339,7 +339,7 @@ func (c *pullCall) respond(body *pullBody) {
 // Clients pause after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would ask again at once.
 func (c *pullCall) hold() {
 	conn := c.r.Conn
-	if !c.r.MayHold() || conn.Owed() > CrowdedQueue && c.p.holds.isCrowded(queueKey{c.key.Topic, c.h.QueueID}) {
+	if !c.r.MayHold() || conn.Unanswered() > CrowdedQueue && c.p.holds.isCrowded(queueKey{c.key.Topic, c.h.QueueID}) {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}

@@ -178,11 +178,11 @@ func (w *Writer) FlowControl(r *remoting.Request) string {
 		return remarkReject
 	case w.Store.IsPageCacheBusy():
 		if cfg.BrokerFastFailureEnable && waited >= sweepInterval {
-			return fmt.Sprintf(remarkBusy, waited.Milliseconds(), r.Conn.Owed())
+			return fmt.Sprintf(remarkBusy, waited.Milliseconds(), r.Conn.Unanswered())
 		}
 		return remarkReject
 	case cfg.BrokerFastFailureEnable && waited >= protocol.Millis(cfg.WaitTimeMillsInSendQueue):
-		return fmt.Sprintf(remarkTimeout, waited.Milliseconds(), r.Conn.Owed())
+		return fmt.Sprintf(remarkTimeout, waited.Milliseconds(), r.Conn.Unanswered())
 	}
 	return ""
 }

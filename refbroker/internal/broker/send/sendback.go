@@ -115,7 +115,7 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
 	}
 	_, m, err := b.ACL.ResolveOffset(b.Store, c.r, c.offset, acl.ReadBy(c.group))
-	if no := auth.Refusal(""); errors.As(err, &no) {
+	if no := auth.Error(""); errors.As(err, &no) {
 		return nil, protocol.RespNoPermission, string(no)
 	}
 	if errors.Is(err, store.ErrNotFound) {

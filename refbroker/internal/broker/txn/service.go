@@ -205,7 +205,7 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 	c.s.ending.RLock()
 	defer c.s.ending.RUnlock()
 	_, half, err := c.s.ACL.ResolveOffset(c.s.Store, c.r, c.phys, auth.EndTransaction)
-	if no := auth.Refusal(""); errors.As(err, &no) {
+	if no := auth.Error(""); errors.As(err, &no) {
 		return nil, protocol.RespNoPermission, string(no)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
