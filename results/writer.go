@@ -230,8 +230,10 @@ func replaceFile(path string, body []byte, synced bool) error {
 	if err != nil {
 		return inPlace(err, path)
 	}
-	_, err = f.Write(body)
-	err = errors.Join(err, f.Sync(), f.Chmod(0o644), f.Close())
+	if _, err = f.Write(body); synced {
+		err = errors.Join(err, f.Sync())
+	}
+	err = errors.Join(err, f.Chmod(0o644), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}

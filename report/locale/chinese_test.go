@@ -259,7 +259,7 @@ func TestChineseRefusals(t *testing.T) {
 // TestChineseProblems holds what package results says of damaged files to its Chinese.
 func TestChineseProblems(t *testing.T) {
 	t.Parallel()
-	storedIn(t, "../../results/*.go", "problem", 8, func(format string) string { return verb.ReplaceAllString(format, "x") })
+	storedIn(t, "../../results/*.go", "AddProblem", 8, func(format string) string { return verb.ReplaceAllString(format, "x") })
 }
 
 // TestChineseRecorded holds the sentences that package load writes into the record of a run to

@@ -279,7 +279,7 @@ func TestMergeOfKilledAndMissingShards(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := strings.Join(m.Run.Verdict.Reasons, "\n")
-	if m.Run.Verdict.Status != results.Incomplete || !strings.Contains(all, "1 shard is missing of 3 (1)") || !strings.Contains(all, "shard 2: The run did not reach its end") {
+	if m.Run.Verdict.Status != results.Incomplete || !strings.Contains(all, "1 shard is missing of 3 (1)") || !strings.Contains(all, "shard 2: killed") {
 		t.Errorf("%+v", m.Run.Verdict)
 	}
 	if !strings.Contains(all, "shards 0, 2: both\nshard 0: one\n") {
