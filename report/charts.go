@@ -17,17 +17,16 @@ import (
 	"rmqbench/results"
 )
 
-// latencyPercentiles are the lines of a latency chart.
 var latencyPercentiles = []struct {
 	name string
 	q    float64
 }{{"p50", 50}, {"p99", 99}, {"p99.9", 99.9}}
 
-// maxSeries is how many series one chart carries; the eighth marker is the last.
+// maxSeries is the number of series that a chart can distinguish by colour and marker.
 const maxSeries = 8
 
-// seriesByName returns a line for each name that of gives, those with the greatest
-// values first and no more than maxSeries.
+// seriesByName returns one series for each key of the maps that of returns: the maxSeries with the highest
+// peaks, highest first.
 func seriesByName[V any](cols []timeline.Column, of func(timeline.Column) map[string]V, value func(V) float64) []chart.Series {
 	names := map[string]float64{}
 	for _, c := range cols {
@@ -63,7 +62,7 @@ func anySamples(cols []timeline.LatencyColumn) bool {
 
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// maxMarkers is how many events are named on a chart. More names would hide its lines.
+// maxMarkers is the number of events that a chart labels. More labels would hide its lines.
 const maxMarkers = 12
 
 func (g runReport) charts() []*chart.Chart {
@@ -83,7 +82,6 @@ func (g runReport) charts() []*chart.Chart {
 	}, g.faultCharts()...))
 }
 
-// newTimeChart returns a chart whose horizontal axis is the time of the run.
 func (g runReport) newTimeChart(name, title string) *chart.Chart {
 	return &chart.Chart{
 		Name: name, Title: title, Bands: g.Bands(), Markers: g.markers(), Rejected: g.rejectedBands(),
@@ -153,7 +151,7 @@ func (g runReport) rateChart() *chart.Chart {
 }
 
 func (g runReport) lagChart() *chart.Chart {
-	c := g.newTimeChart("lag", g.Lang.Sprintf("Messages that each consumer group has not committed (lag)"))
+	c := g.newTimeChart("lag", g.Lang.Sprintf("Consumer lag: uncommitted messages of each group"))
 	c.Series = seriesByName(g.Columns, func(p timeline.Column) map[string]int64 { return p.Lag }, func(n int64) float64 {
 		if n < 0 {
 			return chart.Gap
@@ -170,32 +168,32 @@ func (g runReport) lagChart() *chart.Chart {
 }
 
 func (g runReport) cpuChart() *chart.Chart {
-	c := g.newTimeChart("cpu", g.Lang.Sprintf("Processor use of each process, in cores"))
+	c := g.newTimeChart("cpu", g.Lang.Sprintf("CPU usage of each process, in cores"))
 	nodes := func(p timeline.Column) map[string]results.NodePoint { return p.Nodes }
 	c.Series = seriesByName(g.Columns, nodes, func(n results.NodePoint) float64 { return n.CPU })
 	return g.finishLinearChart(c, 1, chart.ShortCount, present.Cores(g.Lang))
 }
 
-// finishLinearChart gives c a vertical axis from 0 to at least least, and describes its lines
-// in words. It returns nil if c has no lines.
-func (g runReport) finishLinearChart(c *chart.Chart, least float64, tick, word func(float64) string) *chart.Chart {
+// finishLinearChart gives c a vertical axis from 0 to at least minTop, and a description. It returns nil if c
+// has no series.
+func (g runReport) finishLinearChart(c *chart.Chart, minTop float64, tick, word func(float64) string) *chart.Chart {
 	if len(c.Series) == 0 {
 		return nil
 	}
 	_, high := chart.Range(c.Series)
-	c.Y = chart.LinearScale(chart.RoundTop(max(least/chart.Headroom, high)), 5, tick)
+	c.Y = chart.LinearScale(chart.RoundTop(max(minTop/chart.Headroom, high)), 5, tick)
 	c.Description = chart.Describe(g.Lang, c.Series, word)
 	return c
 }
 
 func (g runReport) memoryChart() *chart.Chart {
-	c := g.newTimeChart("memory", g.Lang.Sprintf("Memory of its own of each process (anonymous, without mapped files)"))
+	c := g.newTimeChart("memory", g.Lang.Sprintf("Anonymous RSS of each process (without mapped files)"))
 	nodes := func(p timeline.Column) map[string]results.NodePoint { return p.Nodes }
 	c.Series = seriesByName(g.Columns, nodes, func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) })
 	return g.finishLinearChart(c, 100, chart.MiB, chart.MiB)
 }
 
-// replicationChart draws how far the slaves of each broker were behind.
+// replicationChart draws the replication lag of each broker.
 func (g runReport) replicationChart() *chart.Chart {
 	unit, name := 1024.0, chart.KiB
 	for _, p := range g.Columns {
@@ -205,7 +203,7 @@ func (g runReport) replicationChart() *chart.Chart {
 			}
 		}
 	}
-	c := g.newTimeChart("replication", g.Lang.Sprintf("Log of each master that a slave had not confirmed, at most"))
+	c := g.newTimeChart("replication", g.Lang.Sprintf("Maximum replication lag of each master's slaves"))
 	c.Series = seriesByName(g.Columns, func(p timeline.Column) map[string]int64 { return p.SlaveLag }, func(n int64) float64 { return float64(n) / unit })
 	return g.finishLinearChart(c, 0, name, name)
 }
@@ -217,7 +215,7 @@ func (g runReport) percentileChart() *chart.Chart {
 	var most int64
 	for i, l := range []struct{ label, log string }{
 		{g.Lang.Sprintf("send, from intended time"), results.LogSend},
-		{g.Lang.Sprintf("send, from the call"), results.LogSendService},
+		{g.Lang.Sprintf("send, service time"), results.LogSendService},
 		{g.Lang.Sprintf("end to end"), results.LogReceive},
 	} {
 		if h := g.Totals[l.log]; h.TotalCount() > 0 {
@@ -230,14 +228,14 @@ func (g runReport) percentileChart() *chart.Chart {
 		return nil
 	}
 	low, high := chart.Range(c.Series)
-	c.Y = chart.SharedLatencyScale(min(low, 10), high) // the fastest message of all is on it too
+	c.Y = chart.SharedLatencyScale(min(low, 10), high) // include the fastest message
 	c.X = func(int) chart.Scale { return chart.PercentileScale(most) }
 	c.Description = chart.Describe(g.Lang, c.Series, locale.Micros)
 	return c
 }
 
-// markers returns the faults and the events of the run as moments. Of many events,
-// the first of each kind has its name.
+// markers returns the faults and events of the run. If there are many events, only the first of each kind is
+// labelled.
 func (g runReport) markers() []chart.Marker {
 	var out []chart.Marker
 	for _, f := range g.Record.Run.Faults {
@@ -250,7 +248,7 @@ func (g runReport) markers() []chart.Marker {
 	named := map[string]bool{}
 	for _, e := range events {
 		if slices.ContainsFunc(g.Record.Run.Faults, func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }) {
-			continue // it has its mark
+			continue // already marked as a fault
 		}
 		m := chart.Marker{At: float64(e.AtMillis) / 1000}
 		if len(events) <= maxMarkers || !named[e.What] {
@@ -262,7 +260,7 @@ func (g runReport) markers() []chart.Marker {
 	return out
 }
 
-// rejectedBands returns the stretches of time in which brokers turned sends away.
+// rejectedBands returns the periods in which brokers rejected sends.
 func (g runReport) rejectedBands() []chart.Band {
 	var out []chart.Band
 	for _, c := range g.Columns {
@@ -274,13 +272,12 @@ func (g runReport) rejectedBands() []chart.Band {
 		if last := len(out) - 1; n > 0 && last >= 0 && from <= out[last].To+1e-6 {
 			out[last].To = to
 		} else if n > 0 {
-			out = append(out, chart.Band{g.Lang.Sprintf("refused"), from, to})
+			out = append(out, chart.Band{g.Lang.Sprintf("rejected"), from, to})
 		}
 	}
 	return out
 }
 
-// backlogChart draws the backlog over time. A run without a backlog has no such chart.
 func (g runReport) backlogChart() *chart.Chart {
 	if !slices.ContainsFunc(g.Record.Run.Phases, func(p results.Phase) bool { return p.CatchUp != nil }) {
 		return nil
@@ -296,10 +293,10 @@ func (g runReport) backlogChart() *chart.Chart {
 	return c
 }
 
-// rejectionsChart draws the refused sends, by code and kind of remark.
+// rejectionsChart draws the rejected sends by response code and kind of remark.
 func (g runReport) rejectionsChart() *chart.Chart {
-	c := g.newTimeChart("refusals", g.Lang.Sprintf("Refused sends per second, by code and kind"))
-	c.Rejected = nil // the lines say it
+	c := g.newTimeChart("refusals", g.Lang.Sprintf("Rejected sends per second, by code and kind"))
+	c.Rejected = nil
 	names := map[string]bool{}
 	for _, p := range g.Columns {
 		for name, n := range p.Rejections {
@@ -323,7 +320,7 @@ func (g runReport) rejectionsChart() *chart.Chart {
 	return c
 }
 
-// rejectionLabel is the name that the summary has for a key of the timeline.
+// rejectionLabel returns the display name for a rejection's key in the timeline.
 func (g runReport) rejectionLabel(key string) string {
 	for _, r := range g.Record.Run.Refusals {
 		if r.Key() == key && r.Name != "" {

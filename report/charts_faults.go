@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxQueueRows = 16 // of senders, and as many of consumers
+	maxQueueRows = 16 // for producers, and as many for consumers
 )
 
 func faultChartName(i int) string { return fmt.Sprintf("fault-%d", i+1) }
@@ -23,7 +23,7 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	if len(f.Steps) == 0 {
 		return nil
 	}
-	c := &chart.Chart{Title: l.Sprintf("%s at %s: who waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis))}
+	c := &chart.Chart{Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis))}
 	addStepBars(c, l, f)
 	addQueueBars(c, l, f, "")
 	addQueueBars(c, l, f, "consumed")
@@ -40,8 +40,8 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	return c
 }
 
-// stepBars has the gap of a new client, and below it the parts of that of the
-// clients, one after the other: first those of the cluster, then their own.
+// addStepBars adds the gaps of a new producer and consumer, and then the consecutive parts of the workload's
+// gap: first the cluster's, then the clients'.
 func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 	if silent, served := f.Step(results.StepSilent), f.Step(results.StepServed); silent != nil && served != nil {
 		c.AddBar(l.Sprintf("a new producer"), silent.AfterMicros, served.AfterMicros, 0)
@@ -66,7 +66,8 @@ func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 	}
 }
 
-// queueBars has the gaps of queues: those of senders, or of the consumers.
+// addQueueBars adds the longest gaps of individual queues: the producers' if kind is empty, else the
+// consumers'.
 func addQueueBars(c *chart.Chart, l locale.Language, f *results.Fault, kind string) {
 	all := slices.DeleteFunc(slices.Clone(f.Queues), func(q results.QueueGap) bool { return (q.Group == "") != (kind == "") })
 	slices.SortStableFunc(all, func(a, b results.QueueGap) int { return cmp.Compare(b.Millis(), a.Millis()) })

@@ -25,7 +25,7 @@ import (
 // can replace.
 func TestPlots(t *testing.T) {
 	t.Parallel()
-	look := os.Getenv("REPORT_LOOK") // a folder to leave the drawings in, for eyes
+	look := os.Getenv("REPORT_LOOK") // a directory to leave the drawings in, for eyes
 	for name, m := range runs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -98,7 +98,7 @@ func TestChartsOfARun(t *testing.T) {
 	}
 }
 
-// TestStallIsVisible holds the plot to its purpose: the stall of the made run
+// TestStallIsVisible holds the plot to its purpose: the stall of the synthetic run
 // stands out by its size, at its time, in words too.
 func TestStallIsVisible(t *testing.T) {
 	t.Parallel()

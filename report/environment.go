@@ -30,18 +30,18 @@ func machineFacts(l locale.Language, e *results.Environment) []doc.Fact {
 	return append(diskFacts(l, e), resourceLimitFacts(l, e)...)
 }
 
-// diskFacts describe the disk of the nodes, as far as the run knows it.
+// diskFacts describes the nodes' disk, as far as it was recorded.
 func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 	d := &e.Disk
 	if d.Device != "" {
 		kind := l.Sprintf("solid state")
-		if d.Rotational { // a virtual disk may say so of anything
+		if d.Rotational { // virtual disks often report this regardless of their hardware
 			kind = l.Sprintf("rotating")
 		}
-		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))}, doc.Fact{l.Sprintf("Kind of disk, as it says"), kind})
+		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))}, doc.Fact{l.Sprintf("Reported disk type"), kind})
 	}
 	for _, f := range []doc.Fact{
-		{l.Sprintf("Scheduler of the disk"), d.Scheduler}, {l.Sprintf("Cache of the disk"), d.WriteCache}, {l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
+		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache}, {l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
 	} {
 		if f.Value != "" {
 			facts = append(facts, doc.Fact{f.Name, locale.Clean(f.Value)})
@@ -50,16 +50,16 @@ func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 	return facts
 }
 
-// resourceLimitFacts are the limits of a container, and the swap space.
+// resourceLimitFacts returns the container's limits and the swap space.
 func resourceLimitFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 	if e.SwapBytes > 0 {
 		facts = append(facts, doc.Fact{l.Sprintf("Swap"), locale.Bytes(e.SwapBytes)})
 	}
 	if e.CPULimit > 0 {
-		facts = append(facts, doc.Fact{l.Sprintf("Cores that the container may use"), strconv.FormatFloat(e.CPULimit, 'f', -1, 64)})
+		facts = append(facts, doc.Fact{l.Sprintf("Container CPU limit"), strconv.FormatFloat(e.CPULimit, 'f', -1, 64)})
 	}
 	if e.MemoryLimit > 0 {
-		facts = append(facts, doc.Fact{l.Sprintf("Memory that the container may use"), locale.Bytes(e.MemoryLimit)})
+		facts = append(facts, doc.Fact{l.Sprintf("Container memory limit"), locale.Bytes(e.MemoryLimit)})
 	}
 	return facts
 }
@@ -79,7 +79,7 @@ func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code)
 		byRole[n.Role] = append(byRole[n.Role], n)
 	}
 	for _, role := range roles {
-		all = append(all, doc.Code{Title: l.Sprintf("All settings in force: %s", locale.Clean(role)), Text: settingsText(byRole[role]), Collapsed: true})
+		all = append(all, doc.Code{Title: l.Sprintf("All effective settings: %s", locale.Clean(role)), Text: settingsText(byRole[role]), Collapsed: true})
 	}
 	return all
 }
@@ -110,7 +110,7 @@ func settingsText(nodes []results.Node) string {
 func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	e := run.Environment
 	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
-		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("Processor"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
+		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("CPU"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
 		{l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
 		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
 		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
@@ -118,7 +118,7 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	}}
 	s.Facts = append(s.Facts, machineFacts(l, &e)...)
 	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
-	var own []string // of single nodes: their ports and folders
+	var own []string // settings of individual nodes, such as ports and directories
 	for _, k := range SortedKeys(run.Profile.Settings) {
 		node, _, _ := strings.Cut(k, ".")
 		if slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Name == node }) {
@@ -131,14 +131,14 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 		s.Tables = []doc.Table{t}
 	}
 	if len(own) > 0 {
-		s.Code = []doc.Code{{Title: l.Sprintf("Settings of single nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
+		s.Code = []doc.Code{{Title: l.Sprintf("Settings of individual nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
 	}
 	s.Code = append(s.Code, effectiveSettings(l, run.Nodes)...)
 	return s
 }
 
 func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
-	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to run it again"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
+	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this run"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
 	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.", strconv.FormatUint(run.Workload.Seed, 10))}
 	if run.Workload.Text != "" {
 		s.Code = append(s.Code, doc.Code{Title: l.Sprintf("The workload as it ran"), Text: cleanLines(run.Workload.Text), Collapsed: true})
@@ -146,7 +146,7 @@ func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-// cleanLines is clean for text of several lines.
+// cleanLines is locale.Clean for text that keeps its line breaks.
 func cleanLines(s string) string {
 	lines := strings.Split(strings.ReplaceAll(s, "\r\n", "\n"), "\n")
 	for i := range lines {
@@ -155,13 +155,13 @@ func cleanLines(s string) string {
 	return strings.Join(lines, "\n")
 }
 
-// reproduceCommand is what to type to run the same again.
+// reproduceCommand returns the command line that repeats a run.
 func reproduceCommand(run *results.Run) string {
 	args := []string{"rmqbench", "run", run.Workload.File, "--profile", present.ProfileArg(run.Profile), "--driver", run.Driver}
 	for _, s := range run.Workload.Set {
 		args = append(args, "--set", s)
 	}
-	switch { // of a common load, each generator is told its part and the moment
+	switch { // each shard needs its index and a common start time
 	case run.Shard != nil:
 		args = append(args, "--shard", fmt.Sprintf("%d/%d", run.Shard.Index, run.Shard.Of), "--start", "TIME")
 	case len(run.Merged) > 0:

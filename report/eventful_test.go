@@ -134,9 +134,9 @@ func TestEventfulReport(t *testing.T) {
 	html := reporttest.CheckPage(t, "eventful", pageOf(t, rec))
 	plain := strings.NewReplacer(`\`, "").Replace(Markdown(rec, locale.English))
 	for _, want := range []string{
-		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up", "✗ not in it",
+		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up", "✗ not in this phase",
 		"queues were spread again", "7 of 8", "4,308", "✗ failed: the process could not be stopped",
-		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)", "the longest 310 µs, of 27 cycles",
+		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)", "max 310 µs, in 27 cycles",
 		"73.4% busy", "0/3", "−90 µs ± 40 µs", "320 µs at most", "Dead letters", "Not replayed",
 	} {
 		for form, text := range map[string]string{"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, tty.Options{Width: 200})), " ")} {
@@ -150,7 +150,7 @@ func TestEventfulReport(t *testing.T) {
 		names = append(names, f.Name)
 		if f.Name == "latency" {
 			svg, err := f.SVG(chart.Wide, f.Name, true)
-			if err != nil || !bytes.Contains(svg, []byte(">refused<")) || !bytes.Contains(svg, []byte(">rewind audit<")) {
+			if err != nil || !bytes.Contains(svg, []byte(">rejected<")) || !bytes.Contains(svg, []byte(">rewind audit<")) {
 				t.Errorf("the latency plot marks no refusals or no events: %v", err)
 			}
 		}

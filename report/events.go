@@ -8,17 +8,15 @@ import (
 	"rmqbench/results"
 )
 
-// maxEvents bounds the rows of the table of events: a group whose members come
-// and go each ten seconds makes thousands in a long run.
+// maxEvents bounds the table of events. A group with member churn produces thousands in a long run.
 const maxEvents = 100
 
-// eventsSection lists the events of the workload.
 func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Events) == 0 {
 		return nil
 	}
 	shown := run.Events[:min(len(run.Events), maxEvents)]
-	t := doc.Table{Caption: l.Sprintf("What the workload did, and what came of it"), TextColumns: 2, Head: l.Headings("What", "Whom", "At", "Took", "Result")}
+	t := doc.Table{Caption: l.Sprintf("Events and their results"), TextColumns: 2, Head: l.Headings("Event", "Subject", "At", "Duration", "Result")}
 	for _, e := range shown {
 		result := l.Translate(locale.OneLine(e.Result))
 		if e.Failed {
@@ -27,17 +25,17 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 		t.AddIf(e.Failed, l.Translate(locale.Clean(e.What)), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
 	}
 	if len(shown) < len(run.Events) {
-		t.Caption = l.Sprintf("What the workload did, and what came of it (the first %d of %s; all are in run.json)", maxEvents, locale.Count(int64(len(run.Events))))
+		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents, locale.Count(int64(len(run.Events))))
 	}
 	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{t}, Brief: true}
 	if r := rewindTable(l, shown); len(r.Rows) > 0 {
 		s.Tables = append(s.Tables, r)
-		s.Lead = []string{l.Sprintf("A rewind is exact when every queue was set to the offset that was asked for. History is what the group had already received after that offset.")}
+		s.Lead = []string{l.Sprintf("A rewind is exact if every queue was reset to the requested offset. History counts the messages after that offset that the group had already received.")}
 	}
 	return s
 }
 
-// eventName is "rewind readers" on a plot.
+// eventName returns the chart label of an event, such as "rewind readers".
 func eventName(l locale.Language, e results.Event) string {
 	if e.Group == "" && e.Target == "" {
 		return l.Translate(locale.Clean(e.What))
@@ -56,7 +54,7 @@ func eventSubject(l locale.Language, e results.Event) string {
 }
 
 func rewindTable(l locale.Language, events []results.Event) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1, Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Came again", "Did not come", "First after")}
+	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1, Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after")}
 	for _, e := range events {
 		r := e.Rewind
 		if r == nil {
@@ -73,14 +71,14 @@ func rewindTable(l locale.Language, events []results.Event) doc.Table {
 	return t
 }
 
-// rejectionsSection groups what brokers refused, and explains it.
+// rejectionsSection lists and explains the sends that brokers rejected.
 func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Refusals) == 0 {
 		return nil
 	}
-	s := &doc.Section{ID: "refusals", Title: l.Sprintf("Refusals"), Brief: true, Charts: []string{"refusals"}, Lead: []string{
-		l.Sprintf("Sends that a broker turned away, by response code and kind of remark. None of them was tried again.")}}
-	t := doc.Table{Caption: l.Sprintf("What brokers refused"), TextColumns: 1, Head: l.Headings("Refusal", "Count", "First", "Last")}
+	s := &doc.Section{ID: "refusals", Title: l.Sprintf("Rejections"), Brief: true, Charts: []string{"refusals"}, Lead: []string{
+		l.Sprintf("Sends that a broker rejected, by response code and kind of remark. None of them was retried.")}}
+	t := doc.Table{Caption: l.Sprintf("Rejected sends"), TextColumns: 1, Head: l.Headings("Rejection", "Count", "First", "Last")}
 	for _, r := range run.Refusals {
 		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.First), doc.Millis(r.Last))
 		if n := rejectionNote(l, r); len(n.Facts) > 0 {
@@ -91,7 +89,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-// rejectionName is "SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]".
+// rejectionName returns a name such as "SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]".
 func rejectionName(l locale.Language, r results.Refusal) string {
 	name := l.Sprintf("code %s", strconv.Itoa(int(r.Code)))
 	if r.Name != "" {
@@ -105,7 +103,7 @@ func rejectionName(l locale.Language, r results.Refusal) string {
 
 func rejectionNote(l locale.Language, r results.Refusal) doc.Note {
 	n := doc.Note{Title: rejectionName(l, r)}
-	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("What helps"), r.Help}, {l.Sprintf("As sent"), r.Remark}} {
+	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark}} {
 		if f.Value != "" {
 			n.Facts = append(n.Facts, doc.Fact{f.Name, l.Translate(locale.Clean(f.Value))})
 		}

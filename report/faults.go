@@ -12,19 +12,18 @@ import (
 )
 
 const (
-	maxDescribedFaults = 8   // faults that have sentences of their own
-	maxFaultRows       = 100 // faults in the tables, and with a figure
+	maxDescribedFaults = 8   // faults that are described in words
+	maxFaultRows       = 100 // faults that get a table row and a chart
 
-	clusterParts = 5 // of results.GapParts; the others are the clients' own
+	clusterParts = 5 // the first parts of results.GapParts are the cluster's, the rest the clients'
 )
 
-// faultsSection shows the faults, and how long clients were not served after each.
 func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Faults) == 0 {
 		return nil
 	}
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
-	gaps := doc.Table{Caption: l.Sprintf("How long nobody was served"), TextColumns: 2, Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
+	gaps := doc.Table{Caption: l.Sprintf("Duration of the outage"), TextColumns: 2, Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
 	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
@@ -41,7 +40,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	s.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
 		s.Tables = append(s.Tables, parts)
-		s.Lead = []string{l.Sprintf("A new client asks for the route and connects each time, so its gap is the cluster's part alone. The producers and consumers of the load also have to notice the change. Each part lasts from the end of the part before it until its own step was seen.")}
+		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its gap is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
 	}
 	if gone := missingTable(l, run.Faults); len(gone.Rows) > 0 {
 		s.Tables = append(s.Tables, gone)
@@ -49,12 +48,11 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-// partHeads are results.GapParts as heads of columns.
 func partHeads(l locale.Language) []string {
 	return l.Headings("Detect", "Elect", "Switch", "Publish", "Connect", "Learn", "Acknowledge")
 }
 
-// gapCell writes how long a gap was, or was at least if it had not ended.
+// gapCell returns the length of a gap, as a lower bound if the gap had not ended.
 func gapCell(f *results.Fault, part string) doc.Cell {
 	ms, ok := f.Gap[part]
 	switch {
@@ -66,7 +64,7 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 	return doc.Micros(ms * 1000)
 }
 
-// clientGap returns the gap of the clients of the load; older results have only one gap.
+// clientGap returns the gap of the workload's producers. Older runs recorded only the total.
 func clientGap(f *results.Fault) doc.Cell {
 	if _, ok := f.Gap[results.GapClient]; ok {
 		return gapCell(f, results.GapClient)
@@ -88,12 +86,12 @@ func missingCell(f *results.Fault) doc.Cell {
 	return doc.Count(f.MissingCount)
 }
 
-// noticeableGap is the gap in milliseconds from which clients are said to have waited.
+// noticeableGap is the shortest gap, in milliseconds, that is reported as an outage.
 const noticeableGap = 100
 
 func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] >= noticeableGap }
 
-// describeFault say how long the cluster and the clients took for their parts of a gap.
+// describeFault says how much of a gap was due to the cluster and how much to the clients.
 func describeFault(l locale.Language, f *results.Fault) []string {
 	if len(f.Steps) == 0 {
 		return nil
@@ -113,16 +111,16 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	_, observed := f.Gap[results.GapClient]
 	switch {
 	case !observed:
-		text = append(text, l.Sprintf("%s: no wait of the producers was measured.", what))
+		text = append(text, l.Sprintf("%s: the producers' outage was not measured.", what))
 	case slices.Contains(f.Open, results.GapClient):
 		text = append(text, l.Sprintf("%s: the producers were still not served after %s, when they last tried.", what, locale.Micros(f.Gap[results.GapClient]*1000)))
 	case !producersWaited(f):
-		text = append(text, l.Sprintf("%s: the producers noticed nothing that took longer than %s.", what, locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
+		text = append(text, l.Sprintf("%s: the producers were not interrupted for longer than %s.", what, locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
 	case cluster > 0:
-		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to find the way back.",
+		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to recover.",
 			what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f, results.GapParts[:clusterParts]), locale.Micros(own*1000)))
 	default:
-		text = append(text, l.Sprintf("%s: the producers were not served for %s, and the cluster had no part in that.", what, gapCell(f, results.GapClient)))
+		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.", what, gapCell(f, results.GapClient)))
 	}
 	if again := f.Step(results.StepAgain); again != nil {
 		text = append(text, l.Sprintf("%s after the fault they were not served for another %s.", locale.Micros(again.AfterMicros), gapCell(f, results.GapAgain)))
@@ -137,15 +135,14 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	return append([]string{l.Paragraph(text...)}, present.Sentences(l, f.Notes)...)
 }
 
-// longestPart says what the cluster did in the longest of some parts.
 func longestPart(l locale.Language, f *results.Fault, parts []string) string {
 	return map[string]string{
-		results.GapDetect: l.Sprintf("notice the failure"), results.GapElect: l.Sprintf("elect another master"), results.GapSwitch: l.Sprintf("make it take messages"),
-		results.GapPublish: l.Sprintf("tell the name servers"), results.GapConnect: l.Sprintf("serve again"),
+		results.GapDetect: l.Sprintf("detect the failure"), results.GapElect: l.Sprintf("elect another master"), results.GapSwitch: l.Sprintf("switch its role"),
+		results.GapPublish: l.Sprintf("update the name servers"), results.GapConnect: l.Sprintf("serve again"),
 	}[slices.MaxFunc(parts, func(a, b string) int { return cmp.Compare(f.Gap[a], f.Gap[b]) })]
 }
 
-// missingTable names messages that were acknowledged and are gone.
+// missingTable lists the acknowledged messages that were missing after a fault.
 func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Acknowledged before a fault, and missing afterwards"), TextColumns: 2, Head: l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
 	for i := range faults {
@@ -167,9 +164,9 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 	return t
 }
 
-// stepsSection has every step with its error; it is for the page.
+// stepsSection lists every observed step with its uncertainty. Only the HTML page shows it.
 func stepsSection(l locale.Language, run *results.Run) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("What was seen after each fault"), TextColumns: 3, Head: l.Headings("Fault", "Step", "Seen by", "After", "Earlier by at most")}
+	t := doc.Table{Caption: l.Sprintf("Steps observed after each fault"), TextColumns: 3, Head: l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
@@ -182,5 +179,5 @@ func stepsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "fault-steps", Title: l.Sprintf("Steps after each fault"), Tables: []doc.Table{t}, Lead: []string{
-		l.Sprintf("All times are by the clock of the generator, which keeps asking name servers, controllers and brokers. A step may have happened at any time since the question before: the last column says how much earlier.")}}
+		l.Sprintf("All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have happened at any time since the previous poll. The last column says how much earlier that was.")}}
 }

@@ -16,8 +16,8 @@ func TestFaultReport(t *testing.T) {
 	t.Parallel()
 	rec := reporttest.Failover().Open(t, "failover")
 	want := []string{
-		"Kill master of broker-a (broker-a-1): the producers were not served for 14.9 s. The cluster needed 402 ms, mostly to notice the failure; " +
-			"then the clients needed 14.5 s to find the way back. 1 message was acknowledged before the fault and missing afterwards.",
+		"Kill master of broker-a (broker-a-1): the producers were not served for 14.9 s. The cluster needed 402 ms, mostly to detect the failure; " +
+			"then the clients needed 14.5 s to recover. 1 message was acknowledged before the fault and missing afterwards.",
 		"broker-a/3", "9120", "4711",
 	}
 	text := strings.Join(strings.Fields(Text(rec, tty.Options{Width: 100})), " ")

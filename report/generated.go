@@ -8,16 +8,16 @@ import (
 // IsGeneratedPage reports whether a page was made by rmqbench, and so may be overwritten.
 func IsGeneratedPage(page []byte) bool {
 	return bytes.Contains(page, []byte(`<meta name="generator" content="rmqbench"/>`)) ||
-		bytes.Contains(page, []byte(`<p class="brand">rmqbench `)) // before there was a generator
+		bytes.Contains(page, []byte(`<p class="brand">rmqbench `)) // older pages have no generator tag
 }
 
-// fileSignatures begin the files that a gate or a history writes, one for each kind.
+// fileSignatures identify the kinds of files that gate and history write.
 var fileSignatures = [][]byte{[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmqbench history -->"), []byte(`<testsuites name="rmqbench gate"`)}
 
-// SameKind reports whether an old file was made by rmqbench and is of the same kind as
-// the new one, a page, Markdown or JUnit XML, and so may be replaced.
+// SameKind reports whether old and now are rmqbench files of the same kind (HTML page, Markdown or JUnit XML),
+// so that now may overwrite old.
 func SameKind(old, now []byte) bool {
-	const head = 200 // bytes, with an XML declaration before it
+	const head = 200 // leaves room for an XML declaration
 	return IsGeneratedPage(old) && IsGeneratedPage(now) || slices.ContainsFunc(fileSignatures, func(mark []byte) bool {
 		return bytes.Contains(old[:min(len(old), head)], mark) && bytes.Contains(now[:min(len(now), head)], mark)
 	})

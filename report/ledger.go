@@ -13,11 +13,11 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	sum := rec.Run.Ledger
 	s := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true}
 	if rec.Recovered && sum.Sent == 0 {
-		s.Lead = []string{l.Sprintf("The generator was killed, and its ledger with it: what became of the messages is not known.")}
+		s.Lead = []string{l.Sprintf("The generator was killed before it saved its ledger, so the outcome of the messages is not known.")}
 		return s
 	}
 	if rec.Recovered {
-		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not been received by then may have been on their way, and do not count as lost.",
+		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
 	if rec.Run.Shard != nil {
@@ -33,7 +33,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	if g := groupLedgerTable(l, rec); len(g.Rows) > 1 {
 		s.Tables = append(s.Tables, g)
 	}
-	// A run that has deliveries, but no check for conflicts, was made before there were checks.
+	// A run with deliveries but no conflict check predates the consistency checks.
 	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
 		s.Tables = append(s.Tables, consistencyTable(l, &sum))
 	}
@@ -63,10 +63,10 @@ func ledgerCell(l locale.Language, rec *results.Record, group, metric string) do
 	return doc.Count(n)
 }
 
-// ledgerRow is one line of the ledger. Some lines are left out if they are zero.
+// ledgerRow defines a row of the ledger table. Unless always is set, it is omitted when zero.
 type ledgerRow struct {
 	name      string
-	metric    string // in results.Ledger.Figure
+	metric    string // name of the ledger's count
 	always    bool
 	violation bool
 	meaning   string
@@ -74,41 +74,40 @@ type ledgerRow struct {
 
 func ledgerRows(l locale.Language) []ledgerRow {
 	return []ledgerRow{
-		{l.Sprintf("Sent"), "sent", true, false, l.Sprintf("given to the driver")},
-		{l.Sprintf("Acknowledged"), "acked", true, false, l.Sprintf("stored as asked")},
-		{l.Sprintf("Failed"), "failed", true, false, l.Sprintf("answered with an error, or never left")},
+		{l.Sprintf("Sent"), "sent", true, false, l.Sprintf("passed to the driver")},
+		{l.Sprintf("Acknowledged"), "acked", true, false, l.Sprintf("stored as requested")},
+		{l.Sprintf("Failed"), "failed", true, false, l.Sprintf("error response, or could not be sent")},
 		{l.Sprintf("Failed, received"), "failedReceived", false, false, l.Sprintf("stored in spite of the error: a group received them")},
-		{l.Sprintf("Unknown"), "unknown", true, false, l.Sprintf("no answer: stored or not, nobody knows")},
+		{l.Sprintf("Unknown"), "unknown", true, false, l.Sprintf("no response: may or may not be stored")},
 		{l.Sprintf("Unknown, received"), "unknownReceived", false, false, l.Sprintf("stored after all: a group received them")},
 		{l.Sprintf("Received"), "received", true, false, l.Sprintf("by all consumer groups together")},
-		{l.Sprintf("Retried"), "retried", false, false, l.Sprintf("came again: the consumer had failed them")},
-		{l.Sprintf("Replayed"), "replayed", false, false, l.Sprintf("came again: the group had been rewound")},
-		{l.Sprintf("Redelivered"), "redelivered", false, false, l.Sprintf("came again: not yet committed when members or a broker came or went")},
-		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("failed until they were put into the dead letter queue")},
-		{l.Sprintf("Rolled back"), "rolledBack", false, false, l.Sprintf("half messages, which nobody may see; the phases count them as acked")},
-		{l.Sprintf("Not reached"), "left", false, false, l.Sprintf("acknowledged, and not consumed when the run ended: lost or not, nobody knows")},
+		{l.Sprintf("Retried"), "retried", false, false, l.Sprintf("delivered again after the consumer failed them")},
+		{l.Sprintf("Replayed"), "replayed", false, false, l.Sprintf("delivered again after the group was rewound")},
+		{l.Sprintf("Redelivered"), "redelivered", false, false, l.Sprintf("delivered again: uncommitted during a rebalance or failover")},
+		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("moved to the dead letter queue after their last retry")},
+		{l.Sprintf("Rolled back"), "rolledBack", false, false, l.Sprintf("half messages that must not be delivered; phases count them as acked")},
+		{l.Sprintf("Not consumed"), "left", false, false, l.Sprintf("acknowledged, but not consumed when the run ended; may or may not be lost")},
 		{l.Sprintf("Lost"), "lost", true, true, l.Sprintf("acknowledged, never received by a group")},
 		{l.Sprintf("Duplicated"), "duplicated", true, true, l.Sprintf("received again by the same group, without a cause")},
-		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, where the workload asks for order")},
-		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("did not come again after the group was rewound")},
+		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, if the workload requires order")},
+		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("not delivered again after the group was rewound")},
 		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
-		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, and received nevertheless")},
+		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received")},
 		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("the body is not what was sent")},
-		{l.Sprintf("Foreign"), "foreign", true, true, l.Sprintf("not of this run")},
+		{l.Sprintf("Foreign"), "foreign", true, true, l.Sprintf("not sent by this run")},
 	}
 }
 
-// consistencyTable lists the checks of results.Consistency. For one that was not made, it
-// says what the check needs.
+// consistencyTable lists the consistency checks. For one that was not made, it gives the prerequisites.
 func consistencyTable(l locale.Language, sum *results.Ledger) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
 	for _, c := range []struct{ check, name, meaning, needs string }{
 		{results.KindOffsetMismatch, l.Sprintf("Offset mismatches"),
-			l.Sprintf("received from another offset than was acknowledged; %s deliveries compared", locale.Count(sum.OffsetsCompared)),
+			l.Sprintf("received at a different offset than was acknowledged; %s deliveries compared", locale.Count(sum.OffsetsCompared)),
 			l.Sprintf("needs consumers, and acknowledgements with an offset")},
 		{results.KindOffsetConflict, l.Sprintf("Offset conflicts"), l.Sprintf("offsets that held two different messages"),
 			l.Sprintf("needs consumers, or acknowledgements with an offset")},
-		{results.KindSkippedOffset, l.Sprintf("Skipped offsets"), l.Sprintf("passed over by a consumer without a cause"),
+		{results.KindSkippedOffset, l.Sprintf("Skipped offsets"), l.Sprintf("skipped by a consumer without a cause"),
 			l.Sprintf("needs a group that reads every offset: no filter, no POP")},
 		{results.KindBackwardStep, l.Sprintf("Backward steps"), l.Sprintf("a consumer went back in a queue without a cause"),
 			l.Sprintf("needs the wire driver, and a group that does not use POP")},
@@ -141,13 +140,12 @@ func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
 	return names
 }
 
-// groupLedgerTable is the ledger by consumer group. Columns in which no group has
-// anything are left out.
+// groupLedgerTable shows the ledger by consumer group, omitting optional columns that are all zero.
 func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	sum := &rec.Run.Ledger
-	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "To receive")}
+	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
 	for _, g := range sum.Groups {
-		acked := doc.NoValue // only the broker knows what its expression lets through
+		acked := doc.NoValue // only the broker can evaluate the group's filter
 		if g.Expected >= 0 {
 			acked = doc.Count(g.Expected)
 		}
@@ -160,7 +158,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	}{
 		{l.Sprintf("Received"), "received", true},
 		{l.Sprintf("Lost"), "lost", true},
-		{l.Sprintf("Not reached"), "left", false},
+		{l.Sprintf("Not consumed"), "left", false},
 		{l.Sprintf("Duplicated"), "duplicated", true},
 		{l.Sprintf("Out of order"), "outOfOrder", rec.Run.Coverage("", "outOfOrder") == results.Checked},
 		{l.Sprintf("Retried"), "retried", false},
@@ -224,7 +222,6 @@ func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
 	return out
 }
 
-// describeEarlier describes the earlier observation of a violation.
 func describeEarlier(l locale.Language, v results.Violation) string {
 	switch e := v.Earlier; {
 	case e == results.Observation{}:
@@ -237,7 +234,7 @@ func describeEarlier(l locale.Language, v results.Violation) string {
 	return l.Sprintf("fetched after offset %s", locale.Count(v.Earlier.Offset))
 }
 
-// queueName tells a queue of the group's retry topic from one of the topic.
+// queueName returns the queue ID, marked if it belongs to the group's retry topic.
 func queueName(l locale.Language, v results.Violation) doc.Cell {
 	if v.Retry {
 		return doc.Int(v.Queue).WithText(l.Sprintf("%d (retry)", v.Queue))

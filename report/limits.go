@@ -10,27 +10,26 @@ import (
 	"rmqbench/results"
 )
 
-// limitsSection compares the run with the limits of the machine.
 func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "limits", Title: l.Sprintf("Limits of the machine"), Brief: true}
 	c := run.Calibration
 	if c == nil {
-		s.Lead = []string{l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once: every later report shows how near its run came to them.")}
+		s.Lead = []string{l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once, and later reports will show how close a run came to them.")}
 		return s
 	}
-	t := doc.Table{Caption: l.Sprintf("This run beside the limits"), TextColumns: 1, Head: l.Headings("", "Limit", "This run", "Share")}
+	t := doc.Table{Caption: l.Sprintf("This run compared with the limits"), TextColumns: 1, Head: l.Headings("", "Limit", "This run", "Share")}
 	p, o := peakPhase(run)
 	if o != nil {
 		addRateLimits(l, &t, run, p, o)
 		addLatencyLimits(l, &t, run, c, o)
 	}
 	if late := run.Generator.Lateness.P999; late != nil && c.TimerP999 > 0 {
-		t.Add(l.Sprintf("Timer late, p99.9 (this run: lateness)"), doc.Micros(c.TimerP999), doc.Micros(*late), doc.Ratio(float64(*late)/float64(c.TimerP999)))
+		t.Add(l.Sprintf("Timer delay p99.9 (this run: lateness)"), doc.Micros(c.TimerP999), doc.Micros(*late), doc.Ratio(float64(*late)/float64(c.TimerP999)))
 	}
 	if len(t.Rows) > 0 {
 		s.Tables = []doc.Table{t}
 	}
-	s.Lead = []string{l.Sprintf("The limits of this machine without a broker: a server that only answers, a file that is only appended to. A rate near its limit says more about the machine than about the target.")}
+	s.Lead = []string{l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate near its limit says more about the machine than about the target.")}
 	if n := run.Environment.Cores; n > 0 && c.Cores > 0 && n != c.Cores {
 		s.Caveats = append(s.Caveats, l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
 	}
@@ -41,11 +40,11 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 func limitFacts(l locale.Language, c *results.Calibration) []doc.Fact {
 	return []doc.Fact{
 		{l.Sprintf("Measured"), c.Measured.UTC().Format("2006-01-02 15:04 UTC")},
-		{l.Sprintf("Folder"), present.OrUnknown(l, c.Folder)}, {l.Sprintf("Cores"), strconv.Itoa(c.Cores)},
+		{l.Sprintf("Directory"), present.OrUnknown(l, c.Folder)}, {l.Sprintf("Cores"), strconv.Itoa(c.Cores)},
 		{l.Sprintf("Round trip p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.LoopbackP50), locale.Micros(c.LoopbackP99))},
 		{l.Sprintf("Append and sync p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.SyncP50), locale.Micros(c.SyncP99))},
 		{l.Sprintf("Syncs"), locale.Rate(c.SyncsPerSec)},
-		{l.Sprintf("Timer late p50 and p99.9"), l.Sprintf("%s and %s", locale.Micros(c.TimerP50), locale.Micros(c.TimerP999))},
+		{l.Sprintf("Timer delay p50 and p99.9"), l.Sprintf("%s and %s", locale.Micros(c.TimerP50), locale.Micros(c.TimerP999))},
 		{l.Sprintf("Recording one message"), formatNanos(c.RecordNanos)},
 	}
 }
@@ -57,7 +56,7 @@ func formatNanos(n float64) string {
 	return locale.Decimal(n) + " ns"
 }
 
-// peakPhase returns the phase in which most messages a second were acknowledged.
+// peakPhase returns the phase with the highest throughput.
 func peakPhase(run *results.Run) (results.Phase, *results.Operation) {
 	var best results.Phase
 	var op *results.Operation
@@ -83,8 +82,8 @@ func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.
 	}
 }
 
-// sendRate is how many sends a second were acknowledged, a batch being one; 0 for an
-// older run with batches, which did not count them.
+// sendRate returns the acknowledged send requests per second, counting a batch once. It is 0 for an older run
+// with batches, which did not count requests.
 func sendRate(run *results.Run, o *results.Operation) float64 {
 	switch {
 	case o.Sends > 0:
@@ -95,17 +94,16 @@ func sendRate(run *results.Run, o *results.Operation) float64 {
 	return o.Rate
 }
 
-// addLatencyLimits compares the latency from the call with a bare round trip and, if an
-// acknowledgement waits for the disk, with a bare sync.
+// addLatencyLimits compares the service time with a bare round trip and, under SYNC_FLUSH, with a bare sync.
 func addLatencyLimits(l locale.Language, t *doc.Table, run *results.Run, c *results.Calibration, o *results.Operation) {
 	call := o.ServiceTime.P50
 	if call == nil {
 		return
 	}
 	if c.LoopbackP50 > 0 {
-		t.Add(l.Sprintf("Round trip p50 (this run: send from the call)"), doc.Micros(c.LoopbackP50), doc.Micros(*call), doc.Ratio(float64(*call)/float64(c.LoopbackP50)))
+		t.Add(l.Sprintf("Round trip p50 (this run: send service time)"), doc.Micros(c.LoopbackP50), doc.Micros(*call), doc.Ratio(float64(*call)/float64(c.LoopbackP50)))
 	}
 	if run.Profile.Settings["flushDiskType"] == "SYNC_FLUSH" && c.SyncP50 > 0 {
-		t.Add(l.Sprintf("Append and sync p50 (this run: send from the call)"), doc.Micros(c.SyncP50), doc.Micros(*call), doc.Ratio(float64(*call)/float64(c.SyncP50)))
+		t.Add(l.Sprintf("Append and sync p50 (this run: send service time)"), doc.Micros(c.SyncP50), doc.Micros(*call), doc.Ratio(float64(*call)/float64(c.SyncP50)))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"rmqbench/report/internal/reporttest"
 )
 
-// runs are the made-up runs that every form of report is held to.
+// runs are the synthetic runs that every form of report is held to.
 func runs() map[string]reporttest.Spec {
 	onePhase := reporttest.Healthy()
 	onePhase.Phases, onePhase.Groups = []reporttest.Phase{{Name: "only", Seconds: 12, From: 150, To: 150}}, nil

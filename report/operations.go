@@ -12,7 +12,6 @@ import (
 	"rmqbench/results"
 )
 
-// warnClosedLoops warns that the latencies of closed-loop phases hide waiting times.
 func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
 	var names []string
 	for _, p := range phases {
@@ -23,11 +22,10 @@ func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{l.Sprintf("Closed loop (%s): each sender waits for its answer before it sends again, so a slow target is asked less. Latency counts from the call there, and hides the time that messages would have waited for their turn: do not compare it with an open loop.", l.List(names))}
+	return []string{l.Sprintf("Closed loop (%s): each sender waits for a response before it sends again, so a slow target gets fewer requests. Latency is measured from the call and omits queueing delay (coordinated omission). Do not compare it with an open loop.", l.List(names))}
 }
 
-// groupOperations returns the operations of one kind that belong to a group, and how
-// many groups there are.
+// groupOperations returns the per-group operations with a name.
 func groupOperations(p results.Phase, name string) []results.Operation {
 	var out []results.Operation
 	for _, o := range p.Operations {
@@ -38,7 +36,6 @@ func groupOperations(p results.Phase, name string) []results.Operation {
 	return out
 }
 
-// groupNames returns the groups that a kind of operation has over all phases.
 func groupNames(run *results.Run, name string) []string {
 	var out []string
 	for _, p := range run.Phases {
@@ -51,15 +48,14 @@ func groupNames(run *results.Run, name string) []string {
 	return out
 }
 
-// groupsSection has the figures of each group. With a single group, those of the phases
-// are enough.
+// groupsSection shows the metrics of each group, if there is more than one.
 func groupsSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "groups", Title: l.Sprintf("By group"), Brief: true, Lead: []string{
 		l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")}}
 	for _, kind := range []struct{ op, caption, planned string }{
 		{results.OpSend, l.Sprintf("Sent, by producer group"), l.Sprintf("Planned")},
 		{results.OpReceive, l.Sprintf("Received, by consumer group"), l.Sprintf("Expected")},
-		{results.OpReply, l.Sprintf("Replies, by producer group"), l.Sprintf("Asked")},
+		{results.OpReply, l.Sprintf("Replies, by producer group"), l.Sprintf("Requested")},
 	} {
 		if len(groupNames(run, kind.op)) > 1 {
 			s.Tables = append(s.Tables, groupTables(l, run, kind.op, kind.caption, kind.planned)...)
@@ -81,7 +77,7 @@ func groupTables(l locale.Language, run *results.Run, op, caption, planned strin
 			bad := sumOf(o.Errors)
 			want := doc.Count(o.Planned)
 			if o.Planned == 0 && o.Count > 0 {
-				want = doc.NoValue // an expression of the broker decides
+				want = doc.NoValue // only the broker can evaluate the group's filter
 			}
 			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count), doc.Count(bad), offeredRate(p, &o), ratePerSecond(o.Rate))
 			times.Add(phaseName(l, p), locale.Clean(o.Group), present.Latency(l, &o.Latency, "p50"), present.Latency(l, &o.Latency, "p99"), present.Latency(l, &o.Latency, "p99.9"))
@@ -98,8 +94,8 @@ func groupTables(l locale.Language, run *results.Run, op, caption, planned strin
 
 func replySection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "replies", Title: l.Sprintf("Requests and replies"), Brief: true, Charts: []string{"reply"}, Lead: []string{
-		l.Sprintf("From the intended time of a request until its reply came: the way through the broker and back, and the work of the consumer that answered.")}}
-	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1, Head: l.Headings("Phase", "Asked", "Answered", "Not answered", "Offered/s", "Answered/s")}
+		l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the broker and the work of the consumer that replied.")}}
+	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1, Head: l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s")}
 	lat := latencyTable(l, l.Sprintf("Reply latency, from the intended time of the request"))
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReply); o != nil {
@@ -115,11 +111,10 @@ func replySection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-// deliverySection says how punctual delayed messages were.
 func deliverySection(g runReport) *doc.Section {
 	l, run := g.Lang, &g.Record.Run
 	s := &doc.Section{ID: "delivery", Title: l.Sprintf("Precision of delayed messages"), Brief: true, Charts: []string{"delivery"}, Lead: []string{
-		l.Sprintf("Late is the time from the moment a message was due until the consumer got it. Early messages are counted separately and are in no percentile.")}}
+		l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")}}
 	t := doc.Table{Caption: l.Sprintf("How late messages were delivered"), TextColumns: 2,
 		Head: l.Headings("Phase", "Group", "Delivered", "Early", "Late p50", "p90", "p99", "p99.9", "Max")}
 	var early int64
@@ -140,7 +135,7 @@ func deliverySection(g runReport) *doc.Section {
 		return nil
 	}
 	if early = max(early, run.Ledger.Early); early > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("%s came too early.", l.Plural(early, "message")))
+		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
 		if by := describeEarliness(l, g.Record.Histogram(results.LogEarly, nil)); by != "" {
 			s.Caveats = append(s.Caveats, by)
 		}
@@ -159,10 +154,9 @@ func addDelivery(t *doc.Table, phase, group string, o *results.Operation) {
 		present.OptionalMicros(o.Latency.P99), present.OptionalMicros(o.Latency.P999), top)
 }
 
-// countEarly counts the deliveries that have no lateness: they came before their time.
+// countEarly counts the deliveries that arrived before they were due, and so have no lateness.
 func countEarly(o *results.Operation) int64 { return max(o.NegativeTime, o.Count-o.Latency.Count, 0) }
 
-// describeEarliness says how early the early messages were.
 func describeEarliness(l locale.Language, h *hdrhistogram.Histogram) string {
 	by := results.LatencyOf(h)
 	if by.Count == 0 {
@@ -171,7 +165,6 @@ func describeEarliness(l locale.Language, h *hdrhistogram.Histogram) string {
 	return l.Sprintf("They were early by %s at most, p50 %s, p99 %s.", locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99))
 }
 
-// catchUpSection says how consumers caught up with backlogs.
 func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1, Head: l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s")}
 	for _, p := range run.Phases {
@@ -179,7 +172,7 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		if c == nil {
 			continue
 		}
-		after := doc.Plain(l.Sprintf("✗ not in it"))
+		after := doc.Plain(l.Sprintf("✗ not in this phase"))
 		if c.Millis >= 0 {
 			after = doc.Millis(c.Millis)
 		}
@@ -193,11 +186,11 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Tables: []doc.Table{t}, Charts: []string{"backlog"}, Lead: []string{
-		l.Sprintf("A backlog is what was acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers took for it. The drain rate counts all first deliveries in that time. Fresh messages kept coming in, so the backlog itself went down by the difference.")}}
+		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}
 }
 
-// offeredRate writes the offered rate for a column whose head names the unit. It is unknown for
-// a group whose messages only the broker's filter selects.
+// offeredRate returns the offered rate without its unit. It is unknown for a group whose filter only the broker
+// can evaluate.
 func offeredRate(p results.Phase, o *results.Operation) doc.Cell {
 	if o.Planned == 0 && o.Count > 0 {
 		return doc.NoValue
@@ -221,7 +214,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	s := &doc.Section{ID: "phases", Title: l.Sprintf("Phases"), Brief: true, Charts: []string{"rate"}}
 	sent := doc.Table{Caption: l.Sprintf("Sent"), TextColumns: 1, Head: l.Headings("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s")}
 	intended := latencyTable(l, l.Sprintf("Send latency, from the intended time"))
-	service := latencyTable(l, l.Sprintf("Send latency, from the call (service time)"))
+	service := latencyTable(l, l.Sprintf("Send service time (from the actual call)"))
 	failed := latencyTable(l, l.Sprintf("Latency of sends with an error"))
 	kind := doc.Table{Caption: l.Sprintf("Errors"), TextColumns: 3, Head: l.Headings("Phase", "Outcome", "Kind", "Count", "Share")}
 	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
@@ -245,24 +238,24 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		failures += o.Latency.Failed
 	}
 	if len(sent.Rows) == 0 {
-		s.Lead = []string{l.Sprintf("No phase sent anything.")}
+		s.Lead = []string{l.Sprintf("No messages were sent.")}
 		return s
 	}
-	belongs := l.Sprintf("Counts and latencies are of the messages that were due in a phase. Acked/s is the throughput: the acknowledgements that came during the phase, divided by its length.")
+	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the throughput: the acknowledgements received during the phase, divided by its length.")
 	if rec.Recovered {
-		belongs = l.Sprintf("The summary was lost with the generator. These figures are from the timeline and the histogram logs, where a message counts in the phase in which it was answered.")
+		belongs = l.Sprintf("The summary was lost with the generator. These results come from the timeline and the histogram logs, which count a message in the phase in which its response arrived.")
 	}
-	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash stands for a percentile whose sample is too small to carry it.")))
+	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash means that there are too few samples for the percentile.")))
 	if failures > 0 {
-		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank slower than all others: a percentile that falls among them has no answer."))
+		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 	s.Caveats = warnClosedLoops(l, run.Phases)
 	if run.RatesByDueTime {
 		s.Lead = s.Lead[1:]
-		s.Caveats = append(s.Caveats, l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late it was answered: they are not throughput."))
+		s.Caveats = append(s.Caveats, l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late the response was, so they are not throughput."))
 	}
 	if negative > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("%s seen, left out of every latency: the clock was set back.", l.Plural(negative, "impossible (negative) time")))
+		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
 	}
 	for _, t := range []doc.Table{sent, kind, intended, service, failed} {
 		if len(t.Rows) > 0 {
@@ -272,7 +265,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	return s
 }
 
-// ratePerSecond is Rate for a column whose head names the unit.
+// ratePerSecond returns a rate without its unit, for a column whose heading has it.
 func ratePerSecond(v float64) doc.Cell {
 	return doc.Number(strings.TrimSuffix(locale.Rate(v), "/s"), v)
 }
@@ -319,7 +312,7 @@ func endToEndSection(l locale.Language, run *results.Run) *doc.Section {
 			switch {
 			case run.Shared():
 				n, missing = 0, doc.NoValue
-			case n == 0 && o.Count > o.Planned: // more came than was known to be expected
+			case n == 0 && o.Count > o.Planned: // the expected count is incomplete
 				missing = doc.NoValue
 			}
 			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o), ratePerSecond(o.Rate))
@@ -329,7 +322,7 @@ func endToEndSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(got.Rows) == 0 {
 		return nil
 	}
-	s.Lead = []string{l.Sprintf("Expected are the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}
+	s.Lead = []string{l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}
 	s.Tables = []doc.Table{got, lat}
 	return s
 }
@@ -339,6 +332,5 @@ func percentileSection(g runReport) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "percentiles", Title: g.Lang.Sprintf("Latency by percentile"), Charts: []string{"percentiles"}, Lead: []string{
-		g.Lang.Sprintf("Each nine takes the same room, so the rare slow messages on the right can be read as well as the many on the left. " +
-			"Where the line from the intended time leaves the one from the call, messages waited for their turn to be sent.")}}
+		g.Lang.Sprintf("The axis is logarithmic in the tail, so each additional nine is equally wide. Where the latency from the intended time rises above the service time, messages waited before they were sent.")}}
 }

@@ -1,13 +1,13 @@
-// Package report presents the record of a run to people: as text for a terminal,
-// Markdown, plots, an HTML page, a comparison of runs, and the live view of a run. All
-// of it comes from package results. Nothing is measured here, and nothing is left out
-// because it looks bad.
+// Package report presents one run as terminal text, Markdown or a self-contained HTML page. Its subpackages
+// present comparisons, gates and histories, capacity searches, and a run in progress.
 //
-// All forms answer in the same order: is the measurement valid, did the
-// thresholds pass, what happened in the busiest phase, was anything lost; then
-// the details.
+// A report is a function of a results.Record: nothing is measured here, and nothing is omitted because it looks
+// bad. A value that was not measured is never shown as 0. Every format uses the same order: the validity of the
+// measurement, the thresholds, the busiest phase, lost messages, and then the details. All functions are safe
+// for concurrent use on different records.
 //
-// Functions that write words take the Language of their reader, and say each text in it.
+// To show a new metric, add a row or fact to the function that builds its section, and the Chinese text of its
+// label to locale/zh.json.
 package report
 
 import (
@@ -21,14 +21,14 @@ import (
 	"rmqbench/results"
 )
 
-// Save writes report.html and the plots, each as NAME.svg, into the run's
-// folder and returns the path of the report.
+// Save writes report.html, and each chart as NAME.svg, into the run's directory. It returns the path of the
+// page.
 func Save(rec *results.Record, l locale.Language) (string, error) {
 	g := newRunReport(l, rec)
 	return doc.SavePage(rec.Dir, newDocument(g), rec.Run.Tool, g.charts())
 }
 
-// Line returns a run in one line: the verdict, the thresholds and the three main figures.
+// Line summarises a run in one line: the verdict, the thresholds and the three headline metrics.
 func Line(rec *results.Record, o tty.Options) string {
 	l, run := o.Lang, &rec.Run
 	mark, word, _ := present.Verdict(l, run)
@@ -70,10 +70,9 @@ func problemsSection(l locale.Language, problems []string) *doc.Section {
 	if len(problems) == 0 {
 		return nil
 	}
-	return &doc.Section{ID: "problems", Title: l.Sprintf("What could not be read"), Lead: problems, Brief: true}
+	return &doc.Section{ID: "problems", Title: l.Sprintf("Unreadable files"), Lead: problems, Brief: true}
 }
 
-// newDocument makes the report of a run.
 func newDocument(g runReport) *doc.Document {
 	l, rec, run := g.Lang, g.Record, &g.Record.Run
 	v := &doc.Document{
@@ -81,19 +80,19 @@ func newDocument(g runReport) *doc.Document {
 		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
 		Facts: headFacts(l, run), Status: run.Verdict.Status, Reasons: present.Sentences(l, run.Verdict.Reasons),
 		Headlines: headlines(l, rec), Chart: "latency",
-		Footer: l.Sprintf("The figures are in run.json, the histograms in the *.hlog files beside this page."),
+		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 	v.Mark, v.Verdict, v.Sentence = present.Verdict(l, run)
 	v.Thresholds, v.Summary, v.Failed = thresholdTable(l, run)
 	if rec.Recovered && v.Thresholds == nil {
-		v.Summary = l.Sprintf("The thresholds were not judged: the run did not reach its end.")
+		v.Summary = l.Sprintf("The thresholds were not evaluated: the run did not finish.")
 	}
-	if run.Shard != nil { // it only has its share, and may have received messages of others
+	if run.Shard != nil { // a shard sends only part of the load, and may receive other shards' messages
 		v.Thresholds, v.Failed = nil, false
-		v.Summary = l.Sprintf("The thresholds are for the whole load: `rmqbench merge` judges them.")
+		v.Summary = l.Sprintf("The thresholds apply to the whole load: `rmqbench merge` evaluates them.")
 	}
 	v.Failures = doc.BadRows(v.Thresholds)
-	if v.Status == results.Valid && (v.Failed || lostHeadline(l, rec).Bad) { // green would say that all is well
+	if v.Status == results.Valid && (v.Failed || lostHeadline(l, rec).Bad) { // green would suggest that all is well
 		v.Status = doc.StatusNeutral
 	}
 	for _, s := range []*doc.Section{

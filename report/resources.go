@@ -13,29 +13,29 @@ import (
 func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 	g := run.Generator
 	s := &doc.Section{ID: "generator", Title: l.Sprintf("Generator"), Brief: true, Lead: []string{
-		l.Sprintf("How well the load was made. Lateness is the actual call minus the intended time; latencies from the intended time include it.")}}
+		l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the intended time. Latencies from the intended time include it.")}}
 	t := doc.Table{Caption: l.Sprintf("Lateness of sends"), TextColumns: 1, Head: l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max")}
 	if late := g.Lateness; late.Count > 0 {
 		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90), present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
 		s.Tables = []doc.Table{t}
 	}
 	if g.MaxProcs == 0 {
-		s.Lead = append(s.Lead, l.Sprintf("What the generator itself used is not known: the run ended before it was summed up."))
+		s.Lead = append(s.Lead, l.Sprintf("The generator's resource usage is not known: the run ended before its summary was written."))
 		return s
 	}
 	s.Facts = []doc.Fact{
 		{l.Sprintf("Dropped arrivals"), locale.Count(g.Dropped)},
-		{l.Sprintf("Processor time"), cpuTime(g.CPUSeconds).Text},
+		{l.Sprintf("CPU time"), cpuTime(g.CPUSeconds).Text},
 		{l.Sprintf("Resident memory"), locale.Bytes(g.RSSBytes)},
 		{l.Sprintf("Garbage collection pauses"), formatGCPauses(l, g)},
 		{"GOMAXPROCS", strconv.Itoa(g.MaxProcs)},
 	}
 	if g.PeakBytes > 0 {
-		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Own memory, peak"), locale.Bytes(g.PeakBytes)})
+		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Peak anonymous RSS"), locale.Bytes(g.PeakBytes)})
 	}
-	if g.MachineCPU > 0 { // of an older run it is not known
-		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Processors of the machine"), l.Sprintf("%s busy", locale.Percent(g.MachineCPU))},
-			doc.Fact{l.Sprintf("Stolen by the hypervisor"), locale.Percent(g.StealShare)})
+	if g.MachineCPU > 0 { // older runs did not record it
+		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Machine CPU"), l.Sprintf("%s busy", locale.Percent(g.MachineCPU))},
+			doc.Fact{l.Sprintf("CPU steal"), locale.Percent(g.StealShare)})
 	}
 	return s
 }
@@ -43,7 +43,7 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 func formatGCPauses(l locale.Language, g results.Generator) string {
 	total := locale.Micros(g.GCPauseMillis * 1000)
 	if g.GCCycles > 0 {
-		return l.Sprintf("%s in total, the longest %s, of %s", total, locale.Micros(g.GCMaxPauseMillis*1000), l.Plural(g.GCCycles, "cycle"))
+		return l.Sprintf("%s in total, max %s, in %s", total, locale.Micros(g.GCMaxPauseMillis*1000), l.Plural(g.GCCycles, "cycle"))
 	}
 	return l.Sprintf("%s in total", total)
 }
@@ -60,14 +60,14 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	s := &doc.Section{ID: "nodes", Title: l.Sprintf("Nodes and resources"), Brief: true, Charts: []string{"cpu", "memory", "replication"}}
 	used := slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return isMonitored(&n) })
 	if used {
-		s.Lead = []string{l.Sprintf("Own memory is anonymous memory; the pages of mapped files, which the system takes back when it needs them, are counted apart. CPU per message leaves the warm-up out.")}
+		s.Lead = []string{l.Sprintf("Anonymous RSS excludes the pages of mapped files, which the kernel can reclaim. CPU per message excludes the warm-up.")}
 	} else {
-		s.Lead = []string{l.Sprintf("What the nodes used is not known: they run elsewhere, or the run ended before it was summed up.")}
+		s.Lead = []string{l.Sprintf("The nodes' resource usage is not known: they run elsewhere, or the run ended before its summary was written.")}
 	}
 	if len(run.Nodes) == 0 {
 		return s
 	}
-	t := doc.Table{Caption: l.Sprintf("Use of resources"), TextColumns: 1, Head: l.Headings("Node", "CPU time", "CPU per message", "Own memory", "Peak", "Mapped files")}
+	t := doc.Table{Caption: l.Sprintf("Resource usage"), TextColumns: 1, Head: l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files")}
 	where := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 4, Head: l.Headings("Node", "Role", "Address", "Version")}
 	for _, n := range run.Nodes {
 		each := doc.NoValue
@@ -94,14 +94,13 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	return s
 }
 
-// isMonitored reports whether the generator saw what a node used, which it does only for
-// nodes that it started.
+// isMonitored reports whether a node's resource usage is known, which requires that the run started it.
 func isMonitored(n *results.Node) bool {
 	return n.CPUSeconds != 0 || n.RSSBytes != 0 || n.AnonBytes != 0
 }
 
 func replicationTable(l locale.Language, brokers []results.Replication) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Log of the master that a slave had not confirmed"), TextColumns: 1, Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Caught up after being away")}
+	t := doc.Table{Caption: l.Sprintf("Replication lag: commit log that a slave had not acknowledged"), TextColumns: 1, Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage")}
 	size := func(n *int64) doc.Cell {
 		if n == nil {
 			return doc.NoValue

@@ -26,7 +26,7 @@ func TestShardDoesNotJudgeThresholds(t *testing.T) {
 		}
 	}
 	flat := strings.Join(strings.Fields(Text(rec, tty.Options{})), " ")
-	for _, want := range []string{"`rmqbench merge` judges them", "Messages lost not known", "Lost not known", "1/4 load-1 12 µs ± 3 µs"} {
+	for _, want := range []string{"`rmqbench merge` evaluates them", "Messages lost not known", "Lost not known", "1/4 load-1 12 µs ± 3 µs"} {
 		if !strings.Contains(flat, want) {
 			t.Errorf("no %q in %s", want, flat)
 		}
@@ -47,11 +47,11 @@ func TestMergedWithMissingShards(t *testing.T) {
 	t.Parallel()
 	rec := runs()["healthy"].Open(t, "healthy")
 	rec.Run.Merged, rec.Run.Verdict.Status, rec.Run.Ledger.Left = []results.Shard{{Of: 2}}, results.Incomplete, 500
-	if got := lostHeadline(locale.English, rec); got.Value != "not known" || !strings.HasPrefix(got.Note, "what became of 500 is not known, of ") {
+	if got := lostHeadline(locale.English, rec); got.Value != "not known" || !strings.HasPrefix(got.Note, "the outcome of 500 is not known, of ") {
 		t.Errorf("%+v", got)
 	}
 	flat := strings.Join(strings.Fields(Text(rec, tty.Options{})), " ")
-	if strings.Contains(flat, "its end") || !strings.Contains(flat, "Parts of the load are missing: these") || !strings.Contains(flat, "because parts of the load are missing") {
+	if strings.Contains(flat, "did not finish") || !strings.Contains(flat, "Parts of the load are missing: these") || !strings.Contains(flat, "because parts of the load are missing") {
 		t.Errorf("its shards have reached their end: %s", flat)
 	}
 }
@@ -70,7 +70,7 @@ func TestLine(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
 		"healthy": "flashsale against go-single: ✓ Valid · All 2 thresholds passed · p99 send latency 4.51 ms · acknowledged rate 1,600/s · messages lost 0",
-		"stalled": "flashsale against go-single: ✗ Not valid · 1 of 2 thresholds failed · p99 send latency 4.51 ms · acknowledged rate 1,600/s · messages lost 2",
+		"stalled": "flashsale against go-single: ✗ Invalid · 1 of 2 thresholds failed · p99 send latency 4.51 ms · acknowledged rate 1,600/s · messages lost 2",
 		"nothing": "flashsale against go-single: ✓ Valid · All 2 thresholds passed · p99 send latency – · acknowledged rate – · messages lost not checked",
 	} {
 		if got := Line(runs()[name].Open(t, name), tty.Options{}); got != want {

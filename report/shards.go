@@ -9,7 +9,7 @@ import (
 	"rmqbench/results"
 )
 
-// shardsSection names the generators that made the load together.
+// shardsSection lists the generators that shared the load.
 func shardsSection(l locale.Language, run *results.Run) *doc.Section {
 	all := run.Merged
 	lead := l.Sprintf("This run was merged from the runs of several generators: histograms were added, no percentile was averaged.")
@@ -19,7 +19,7 @@ func shardsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(all) == 0 {
 		return nil
 	}
-	t := doc.Table{Caption: l.Sprintf("Where they ran"), TextColumns: 2, Head: l.Headings("Shard", "Host", "Target's clock ahead", "Started")}
+	t := doc.Table{Caption: l.Sprintf("Shards"), TextColumns: 2, Head: l.Headings("Shard", "Host", "Target's clock offset", "Started")}
 	for _, s := range all {
 		t.Add(strconv.Itoa(s.Index)+"/"+strconv.Itoa(s.Of), present.OrUnknown(l, s.Host), clockOffset(l, s), doc.Number(s.Start.UTC().Format("15:04:05.000"), float64(s.Start.UnixMilli())))
 	}
@@ -31,8 +31,8 @@ func shardsSection(l locale.Language, run *results.Run) *doc.Section {
 	return s
 }
 
-// clockOffset returns the offset of a target's clock from that of a generator as text.
-// A measured offset has an uncertainty, because the round trip takes time.
+// clockOffset returns the offset of the target's clock from a generator's, with the uncertainty that the round
+// trip causes.
 func clockOffset(l locale.Language, s results.Shard) doc.Cell {
 	if s.ClockUncertain <= 0 {
 		return doc.Plain(l.Sprintf("not measured"))
@@ -40,8 +40,8 @@ func clockOffset(l locale.Language, s results.Shard) doc.Cell {
 	return doc.Number(locale.Micros(s.ClockAheadUs)+" ± "+locale.Micros(s.ClockUncertain), float64(s.ClockAheadUs))
 }
 
-// maxClockSkew is the most, in microseconds, by which two of the generators'
-// clocks can differ; 0 when it is not known for all.
+// maxClockSkew returns an upper bound on the difference between any two generators' clocks, in microseconds. It
+// is 0 unless all offsets were measured.
 func maxClockSkew(all []results.Shard) int64 {
 	var low, high int64
 	for i, s := range all {

@@ -9,14 +9,14 @@ import (
 	"rmqbench/results"
 )
 
-// thresholdTable returns the results of the thresholds. If the run did not reach its end, a
-// threshold can only have failed, not passed.
+// thresholdTable returns the results of the thresholds. In a run that did not finish, a threshold can fail but
+// not pass.
 func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence string, failed bool) {
 	all, early := run.Thresholds, run.Verdict.Status == results.Incomplete
 	if len(all) == 0 {
 		return nil, l.Sprintf("The workload sets no thresholds."), false
 	}
-	t = &doc.Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Demand", "Measured")}
+	t = &doc.Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Threshold", "Measured")}
 	bad := 0
 	for _, th := range all {
 		word, missed := l.Sprintf("✓ passed"), !th.Passed && (!early || run.Judges(th))
@@ -25,9 +25,9 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 			word = l.Sprintf("✗ failed")
 			bad++
 		case !th.Passed:
-			word = l.Sprintf("– missed so far")
+			word = l.Sprintf("– failing so far")
 		case early:
-			word = l.Sprintf("– held so far")
+			word = l.Sprintf("– passing so far")
 		}
 		t.AddIf(missed, word, locale.Clean(th.Expression), l.Sprintf("measured %s", l.Translate(locale.Clean(th.Actual))))
 	}
@@ -37,16 +37,16 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 	case bad > 0:
 		return t, l.Sprintf("%d of %s failed.", bad, l.Plural(int64(len(all)), "threshold")), true
 	case early && len(run.Merged) > 0:
-		return t, l.Sprintf("The thresholds were not judged, because parts of the load are missing."), false
+		return t, l.Sprintf("The thresholds were not evaluated, because parts of the load are missing."), false
 	case early:
-		return t, l.Sprintf("The thresholds were not judged, because the run did not reach its end."), false
+		return t, l.Sprintf("The thresholds were not evaluated, because the run did not finish."), false
 	case len(all) == 1:
 		return t, l.Sprintf("The threshold passed."), false
 	}
 	return t, l.Sprintf("All %d thresholds passed.", len(all)), false
 }
 
-// thresholdsSection is for the page, whose first screen only has the failures.
+// thresholdsSection lists all thresholds on the HTML page, whose header shows only the failures.
 func thresholdsSection(l locale.Language, t *doc.Table) *doc.Section {
 	if t == nil {
 		return nil
@@ -67,7 +67,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 		{l.Sprintf("Target"), kind},
 		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
 		{l.Sprintf("Started"), run.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
-		{l.Sprintf("Took"), took},
+		{l.Sprintf("Duration"), took},
 	}
 }
 
@@ -86,7 +86,7 @@ func headlines(l locale.Language, rec *results.Record) []doc.Headline {
 	case o.Latency.P99 == nil:
 		latency.Note = l.Sprintf("busiest phase, %s: %s, p99 needs 100", locale.Clean(p.Name), l.Plural(o.Latency.Count, "sample"))
 	case o.ServiceTime.P99 != nil:
-		latency.Note += l.Sprintf("; from the call %s", present.OptionalMicros(o.ServiceTime.P99))
+		latency.Note += l.Sprintf("; service time %s", present.OptionalMicros(o.ServiceTime.P99))
 	}
 	want := present.OfferedRate(p, o)
 	rate := doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.Rate(o.Rate), Bad: o.Rate < 0.95*want,
@@ -106,20 +106,20 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	case rec.Recovered:
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was last saved some time before the generator was killed")}
 	case rec.Run.Shard != nil:
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("one generator of several: `rmqbench merge` joins their ledgers")}
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("one of several shards: `rmqbench merge` joins their ledgers")}
 	case !rec.Run.HasConsumers():
-		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("no consumer group: nothing was received back")}
+		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("the workload has no consumer group")}
 	case sum.Sent == 0:
 		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("nothing was sent")}
 	case rec.Run.Coverage("", "lost") == results.NotChecked:
 		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("no acknowledged message was meant for a consumer group")}
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("only the broker can tell what the SQL expressions of its groups let through")}
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("only the broker can evaluate the SQL filters of the consumer groups")}
 	case sum.Left > 0 && sum.Lost == 0:
 		n.Value = unknown
 		n.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))
-		if len(rec.Run.Merged) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator without a ledger may have got them
-			n.Note = l.Sprintf("what became of %s is not known, ", locale.Count(sum.Left))
+		if len(rec.Run.Merged) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a shard without a ledger may have received them
+			n.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
 		}
 	}
 	n.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))

@@ -48,7 +48,7 @@ func TestTrendWithoutPercentiles(t *testing.T) {
 		g.Send[i] = timeline.NewLatencyColumn(g.Send[i].Time, few)
 	}
 	text := g.text(tty.Options{})
-	for _, want := range []string{`(?m)^send p99 +top –$`, `(?m)^send max +\S+ +top 1`} {
+	for _, want := range []string{`(?m)^send p99 +max –$`, `(?m)^send max +\S+ +max 1`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("no line like %s in\n%s", want, text)
 		}
@@ -134,7 +134,7 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "receive.p99 <= 50ms"}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || doc.BadRows(got) != nil || !strings.Contains(sentence, "not judged") || got.Rows[0].Cells[0].Text != "– held so far" || got.Rows[2].Cells[0].Text != "– missed so far" {
+	if failed || doc.BadRows(got) != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[2].Cells[0].Text != "– failing so far" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}
 	run.Thresholds[2].Open = false // a message is lost

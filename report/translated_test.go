@@ -26,12 +26,12 @@ func TestChineseMeasured(t *testing.T) {
 	}
 }
 
-// TestChineseReportHasNoEnglish writes every made run in Chinese and looks for what
+// TestChineseReportHasNoEnglish writes every synthetic run in Chinese and looks for what
 // is still English: two words of small letters side by side.
 func TestChineseReportHasNoEnglish(t *testing.T) {
 	t.Parallel()
 	english := regexp.MustCompile(`\b[a-z]{2,} [a-z]{2,}\b`)
-	names := regexp.MustCompile("`[^`]*`|step number|" + // and what made runs say beyond what the engine does
+	names := regexp.MustCompile("`[^`]*`|step number|" + // and what synthetic runs say beyond what the engine does
 		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads wait|broker busy|not available now|The generator was late).*")
 	for name, m := range runs() {
 		if name == "hostile" {

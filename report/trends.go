@@ -9,41 +9,40 @@ import (
 	"rmqbench/results"
 )
 
-// trends draws the run as rows of small bars.
 func writeTrends(w *doc.TextWriter, g runReport) {
-	room := w.O.Columns() - 44
+	room := w.Options.Columns() - 44
 	if room < 8 || len(g.Columns) == 0 {
 		return
 	}
 	w.Line("")
 	draw := func(name string, values []float64, unit func(float64) string) {
-		top, highest := locale.None, 0.0 // none: every interval has too few samples
+		top, highest := locale.None, 0.0 // stays None if every interval has too few samples
 		for _, v := range values {
 			if v == v { // not a gap
 				highest = max(highest, v)
 				top = unit(highest)
 			}
 		}
-		w.Line(tty.Truncate(tty.Pad(name, 22)+tty.Pad(tty.Sparkline(tty.Downsample(values, room)), room)+w.O.Lang.Sprintf("  top %s", top), w.O.Columns()))
+		w.Line(tty.Truncate(tty.Pad(name, 22)+tty.Pad(tty.Sparkline(tty.Downsample(values, room)), room)+w.Options.Lang.Sprintf("  max %s", top), w.Options.Columns()))
 	}
-	w.Line(w.O.Paint(tty.Bold, w.O.Lang.Sprintf("Over time")) + w.O.Lang.Sprintf(" (from zero to the top of each row)"))
+	w.Line(w.Options.Paint(tty.Bold, w.Options.Lang.Sprintf("Over time")) + w.Options.Lang.Sprintf(" (each row from zero to its maximum)"))
 	op := func(name string, n func(results.OpPoint) int64) []float64 {
 		return chart.YValues(chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(n(p.Ops[name])) / max(p.Span, 1e-3) }))
 	}
-	draw(w.O.Lang.Sprintf("rate planned"), op(results.OpSend, func(o results.OpPoint) int64 { return o.Planned }), locale.Rate)
-	draw(w.O.Lang.Sprintf("rate achieved"), op(results.OpSend, func(o results.OpPoint) int64 { return o.Count }), locale.Rate)
+	draw(w.Options.Lang.Sprintf("rate planned"), op(results.OpSend, func(o results.OpPoint) int64 { return o.Planned }), locale.Rate)
+	draw(w.Options.Lang.Sprintf("rate achieved"), op(results.OpSend, func(o results.OpPoint) int64 { return o.Count }), locale.Rate)
 	if anySamples(g.Send) {
-		draw(w.O.Lang.Sprintf("send p99"), percentileByColumn(g.Timeline, g.Send, 99), locale.Micros)
-		draw(w.O.Lang.Sprintf("send max"), percentileByColumn(g.Timeline, g.Send, 100), locale.Micros)
+		draw(w.Options.Lang.Sprintf("send p99"), percentileByColumn(g.Timeline, g.Send, 99), locale.Micros)
+		draw(w.Options.Lang.Sprintf("send max"), percentileByColumn(g.Timeline, g.Send, 100), locale.Micros)
 	}
 	if c := g.lagChart(); c != nil {
 		for _, l := range c.Series[:min(len(c.Series), 3)] {
-			draw(w.O.Lang.Sprintf("lag %s", tty.Truncate(l.Label, 17)), chart.YValues(l.Points), chart.ShortCount)
+			draw(w.Options.Lang.Sprintf("lag %s", tty.Truncate(l.Label, 17)), chart.YValues(l.Points), chart.ShortCount)
 		}
 	}
 }
 
-// columns returns a percentile for each column of the timeline.
+// percentileByColumn returns percentile q for each column of the timeline, or a gap.
 func percentileByColumn(g *timeline.Timeline, cols []timeline.LatencyColumn, q float64) []float64 {
 	at := map[float64]float64{}
 	for _, c := range cols {

@@ -6,7 +6,7 @@
 #   rmqbench run flashsale-pressure.yaml --set intensity=2        twice the customers
 #   rmqbench run flashsale-pressure.yaml --profile java-single    the same on Apache RocketMQ
 #
-# What to look at: "Refusals" in the report lists each reason, the broker setting
+# What to look at: "Rejections" in the report lists each reason, the broker setting
 # that governs it, and what helps. The timeline shows when the broker began to
 # refuse messages and when it stopped. Latency counts from the time at which each
 # message should have been sent, so it includes the wait while the broker was frozen.

@@ -178,7 +178,7 @@ func TestCompareBadInput(t *testing.T) {
 		{"--repeat is for new runs", []string{good, "--repeat", "3"}},
 		{"want a change such as 5%", []string{good, "--min-effect", "much"}},
 		{"rush.send.p99", []string{good, "--metric", "rsh.send.p99"}},
-		{"A against A wants runs of one target", []string{good, "--aa"}},
+		{"an A/A comparison needs runs of one target", []string{good, "--aa"}},
 		{"there is nothing to compare", []string{"smoke.yaml"}},
 		{"two workloads would be kept in one folder", []string{"smoke.yaml", "smoke", "--profiles", "go-single,java-single"}},
 		{"nosuch is neither a run nor a workload", []string{"smoke", "nosuch", "--profiles", "go-single,java-single"}},

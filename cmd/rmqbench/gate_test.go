@@ -62,7 +62,7 @@ func TestGate(t *testing.T) {
 		{[]string{slower, "--baseline", base, "--markdown"}, 99, "**✗ Failed**", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--annotate"}, 99, "\n::error title=Regression of w::rush.send.p", "is worse"},
 		{[]string{slower, "--baseline", base, "--lang", "zh"}, 99, "rush.send.p50", "is worse"},
-		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with --repeat", "can prove no regression"},
+		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with --repeat", "cannot show a regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "make it of these runs with --update"},
 		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
@@ -82,7 +82,7 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--baseline", base, "--min-effect", "5"}, 2, "", "--min-effect 5: want a change such as 5%"},
 		{[]string{before, "--update", "--baseline", fewer}, 0, "fewer.json", "has no line for them: rush.send.p50."},
 		{[]string{before, "--update", "--baseline", gone}, 98, "", "none of the figures that " + gone + " keeps"},
-		{[]string{before, "--baseline", gone}, 98, "", "The baseline has figures that many of these runs lack: pause.send"},
+		{[]string{before, "--baseline", gone}, 98, "", "The baseline has metrics that many of these runs lack: pause.send"},
 		{[]string{filepath.Join(before, "1"), "--update", "--baseline", filepath.Join(dir, "one.json")}, 2, "", "two runs at least"},
 		{[]string{before, "--markdown=" + foreign}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
@@ -167,7 +167,7 @@ func TestGateInActions(t *testing.T) {
 	if code := s.main(t.Context()); code != exitThreshold {
 		t.Errorf("exit code %d: %s", code, errs.String())
 	}
-	if !strings.Contains(out.String(), "::error title=Regression of w::The threshold lost == 0 failed: it was 3, and held in 0 of 5 runs.") {
+	if !strings.Contains(out.String(), "::error title=Regression of w::The threshold lost == 0 failed: it was 3, and passed in 0 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 	base := filepath.Join(t.TempDir(), "base.json")

@@ -1,3 +1,6 @@
+// Package capacity presents a capacity search: the highest rate that met the objectives, the bottleneck, and a
+// sizing plan in which every value shows its formula, measurement and assumptions. It only formats a
+// results.Capacity; package workloads/capacity runs the search.
 package capacity
 
 import (
@@ -13,7 +16,7 @@ import (
 	"rmqbench/results"
 )
 
-// The outcomes of steps, and the ends of searches, as in capacity.json.
+// The outcomes of steps in capacity.json.
 const (
 	stepMet     = "met"
 	stepMissed  = "missed"
@@ -31,8 +34,7 @@ func Markdown(c *results.Capacity, l locale.Language) string {
 	return doc.Markdown(newDocument(l, c))
 }
 
-// Save writes the page of a capacity search and its plot into dir, and
-// returns the path of the page.
+// Save writes the HTML page and the chart of a capacity search into dir. It returns the path of the page.
 func Save(c *results.Capacity, dir string, l locale.Language) (string, error) {
 	return doc.SavePage(dir, newDocument(l, c), c.Tool, chart.NonNil([]*chart.Chart{latencyChart(l, c)}))
 }
@@ -51,7 +53,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
 	v.Summary = describeBottleneck(l, c)
 	if c.Answer.LowerBound && c.Answer.Rate > 0 {
-		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may take more."))
+		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}
 	for _, s := range []*doc.Section{planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c)} {
 		if s != nil {
@@ -61,7 +63,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	return v
 }
 
-// verdict puts the end of the search into a word and a sentence.
+// verdict describes how the search ended.
 func verdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
 	a, phase := c.Answer, locale.Clean(c.Phase)
 	rate := locale.Rate(a.Rate)
@@ -77,12 +79,12 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	case "blind":
 		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
 	case "short":
-		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough for the objectives.")
+		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the objectives.")
 	}
 	if a.Rate == 0 {
-		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was broken off before a rate had met the objectives.")
+		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the objectives.")
 	}
-	return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was broken off: in %s, the objectives have been met at %s so far.", phase, rate)
+	return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted: in %s, the objectives have been met at %s so far.", phase, rate)
 }
 
 func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
@@ -108,7 +110,7 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
 		brokers.Value = formatUpperBound(l, p, strconv.Itoa(p.Brokers))
-		brokers.Note = l.Sprintf("for %s: %d with %s to spare, and one more", locale.Rate(p.Target), p.Needed, locale.Percent(c.Ask.Headroom))
+		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Ask.Headroom))
 		if p.Needed > c.Brokers {
 			brokers.Note += l.Sprintf("; extrapolated from %s", l.Plural(int64(max(1, c.Brokers)), "broker"))
 		}
@@ -138,10 +140,10 @@ func latencyName(l locale.Language, of results.CapacityLatency) string {
 	return l.Sprintf("%s send latency", metric)
 }
 
-// stepsSection lists every run, those too that were not valid.
+// stepsSection lists every run, including invalid ones.
 func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 	of := c.LimitingLatency()
-	t := doc.Table{Caption: l.Sprintf("Every run, in its order, with its %s", latencyName(l, of)), TextColumns: 1, Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
+	t := doc.Table{Caption: l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)), TextColumns: 1, Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
 	t.Head[4] = locale.Clean(of.Metric)
 	if of.Metric == "p50" {
 		t.Head[4] = "p90"
@@ -155,15 +157,14 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 			present.Latency(l, of.Of(&s), t.Head[3]), present.Latency(l, of.Of(&s), t.Head[4]), doc.Prose(outcomeText(l, s)))
 	}
 	if len(t.Rows) == 0 {
-		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run came to its end.")}, Brief: true}
+		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}
 	}
 	return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
-		l.Sprintf("A rate is good when it was met once more often than missed, and bad when it was missed twice more often than met. " +
-			"A run that is not valid as a measurement says nothing about the target and is made again. Each is an ordinary run, in the folder of its name.")}}
+		l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")}}
 }
 
 func outcomeText(l locale.Language, s results.CapacityStep) string {
-	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– not valid"), stepShort: l.Sprintf("– too short")}[s.Outcome]
+	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– invalid"), stepShort: l.Sprintf("– too short")}[s.Outcome]
 	if s.Reason == "" {
 		return word
 	}
@@ -177,12 +178,12 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "machine", Title: l.Sprintf("Machine"), Facts: []doc.Fact{
-		{l.Sprintf("Processor"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)},
+		{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)},
 		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)}, {l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
 	}}
 }
 
-// reproduceSection is the command that makes the same search.
+// reproduceSection shows the command that repeats the search.
 func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	words := []string{"rmqbench", "capacity", c.Workload.File, "--profile", present.ProfileArg(c.Profile), "--driver", c.Driver}
 	for _, o := range c.Objectives {
@@ -205,7 +206,7 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if !c.Finished.IsZero() {
 		took = c.Finished.Sub(c.Started)
 	}
-	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("The same search again"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: present.Command(words)}}}
+	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this search"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: present.Command(words)}}}
 	if took > 0 {
 		s.Lead = []string{l.Sprintf("It took %s.", locale.LongDuration(took))}
 	}

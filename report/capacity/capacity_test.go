@@ -75,16 +75,16 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		c    *results.Capacity
 		want []string
 	}{
-		"found":    {sampleSearch(), []string{"38,400/s", "Processors of the busiest broker ran out first", "8.7", "extrapolated", `"1,200/s","4,800/s",`}},
+		"found":    {sampleSearch(), []string{"38,400/s", "CPU of the busiest broker was the bottleneck", "8.7", "extrapolated", `"1,200/s","4,800/s",`}},
 		"external": {changed(func(c *results.Capacity) { c.Profile.Kind = "external" }), []string{"including what others stored meanwhile"}},
-		"broken":   {&results.Capacity{}, []string{"broken off before a rate"}},
+		"broken":   {&results.Capacity{}, []string{"aborted before any rate"}},
 		"none": {changed(func(c *results.Capacity) {
 			c.Answer, c.Plan = results.CapacityAnswer{End: "none", Missed: 1}, nil
 		}), []string{"missed even at 1/s"}},
 		"generator": {changed(func(c *results.Capacity) {
 			c.Answer = results.CapacityAnswer{End: "unmeasurable", Rate: 38_400, Unmeasurable: 40_000, LowerBound: true}
 			c.Resources = []results.ResourceUse{{Name: "generator", Used: 52_000, Unit: "us", Out: true, Ours: true}}
-		}), []string{"The generator ran out first, not the target: it was 52.0 ms late", "lower bound", "≥ 38,400/s"}},
+		}), []string{"The bottleneck was the generator, not the target: it was 52.0 ms late", "lower bound", "≥ 38,400/s"}},
 		"never drained": {changed(func(c *results.Capacity) { c.Plan.OutageBusy = -1 }), []string{"no faster than messages arrive"}},
 		"hostile names": {changed(func(c *results.Capacity) {
 			c.Workload.Name, c.Steps[0].Reason = "<script>alert(1)</script>", "\x1b[2J<b>"
@@ -133,7 +133,7 @@ func TestLimitedByConsumers(t *testing.T) {
 	}
 	text := strings.Join(strings.Fields(Text(c, tty.Options{Width: 200})), " ")
 	for _, want := range []string{
-		"Brokers at most 9", "extrapolated from 1 broker", "take messages: at most 9", "replicas: at most 18",
+		"Brokers at most 9", "extrapolated from 1 broker", "Master brokers: at most 9", "replicas: at most 18",
 		"p50 receive latency 192 ms", "p50 receive latency by offered rate (logarithmic); limit 200 ms",
 	} {
 		if !strings.Contains(text, want) {

@@ -20,18 +20,18 @@ import (
 // rateLatency has the latencies at one rate.
 type rateLatency struct {
 	rate    float64
-	p50, at float64 // µs, of one run; at is the percentile that is asked for
+	p50, at float64 // µs, from one run; at is the percentile of the objective
 }
 
-// latencyCurve returns the latencies by rate, from the steps that say something about the
-// target. Percentiles are never averaged: of several runs at a rate it takes the middle one or the
-// slower of two, and at the rate of the answer the one that the answer is from.
+// latencyCurve returns the latencies of the valid steps by rate. Percentiles are never averaged: of several
+// runs at one rate it takes the median run (the slower of two), and at the resulting rate the run that the plan
+// is based on.
 func latencyCurve(c *results.Capacity) []rateLatency {
-	byRate, answer := map[float64][]rateLatency{}, c.PlanStep()
+	byRate, result := map[float64][]rateLatency{}, c.PlanStep()
 	of := c.LimitingLatency()
 	for _, s := range c.Steps {
 		median, top := of.Of(&s).P50, present.LatencyValue(of.Of(&s), of.Metric)
-		if s.Outcome == stepInvalid || median == nil || top == nil || answer != nil && s.Rate == answer.Rate && s.Folder != answer.Folder {
+		if s.Outcome == stepInvalid || median == nil || top == nil || result != nil && s.Rate == result.Rate && s.Folder != result.Folder {
 			continue
 		}
 		byRate[s.Rate] = append(byRate[s.Rate], rateLatency{s.Rate, float64(*median), float64(*top)})
@@ -66,7 +66,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	for _, kind := range []struct {
 		outcome, label string
 		style          int
-	}{{stepMissed, l.Sprintf("objectives missed"), 5}, {stepInvalid, l.Sprintf("not valid"), 6}} {
+	}{{stepMissed, l.Sprintf("objectives missed"), 5}, {stepInvalid, l.Sprintf("invalid"), 6}} {
 		dots := chart.Series{Label: kind.label, Style: kind.style, Dots: true}
 		for _, s := range c.Steps {
 			if v := present.LatencyValue(of.Of(&s), of.Metric); v != nil && s.Outcome == kind.outcome {
@@ -78,7 +78,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		}
 	}
 	if of.Bound > 0 {
-		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("bound on %s", locale.Clean(of.Metric)), Style: 3, Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
+		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: 3, Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
 	}
 	if c.Answer.Rate > 0 {
 		ch.Title = l.Sprintf("%s by offered rate; the vertical line is at %s", latencyName(l, of), locale.Rate(c.Answer.Rate))
@@ -99,27 +99,27 @@ func rateRange(c *results.Capacity) (from, to float64) {
 	return from / 1.1, to * 1.1
 }
 
-// curve draws rate against latency as a row of bars for each rate, on a logarithmic scale
-// of a factor of a hundred at least: latencies that hardly differ have bars that hardly do.
+// writeCurve draws one latency bar for each rate. The logarithmic scale spans a factor of at least 100, so that
+// small differences are not exaggerated.
 func writeCurve(w *doc.TextWriter, c *results.Capacity) {
 	all := latencyCurve(c)
-	room := w.O.Columns() - 30
+	room := w.Options.Columns() - 30
 	if len(all) < 2 || room < 8 {
 		return
 	}
-	least, most := math.Inf(1), 1.
+	low, high := math.Inf(1), 1.
 	for _, p := range all {
-		least, most = min(least, max(1, p.at)), max(most, p.at)
+		low, high = min(low, max(1, p.at)), max(high, p.at)
 	}
 	w.Line("")
-	l, of := w.O.Lang, c.LimitingLatency()
+	l, of := w.Options.Lang, c.LimitingLatency()
 	title := l.Sprintf("%s by offered rate (logarithmic)", latencyName(l, of))
 	if of.Bound > 0 {
 		title += l.Sprintf("; limit %s", locale.Micros(of.Bound))
 	}
-	w.Line(w.O.Paint(tty.Bold, tty.Truncate(title, w.O.Columns())))
+	w.Line(w.Options.Paint(tty.Bold, tty.Truncate(title, w.Options.Columns())))
 	for _, p := range all {
-		length := 1 + int(math.Round(float64(room-1)*math.Log(max(1, p.at)/least)/math.Log(max(100, most/least))))
+		length := 1 + int(math.Round(float64(room-1)*math.Log(max(1, p.at)/low)/math.Log(max(100, high/low))))
 		style := ""
 		if of.Bound > 0 && p.at > of.Bound {
 			style = tty.Bad
@@ -128,6 +128,6 @@ func writeCurve(w *doc.TextWriter, c *results.Capacity) {
 		if p.rate == c.Answer.Rate {
 			sign = "→ "
 		}
-		w.Line(sign + tty.Pad(locale.Rate(p.rate), -12) + "  " + w.O.Paint(style, strings.Repeat("█", length)) + " " + locale.Micros(p.at))
+		w.Line(sign + tty.Pad(locale.Rate(p.rate), -12) + "  " + w.Options.Paint(style, strings.Repeat("█", length)) + " " + locale.Micros(p.at))
 	}
 }

@@ -12,44 +12,44 @@ import (
 	"rmqbench/results"
 )
 
-// describeBottleneck names the resource that ran out first, with its figures.
+// describeBottleneck names the resource that was exhausted first, with its usage.
 func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	switch {
 	case len(c.Steps) == 0:
 		return l.Sprintf("Nothing was measured.")
 	case c.Answer.End == "max":
-		return l.Sprintf("Nothing ran out: allow a higher --max-rate to find the limit.")
+		return l.Sprintf("No resource was exhausted: raise --max-rate to find the limit.")
 	case len(c.Resources) == 0 || !c.Resources[0].Out:
-		return l.Sprintf("No resource that could be watched was used up at the edge.")
+		return l.Sprintf("No monitored resource was exhausted at the limit.")
 	}
 	r := c.Resources[0]
 	switch r.Name {
 	case "refusals":
-		return l.Sprintf("The broker refused first: it turned %s of the messages away, with %s.", locale.Percent(r.Used), locale.Clean(r.About))
+		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(r.Used), locale.Clean(r.About))
 	case "generator":
-		return l.Sprintf("The generator ran out first, not the target: it was %s late (p99).", locale.Micros(r.Used))
+		return l.Sprintf("The bottleneck was the generator, not the target: it was %s late (p99).", locale.Micros(r.Used))
 	case "page cache":
-		return l.Sprintf("The page cache ran out first: brokers read %s a second from their disk to serve consumers.", locale.Bytes(int64(r.Used)))
+		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.", locale.Bytes(int64(r.Used)))
 	case "consumers":
-		return l.Sprintf("The workload's consumers ran out first: the threads of %s were at work for %s of the time.", locale.Clean(r.About), locale.Percent(r.Used))
+		return l.Sprintf("The bottleneck was the workload's consumers: the threads of %s were busy %s of the time.", locale.Clean(r.About), locale.Percent(r.Used))
 	case "disk":
 		if r.Unit == "share" {
-			return l.Sprintf("The disk ran out first: processes waited for it for %s of the time.", locale.Percent(r.Used))
+			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(r.Used))
 		}
 	case "machine CPU":
 		if c.NodeCores == 0 {
-			return l.Sprintf("The processors of the generator's machine ran out first: %s of %s cores were busy.", locale.Decimal(r.Used), locale.Decimal(r.Limit))
+			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.", locale.Decimal(r.Used), locale.Decimal(r.Limit))
 		}
-		return l.Sprintf("The processors of this machine ran out first, which nodes and generator share: %s of %s cores were busy, %s of them with nodes and generator.",
+		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were busy, %s of them with nodes and generator.",
 			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.Mine))
 	}
-	return l.Sprintf("%s ran out first: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), resourceCell(l, r.Limit, r.Unit))
+	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), resourceCell(l, r.Limit, r.Unit))
 }
 
 func resourceName(l locale.Language, name string) string {
 	names := map[string]string{
-		"refusals": l.Sprintf("Refusals by the broker"), "disk": l.Sprintf("Disk"), "page cache": l.Sprintf("Page cache, read from the disk"),
-		"broker CPU": l.Sprintf("Processors of the busiest broker"), "machine CPU": l.Sprintf("Processors of this machine"), "loopback": l.Sprintf("Loopback network"),
+		"refusals": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"), "page cache": l.Sprintf("Page cache, read from the disk"),
+		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"), "loopback": l.Sprintf("Loopback network"),
 		"generator": l.Sprintf("Generator, lateness (p99)"), "consumers": l.Sprintf("Threads of the workload's consumers"),
 	}
 	if full, ok := names[name]; ok {
@@ -58,7 +58,7 @@ func resourceName(l locale.Language, name string) string {
 	return locale.Clean(name)
 }
 
-// resourceCell writes an amount of a resource.
+// resourceCell formats an amount of a resource.
 func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 	switch unit {
 	case "cores":
@@ -76,18 +76,18 @@ func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 }
 
 func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("At the edge"), TextColumns: 1, Head: l.Headings("Resource", "Used", "Limit", "Share", "Result")}
+	t := doc.Table{Caption: l.Sprintf("At the limit"), TextColumns: 1, Head: l.Headings("Resource", "Used", "Limit", "Share", "Result")}
 	for _, r := range c.Resources {
-		limit, share, word := doc.NoValue, doc.NoValue, l.Sprintf("there was room")
+		limit, share, word := doc.NoValue, doc.NoValue, l.Sprintf("had headroom")
 		if r.Limit > 0 {
 			limit = resourceCell(l, r.Limit, r.Unit)
 			share = doc.Percent(r.Used / r.Limit)
 		}
 		switch {
 		case r.Out && r.Ours:
-			word = l.Sprintf("ran out; not the target's alone")
+			word = l.Sprintf("exhausted; shared with the generator")
 		case r.Out:
-			word = l.Sprintf("ran out")
+			word = l.Sprintf("exhausted")
 		case r.Limit > 0 && r.Used >= 0.9*r.Limit:
 			word = l.Sprintf("full, but the objectives were met")
 		case r.Limit == 0 && r.Unit == "bytes/s" && r.Name == "disk":
@@ -98,25 +98,25 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if len(t.Rows) == 0 {
 		return nil
 	}
-	s := &doc.Section{ID: "resources", Title: l.Sprintf("What ran out"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
-		l.Sprintf("Averages over the phase, in the run at the lowest rate that was bad; a resource counts as used up at nine tenths of its limit.")}}
+	s := &doc.Section{ID: "resources", Title: l.Sprintf("Bottleneck"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
+		l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at 90%% of its limit.")}}
 	if c.Answer.Missed == 0 && c.Answer.Unmeasurable == 0 {
-		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate; no rate was bad.")}
+		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
 	}
 	if c.NodeCores == 0 {
-		s.Caveats = []string{l.Sprintf("The nodes are not on this machine: their processors and disks could not be watched.")}
+		s.Caveats = []string{l.Sprintf("The nodes are not on this machine, so their CPUs and disks could not be monitored.")}
 	}
 	return s
 }
 
-// planItem is one figure of a plan.
+// planItem is one value of a plan, with its derivation.
 type planItem struct {
-	question, answer, formula string
-	measured, extrapolated    string
+	name, value, formula   string
+	measured, extrapolated string
 }
 
 func (p planItem) note(l locale.Language) doc.Note {
-	n := doc.Note{Title: l.Sprintf("%s: %s", p.question, p.answer)}
+	n := doc.Note{Title: l.Sprintf("%s: %s", p.name, p.value)}
 	for _, f := range []doc.Fact{{l.Sprintf("Formula"), p.formula}, {l.Sprintf("Measured"), p.measured}, {l.Sprintf("Assumed"), p.extrapolated}} {
 		if f.Value != "" {
 			n.Facts = append(n.Facts, f)
@@ -125,8 +125,7 @@ func (p planItem) note(l locale.Language) doc.Note {
 	return n
 }
 
-// planSection shows the plan. Each figure has its formula, the measurement that it is
-// based on, and what was assumed.
+// planSection shows the sizing plan.
 func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	p := c.Plan
 	if p == nil {
@@ -140,7 +139,7 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	s.Caveats = []string{l.Sprintf("For %s, a replication factor of %d, and machines like this one. What is assumed was extrapolated, not measured.",
 		size, max(1, c.Replicas))}
 	if p.UpperBound {
-		s.Caveats = append(s.Caveats, l.Sprintf("The limit of the brokers was not found, so fewer may do. Each of them would then need more disk and memory."))
+		s.Caveats = append(s.Caveats, l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk and memory."))
 	}
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
 		s.Notes = append(s.Notes, one.note(l))
@@ -148,7 +147,7 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	return s
 }
 
-// describeMeasurement names the run that the figures at the answer's rate are from.
+// describeMeasurement names the run that the plan is based on.
 func describeMeasurement(l locale.Language, c *results.Capacity) string {
 	m := c.PlanStep()
 	if m == nil {
@@ -162,31 +161,31 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Ask.Headroom)
-	one := planItem{question: l.Sprintf("Brokers that take messages"), answer: formatUpperBound(l, p, strconv.Itoa(p.Brokers)), measured: describeMeasurement(l, c),
-		formula: l.Sprintf("%s ÷ (%s a broker × %s) = %s, rounded up to %d, and one more that may fail", locale.Rate(p.Target), locale.Rate(p.PerBroker),
+	one := planItem{name: l.Sprintf("Master brokers"), value: formatUpperBound(l, p, strconv.Itoa(p.Brokers)), measured: describeMeasurement(l, c),
+		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
 			locale.Percent(1-c.Ask.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
 	if p.Needed > c.Brokers {
-		one.extrapolated = l.Sprintf("%d brokers do as much each as %d did, with consumers and disks in proportion", p.Needed, max(1, c.Brokers))
+		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and disks in proportion", p.Needed, max(1, c.Brokers))
 	}
 	if c.Replicas <= 1 {
 		return []planItem{one}
 	}
-	return []planItem{one, {question: l.Sprintf("Nodes with all replicas"), answer: formatUpperBound(l, p, strconv.Itoa(p.Nodes)),
+	return []planItem{one, {name: l.Sprintf("Nodes with all replicas"), value: formatUpperBound(l, p, strconv.Itoa(p.Nodes)),
 		formula: l.Sprintf("%d brokers × %d replicas", p.Brokers, c.Replicas), measured: describeMeasurement(l, c)}}
 }
 
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	p, kept, m := c.Plan, formatPlanTime(l, c.Ask.Retention), c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
-		return []planItem{{question: l.Sprintf("Disk"), answer: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers did not tell how much they stored")}}
+		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
 	}
 	size := locale.Bytes(int64(p.StoredBytes))
-	stored := l.Sprintf("run %s: the commit log grew by %s a message; queue and index take the rest", locale.Clean(m.Folder), locale.Bytes(int64(m.Use.StoredBytes)))
-	if c.Profile.Kind == "external" { // the log has the messages of all its users
+	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Folder), locale.Bytes(int64(m.Use.StoredBytes)))
+	if c.Profile.Kind == "external" { // the commit log also has other users' messages
 		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough", locale.Clean(m.Folder), locale.Bytes(int64(m.Use.StoredBytes)))
 	}
-	all := l.Sprintf("the rate stays the same for all that time")
-	each := l.Sprintf("%s ÷ %s × %s a message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
+	all := l.Sprintf("the rate is constant over the retention period")
+	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
 	if p.DiskUsable > 0 { // plans of older versions have none
 		each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each, locale.Percent(p.DiskUsable))
 	}
@@ -199,11 +198,11 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 func planMemory(l locale.Language, c *results.Capacity) []planItem {
 	p, m := c.Plan, c.PlanStep()
 	if m == nil || p.OwnBytes == 0 {
-		return []planItem{{question: l.Sprintf("Memory of a broker"), answer: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers' processes were not seen")}}
+		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
 	}
 	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.OwnBytes + p.CacheBytes)),
-		l.Sprintf("%s of its own + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.OwnBytes)), locale.Bytes(int64(p.CacheBytes))),
-		l.Sprintf("run %s: the most memory that a broker had of its own", locale.Clean(m.Folder)), l.Sprintf("it needs no more with more topics, queues and connections")}}
+		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.OwnBytes)), locale.Bytes(int64(p.CacheBytes))),
+		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Folder)), l.Sprintf("memory does not grow with more topics, queues and connections")}}
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
@@ -212,15 +211,15 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		return nil
 	}
 	if p.DrainRate == 0 || d == nil {
-		return []planItem{{question: l.Sprintf("Time to drain a backlog"), answer: l.Sprintf("not known"), measured: l.Sprintf("nothing: no backlog was drained in this search")}}
+		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: no backlog was drained in this search")}}
 	}
 	speed, target := locale.Rate(p.DrainRate), locale.Rate(p.Target)
-	from := l.Sprintf("run %s: %s deliveries, %s a second while the consumers were at work", locale.Clean(d.Folder), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
+	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Folder), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
 	if !d.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}
-	all = []planItem{{question: l.Sprintf("Rate at which a backlog drains"), answer: speed, measured: from,
-		formula: l.Sprintf("%s deliveries a second ÷ %s of each message ÷ %s × %s", locale.Count(int64(d.Rate)), locale.Decimal(d.PerMessage),
+	all = []planItem{{name: l.Sprintf("Rate at which a backlog drains"), value: speed, measured: from,
+		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(d.Rate)), locale.Decimal(d.PerMessage),
 			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(p.Needed), "broker"))}}
 	if p.Needed > c.Brokers {
 		all[0].extrapolated = l.Sprintf("there are more consumers when there are more brokers")
@@ -240,13 +239,13 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	}
 	if ask.Outage > 0 {
 		away := formatPlanTime(l, ask.Outage)
-		all = append(all, planItem{l.Sprintf("To catch up when consumers were away for %s", away), formatPlanTime(l, p.OutageBusy),
+		all = append(all, planItem{l.Sprintf("To catch up after a consumer outage of %s", away), formatPlanTime(l, p.OutageBusy),
 			l.Sprintf("%s × %s ÷ (%s − %s)", target, away, speed, target), from, busy(p.OutageBacklog)})
 	}
 	return all
 }
 
-// formatPlanTime returns seconds of a plan as text; below 0 stands for never.
+// formatPlanTime formats seconds. A negative value means never.
 func formatPlanTime(l locale.Language, seconds float64) string {
 	switch {
 	case seconds < 0:

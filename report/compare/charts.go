@@ -14,7 +14,7 @@ import (
 	"rmqbench/results"
 )
 
-// charts overlays the runs on the same axes. The runs of a side share a style
+// charts overlays the runs on the same axes. The runs of a variant share a style
 // and one entry of the legend.
 func (c *Comparison) charts() []*chart.Chart {
 	return chart.NonNil([]*chart.Chart{
@@ -26,18 +26,18 @@ func (c *Comparison) charts() []*chart.Chart {
 				return p.Time, float64(p.Ops[results.OpSend].Count) / max(p.Span, 1e-3)
 			})
 		}, locale.Rate, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortRate) }),
-		c.overlayChart("compare-lag", c.l.Sprintf("Messages not committed, of the consumer group that is furthest behind"), maxLag, formatCount,
+		c.overlayChart("compare-lag", c.l.Sprintf("Lag of the consumer group that is furthest behind"), maxLag, formatCount,
 			func(_, high float64) chart.Scale { return chart.CountScale(high, 5) }),
-		c.overlayChart("compare-cpu", c.l.Sprintf("Processor use of all nodes together, in cores"), nodeSum(func(n results.NodePoint) float64 { return n.CPU }),
+		c.overlayChart("compare-cpu", c.l.Sprintf("Total CPU usage of the nodes, in cores"), nodeSum(func(n results.NodePoint) float64 { return n.CPU }),
 			present.Cores(c.l), func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortCount) }),
-		c.overlayChart("compare-memory", c.l.Sprintf("Own memory of all nodes together"), nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
+		c.overlayChart("compare-memory", c.l.Sprintf("Total anonymous RSS of the nodes"), nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
 			chart.MiB, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.MiB) }),
 		c.percentileChart(),
 	})
 }
 
-// runsChart shows the first figure of every run in the order in which they were made,
-// so that a drift of the machine can be told from a difference between the sides.
+// runsChart plots the headline metric of every run in chronological order, so that drift of the machine can be
+// distinguished from a difference between the variants.
 func (c *Comparison) runsChart() *chart.Chart {
 	m, ok := c.headlineMetric()
 	if !ok {
@@ -56,7 +56,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 				if own.Name != m.Name {
 					continue
 				}
-				if math.IsInf(own.Value, 1) { // no answer
+				if math.IsInf(own.Value, 1) { // unbounded
 					own.Value = chart.Gap
 				}
 				all = append(all, dot{i, g.Record.Run.Started, own.Value, g.Record.Run.Verdict.Status == results.Valid})
@@ -65,7 +65,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 	}
 	slices.SortStableFunc(all, func(a, b dot) int { return a.at.Compare(b.at) })
 	lines := make([]chart.Series, len(c.variants), len(c.variants)+1)
-	framed := chart.Series{Label: c.l.Sprintf("not valid as a measurement"), Style: 6, Dots: true, Rings: true}
+	framed := chart.Series{Label: c.l.Sprintf("invalid measurement"), Style: 6, Dots: true, Rings: true}
 	for i, s := range c.variants {
 		lines[i] = chart.Series{Label: s.label, Style: i, Dots: true}
 	}
@@ -79,10 +79,10 @@ func (c *Comparison) runsChart() *chart.Chart {
 	if len(framed.Points) > 0 {
 		lines = append(lines, framed)
 	}
-	return present.RunsChart(c.l, "compare-runs", c.l.Sprintf("%s of every run, in the order in which they were made", locale.Clean(m.Name)), m, lines)
+	return present.RunsChart(c.l, "compare-runs", c.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), m, lines)
 }
 
-// overlayChart draws the same line of every run.
+// overlayChart draws one series for every run.
 func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs, unit func(float64) string, axis func(low, high float64) chart.Scale) *chart.Chart {
 	end := 0.0
 	for _, s := range c.variants {
@@ -100,7 +100,7 @@ func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline
 	return ch
 }
 
-// seriesOfRuns returns the line of each run that has one.
+// seriesOfRuns returns the series of each run that has values.
 func (c *Comparison) seriesOfRuns(of func(*timeline.Timeline) plotter.XYs) []chart.Series {
 	var out []chart.Series
 	for i, s := range c.variants {
@@ -136,7 +136,7 @@ func maxLag(g *timeline.Timeline) plotter.XYs {
 	})
 }
 
-// nodeSum adds up a figure of all processes but the generators.
+// nodeSum returns a function that sums a value over all processes except the generators.
 func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotter.XYs {
 	return func(g *timeline.Timeline) plotter.XYs {
 		return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {

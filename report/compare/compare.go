@@ -1,3 +1,9 @@
+// Package compare compares runs. It groups them into variants, compares every metric of each variant with the
+// first variant using package stats, and presents the result as text, Markdown, HTML or CSV.
+//
+// Each run is one sample. Invalid runs are included with a warning, never dropped silently. Lost or corrupt
+// messages are reported before any metric, because medians would hide them. A Comparison is not modified after
+// New returns.
 package compare
 
 import (
@@ -17,42 +23,41 @@ import (
 )
 
 // ErrTooFewRuns reports a comparison of fewer than two runs.
-var ErrTooFewRuns = errors.New("a comparison needs two runs at least")
+var ErrTooFewRuns = errors.New("a comparison needs at least two runs")
 
-// ErrNotComparable reports runs whose figures cannot be compared, such as those of
+// ErrNotComparable reports runs whose metrics cannot be compared, such as those of
 // different workloads.
 var ErrNotComparable = errors.New("these runs cannot be compared")
 
 // Options say how runs are compared. The zero value has usable defaults.
 type Options struct {
-	MinEffect      float64         // smallest change that counts as a difference, as a share; 0 stands for 0.05
-	Metric         string          // the figure of the first screen; "": chosen by the workload
+	MinEffect      float64         // smallest relative change that counts as a difference; 0 means 0.05
+	Metric         string          // the headline metric; chosen by the workload if empty
 	MetricFallback bool            // if no run has Metric, choose another one, with a warning
 	Force          bool            // compare runs that are not comparable, with a warning
-	NoiseFloor     bool            // A against A: compare equal runs, to learn how small a difference shows
-	Notes          []string        // sentences of the caller, to show with the result
+	NoiseFloor     bool            // A/A comparison: split equal runs to measure the minimum detectable change
+	Notes          []string        // shown with the result
 	Lang           locale.Language // of all texts
-	Dir            string          // where the page is saved, for its links to the reports of runs; "": no links
+	Dir            string          // directory of the page, for links to the runs' reports; no links if empty
 }
 
-// Comparison compares all sides with the first one. A side is a set of runs with the same
-// target, driver, version and settings.
+// Comparison compares every variant with the first one. A variant is a set of runs with the same target,
+// driver, version and settings.
 type Comparison struct {
-	l          locale.Language // opt.Lang
+	l          locale.Language
 	opt        Options
 	variants   []*variant
-	dimensions []dimension // those in which the sides differ
+	dimensions []dimension // those in which the variants differ
 
-	enoughRuns bool     // runs on every side to show a difference
-	blockers   []string // why the figures must not be compared
-	warnings   []string // what to bear in mind, on the first screen
-	remarks    []string // and what is worth a look further down
+	enoughRuns bool     // every variant has enough runs to show a difference
+	blockers   []string // why the runs are not comparable
+	warnings   []string // shown in the header
+	remarks    []string // shown with the list of runs
 	metrics    []results.Metric
 }
 
-// New prepares the comparison of runs. All sides are compared with that of the first
-// run. Compare returns ErrTooFewRuns, or, unless opt.Force is set, ErrNotComparable with the
-// reason.
+// New compares runs. The variant of the first run is the base. New returns ErrTooFewRuns, ErrNoMetric, or,
+// unless opt.Force is set, ErrNotComparable.
 func New(recs []*results.Record, opt Options) (*Comparison, error) {
 	if len(recs) < 2 {
 		return nil, fmt.Errorf("%w, got %d", ErrTooFewRuns, len(recs))
@@ -80,13 +85,12 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 		case err != nil && !opt.MetricFallback:
 			return nil, err
 		case !c.allVariantsHave(opt.Metric):
-			c.warnings = slices.Insert(c.warnings, 0, c.l.Sprintf("Not every side has %s: the answer is about another figure.", locale.Clean(opt.Metric)))
+			c.warnings = slices.Insert(c.warnings, 0, c.l.Sprintf("Not every variant has %s, so the conclusion is about another metric.", locale.Clean(opt.Metric)))
 		}
 	}
 	return c, nil
 }
 
-// collectMetrics reads the figures of all runs.
 func (c *Comparison) collectMetrics() {
 	known := map[string]bool{}
 	for _, s := range c.variants {
@@ -113,27 +117,27 @@ func (c *Comparison) collectMetrics() {
 	}
 }
 
-// InvalidVariants returns the names of the sides without a run that is valid as a measurement.
-func (c *Comparison) InvalidVariants() (sides []string) {
+// InvalidVariants returns the names of the variants that have no valid run.
+func (c *Comparison) InvalidVariants() (variants []string) {
 	for _, s := range c.variants {
 		if !slices.ContainsFunc(s.runs, func(g *timeline.Timeline) bool { return g.Record.Run.Verdict.Status == results.Valid }) {
-			sides = append(sides, s.label)
+			variants = append(variants, s.label)
 		}
 	}
-	return sides
+	return variants
 }
 
-// Difference is the difference in one figure between a side and the first side.
+// Difference is the difference in one metric between a variant and the first variant.
 type Difference struct {
 	Metric           results.Metric // without its value
 	Variant          string
-	BaseRuns, Runs   []float64 // one value for each run that has the figure, +Inf for no answer
-	BaseTotal, Total int       // runs of either side, with the figure or without it
+	BaseRuns, Runs   []float64 // one value for each run that has the metric; +Inf if it is unbounded
+	BaseTotal, Total int       // number of runs, including those without the metric
 	stats.Effect
 }
 
-// Differences returns, for each side but the first, every figure that both it and the first
-// side have, phase by phase.
+// Differences returns, for each variant but the first, every metric that both it and the first
+// variant have, phase by phase.
 func (c *Comparison) Differences() []Difference {
 	var all []Difference
 	for _, s := range c.variants[1:] {
@@ -146,8 +150,8 @@ func (c *Comparison) Differences() []Difference {
 	return all
 }
 
-// difference gives no verdict on a figure that some runs lack. These may be the worst
-// runs, such as those that never caught up with a backlog.
+// difference compares one metric. The result is TooFew if some runs lack the metric, because these may be the
+// worst runs, such as those that never caught up with a backlog.
 func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	first := c.variants[0]
 	base, other := first.values[m.Name], s.values[m.Name]
@@ -158,8 +162,7 @@ func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	return d
 }
 
-// median writes the median of a side's runs, and how many have the figure when some
-// have not.
+// median returns the median over a variant's runs.
 func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
 	return medianCell(c.l, m, s.values[m.Name], len(s.countedRuns()))
 }
@@ -168,7 +171,7 @@ func (c *Comparison) effect(base, other []float64, better results.Direction) sta
 	return stats.Compare(base, other, stats.Options{Better: better, MinEffect: c.opt.MinEffect})
 }
 
-// Conclusion returns the first sentence of the page, after what there is to say of lost messages.
+// Conclusion returns the headline finding, preceded by any lost or corrupt messages.
 func (c *Comparison) Conclusion() string {
 	_, _, sentence := c.conclusion()
 	return sentence
@@ -215,8 +218,7 @@ func (c *Comparison) everyRun(f func(*timeline.Timeline) bool) bool {
 	})
 }
 
-// BusiestPhase returns the phase with the highest planned rate, of the phases that all runs
-// have.
+// BusiestPhase returns the common phase with the highest offered rate, or "" if there is none.
 func (c *Comparison) BusiestPhase() string {
 	phases := c.commonPhases()
 	if len(phases) == 0 {

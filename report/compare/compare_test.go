@@ -21,7 +21,7 @@ import (
 	"rmqbench/results"
 )
 
-// testRun is one run of a comparison: a short made run, and what is different
+// testRun is one run of a comparison: a short synthetic run, and what is different
 // about it.
 type testRun struct {
 	profile string
@@ -39,10 +39,10 @@ func (s testRun) open(t *testing.T) *results.Record {
 	return rec
 }
 
-func compareRuns(t *testing.T, sides ...testRun) *Comparison {
+func compareRuns(t *testing.T, variants ...testRun) *Comparison {
 	t.Helper()
 	var recs []*results.Record
-	for _, s := range sides {
+	for _, s := range variants {
 		recs = append(recs, s.open(t))
 	}
 	c, err := New(recs, Options{Force: true})
@@ -52,18 +52,18 @@ func compareRuns(t *testing.T, sides ...testRun) *Comparison {
 	return c
 }
 
-// TestTimedOutPercentileIsWorse: a side that lacks a percentile because too many of its messages had errors is
+// TestTimedOutPercentileIsWorse: a variant that lacks a percentile because too many of its messages had errors is
 // worse than one that has it, and a comparison says so first.
 func TestTimedOutPercentileIsWorse(t *testing.T) {
 	t.Parallel()
-	row := regexp.MustCompile(`(?m)^\| Send p99 ↓ \| [0-9.]+ .s \| no answer \| – \|( ▼ worse \|)?$`)
-	var sides []testRun
+	row := regexp.MustCompile(`(?m)^\| Send p99 ↓ \| [0-9.]+ .s \| n/a \(errors\) \| – \|( ▼ worse \|)?$`)
+	var variants []testRun
 	for i := range 5 {
-		sides = append(sides, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, reporttest.FailHalfOfRush})
+		variants = append(variants, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, reporttest.FailHalfOfRush})
 		if i != 0 && i != 4 {
 			continue
 		}
-		c := compareRuns(t, sides...)
+		c := compareRuns(t, variants...)
 		if found := row.FindStringSubmatch(c.Markdown()); found == nil || (found[1] != "") != (i == 4) {
 			t.Errorf("%d runs of each: %q in %s", i+1, found, c.Markdown())
 		}
@@ -73,7 +73,7 @@ func TestTimedOutPercentileIsWorse(t *testing.T) {
 	}
 }
 
-// TestHeadlineTimedOutEverywhere: a figure that was asked for exists, even if no side has an answer.
+// TestHeadlineTimedOutEverywhere: a metric that was asked for exists, even if no variant has an answer.
 func TestHeadlineTimedOutEverywhere(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t)}
@@ -249,7 +249,7 @@ func TestCompareWarnings(t *testing.T) {
 		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) { r.Workload.FilesSHA256 = strings.Repeat("b", 64) }},
 		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
 		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) { r.Workload.LeftOut = []string{"partition"} }},
-		{"shard", "is a shard, a part of one load", true, func(r *results.Run) { r.Shard = &results.Shard{Of: 2} }},
+		{"shard", "is one shard of a load", true, func(r *results.Run) { r.Shard = &results.Shard{Of: 2} }},
 		{"seed", "The seeds differ (42 / 7)", true, func(r *results.Run) { r.Workload.Seed = 7 }},
 		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
 		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},
@@ -261,27 +261,27 @@ func TestCompareWarnings(t *testing.T) {
 		{"setting that was not taken", "The brokers ignored a setting: readAheadCacheSize is 64 instead of much.", false, func(r *results.Run) {
 			r.Profile.Ignored = []results.IgnoredSetting{{Key: "readAheadCacheSize", Requested: "much", Effective: "64"}}
 		}},
-		{"invalid", "Not valid as a measurement: 1 of 1 runs of java. What they measured counts all the same", false, func(r *results.Run) {
+		{"invalid", "Invalid measurements: 1 of 1 runs of java. They are included", false, func(r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"too late"}}
 		}},
-		{"incomplete", "No run of java reached its end: the figures are of what was measured until then.", false, func(r *results.Run) {
+		{"incomplete", "No run of java finished: the results cover what was measured until they stopped.", false, func(r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"stopped"}}
 		}},
-		{"no reason", "Not valid as a measurement: 1 of 1 runs of java.", false, func(r *results.Run) {
+		{"no reason", "Invalid measurements: 1 of 1 runs of java.", false, func(r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{""}}
 		}},
-		{"busy machine", "All processors were busy in 1 of 1 runs of java: the figures include waiting for one.", false, func(r *results.Run) { r.Generator.MachineCPU = 0.99 }},
+		{"busy machine", "All CPUs were busy in 1 of 1 runs of java", false, func(r *results.Run) { r.Generator.MachineCPU = 0.99 }},
 		{"phase", "Phase rush is not in every run; without it: java-5.", false, func(r *results.Run) { r.Phases = r.Phases[:2] }},
 		{"nothing", "one run of each", false, func(*results.Run) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			sides := []testRun{{"go", 1, 0, nil}, {"java", 1, 5, tt.edit}}
-			_, err := New([]*results.Record{sides[0].open(t), sides[1].open(t)}, Options{})
+			variants := []testRun{{"go", 1, 0, nil}, {"java", 1, 5, tt.edit}}
+			_, err := New([]*results.Record{variants[0].open(t), variants[1].open(t)}, Options{})
 			if errors.Is(err, ErrNotComparable) != tt.refused || tt.refused && !strings.Contains(err.Error(), tt.warning) {
 				t.Errorf("refused: %v", err)
 			}
-			cmp := compareRuns(t, sides...)
+			cmp := compareRuns(t, variants...)
 			text := strings.ReplaceAll(cmp.Markdown(), `\`, "")
 			if strings.Count(text, tt.warning) != 1 || strings.Contains(text, "Not comparable") != tt.refused {
 				t.Errorf("warning %q %d times in %s", tt.warning, strings.Count(text, tt.warning), text)
@@ -307,7 +307,7 @@ func TestInvalidInput(t *testing.T) {
 	}
 	calm := testRun{"java", 1, 2, func(r *results.Run) { r.Phases = r.Phases[:2] }}.open(t)
 	c, err := New([]*results.Record{rec, calm}, Options{Metric: "rush.send.p99"})
-	if err != nil || !strings.Contains(c.Text(tty.Options{Width: 200}), "Not every side has rush.send.p99") {
+	if err != nil || !strings.Contains(c.Text(tty.Options{Width: 200}), "Not every variant has rush.send.p99") {
 		t.Errorf("a figure that one side has: %v", err)
 	}
 	if _, err := New([]*results.Record{rec, other}, Options{NoiseFloor: true}); !errors.Is(err, ErrNotComparable) {
@@ -315,7 +315,7 @@ func TestInvalidInput(t *testing.T) {
 	}
 }
 
-// TestVariantsNamedBySeries: runs that are all alike are told apart by the folder
+// TestVariantsNamedBySeries: runs that are all alike are told apart by the directory
 // of their series.
 func TestVariantsNamedBySeries(t *testing.T) {
 	t.Parallel()
@@ -336,7 +336,7 @@ func TestVariantsNamedBySeries(t *testing.T) {
 	}
 }
 
-// TestNoiseFloor: the same target on both sides, in the order A B B A.
+// TestNoiseFloor: the same target on both variants, in the order A B B A.
 func TestNoiseFloor(t *testing.T) {
 	t.Parallel()
 	var recs []*results.Record
@@ -357,14 +357,14 @@ func TestNoiseFloor(t *testing.T) {
 		t.Errorf("sides: %s", got)
 	}
 	text := c.Text(tty.Options{Width: 100})
-	for _, want := range []string{"Noise floor", "With 4 runs of each side, this machine shows a difference in rush.send.p99 from", "Seen from", "= as it must be"} {
+	for _, want := range []string{"Noise floor", "With 4 runs per variant, the minimum detectable change in rush.send.p99", "Detectable", "= as expected"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
 	recs = append(recs, testRun{"go", 1, 8, nil}.open(t), testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
 	c, err = New(recs, Options{NoiseFloor: true, Metric: "rush.send.p99"})
-	if err != nil || !strings.Contains(c.Conclusion(), "From 4 runs of each side, no difference in rush.send.p99 could be shown") {
+	if err != nil || !strings.Contains(c.Conclusion(), "With 4 runs per variant, no difference in rush.send.p99 can be detected") {
 		t.Errorf("one run lacks the figure: %v", err)
 	}
 }
@@ -387,7 +387,7 @@ func matrixRuns(t *testing.T) []*results.Record {
 	return recs[:7]
 }
 
-// TestNamesOfSettings: a side that leaves a setting as it is says so in the
+// TestNamesOfSettings: a variant that leaves a setting as it is says so in the
 // language of the page, and no name is markup in a pull request.
 func TestNamesOfSettings(t *testing.T) {
 	t.Parallel()
@@ -395,7 +395,7 @@ func TestNamesOfSettings(t *testing.T) {
 		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
 		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = []string{"broker.storePathRootDir=@team/*x*"} }}.open(t),
 	}
-	for l, want := range map[locale.Language]string{locale.English: "storePathRootDir=as it is", locale.Chinese: "storePathRootDir=默认"} {
+	for l, want := range map[locale.Language]string{locale.English: "storePathRootDir=default", locale.Chinese: "storePathRootDir=默认"} {
 		c, err := New(recs, Options{Lang: l})
 		if err != nil {
 			t.Fatal(err)
@@ -406,7 +406,7 @@ func TestNamesOfSettings(t *testing.T) {
 	}
 }
 
-// TestMatrix: two settings and two targets make one table a figure, with every
+// TestMatrix: two settings and two targets make one table a metric, with every
 // cell in its place.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
@@ -459,7 +459,7 @@ func TestMatrix(t *testing.T) {
 	}
 }
 
-// checkAgainstFirst: a page without ratios beside its medians has those of each side,
+// checkAgainstFirst: a page without ratios beside its medians has those of each variant,
 // with what they amount to, until somebody wants to see them out of sight.
 func checkAgainstFirst(t *testing.T, c *Comparison) {
 	t.Helper()
@@ -482,7 +482,7 @@ func checkAgainstFirst(t *testing.T, c *Comparison) {
 func TestMetricLabels(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
-		"rush.send.p99": "rush: send p99", "rush.send.p99.9": "rush: send p99.9", "rush.send.serviceTime.p99": "rush: send p99 from the call",
+		"rush.send.p99": "rush: send p99", "rush.send.p99.9": "rush: send p99.9", "rush.send.serviceTime.p99": "rush: send p99 (service time)",
 		"rush.readers.receive.p50": "rush: receive p50, readers", "rush.send.rate": "rush: acknowledged per second", "rush.catchUp": "rush: time to catch up",
 		"rush.receive.errorRate": "rush: share not received", "lost": "Messages lost", "kill.server": "kill: new producers wait", "kill-of-disk.client": "kill of disk: producers wait",
 		"fullDisk.server": "fullDisk: new producers wait", "nodes.cpuPerMessage": "CPU of the nodes per message", "": "", "x": "x", "a.b.c": "a: b c",
@@ -504,17 +504,17 @@ func TestMetricLabels(t *testing.T) {
 }
 
 // TestMetricsThatRunsLack: runs that never caught up with a backlog do not leave the
-// good ones to speak for their side.
+// good ones to speak for their variant.
 func TestMetricsThatRunsLack(t *testing.T) {
 	t.Parallel()
 	caughtUp := func(millis int64) func(*results.Run) {
 		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
 	}
-	var sides []testRun
+	var variants []testRun
 	for i, millis := range []int64{30_000, -1, 30_100, -1, 30_200} {
-		sides = append(sides, testRun{"a", 1, 2 * i, caughtUp(40_000 + int64(i))}, testRun{"b", 1, 2*i + 1, caughtUp(millis)})
+		variants = append(variants, testRun{"a", 1, 2 * i, caughtUp(40_000 + int64(i))}, testRun{"b", 1, 2*i + 1, caughtUp(millis)})
 	}
-	all := compareRuns(t, sides...).Differences()
+	all := compareRuns(t, variants...).Differences()
 	d := difference(t, all, "rush.catchUp")
 	if base, other, _ := d.Texts(); d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
 		t.Errorf("%v: %s against %s", d.Result, other, base)
@@ -546,9 +546,9 @@ func TestUnreadableRuns(t *testing.T) {
 // TestUnreceivedMessagesAreShown: who delivers only what is quick is not shown as the quicker one alone.
 func TestUnreceivedMessagesAreShown(t *testing.T) {
 	t.Parallel()
-	var sides []testRun
+	var variants []testRun
 	for i := range 5 {
-		sides = append(sides, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, func(r *results.Run) {
+		variants = append(variants, testRun{"a", 1, 2 * i, nil}, testRun{"b", 1, 2*i + 1, func(r *results.Run) {
 			for k := range r.Phases[2].Operations {
 				if o := &r.Phases[2].Operations[k]; o.Name == results.OpReceive && o.Group == "" {
 					o.Count = o.Planned / 4
@@ -556,7 +556,7 @@ func TestUnreceivedMessagesAreShown(t *testing.T) {
 			}
 		}})
 	}
-	text := compareRuns(t, sides...).Text(tty.Options{Width: 160})
+	text := compareRuns(t, variants...).Text(tty.Options{Width: 160})
 	if rows := regexp.MustCompile(`(?m)^ *Share not received ↓ +0% +75.*▼ worse$`).FindAllString(text, -1); len(rows) != 1 || strings.Count(text, "Share not received") != 1 {
 		t.Errorf("%q in\n%s", rows, text)
 	}
@@ -571,22 +571,22 @@ func difference(t *testing.T, all []Difference, name string) Difference {
 	return all[i]
 }
 
-// TestRunsWithoutABacklog have caught up at once: they speak for their side.
+// TestRunsWithoutABacklog have caught up at once: they speak for their variant.
 func TestRunsWithoutABacklog(t *testing.T) {
 	t.Parallel()
 	behind := func(millis int64) func(*results.Run) {
 		return func(r *results.Run) { r.Phases[2].CatchUp = &results.CatchUp{Backlog: 5000, Millis: millis, Rate: 100} }
 	}
-	var sides []testRun
+	var variants []testRun
 	for i, edit := range []func(*results.Run){nil, behind(9000), nil, nil, nil} {
-		sides = append(sides, testRun{"a", 1, 2 * i, behind(40_000)}, testRun{"b", 1, 2*i + 1, edit})
+		variants = append(variants, testRun{"a", 1, 2 * i, behind(40_000)}, testRun{"b", 1, 2*i + 1, edit})
 	}
-	if d := difference(t, compareRuns(t, sides...).Differences(), "rush.catchUp"); d.Result != stats.Better || len(d.Runs) != 5 {
+	if d := difference(t, compareRuns(t, variants...).Differences(), "rush.catchUp"); d.Result != stats.Better || len(d.Runs) != 5 {
 		t.Errorf("time to catch up: %+v", d)
 	}
 }
 
-// TestRatioOfOneRun has no interval: the runs of the other side know nothing of its noise.
+// TestRatioOfOneRun has no interval: the runs of the other variant know nothing of its noise.
 func TestRatioOfOneRun(t *testing.T) {
 	t.Parallel()
 	e := stats.Effect{Base: 1, Other: 2, Ratio: 2, Low: 1.5, High: 2.5}
@@ -606,23 +606,23 @@ func TestRatioOfOneRun(t *testing.T) {
 	}
 }
 
-// TestLossesOverrideSpeed: a side that loses messages is not called better, even if it does so in
+// TestLossesOverrideSpeed: a variant that loses messages is not called better, even if it does so in
 // one run only, which no median shows.
 func TestLossesOverrideSpeed(t *testing.T) {
 	t.Parallel()
-	var sides []testRun
+	var variants []testRun
 	for i := range 5 {
-		sides = append(sides, testRun{"a", 2, 2 * i, nil}, testRun{"b", 1, 2*i + 1, nil})
+		variants = append(variants, testRun{"a", 2, 2 * i, nil}, testRun{"b", 1, 2*i + 1, nil})
 	}
-	if text := compareRuns(t, sides...).Markdown(); !strings.Contains(text, "**▲ Better**") || strings.Contains(text, "The threshold") {
+	if text := compareRuns(t, variants...).Markdown(); !strings.Contains(text, "**▲ Better**") || strings.Contains(text, "The threshold") {
 		t.Fatalf("without a loss: %s", text)
 	}
-	sides[3].edit = func(r *results.Run) {
+	variants[3].edit = func(r *results.Run) {
 		r.Ledger.Lost, r.Ledger.Corrupt = 1526, 2
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
 	}
-	c := compareRuns(t, sides...)
-	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived damaged: 2 in 1 of 5 runs of b. b's rush.send.p99 is 0."
+	c := compareRuns(t, variants...)
+	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs of b. b's rush.send.p99 is 0."
 	if !strings.HasPrefix(c.Conclusion(), harm) {
 		t.Errorf("the answer: %s", c.Conclusion())
 	}
@@ -633,7 +633,7 @@ func TestLossesOverrideSpeed(t *testing.T) {
 	}
 }
 
-// TestMetricFallback: runs that were made for a figure which none of them has are compared in another.
+// TestMetricFallback: runs that were made for a metric which none of them has are compared in another.
 func TestMetricFallback(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 2, 1, nil}.open(t)}
@@ -644,7 +644,7 @@ func TestMetricFallback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(c.Conclusion(), "rush.send.p99") || !strings.Contains(c.Markdown(), "Not every side has kill.server") {
+	if !strings.Contains(c.Conclusion(), "rush.send.p99") || !strings.Contains(c.Markdown(), "Not every variant has kill.server") {
 		t.Error(c.Markdown())
 	}
 }
@@ -691,17 +691,17 @@ func TestCompareText(t *testing.T) {
 	reporttest.Golden(t, "compare-groups.txt", many.Text(tty.Options{Width: 100}))
 }
 
-// TestNamesStayWhole: long names of sides take two lines, and cost no figure its name.
+// TestNamesStayWhole: long names of variants take two lines, and cost no metric its name.
 func TestNamesStayWhole(t *testing.T) {
 	t.Parallel()
-	var sides []testRun
+	var variants []testRun
 	for i := range 8 {
 		set := func(r *results.Run) {
 			r.Workload.Set = []string{"broker.allAckInSyncStateSet=" + []string{"true", "false"}[i%2]}
 		}
-		sides = append(sides, testRun{"go", 1, i, set})
+		variants = append(variants, testRun{"go", 1, i, set})
 	}
-	c := compareRuns(t, sides...)
+	c := compareRuns(t, variants...)
 	for _, width := range []int{40, 60, 80, 100} {
 		text := c.Text(tty.Options{Width: width})
 		_, tables, _ := strings.Cut(text, "\nPhases\n")

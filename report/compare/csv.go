@@ -10,8 +10,8 @@ import (
 	"rmqbench/results"
 )
 
-// CSV returns a line for every figure of every side: the side, the median, the values
-// of its runs, and the comparison with the first side.
+// CSV returns one line for every metric of every variant, with the median, the values of the runs, and the
+// comparison with the base.
 func (c *Comparison) CSV() string {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
@@ -27,7 +27,7 @@ func (c *Comparison) CSV() string {
 			}
 		}
 	}
-	_ = w.WriteAll(lines) // into memory, which takes everything
+	_ = w.WriteAll(lines) // a strings.Builder does not fail
 	return b.String()
 }
 
@@ -45,7 +45,7 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 		d := c.difference(s, m)
 		ratio, low, high := csvNumber(d.Ratio), csvNumber(d.Low), csvNumber(d.High)
 		switch {
-		case math.IsInf(max(d.Base, d.Other), 1): // no answer
+		case math.IsInf(max(d.Base, d.Other), 1): // unbounded
 			ratio, low, high = "", "", ""
 		case !d.HasInterval():
 			low, high = "", ""
@@ -54,13 +54,12 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 	}
 	var values []string
 	for _, v := range of {
-		values = append(values, strconv.FormatFloat(v, 'g', 10, 64)) // +Inf: no answer
+		values = append(values, strconv.FormatFloat(v, 'g', 10, 64)) // may be +Inf
 	}
 	return append(line, strings.Join(values, " "))
 }
 
-// csvNumber writes a number for machines: with a point, without thousands; "" for
-// infinity, which spreadsheets do not know.
+// csvNumber formats a number for spreadsheets, which have no infinity.
 func csvNumber(v float64) string {
 	if math.IsInf(v, 0) {
 		return ""

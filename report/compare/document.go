@@ -18,7 +18,6 @@ import (
 	"rmqbench/results"
 )
 
-// document puts the comparison into the form of a report.
 func (c *Comparison) document() *doc.Document {
 	var labels []string
 	for _, s := range c.variants {
@@ -46,21 +45,21 @@ func (c *Comparison) document() *doc.Document {
 	}
 	v.Summary, v.Headlines = c.describeFailedThresholds(), c.headlines()
 	v.Failed = v.Summary != ""
-	figures := slices.Concat(c.phaseSections(), []doc.Section{c.wholeRunSection()})
+	tables := slices.Concat(c.phaseSections(), []doc.Section{c.wholeRunSection()})
 	instead := slices.Concat(c.noiseFloorSection(), c.matrixSections())
-	if len(instead) > 0 { // which have the same figures
-		for i := range figures {
-			figures[i].Tables, figures[i].Brief, figures[i].Lead = nil, false, nil
+	if len(instead) > 0 { // these sections already have the same metrics
+		for i := range tables {
+			tables[i].Tables, tables[i].Brief, tables[i].Lead = nil, false, nil
 		}
 	}
 	if len(c.variants) >= manyVariants || len(instead) > 0 && !c.opt.NoiseFloor {
-		figures = append(figures, c.againstBaseSection())
+		tables = append(tables, c.againstBaseSection())
 	}
-	v.Sections = slices.Concat(c.faultsSection(), instead, figures, []doc.Section{c.runsSection()}, c.otherMetricsSection())
+	v.Sections = slices.Concat(c.faultsSection(), instead, tables, []doc.Section{c.runsSection()}, c.otherMetricsSection())
 	return v
 }
 
-// titleOf names two sides or three, and counts more.
+// titleOf names up to three variants, and counts any more.
 func titleOf(l locale.Language, labels []string) string {
 	if len(labels) <= 3 {
 		title := labels[0]
@@ -72,7 +71,6 @@ func titleOf(l locale.Language, labels []string) string {
 	return l.Sprintf("%s against %d others", labels[0], len(labels)-1)
 }
 
-// variedSettings names the settings in which the sides differ.
 func (c *Comparison) variedSettings() string {
 	var names []string
 	for _, f := range c.dimensions {
@@ -83,7 +81,7 @@ func (c *Comparison) variedSettings() string {
 	return strings.Join(names, ", ")
 }
 
-// runsFact tells how many runs each side has.
+// runsFact formats the number of runs of each variant.
 func (c *Comparison) runsFact() string {
 	var counts []string
 	same := true
@@ -109,7 +107,7 @@ func (c *Comparison) formatStart() string {
 	return first.UTC().Format("2006-01-02 15:04 UTC")
 }
 
-// conclusion is the first sentence of the page. Lost and damaged messages come before any figure.
+// conclusion returns the headline finding. Lost and corrupt messages take precedence over any metric.
 func (c *Comparison) conclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
 	if harm := c.describeViolations(); len(harm) > 0 {
@@ -121,11 +119,11 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 	return mark, word, sentence
 }
 
-// metricConclusion says how the sides stand to each other in the figure of the first screen.
+// metricConclusion compares the variants in the headline metric.
 func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 	m, ok := c.headlineMetric()
 	if !ok {
-		return "?", c.l.Sprintf("Nothing to compare"), c.l.Sprintf("The runs have no figure in common.")
+		return "?", c.l.Sprintf("Nothing to compare"), c.l.Sprintf("The runs have no metric in common.")
 	}
 	if c.opt.NoiseFloor {
 		return c.noiseFloorConclusion(m)
@@ -137,8 +135,8 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l, c.variants[0].label, d)
 }
 
-// describeDifference says how a side stands to the base in one figure: "java-single's
-// rush.send.p99 is 2.1–2.6 times that of go-single."
+// describeDifference returns a sentence such as "java-single's rush.send.p99 is 2.1–2.6 times that of
+// go-single."
 func describeDifference(l locale.Language, base string, d Difference) string {
 	name := locale.Clean(d.Metric.Name)
 	switch {
@@ -163,7 +161,7 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 	return l.Sprintf("%s's %s is %s times that of %s.", d.Variant, name, formatInterval(d.Effect), base)
 }
 
-// describeDetectable says which change would have been found.
+// describeDetectable returns a clause with the minimum detectable change, if there is one.
 func describeDetectable(l locale.Language, detectable float64) string {
 	switch {
 	case math.IsInf(detectable, 1):
@@ -174,7 +172,7 @@ func describeDetectable(l locale.Language, detectable float64) string {
 	return l.Sprintf("; minimum detectable change: %s", locale.Percent(detectable))
 }
 
-// formatFactor writes a factor without its sign: "2.31".
+// formatFactor formats a factor without "×".
 func formatFactor(r float64) string {
 	if math.IsInf(r, 1) {
 		return "∞"
@@ -182,7 +180,7 @@ func formatFactor(r float64) string {
 	return strings.TrimSuffix(locale.Ratio(r), "×")
 }
 
-// formatInterval writes the interval of a ratio: "2.1–2.6".
+// formatInterval formats the confidence interval of a ratio: "2.1–2.6".
 func formatInterval(e stats.Effect) string {
 	low, high := formatFactor(e.Low), formatFactor(e.High)
 	if low == high {
@@ -191,11 +189,10 @@ func formatInterval(e stats.Effect) string {
 	return low + "–" + high
 }
 
-// equalRatio stands for a ratio of what is equal.
+// equalRatio is shown instead of a ratio of 1.
 const equalRatio = "="
 
-// RatioText writes a ratio with its interval, of so many runs on either side:
-// "2.31× (2.10–2.61)".
+// RatioText formats a ratio with its interval: "2.31× (2.10–2.61)". base and other are the numbers of runs.
 func RatioText(e stats.Effect, base, other int) string {
 	return ratioCell(locale.English, e, base, other).Text
 }
@@ -214,7 +211,7 @@ func ratioCell(l locale.Language, e stats.Effect, base, other int) doc.Cell {
 	return doc.Cell{Text: locale.Ratio(e.Ratio) + " (" + formatInterval(e) + ")", Value: e.Ratio, Style: doc.StyleInterval}
 }
 
-// Label is the name of the figure for people.
+// Label returns the English display name of the metric.
 func (d Difference) Label() string { return locale.MetricLabel(locale.English, d.Metric.Name) }
 
 // Texts returns both medians with their units, and their ratio with its interval.
@@ -222,17 +219,15 @@ func (d Difference) Texts() (base, other, ratio string) {
 	return medianCell(locale.English, d.Metric, d.BaseRuns, d.BaseTotal).Text, medianCell(locale.English, d.Metric, d.Runs, d.Total).Text, d.ratio(locale.English).Text
 }
 
-// ratio writes the ratio with its interval: "2.31× (2.10–2.61)".
 func (d Difference) ratio(l locale.Language) doc.Cell {
 	return ratioCell(l, d.Effect, len(d.BaseRuns), len(d.Runs))
 }
 
-// IsPrincipal reports whether every form of the report has the figure; the others are only on
-// the page and in the CSV.
+// IsPrincipal reports whether every format shows the metric. The others are only in the HTML page and the CSV.
 func (d Difference) IsPrincipal() bool { return isPrincipal(d.Metric) }
 
-// headlines are the figure of the first screen and two beside it or, of more than
-// two sides, that figure for the best, the middle and the worst.
+// headlines returns the headline metric and two others. With more than two variants, it returns the headline
+// metric of the best, the median and the worst variant.
 func (c *Comparison) headlines() []doc.Headline {
 	m, ok := c.headlineMetric()
 	if !ok {
@@ -272,7 +267,7 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 	return doc.Headline{Label: label, Value: value, Note: note}
 }
 
-// medianCell is Median where so many runs could have a value.
+// medianCell returns the median of values, and notes if only some of the runs have one.
 func medianCell(l locale.Language, m results.Metric, values []float64, runs int) doc.Cell {
 	text := present.Median(l, m, values)
 	if n := len(values); n > 0 && n < runs {
@@ -281,8 +276,7 @@ func medianCell(l locale.Language, m results.Metric, values []float64, runs int)
 	return text
 }
 
-// effectsTable is a table of figures: the medians and, of every side but the first,
-// its ratio and what it amounts to.
+// effectsTable shows each metric's medians and, for every variant but the base, the ratio and the result.
 func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.Table {
 	t := doc.Table{Caption: caption, TextColumns: 1, Head: []string{"", c.variants[0].label}}
 	for _, s := range c.variants[1:] {
@@ -306,7 +300,6 @@ func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.
 	return t
 }
 
-// resultCell is the word of a difference in a table.
 func resultCell(l locale.Language, d Difference) doc.Cell {
 	switch {
 	case len(d.BaseRuns) == 0 || len(d.Runs) == 0:
@@ -317,7 +310,7 @@ func resultCell(l locale.Language, d Difference) doc.Cell {
 	return doc.Prose(present.MarkedResult(l, d.Result))
 }
 
-// table holds figures against each other in the form that suits the number of sides.
+// table compares metrics in the layout that suits the number of variants.
 func (c *Comparison) table(caption string, metrics []results.Metric) doc.Table {
 	if len(c.variants) < manyVariants {
 		return c.effectsTable(caption, metrics)
@@ -325,28 +318,27 @@ func (c *Comparison) table(caption string, metrics []results.Metric) doc.Table {
 	return c.mediansTable(caption, metrics)
 }
 
-// isShown reports whether every form of the report has a figure: a principal one, or the share of
-// messages that never came, without which the times of the others would tell half of it.
+// isShown reports whether every format shows a metric. That includes the share of messages that were never
+// received, without which the receive latencies would mislead.
 func (c *Comparison) isShown(m results.Metric) bool {
 	return isPrincipal(m) || m.Name == m.Phase+".receive.errorRate" && !c.isAlwaysZero(m)
 }
 
-// metricsInPhase returns the figures of a phase, "" for the whole run, that every form of the report
-// shows or does not.
+// metricsInPhase returns the metrics of a phase ("" for the whole run) for which isShown equals wanted.
 func (c *Comparison) metricsInPhase(phase string, wanted bool) []results.Metric {
 	return slices.DeleteFunc(slices.Clone(c.metrics), func(m results.Metric) bool {
 		return m.Phase != phase || c.isShown(m) != wanted || phase == "" && m.Name != "lost" && c.isAlwaysZero(m)
 	})
 }
 
-// isAlwaysZero reports whether no run has anything of a figure.
+// isAlwaysZero reports whether a metric is 0 in every run.
 func (c *Comparison) isAlwaysZero(m results.Metric) bool {
 	return !slices.ContainsFunc(c.variants, func(s *variant) bool {
 		return slices.ContainsFunc(s.values[m.Name], func(v float64) bool { return v != 0 })
 	})
 }
 
-// labelInPhase is the label of a figure in a table that names its phase: "Send p99 ↓".
+// labelInPhase is the label of a metric in a table that names its phase: "Send p99 ↓".
 func labelInPhase(l locale.Language, m results.Metric) string {
 	if m.Phase == "" {
 		return withDirection(l, locale.MetricLabel(l, m.Name), m.Better)
@@ -354,10 +346,8 @@ func labelInPhase(l locale.Language, m results.Metric) string {
 	return withDirection(l, locale.Capitalize(locale.PhaseMetricLabel(l, strings.TrimPrefix(m.Name, m.Phase+"."))), m.Better)
 }
 
-// explainRatios explains the ratios and the results.
 func (c *Comparison) explainRatios() string {
-	return c.l.Sprintf("Ratios are to %s, with their 95%% confidence interval, which takes four runs a side. Better and worse need the interval, the rank test and a change of at least %s. "+
-		"= means that the interval rules out such a change, inconclusive that it does not.", c.variants[0].label, locale.Percent(c.opt.MinEffect))
+	return c.l.Sprintf("Ratios are relative to %s, with their 95%% confidence interval, which needs four runs per variant. “Better” and “worse” require that the interval excludes 1, that the Mann-Whitney test is significant, and a change of at least %s. “=” means that the interval rules out such a change, “inconclusive” that it does not.", c.variants[0].label, locale.Percent(c.opt.MinEffect))
 }
 
 func (c *Comparison) phaseSections() []doc.Section {
@@ -382,10 +372,10 @@ func (c *Comparison) wholeRunSection() doc.Section {
 		Tables: []doc.Table{c.table(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))}}
 }
 
-// runsSection shows every run, with what it has of the first figure.
+// runsSection lists every run with its value of the headline metric.
 func (c *Comparison) runsSection() doc.Section {
 	m, _ := c.headlineMetric()
-	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3, Head: append(c.l.Headings("Side", "Run", "Verdict"), locale.Clean(m.Name))}
+	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3, Head: append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name))}
 	for _, s := range c.variants {
 		for _, g := range s.runs {
 			_, word, _ := present.Verdict(c.l, &g.Record.Run)
@@ -410,12 +400,12 @@ func (c *Comparison) runsSection() doc.Section {
 	return doc.Section{ID: "runs", Title: c.l.Sprintf("Runs"), Brief: true, Caveats: mind, Tables: []doc.Table{t}}
 }
 
-// reportURL returns the address of a run's report for a page in folder. It is "" if the
-// report does not exist, or is outside folder and would not move with it.
-func reportURL(folder, run string) string {
-	from, err := filepath.Abs(folder)
+// reportURL returns the URL of a run's report relative to dir. It is "" if the report does not exist, or is
+// outside dir and would not move with it.
+func reportURL(dir, run string) string {
+	from, err := filepath.Abs(dir)
 	to, err2 := filepath.Abs(filepath.Join(run, results.ReportFile))
-	if folder == "" || errors.Join(err, err2) != nil {
+	if dir == "" || errors.Join(err, err2) != nil {
 		return ""
 	}
 	within, err := filepath.Rel(from, to)
@@ -428,7 +418,6 @@ func reportURL(folder, run string) string {
 	return (&url.URL{Path: filepath.ToSlash(within)}).String()
 }
 
-// describePauses says how long the pauses between the runs were.
 func (c *Comparison) describePauses() string {
 	var all []results.Run
 	for _, s := range c.variants {
@@ -450,9 +439,9 @@ func (c *Comparison) describePauses() string {
 		locale.Micros(stats.Median(rests)), locale.Micros(slices.Max(rests)))
 }
 
-// otherMetricsSection has the figures that the tables before leave out.
+// otherMetricsSection shows the metrics that the main tables omit.
 func (c *Comparison) otherMetricsSection() []doc.Section {
-	s := doc.Section{ID: "every", Title: c.l.Sprintf("Every other figure")}
+	s := doc.Section{ID: "every", Title: c.l.Sprintf("Other metrics")}
 	for _, p := range c.commonPhases() {
 		if metrics := c.metricsInPhase(p, false); len(metrics) > 0 && len(c.variants) < manyVariants {
 			s.Tables = append(s.Tables, c.effectsTable(c.l.Sprintf("%s, more", locale.Clean(p)), metrics))
@@ -468,8 +457,7 @@ func (c *Comparison) otherMetricsSection() []doc.Section {
 		}
 	}
 	if n > 0 {
-		s.Lead = []string{c.l.Sprintf("%s were compared on this page. Up to one in twenty would differ by chance where there is no difference at all: "+
-			"believe a pattern, or a figure that you had chosen before, rather than a single surprise.", c.l.Plural(int64(n), "figure"))}
+		s.Lead = []string{c.l.Sprintf("%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric that you chose in advance, rather than a single surprise.", c.l.Plural(int64(n), "metric"))}
 	}
 	return []doc.Section{s}
 }

@@ -11,7 +11,6 @@ import (
 	"rmqbench/results"
 )
 
-// faultGap is a row of a comparison of faults.
 type faultGap struct{ name, gap string }
 
 func faultGaps(l locale.Language) []faultGap {
@@ -46,7 +45,7 @@ func (c *Comparison) faultKinds() []string {
 	return kinds
 }
 
-// faults returns those of a kind that were watched; of any kind for "".
+// observedFaults returns the faults of a kind that have observed steps. The empty kind matches all.
 func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 	for i := range g.Record.Run.Faults {
 		if f := &g.Record.Run.Faults[i]; len(f.Steps) > 0 && (kind == "" || faultKind(g.Lang, f) == kind) {
@@ -67,7 +66,7 @@ func (c *Comparison) hasGap(kind, gap string) bool {
 // were no faults.
 func (c *Comparison) faultsSection() []doc.Section {
 	s := doc.Section{ID: "faults", Title: c.l.Sprintf("Faults"), Brief: true, Lead: []string{
-		c.l.Sprintf("How long nobody was served, as medians over the runs; if a run has several faults of a kind, it counts with their median. Below them are the parts of the producers' wait. New clients ask for the route and connect each time, so their wait is the cluster's part alone.")}}
+		c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The indented rows are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")}}
 	for _, kind := range c.faultKinds() {
 		s.Tables = append(s.Tables, c.faultTable(kind))
 	}
@@ -77,7 +76,6 @@ func (c *Comparison) faultsSection() []doc.Section {
 	return []doc.Section{s}
 }
 
-// faultTable compares the faults of a kind.
 func (c *Comparison) faultTable(kind string) doc.Table {
 	t := doc.Table{Caption: kind, TextColumns: 1, Head: []string{"", c.variants[0].label}}
 	number, missing := []any{c.l.Sprintf("Faults")}, []any{withDirection(c.l, c.l.Sprintf("Missing messages"), results.Lower)}
@@ -123,7 +121,7 @@ func (c *Comparison) Faults(o tty.Options) string {
 		return ""
 	}
 	o.Lang = c.l
-	w := &doc.TextWriter{O: o}
+	w := &doc.TextWriter{Options: o}
 	w.Sections(&doc.Document{Sections: sections})
 	return w.String()
 }

@@ -36,7 +36,7 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	text := strings.Join(strings.Fields(report.Text(open, tty.Options{Width: 200})+c.Text(tty.Options{Width: 200})), " ")
 	for _, w := range []string{
 		"the producers were still not served after 14.9 s, when they last tried.", "≥ 14.9 s",
-		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s no answer –",
+		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s n/a (errors) –",
 	} {
 		if !strings.Contains(text, w) {
 			t.Errorf("no %q in\n%s", w, text)
@@ -47,7 +47,7 @@ func TestGapThatDidNotEnd(t *testing.T) {
 // TestCompareFaults: faults of a kind are compared by the medians of the runs: one run has no interval, whatever was done in it.
 func TestCompareFaults(t *testing.T) {
 	t.Parallel()
-	side := func(profile string, server ...int64) reporttest.Spec {
+	index := func(profile string, server ...int64) reporttest.Spec {
 		m := reporttest.Healthy()
 		m.Profile = profile
 		m.Edit = func(r *results.Run) {
@@ -62,11 +62,11 @@ func TestCompareFaults(t *testing.T) {
 		}
 		return m
 	}
-	brokenOff := side("go-controller", 9000).Open(t, "fault when a run was broken off")
+	brokenOff := index("go-controller", 9000).Open(t, "fault when a run was broken off")
 	brokenOff.Run.ID, brokenOff.Run.Verdict.Status = "broken off", results.Incomplete
-	java := side("java-controller", 900, 300, 600).Open(t, "faults of java")
+	java := index("java-controller", 900, 300, 600).Open(t, "faults of java")
 	java.Run.Faults[1].Unread = true
-	c, err := New([]*results.Record{side("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})
+	c, err := New([]*results.Record{index("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,9 +12,8 @@ import (
 	"rmqbench/results"
 )
 
-// axes returns the facets of the rows and that of the columns of a matrix; ok is
-// false when the sides differ in less than two respects. Targets, drivers and
-// versions stand side by side, and else the setting that was varied last.
+// axes returns the dimensions for the rows and the columns of a matrix. ok is false if the variants differ in
+// fewer than two. The columns are the targets, drivers or versions, or else the setting that was varied last.
 func (c *Comparison) axes() (rows []dimension, column dimension, ok bool) {
 	if len(c.dimensions) < 2 || len(c.variants) < 3 {
 		return nil, dimension{}, false
@@ -27,17 +26,16 @@ func (c *Comparison) axes() (rows []dimension, column dimension, ok bool) {
 	return rows, c.dimensions[at], true
 }
 
-// matrixSections has a table of rows × columns for each figure that matters: first
-// that of the first screen, then those of the busiest phase and of the whole run;
-// the other phases are for the page alone.
+// matrixSections returns one matrix per metric: first the headline metric, then those of the busiest phase and
+// the whole run. Only the HTML page shows the other phases.
 func (c *Comparison) matrixSections() []doc.Section {
 	rows, column, ok := c.axes()
 	if !ok {
 		return nil
 	}
-	lead := c.l.Sprintf("Medians over the runs of each cell. The stronger the colour of a cell, the worse it does in its table; the best has a ▲, the worst a ▼. In a table without colours no difference was shown, which does not prove that there is none.")
+	lead := c.l.Sprintf("Medians over the runs of each cell. A darker cell is worse; the best of a table is marked ▲ and the worst ▼. In a table without colours no difference was shown, which does not prove that there is none.")
 	if !c.enoughRuns {
-		lead = c.l.Sprintf("Medians over the runs of each cell. No cell is marked as better or worse: a side has too few runs to tell that from chance.")
+		lead = c.l.Sprintf("Medians over the runs of each cell. No cell is marked as better or worse, because a variant has too few runs to distinguish that from chance.")
 	}
 	first := doc.Section{ID: "matrix", Title: c.l.Sprintf("Matrix"), Brief: true, Lead: []string{lead}}
 	others := doc.Section{ID: "matrix-phases", Title: c.l.Sprintf("Matrix of the other phases")}
@@ -57,14 +55,12 @@ func (c *Comparison) matrixSections() []doc.Section {
 	return slices.DeleteFunc([]doc.Section{first, others}, func(s doc.Section) bool { return len(s.Tables) == 0 })
 }
 
-// worthMatrix leaves out what is neither better nor worse, and what is the same
-// everywhere, such as nothing lost.
+// worthMatrix excludes metrics that have no better direction, or are equal in all variants.
 func (c *Comparison) worthMatrix(m results.Metric) bool {
 	inOrder := c.rankVariants(m)
 	return m.Better != results.Neither && len(inOrder) > 1 && stats.Median(inOrder[0].values[m.Name]) != stats.Median(inOrder[len(inOrder)-1].values[m.Name])
 }
 
-// matrix is the table of one figure.
 func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension) doc.Table {
 	columns := column.values(c.variants)
 	t := doc.Table{Caption: c.l.Sprintf("%s (%s), by %s", withDirection(c.l, locale.MetricLabel(c.l, m.Name), m.Better), locale.Clean(m.Name), column.head), TextColumns: len(rows)}
@@ -110,8 +106,8 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 // heatSteps is how many shades there are; 0 is none.
 const heatSteps = 5
 
-// heat returns the shade of a value between the best and the worst, by its
-// logarithm where all have one.
+// heat returns the shade of a value between the best and the worst, on a logarithmic scale if all three are
+// positive.
 func heat(v, best, worst float64) int {
 	if v > 0 && best > 0 && worst > 0 {
 		v, best, worst = math.Log(v), math.Log(best), math.Log(worst)
@@ -119,7 +115,7 @@ func heat(v, best, worst float64) int {
 	switch {
 	case best == worst:
 		return 0
-	case v == worst: // maybe infinite: no answer
+	case v == worst: // may be infinite
 		return heatSteps
 	}
 	return min(heatSteps, 1+int((v-best)/(worst-best)*heatSteps))

@@ -12,16 +12,15 @@ import (
 	"rmqbench/results"
 )
 
-// ErrNoMetric reports a figure that the runs do not have.
-var ErrNoMetric = errors.New("no run has this figure")
+// ErrNoMetric reports a metric that the runs do not have.
+var ErrNoMetric = errors.New("no run has this metric")
 
-// CheckMetric returns ErrNoMetric, with the most similar names, if metrics has no
-// figure with a name.
+// CheckMetric returns an ErrNoMetric that suggests similar names, unless metrics contains name.
 func CheckMetric(name string, metrics []results.Metric) error {
 	if slices.ContainsFunc(metrics, func(m results.Metric) bool { return m.Name == name }) {
 		return nil
 	}
-	alike := func(m results.Metric) (n int) { // characters in common at both ends
+	alike := func(m results.Metric) (n int) { // length of the common prefix and suffix
 		short := min(len(name), len(m.Name))
 		for n < short && name[n] == m.Name[n] {
 			n++
@@ -37,10 +36,10 @@ func CheckMetric(name string, metrics []results.Metric) error {
 	for _, m := range all[:min(3, len(all))] {
 		near = append(near, locale.Clean(m.Name))
 	}
-	return fmt.Errorf("%w: %s; there are %s, and others", ErrNoMetric, locale.Clean(name), locale.English.List(near))
+	return fmt.Errorf("%w: %s; similar names are %s", ErrNoMetric, locale.Clean(name), locale.English.List(near))
 }
 
-// withDirection adds to the label of a figure which way is better.
+// withDirection appends an arrow that points in the better direction.
 func withDirection(l locale.Language, label string, better results.Direction) string {
 	switch better {
 	case results.Lower:
@@ -51,8 +50,7 @@ func withDirection(l locale.Language, label string, better results.Direction) st
 	return label
 }
 
-// principalMetrics are those of a phase that every form of the report has; the
-// others are on the page, and in the CSV.
+// principalMetrics are the metrics of a phase that every format shows.
 var principalMetrics = []string{
 	"send.p50", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.offeredRate", "send.errorRate",
 	"receive.p50", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
@@ -65,9 +63,8 @@ func isPrincipal(m results.Metric) bool {
 	return slices.Contains(principalMetrics, strings.TrimPrefix(m.Name, m.Phase+"."))
 }
 
-// headlineMetric returns the figure of the first screen: what was asked for; the gap
-// of new producers, where something was done to the target; else what sends took
-// in the busiest phase.
+// headlineMetric returns the requested metric if possible, else the outage of new producers if there were
+// faults, else the send latency in the busiest phase.
 func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 	busy := c.BusiestPhase()
 	for _, fits := range []func(results.Metric) bool{
@@ -87,8 +84,7 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 	return results.Metric{}, false
 }
 
-// allVariantsHave reports whether each side has a run with the figure of that name, and whether
-// there is more to say of it than that no side has an answer.
+// allVariantsHave reports whether every variant has the metric, and at least one has a finite median.
 func (c *Comparison) allVariantsHave(name string) bool {
 	silent := 0
 	for _, s := range c.variants {
@@ -102,7 +98,6 @@ func (c *Comparison) allVariantsHave(name string) bool {
 	return silent < len(c.variants)
 }
 
-// metric returns the one of that name.
 func (c *Comparison) metric(name string) (results.Metric, bool) {
 	i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return m.Name == name })
 	if i < 0 {

@@ -11,25 +11,20 @@ import (
 	"rmqbench/results"
 )
 
-// Comparisons of more than two sides: which of them is best, and how each stands to
-// the first.
-
-// manyVariants is the number of sides from which on the tables of phases have medians
-// only. With ratios, they would be too wide.
+// manyVariants is the number of variants at which tables omit the ratios, which would make them too wide.
 const manyVariants = 5
 
-// extremesConclusion tells the best and the worst of many sides.
+// extremesConclusion compares the best variant with the worst.
 func (c *Comparison) extremesConclusion(m results.Metric) (mark, word, sentence string) {
 	best, worst, e := c.bestAndWorst(m)
 	sentence = describeDifference(c.l, best.label, Difference{Metric: m, Variant: worst.label, Effect: e})
 	if e.Result.Differs() {
-		return "≠", c.l.Sprintf("They differ"), c.l.Sprintf("Of %d sides, %s does best. %s", len(c.variants), best.label, sentence)
+		return "≠", c.l.Sprintf("They differ"), c.l.Sprintf("Of %d variants, %s does best. %s", len(c.variants), best.label, sentence)
 	}
 	return present.ResultMarks[e.Result], locale.Capitalize(present.ResultText(c.l, e.Result)), sentence
 }
 
-// bestAndWorst returns the best and the worst side, and whether that is more than chance
-// makes of so many.
+// bestAndWorst returns the best and the worst variant, and their difference corrected for multiple comparisons.
 func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e stats.Effect) {
 	inOrder := c.rankVariants(m)
 	var all [][]float64
@@ -38,12 +33,12 @@ func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e sta
 	}
 	e = stats.CompareExtremes(all, 0, len(all)-1, stats.Options{Better: m.Better, MinEffect: c.opt.MinEffect})
 	if slices.ContainsFunc(inOrder, func(s *variant) bool { return s.lacks(m) }) {
-		e.Result = stats.TooFew // as in difference
+		e.Result = stats.TooFew
 	}
 	return inOrder[0], inOrder[len(inOrder)-1], e
 }
 
-// rankVariants returns the sides that have a figure, the best first.
+// rankVariants returns the variants that have a metric, the best first.
 func (c *Comparison) rankVariants(m results.Metric) []*variant {
 	all := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return len(s.values[m.Name]) == 0 })
 	slices.SortStableFunc(all, func(a, b *variant) int {
@@ -56,7 +51,6 @@ func (c *Comparison) rankVariants(m results.Metric) []*variant {
 	return all
 }
 
-// rankHeadlines are the best, the middle and the worst.
 func (c *Comparison) rankHeadlines(m results.Metric) []doc.Headline {
 	inOrder := c.rankVariants(m)
 	name := locale.Clean(m.Name)
@@ -70,7 +64,7 @@ func (c *Comparison) rankHeadlines(m results.Metric) []doc.Headline {
 	return out
 }
 
-// mediansTable is a table with a line for each side and a column for each figure.
+// mediansTable is a table with a line for each variant and a column for each metric.
 func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.Table {
 	t := doc.Table{Caption: c.l.Sprintf("%s, medians", caption), TextColumns: 1, Head: []string{""}}
 	for _, m := range metrics {
@@ -86,13 +80,12 @@ func (c *Comparison) mediansTable(caption string, metrics []results.Metric) doc.
 	return t
 }
 
-// againstBaseSection has the ratio, its interval and the word of each figure for every side
-// but the first, where the tables before have medians alone.
+// againstBaseSection shows the ratios and results that the matrices and the tables of medians omit.
 func (c *Comparison) againstBaseSection() doc.Section {
 	s := doc.Section{ID: "against", Title: c.l.Sprintf("Each against %s", c.variants[0].label), Lead: []string{c.explainRatios()}}
 	for _, p := range c.commonPhases() {
 		metrics := c.metricsInPhase(p, true)
-		if len(c.variants) >= manyVariants { // fewer have a table of the others
+		if len(c.variants) >= manyVariants { // with fewer, otherMetricsSection shows these
 			metrics = append(metrics, c.metricsInPhase(p, false)...)
 		}
 		s.Tables = append(s.Tables, c.ratiosTable(locale.Clean(p), metrics))
@@ -102,9 +95,9 @@ func (c *Comparison) againstBaseSection() doc.Section {
 	return s
 }
 
-// ratiosTable is a table with a line for each figure of each side.
+// ratiosTable is a table with a line for each metric of each variant.
 func (c *Comparison) ratiosTable(caption string, metrics []results.Metric) doc.Table {
-	t := doc.Table{Caption: caption, Collapsed: true, TextColumns: 2, Head: c.l.Headings("Figure", "Side", "Median", "Ratio")}
+	t := doc.Table{Caption: caption, Collapsed: true, TextColumns: 2, Head: c.l.Headings("Metric", "Variant", "Median", "Ratio")}
 	if c.enoughRuns {
 		t.Head = append(t.Head, c.l.Sprintf("Result"))
 	}

@@ -17,29 +17,29 @@ import (
 	"rmqbench/results"
 )
 
-// dimension is something in which the sides of a comparison may differ.
+// dimension is a property in which variants may differ.
 type dimension struct {
 	name    string // "Target", "flushDiskType"
-	head    string // of its column: the name in a language, unless it is that of a setting
-	setting bool   // of --set
+	head    string // column heading
+	setting bool   // true for a key of --set
 	of      func(*results.Run) string
 }
 
-// unset stands for a setting that a side does not change.
-const unset = "as it is"
+// unset stands for a setting that a variant does not change.
+const unset = "default"
 
-// differingDimensions returns the facets in which the sides differ: target, driver,
-// version, then settings in the order in which they were given.
-func differingDimensions(l locale.Language, sides []*variant) []dimension {
+// differingDimensions returns the dimensions in which the variants differ: target, driver, version, and then
+// the settings in the order given.
+func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	all := []dimension{
 		{"Target", l.Sprintf("Target"), false, func(r *results.Run) string { return r.Profile.Name }},
 		{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }},
 		{"Version", l.Sprintf("Version"), false, func(r *results.Run) string { return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit) }},
 	}
 	var keys []string
-	for _, s := range sides {
+	for _, s := range variants {
 		for _, set := range s.runs[0].Record.Run.Workload.Set {
-			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) { // which change no load
+			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) { // thresholds do not change the load
 				keys = append(keys, key)
 			}
 		}
@@ -48,14 +48,14 @@ func differingDimensions(l locale.Language, sides []*variant) []dimension {
 		name := strings.TrimPrefix(key, "broker.")
 		all = append(all, dimension{name, name, true, func(r *results.Run) string { return settingOf(r, key) }})
 	}
-	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(sides)) < 2 })
+	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(variants)) < 2 })
 }
 
-// changedSettings returns the settings in force in which the sides differ. It returns none if those of a
-// side are not known.
-func changedSettings(sides []*variant) (all []dimension) {
+// changedSettings returns the effective settings in which the variants differ, or none if those of any variant
+// are unknown.
+func changedSettings(variants []*variant) (all []dimension) {
 	inForce := map[string]string{}
-	for _, s := range sides {
+	for _, s := range variants {
 		own := s.runs[0].Record.Run.InForce()
 		if maps.Copy(inForce, own); len(own) == 0 {
 			return nil
@@ -63,14 +63,14 @@ func changedSettings(sides []*variant) (all []dimension) {
 	}
 	for _, key := range report.SortedKeys(inForce) {
 		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.InForce()[key], unset) }}
-		if len(f.values(sides)) > 1 {
+		if len(f.values(variants)) > 1 {
 			all = append(all, f)
 		}
 	}
 	return all
 }
 
-// settingOf returns what a run was given for a key of --set; the last counts.
+// settingOf returns the last value that --set gave for a key.
 func settingOf(r *results.Run, key string) string {
 	for _, set := range slices.Backward(r.Workload.Set) {
 		if k, value, _ := strings.Cut(set, "="); k == key {
@@ -80,10 +80,10 @@ func settingOf(r *results.Run, key string) string {
 	return unset
 }
 
-// values returns what there is of a facet, in the order of the sides.
-func (f dimension) values(sides []*variant) []string {
+// values returns the distinct values of the dimension, in the order of the variants.
+func (f dimension) values(variants []*variant) []string {
 	var all []string
-	for _, s := range sides {
+	for _, s := range variants {
 		if v := f.value(s); !slices.Contains(all, v) {
 			all = append(all, v)
 		}
@@ -93,16 +93,15 @@ func (f dimension) values(sides []*variant) []string {
 
 func (f dimension) value(s *variant) string { return locale.Clean(f.of(&s.runs[0].Record.Run)) }
 
-// formatValue is a value as people read it.
 func formatValue(l locale.Language, value string) string {
 	if value == unset {
-		return l.Sprintf("as it is")
+		return l.Sprintf("default")
 	}
 	return value
 }
 
-// nameVariants gives each side the shortest unique name: what it differs in, or else its start,
-// its series, or the name of the run.
+// nameVariants gives each variant the first label that is unique: its dimensions, its series, its start time,
+// or its run ID.
 func (c *Comparison) nameVariants() {
 	series := map[string]bool{}
 	for _, s := range c.variants {
@@ -138,7 +137,7 @@ func (c *Comparison) nameVariants() {
 
 func target(s *variant) string { return s.runs[0].Record.Run.Profile.Name }
 
-// seriesDir returns the folder that a run's folder or archive lies in.
+// seriesDir returns the parent of a run's directory or archive.
 func seriesDir(g *timeline.Timeline) string { return filepath.Dir(filepath.Clean(g.Record.Source())) }
 
 // isSelfExplanatory reports whether a value is clear without its key: SYNC_FLUSH and 1KiB
@@ -149,8 +148,8 @@ func isSelfExplanatory(value string) bool {
 	return number != nil && truth != nil && value != unset && len(value) < 24
 }
 
-// nameByDimensions returns the values by which a side differs from others. The target comes
-// first, unless the sides differ in settings only.
+// nameByDimensions returns the values by which a variant differs from others. The target comes
+// first, unless the variants differ in settings only.
 func (c *Comparison) nameByDimensions(s *variant) string {
 	var parts []string
 	onlySettings := len(c.dimensions) > 0
@@ -172,50 +171,50 @@ func (c *Comparison) nameByDimensions(s *variant) string {
 	return strings.Join(parts, " ")
 }
 
-// variant is one side of a comparison.
+// variant is a set of runs that were made in the same way.
 type variant struct {
 	label  string
 	runs   []*timeline.Timeline
-	values map[string][]float64 // by metric, one a run that has it; +Inf: no answer
+	values map[string][]float64 // by metric, one for each run that has it; +Inf if it is unbounded
 }
 
-// runKey is what the runs of a side have in common.
+// runKey identifies the variant of a run.
 func runKey(r *results.Run, version string) string {
 	sets := slices.Sorted(slices.Values(r.Workload.Set))
 	return strings.Join(append(sets, r.Profile.Name, r.Driver, version, r.Workload.SHA256), "\x00")
 }
 
-// versionKeys returns a text that differs between versions. The runs of a series, which
-// have numbers as names, are one side even if rmqbench was rebuilt in between.
+// versionKeys returns a function that identifies the rmqbench version of a run. The numbered runs of one series
+// share a key even if rmqbench was rebuilt between them.
 func versionKeys() func(*timeline.Timeline) string {
-	ofSeries := map[string]string{}
+	bySeries := map[string]string{}
 	return func(g *timeline.Timeline) string {
 		own := g.Record.Run.Tool.Version + " " + g.Record.Run.Tool.Commit
 		if _, err := strconv.Atoi(filepath.Base(g.Record.Dir)); err != nil {
 			return own
 		}
-		if _, known := ofSeries[seriesDir(g)]; !known {
-			ofSeries[seriesDir(g)] = own
+		if _, known := bySeries[seriesDir(g)]; !known {
+			bySeries[seriesDir(g)] = own
 		}
-		return ofSeries[seriesDir(g)]
+		return bySeries[seriesDir(g)]
 	}
 }
 
-// groupRuns sorts runs into sides, in the order in which they are given. If all runs are
-// alike, each series is a side. Without series it is what they have in force, such as
-// settings that somebody changed in a cluster between them, or else each run.
+// groupRuns groups runs into variants, in the order given. If all runs have the same runKey, they are grouped
+// by series; failing that, by their effective settings, which someone may have changed in the cluster between
+// runs; failing that, each run is a variant.
 func (c *Comparison) groupRuns(all []*timeline.Timeline) {
-	by := func(key func(*timeline.Timeline) string) (sides []*variant) {
+	by := func(key func(*timeline.Timeline) string) (variants []*variant) {
 		known := map[string]*variant{}
 		for _, g := range all {
 			k := key(g)
 			if known[k] == nil {
 				known[k] = &variant{}
-				sides = append(sides, known[k])
+				variants = append(variants, known[k])
 			}
 			known[k].runs = append(known[k].runs, g)
 		}
-		return sides
+		return variants
 	}
 	version := versionKeys()
 	c.variants = by(func(g *timeline.Timeline) string { return runKey(&g.Record.Run, version(g)) })
@@ -235,13 +234,12 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 	c.nameVariants()
 }
 
-// splitRuns makes two sides of runs that are alike, in the order A B B A … in which
-// the sides of any comparison take turns.
+// splitRuns divides equal runs into two variants in the order A B B A, as an interleaved comparison would.
 func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 	version := versionKeys()
 	for _, g := range all[1:] {
 		if runKey(&g.Record.Run, version(g)) != runKey(&all[0].Record.Run, version(all[0])) {
-			return fmt.Errorf("%w: A against A wants runs of one target with the same settings, and %s and %s differ",
+			return fmt.Errorf("%w: an A/A comparison needs runs of one target with the same settings, and %s and %s differ",
 				ErrNotComparable, locale.Clean(all[0].Record.Run.ID), locale.Clean(g.Record.Run.ID))
 		}
 	}
@@ -256,8 +254,8 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 	return nil
 }
 
-// countedRuns returns the runs whose figures count. An incomplete run has phases that were
-// cut short, so it counts only if there are no complete ones.
+// countedRuns returns the runs that contribute values. An incomplete run has truncated phases, so it counts
+// only if there is no complete run.
 func (s *variant) countedRuns() []*timeline.Timeline {
 	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool { return g.Record.Run.Verdict.Status == results.Incomplete })
 	if len(whole) == 0 {
@@ -266,10 +264,10 @@ func (s *variant) countedRuns() []*timeline.Timeline {
 	return whole
 }
 
-// lacks reports whether a run of the side has not got the figure.
+// lacks reports whether any counted run has no value for the metric.
 func (s *variant) lacks(m results.Metric) bool { return len(s.values[m.Name]) < len(s.countedRuns()) }
 
-// faults returns those of a kind in the runs of the side that count.
+// faults returns the observed faults of a kind in the counted runs.
 func (s *variant) faults(kind string) (all []*results.Fault) {
 	for _, r := range s.countedRuns() {
 		all = append(all, observedFaults(r, kind)...)
@@ -277,9 +275,8 @@ func (s *variant) faults(kind string) (all []*results.Fault) {
 	return all
 }
 
-// gaps returns the microseconds of a gap, one value for each run with faults of the
-// kind: their median, +Inf if it had not ended. A part of a known gap that a fault did not
-// have took no time. A run in which the gap was not observed has no value.
+// gaps returns one value in microseconds for each run that observed the gap: the median over its faults of the
+// kind, +Inf if the gap had not ended. A part that is absent from an observed gap counts as 0.
 func (s *variant) gaps(kind, gap string) []float64 {
 	var all []float64
 	for _, r := range s.countedRuns() {
@@ -297,7 +294,7 @@ func (s *variant) gaps(kind, gap string) []float64 {
 	return all
 }
 
-// count returns of how many runs something is true.
+// count returns the number of runs that satisfy a predicate.
 func (s *variant) count(is func(*results.Run) bool) (n int) {
 	for _, g := range s.runs {
 		if is(&g.Record.Run) {

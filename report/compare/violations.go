@@ -8,17 +8,15 @@ import (
 	"rmqbench/results"
 )
 
-// What went wrong in single runs of a comparison. Medians would hide it: one run of five that
-// has lost messages leaves the median at 0, and a side may be faster just because it is careless.
-
-// describeViolations returns a sentence each if any run has lost messages, damaged some, or failed a
-// consistency check. Runs that are not valid or not complete count too.
+// describeViolations reports lost messages, corrupt messages and failed consistency checks in any run,
+// including invalid and incomplete ones. Medians would hide them: one lossy run in five leaves the median at 0,
+// and a variant may be faster only because it loses messages.
 func (c *Comparison) describeViolations() (out []string) {
 	if where := c.sumByVariant(lostOf); where != "" {
 		out = append(out, c.l.Sprintf("Acknowledged messages were lost: %s.", where))
 	}
 	if where := c.sumByVariant(func(l *results.Ledger) int64 { return l.Corrupt }); where != "" {
-		out = append(out, c.l.Sprintf("Messages arrived damaged: %s.", where))
+		out = append(out, c.l.Sprintf("Messages arrived corrupt: %s.", where))
 	}
 	if where := c.sumByVariant(anomaliesOf); where != "" {
 		out = append(out, c.l.Sprintf("Consistency checks failed: %s.", where))
@@ -35,7 +33,7 @@ func anomaliesOf(l *results.Ledger) (n int64) {
 	return n
 }
 
-// sumByVariant lists a count of the ledger for the sides that have any: "526 in 1 of 4 runs of a".
+// sumByVariant lists a ledger count for each variant in which it is not 0: "526 in 1 of 4 runs of a".
 func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 	var parts []string
 	for _, s := range c.variants {
@@ -52,7 +50,7 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 	return c.l.List(parts)
 }
 
-// describeFailedThresholds says of each threshold that has failed in which runs, "" if none has.
+// describeFailedThresholds says in which runs each threshold failed. It returns "" if none did.
 func (c *Comparison) describeFailedThresholds() string {
 	var known, out []string
 	for _, s := range c.variants {
@@ -78,8 +76,8 @@ func failedThresholds(r *results.Run) (all []string) {
 	return all
 }
 
-// listRunsWhere lists the runs of which something is true, "" if there are none: "1 of 4 runs of a and
-// 4 of 4 runs of b". If that would name many sides, it only counts the runs.
+// listRunsWhere lists the runs that satisfy a predicate: "1 of 4 runs of a and 4 of 4 runs of b", or "" if none
+// does. With many variants it gives only the total.
 func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	var parts []string
 	found, all := 0, 0

@@ -13,7 +13,6 @@ import (
 	"rmqbench/results"
 )
 
-// collectWarnings collects the reasons why the runs are not comparable, and other caveats.
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	c.blockers = listBlockers(c.l, all)
 	for _, note := range c.opt.Notes {
@@ -38,11 +37,11 @@ func warnRatesByDueTime(l locale.Language, all []*timeline.Timeline) []string {
 	if len(ids) == 0 {
 		return nil
 	}
-	return []string{l.Sprintf("An older rmqbench counted the rates of %s by due time, so they are left out: repeat those runs to compare throughput.", l.List(ids))}
+	return []string{l.Sprintf("An older rmqbench counted the rates of %s by due time, so they are omitted. Repeat those runs to compare throughput.", l.List(ids))}
 }
 
-// listReadProblems says what could not be read, and of which runs. Often it is the same of all: only
-// their run.json was kept.
+// listReadProblems lists what could not be read, with the affected runs. Often all are affected, because only
+// run.json was kept.
 func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string) {
 	runs := map[string][]string{}
 	for _, g := range all {
@@ -60,8 +59,8 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 	return out
 }
 
-// CheckComparable returns ErrNotComparable, with the reasons, if the figures of runs cannot be
-// compared. The runs may be planned ones with an ID, which were not made yet.
+// CheckComparable returns ErrNotComparable, with the reasons, if the runs cannot be compared. It also accepts
+// planned runs, which need only an ID and their configuration.
 func CheckComparable(runs []*results.Run) error {
 	all := make([]*timeline.Timeline, len(runs))
 	for i, r := range runs {
@@ -70,7 +69,6 @@ func CheckComparable(runs []*results.Run) error {
 	return checkComparable(all)
 }
 
-// checkComparable returns ErrNotComparable with the reasons, nil if there are none.
 func checkComparable(all []*timeline.Timeline) error {
 	if reasons := listBlockers(locale.English, all); len(reasons) > 0 {
 		return fmt.Errorf("%w: %s", ErrNotComparable, locale.English.Paragraph(reasons...))
@@ -78,19 +76,18 @@ func checkComparable(all []*timeline.Timeline) error {
 	return nil
 }
 
-// listBlockers says in which respects the figures of the runs are not about the
-// same thing.
+// listBlockers returns the reasons why the runs are not comparable.
 func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Record.Run.Environment.Cores == 0 })
 	out := slices.Concat(
-		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not carry the same load"), func(r *results.Run) string { return r.Workload.Name }),
+		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not apply the same load"), func(r *results.Run) string { return r.Workload.Name }),
 		warnIfDifferent(l, all, l.Sprintf("The seeds differ"), l.Sprintf("arrivals, sizes and keys are not the same"), func(r *results.Run) string { return fmt.Sprint(r.Workload.Seed) }),
-		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios are those of the machines too"), func(r *results.Run) string { return Machine(r.Environment) }),
+		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios also reflect the machines"), func(r *results.Run) string { return Machine(r.Environment) }),
 	)
 	out = append(out, warnDifferentLoads(l, all)...)
 	for i, g := range all {
 		if g.Record.Run.Shard != nil {
-			out = append(out, l.Sprintf("Run %s is a shard, a part of one load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Record.Run.ID)))
+			out = append(out, l.Sprintf("Run %s is one shard of a load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Record.Run.ID)))
 		}
 		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Record.Run.Same(&g.Record.Run) }) {
 			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Record.Run.ID)))
@@ -99,15 +96,14 @@ func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 	return out
 }
 
-// warnDifferentLoads warns of workloads with the same name and the same changes by --set that
-// differ all the same.
+// warnDifferentLoads finds workloads that differ although their names and --set values are equal.
 func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
 	for i, g := range all {
 		w := &g.Record.Run.Workload
 		for _, before := range all[:i] {
 			o := &before.Record.Run
 			if what, a, b := o.Workload.Apart(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.OwnSet(), g.Record.Run.OwnSet()) {
-				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b), l.Sprintf("the runs did not carry the same load"))}
+				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b), l.Sprintf("the runs did not apply the same load"))}
 			}
 		}
 	}
@@ -133,25 +129,23 @@ func warnIfDifferent(l locale.Language, all []*timeline.Timeline, what, means st
 	return []string{l.Sprintf("%s (%s): %s.", what, strings.Join(values, " / "), means)}
 }
 
-// warnUnsoundRuns names the runs that are not valid, and what that means for the answer. They
-// are never left out.
+// warnUnsoundRuns reports invalid and incomplete runs, and how they affect the conclusion.
 func (c *Comparison) warnUnsoundRuns() []string {
 	out := c.warnInvalidRuns()
 	for _, s := range c.variants {
 		n, why := s.countStatus(results.Incomplete)
 		switch {
 		case n == len(s.runs):
-			out = append(out, c.l.Sprintf("No run of %s reached its end: the figures are of what was measured until then.", s.label), c.l.Translate(why))
+			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label), c.l.Translate(why))
 		case n > 0:
-			out = append(out, c.l.Sprintf("Broken off, and left out of the figures: %d of %d runs of %s.", n, len(s.runs), s.label), c.l.Translate(why))
+			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), c.l.Translate(why))
 		}
 	}
 	return slices.DeleteFunc(out, func(s string) bool { return s == "" }) // no reason was given
 }
 
-// warnInvalidRuns names the side whose runs are not valid, with the reason. If several sides
-// have such runs, it only counts them and gives each kind of reason once, so that the
-// text stays short.
+// warnInvalidRuns names the variant that has invalid runs, with the reason. If several have, it only counts the
+// runs and gives each kind of reason once.
 func (c *Comparison) warnInvalidRuns() []string {
 	var bad []*variant
 	var reasons, kinds []string
@@ -171,27 +165,27 @@ func (c *Comparison) warnInvalidRuns() []string {
 	case 0:
 		return nil
 	case 1:
-		return append([]string{c.l.Sprintf("Not valid as a measurement: %d of %d runs of %s. What they measured counts all the same, so take the answer with care.",
+		return append([]string{c.l.Sprintf("Invalid measurements: %d of %d runs of %s. They are included, so treat the conclusion with care.",
 			invalid, len(bad[0].runs), bad[0].label)}, reasons...)
 	}
-	return append([]string{c.l.Sprintf("Not valid as a measurement: %d of %d runs, which “Runs” names. What they measured counts all the same, so take the answer with care.",
+	return append([]string{c.l.Sprintf("Invalid measurements: %d of %d runs, listed under “Runs”. They are included, so treat the conclusion with care.",
 		invalid, runs)}, reasons...)
 }
 
-// saturatedCPU is the share of all processors from which on a run had to wait for one.
+// saturatedCPU is the machine's CPU utilisation above which a run has waited for a CPU.
 const saturatedCPU = 0.95
 
-// warnSaturatedCPU names the sides whose runs had no processor time left: what was slow may have been
-// the machine, and a side that needs less of it gains by that alone.
+// warnSaturatedCPU names the variants that ran on a saturated machine, where using less CPU is an advantage in
+// itself.
 func (c *Comparison) warnSaturatedCPU() []string {
 	where := c.listRunsWhere(func(r *results.Run) bool { return r.Generator.MachineCPU >= saturatedCPU })
 	if where == "" {
 		return nil
 	}
-	return []string{c.l.Sprintf("All processors were busy in %s: the figures include waiting for one.", where)}
+	return []string{c.l.Sprintf("All CPUs were busy in %s: the results include time spent waiting for a CPU.", where)}
 }
 
-// warnFewRuns warns if there are too few runs, or if the sides did not take turns.
+// warnFewRuns warns if there are too few runs, or if they were not interleaved.
 func (c *Comparison) warnFewRuns(runs int) []string {
 	var out []string
 	fewest := len(c.variants[0].runs)
@@ -202,21 +196,21 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 	c.enoughRuns = fewest >= enough
 	switch {
 	case runs == len(c.variants):
-		out = append(out, c.l.Sprintf("There is one run of each: a ratio without an interval, which proves little. Make %d of each, in turn.", enough))
+		out = append(out, c.l.Sprintf("There is one run of each variant, so the ratios have no interval and prove little. Make %d interleaved runs of each.", enough))
 	case fewest < enough:
-		out = append(out, c.l.Sprintf("A side has only %s: a difference can be shown from %d on.", c.l.Plural(int64(fewest), "run"), enough))
+		out = append(out, c.l.Sprintf("A variant has only %s: at least %d are needed to show a difference.", c.l.Plural(int64(fewest), "run"), enough))
 	}
 	if runs > len(c.variants) && !areInterleaved(c.variants) {
-		out = append(out, c.l.Sprintf("The runs of each side followed each other instead of taking turns: a machine that changed meanwhile shows as a difference."))
+		out = append(out, c.l.Sprintf("The runs of the variants were not interleaved, so a change of the machine between them appears as a difference."))
 	}
 	return out
 }
 
-// areInterleaved reports whether no side ended before another began.
-func areInterleaved(sides []*variant) bool {
+// areInterleaved reports whether no variant ended before another began.
+func areInterleaved(variants []*variant) bool {
 	type span struct{ first, last int64 }
-	spans := make([]span, len(sides))
-	for i, s := range sides {
+	spans := make([]span, len(variants))
+	for i, s := range variants {
 		for j, r := range s.runs {
 			t := r.Record.Run.Started.UnixNano()
 			if j == 0 || t < spans[i].first {
@@ -237,16 +231,16 @@ func areInterleaved(sides []*variant) bool {
 	return true
 }
 
-// listDifferences names what differs between the runs beside what is compared.
+// listDifferences lists incidental differences between the runs.
 func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 	return slices.Concat(
-		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios are those of the client libraries too"), func(r *results.Run) string { return r.Driver }),
+		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios also reflect the client libraries"), func(r *results.Run) string { return r.Driver }),
 		warnIfDifferent(l, all, l.Sprintf("The filesystems of the nodes' data differ"), l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
-		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the processors did not run equally fast"), func(r *results.Run) string { return r.Environment.Governor }),
+		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"), func(r *results.Run) string { return r.Environment.Governor }),
 		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), func(r *results.Run) string {
 			return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit)
 		}),
-		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"), l.Sprintf("one may have been slower by itself"), func(r *results.Run) string {
+		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"), l.Sprintf("that alone may have made one slower"), func(r *results.Run) string {
 			return fmt.Sprint(r.Generator.MaxProcs)
 		}),
 	)
@@ -256,7 +250,7 @@ func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 // means or costs.
 var guaranteeSettings = []string{"flushDiskType", "brokerRole", "heap", "defaultTopicQueueNums", "transientStorePoolEnable"}
 
-// warnDifferentSettings names those that differ without having been asked for.
+// warnDifferentSettings names the guaranteeSettings that differ without being a dimension of the comparison.
 func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 	var out []string
 	for _, key := range guaranteeSettings {

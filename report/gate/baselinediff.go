@@ -15,27 +15,27 @@ import (
 // BaselineDiff returns the changes between two baselines, for a reviewer: one line for each
 // metric, the largest change first. If there is no old baseline, old is nil.
 func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
-	l, w := o.Lang, &doc.TextWriter{O: o}
+	l, w := o.Lang, &doc.TextWriter{Options: o}
 	if old == nil {
-		w.Paragraph(l.Sprintf("A new baseline of %s on %s by %s: %s of %s.", locale.Clean(now.Workload.Name), locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
+		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name), locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
 			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
 		return w.String()
 	}
 	for _, d := range now.Differs(old) {
-		w.Paragraph(l.Sprintf("The old baseline was of something else: %s.", l.Translate(locale.Clean(d))), "")
+		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Translate(locale.Clean(d))), "")
 	}
 	for _, s := range describeChangedSettings(l, now, old) {
 		w.Paragraph(s, "")
 	}
 	if len(now.Runs) < len(old.Runs) {
-		w.Paragraph(l.Sprintf("It has %d runs instead of %d, and so finds less.", len(now.Runs), len(old.Runs)), "")
+		w.Paragraph(l.Sprintf("It has %d runs instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
 	}
 	w.Table(baselineTable(l, old, now), true)
 	return w.String()
 }
 
 func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("What changes"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
+	t := doc.Table{Caption: l.Sprintf("Differences"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
 	type change struct {
 		cells []any
 		by    float64

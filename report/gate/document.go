@@ -70,13 +70,13 @@ func (g *Gate) document(everything bool) *doc.Document {
 func (g *Gate) verdict() (status results.Status, mark, word, sentence string) {
 	switch {
 	case g.Status == Failed:
-		return results.Invalid, "✗", g.l.Sprintf("Failed"), g.l.Sprintf("Look at the problems below before you go on.")
+		return results.Invalid, "✗", g.l.Sprintf("Failed"), g.l.Sprintf("See the problems below.")
 	case g.Status == NotJudged:
-		return results.Incomplete, "…", g.l.Sprintf("Not judged"), g.l.Sprintf("These runs cannot tell whether anything became worse.")
+		return results.Incomplete, "…", g.l.Sprintf("Not judged"), g.l.Sprintf("These runs cannot show whether there is a regression.")
 	case g.Status == Inconclusive:
-		return results.Incomplete, "?", g.l.Sprintf("Inconclusive"), g.l.Sprintf("These runs cannot tell whether anything became worse.")
+		return results.Incomplete, "?", g.l.Sprintf("Inconclusive"), g.l.Sprintf("These runs cannot show whether there is a regression.")
 	case g.base == nil:
-		return results.Valid, "✓", g.l.Sprintf("Passed"), g.l.Sprintf("The thresholds hold. There was no baseline to compare with.")
+		return results.Valid, "✓", g.l.Sprintf("Passed"), g.l.Sprintf("The thresholds passed. There was no baseline to compare with.")
 	}
 	return results.Valid, "✓", g.l.Sprintf("Passed"), g.l.Sprintf("No regression was found.")
 }
@@ -86,7 +86,7 @@ func (g *Gate) facts() []doc.Fact {
 	if g.base != nil {
 		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
 		if n := len(g.base.Runs); n > 0 {
-			all = append(all, doc.Fact{g.l.Sprintf("Made"), g.base.Runs[n-1].Started.UTC().Format("2006-01-02")})
+			all = append(all, doc.Fact{g.l.Sprintf("Created"), g.base.Runs[n-1].Started.UTC().Format("2006-01-02")})
 		}
 	}
 	return all
@@ -99,7 +99,7 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 		}
 		return nil, g.l.Sprintf("The workload sets no thresholds."), false
 	}
-	t := &doc.Table{Caption: g.l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: g.l.Headings("", "Demand", "Measured")}
+	t := &doc.Table{Caption: g.l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: g.l.Headings("", "Threshold", "Measured")}
 	failed := 0
 	for _, th := range g.thresholds {
 		word := g.l.Sprintf("✓ passed")
@@ -109,7 +109,7 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 		}
 		measured := g.l.Sprintf("measured %s", g.l.Translate(locale.Clean(th.Actual)))
 		if th.runs > 1 {
-			measured = g.l.Sprintf("held in %s of %s runs", count(th.passes), count(th.runs))
+			measured = g.l.Sprintf("passed in %s of %s runs", count(th.passes), count(th.runs))
 		}
 		t.AddIf(!th.Passed, word, locale.Clean(th.Expression), measured)
 	}
@@ -131,7 +131,7 @@ func (g *Gate) headlines() []doc.Headline {
 			worst, change = m, by
 		}
 	}
-	if w := g.regressions(); len(w) > 0 { // not one that is larger and noise
+	if w := g.regressions(); len(w) > 0 { // prefer a significant change to a larger one that is noise
 		worst, change = w[0], 1
 	}
 	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
@@ -140,13 +140,13 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name), present.MetricOrError(g.l, worst.definition(), worst.effect.Other), present.MetricValue(worst.definition(), worst.effect.Base))
 		switch {
 		case worst.effect.Result == stats.TooFew:
-			top.Note = g.l.Sprintf("%s; from too few runs to tell it from noise", top.Note)
+			top.Note = g.l.Sprintf("%s; too few runs to distinguish it from noise", top.Note)
 		case g.isInconclusive(worst):
 			top.Note = g.l.Sprintf("%s; inconclusive", top.Note)
 		case !top.Bad && change >= g.minEffect(worst):
 			top.Note = g.l.Sprintf("%s; within the noise", top.Note)
 		case !top.Bad:
-			top.Note = g.l.Sprintf("%s; that is too little to count", top.Note)
+			top.Note = g.l.Sprintf("%s; below the minimum effect", top.Note)
 		}
 	}
 	if g.nothingMeasured() {
@@ -163,17 +163,17 @@ func (g *Gate) headlines() []doc.Headline {
 	return []doc.Headline{top, regressions, g.detectableHeadline()}
 }
 
-// detectableHeadline says how large a regression has to be to be found.
+// detectableHeadline shows the minimum detectable change.
 func (g *Gate) detectableHeadline() doc.Headline {
 	n := doc.Headline{Label: g.l.Sprintf("Minimum detectable change"), Value: locale.None}
 	if all := g.byDetectable(); len(all) > 0 && !math.IsInf(g.medianDetectable, 1) {
 		n.Value = present.Change(g.l, 1+g.medianDetectable).Text
-		n.Note = g.l.Sprintf("in half of the metrics, four times in five; in the noisiest, %s, %s", locale.Clean(all[len(all)-1].Name), formatDetectable(g.l, all[len(all)-1].effect))
+		n.Note = g.l.Sprintf("in half of the metrics, with 80%% power; in the noisiest, %s, %s", locale.Clean(all[len(all)-1].Name), formatDetectable(g.l, all[len(all)-1].effect))
 	}
 	return n
 }
 
-// byDetectable returns the metrics whose change is a share, the least noisy first.
+// byDetectable returns the metrics that have a relative change, the least noisy first.
 func (g *Gate) byDetectable() []metric {
 	all, _ := g.nonZeroMetrics()
 	all = slices.DeleteFunc(all, func(m metric) bool { return m.effect.Base == 0 || math.IsInf(m.effect.Other, 1) })
@@ -191,9 +191,9 @@ func formatDetectable(l locale.Language, e stats.Effect) string {
 func (g *Gate) sections(everything bool) []doc.Section {
 	var all []doc.Section
 	if len(g.differences)+len(g.skipped)+len(g.notes) > 0 {
-		s := doc.Section{ID: "mind", Title: g.l.Sprintf("To keep in mind"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
+		s := doc.Section{ID: "mind", Title: g.l.Sprintf("Notes"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
 		for _, d := range g.differences {
-			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline is of something else, and was used because --force says so. %s.", g.l.Translate(locale.Capitalize(locale.Clean(d)))))
+			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline does not match these runs, and was used because of --force. %s.", g.l.Translate(locale.Capitalize(locale.Clean(d)))))
 		}
 		all = append(all, s)
 	}
@@ -202,20 +202,20 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	}
 	add := func(id, title string, metrics []metric, mind ...string) {
 		if len(metrics) > 0 {
-			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind, Tables: []doc.Table{g.table(g.l.Sprintf("Before and now, medians over the runs; = stands for a change that is too small to count"), metrics)}})
+			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind, Tables: []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)}})
 		}
 	}
 	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
 	if len(g.blockers) == 0 {
 		add("inconclusive", g.l.Sprintf("Inconclusive"), g.inconclusiveMetrics())
 	}
-	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better), g.l.Sprintf("If this is to stay, `rmqbench gate --update` makes these runs the new baseline."))
+	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better), g.l.Sprintf("To keep this improvement, make these runs the new baseline with `rmqbench gate --update`."))
 	if everything {
 		moving, still := g.nonZeroMetrics()
 		add("metrics", g.l.Sprintf("All metrics"), moving, still...)
 	}
 	all = append(all, doc.Section{ID: "how", Title: g.l.Sprintf("How this is decided"), Lead: []string{g.l.Sprintf(
-		"A change counts when it is at least %s, its interval excludes “no change”, and chance does not explain it: if the runs are dealt out at random to before and now, any metric stands out as much in fewer than %s of the ways.",
+		"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over all metrics together gives it a p-value below %s.",
 		locale.Percent(g.opt.MinEffect), locale.Percent(1-familyConfidence)),
 		g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
 			locale.Percent(grossEffect(g.opt.MinEffect)))}})
@@ -261,7 +261,7 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
 			change, interval, word = m.change(g.l), doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low), g.result(m)
 		}
-		if math.IsInf(e.High, 1) { // no answer, a change from nothing, or too few runs
+		if math.IsInf(e.High, 1) { // unbounded, a change from zero, or too few runs
 			interval = doc.NoValue
 		}
 		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now), change, interval, doc.Spark(m.spark()), doc.Prose(word))
@@ -269,14 +269,14 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 	return t
 }
 
-// spark draws the runs of the baseline and, after a vertical line, the judged runs. The bars begin at
-// two thirds of the highest, or at the lowest: from zero, a change of a fifth would hardly show.
+// spark draws the baseline's runs and, after a vertical line, the judged runs. The bars start at two thirds of
+// the maximum, or at the minimum if that is lower, because from zero a change of 20% would hardly show.
 func (m *metric) spark() string {
-	const most = 10 // of each side
-	before, now := tty.Downsample(m.Numbers(), most), tty.Downsample(m.now, most)
+	const maxBars = 10 // bars for each of the two
+	before, now := tty.Downsample(m.Numbers(), maxBars), tty.Downsample(m.now, maxBars)
 	all, low, high := slices.Concat(before, now), math.Inf(1), 0.
 	for _, v := range all {
-		if v < math.Inf(1) { // nor NaN
+		if v < math.Inf(1) { // also excludes NaN
 			low, high = min(low, v), max(high, v)
 		}
 	}
@@ -306,7 +306,7 @@ func (g *Gate) chart() *chart.Chart {
 		before = append(before, plotter.XY{X: float64(i + 1), Y: v})
 	}
 	for i, v := range worst.now {
-		if math.IsInf(v, 1) { // no answer
+		if math.IsInf(v, 1) { // unbounded
 			v = chart.Gap
 		}
 		now = append(now, plotter.XY{X: float64(len(before) + i + 1), Y: v})
@@ -371,26 +371,25 @@ func (g *Gate) problems(l locale.Language) []string {
 func (t *threshold) describe(l locale.Language) string {
 	s := l.Sprintf("The threshold %s failed: it was %s", locale.Clean(t.Expression), l.Translate(locale.Clean(t.Actual)))
 	if t.runs > 1 {
-		return l.Sprintf("%s, and held in %s of %s runs.", s, count(t.passes), count(t.runs))
+		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.passes), count(t.runs))
 	}
 	return l.Sprintf("%s.", s)
 }
 
 func (m *metric) describe(l locale.Language) string {
 	if math.IsInf(m.effect.Other, 1) {
-		return l.Sprintf("%s is worse than the baseline: it has no answer, because %s; it was %s.", locale.Clean(m.Name), locale.NoValueReason(l, m.definition()), present.MetricValue(m.definition(), m.effect.Base))
+		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", locale.Clean(m.Name), locale.NoValueReason(l, m.definition()), present.MetricValue(m.definition(), m.effect.Base))
 	}
-	if math.IsInf(m.effect.High, 1) { // of nothing, no change is a share
+	if math.IsInf(m.effect.High, 1) { // a change from zero has no ratio
 		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", locale.Clean(m.Name), present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base))
 	}
 	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).", locale.Clean(m.Name),
 		present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base), present.Change(l, m.effect.Ratio), present.Change(l, m.effect.Low), present.Change(l, m.effect.High))
 }
 
-// change returns the change of the median.
 func (m *metric) change(l locale.Language) doc.Cell {
 	if math.IsInf(m.effect.Other, 1) {
-		return doc.Plain(l.Sprintf("no answer"))
+		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return present.Change(l, m.effect.Ratio)
 }

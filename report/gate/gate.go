@@ -1,3 +1,9 @@
+// Package gate decides for CI whether runs pass their thresholds and show no regression against a baseline
+// (Gate), and finds lasting changes in a series of runs (History).
+//
+// A gate passes only on evidence: too few or too noisy runs make it NotJudged or Inconclusive. Its false alarm
+// rate is controlled for all metrics together. Output for programs (JUnit, annotations, JSON) is always
+// English. Gate and History are not modified after their constructors return.
 package gate
 
 import (
@@ -14,16 +20,15 @@ import (
 	"rmqbench/results"
 )
 
-// Options say how strict a gate is. docs/gate.md has the rates of false alarms and
-// misses for the zero value.
+// Options configure a gate. docs/gate.md gives the rates of false alarms and misses for the zero value.
 type Options struct {
-	MinEffect float64 // smallest change for the worse that counts, as a share; 0 stands for 0.1
-	Force     bool    // accept a baseline of something else, with a warning
+	MinEffect float64 // smallest relative regression that counts; 0 means 0.1
+	Force     bool    // accept a baseline that does not match, with a warning
 	Lang      locale.Language
-	Spare     int // how many runs may be invalid or incomplete, if no node died; they are named and left out
+	Spare     int // invalid or incomplete runs that may be skipped, provided that no node died
 }
 
-// familyConfidence is the probability that chance makes no metric at all look worse.
+// familyConfidence is the probability that no metric at all raises a false alarm.
 const familyConfidence = 0.995
 
 // Status is what a gate decides.
@@ -34,7 +39,7 @@ const (
 	Passed       Status = iota
 	Failed              // a threshold failed, or something is worse than the baseline
 	NotJudged           // these runs cannot be judged
-	Inconclusive        // no regression was shown, but one cannot be ruled out
+	Inconclusive        // no regression was shown, but a gross one cannot be ruled out
 )
 
 // Gate is a decision on runs of one workload, by its thresholds and, if there is one, by a
@@ -42,31 +47,31 @@ const (
 type Gate struct {
 	Status Status
 
-	l           locale.Language // opt.Lang
+	l           locale.Language
 	opt         Options
 	base, now   *results.Baseline // base is nil when there are thresholds alone
 	recs        []*results.Record // that were judged
-	invalid     []*results.Record // that are not valid, whose ledgers count all the same
+	invalid     []*results.Record // invalid runs, whose ledger counts still apply
 	blockers    []locale.Deferred // sentences: why these runs cannot be judged
 	skipped     []locale.Deferred // sentences: which runs were left out, and why
-	differences []string          // between the runs and the baseline, judged anyway
-	notes       []string          // sentences about the baseline, such as what was in force for it and is another now
+	differences []string          // mismatches with the baseline that Force overrides
+	notes       []string          // remarks on the baseline, such as changed settings
 	thresholds  []threshold
 	metrics     []metric
 
 	medianDetectable float64 // the minimum detectable change that half of the metrics reach
 }
 
-// threshold is one demand of the workload over all runs.
+// threshold is the result of one threshold over all runs.
 type threshold struct {
-	results.Threshold     // with the value of a run that failed, if one did
-	passes, runs      int // runs
+	results.Threshold // with the value of a run that failed, if one did
+	passes, runs      int
 }
 
-// metric is one metric of the baseline and what became of it.
+// metric is a metric of the baseline with its current values.
 type metric struct {
 	results.BaselineMetric
-	now    []float64 // NaN where a run has none, +Inf where it has no answer
+	now    []float64 // NaN where a run has no value, +Inf where it is unbounded
 	effect stats.Effect
 }
 
@@ -76,11 +81,11 @@ func (m *metric) definition() results.Metric {
 
 // Errors of New, for runs and baselines that it cannot use.
 var (
-	ErrBaselineMismatch = errors.New("the baseline is of something else")
-	ErrSmallBaseline    = errors.New("a baseline has to have two runs at least")
+	ErrBaselineMismatch = errors.New("the baseline does not match these runs")
+	ErrSmallBaseline    = errors.New("a baseline needs at least two runs")
 	ErrNoSamples        = errors.New("nothing was measured")
-	ErrDuplicateRun     = errors.New("a run counts once, and this one is given twice")
-	ErrShard            = errors.New("a shard is a part of one load, and no run of its own")
+	ErrDuplicateRun     = errors.New("a run is given twice")
+	ErrShard            = errors.New("a shard is only part of a run")
 )
 
 // New judges runs of one workload on one target. Without a baseline (nil), only the
@@ -113,7 +118,7 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 			return fmt.Errorf("%w: %s", ErrDuplicateRun, r.Source())
 		}
 		if r.Run.Shard != nil {
-			return fmt.Errorf("%w: put %s and the others together with `rmqbench merge`, and judge what that makes", ErrShard, r.Source())
+			return fmt.Errorf("%w: merge %s with the other shards using `rmqbench merge`, and gate the result", ErrShard, r.Source())
 		}
 		if v := r.Run.Verdict; v.Status != results.Valid {
 			if v.Status == results.Invalid {
@@ -124,11 +129,11 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 			continue
 		}
 		if !slices.ContainsFunc(r.Metrics(), func(m results.Metric) bool { return m.Phase != "" }) {
-			return fmt.Errorf("%w in %s: it has no sample beyond its warm-up", ErrNoSamples, r.Source())
+			return fmt.Errorf("%w in %s: it has no samples after its warm-up", ErrNoSamples, r.Source())
 		}
 		g.recs = append(g.recs, r)
 	}
-	if len(g.skipped) > g.opt.Spare || len(g.recs) == 0 || died { // which may be what is to be found
+	if len(g.skipped) > g.opt.Spare || len(g.recs) == 0 || died { // a node's death may be the regression
 		g.blockers, g.skipped = g.skipped, nil
 	}
 	if len(g.recs) == 0 {
@@ -142,9 +147,9 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 // explainSkippedRun says why a run that is not valid cannot be judged.
 func explainSkippedRun(run *results.Run) locale.Deferred {
 	return func(l locale.Language) string {
-		why := l.Sprintf("it did not reach its end")
+		why := l.Sprintf("it did not finish")
 		if run.Verdict.Status == results.Invalid {
-			why = l.Sprintf("it is not valid as a measurement")
+			why = l.Sprintf("it is an invalid measurement")
 		} else if len(run.Merged) > 0 {
 			why = l.Sprintf("parts of its load are missing")
 		}
@@ -155,18 +160,18 @@ func explainSkippedRun(run *results.Run) locale.Deferred {
 	}
 }
 
-// checkCompatible refuses runs of different things, and a baseline of another.
+// checkCompatible rejects runs that differ from each other or from the baseline in workload, target or machine.
 func (g *Gate) checkCompatible() error {
 	for _, r := range g.recs {
 		if d := g.now.Differs(results.BaselineOf(&r.Run)); len(d) > 0 {
-			return fmt.Errorf("these are not runs of one series: %s and %s differ in %s; judge them apart", g.recs[0].Source(), r.Source(), d[0])
+			return fmt.Errorf("these are not runs of one series: %s and %s differ in %s; gate them separately", g.recs[0].Source(), r.Source(), d[0])
 		}
 	}
 	if g.base == nil {
 		return nil
 	}
 	if len(g.base.Runs) < 2 {
-		return fmt.Errorf("%w, for one number says nothing about noise; this one has %d: make it from a series of --repeat 10", ErrSmallBaseline, len(g.base.Runs))
+		return fmt.Errorf("%w to estimate noise, and this one has %d: create it from a series with --repeat 10", ErrSmallBaseline, len(g.base.Runs))
 	}
 	for _, r := range g.recs {
 		for _, s := range describeChangedSettings(g.l, results.BaselineOf(&r.Run), g.base) {
@@ -176,17 +181,17 @@ func (g *Gate) checkCompatible() error {
 		}
 	}
 	if g.now.SharesRuns(g.base) {
-		g.notes = append(g.notes, g.l.Sprintf("The baseline was made from some of these very runs: they cannot differ from it."))
+		g.notes = append(g.notes, g.l.Sprintf("The baseline was made from some of these same runs, so they cannot differ from it."))
 	}
 	g.differences = g.now.Differs(g.base)
 	if len(g.differences) > 0 && !g.opt.Force {
-		return fmt.Errorf("%w: %s; make one for these runs with --update, or judge by it all the same with --force",
+		return fmt.Errorf("%w: %s; create one from these runs with --update, or use it anyway with --force",
 			ErrBaselineMismatch, strings.Join(g.differences, "; "))
 	}
 	return nil
 }
 
-// describeChangedSettings says in a sentence each which settings were not in force for old.
+// describeChangedSettings returns a sentence for each effective setting that differs between the baselines.
 func describeChangedSettings(l locale.Language, now, old *results.Baseline) (all []string) {
 	for _, s := range now.OtherSettings(old) {
 		all = append(all, l.Sprintf("The setting %s is %s now, and was %s.", locale.Clean(s[0]), orNone(l, s[1]), orNone(l, s[2])))
@@ -206,10 +211,10 @@ func orNone(l locale.Language, value string) string {
 // message is not noise. All others have to pass in more than half of the valid runs,
 // like a median, and stay open if there are too few runs.
 func (g *Gate) judgeThresholds() {
-	refused := len(g.blockers) > 0
+	blocked := len(g.blockers) > 0
 	for _, r := range slices.Concat(g.recs, g.invalid) {
 		for _, t := range r.Run.Thresholds {
-			if r.Run.Judges(t) && (!refused || t.Counted()) {
+			if r.Run.Judges(t) && (!blocked || t.Counted()) {
 				g.countThreshold(t)
 			}
 		}
@@ -218,12 +223,12 @@ func (g *Gate) judgeThresholds() {
 		t := &g.thresholds[i]
 		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !t.Counted()
 	}
-	if refused {
+	if blocked {
 		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return t.Passed })
 	}
 }
 
-// countThreshold counts what became of a threshold in one run.
+// countThreshold adds the result of a threshold in one run.
 func (g *Gate) countThreshold(t results.Threshold) {
 	i := slices.IndexFunc(g.thresholds, func(sum threshold) bool { return sum.Expression == t.Expression })
 	if i < 0 {
@@ -239,13 +244,13 @@ func (g *Gate) countThreshold(t results.Threshold) {
 	}
 }
 
-// judgeMetrics holds the metrics of the baseline against the runs, all at once.
+// judgeMetrics compares all metrics of the baseline with the runs in one test.
 func (g *Gate) judgeMetrics() {
 	if g.base == nil {
 		return
 	}
 	var all []stats.Metric
-	silent := unboundedRuns(g.recs)
+	unbounded := unboundedRuns(g.recs)
 	for _, m := range g.base.Metrics {
 		now := make([]float64, len(g.now.Runs))
 		if i := slices.IndexFunc(g.now.Metrics, func(o results.BaselineMetric) bool { return o.Name == m.Name }); i >= 0 {
@@ -257,7 +262,7 @@ func (g *Gate) judgeMetrics() {
 				}
 			}
 		}
-		for _, i := range silent[m.Name] {
+		for _, i := range unbounded[m.Name] {
 			now[i] = math.Inf(1)
 		}
 		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now})
@@ -273,18 +278,18 @@ func (g *Gate) judgeMetrics() {
 	g.checkRunCount()
 	if names := g.missingMetrics(); len(names) > 0 && (g.sameWorkloadAndTarget() || g.nothingMeasured()) {
 		g.blockers = append(g.blockers, func(l locale.Language) string {
-			return l.Sprintf("The baseline has figures that many of these runs lack: %s.", l.List(names))
+			return l.Sprintf("The baseline has metrics that many of these runs lack: %s.", l.List(names))
 		})
 	}
 }
 
-// sameWorkloadAndTarget reports whether the runs have to have the figures of the baseline: with --force, it
-// may be of another workload, which has other phases, or of a target that tells less.
+// sameWorkloadAndTarget reports whether the runs must have the baseline's metrics. With Force, the baseline may
+// have other phases, or a target that reports more.
 func (g *Gate) sameWorkloadAndTarget() bool {
 	return g.now.Subject() == g.base.Subject() && g.now.Workload.SHA256 == g.base.Workload.SHA256
 }
 
-// nothingMeasured reports whether the runs have no figure of the baseline at all.
+// nothingMeasured reports whether the runs have no metric of the baseline at all.
 func (g *Gate) nothingMeasured() bool {
 	return !slices.ContainsFunc(g.metrics, func(m metric) bool { return present.AnyMeasured(m.now) })
 }
@@ -303,7 +308,7 @@ func unboundedRuns(recs []*results.Record) map[string][]int {
 	return all
 }
 
-// checkRunCount refuses to judge if there are too few runs to show even the largest regression.
+// checkRunCount adds a blocker if there are too few runs to show any regression.
 func (g *Gate) checkRunCount() {
 	runs, base := len(g.now.Runs), len(g.base.Runs)
 	need := stats.MinRunsAgainst(base, familyConfidence)
@@ -313,9 +318,9 @@ func (g *Gate) checkRunCount() {
 	g.blockers = append(g.blockers, func(l locale.Language) string {
 		enough := l.Sprintf("make %s with --repeat", l.Plural(int64(need), "run"))
 		if need == 0 {
-			enough = l.Sprintf("the baseline needs more too")
+			enough = l.Sprintf("the baseline also needs more runs")
 		}
-		return l.Sprintf("%s against %s of the baseline can prove no regression, however large: %s.", l.Plural(int64(runs), "run"), count(base), enough)
+		return l.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", l.Plural(int64(runs), "run"), count(base), enough)
 	})
 }
 
@@ -343,10 +348,10 @@ func (g *Gate) minEffect(m metric) float64 { return cmp.Or(m.MinEffect, g.opt.Mi
 // The minimum effect itself cannot serve, because ten quiet runs rarely rule out 10% in a p99.
 func grossEffect(minEffect float64) float64 { return max(minEffect, min(10*minEffect, 1)) }
 
-// isInconclusive reports whether the runs are no evidence against a regression of a metric. That
-// is so if its interval allows for a gross regression, or lies wholly beyond the minimum effect
-// without the permutation test confirming it, or if the runs as a whole are too noisy. Metrics that
-// one side lacks are left to missing, and the drain rate is absent when consumers kept up.
+// isInconclusive reports whether the runs are no evidence against a regression of a metric: its interval allows
+// for a gross regression, or lies wholly beyond the minimum effect without the permutation test confirming it,
+// or the runs as a whole are too noisy. Absent metrics are left to missingMetrics, and the drain rate is absent
+// when consumers kept up.
 func (g *Gate) isInconclusive(m metric) bool {
 	e, limit := m.effect, g.minEffect(m)
 	switch {
@@ -365,7 +370,6 @@ func (g *Gate) isInconclusive(m metric) bool {
 // inconclusiveMetrics returns the metrics for which isInconclusive holds, the largest change first.
 func (g *Gate) inconclusiveMetrics() []metric { return g.filter(g.isInconclusive) }
 
-// regressions are the regressions, the largest first.
 func (g *Gate) regressions() []metric { return g.withResult(stats.Worse) }
 
 func (g *Gate) withResult(word stats.Result) []metric {
@@ -386,10 +390,9 @@ func (g *Gate) filter(keep func(metric) bool) []metric {
 	return all
 }
 
-// missingMetrics returns the metrics that most runs of the baseline have, and that a share of
-// these runs lacks which is larger by a quarter of all or more. A missing metric may be
-// the regression: a backlog that is never caught up has no time to catch up. Only the
-// drain rate may be missing because all is well.
+// missingMetrics returns the metrics that most runs of the baseline have, and whose share of runs without a
+// value has grown by 25 percentage points or more. A missing metric may be the regression: a backlog that is
+// never cleared has no catch-up time. Only the drain rate may be missing because all is well.
 func (g *Gate) missingMetrics() (names []string) {
 	lacking := func(values []float64) float64 {
 		n := 0

@@ -20,7 +20,7 @@ import (
 	"rmqbench/results"
 )
 
-// seriesOfRuns are n short made runs whose latencies are those of the made one
+// seriesOfRuns are n short synthetic runs whose latencies are those of the made one
 // times slower, and a little noise.
 func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *results.Run)) []*results.Record {
 	t.Helper()
@@ -115,51 +115,51 @@ func TestGateDecides(t *testing.T) {
 		says   string
 	}{
 		{"the same again", seriesOfRuns(t, 6, 1, nil), base, Options{}, Passed, nil, "No regression was found."},
-		{"a little slower", seriesOfRuns(t, 6, 1.05, nil), base, Options{}, Passed, nil, "too little to count"},
+		{"a little slower", seriesOfRuns(t, 6, 1.05, nil), base, Options{}, Passed, nil, "below the minimum effect"},
 		{"slower", seriesOfRuns(t, 6, 1.5, nil), base, Options{}, Failed, nil, "rush.send.p99 is worse than the baseline"},
 		{"faster", seriesOfRuns(t, 6, 0.5, nil), base, Options{}, Passed, nil, "Better than the baseline"},
 		{"slower than is allowed here", seriesOfRuns(t, 6, 1.5, nil), base, Options{MinEffect: 0.9}, Passed, nil, ""},
 		{"thresholds alone", seriesOfRuns(t, 1, 9, nil), nil, Options{}, Passed, nil, "There was no baseline"},
 		{"one lost message in one run", seriesOfRuns(t, 6, 1, miss(0, 1)), nil, Options{}, Failed, nil, "The threshold lost == 0 failed"},
-		{"one slow run", seriesOfRuns(t, 6, 1, miss(1, 1)), nil, Options{}, Passed, nil, "held in 5 of 6 runs"},
+		{"one slow run", seriesOfRuns(t, 6, 1, miss(1, 1)), nil, Options{}, Passed, nil, "passed in 5 of 6 runs"},
 		{"half of the runs slow", seriesOfRuns(t, 6, 1, miss(1, 3)), nil, Options{}, Failed, nil, "rush.send.p99 <= 50ms failed"},
-		{"one run", seriesOfRuns(t, 1, 9, nil), base, Options{}, NotJudged, nil, "1 run against 6 of the baseline can prove no regression, however large: make 4 runs"},
+		{"one run", seriesOfRuns(t, 1, 9, nil), base, Options{}, NotJudged, nil, "1 run against 6 of the baseline cannot show a regression, however large: make 4 runs"},
 		{"one run and a missed threshold", seriesOfRuns(t, 1, 9, miss(0, 1)), base, Options{}, Failed, nil, "lost == 0"},
-		{"an invalid run", seriesOfRuns(t, 6, 9, status(results.Invalid, 1)), base, Options{}, NotJudged, nil, "not valid as a measurement: The generator was late"},
+		{"an invalid run", seriesOfRuns(t, 6, 9, status(results.Invalid, 1)), base, Options{}, NotJudged, nil, "an invalid measurement: The generator was late"},
 		{"a lost message in an invalid run", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), base, Options{}, Failed, nil, "The threshold lost == 0 failed"},
-		{"a lost message in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), nil, Options{Spare: 1}, Failed, nil, "held in 5 of 6 runs"},
+		{"a lost message in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), nil, Options{Spare: 1}, Failed, nil, "passed in 5 of 6 runs"},
 		{"messages that an invalid run did not reach", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))), nil, Options{Spare: 1}, Passed, nil, "lost == 0"},
-		{"an invalid run, slow as it may be", seriesOfRuns(t, 1, 1, both(status(results.Invalid, 1), miss(1, 1))), nil, Options{}, NotJudged, nil, "not valid as a measurement"},
+		{"an invalid run, slow as it may be", seriesOfRuns(t, 1, 1, both(status(results.Invalid, 1), miss(1, 1))), nil, Options{}, NotJudged, nil, "an invalid measurement"},
 		{"a run given twice", slices.Concat(seriesOfRuns(t, 6, 1, nil), seriesOfRuns(t, 1, 1, nil)), base, Options{}, 0, ErrDuplicateRun, "given twice"},
 		{"shards of one load", seriesOfRuns(t, 6, 1, func(i int, r *results.Run) { r.Shard = &results.Shard{Index: i, Of: 6} }), base, Options{}, 0, ErrShard, "`rmqbench merge`"},
 		{"runs of one name", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.ID = "merged" }), base, Options{}, Passed, nil, "No regression was found."},
-		{"an incomplete run", seriesOfRuns(t, 6, 9, status(results.Incomplete, 1)), base, Options{}, NotJudged, nil, "did not reach its end"},
+		{"an incomplete run", seriesOfRuns(t, 6, 9, status(results.Incomplete, 1)), base, Options{}, NotJudged, nil, "did not finish"},
 		{"a node that did not start", seriesOfRuns(t, 1, 1, func(_ int, r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"broker-a ended; its last lines:\n    no room\n    bye"}}
-		}), nil, Options{}, NotJudged, nil, "its end: broker-a ended; its last lines: no room bye."},
+		}), nil, Options{}, NotJudged, nil, "did not finish: broker-a ended; its last lines: no room bye."},
 		{"an invalid run that is spared", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{Spare: 1}, Passed, nil, "The generator was late"},
 		{"a node that died in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Incomplete, 1), func(i int, r *results.Run) {
 			r.Faults = []results.Fault{{Action: []string{results.Died, "kill"}[min(i, 1)]}}
-		})), base, Options{Spare: 1}, NotJudged, nil, "did not reach its end"},
+		})), base, Options{Spare: 1}, NotJudged, nil, "did not finish"},
 		{"another workload", seriesOfRuns(t, 6, 1, nil), &other, Options{}, 0, ErrBaselineMismatch, "the workload: flashsale here, orders there"},
 		{"another trace", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.FilesSHA256 = "b" }), base, Options{}, 0, ErrBaselineMismatch, "the files that the workload reads: b here"},
 		{"a container with less", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.CPULimit = 1.5 }), base, Options{}, 0, ErrBaselineMismatch, "1.5 of "},
 		{"fewer faults", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.LeftOut = []string{"partition"} }), base, Options{}, 0, ErrBaselineMismatch, "the faults that were left out: partition here, none there"},
-		{"another workload, forced", seriesOfRuns(t, 6, 1, nil), &other, Options{Force: true}, Passed, nil, "The baseline is of something else"},
+		{"another workload, forced", seriesOfRuns(t, 6, 1, nil), &other, Options{Force: true}, Passed, nil, "The baseline does not match"},
 		{"a setting edited in the profile", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), base, Options{}, Passed, nil, "The setting flushDiskType is SYNC_FLUSH now, and was ASYNC_FLUSH."},
 		{"another port", seriesOfRuns(t, 6, 1, setting("broker-a.listenPort", "10911")), base, Options{}, Passed, nil, "No regression was found."},
 		{"a baseline without settings", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), &older, Options{}, Passed, nil, "No regression was found."},
 		{"a baseline of one run", seriesOfRuns(t, 6, 1, nil), &single, Options{}, 0, ErrSmallBaseline, "--repeat 10"},
 		{"no run", nil, base, Options{}, 0, ErrNoSamples, "no runs"},
-		{"no samples", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Phases = nil }), base, Options{}, 0, ErrNoSamples, "beyond its warm-up"},
-		{"a figure that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "The baseline has figures that many of these runs lack: rush."},
+		{"no samples", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Phases = nil }), base, Options{}, 0, ErrNoSamples, "after its warm-up"},
+		{"a figure that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "The baseline has metrics that many of these runs lack: rush."},
 		{"a figure that two of six runs lack", seriesOfRuns(t, 6, 1, two), base, Options{}, NotJudged, nil, "many of these runs lack: rush."},
 		{"a figure that is gone on another machine", seriesOfRuns(t, 6, 1, elsewhere), base, Options{Force: true}, NotJudged, nil, "many of these runs lack: rush."},
 		{"no figure of another workload", seriesOfRuns(t, 6, 1, nil), &strange, Options{Force: true}, NotJudged, nil, "many of these runs lack: pause.send.p99."},
 		{"two runs without a backlog", seriesOfRuns(t, 6, 1, behind(2)), drained, Options{}, Passed, nil, "No regression was found."},
 		{"no backlog any more", seriesOfRuns(t, 6, 1, nil), drained, Options{}, Passed, nil, "Better than the baseline"},
 		{"no answer any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { reporttest.FailHalfOfRush(r) }), base, Options{}, Failed, nil,
-			"rush.send.p99 is worse than the baseline: it has no answer, because too many messages had errors; it was 2.72 ms."},
+			"rush.send.p99 is worse than the baseline: it has no value, because too many messages had errors; it was 2.72 ms."},
 		{"errors where there were none", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
 			o := &r.Phases[2].Operations[0]
 			o.Errors = map[string]int64{"SYSTEM_BUSY": o.Planned / 50}
@@ -305,7 +305,7 @@ func TestGateNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := g.Markdown()
-		if strings.Contains(text, "these very runs") != (i == 0) || strings.Contains(text, "filesystem is tmpfs now, and was ext4") != (i == 1) {
+		if strings.Contains(text, "these same runs") != (i == 0) || strings.Contains(text, "filesystem is tmpfs now, and was ext4") != (i == 1) {
 			t.Errorf("series %d: %s", i, text)
 		}
 	}

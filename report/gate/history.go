@@ -20,19 +20,19 @@ import (
 // HistorySchema names the format that History.JSON writes.
 const HistorySchema = "rmqbench.history/v1"
 
-// maxRuns is how many runs of a series are looked at, the newest.
+// maxRuns is the number of most recent runs of a series that are analysed.
 const maxRuns = 200
 
-// HistoryOptions say what a history looks for. The zero value has usable defaults.
+// HistoryOptions configure a history. The zero value has usable defaults.
 type HistoryOptions struct {
-	MinEffect  float64  // smallest change that counts, as a share; 0 stands for 0.05
+	MinEffect  float64  // smallest relative change that counts; 0 means 0.05
 	Metric     string   // only metrics whose name contains this text
-	Unreadable []string // sentences: what could not be read
+	Unreadable []string // runs that could not be read, to be listed
 	Lang       locale.Language
 }
 
-// History has runs over time, in one series for each workload, target, driver and machine,
-// with the places where a metric changed permanently.
+// History has one series of runs for each workload, target, driver and machine, with the change points of its
+// metrics.
 type History struct {
 	l       locale.Language
 	skipped []locale.Deferred // sentences: which runs were left out, and why
@@ -43,23 +43,23 @@ type historySeries struct {
 	*results.Baseline
 	l            locale.Language
 	tool         results.Tool
-	set          []string        // what was set of workload and brokers
-	distinctions []string        // what other series of this workload, target and driver do not have
+	set          []string        // the values of --set
+	distinctions []string        // what distinguishes it from other series with the same name
 	phase        string          // the busiest one
-	minRuns      int             // runs that can show a change
+	minRuns      int             // needed to detect a change
 	changes      []historyChange // the newest first
 	// inconclusive names the metrics without a change whose runs cannot rule one out either.
 	inconclusive []string
 }
 
-// historyChange is one break of one metric. At counts runs, not values.
+// historyChange is a change point of one metric. At is an index of runs, not of values.
 type historyChange struct {
 	metric *results.BaselineMetric
 	stats.ChangePoint
 }
 
 // ErrNoHistory reports that there is no valid run.
-var ErrNoHistory = errors.New("there is no valid run to tell a history of")
+var ErrNoHistory = errors.New("there is no valid run for a history")
 
 // NewHistory sorts runs into series and looks for changes. It leaves out runs that are not
 // valid, and names them.
@@ -71,15 +71,15 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 	groups := h.groupRuns(recs)
 	if len(groups) == 0 {
 		why := []error{ErrNoHistory}
-		for _, left := range locale.English.All(h.skipped) {
-			why = append(why, errors.New(left))
+		for _, reason := range locale.English.All(h.skipped) {
+			why = append(why, errors.New(reason))
 		}
 		return nil, errors.Join(why...)
 	}
 	for _, runs := range groups {
 		if more := len(runs) - maxRuns; more > 0 {
 			h.skipped = append(h.skipped, func(l locale.Language) string {
-				return l.Sprintf("%s of %s are left out: the newest %s are looked at.", l.Plural(int64(more), "older run"), locale.Clean(runs[0].Run.Workload.Name), count(maxRuns))
+				return l.Sprintf("%s of %s are excluded: only the newest %s are analysed.", l.Plural(int64(more), "older run"), locale.Clean(runs[0].Run.Workload.Name), count(maxRuns))
 			})
 			runs = runs[more:]
 		}
@@ -95,16 +95,15 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 	return h, nil
 }
 
-// groupRuns sorts runs by time, and into one group for each workload, target, driver and machine.
-// It leaves out those that say nothing.
+// groupRuns sorts the valid runs by time and groups them by workload, target, driver and machine.
 func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record) {
 	recs = slices.Clone(recs)
 	slices.SortStableFunc(recs, func(a, b *results.Record) int {
 		return cmp.Or(a.Run.Started.Compare(b.Run.Started), strings.Compare(a.Run.ID, b.Run.ID))
 	})
-	recs = slices.CompactFunc(recs, func(a, b *results.Record) bool { return a.Run.Same(&b.Run) }) // who names a folder may name a run in it too
+	recs = slices.CompactFunc(recs, func(a, b *results.Record) bool { return a.Run.Same(&b.Run) }) // a run may be named both directly and by its series
 
-	var of []*results.Baseline // each group
+	var of []*results.Baseline // one for each group
 	for _, r := range recs {
 		if why := explainExclusion(&r.Run); why != nil {
 			h.skipped = append(h.skipped, why)
@@ -120,22 +119,22 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 	return groups
 }
 
-// explainExclusion says why a run has no place in a history; nil if it has one.
+// explainExclusion returns why a run is excluded from a history, or nil.
 func explainExclusion(run *results.Run) locale.Deferred {
 	if s := run.Verdict.Status; s != results.Valid {
 		return func(l locale.Language) string {
-			return l.Sprintf("%s is %s and is left out.", locale.Clean(run.ID), l.Translate(string(s)))
+			return l.Sprintf("%s is %s and is excluded.", locale.Clean(run.ID), l.Translate(string(s)))
 		}
 	}
 	if run.Shard != nil {
 		return func(l locale.Language) string {
-			return l.Sprintf("%s is a shard, a part of one load, and is left out: `rmqbench merge` makes one run of all shards.", locale.Clean(run.ID))
+			return l.Sprintf("%s is one shard of a load and is excluded: `rmqbench merge` combines the shards into one run.", locale.Clean(run.ID))
 		}
 	}
 	return nil
 }
 
-// disambiguateNames completes the names of series that are alike by what they differ in.
+// disambiguateNames extends equal series names with what distinguishes the series.
 func (h *History) disambiguateNames() {
 	for _, of := range []func(*historySeries) []string{
 		func(s *historySeries) []string { return s.set },
@@ -163,17 +162,16 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	busy, _ := present.BusiestPhase(newest)
 	s := &historySeries{l: o.Lang, Baseline: results.NewBaseline(recs), tool: newest.Tool, set: newest.Workload.Set, phase: busy.Name}
 	s.Metrics = slices.DeleteFunc(s.Metrics, func(m results.BaselineMetric) bool { return !strings.Contains(m.Name, o.Metric) })
-	// The confidence for each metric is so high that a false alarm among all metrics is
-	// rare.
+	// The Bonferroni correction keeps the false alarm rate over all metrics at 5%.
 	opt := stats.Options{MinEffect: o.MinEffect, Confidence: 1 - 0.05/float64(max(1, len(s.Metrics)))}
 	s.minRuns = stats.MinSeriesLength(opt)
-	silent := unboundedRuns(recs)
+	unbounded := unboundedRuns(recs)
 	for i := range s.Metrics {
 		m := &s.Metrics[i]
 		var values []float64
 		var runs []int
 		for run, v := range m.Numbers() {
-			if slices.Contains(silent[m.Name], run) {
+			if slices.Contains(unbounded[m.Name], run) {
 				v = math.Inf(1)
 			}
 			if !math.IsNaN(v) {
@@ -196,15 +194,13 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	return s
 }
 
-// isRegression reports whether the change is one for the worse.
 func (c *historyChange) isRegression() bool {
 	return (c.Ratio > 1) == (c.metric.Direction() == results.Lower)
 }
 
-// size formats the change of the median.
 func (c *historyChange) size(l locale.Language) doc.Cell {
 	if math.IsInf(c.Other, 1) {
-		return doc.Plain(l.Sprintf("no answer"))
+		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return present.Change(l, c.Ratio)
 }
@@ -219,7 +215,7 @@ func (h *History) JSON(w io.Writer) error {
 		Metric string   `json:"metric"`
 		Run    string   `json:"run"` // the first that is different
 		Index  int      `json:"index"`
-		Before *float64 `json:"before"` // median; null: no answer
+		Before *float64 `json:"before"` // median; null if unbounded
 		After  *float64 `json:"after"`
 		Worse  bool     `json:"worse"`
 	}

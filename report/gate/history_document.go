@@ -58,7 +58,7 @@ func (h *History) document() *doc.Document {
 		}
 	}
 	v := &doc.Document{Lang: h.l, Kind: h.l.Sprintf("rmqbench history"), Title: h.title(), Facts: h.facts(runs), Chart: chartName(0, 0), Reasons: h.l.All(h.skipped)}
-	v.Status, v.Mark, v.Verdict, v.Sentence = doc.StatusNeutral, "=", h.l.Sprintf("No change"), h.l.Sprintf("No metric changed permanently, as far as these runs can tell.")
+	v.Status, v.Mark, v.Verdict, v.Sentence = doc.StatusNeutral, "=", h.l.Sprintf("No change"), h.l.Sprintf("These runs show no lasting change in any metric.")
 	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
 		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Inconclusive"), h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
@@ -82,7 +82,7 @@ func (h *History) document() *doc.Document {
 		v.Sections = append(v.Sections, s.section(i))
 	}
 	v.Sections = append(v.Sections, doc.Section{ID: "how", Title: h.l.Sprintf("How changes are found"), Lead: []string{
-		h.l.Sprintf("A change is a place in the row of runs where the values before and after it differ more clearly than the same values in random order would (E-divisive). A single bad run is not a change: at least four runs on either side have to show it.")}})
+		h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four after it must show it.")}})
 	return v
 }
 
@@ -101,7 +101,7 @@ func (h *History) title() string {
 }
 
 func (s *historySeries) name() string {
-	name := s.l.Sprintf("%s against %s by %s", locale.Clean(s.Workload.Name), locale.Clean(s.Target.Profile), locale.Clean(s.Target.Driver))
+	name := s.l.Sprintf("%s against %s with %s", locale.Clean(s.Workload.Name), locale.Clean(s.Target.Profile), locale.Clean(s.Target.Driver))
 	if len(s.distinctions) > 0 {
 		name = s.l.Sprintf("%s: %s", name, strings.Join(s.distinctions, " "))
 	}
@@ -140,11 +140,11 @@ func formatRun(r results.BaselineRun) string {
 func (s *historySeries) section(i int) doc.Section {
 	out := doc.Section{ID: fmt.Sprintf("series-%d", i+1), Title: s.name(), Brief: true}
 	if len(s.Runs) < s.minRuns {
-		out.Caveats = append(out.Caveats, s.l.Sprintf("%s can show no change: with %s it takes %s.", s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
+		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.", s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
 	} else if len(s.inconclusive) > 0 {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
 	}
-	changes := doc.Table{Caption: s.l.Sprintf("Changes, newest first"), TextColumns: 2, Head: s.l.Headings("Since", "Metric", "Before", "Afterwards", "Change", "Result")}
+	changes := doc.Table{Caption: s.l.Sprintf("Changes, newest first"), TextColumns: 2, Head: s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result")}
 	for _, c := range s.changes {
 		word := stats.Better
 		if c.isRegression() {
@@ -157,7 +157,7 @@ func (s *historySeries) section(i int) doc.Section {
 	}
 	out.Tables = append(out.Tables, s.table())
 	for n := range s.plottedMetrics() {
-		if i+n > 0 { // the first of all is on the first screen
+		if i+n > 0 { // the very first chart is in the header
 			out.Charts = append(out.Charts, chartName(i, n))
 		}
 	}
@@ -166,7 +166,7 @@ func (s *historySeries) section(i int) doc.Section {
 
 // table has every metric with a bar for each run.
 func (s *historySeries) table() doc.Table {
-	t := doc.Table{Caption: s.l.Sprintf("Every metric, a bar for each run, from zero"), TextColumns: 1, Head: s.l.Headings("Metric", "Least", "Median", "Most", "Newest", "Runs")}
+	t := doc.Table{Caption: s.l.Sprintf("Every metric, a bar for each run, from zero"), TextColumns: 1, Head: s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs")}
 	for _, m := range s.Metrics {
 		all := m.Numbers()
 		of := results.Metric{Name: m.Name, Unit: m.Unit}
@@ -182,10 +182,9 @@ func (s *historySeries) table() doc.Table {
 	return t
 }
 
-// plottedMetrics are the metrics with a plot: those that changed, or else the first ones of
-// the busiest phase.
+// plottedMetrics returns the metrics that changed, topped up to two with those of the busiest phase.
 func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
-	const most = 8
+	const maxBars = 8
 	var all []*results.BaselineMetric
 	for _, c := range s.changes {
 		if !slices.Contains(all, c.metric) {
@@ -199,10 +198,9 @@ func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
 			}
 		}
 	}
-	return all[:min(most, len(all))]
+	return all[:min(maxBars, len(all))]
 }
 
-// chart draws a metric over the runs, nil for a single one.
 func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Chart {
 	if len(s.Runs) < 2 {
 		return nil
@@ -211,7 +209,7 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Cha
 	for i, v := range m.Numbers() {
 		all.Points = append(all.Points, plotter.XY{X: float64(i + 1), Y: v})
 	}
-	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, in the order in which they were made", locale.Clean(m.Name)), results.Metric{Name: m.Name, Unit: m.Unit}, []chart.Series{all})
+	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), results.Metric{Name: m.Name, Unit: m.Unit}, []chart.Series{all})
 	if c == nil {
 		return nil
 	}

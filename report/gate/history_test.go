@@ -29,15 +29,15 @@ func TestHistory(t *testing.T) {
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
 	shard := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Shard = "part", &results.Shard{Of: 2} })
-	slices.Reverse(recs) // the order of time is not that of folders
+	slices.Reverse(recs) // the order of time is not that of directories
 	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []string{"Left out: x."}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := h.Text(tty.Options{Width: 160})
 	for _, want := range []string{
-		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is left out.", "part is a shard", "Left out: x.", "in 2 series", "+40",
-		"2 runs can show no change", "flashsale against go-single by wire",
+		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is excluded.", "part is one shard", "Left out: x.", "in 2 series", "+40",
+		"2 runs cannot show a change", "flashsale against go-single with wire",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in\n%s", want, text)
@@ -69,7 +69,7 @@ func TestHistory(t *testing.T) {
 	if !strings.Contains(page.String(), "所有序列都太短") {
 		t.Error("two runs say that nothing has changed")
 	}
-	if !strings.Contains(page.String(), "broken 无效，已排除。") || !strings.Contains(data.String(), `"broken is invalid and is left out."`) {
+	if !strings.Contains(page.String(), "broken 无效，已排除。") || !strings.Contains(data.String(), `"broken is invalid and is excluded."`) {
 		t.Errorf("people do not read Chinese, or programs do: %s", data.String())
 	}
 	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
@@ -99,7 +99,7 @@ func TestHistoryNames(t *testing.T) {
 	}
 	var got []string
 	for _, s := range h.series {
-		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single by "))
+		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
 	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(got, "|") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
@@ -114,7 +114,7 @@ func TestNoisyHistoryIsInconclusive(t *testing.T) {
 	}{
 		{reporttest.QuietP99s, reporttest.QuietP99s, "= No change"},
 		{reporttest.NoisyP99s, reporttest.SlowerP99s, "? Inconclusive"},
-		{reporttest.QuietP99s, []float64{-1, -1, -1, -1, -1, -1}, "rush.send.p99 is no answer; it was 10.0 ms."},
+		{reporttest.QuietP99s, []float64{-1, -1, -1, -1, -1, -1}, "rush.send.p99 is n/a (errors); it was 10.0 ms."},
 	} {
 		h, err := NewHistory(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...), HistoryOptions{})
 		if err != nil {

@@ -50,9 +50,9 @@ type (
 	}
 )
 
-// JUnit writes the decision as a JUnit file, with one suite for the thresholds and one
-// for the metrics of the baseline. If the gate could not judge the runs, the reason is
-// an error. So is an inconclusive metric, unless the gate has failed or refused anyway.
+// JUnit writes the decision as JUnit XML, with one suite for the thresholds and one for the metrics. A reason
+// why the runs could not be judged is an error. So is an inconclusive metric if the gate as a whole is
+// inconclusive.
 func (g *Gate) JUnit(w io.Writer) error {
 	class := locale.Clean(g.now.Workload.Name) + "." + locale.Clean(g.now.Target.Profile)
 	all := junitSuites{Name: "rmqbench gate"}
@@ -137,7 +137,7 @@ func (g *Gate) metricCases() (cases []junitCase) {
 		case g.isInconclusive(m):
 			c.Skipped = open
 		case m.effect.Result == stats.TooFew:
-			c.Skipped = &junitOutcome{Message: "too few runs to tell"}
+			c.Skipped = &junitOutcome{Message: "too few runs"}
 		default:
 			c.Output = values
 		}
@@ -146,7 +146,6 @@ func (g *Gate) metricCases() (cases []junitCase) {
 	return cases
 }
 
-// formatValues lists the values of a metric, run by run.
 func (m *metric) formatValues() string {
 	text := func(all []float64) string {
 		var out []string

@@ -1,3 +1,6 @@
+// Package live shows a run in progress: as a block that is redrawn in a terminal, as log lines, or as JSON
+// lines. Its output is always English, and it never shows a percentile for which an interval has too few
+// samples.
 package live
 
 import (
@@ -15,26 +18,26 @@ import (
 	"rmqbench/results"
 )
 
-// Mode says how the live view writes.
+// Mode selects the output format.
 type Mode int
 
-// The ways of the live view.
+// The modes.
 const (
-	Plain    Mode = iota // a line now and then, for logs and pipes
+	Plain    Mode = iota // a periodic line, for logs and pipes
 	Terminal             // a block of lines, redrawn in place
-	JSON                 // one JSON object a line
+	JSON                 // one JSON object per line
 	Quiet                // nothing
 )
 
 // Options describe the live view of one run.
 type Options struct {
 	Mode  Mode
-	Title string        // what runs against what
+	Title string        // workload and target
 	Width func() int    // columns of the terminal now; nil means 80
-	Color bool          // ANSI colours, see ColorWanted
-	Every time.Duration // at most one plain line in this time (phase changes apart); 0 means 1 s
+	Color bool          // ANSI colours, see tty.ColorWanted
+	Every time.Duration // minimum interval between plain lines within a phase; 0 means 1 s
 
-	ControlTag string // see Options
+	ControlTag string // see tty.Options
 }
 
 // View is the live view of one run. It is not safe for concurrent use.
@@ -44,7 +47,7 @@ type View struct {
 	drawn int // lines of the block on the screen
 	phase int // of the last plain line, -1 before the first
 	last  time.Duration
-	rates []float64 // achieved, of the last intervals
+	rates []float64 // throughput of the most recent intervals
 	p99s  []float64
 }
 
@@ -165,7 +168,7 @@ func (l *View) headLine(s results.Snapshot, o tty.Options) string {
 	return o.Paint(tty.Bold, tty.Pad(tty.Truncate(l.o.Title, room), room)) + "  " + times
 }
 
-// formatTimeLeft writes a time as 1m20s, without zeros at its end.
+// formatTimeLeft formats a time as 1m20s, without zeros at its end.
 func formatTimeLeft(d time.Duration) string {
 	s := d.Round(time.Second).String()
 	for _, zero := range []struct{ unit, end string }{{"m", "0s"}, {"h", "0m"}} {
@@ -223,7 +226,7 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 func sendLine(s results.Snapshot, _ tty.Options) string {
 	p := s.Point.Ops[results.OpSend]
 	if p.Count == 0 {
-		return label("send") + "no answers in this interval"
+		return label("send") + "no responses in this interval"
 	}
 	line := label("send") + "p50 " + tty.Pad(formatSampled(p.P50, 50, p.Count), 8) + "  p99 " + tty.Pad(formatSampled(p.P99, 99, p.Count), 8) +
 		"  p99.9 " + tty.Pad(formatSampled(p.P999, 99.9, p.Count), 8) + "  max " + formatSampled(p.Max, 100, p.Count)
@@ -287,14 +290,14 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 		}
 	}
 	line := label("ledger")
-	if len(wrong) > 0 { // first, where a narrow terminal does not cut it off
+	if len(wrong) > 0 { // first, so that a narrow terminal does not truncate it
 		line += o.Paint(tty.Warn, strings.Join(wrong, ", ")) + "; "
 	}
 	line += fmt.Sprintf("sent %s, acked %s", locale.Count(l.Sent), locale.Count(l.Acked))
 	if !s.HasConsumers() {
 		return line
 	}
-	return line + fmt.Sprintf(", received %s, on the way %s", locale.Count(l.Received), locale.Count(l.Lost))
+	return line + fmt.Sprintf(", received %s, in flight %s", locale.Count(l.Received), locale.Count(l.Lost))
 }
 
 // plainLine is one line for logs; its order never changes.
@@ -315,8 +318,8 @@ func plainLine(s results.Snapshot) string {
 		locale.Count(s.Total.Errors), behind, locale.Count(s.Ledger.Sent), locale.Count(s.Ledger.Acked), received)
 }
 
-// formatSampled writes percentile q of an interval, a dash when its sample is too small. That
-// is also so if us is 0: requests count as sends, but have no send latency.
+// formatSampled formats percentile q of an interval, or a dash if there are too few samples. A value of 0 also
+// means none: requests count as sends, but have no send latency.
 func formatSampled(us int64, q float64, samples int64) string {
 	if us == 0 || samples < results.MinSamples(q) {
 		return locale.None
@@ -324,7 +327,7 @@ func formatSampled(us int64, q float64, samples int64) string {
 	return locale.Micros(us)
 }
 
-// sampledOrGap is sampled for a line: a gap when the sample is too small.
+// sampledOrGap is formatSampled for a sparkline.
 func sampledOrGap(us int64, q float64, samples int64) float64 {
 	if us == 0 || samples < results.MinSamples(q) {
 		return chart.Gap
@@ -359,7 +362,7 @@ func liveEvent(s results.Snapshot) event {
 	}
 }
 
-// dropUnsupportedPercentiles returns a point without the percentiles that its samples cannot carry.
+// dropUnsupportedPercentiles removes the percentiles that have too few samples.
 func dropUnsupportedPercentiles(p results.Point) results.Point {
 	ops := make(map[string]results.OpPoint, len(p.Ops))
 	for name, op := range p.Ops {
@@ -376,7 +379,7 @@ func perSecond(n, spanMillis int64) float64 {
 	return float64(n) * 1000 / float64(spanMillis)
 }
 
-// maxHistory bounds what the trend lines remember.
+// maxHistory bounds the values kept for the sparklines.
 const maxHistory = 200
 
 func appendBounded(s []float64, v float64) []float64 {

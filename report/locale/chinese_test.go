@@ -168,7 +168,7 @@ func literal(n ast.Node) (string, bool) {
 }
 
 // alike are names that are the same in every language, and keys.
-var alike = regexp.MustCompile(`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Target|Driver|Version|as it is|page cache| \(A again\)|<!-- [a-z ]+ -->\n)$`)
+var alike = regexp.MustCompile(`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Target|Driver|Version|default|page cache| \(A again\)|<!-- [a-z ]+ -->\n)$`)
 
 func hasWords(s string) bool {
 	return !alike.MatchString(s) && regexp.MustCompile(`[A-Za-z]{2}`).MatchString(verb.ReplaceAllString(s, ""))

@@ -1,3 +1,6 @@
+// Package locale formats numbers and translates the texts of reports. English is the source language: code
+// passes an English format to Language.Sprintf, and the embedded zh.json maps it to Chinese. A text without a
+// translation stays English, and a test finds such texts. Everything is safe for concurrent use.
 package locale
 
 import (
@@ -10,7 +13,7 @@ import (
 	"unicode/utf8"
 )
 
-// None stands for a missing figure, for example a percentile with too few samples.
+// None stands for a missing value, for example a percentile with too few samples.
 const None = "–"
 
 // Micros returns a time in microseconds as text, with three digits and a suitable unit:
@@ -35,7 +38,7 @@ func Micros[T int64 | float64](micros T) string {
 	return LongDuration(time.Duration(exact) * time.Microsecond)
 }
 
-// LongDuration writes a time of a minute or more, and shorter ones in seconds.
+// LongDuration formats a duration in whole seconds: "1 h 5 min", "1 min 23 s", "12 s".
 func LongDuration(d time.Duration) string {
 	d = d.Round(time.Second)
 	h, m, s := int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60
@@ -48,7 +51,7 @@ func LongDuration(d time.Duration) string {
 	return fmt.Sprintf("%d s", s)
 }
 
-// Clock writes a time as 01:28 or 1:02:03.
+// Clock formats a time as 01:28 or 1:02:03.
 func Clock(d time.Duration) string {
 	s := int(max(d, 0).Round(time.Second).Seconds())
 	if s >= 3600 {
@@ -123,9 +126,8 @@ func Ratio(r float64) string {
 	return formatDigits(Round3(r)) + "×"
 }
 
-// formatDigits writes v, rounded by round3, with three digits where it has fewer
-// before the point: "1.20", "12.3", "123", "1,230". Whole numbers below ten
-// stay whole: "7".
+// formatDigits formats a result of Round3: "1.20", "12.3", "123", "1,230". Whole numbers below ten have no
+// decimals.
 func formatDigits(v float64) string {
 	switch {
 	case v == math.Trunc(v) && v < 10:
@@ -154,7 +156,7 @@ func Round3(v float64) float64 {
 // Decimal formats v with three significant digits.
 func Decimal(v float64) string { return formatDigits(Round3(v)) }
 
-// Capitalize begins a sentence.
+// Capitalize makes the first letter upper case.
 func Capitalize(s string) string {
 	first, n := utf8.DecodeRuneInString(s)
 	if n == 0 {
@@ -163,8 +165,7 @@ func Capitalize(s string) string {
 	return string(unicode.ToUpper(first)) + s[n:]
 }
 
-// Clean removes what a name must not do to a terminal: control characters,
-// escape sequences, newlines.
+// Clean replaces control and format characters with "?", so that an untrusted name cannot drive a terminal.
 func Clean(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
@@ -174,5 +175,5 @@ func Clean(s string) string {
 	}, s)
 }
 
-// OneLine is clean for a text that may have several lines.
+// OneLine is Clean for a text whose lines are to be joined.
 func OneLine(s string) string { return Clean(strings.Join(strings.Fields(s), " ")) }

@@ -12,8 +12,7 @@ import (
 	"unicode"
 )
 
-// Language is a language of reports and other texts for people. Every function that writes
-// for people has it at hand and says each text once, in its final form.
+// Language is a language of reports. The zero value behaves as English.
 type Language string
 
 // The languages.
@@ -29,12 +28,11 @@ func ParseLanguage(name string) (Language, error) {
 	if l := Language(first); l == English || l == Chinese {
 		return l, nil
 	}
-	return "", fmt.Errorf("there are no texts in the language %q: want en or zh", name)
+	return "", fmt.Errorf("unsupported language %q: want en or zh", name)
 }
 
-// Sprintf returns a text in the language: a sentence, a title, a word. It is fmt.Sprintf with the
-// English format, for which the tables of chineseTexts have the Chinese one. If the same words
-// have two meanings, one of the formats has numbers, %[1]s, which makes it another key.
+// Sprintf is fmt.Sprintf with the translation of an English format, which must be a literal. Formats are
+// matched without regard to case. To give the same words a second translation, use indexed verbs such as %[1]s.
 func (l Language) Sprintf(format string, args ...any) string {
 	if l != Chinese {
 		return fmt.Sprintf(format, args...)
@@ -42,7 +40,7 @@ func (l Language) Sprintf(format string, args ...any) string {
 	return tidyChinese(fmt.Sprintf(l.lookup(format), args...))
 }
 
-// Headings returns the heads of the columns of a table in the language.
+// Headings translates the column headings of a table.
 func (l Language) Headings(english ...string) []string {
 	all := make([]string, len(english))
 	for i, head := range english {
@@ -59,7 +57,7 @@ func (l Language) Plural(n int64, noun string) string {
 	return l.Sprintf("%s "+noun, Count(n))
 }
 
-// List returns words as a sentence has them: "a, b and c".
+// List joins words: "a, b and c".
 func (l Language) List(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
@@ -86,10 +84,10 @@ func (l Language) Translate(text string) string {
 	return tidyChinese(chineseCatalog().translate(text))
 }
 
-// Deferred is a text that is said in more than one language: programs read it in English.
+// Deferred is a text whose language is chosen later, because programs need it in English.
 type Deferred func(Language) string
 
-// All says all of them.
+// All returns the texts in the language.
 func (l Language) All(all []Deferred) []string {
 	var texts []string
 	for _, s := range all {
@@ -98,7 +96,7 @@ func (l Language) All(all []Deferred) []string {
 	return texts
 }
 
-// lookup returns what the language has for an English format.
+// lookup returns the translation of an English format, or the format itself.
 func (l Language) lookup(english string) string {
 	if l == Chinese {
 		if f, ok := chineseCatalog().texts[strings.ToLower(english)]; ok {
@@ -108,8 +106,8 @@ func (l Language) lookup(english string) string {
 	return english
 }
 
-// IsUntranslated reports whether s, on a page in this language, is an English text. Screen
-// readers have to know.
+// IsUntranslated reports whether s is an English sentence on a page in another language. Screen readers need it
+// marked.
 func (l Language) IsUntranslated(s string) bool {
 	return l == Chinese && strings.Count(s, " ") > 1 && !strings.ContainsFunc(s, func(r rune) bool { return unicode.Is(unicode.Han, r) })
 }
@@ -217,7 +215,7 @@ func tidyChinese(s string) string {
 	}, s)
 }
 
-// Lower writes a name within a line; only English has small letters.
+// Lower returns a name in lower case, for use within a line. Chinese is left alone.
 func (l Language) Lower(name string) string {
 	if l == Chinese {
 		return name

@@ -6,19 +6,19 @@ import (
 	"rmqbench/results"
 )
 
-// wholeRunLabels returns the labels of figures that belong to no phase.
+// wholeRunLabels returns the labels of the metrics that belong to no phase.
 func wholeRunLabels(l Language) map[string]string {
 	return map[string]string{
 		"lost": l.Sprintf("Messages lost"), "duplicated": l.Sprintf("Messages duplicated"), "outOfOrder": l.Sprintf("Messages out of order"), "corrupt": l.Sprintf("Messages corrupt"),
-		"failed": l.Sprintf("Sends failed"), "unknown": l.Sprintf("Sends without an answer"), "acked": l.Sprintf("Sends acknowledged"),
-		"nodes.cpuPerMessage": l.Sprintf("CPU of the nodes per message"), "nodes.peakAnonBytes": l.Sprintf("Own memory of the nodes, peak"),
-		"replication.p50": l.Sprintf("Slaves behind, p50"), "replication.p99": l.Sprintf("Slaves behind, p99"), "replication.max": l.Sprintf("Slaves behind, at most"),
-		"replication.catchUp": l.Sprintf("Time to catch up of a slave that was away"),
-		"lag.max":             l.Sprintf("Highest lag"), "generator.lateness.p99": l.Sprintf("Lateness of the generator, p99"),
+		"failed": l.Sprintf("Sends failed"), "unknown": l.Sprintf("Sends without a response"), "acked": l.Sprintf("Sends acknowledged"),
+		"nodes.cpuPerMessage": l.Sprintf("CPU of the nodes per message"), "nodes.peakAnonBytes": l.Sprintf("Peak anonymous RSS of the nodes"),
+		"replication.p50": l.Sprintf("Replication lag p50"), "replication.p99": l.Sprintf("Replication lag p99"), "replication.max": l.Sprintf("Replication lag max"),
+		"replication.catchUp": l.Sprintf("Slave catch-up time after an outage"),
+		"lag.max":             l.Sprintf("Max consumer lag"), "generator.lateness.p99": l.Sprintf("Generator lateness p99"),
 	}
 }
 
-// gapLabels returns the labels of the gaps of faults; the kind of fault stands before them.
+// gapLabels returns the labels of the gaps after a fault.
 func gapLabels(l Language) map[string]string {
 	return map[string]string{
 		results.GapServer: l.Sprintf("new producers wait"), results.GapRead: l.Sprintf("new consumers wait"),
@@ -26,8 +26,8 @@ func gapLabels(l Language) map[string]string {
 	}
 }
 
-// MetricLabel is the name of a figure for people: "rush.send.p99" is "rush:
-// send p99".
+// MetricLabel returns the display name of a metric: "rush: send p99" for "rush.send.p99". A metric without a
+// label keeps its name.
 func MetricLabel(l Language, name string) string {
 	if label := wholeRunLabels(l)[name]; label != "" {
 		return label
@@ -42,19 +42,19 @@ func MetricLabel(l Language, name string) string {
 	return l.Sprintf("%s: %s", Clean(phase), PhaseMetricLabel(l, rest))
 }
 
-// PhaseMetricLabel is the label of a figure within its phase.
+// PhaseMetricLabel is the label of a metric within its phase.
 func PhaseMetricLabel(l Language, name string) string {
-	of, figure := cutLast(name)
-	if strings.Trim(figure, "0123456789") == "" { // the decimals of a percentile such as p99.9
+	of, statistic := cutLast(name)
+	if strings.Trim(statistic, "0123456789") == "" { // the decimals of a percentile such as p99.9
 		of, _ = cutLast(of)
-		figure = strings.TrimPrefix(name[len(of):], ".")
+		statistic = strings.TrimPrefix(name[len(of):], ".")
 	}
-	figure = Clean(figure)
+	statistic = Clean(statistic)
 	of, fromCall := strings.CutSuffix(of, ".serviceTime")
 	group, op := cutLast(of)
-	label := operationLabel(l, Clean(op), figure)
+	label := operationLabel(l, Clean(op), statistic)
 	if fromCall {
-		label = l.Sprintf("%s from the call", label)
+		label = l.Sprintf("%s (service time)", label)
 	}
 	if group != "" {
 		label = l.Sprintf("%s, %s", label, Clean(group))
@@ -62,42 +62,42 @@ func PhaseMetricLabel(l Language, name string) string {
 	return label
 }
 
-// operationLabel is the label of a figure of an operation: "send p99".
-func operationLabel(l Language, op, figure string) string {
+// operationLabel is the label of a metric of an operation: "send p99".
+func operationLabel(l Language, op, statistic string) string {
 	switch {
-	case figure == "catchUp":
+	case statistic == "catchUp":
 		return l.Sprintf("time to catch up")
-	case figure == "drainRate":
+	case statistic == "drainRate":
 		return l.Sprintf("drained per second")
-	case figure == "rate" && op == results.OpSend:
+	case statistic == "rate" && op == results.OpSend:
 		return l.Sprintf("acknowledged per second")
-	case figure == "rate" && op == results.OpReceive:
+	case statistic == "rate" && op == results.OpReceive:
 		return l.Sprintf("received per second")
-	case figure == "offeredRate" && op == results.OpSend:
+	case statistic == "offeredRate" && op == results.OpSend:
 		return l.Sprintf("offered per second")
-	case figure == "offeredRate":
+	case statistic == "offeredRate":
 		return l.Sprintf("offered per second, %s", op)
-	case figure == "errorRate" && op == results.OpSend:
+	case statistic == "errorRate" && op == results.OpSend:
 		return l.Sprintf("error rate")
-	case figure == "errorRate" && op == results.OpReceive:
+	case statistic == "errorRate" && op == results.OpReceive:
 		return l.Sprintf("share not received")
-	case figure == "errorRate":
+	case statistic == "errorRate":
 		return l.Sprintf("error rate, %s", op)
-	case figure == "rate":
+	case statistic == "rate":
 		return l.Sprintf("per second, %s", op)
 	case op == results.OpSend:
-		return l.Sprintf("send %s", figure)
+		return l.Sprintf("send %s", statistic)
 	case op == results.OpReceive:
-		return l.Sprintf("receive %s", figure)
+		return l.Sprintf("receive %s", statistic)
 	case op == results.OpReply:
-		return l.Sprintf("reply %s", figure)
+		return l.Sprintf("reply %s", statistic)
 	case op == results.OpDelivery:
-		return l.Sprintf("delayed messages late, %s", figure)
+		return l.Sprintf("delayed messages late, %s", statistic)
 	}
-	return strings.TrimSpace(op + " " + figure)
+	return strings.TrimSpace(op + " " + statistic)
 }
 
-// NoValueReason says why a metric has none.
+// NoValueReason says why a metric is unbounded.
 func NoValueReason(l Language, m results.Metric) string {
 	if _, gap, _ := strings.Cut(m.Name, "."); gapLabels(l)[gap] != "" {
 		return l.Sprintf("clients were not served again")

@@ -6,38 +6,36 @@ import (
 	"slices"
 )
 
-// ChangePoint is a place in a row of runs where a metric changed permanently.
+// ChangePoint is a position in a series of runs at which a metric changed permanently.
 type ChangePoint struct {
 	At     int // the first run that is different
-	Effect     // the runs after it, up to the next break, compared with those before it
+	Effect     // the segment after it compared with the segment before it
 }
 
 const (
 	minPermutations = 1999
-	minSegment      = 4 // runs on either side of a break
-	minExceedances  = 4 // orders as clear that a break may have: with fewer, chance would decide
+	minSegment      = 4 // runs before and after a change point
+	minExceedances  = 4 // permutations as extreme that a change point may have; fewer would make the test unstable
 )
 
-// MinSeriesLength returns how many runs Breaks needs to find the clearest possible change, in the
-// middle of them. Only two of all orders are then as clear.
+// MinSeriesLength returns the number of runs that FindChangePoints needs to detect a perfect separation in the
+// middle of the series. Only two of all permutations are then as extreme.
 func MinSeriesLength(o Options) int {
 	o = o.withDefaults()
 	n := 2 * minSegment
-	const sure = 0.6                                       // Breaks counts some orders only, and must not miss by chance
-	for chance := 2.0 / 70; chance > sure*o.alpha(); n++ { // n runs have C(n, n/2) orders of two halves
+	const sure = 0.6                                       // a margin, because permutations are sampled
+	for chance := 2.0 / 70; chance > sure*o.alpha(); n++ { // n runs can be halved in C(n, n/2) ways
 		chance *= float64((n+2)/2) / float64(n+1)
 	}
 	return n
 }
 
-// FindChangePoints finds where a metric changed permanently, by E-divisive. It takes the place
-// where the parts before and after are furthest apart in energy distance. This is a
-// break if fewer than 1 - Confidence of the possible orders of the same values have a
-// place as clear. Then each part is searched by itself (Matteson and James, A
-// Nonparametric Approach for Multiple Change Point Analysis of Multivariate Data, 2014;
-// used on benchmarks by Daly and others, The Use of Change Point Detection to Identify
-// Software Performance Regressions, 2020). Values are in the order of time; they may be +Inf.
-// Changes below MinEffect are left out.
+// FindChangePoints finds where a metric changed permanently, using E-divisive. It takes the split with the
+// largest energy distance, accepts it if a permutation test is significant at the Confidence, and recurses into
+// both segments (Matteson and James, A Nonparametric Approach for Multiple Change Point Analysis of
+// Multivariate Data, 2014; applied to benchmarks by Daly and others, The Use of Change Point Detection to
+// Identify Software Performance Regressions, 2020). The values are in chronological order and may be +Inf.
+// Changes below MinEffect are omitted.
 func FindChangePoints(values []float64, o Options) []ChangePoint {
 	o = o.withDefaults()
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(values))))
@@ -47,21 +45,21 @@ func FindChangePoints(values []float64, o Options) []ChangePoint {
 	}
 	places := splitSeries(finite, 0, o, random)
 	slices.Sort(places)
-	for { // take out the smallest change until all count
-		breaks, weakest := compareSegments(values, places, o), -1
-		for i, b := range breaks {
-			if by := Change(b.Ratio); by < o.MinEffect && (weakest < 0 || by < Change(breaks[weakest].Ratio)) {
+	for { // remove the smallest change until all reach MinEffect
+		points, weakest := compareSegments(values, places, o), -1
+		for i, b := range points {
+			if by := Change(b.Ratio); by < o.MinEffect && (weakest < 0 || by < Change(points[weakest].Ratio)) {
 				weakest = i
 			}
 		}
 		if weakest < 0 {
-			return breaks
+			return points
 		}
 		places = slices.Delete(places, weakest, weakest+1)
 	}
 }
 
-// compareSegments compares the part after each place with the part before it.
+// compareSegments compares the segments after and before each position.
 func compareSegments(values []float64, places []int, o Options) []ChangePoint {
 	var all []ChangePoint
 	for i, at := range places {
@@ -77,7 +75,7 @@ func compareSegments(values []float64, places []int, o Options) []ChangePoint {
 	return all
 }
 
-// splitSeries returns the breaks within values, counted from first.
+// splitSeries returns the change points within values, offset by first.
 func splitSeries(values []float64, first int, o Options, random *rand.Rand) []int {
 	if len(values) < 2*minSegment {
 		return nil
@@ -87,10 +85,10 @@ func splitSeries(values []float64, first int, o Options, random *rand.Rand) []in
 	if clear <= 0 {
 		return nil
 	}
-	deals := max(minPermutations, int(math.Ceil(minExceedances/o.alpha())))
-	allowed := int(o.alpha() * float64(deals+1))
+	permutations := max(minPermutations, int(math.Ceil(minExceedances/o.alpha())))
+	allowed := int(o.alpha() * float64(permutations+1))
 	shuffled := slices.Clone(values)
-	for above, n := 1, 0; n < deals; n++ {
+	for above, n := 1, 0; n < permutations; n++ {
 		random.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 		if _, q := f.bestSplit(shuffled); q >= clear {
 			above++
@@ -102,15 +100,13 @@ func splitSeries(values []float64, first int, o Options, random *rand.Rand) []in
 	return slices.Concat(splitSeries(values[:at], first, o, random), []int{first + at}, splitSeries(values[at:], first+at, o, random))
 }
 
-// splitFinder holds the sums that the search needs, so that shuffled values reuse them.
+// splitFinder holds a buffer that is reused across permutations.
 type splitFinder struct {
 	sums []float64 // sums[i*n+k] is the distance of value k from all before i
 }
 
-// bestSplit returns the place that is clearest: where the part before it and some
-// part after it, which may end early, are furthest apart in energy distance,
-// weighted by their sizes. That the second part may end early finds what went up
-// and came down again.
+// bestSplit returns the position that maximises the size-weighted energy distance between the values before it
+// and a segment after it. That segment may end early, which detects a change that was later reverted.
 func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 	n := len(values)
 	f.sums = slices.Grow(f.sums[:0], (n+1)*n)[:(n+1)*n]

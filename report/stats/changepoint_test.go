@@ -71,8 +71,8 @@ func TestLeastRuns(t *testing.T) {
 	t.Parallel()
 	for _, metrics := range []float64{1, 11, 200} {
 		o := Options{Confidence: 1 - 0.05/metrics}
-		least := MinSeriesLength(o)
-		for n, want := range map[int]int{least: 1, least - 3: 0} {
+		lowest := MinSeriesLength(o)
+		for n, want := range map[int]int{lowest: 1, lowest - 3: 0} {
 			step := make([]float64, n)
 			for i := range step {
 				step[i] = 100

@@ -6,36 +6,34 @@ import (
 	"slices"
 )
 
-// CompareExtremes compares two of many sides, given by their places, that were picked because
-// they are furthest apart. Some two sides always are. So there is a difference only if
-// one as large, between any two sides, is rare when the runs are dealt out to the sides
-// in other ways.
-func CompareExtremes(sides [][]float64, base, other int, o Options) Effect {
+// CompareExtremes compares samples[base] with samples[other], which were chosen because they are furthest
+// apart. To correct for that choice, a difference also requires a significant permutation test of the range of
+// all medians.
+func CompareExtremes(samples [][]float64, base, other int, o Options) Effect {
 	o = o.withDefaults()
-	e := Compare(sides[base], sides[other], o)
-	if e.Result == TooFew || len(sides) < 3 {
+	e := Compare(samples[base], samples[other], o)
+	if e.Result == TooFew || len(samples) < 3 {
 		return e
 	}
-	pairs := float64(len(sides)*(len(sides)-1)) / 2
+	pairs := float64(len(samples)*(len(samples)-1)) / 2
 	e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(1-o.alpha()/2/pairs))
 	if e.Result.Differs() {
-		if e.P = rangePValue(sides, o); e.P > o.alpha() {
+		if e.P = rangePValue(samples, o); e.P > o.alpha() {
 			e.Result = Inconclusive
 		}
 	}
 	return e
 }
 
-// rangePValue returns the share of ways to deal the runs out to the sides in
-// which two of them are as far apart as the two that are furthest now. Ways are
-// drawn, and no more than it takes to know that the share is above that of alpha.
-func rangePValue(sides [][]float64, o Options) float64 {
+// rangePValue returns the share of permutations in which the range of the medians is at least as large as
+// observed. Sampling stops once the share is certain to exceed alpha.
+func rangePValue(samples [][]float64, o Options) float64 {
 	var all []float64
-	var of []int // the side of each run
-	for i, s := range sides {
+	var of []int // the sample of each run
+	for i, s := range samples {
 		all, of = append(all, s...), append(of, slices.Repeat([]int{i}, len(s))...)
 	}
-	m := rankedGroups{rank(Metric{Base: all}, len(all)), make([]groupMedian, len(sides))}
+	m := rankedGroups{rank(Metric{Base: all}, len(all)), make([]groupMedian, len(samples))}
 	truth := m.medianRange(of)
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(all))))
 	above, total := 1, 1
@@ -48,7 +46,7 @@ func rangePValue(sides [][]float64, o Options) float64 {
 	return float64(above) / float64(total)
 }
 
-// rankedGroups are the runs of many sides in order, and the median of each side.
+// rankedGroups holds the sorted runs of many samples, and a buffer for their medians.
 type rankedGroups struct {
 	ranked
 	groups []groupMedian
@@ -59,7 +57,7 @@ type groupMedian struct {
 	median     float64
 }
 
-// medianRange is ranked.distance for the two sides that are furthest apart.
+// medianRange is ranked.distance for the two samples that are furthest apart.
 func (m rankedGroups) medianRange(of []int) float64 {
 	clear(m.groups)
 	for _, run := range m.runs {

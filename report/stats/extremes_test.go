@@ -9,7 +9,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestAmongAsClassifier: of many sides, the best and the worst are said to differ in
+// TestAmongAsClassifier: of many samples, the best and the worst are said to differ in
 // one of twenty cases at most when all are the same, and mostly when one of
 // them is slower by far.
 func TestAmongAsClassifier(t *testing.T) {

@@ -9,29 +9,26 @@ import (
 	"rmqbench/results"
 )
 
-// Metric has the values of one metric in the runs of two sides. Base[i] and Other[i]
-// are from the i-th run of their side, and NaN if that run has no value.
+// Metric has the values of one metric in two samples of runs. A value is NaN if its run has none.
 type Metric struct {
 	Base, Other []float64
 	Better      results.Direction
-	MinEffect   float64 // smallest change that counts, as a share; 0 is that of the Options
+	MinEffect   float64 // overrides Options.MinEffect unless it is 0
 }
 
-// CompareAll compares many metrics of two sides at once, and limits false alarms among all
-// of them: the Confidence of the Options holds for all metrics together, however many
-// there are.
+// CompareAll compares many metrics of two samples and controls the family-wise error rate: Options.Confidence
+// holds for all metrics together.
 //
-// P is the share of the ways to deal the runs out to the two sides in which any metric
-// stands out as much as this one does: the max-T procedure of Westfall and Young,
-// Resampling-Based Multiple Testing, 1993. Whole runs are dealt, so metrics that move
-// together cost no more than one. It is 1 for a change that is too small to count.
+// P comes from the max-T permutation test of Westfall and Young (Resampling-Based Multiple Testing, 1993).
+// Whole runs are permuted, so correlated metrics cost no more power than one. P is 1 for a change below the
+// minimum effect.
 func CompareAll(all []Metric, o Options) []Effect {
 	o = o.withDefaults()
 	out := make([]Effect, len(all))
 	runs := [2]int{}
 	for i, m := range all {
 		own := m.options(o)
-		own.Confidence = min(o.Confidence, 0.95) // of the interval alone; the words follow below
+		own.Confidence = min(o.Confidence, 0.95) // for the interval only; the result is set below
 		out[i] = compare(m.Base, m.Other, own, func(_, _ []float64) float64 { return 1 })
 		runs[0], runs[1] = max(runs[0], len(m.Base)), max(runs[1], len(m.Other))
 	}
@@ -39,33 +36,32 @@ func CompareAll(all []Metric, o Options) []Effect {
 	for i, m := range all {
 		e := &out[i]
 		e.P = chances[i]
-		least := MinFamilyP(len(sorted(m.Base)), len(sorted(m.Other)))
-		e.Result = e.classify(least, m.options(o))
+		lowest := MinFamilyP(len(sorted(m.Base)), len(sorted(m.Other)))
+		e.Result = e.classify(lowest, m.options(o))
 		e.Detectable = math.Inf(1)
-		if least <= o.alpha() {
+		if lowest <= o.alpha() {
 			e.Detectable = minDetectableChange(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
 	return out
 }
 
-// options are those of this metric among others.
+// options returns o with the metric's direction and minimum effect.
 func (m Metric) options(o Options) Options {
 	o.Better, o.MinEffect = m.Better, cmp.Or(m.MinEffect, o.MinEffect)
 	return o
 }
 
-// MinFamilyP is the smallest P that Judge can find with so many runs a side.
+// MinFamilyP returns the smallest P that CompareAll can give for samples of these sizes.
 func MinFamilyP(base, other int) float64 {
 	return min(1, max(minP(base, other)/2, 1.0/(maxPermutations+1)))
 }
 
 const maxPermutations = 2000
 
-// maxTPValues returns P for each metric. Where there are more ways to deal the runs than
-// deals, that many are drawn, and the true one counts as one of them; fewer when
-// it is clear before that nothing stands out (Besag and Clifford, Sequential Monte
-// Carlo p-values, 1991).
+// maxTPValues returns P for each metric. If there are more than maxPermutations, it samples that many and
+// counts the observed one too. It stops early once no metric can be significant (Besag and Clifford, Sequential
+// Monte Carlo p-values, 1991).
 func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
 	other := make([]bool, runs[0]+runs[1])
 	for i := runs[0]; i < len(other); i++ {
@@ -73,12 +69,12 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 	}
 	out := make([]float64, len(all))
 	var ranks []ranked
-	large := map[int]float64{} // distances of the changes that are large enough to count
+	large := map[int]float64{} // test statistics of the changes that reach the minimum effect
 	for i, m := range all {
 		out[i] = 1
 		r := rank(m, runs[0])
 		if len(r.values) == 0 || r.values[0] == r.values[len(r.values)-1] {
-			continue // the same in all runs: it never stands out
+			continue // constant, so never significant
 		}
 		ranks = append(ranks, r)
 		if Change(effects[i].Ratio) >= m.options(o).MinEffect {
@@ -111,8 +107,8 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 	return out
 }
 
-// forEachPermutation gives f the ways to choose n runs for the other side: all, or the true
-// one and deals others until f has seen enough. f must not keep what it is given.
+// forEachPermutation calls f with assignments of n runs to the other sample: all of them if there are few, else
+// the observed one and then random ones until f returns false. f must not keep its argument.
 func forEachPermutation(truth []bool, n int, seed uint64, f func(other []bool) bool) {
 	if minP(len(truth)-n, n)/2 >= 1.0/(maxPermutations+1) {
 		forEachSubset(make([]bool, len(truth)), 0, n, func(other []bool) { f(other) })
@@ -126,7 +122,7 @@ func forEachPermutation(truth []bool, n int, seed uint64, f func(other []bool) b
 	}
 }
 
-// forEachSubset gives f every way to set n of the places from at on.
+// forEachSubset calls f with every way to set n elements of places[at:].
 func forEachSubset(places []bool, at, n int, f func([]bool)) {
 	if n == 0 {
 		f(places)
@@ -139,28 +135,27 @@ func forEachSubset(places []bool, at, n int, f func([]bool)) {
 	}
 }
 
-// ranked is a metric in order, so that the medians of any two sides are found by
-// counting.
+// ranked has the sorted values of a metric, so that the medians of any assignment are found by counting.
 type ranked struct {
 	values []float64 // ascending
-	runs   []int     // that each is of, those of the base first
+	runs   []int     // the run of each value; the base's runs are numbered first
 }
 
-// rank puts a metric in order, on the scale on which a share is a distance:
-// logarithms, or shares of the mean where there are zeros. Worse is up.
+// rank sorts a metric on a scale that turns ratios into distances: logarithms, or fractions of the mean if
+// there are zeros. Larger is worse.
 func rank(m Metric, baseRuns int) ranked {
 	type value struct {
 		v   float64
 		run int
 	}
 	var all []value
-	least, sum, most := math.Inf(1), 0.0, finiteLimit(m)
+	lowest, sum, limit := math.Inf(1), 0.0, finiteLimit(m)
 	add := func(values []float64, first int) {
 		for i, v := range values {
 			if !math.IsNaN(v) && !math.IsInf(v, -1) {
-				v = min(v, most)
+				v = min(v, limit)
 				all = append(all, value{v, first + i})
-				least, sum = min(least, v), sum+math.Abs(v)/1e3 // so that it stays finite
+				lowest, sum = min(lowest, v), sum+math.Abs(v)/1e3 // so that it stays finite
 			}
 		}
 	}
@@ -169,7 +164,7 @@ func rank(m Metric, baseRuns int) ranked {
 	mean := sum / float64(max(1, len(all))) * 1e3
 	for i := range all {
 		switch {
-		case least > 0:
+		case lowest > 0:
 			all[i].v = math.Log(all[i].v)
 		case mean > 0:
 			all[i].v /= mean
@@ -186,24 +181,22 @@ func rank(m Metric, baseRuns int) ranked {
 	return r
 }
 
-// finiteLimit returns what stands for an infinite value of a metric: ten times the greatest other
-// one.
+// finiteLimit returns the substitute for +Inf: ten times the largest finite value.
 func finiteLimit(m Metric) float64 {
 	greatest := 1.0
 	for _, v := range slices.Concat(m.Base, m.Other) {
-		if v < math.Inf(1) { // nor NaN
+		if v < math.Inf(1) { // also excludes NaN
 			greatest = max(greatest, v)
 		}
 	}
 	return min(10*greatest, math.MaxFloat64)
 }
 
-// spreadFloor is added to mean distances of runs, which keeps those that agree by chance
-// from standing out.
+// spreadFloor is added to the spread, so that runs which agree by chance do not inflate the statistic.
 const spreadFloor = 0.005
 
-// distance is how far the median of the other side is above that of the base,
-// in mean distances of a run from the median of its side, and a little.
+// distance is the test statistic: the difference of the medians, divided by the mean absolute deviation of the
+// runs from the median of their sample.
 func (r ranked) distance(other []bool) float64 {
 	n := [2]int{}
 	for _, run := range r.runs {
@@ -238,8 +231,8 @@ func sampleIndex(other bool) int {
 	return 0
 }
 
-// MinRunsAgainst returns how many runs Judge needs to find a difference from a base with a
-// number of runs. It returns 0 if the base itself has too few.
+// MinRunsAgainst returns the number of runs that CompareAll needs to show a difference from a base of the given
+// size. It returns 0 if the base is too small.
 func MinRunsAgainst(base int, confidence float64) int {
 	alpha := Options{Confidence: confidence}.withDefaults().alpha()
 	for n := 1; base > 1 && n <= 100; n++ {

@@ -8,13 +8,13 @@ import (
 	"gonum.org/v1/gonum/stat/distuv"
 )
 
-// interval returns the confidence interval of the ratio between two sorted sides. It is the
+// interval returns the confidence interval of the ratio between two sorted samples. It is the
 // union of two standard intervals, so it keeps its confidence if either one does: the rank
-// interval is exact for any distribution, provided that the sides differ only by a factor, and
-// Yuen's allows for sides with different spreads. The bootstrap is no alternative: with four
-// runs a side, its 95% interval covers the true ratio in 92% of the cases.
+// interval is exact for any distribution, provided that the samples differ only by a factor, and
+// Yuen's allows for samples with different spreads. The bootstrap is no alternative: with four
+// runs per sample, its 95% interval covers the true ratio in 92% of the cases.
 //
-// If there are too few runs for the confidence (three a side for 95%), it is 0 to +Inf.
+// If there are too few runs for the confidence (three a sample for 95%), it is 0 to +Inf.
 func interval(base, other []float64, o Options) (low, high float64) {
 	if minP(len(base), len(other)) > o.alpha() {
 		return 0, math.Inf(1)
@@ -84,10 +84,9 @@ func trimmedLogMean(sorted []float64) (mean, variance, df float64) {
 	return mean, variance * (n - 1) / (kept * (kept - 1)), kept - 1
 }
 
-// minDetectableChange takes the width of the interval for the noise: a change is seen
-// four times in five when it is as far from none as is needed to be sure (reach,
-// in standard errors) and to count (minEffect), and as much again as a normal value
-// falls below its mean less than one time in five. confidence is that of the interval.
+// minDetectableChange returns the relative change that is detected with 80% power. It derives the standard
+// error from the interval, whose level is confidence. A change is detected if it exceeds both minEffect and the
+// critical value reach, in standard errors.
 func minDetectableChange(e Effect, minEffect, confidence, reach float64) float64 {
 	switch {
 	case e.Base == 0 && e.Other == 0 && e.High == 1:

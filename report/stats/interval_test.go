@@ -22,9 +22,9 @@ func TestCriticalU(t *testing.T) {
 	}
 }
 
-// TestIntervalCoverage simulates sides whose true ratio is known. The 95% interval has to
+// TestIntervalCoverage simulates samples whose true ratio is known. The 95% interval has to
 // cover it in 95% of the trials, less two standard errors of the simulation. With three runs
-// a side there is no such interval, so it has to be unbounded.
+// a sample there is no such interval, so it has to be unbounded.
 func TestIntervalCoverage(t *testing.T) {
 	t.Parallel()
 	const trials, truth, minCoverage = 2000, 1.1, 0.94

@@ -1,7 +1,6 @@
-// Package stats says whether two sets of runs differ, by how much, and how small a
-// difference they could have shown. Each run is one value, however much it measured:
-// measurements within a run are not independent, and two runs differ more than the spread
-// within each of them suggests.
+// Package stats decides whether two samples of runs differ, by how much, and how small a change they could have
+// detected. Each run is one value, because measurements within a run are not independent and understate the
+// variation between runs. All functions are pure, and deterministic for a given seed.
 package stats
 
 import (
@@ -15,10 +14,10 @@ import (
 	"rmqbench/results"
 )
 
-// Result is the result of a comparison of two sides.
+// Result is the result of a comparison of two samples.
 type Result int
 
-// The words. Differs replaces Better and Worse for a metric that has no better direction.
+// The results. Differs replaces Better and Worse for a metric that has no better direction.
 const (
 	TooFew       Result = iota // no difference, however large, could have been shown
 	Inconclusive               // none was shown, but the interval allows for one that counts
@@ -33,34 +32,33 @@ var resultNames = [...]string{"too few runs", "inconclusive", "no difference sho
 // Differs reports whether a difference was shown.
 func (w Result) Differs() bool { return w == Better || w == Worse || w == Differs }
 
-// String returns the word as people read it.
+// String returns the result in English.
 func (w Result) String() string { return resultNames[w] }
 
-// MarshalText writes the word as String does.
+// MarshalText encodes the result as String does.
 func (w Result) MarshalText() ([]byte, error) { return []byte(w.String()), nil }
 
 // UnmarshalText reads what MarshalText writes.
 func (w *Result) UnmarshalText(text []byte) error {
 	i := slices.Index(resultNames[:], string(text))
 	if i < 0 {
-		return fmt.Errorf("no word of a comparison: %q", text)
+		return fmt.Errorf("unknown comparison result %q", text)
 	}
 	*w = Result(i)
 	return nil
 }
 
-// Effect is the difference between two sides. None of its values is ever NaN; all but P
+// Effect is the difference between two samples. None of its values is ever NaN; all but P
 // may be infinite.
 type Effect struct {
 	Base, Other float64 // medians over the runs
 	// Ratio is Other/Base, and Low and High are the ends of its interval. If Base is 0,
 	// Ratio is infinite. It is 1 if both are 0, or both infinite.
 	Ratio, Low, High float64
-	P                float64 // of the rank test, two-sided; 1 when nothing could be tested
+	P                float64 // two-sided p-value; 1 if nothing could be tested
 	Result           Result
-	// Detectable is the smallest change, as a share (0.1 is ten per cent), that this
-	// number of runs with this noise would show four times in five. It is infinite if
-	// there are too few runs.
+	// Detectable is the smallest relative change (0.1 is 10%) that these runs would detect with 80% power. It
+	// is infinite if there are too few runs.
 	Detectable float64
 }
 
@@ -87,7 +85,7 @@ func (e Effect) ShowsWorse(better results.Direction, minEffect float64) bool {
 // Options say what counts as a difference. The zero value has usable defaults.
 type Options struct {
 	Better     results.Direction
-	MinEffect  float64 // smallest change that counts, as a share; 0 stands for 0.05
+	MinEffect  float64 // smallest relative change that counts; 0 means 0.05
 	Confidence float64 // of the interval and the test, between 0 and 1; 0 is 0.95
 	Seed       uint64  // of permutation tests: the same seed gives the same result
 }
@@ -102,13 +100,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// alpha is the share of false alarms that the confidence leaves, and a little for
-// the rounding of 1 - 0.9.
+// alpha returns the significance level, with a margin for rounding errors such as in 1 - 0.9.
 func (o Options) alpha() float64 { return 1 - o.Confidence + 1e-12 }
 
-// Compare compares the runs of two sides, each run with one value. There is a
-// difference only if the rank test, the interval and the smallest effect all say so.
-// NaN is ignored. +Inf, the latency of what had no answer, is above all other values.
+// Compare compares two samples with one value per run. A difference requires a significant Mann-Whitney test,
+// an interval that excludes 1, and a change of at least MinEffect. NaN is ignored. +Inf, a latency that too
+// many errors left unbounded, ranks above all other values.
 func Compare(base, other []float64, o Options) Effect {
 	return compare(base, other, o.withDefaults(), mannWhitney)
 }
@@ -122,18 +119,18 @@ func compare(base, other []float64, o Options, test func(base, other []float64) 
 	e := Effect{Base: Median(base), Other: Median(other), P: test(base, other)}
 	e.Ratio = Ratio(e.Base, e.Other)
 	e.Low, e.High = interval(base, other, o)
-	least := minP(len(base), len(other))
-	e.Result, e.Detectable = e.classify(least, o), math.Inf(1)
-	if least <= o.alpha() {
+	lowest := minP(len(base), len(other))
+	e.Result, e.Detectable = e.classify(lowest, o), math.Inf(1)
+	if lowest <= o.alpha() {
 		e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
 	}
 	return e
 }
 
-func (e Effect) classify(leastP float64, o Options) Result {
+func (e Effect) classify(smallestP float64, o Options) Result {
 	alpha := o.alpha()
 	switch {
-	case leastP > alpha:
+	case smallestP > alpha:
 		return TooFew
 	case max(Change(e.Low), Change(e.High)) < o.MinEffect:
 		return NoDifference
@@ -167,10 +164,10 @@ func Change(ratio float64) float64 {
 	return max(ratio, 1/ratio) - 1
 }
 
-// Median returns the middle of the values, 0 when there are none.
+// Median returns the median of the values, ignoring NaN, or 0 if there are none.
 func Median(values []float64) float64 {
 	median, err := stats.Median(sorted(values))
-	if err != nil { // there are none
+	if err != nil {
 		return 0
 	}
 	return median
@@ -192,14 +189,12 @@ func normalQuantile(p float64) float64 { return stats.NormPpf(p, 0, 1) }
 
 func binomial(n, k int) float64 { return combin.GeneralizedBinomial(float64(n), float64(k)) }
 
-// minP is what the rank test gives when each value of one side is above all of
-// the other: no result can be surer.
+// minP returns the p-value of two completely separated samples, the smallest possible.
 func minP(n, m int) float64 {
 	return min(1, 2/binomial(n+m, n))
 }
 
-// MinRuns returns how many runs each of two sides needs before any difference can be
-// shown with a confidence.
+// MinRuns returns the size that both samples need before any difference can be significant.
 func MinRuns(confidence float64) int {
 	alpha := Options{Confidence: confidence}.withDefaults().alpha()
 	n := 2

@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// Sparkline draws values as a row of bars from zero to their greatest. NaN, a
-// gap, is a space; what is not zero shows. +Inf is a full bar beside those of the others.
+// Sparkline draws values as bars from zero to their maximum. NaN is a space, any positive value is above the
+// lowest bar, and +Inf is a full bar.
 func Sparkline(values []float64) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	top := 0.0
 	for _, v := range values {
-		if v < math.Inf(1) { // nor NaN
+		if v < math.Inf(1) {
 			top = max(top, v)
 		}
 	}
@@ -31,8 +31,7 @@ func Sparkline(values []float64) string {
 	return b.String()
 }
 
-// Downsample brings values to at most n, each the greatest of those it stands
-// for: a chart must not hide a peak.
+// Downsample reduces values to at most n. It keeps the maximum of each bucket, so that no peak is hidden.
 func Downsample(values []float64, n int) []float64 {
 	if len(values) <= n || n < 1 {
 		return values

@@ -1,3 +1,5 @@
+// Package tty lays out text for a terminal: ANSI styles, display widths including those of Chinese characters,
+// truncation, wrapping and sparklines. It writes nothing itself.
 package tty
 
 import (
@@ -13,7 +15,7 @@ import (
 type Options struct {
 	Width int             // columns; 0 means 80
 	Color bool            // ANSI colours; they never carry a meaning alone
-	Lang  locale.Language // of the text; a Comparison, a Gate and a History have their own
+	Lang  locale.Language // comparisons, gates and histories use the language of their own options
 
 	// ControlTag is written after each control character of the report itself. It lets a
 	// writer that escapes untrusted text recognise them. It must not contain "m" or "[".
@@ -26,6 +28,7 @@ func ColorWanted(getenv func(string) string) bool {
 	return getenv("NO_COLOR") == "" && getenv("TERM") != "dumb"
 }
 
+// Columns returns the width to use, between 20 and 200.
 func (o Options) Columns() int {
 	if o.Width <= 0 {
 		return 80
@@ -33,7 +36,7 @@ func (o Options) Columns() int {
 	return min(max(o.Width, 20), 200)
 }
 
-// ANSI colours, by meaning.
+// The styles, as ANSI SGR parameters.
 const (
 	Good  = "32"
 	Bad   = "31"
@@ -42,6 +45,7 @@ const (
 	Bold  = "1"
 )
 
+// Paint applies one of the styles to s, if colours are enabled.
 func (o Options) Paint(style, s string) string {
 	if !o.Color || s == "" {
 		return s
@@ -61,6 +65,7 @@ func TextWidth(s string) int {
 	return n
 }
 
+// RuneWidth returns the number of columns that r takes.
 func RuneWidth(r rune) int {
 	switch width.LookupRune(r).Kind() {
 	case width.EastAsianWide, width.EastAsianFullwidth:
@@ -72,7 +77,7 @@ func RuneWidth(r rune) int {
 	return 1
 }
 
-// Truncate shortens s to n columns and shows that it did. Colours count nothing.
+// Truncate shortens s to n columns, ending it with "…". ANSI styles take no columns.
 func Truncate(s string, n int) string {
 	if Width(s) <= n {
 		return s
@@ -98,8 +103,8 @@ func Truncate(s string, n int) string {
 	return b.String()
 }
 
-// TruncateMiddle takes from the middle of a name what n columns have no room for: rush.send.p50 and
-// rush.send.p99 differ at their ends.
+// TruncateMiddle shortens a name to n columns and keeps its end, where names such as rush.send.p50 and
+// rush.send.p99 differ.
 func TruncateMiddle(name string, n int) string {
 	if TextWidth(name) <= n {
 		return name
@@ -111,7 +116,7 @@ func TruncateMiddle(name string, n int) string {
 	return Truncate(name, n-TextWidth(string(end))) + string(end)
 }
 
-// Width returns the columns of s without its colours.
+// Width returns the number of columns that s takes, ignoring ANSI styles.
 func Width(s string) int {
 	n, escape := 0, false
 	for _, r := range s {

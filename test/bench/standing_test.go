@@ -64,7 +64,7 @@ func TestStandingPage(t *testing.T) {
 	page := string(body)
 	_, first, _ := strings.Cut(page, "## Where Java is ahead")
 	first, _, _ = strings.Cut(first, "##")
-	for _, want := range []string{"| flashsale/single: Own memory of the nodes, peak |", "| **Java** |",
+	for _, want := range []string{"| flashsale/single: Peak anonymous RSS of the nodes |", "| **Java** |",
 		"| bench/boot: start to `boot success`, empty store: p99 | 1 µs | 9 µs |"} {
 		if !strings.Contains(first, want) {
 			t.Errorf("what Java wins is not first: no %q in\n%s", want, first)

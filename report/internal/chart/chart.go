@@ -1,3 +1,5 @@
+// Package chart draws line and bar charts as self-contained SVG, using gonum/plot. A chart serves light and
+// dark screens, and has a text description for screen readers. The package knows nothing of runs.
 package chart
 
 import (
@@ -19,22 +21,22 @@ import (
 // Chart is one drawing: lines over two axes. If the horizontal axis is time, the phases of
 // the run are shaded in the background.
 type Chart struct {
-	Name        string // of the file, without its ending
+	Name        string // file name without its extension
 	Title       string
-	Description string // the same in words, for people who cannot see the drawing
+	Description string // for screen readers
 	X           func(ticks int) Scale
 	Y           Scale
 	Series      []Series
 	Bands       []Band
 	Markers     []Marker
 
-	Rejected []Band // stretches in which brokers turned sends away
+	Rejected []Band // periods in which brokers rejected sends
 
 	Rows []string // names of rows of bars, instead of a vertical axis
 	Bars []Bar
 }
 
-// NonNil leaves out the charts that are nil, because there is nothing to draw.
+// NonNil removes the nil charts, which had no data.
 func NonNil(charts []*Chart) []*Chart {
 	return slices.DeleteFunc(charts, func(c *Chart) bool { return c == nil })
 }
@@ -51,8 +53,7 @@ type Marker struct {
 	At    float64
 }
 
-// Size is that of a drawing, in the units of its viewBox, which are CSS pixels
-// where it is shown at its own size.
+// Size is the size of a chart in viewBox units, which are CSS pixels when it is not scaled.
 type Size struct {
 	width, height float64
 	ticks         int // on the horizontal axis
@@ -69,7 +70,7 @@ const (
 	fontTitle  = 15
 	rowHeight  = 18
 	maxRows    = 3               // of phase labels
-	legendRoom = 4*rowHeight + 2 // a higher legend makes the drawing higher, not the plot lower
+	legendRoom = 4*rowHeight + 2 // a taller legend enlarges the chart instead of shrinking the plot
 )
 
 type lineStyle struct {
@@ -78,7 +79,7 @@ type lineStyle struct {
 	glyph  draw.GlyphDrawer
 }
 
-// lineStyles tell series apart by colour, dashes and marker.
+// lineStyles distinguish series without relying on colour.
 var lineStyles = []lineStyle{
 	{nil, 1.8, glyph{filled: true}},
 	{[]vg.Length{7, 3}, 1.8, glyph{sides: 4, rotation: math.Pi / 4}},
@@ -97,24 +98,25 @@ func textStyle(i palette, size float64) text.Style {
 	}
 }
 
-// newCanvas returns a canvas of the size, and what is to be drawn on.
+// newCanvas returns a canvas and its drawing area within the margins.
 func (s Size) newCanvas() (*vgsvg.Canvas, draw.Canvas) {
 	canvas := vgsvg.New(vg.Length(s.width), vg.Length(s.height))
 	return canvas, draw.Crop(draw.New(canvas), 4, -10, 4, -4)
 }
 
-// SVG draws the chart. A drawing that stands alone carries its title.
-func (c *Chart) SVG(s Size, id string, alone bool) ([]byte, error) {
+// SVG renders the chart, with id as the prefix of its element IDs. A standalone chart includes its title and
+// style sheet.
+func (c *Chart) SVG(s Size, id string, standalone bool) ([]byte, error) {
 	if len(c.Rows) > 0 {
 		s.height = float64(len(c.Rows)*barRow + barAxis)
 	}
-	if alone {
+	if standalone {
 		s.height += rowHeight + 8
 	}
 	_, sketch := s.newCanvas()
 	s.height += float64(max(0, c.drawLegend(sketch)-legendRoom))
 	canvas, area := s.newCanvas()
-	if alone {
+	if standalone {
 		title := textStyle(inkText, fontTitle)
 		area.FillText(title, vg.Point{X: area.Min.X, Y: area.Max.Y}, fitLabel(c.Title, title, area.Size().X))
 		area.Max.Y -= rowHeight + 8
@@ -134,7 +136,7 @@ func (c *Chart) SVG(s Size, id string, alone bool) ([]byte, error) {
 		return nil, fmt.Errorf("plot %s: %w", c.Name, err)
 	}
 	return retheme(raw.Bytes(), svgFrame{
-		id: id, title: c.Title, desc: c.Description, width: s.width, height: s.height, standalone: alone,
+		id: id, title: c.Title, desc: c.Description, width: s.width, height: s.height, standalone: standalone,
 		area: fmt.Sprintf("%.1f %.1f %.1f %.1f", data.Min.X, vg.Length(s.height)-data.Max.Y, data.Max.X, vg.Length(s.height)-data.Min.Y),
 	})
 }
@@ -151,7 +153,7 @@ func (c *Chart) plot(s Size) (*plot.Plot, error) {
 			return nil, fmt.Errorf("line %s: %w", l.Label, err)
 		}
 	}
-	// Adding a line widens the axes; ours are set.
+	// Adding a line widens the axes, so restore them.
 	p.X.Min, p.X.Max, p.Y.Min, p.Y.Max = c.X(s.ticks).Min, c.X(s.ticks).Max, c.Y.Min, c.Y.Max
 	return p, nil
 }
@@ -204,7 +206,7 @@ func fitLabel(s string, st text.Style, room vg.Length) string {
 	return string(r) + "…"
 }
 
-// Bar is a stretch of time in a row of a chart, with what it stands for beside it.
+// Bar is a labelled time range in a row of a chart.
 type Bar struct {
 	row      int // from the top
 	from, To float64
@@ -212,7 +214,7 @@ type Bar struct {
 	Label    string
 }
 
-// AddBar adds a bar in a row of its own.
+// AddBar adds a row with a bar between two times in microseconds.
 func (c *Chart) AddBar(row string, from, to int64, style int) {
 	c.Rows = append(c.Rows, row)
 	c.Bars = append(c.Bars, Bar{row: len(c.Rows) - 1, from: float64(max(0, from)), To: float64(max(0, to)), style: style, Label: locale.Micros(to - from)})

@@ -73,7 +73,7 @@ func TestAxes(t *testing.T) {
 	}
 	for high, want := range map[float64]float64{0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100} { // runs of about the same height share an axis
 		for name, s := range map[string]Scale{"linear": LinearScale(RoundTop(high), 5, ShortCount), "counts": CountScale(RoundTop(high), 5)} {
-			if least := 5.0; name == "counts" && want < least {
+			if low := 5.0; name == "counts" && want < low {
 				continue
 			}
 			if math.Abs(s.Max-want) > 1e-9*want {
@@ -151,17 +151,17 @@ func TestLinesBreakAtGaps(t *testing.T) {
 		{nil, "[]", "[]"},
 	} {
 		l := Series{Points: c.pts}
-		parts, alone := []int{}, []int{}
+		parts, standalone := []int{}, []int{}
 		for _, p := range l.segments() {
 			parts = append(parts, len(p))
 		}
 		for i, p := range c.pts {
 			if !math.IsNaN(p.Y) && l.isIsolated(i) {
-				alone = append(alone, i)
+				standalone = append(standalone, i)
 			}
 		}
-		if fmt.Sprint(parts) != c.parts || fmt.Sprint(alone) != c.alone {
-			t.Errorf("%v: parts %v, want %s; alone %v, want %s", c.pts, parts, c.parts, alone, c.alone)
+		if fmt.Sprint(parts) != c.parts || fmt.Sprint(standalone) != c.alone {
+			t.Errorf("%v: parts %v, want %s; alone %v, want %s", c.pts, parts, c.parts, standalone, c.alone)
 		}
 	}
 }

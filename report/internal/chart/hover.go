@@ -8,8 +8,8 @@ import (
 // Hover has the values of a chart that the page shows under the mouse pointer. They are
 // the values from which the lines are drawn; the script of the page only shows them.
 type Hover struct {
-	X     []int         `json:"x"`  // where, in ten thousandths of the axis
-	At    []string      `json:"at"` // the same in words
+	X     []int         `json:"x"`  // positions, in units of 1/fullAxis
+	At    []string      `json:"at"` // labels of the positions
 	Lines []hoverSeries `json:"lines"`
 }
 
@@ -18,14 +18,13 @@ type hoverSeries struct {
 	Values []string `json:"values"` // one for each X; "" where there is none
 }
 
-// fullAxis is the length of an axis in hover.X; points that are nearer to each
-// other than hoverStep are one.
+// fullAxis is the length of the axis in Hover.X. Points closer than hoverStep are merged.
 const (
 	fullAxis  = 10_000
 	hoverStep = 25
 )
 
-// Hover returns nil for a chart whose axes have no names for values.
+// Hover returns the values for the page's tooltips, or nil if the axes have no formatters.
 func (c *Chart) Hover() *Hover {
 	if c.X == nil || c.Y.Format == nil || len(c.Series) == 0 {
 		return nil
@@ -63,8 +62,8 @@ func thinOut(sorted []int) []int {
 	return out
 }
 
-// add adds the values of a line at the nearest places. Further runs of a side have no
-// label of their own; their values are shown beside those of the first run.
+// add adds the values of a series at the nearest positions. An unlabelled series is a further run of the
+// previous one, and shares its row.
 func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) string) {
 	if l.Label != "" || len(h.Lines) == 0 {
 		h.Lines = append(h.Lines, hoverSeries{Label: l.Label, Values: make([]string, len(h.X))})

@@ -101,7 +101,8 @@ func (h wideText) Box(txt string, f font.Font) (width, height, depth vg.Length) 
 	return width + vg.Length(wide)*f.Size, height, depth
 }
 
-// Draw implements text.Handler. What it is built on aligns by its own measure.
+// Draw implements text.Handler. It corrects the alignment, which the embedded handler computes from its own
+// widths.
 func (h wideText) Draw(c vg.Canvas, txt string, sty text.Style, pt vg.Point) {
 	own, _, _ := h.Handler.Box(txt, sty.Font)
 	real, _, _ := h.Box(txt, sty.Font)

@@ -42,8 +42,7 @@ func (g gridPlotter) Plot(c draw.Canvas, p *plot.Plot) {
 	}
 }
 
-// rejectedPlotter draws a thick line along the bottom of the stretches in which
-// brokers turned sends away, with the word above the first that has room for it.
+// rejectedPlotter underlines the periods in which brokers rejected sends, and labels the first.
 type rejectedPlotter []Band
 
 // Plot implements plot.Plotter.
@@ -78,8 +77,8 @@ func (e markerPlotter) Plot(c draw.Canvas, p *plot.Plot) {
 	}
 }
 
-// mergeLabels returns the marks that have names. Those that are so near to each other that their
-// names would overlap become one, beside the last line and beginning with its name.
+// mergeLabels returns the labelled markers. Labels that would overlap are joined at the last of their lines,
+// the last label first.
 func (e markerPlotter) mergeLabels(near func(a, b float64) bool) (all []Marker) {
 	for _, ev := range slices.SortedStableFunc(slices.Values(e), func(a, b Marker) int { return cmp.Compare(a.At, b.At) }) {
 		switch n := len(all) - 1; {

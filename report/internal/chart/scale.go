@@ -16,7 +16,7 @@ type Scale struct {
 	Min, Max float64
 	Log      bool
 	ticks    []plot.Tick
-	Format   func(float64) string // writes a value of the axis; may be nil
+	Format   func(float64) string // formats a value for tooltips; may be nil
 }
 
 // Normalize implements plot.Normalizer.
@@ -37,17 +37,16 @@ func LinearScale(top float64, n int, name func(float64) string) Scale {
 	return steppedScale(top, n, name, niceStep)
 }
 
-// CountScale is linear for whole numbers, whose ticks are whole too.
+// CountScale is LinearScale with whole-numbered ticks.
 func CountScale(top float64, n int) Scale {
 	return steppedScale(max(top, float64(n)-0.5), n, ShortCount, func(v float64) float64 { return math.Ceil(niceStep(v)) })
 }
 
-// Headroom is what an axis has above its greatest value, as a factor.
+// Headroom is the factor by which an axis extends beyond its maximum value.
 const Headroom = 1.04
 
-// RoundTop is for the report of one run, which does not know the others: it returns
-// a top for linear and counts by which their axes end at 1, 2, 3 or 5 times a power of
-// ten, so that runs of about the same height can be laid side by side.
+// RoundTop returns a top that makes LinearScale and CountScale end at 1, 2, 3 or 5 times a power of ten, so
+// that the charts of similar runs have the same axis.
 func RoundTop(high float64) float64 {
 	if high <= 0 || math.IsNaN(high) || math.IsInf(high, 0) {
 		return high
@@ -62,7 +61,7 @@ func RoundTop(high float64) float64 {
 	return 10 * power / Headroom
 }
 
-// steppedScale is linear with a distance of ticks that round makes of the least one.
+// steppedScale is LinearScale with a function that rounds the tick distance up.
 func steppedScale(top float64, n int, name func(float64) string, round func(float64) float64) Scale {
 	if top <= 0 || math.IsNaN(top) || math.IsInf(top, 0) {
 		top = 1
@@ -76,8 +75,7 @@ func steppedScale(top float64, n int, name func(float64) string, round func(floa
 	return s
 }
 
-// niceStep returns the least of 1, 2, 2.5 and 5 times a power of ten that is not
-// below v.
+// niceStep rounds v up to 1, 2, 2.5 or 5 times a power of ten.
 func niceStep(v float64) float64 {
 	power := math.Pow(10, math.Floor(math.Log10(v)))
 	for _, m := range []float64{1, 2, 2.5, 5} {
@@ -88,16 +86,15 @@ func niceStep(v float64) float64 {
 	return 10 * power
 }
 
-// LatencyScale returns an axis for times in microseconds: logarithmic when the
-// greatest is more than ten times the least.
-func LatencyScale(least, most float64) Scale {
-	least, most = max(least, 1), max(most, 1)
-	if most <= 10*least {
-		return LinearScale(most, 5, tickMicros)
+// LatencyScale returns an axis for microseconds, which is logarithmic if the range exceeds a factor of ten.
+func LatencyScale(low, high float64) Scale {
+	low, high = max(low, 1), max(high, 1)
+	if high <= 10*low {
+		return LinearScale(high, 5, tickMicros)
 	}
-	s := Scale{Log: true, Min: logFloor(least), Max: logCeil(most), Format: locale.Micros[float64]}
+	s := Scale{Log: true, Min: logFloor(low), Max: logCeil(high), Format: locale.Micros[float64]}
 	wide := math.Log10(s.Max/s.Min) > 3
-	if wide { // only decades have labels, and either end is to have one
+	if wide { // only decades are labelled, so end the axis on decades
 		s.Min, s.Max = math.Pow(10, math.Floor(math.Log10(s.Min))), math.Pow(10, math.Ceil(math.Log10(s.Max)))
 	}
 	for decade := math.Pow(10, math.Floor(math.Log10(s.Min))); decade <= s.Max; decade *= 10 {
@@ -116,11 +113,10 @@ func LatencyScale(least, most float64) Scale {
 	return s
 }
 
-// SharedLatencyScale is for the report of one run, which does not know the others:
-// most have nothing outside of 100 µs to 1 s, so that their plots can be laid side
-// by side.
-func SharedLatencyScale(least, most float64) Scale {
-	return LatencyScale(min(least, 100), max(most, 1e6))
+// SharedLatencyScale is a LatencyScale that covers at least 100 µs to 1 s, so that the charts of most runs
+// have the same axis.
+func SharedLatencyScale(low, high float64) Scale {
+	return LatencyScale(min(low, 100), max(high, 1e6))
 }
 
 // logFloor and logCeil return the next of 1, 2 and 5 times a power of ten.
@@ -179,18 +175,17 @@ func formatTimeTick(v, end float64) string {
 
 func pad2(n int) string { return string([]byte{'0' + byte(n/10%10), '0' + byte(n%10)}) }
 
-// PercentileX returns where percentile q (0…100) is on the axis of percentiles:
-// each nine takes the same room.
+// PercentileX returns the position of percentile q (0 to 100) on an axis on which each additional nine is
+// equally wide.
 func PercentileX(q float64) float64 { return -math.Log10(1 - q/100) }
 
-// formatPercentileX writes a place on the axis of percentiles, with a digit for
+// formatPercentileX formats a place on the axis of percentiles, with a digit for
 // each nine.
 func formatPercentileX(x float64) string {
 	return strconv.FormatFloat(100*(1-math.Pow(10, -x)), 'f', max(0, int(x)), 64) + "%"
 }
 
-// PercentileScale returns the axis of percentiles up to that which n samples
-// can carry.
+// PercentileScale returns an axis up to the highest percentile that n samples support.
 func PercentileScale(n int64) Scale {
 	s := Scale{Max: max(1, math.Log10(float64(max(n, 1)))), Format: formatPercentileX}
 	for _, q := range []float64{0, 50, 90, 99, 99.9, 99.99, 99.999, 99.9999} {
@@ -202,7 +197,7 @@ func PercentileScale(n int64) Scale {
 	return s
 }
 
-// tickMicros writes the time of a tick without zeros that say nothing.
+// tickMicros formats a time without trailing zeros.
 func tickMicros(us float64) string {
 	for _, u := range []struct {
 		size float64
@@ -215,7 +210,7 @@ func tickMicros(us float64) string {
 	return strconv.FormatFloat(locale.Round3(us), 'f', -1, 64) + " µs"
 }
 
-// ShortCount writes the number of a tick: "500", "20k", "1.5M".
+// ShortCount formats the number of a tick: "500", "20k", "1.5M".
 func ShortCount(v float64) string {
 	switch {
 	case v >= 1e9:
@@ -232,10 +227,10 @@ func ShortCount(v float64) string {
 
 func ShortRate(v float64) string { return ShortCount(v) + "/s" }
 
-// KiB writes a tick of an axis whose values are KiB.
+// KiB formats a tick of an axis whose values are KiB.
 func KiB(v float64) string { return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " KiB" }
 
-// MiB writes a tick of an axis whose values are MiB.
+// MiB formats a tick of an axis whose values are MiB.
 func MiB(v float64) string {
 	if v >= 1024 {
 		return strconv.FormatFloat(locale.Round3(v/1024), 'f', -1, 64) + " GiB"
@@ -243,8 +238,7 @@ func MiB(v float64) string {
 	return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " MiB"
 }
 
-// RateScale is an axis of rates: logarithmic when the highest is more than four
-// times the lowest, as rates that grow by factors are.
+// RateScale returns an axis of rates, which is logarithmic if the range exceeds a factor of four.
 func RateScale(from, to float64, n int) Scale {
 	s := Scale{Min: from, Max: to, Log: to > 4*from, Format: locale.Rate}
 	if !s.Log {

@@ -14,9 +14,9 @@ import (
 	"rmqbench/report/locale"
 )
 
-// Series is one series. A point whose Y is NaN is a gap.
+// Series is a line or a set of dots. A point whose Y is NaN is a gap.
 type Series struct {
-	Label  string // empty: not in the legend, an earlier line of the style is
+	Label  string // if empty, the series continues the legend entry of an earlier one
 	Style  int    // of lineStyles
 	Points plotter.XYs
 	Dots   bool // markers only, no line
@@ -29,7 +29,6 @@ func (l Series) appearance() (lineStyle, color.Color) {
 	return lineStyles[(l.Style+l.Style/len(inkSeries))%len(lineStyles)], inkSeries[l.Style%len(inkSeries)].color()
 }
 
-// radius of the markers.
 func (l Series) radius() vg.Length {
 	if l.Rings {
 		return 6
@@ -37,8 +36,8 @@ func (l Series) radius() vg.Length {
 	return 3
 }
 
-// addTo adds the unbroken parts of the line, with a marker now and then. A part of a
-// single point always gets a marker, because it would not show as a line.
+// addTo adds the segments of the series, with occasional markers. An isolated point always gets a marker,
+// because it would not show as a line.
 func (l Series) addTo(p *plot.Plot) error {
 	st, color := l.appearance()
 	var marks plotter.XYs
@@ -74,7 +73,7 @@ func (l Series) isIsolated(i int) bool {
 	return gap(i-1) && gap(i+1)
 }
 
-// segments returns the stretches of two points and more between the gaps.
+// segments returns the parts between gaps that have at least two points.
 func (l Series) segments() []plotter.XYs {
 	if l.Dots {
 		return nil
@@ -113,7 +112,7 @@ func Points[T any](cols []T, f func(T) (x, y float64)) plotter.XYs {
 	return out
 }
 
-// Range returns the least and the greatest value of all lines.
+// Range returns the minimum and maximum Y of the series.
 func Range(lines []Series) (low, high float64) {
 	low = math.Inf(1)
 	for _, l := range lines {
@@ -130,7 +129,7 @@ func HasValue(pts plotter.XYs) bool {
 	return slices.ContainsFunc(pts, func(p plotter.XY) bool { return !math.IsNaN(p.Y) })
 }
 
-// Describe puts the lines into words.
+// Describe returns the range of each series in words, for screen readers.
 func Describe(l locale.Language, lines []Series, unit func(float64) string) string {
 	var parts []string
 	for _, one := range lines {

@@ -11,17 +11,15 @@ import (
 	"strings"
 )
 
-// palette is one of the colours of charts. Charts are drawn in the light colour. On dark
-// screens, a style sheet replaces it by class, so that one drawing serves both.
+// palette is a chart colour in its light and dark form. Charts are drawn in the light colour, and a style sheet
+// replaces it by class on dark screens.
 type palette struct {
 	class       string
 	light, dark string
 }
 
-// The inks. Series colours follow Okabe and Ito's palette, which people with
-// any colour vision can tell apart, darkened or lightened until each has a
-// contrast of at least 4.5 to 1 with its background. Dashes and markers tell
-// the series apart without colour.
+// The colours. Those of series follow Okabe and Ito's palette for colour-blind readers, adjusted to a contrast
+// of at least 4.5 to 1 with their background.
 var (
 	inkText   = palette{"ink", "#1B1F24", "#E8ECF0"}
 	inkMuted  = palette{"muted", "#57606A", "#A4AEB8"}
@@ -82,9 +80,8 @@ var svgHead = template.Must(template.New("svg").Parse(
 		`<title id="{{.ID}}-title">{{.Title}}</title>` + "\n" + `<desc id="{{.ID}}-desc">{{.Desc}}</desc>` + "\n" +
 		`{{if .Alone}}<style>{{.CSS}}</style>{{"\n"}}{{end}}<rect class="f-paper" fill="{{.Paper}}" width="{{.W}}" height="{{.H}}"/>` + "\n"))
 
-// retheme rewrites the SVG that the plot library made: colours become classes
-// with the colour as fallback, the outer element gets a name for those who
-// cannot see it, and nothing in it refers to anything outside.
+// retheme rewrites gonum's SVG: colours become classes with the colour as fallback, and the root element gets
+// an accessible name. The result has no external references.
 func retheme(src []byte, f svgFrame) ([]byte, error) {
 	var out bytes.Buffer
 	err := svgHead.Execute(&out, map[string]any{

@@ -1,3 +1,6 @@
+// Package doc is the format-independent form of a report, with writers for terminal text, Markdown and HTML.
+// Callers pass translated texts without control characters; the writers escape markup. Nothing here parses a
+// number back from its text.
 package doc
 
 import (

@@ -8,18 +8,17 @@ import (
 	"rmqbench/results"
 )
 
-// StatusNeutral is for answers that are neither good nor bad by themselves.
+// StatusNeutral is the status of a result that is neither good nor bad.
 const StatusNeutral results.Status = "plain"
 
-// Document is a report without a format: the answer first, then sections. Text, Markdown
-// and HTML are three ways to write it.
+// Document is a report: a header with the verdict and headlines, followed by sections.
 type Document struct {
 	Lang       locale.Language
 	Kind       string // what kind of page it is
 	Title      string // workload and target
 	Facts      []Fact
 	Status     results.Status
-	Mark       string // a sign beside the word, so that colour is not alone
+	Mark       string // a symbol beside the verdict, so that colour is not the only cue
 	Verdict    string
 	Sentence   string
 	Reasons    []string
@@ -28,12 +27,12 @@ type Document struct {
 	Summary    string // "All 2 thresholds passed."
 	Failed     bool
 	Headlines  []Headline
-	Chart      string // of the first screen
-	Footer     string // other files in the folder of the page
+	Chart      string // name of the chart in the header
+	Footer     string // mentions the other files in the page's directory
 	Sections   []Section
 }
 
-// Headline is one of the three figures of the first screen.
+// Headline is one of the three main values in the header.
 type Headline struct {
 	Label, Value, Note string
 	Bad                bool
@@ -45,16 +44,15 @@ type Fact struct{ Name, Value string }
 type Section struct {
 	ID, Title string
 	Lead      []string // paragraphs
-	Caveats   []string // paragraphs that the short forms have too
+	Caveats   []string // paragraphs that terminal text shows too
 	Tables    []Table
 	Charts    []string // names
 	Facts     []Fact
 	Notes     []Note
 	Code      []Code
-	Brief     bool // the short forms for terminals have it too
+	Brief     bool // also shown in terminal text and Markdown
 }
 
-// Note explains one thing: a title, and what there is to say about it.
 type Note struct {
 	Title string
 	Facts []Fact
@@ -66,7 +64,8 @@ type Code struct {
 	Collapsed   bool
 }
 
-// Table has a head and rows; the first Left columns are text, the others numbers.
+// Table is a table whose first TextColumns columns are text. The others are numeric unless they have Prose
+// cells.
 type Table struct {
 	Caption     string
 	TextColumns int

@@ -90,11 +90,10 @@ func markFlags(s string) string {
 	return strings.Join(parts, "")
 }
 
-// proseHTML is a text of ours on a page. Commands between backticks are set as code, and
-// the name of a flag stays on one line.
+// proseHTML escapes a sentence. Text between backticks becomes code, and flags do not wrap.
 func proseHTML(s string) template.HTML {
 	parts := strings.Split(template.HTMLEscapeString(s), "`")
-	if len(parts)%2 == 0 { // one of them has no other
+	if len(parts)%2 == 0 { // unbalanced backticks
 		return template.HTML(strings.Join(parts, "`"))
 	}
 	for i := range parts {
@@ -131,8 +130,7 @@ func cellHTML(c Cell) template.HTML {
 	return breakableHTML(ratio) + " <span>" + breakableHTML(interval) + "</span>"
 }
 
-// isWide reports whether a table has more columns than a phone can show, or than it can show
-// beside a sentence: there, each of its rows becomes a small table of its own.
+// isWide reports whether a table is too wide for a phone, where each row then becomes a small table of its own.
 func isWide(t Table) bool {
 	n := len(t.Head)
 	return n > 6 || n > 4 && isProseColumn(t, n-1) && slices.ContainsFunc(t.Rows, func(r Row) bool { return isLongText(r.Cells[n-1]) })
@@ -147,7 +145,7 @@ type page struct {
 	CSS        template.CSS
 	Script     template.JS
 	ScriptHash string // the hash of Script
-	Figures    map[string]inlineChart
+	Inlined    map[string]inlineChart
 }
 
 // inlineChart is one plot in the two sizes that the style sheet chooses from.
@@ -170,7 +168,7 @@ func inlineCharts(charts []*chart.Chart) (map[string]inlineChart, error) {
 		if err != nil {
 			return nil, err
 		}
-		// The drawings are ours, with every name in them escaped by retheme.
+		// retheme has escaped every name in the SVG.
 		out[c.Name] = inlineChart{Name: c.Name, Title: c.Title, Hover: c.Hover(), Wide: template.HTML(w), Narrow: template.HTML(n)}
 	}
 	return out, nil
@@ -184,8 +182,8 @@ func styleSheet() (template.CSS, error) {
 	return template.CSS(css) + chart.ThemeCSS(), nil
 }
 
-// WritePage writes a view and its charts as one self-contained page. Its script only adds
-// sorting and the values of plots.
+// WritePage writes a document and its charts as one self-contained page. Its script only adds sorting and
+// tooltips.
 func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Chart) error {
 	drawn, err := inlineCharts(charts)
 	if err != nil {
@@ -199,7 +197,7 @@ func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Char
 	if err != nil {
 		return fmt.Errorf("script of the report: %w", err)
 	}
-	p := page{Document: v, Tool: toolName(tool), CSS: css, Script: code, ScriptHash: hash, Figures: drawn}
+	p := page{Document: v, Tool: toolName(tool), CSS: css, Script: code, ScriptHash: hash, Inlined: drawn}
 	if err := templates(v.Lang).ExecuteTemplate(w, "run", p); err != nil {
 		return fmt.Errorf("write the report: %w", err)
 	}
@@ -213,6 +211,7 @@ func toolName(t results.Tool) string {
 	return "rmqbench " + locale.Clean(t.Version)
 }
 
+// SavePage writes the page, and each chart as NAME.svg, into dir. It returns the path of the page.
 func SavePage(dir string, v *Document, tool results.Tool, charts []*chart.Chart) (string, error) {
 	for _, c := range charts {
 		svg, err := c.SVG(chart.Wide, c.Name, true)

@@ -8,6 +8,7 @@ import (
 	"rmqbench/report/locale"
 )
 
+// Markdown returns the header and the brief sections as GitHub-flavoured Markdown.
 func Markdown(v *Document) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "## %s\n\n", EscapeMarkdown(v.Title))

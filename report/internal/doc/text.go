@@ -8,11 +8,10 @@ import (
 	"rmqbench/results"
 )
 
-// Text returns the view for a terminal, in its language. more, which may be nil, writes what
-// follows the first screen.
+// Text returns the document for a terminal. more, which may be nil, writes what follows the header.
 func (v *Document) Text(o tty.Options, more func(*TextWriter)) string {
 	o.Lang = v.Lang
-	w := &TextWriter{O: o}
+	w := &TextWriter{Options: o}
 	w.writeHeader(v)
 	if more != nil {
 		more(w)
@@ -29,10 +28,10 @@ func (w *TextWriter) Sections(v *Document) {
 	}
 }
 
-// TextWriter writes a view as text of a given width.
+// TextWriter writes a document for a terminal.
 type TextWriter struct {
-	b strings.Builder
-	O tty.Options
+	b       strings.Builder
+	Options tty.Options
 }
 
 // String returns what was written.
@@ -48,11 +47,11 @@ func (w *TextWriter) Paragraph(s, indent string) {
 // hangingIndent writes a head and, beside it, a text. All lines of the text begin at the same
 // column.
 func (w *TextWriter) hangingIndent(head, text string, column int) {
-	if column > 4 && w.O.Columns()-column < 24 { // too narrow for two columns
-		w.Line(tty.Truncate(head, w.O.Columns()))
+	if column > 4 && w.Options.Columns()-column < 24 { // too narrow for two columns
+		w.Line(tty.Truncate(head, w.Options.Columns()))
 		head, column = "", 4
 	}
-	room := max(10, w.O.Columns()-column)
+	room := max(10, w.Options.Columns()-column)
 	head = tty.Pad(head, column)
 	for _, l := range tty.Wrap(text, room) {
 		w.Line(head + l)
@@ -73,15 +72,15 @@ func StatusStyle(s results.Status) string {
 }
 
 func (w *TextWriter) writeHeader(v *Document) {
-	w.Line(w.O.Paint(tty.Bold, tty.Truncate(v.Title, w.O.Columns())))
+	w.Line(w.Options.Paint(tty.Bold, tty.Truncate(v.Title, w.Options.Columns())))
 	var facts []string
 	for _, f := range v.Facts {
-		facts = append(facts, w.O.Lang.Lower(f.Name)+" "+f.Value)
+		facts = append(facts, w.Options.Lang.Lower(f.Name)+" "+f.Value)
 	}
 	w.Paragraph(strings.Join(facts, " · "), "")
 	w.Line("")
 	word := v.Mark + " " + v.Verdict + "  "
-	w.hangingIndent(w.O.Paint(StatusStyle(v.Status), word), v.Sentence, tty.TextWidth(word))
+	w.hangingIndent(w.Options.Paint(StatusStyle(v.Status), word), v.Sentence, tty.TextWidth(word))
 	for _, r := range v.Reasons {
 		w.Paragraph(locale.Clean(r), "  ")
 	}
@@ -92,9 +91,9 @@ func (w *TextWriter) writeHeader(v *Document) {
 	case v.Thresholds != nil:
 		style = tty.Good
 	}
-	for _, l := range tty.Wrap(v.Summary, w.O.Columns()) {
+	for _, l := range tty.Wrap(v.Summary, w.Options.Columns()) {
 		if l != "" {
-			w.Line(w.O.Paint(style, l))
+			w.Line(w.Options.Paint(style, l))
 		}
 	}
 	if v.Thresholds != nil {
@@ -114,13 +113,13 @@ func (w *TextWriter) writeHeadlines(all []Headline) {
 		if n.Bad {
 			style = tty.Bad
 		}
-		w.hangingIndent(tty.Pad(n.Label, label)+"  "+w.O.Paint(style, tty.Pad(n.Value, value))+"  ", n.Note, label+value+4)
+		w.hangingIndent(tty.Pad(n.Label, label)+"  "+w.Options.Paint(style, tty.Pad(n.Value, value))+"  ", n.Note, label+value+4)
 	}
 }
 
 func (w *TextWriter) writeSection(s Section) {
 	w.Line("")
-	w.Line(w.O.Paint(tty.Bold, s.Title))
+	w.Line(w.Options.Paint(tty.Bold, s.Title))
 	if len(s.Tables) == 0 && len(s.Facts) == 0 {
 		for _, p := range s.Lead {
 			w.Paragraph(p, "  ")
@@ -133,20 +132,20 @@ func (w *TextWriter) writeSection(s Section) {
 		if i > 0 {
 			w.Line("")
 		}
-		w.Line("  " + w.O.Paint(tty.Faint, tty.Truncate(t.Caption, w.O.Columns()-2)))
+		w.Line("  " + w.Options.Paint(tty.Faint, tty.Truncate(t.Caption, w.Options.Columns()-2)))
 		w.Table(t, true)
 	}
 	if len(s.Facts) > 0 {
 		var parts []string
 		for _, f := range s.Facts {
-			parts = append(parts, w.O.Lang.Lower(f.Name)+" "+f.Value)
+			parts = append(parts, w.Options.Lang.Lower(f.Name)+" "+f.Value)
 		}
 		w.Paragraph(strings.Join(parts, " · "), "  ")
 	}
 	for _, n := range s.Notes {
-		w.Paragraph(w.O.Paint(tty.Bold, n.Title), "  ")
+		w.Paragraph(w.Options.Paint(tty.Bold, n.Title), "  ")
 		for _, f := range n.Facts {
-			w.hangingIndent("    "+w.O.Lang.Lower(f.Name), f.Value, 16)
+			w.hangingIndent("    "+w.Options.Lang.Lower(f.Name), f.Value, 16)
 		}
 	}
 }

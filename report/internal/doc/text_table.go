@@ -7,10 +7,10 @@ import (
 	"rmqbench/report/tty"
 )
 
-// Table writes a table, its columns as wide as they must be. Where the terminal is too narrow,
-// heads and texts take several lines; when that is not enough, each row becomes a paragraph.
+// Table writes a table. If the terminal is too narrow, headings and text cells wrap; if that is not enough,
+// each row becomes a paragraph.
 func (w *TextWriter) Table(t Table, head bool) {
-	widths, ok := fitColumns(t, head, w.O.Columns())
+	widths, ok := fitColumns(t, head, w.Options.Columns())
 	if !ok {
 		w.writeStacked(t)
 		return
@@ -76,7 +76,7 @@ var (
 
 func (w *TextWriter) writeStyled(line, style string) {
 	if style != "" {
-		line = w.O.Paint(style, line)
+		line = w.Options.Paint(style, line)
 	}
 	w.Line(line)
 }
@@ -87,7 +87,7 @@ func (w *TextWriter) writeStacked(t Table) {
 		w.Paragraph(r.Cells[0].Text, "  ")
 		var parts []string
 		for i := 1; i < len(r.Cells); i++ {
-			parts = append(parts, w.O.Lang.Lower(t.Head[i])+" "+r.Cells[i].Text)
+			parts = append(parts, w.Options.Lang.Lower(t.Head[i])+" "+r.Cells[i].Text)
 		}
 		w.Paragraph(strings.Join(parts, " · "), "    ")
 	}
@@ -96,22 +96,22 @@ func (w *TextWriter) writeStacked(t Table) {
 // maxWordWidth bounds the words for which a column makes room. Longer ones are cut.
 const maxWordWidth = 24
 
-// fitColumns returns widths with which a table fits into room, if there are any. Heads give way first,
-// then the widest of the text columns.
+// fitColumns returns column widths that fit into room, if there are any. Headings shrink first, then the widest
+// text column.
 func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
-	body, least := make([]int, len(t.Head)), make([]int, len(t.Head))
+	body, minWidths := make([]int, len(t.Head)), make([]int, len(t.Head))
 	for _, r := range t.Rows {
 		for i, c := range r.Texts() {
-			body[i], least[i] = max(body[i], tty.TextWidth(c)), max(least[i], longestUnbreakable(c))
+			body[i], minWidths[i] = max(body[i], tty.TextWidth(c)), max(minWidths[i], longestUnbreakable(c))
 		}
 	}
 	widths = slices.Clone(body)
 	for i, h := range t.Head {
 		if head {
-			widths[i], body[i], least[i] = max(body[i], tty.TextWidth(h)), max(body[i], longestUnbreakable(h)), max(least[i], longestUnbreakable(h))
+			widths[i], body[i], minWidths[i] = max(body[i], tty.TextWidth(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
 		}
 		if !isTextColumn(t, i) {
-			least[i] = body[i]
+			minWidths[i] = body[i]
 		}
 	}
 	if totalWidth(widths) > room {
@@ -120,7 +120,7 @@ func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
 	for totalWidth(widths) > room {
 		widest := -1
 		for i, n := range widths {
-			if n > max(8, least[i]) && (widest < 0 || n > widths[widest]) {
+			if n > max(8, minWidths[i]) && (widest < 0 || n > widths[widest]) {
 				widest = i
 			}
 		}

@@ -11,15 +11,15 @@ import (
 	"rmqbench/results"
 )
 
-// MetricOrError writes a value of a metric with its unit, or that there was no answer.
+// MetricOrError is MetricValue for a value that may be +Inf because of errors.
 func MetricOrError(l locale.Language, m results.Metric, v float64) doc.Cell {
 	if math.IsInf(v, 1) {
-		return doc.Plain(l.Sprintf("no answer"))
+		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return MetricValue(m, v)
 }
 
-// MetricValue writes a finite value of a metric with its unit.
+// MetricValue formats a finite value of a metric with its unit.
 func MetricValue(m results.Metric, v float64) doc.Cell {
 	switch m.Unit {
 	case "us":
@@ -46,12 +46,12 @@ func MetricScale(m results.Metric, lines []chart.Series) chart.Scale {
 	return chart.LinearScale(high, 5, func(v float64) string { return MetricValue(m, v).Text })
 }
 
-// ResultMarks stand beside the results, so that they can be told apart without colours.
+// ResultMarks distinguish the results without relying on colour.
 var ResultMarks = map[stats.Result]string{
 	stats.Better: "▲", stats.Worse: "▼", stats.Differs: "≠", stats.NoDifference: "=", stats.Inconclusive: "?", stats.TooFew: "?",
 }
 
-// ResultText is a result as people read it.
+// ResultText returns the name of a result in the language.
 func ResultText(l locale.Language, w stats.Result) string {
 	return map[stats.Result]string{
 		stats.Better: l.Sprintf("better"), stats.Worse: l.Sprintf("worse"), stats.Differs: l.Sprintf("different"),
@@ -63,7 +63,7 @@ func MarkedResult(l locale.Language, w stats.Result) string {
 	return ResultMarks[w] + " " + ResultText(l, w)
 }
 
-// Median writes the median of the runs.
+// Median formats the median of the runs.
 func Median(l locale.Language, m results.Metric, values []float64) doc.Cell {
 	if !AnyMeasured(values) {
 		return doc.NoValue
@@ -80,7 +80,7 @@ func AnyMeasured(values []float64) bool {
 func Change(l locale.Language, ratio float64) doc.Cell {
 	switch {
 	case math.IsInf(ratio, 1):
-		return doc.Plain(l.Sprintf("from nothing"))
+		return doc.Plain(l.Sprintf("from zero"))
 	case ratio >= 10:
 		return doc.Ratio(ratio)
 	case ratio == 1:
@@ -91,8 +91,7 @@ func Change(l locale.Language, ratio float64) doc.Cell {
 	return doc.Number("+"+locale.Percent(ratio-1), ratio)
 }
 
-// RunsChart draws a metric over the numbers of runs, one after the other, nil
-// when there is nothing to draw.
+// RunsChart plots a metric against the number of the run. It returns nil if there is nothing to draw.
 func RunsChart(l locale.Language, name, title string, m results.Metric, lines []chart.Series) *chart.Chart {
 	low, high := chart.Range(lines)
 	if math.IsInf(low, 0) || math.IsInf(high, 0) {

@@ -1,3 +1,5 @@
+// Package present formats the values of package results that more than one kind of report shows: verdicts,
+// latencies, metrics, faults and commands.
 package present
 
 import (
@@ -13,7 +15,7 @@ import (
 // ShortHash returns the first characters of a checksum.
 func ShortHash(sum string) string { return sum[:min(len(sum), 12)] }
 
-// FaultName is "kill master of broker-a".
+// FaultName returns a name such as "kill master of broker-a".
 func FaultName(l locale.Language, f *results.Fault) string {
 	return FaultLabel(l, locale.Clean(f.Action), f.Target)
 }
@@ -22,7 +24,7 @@ func FaultLabel(l locale.Language, action, target string) string {
 	return l.Sprintf("%s %s", l.Translate(action), l.Translate(locale.Clean(target)))
 }
 
-// OptionalMicros writes a percentile that may be missing.
+// OptionalMicros formats a percentile that may be missing.
 func OptionalMicros(us *int64) doc.Cell {
 	if us == nil {
 		return doc.NoValue
@@ -30,10 +32,10 @@ func OptionalMicros(us *int64) doc.Cell {
 	return doc.Micros(*us)
 }
 
-// Latency writes a time of messages that were due: a percentile by its name, "mean" or "max".
+// Latency returns a percentile by its name, or "mean" or "max".
 func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
 	if of.NoAnswer(name) {
-		return doc.Plain(l.Sprintf("no answer"))
+		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return OptionalMicros(LatencyValue(of, name))
 }
@@ -52,7 +54,7 @@ func LatencyValue(of *results.Latency, name string) *int64 {
 	return of.At(name)
 }
 
-// Cores returns what writes a processor use.
+// Cores returns a formatter for CPU usage.
 func Cores(l locale.Language) func(float64) string {
 	return func(v float64) string { return l.Sprintf("%s cores", strconv.FormatFloat(v, 'f', 2, 64)) }
 }
@@ -82,11 +84,11 @@ func Verdict(l locale.Language, run *results.Run) (mark, word, sentence string) 
 	case run.Verdict.Status == results.Valid:
 		return "✓", l.Sprintf("Valid"), l.Sprintf("The measurement is valid.")
 	case run.Verdict.Status == results.Invalid:
-		return "✗", l.Sprintf("Not valid"), l.Sprintf("The measurement itself failed: do not rely on these figures.")
-	case len(run.Merged) > 0: // its shards may all have reached their end
-		return "…", l.Sprintf("Incomplete"), l.Sprintf("Parts of the load are missing: these figures cover the rest.")
+		return "✗", l.Sprintf("Invalid"), l.Sprintf("The measurement itself failed: do not rely on these results.")
+	case len(run.Merged) > 0: // the shards that are present may all have finished
+		return "…", l.Sprintf("Incomplete"), l.Sprintf("Parts of the load are missing: these results cover the rest.")
 	}
-	return "…", l.Sprintf("Incomplete"), l.Sprintf("The run did not reach its end: these figures cover what was measured until then.")
+	return "…", l.Sprintf("Incomplete"), l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 }
 
 // Operation returns an operation of a phase for all groups together. If only one group
@@ -108,7 +110,7 @@ func Operation(p results.Phase, name string) *results.Operation {
 	return only
 }
 
-// OfferedRate is what the schedule asked for, per second of the phase.
+// OfferedRate returns the scheduled operations per second of the phase.
 func OfferedRate(p results.Phase, o *results.Operation) float64 {
 	return results.PerSecond(o.Planned, p.Length())
 }
@@ -146,7 +148,7 @@ func OrUnknown(l locale.Language, s string) string {
 	return locale.Clean(s)
 }
 
-// ProfileArg is what --profile was given, as far as the run knows it.
+// ProfileArg returns the value of --profile that repeats a run.
 func ProfileArg(p results.Profile) string { return cmp.Or(p.File, p.Name) }
 
 // Command joins arguments to a command line that can be pasted into a shell.

@@ -1,3 +1,5 @@
+// Package reporttest has synthetic runs, golden files and HTML checks for the tests of the report packages. A
+// test binary that opens runs must call Main from its TestMain.
 package reporttest
 
 import (
@@ -17,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Contrast is that of WCAG 2.
+// Contrast returns the WCAG 2 contrast ratio of two colours.
 func Contrast(t *testing.T, a, b string) float64 {
 	t.Helper()
 	x, y := luminance(t, a), luminance(t, b)
@@ -46,7 +48,7 @@ func luminance(t *testing.T, hex string) float64 {
 	return sum
 }
 
-// CheckPage holds a page to what every page of ours is.
+// CheckPage checks that a page is well-formed, self-contained and accessible, and returns its text.
 func CheckPage(t *testing.T, name string, b []byte) string {
 	t.Helper()
 	body := strings.TrimPrefix(string(b), "<!DOCTYPE html>\n")
@@ -77,7 +79,7 @@ func WellFormed(t *testing.T, name string, b []byte) (string, map[string]int) {
 	t.Helper()
 	var text strings.Builder
 	ids := map[string]int{}
-	dec := xml.NewDecoder(bytes.NewReader(bytes.ReplaceAll(b, []byte("<wbr/>"), nil))) // which parts no word
+	dec := xml.NewDecoder(bytes.NewReader(bytes.ReplaceAll(b, []byte("<wbr/>"), nil))) // it does not split a word
 	for {
 		tok, err := dec.Token()
 		if errors.Is(err, io.EOF) {
@@ -104,11 +106,11 @@ func WellFormed(t *testing.T, name string, b []byte) (string, map[string]int) {
 	}
 }
 
-// checkInside refuses elements and attributes that load or run something.
+// checkInside rejects elements and attributes that load or run something.
 func checkInside(t *testing.T, name string, el xml.StartElement) {
 	t.Helper()
 	switch el.Name.Local {
-	case "script": // ours, which the page's policy names, or data; neither has a source, see below
+	case "script": // the page's own script or data; neither may have a source
 		for _, a := range el.Attr {
 			if a.Name.Local != "id" && (a.Name.Local != "type" || a.Value != "application/json") {
 				t.Errorf("%s: a script with %s=%q", name, a.Name.Local, a.Value)
@@ -129,7 +131,7 @@ func checkInside(t *testing.T, name string, el xml.StartElement) {
 
 var Update = flag.Bool("update", false, "rewrite the golden texts in testdata")
 
-// Golden holds got to the file of that name.
+// Golden compares got with a file in testdata, or rewrites the file with -update.
 func Golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)

@@ -19,14 +19,13 @@ import (
 	"rmqbench/results"
 )
 
-// Spec says what run to make up. It is written and read back by package
-// results, as a real one is.
+// Spec describes a synthetic run. It is written and read back by package results, like a real one.
 type Spec struct {
 	Workload, Profile string
 	seed              uint64
 	Phases            []Phase
 	Slower            float64 // factor on every latency; 0 means 1
-	stallAt           int     // second in which the target answers nothing, and the next pays for it
+	stallAt           int     // second in which the target stalls; the responses arrive in the next
 	Groups            []string
 	DieAt             int // second in which the generator is killed; 0 never
 	LagFactor         int64
@@ -38,7 +37,7 @@ type Spec struct {
 type Phase struct {
 	Name     string
 	Seconds  int
-	From, To float64 // messages a second, a straight line
+	From, To float64 // messages per second, ramped linearly
 	warmup   bool
 }
 
@@ -72,8 +71,7 @@ func Stalled() Spec {
 	return m
 }
 
-// Made runs are written once for all tests, below a folder that TestMain
-// removes; every test reads its own copy.
+// Each synthetic run is written once, below a directory that Main removes.
 var (
 	runsDir string
 	written sync.Map // name → func() error
@@ -93,7 +91,7 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Open reads the made run called name, which stands for m.
+// Open returns a fresh copy of the run, writing it first if name is new.
 func (m Spec) Open(t testing.TB, name string) *results.Record {
 	t.Helper()
 	dir := filepath.Join(runsDir, strings.ReplaceAll(name, " ", "-"), results.ID(Epoch, m.Workload, m.Profile))
@@ -108,7 +106,7 @@ func (m Spec) Open(t testing.TB, name string) *results.Record {
 	return rec
 }
 
-// specWriter is a made run on its way to disk.
+// specWriter writes the files of a Spec.
 type specWriter struct {
 	Spec
 	run   *results.Run
@@ -292,7 +290,7 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 	return k.w.Save(r)
 }
 
-// Hostile is a run whose every name tries to be markup.
+// Hostile returns a run in which every name is markup.
 func Hostile() Spec {
 	const name = `<b>&"'x</b><script>alert(1)</script>`
 	m := Spec{Workload: "flash", Profile: "p", seed: 1, Phases: []Phase{{name, 3, 120, 120, false}}, Groups: []string{name}}
@@ -326,14 +324,14 @@ func Short(t *testing.T, profile string, slower float64, minute int) *results.Re
 	return rec
 }
 
-// FailHalfOfRush makes a run of which half of the messages of the rush failed.
+// FailHalfOfRush edits a Short run so that half of the sends of its last phase failed.
 func FailHalfOfRush(r *results.Run) {
 	l := &r.Phases[2].Operations[0].Latency
 	l.Failed, l.P90, l.P99, l.P999, l.P9999 = l.Count, nil, nil, nil, nil
 }
 
-// Failover is a run whose master was killed: the cluster needed 0.4 s, clients
-// that ask for a route every half a minute 14.9 s.
+// Failover returns a run whose master was killed. The cluster recovers in 0.4 s, and clients that refresh their
+// routes every 30 s in 14.9 s.
 func Failover() Spec {
 	m := Healthy()
 	m.stallAt = 24

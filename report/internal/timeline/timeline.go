@@ -1,3 +1,5 @@
+// Package timeline reads the timeline and histogram logs of a run once, and reduces them to at most MaxColumns
+// columns for charts. Histograms are merged and counts added; percentiles are never averaged.
 package timeline
 
 import (
@@ -16,11 +18,10 @@ import (
 	"rmqbench/results"
 )
 
-// MaxColumns limits the points of a line over time. For longer runs, histograms are
-// merged and counts added; percentiles are never averaged.
+// MaxColumns limits the points of a series over time.
 const MaxColumns = 180
 
-// Timeline is what the charts of one run are drawn from.
+// Timeline is a record with its downsampled time series.
 type Timeline struct {
 	Lang     locale.Language // of all texts
 	Record   *results.Record
@@ -38,7 +39,7 @@ type Timeline struct {
 // which is too large.
 var columnPercentiles = []float64{50, 99, 99.9, 100}
 
-// LatencyColumn is one stretch of time of a latency log.
+// LatencyColumn is one time bucket of a latency log.
 type LatencyColumn struct {
 	Time   float64 // its middle, in seconds
 	Count  int64
@@ -61,13 +62,13 @@ func (c LatencyColumn) Percentile(q float64) float64 {
 	return chart.Gap
 }
 
-// Column is one stretch of time of the timeline.
+// Column is one time bucket of the timeline.
 type Column struct {
 	Time     float64 // its middle, in seconds
 	Span     float64 // in seconds
 	Ops      map[string]results.OpPoint
 	Lag      map[string]int64
-	SlaveLag map[string]int64 // broker → bytes that a slave lacked, at most
+	SlaveLag map[string]int64 // maximum replication lag in bytes, by broker
 	Nodes    map[string]results.NodePoint
 
 	Rejections map[string]int64
@@ -95,7 +96,6 @@ func Read(l locale.Language, rec *results.Record) *Timeline {
 	return g
 }
 
-// intervalsPerColumn returns how many intervals share a column.
 func (g *Timeline) intervalsPerColumn() int {
 	return max(1, (len(g.Record.Points)+MaxColumns-1)/MaxColumns)
 }
@@ -121,7 +121,7 @@ func (g *Timeline) readLog(name string) []LatencyColumn {
 		return nil
 	})
 	if errors.Is(err, results.ErrTorn) {
-		g.Problems = append(g.Problems, g.Lang.Sprintf("The log %s ends within a line: its last interval is left out.", name+".hlog"))
+		g.Problems = append(g.Problems, g.Lang.Sprintf("The log %s ends in the middle of a line: its last interval is ignored.", name+".hlog"))
 	} else if err != nil {
 		g.Problems = append(g.Problems, g.Lang.Sprintf("The log %s could not be read to its end: %s.", name+".hlog", err.Error()))
 	}
@@ -165,7 +165,6 @@ func warmupPhases(run results.Run) map[string]bool {
 	return warm
 }
 
-// pointColumns sums the timeline up.
 func (g *Timeline) pointColumns() []Column {
 	var out []Column
 	for part := range slices.Chunk(g.Record.Points, g.intervalsPerColumn()) {
@@ -202,8 +201,7 @@ func mergePoints(part []results.Point) Column {
 	return c
 }
 
-// mergeNode adds an interval to the mean processor use of a column, and keeps the
-// greatest memory.
+// mergeNode adds an interval to the mean CPU usage of a column, and keeps the peak memory.
 func mergeNode(sum, n results.NodePoint, share float64) results.NodePoint {
 	sum.CPU += n.CPU * share
 	sum.RSSBytes, sum.AnonBytes = max(sum.RSSBytes, n.RSSBytes), max(sum.AnonBytes, n.AnonBytes)
@@ -234,8 +232,7 @@ func percentileOrGap(h *hdrhistogram.Histogram, q float64) float64 {
 	return max(1, float64(results.ValueAtPercentile(h, q)))
 }
 
-// FailedSends returns how many messages have no time in a log because they failed, without
-// warm-up.
+// FailedSends returns the number of sends after the warm-up that are absent from a log because they failed.
 func (g *Timeline) FailedSends(log string) (n int64) {
 	if log != results.LogSend && log != results.LogSendService {
 		return 0
@@ -251,7 +248,7 @@ func (g *Timeline) FailedSends(log string) (n int64) {
 // PercentileCurve returns the curve of a histogram over the percentile axis. Messages that
 // failed are slower than all in it: the curve ends where they begin.
 func PercentileCurve(h *hdrhistogram.Histogram, failed int64) plotter.XYs {
-	const steps = 25 // a nine
+	const steps = 25 // per nine
 	all := float64(h.TotalCount() + failed)
 	end := math.Log10(all / float64(max(1, failed)))
 	var pts plotter.XYs
