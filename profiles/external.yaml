@@ -1,10 +1,10 @@
 # A cluster that is already running. Nothing is started or stopped. The run creates
-# topics and groups of its own and deletes them at the end; when several generators
+# its own topics and groups and deletes them at the end; when several generators
 # share the load, each lists what it created, and you delete it. Say where the cluster is:
 #   rmqbench run flashsale.yaml --profile external --set namesrv=10.0.0.1:9876
 # or copy this file and write the addresses into it.
 name: external
-description: a cluster that runs already; give its name servers with --set namesrv=HOST:PORT
+description: a cluster that is already running; give its name servers with --set namesrv=HOST:PORT
 kind: external
 namesrv: []                     # host:port of each name server
 # cluster: DefaultCluster       # needed when the name servers know several clusters

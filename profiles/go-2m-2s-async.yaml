@@ -1,6 +1,6 @@
 # Two masters with a slave each, as in conf/2m-2s-async of a RocketMQ distribution. A
 # message is acknowledged before the slave has it. When a master dies, its slave does
-# not replace it: clients go on with the other master.
+# not replace it: clients continue with the other master.
 name: go-2m-2s-async
 description: two masters with a slave each, in Go; messages are acknowledged before the slave has them
 kind: go

@@ -1,6 +1,6 @@
 # Two masters with a slave each, as in conf/2m-2s-sync of a RocketMQ distribution, plus
 # inSyncReplicas: 2, without which SYNC_MASTER does not wait for the slave. When a slave
-# does not answer in time, the message is stored all the same, and the producer gets
+# does not respond in time, the message is stored all the same, and the producer gets
 # FLUSH_SLAVE_TIMEOUT.
 name: go-2m-2s-sync
 description: two masters with a slave each, in Go; messages are acknowledged once the slave has them

@@ -1,5 +1,5 @@
 # One name server and one broker in Go, both started from this binary, on free ports.
-# Their data is in a temporary folder, which is deleted at the end.
+# Their data is in a temporary directory, which is deleted at the end.
 name: go-single
 description: name server and broker in Go, one of each; needs nothing but this binary
 kind: go

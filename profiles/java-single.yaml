@@ -1,7 +1,7 @@
 # One name server and one broker of Apache RocketMQ in Java. The jars come from
 # ROCKETMQ_HOME if it is set; otherwise Maven downloads them once into the user's
-# cache. The heap is set here, because RocketMQ's own scripts ask for 8 GiB.
-# Before a run the nodes get its load until their JIT compilers are at rest, which takes
+# cache. The heap is set here, because RocketMQ's own scripts request 8 GiB.
+# Before a run the nodes get its load until their JIT compilers have settled, which takes
 # half a minute or more; `java.warmUp: false` leaves that out.
 name: java-single
 description: name server and broker of Apache RocketMQ in Java, one of each; needs Java and Maven, or ROCKETMQ_HOME

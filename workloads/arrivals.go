@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// readArrivals reads a rate, one demand, or one demand for each producer group.
+// readArrivals reads a rate, one arrival specification, or one of either for each producer group.
 func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	n := o.value("arrivals")
 	if n == nil {
@@ -22,7 +22,8 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		return d.assignToSoleProducer(n, path, d.readArrivalSpec(n, path, "`arrivals`", length))
 	}
 	if n.Kind == listNode {
-		d.Report(n.At, path, "`arrivals` must be a rate or a mapping, found a list", "for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
+		d.Report(n.At, path, "`arrivals` must be a rate or a mapping, found a list",
+			"for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`")
 		for _, name := range d.producerNames() {
 			d.hasArrivals[name] = true
 		}
@@ -76,7 +77,7 @@ func (d *decoder) producerNames() []string {
 	return names
 }
 
-// assignToSoleProducer returns a demand on the only producer group.
+// assignToSoleProducer gives the arrivals to the producer group. It is an error if there are several.
 func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
 	names := d.producerNames()
 	if len(names) == 1 {
@@ -85,19 +86,19 @@ func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arriv
 		return []Arrivals{a}
 	}
 	for _, name := range names {
-		d.hasArrivals[name] = true // it is not known which; assume that each is used
+		d.hasArrivals[name] = true // avoids a second error about unused groups
 	}
 	if len(names) > 1 {
-		d.Report(n.At, path, fmt.Sprintf("there are %d producer groups: whose arrivals are these?", len(names)),
+		d.Report(n.At, path, fmt.Sprintf("there are %d producer groups, so `arrivals` must name the group", len(names)),
 			fmt.Sprintf("write one rate for each, for example `arrivals: {%s: 500/s, %s: 500/s}`", names[0], names[1]))
 	}
 	return nil
 }
 
-// arrivalForms are the ways of writing `arrivals`. Exactly one of them is needed.
+// arrivalForms returns the keys that give `arrivals` its shape. Exactly one of them is required.
 func arrivalForms() []string { return without(keysOf("demand"), "process") }
 
-// readArrivalSpec reads the arrivals in one of their forms, and the process.
+// readArrivalSpec reads one form of arrivals, and the arrival process.
 func (d *decoder) readArrivalSpec(n *node, path, what string, length time.Duration) Arrivals {
 	o := d.object(n, path, what, "demand")
 	a := Arrivals{Process: Process(o.word("process", string(Constant), choices("demand", "process")...))}
@@ -184,7 +185,7 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePo
 	return points
 }
 
-// readPoints reads a list of {at, rate}: straight lines between them.
+// readPoints reads a list of {at, rate}, between which the rate is interpolated linearly.
 func (d *decoder) readPoints(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`"
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
@@ -219,11 +220,11 @@ func (d *decoder) scaled(t time.Duration) time.Duration {
 	if d.scale == 1 {
 		return t
 	}
-	// Rounded to microseconds, so that equal times stay equal. Any number of phases can be added up.
+	// Rounding to microseconds keeps equal times equal. The cap keeps the sum of all phases from overflowing.
 	return time.Duration(min(float64(t)*d.scale, 1e16)).Round(time.Microsecond)
 }
 
-// unscaled is a time as it was written.
+// unscaled returns a time as it was written, for error messages.
 func (d *decoder) unscaled(t time.Duration) time.Duration {
 	if d.scale == 1 {
 		return t
@@ -231,10 +232,9 @@ func (d *decoder) unscaled(t time.Duration) time.Duration {
 	return time.Duration(float64(t) / d.scale).Round(time.Microsecond)
 }
 
-// Planned returns the number of arrivals in a phase of that length: the integral of the
-// rate. It need not be a whole number, and a Poisson process varies around it. For a trace
-// it is the number of recorded arrivals. For a closed loop it is 0, because the answers of
-// the target decide the number.
+// Planned returns the number of arrivals in a phase of that length: the integral of the rate. It need not be a
+// whole number, and a Poisson process varies around it. For a trace it is the number of recorded arrivals. For
+// a closed loop it is 0, because the number depends on the target's latency.
 func (a Arrivals) Planned(length time.Duration) float64 {
 	if a.Process == Trace {
 		n, _ := slices.BinarySearch(a.Times, length)
@@ -278,8 +278,8 @@ func (a Arrivals) Peak() float64 {
 	return peak
 }
 
-// readBursts reads a low rate with bursts. The burst is at the end of each period, so that
-// a phase begins calm.
+// readBursts reads a base rate with periodic bursts. The burst ends each period, so that the phase starts at
+// the base rate.
 func (d *decoder) readBursts(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `bursts: {rate: 100/s, burst: 2000/s, every: 10s, for: 1s}`"
 	o := d.object(n, path, "`bursts`", "bursts")
@@ -298,7 +298,8 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 		d.Report(duration.At, o.pathTo("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaled(period)), hint)
 		return nil
 	case length/period > maxSegments/4:
-		d.Report(every.At, o.pathTo("every"), fmt.Sprintf("the phase has more than %s bursts", formatCount(maxSegments/4)), "make the period longer, or the phase shorter")
+		d.Report(every.At, o.pathTo("every"), fmt.Sprintf("the phase has more than %s bursts", formatCount(maxSegments/4)),
+			"make the period longer, or the phase shorter")
 		return nil
 	}
 	var points []RatePoint
@@ -312,7 +313,7 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 const (
 	hoursPerDay    = 24 * time.Hour
 	segmentsPerDay = 96     // one for each quarter of an hour
-	sineTolerance  = 0.0005 // allowed error in the number of messages: half of what the manual promises
+	sineTolerance  = 0.0005 // relative error in the number of messages; half of what docs/workloads.md promises
 	defaultPeak    = 20 * time.Hour
 )
 
@@ -333,7 +334,7 @@ func (w wave) integral(t float64) float64 {
 	return (w.low+w.high)/2*t + (w.high-w.low)/2*(math.Sin(omega*(t-w.peak))+math.Sin(omega*w.peak))/omega
 }
 
-// readSine reads a compressed day, and turns it into straight lines.
+// readSine reads a compressed daily cycle, and approximates it by linear segments.
 func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `sine: {low: 100/s, high: 2000/s, day: 60s, peakAt: 20h}`"
 	o := d.object(n, path, "`sine`", "sine")
@@ -351,15 +352,16 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 	case w.low > w.high:
 		d.Report(high.At, o.pathTo("high"), "`low` is greater than `high`", hint)
 	case length.Seconds()/w.day*segmentsPerDay > maxSegments:
-		d.Report(o.fields["day"].At, o.pathTo("day"), fmt.Sprintf("the phase has more than %s days", formatCount(maxSegments/segmentsPerDay)), "make the day longer, or the phase shorter")
+		d.Report(o.fields["day"].At, o.pathTo("day"),
+			fmt.Sprintf("the phase has more than %s days", formatCount(maxSegments/segmentsPerDay)), "make the day longer, or the phase shorter")
 	default:
 		return w.points(length)
 	}
 	return nil
 }
 
-// points returns straight lines with as many messages as the wave. A phase with only
-// the lowest part of a wave needs more of them.
+// points returns linear segments with as many messages as the wave, within sineTolerance. A phase that covers
+// only a trough needs more segments for that.
 func (w wave) points(length time.Duration) []RatePoint {
 	n := int(math.Ceil(length.Seconds() / w.day * segmentsPerDay))
 	want := w.integral(length.Seconds())
@@ -395,8 +397,8 @@ func (d *decoder) readClosedLoop(n *node, path string, a *Arrivals) {
 	a.Think = d.readDist(o, "think", times, Dist{}, 0, float64(maxProcessing)/1e3)
 }
 
-// ScalableRates returns the mean and the highest rate of a phase, per second, for the
-// arrivals that Intensity changes. Traces and closed loops do not belong to them.
+// ScalableRates returns the mean and peak rate per second of those arrivals in the phase that Intensity scales,
+// which excludes traces and closed loops.
 func (ph Phase) ScalableRates() (mean, peak float64) {
 	for _, a := range ph.Arrivals {
 		if a.Process == Constant || a.Process == Poisson {

@@ -1,5 +1,5 @@
-# The consumers are away for 40 seconds while messages pile up. Then they come
-# back and work off the backlog, while producers go on sending.
+# The consumers are stopped for 40 seconds while messages pile up. Then they
+# restart and drain the backlog, while producers keep sending.
 #
 #   rmqbench run backlog.yaml --driver wire
 #   rmqbench run backlog.yaml --driver wire --set pile=20000/s                   800,000 messages
@@ -7,7 +7,7 @@
 #   rmqbench run backlog.yaml --set size=8KiB                                    larger messages
 #
 # What to look at: "Catching up" shows the size of the backlog, how long the
-# consumers took to work it off, and at what rate. Compare the phases "fresh" and
+# consumers took to drain it, and at what rate. Compare the phases "fresh" and
 # "catch-up": the difference is what catching up costs new messages. The lag falls
 # in a straight line when the consumers are the limit, in a curve when the disk is.
 
@@ -43,7 +43,7 @@ phases:
     duration: 40s
     arrivals: "${pile}"
     members: {indexer: 0}
-  catch-up:                                                  # everybody reads, and production goes on
+  catch-up:                                                  # everybody reads, and production continues
     duration: 45s
     arrivals: "${fresh}"
     members: {indexer: "${members}"}

@@ -1,4 +1,4 @@
-# Six kinds of fault strike at random moments, one about every 25 s, while orders
+# Six kinds of fault are injected at random moments, one about every 25 s, while orders
 # are sent and consumed. Does the cluster keep every message that it acknowledged?
 # For clusters with an elected master:
 #
@@ -8,7 +8,7 @@
 #
 # What to look at: "lost" has to be 0. "Faults" in the report lists every message
 # that was acknowledged and is in no queue any more. The seed alone decides when
-# faults strike, so the same seed repeats a run that went wrong.
+# faults occur, so the same seed repeats a run that went wrong.
 name: chaos
 description: "kills, stops, freezes and partitions at random moments: is every acknowledged message still there?"
 vars: {rate: 200/s, length: 151s}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// checkPlan reports mistakes that only show in the plan as a whole. It skips sections with
-// mistakes that were reported already.
+// checkPlan reports the errors that involve more than one section. It skips checks that would only repeat an
+// earlier error.
 func (d *decoder) checkPlan(root *node) {
 	if d.incomplete {
 		return
@@ -45,7 +45,8 @@ func (d *decoder) checkTopics(root *node) {
 	for _, e := range topics.Entries {
 		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
 		if !d.hasProducer[e.Key] && !read {
-			d.Report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quote(e.Key)), "write its name as the `topic` of a producer group, or leave it out")
+			d.Report(e.At, "topics."+e.Key, fmt.Sprintf("topic %s is not used", quote(e.Key)),
+				"write its name as the `topic` of a producer group, or leave it out")
 		}
 	}
 }
@@ -73,15 +74,17 @@ func (d *decoder) checkLoad(root *node) {
 	}
 	switch {
 	case total > MaxMessages:
-		d.Report(at, "phases", fmt.Sprintf("the phases make %s messages; at most %s can be accounted for", formatCount(total), formatCount(MaxMessages)), "lower the rates or the durations, or set `intensity` or `scale`")
+		d.Report(at, "phases", fmt.Sprintf("the phases send %s messages; the ledger can account for at most %s", formatCount(total),
+			formatCount(MaxMessages)), "lower the rates or the durations, or set `intensity` or `scale`")
 	case measured < 1:
-		d.Report(at, "phases", "there is nothing to measure: no message is sent outside the warm-up", "give a phase `arrivals`, for example `arrivals: 500/s`")
+		d.Report(at, "phases", "there is nothing to measure: no message is sent outside the warm-up",
+			"give a phase `arrivals`, for example `arrivals: 500/s`")
 	case length > maxPhase:
 		d.Report(at, "phases", fmt.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), "")
 	}
 }
 
-// checkGroups reports consumer groups that can never do what they are meant for.
+// checkGroups reports consumer groups without members, and requests to which nobody replies.
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
 		if c.Members == 0 && !d.everJoins(c.Name) {
@@ -92,7 +95,8 @@ func (d *decoder) checkGroups(root *node) {
 	for _, p := range d.plan.Producers {
 		at, path := spanOf(root, "producers", p.Name), "producers."+p.Name
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }) {
-			d.Report(at, path, fmt.Sprintf("no consumer group answers the requests of producer group %s", quote(p.Name)), "give a consumer group of topic "+quote(p.Topic)+" a `reply`, for example `reply: 128B`")
+			d.Report(at, path, fmt.Sprintf("no consumer group replies to the requests of producer group %s", quote(p.Name)),
+				"give a consumer group of topic "+quote(p.Topic)+" a `reply`, for example `reply: 128B`")
 		}
 		d.checkConcurrency(p, at, path)
 	}
@@ -103,7 +107,8 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 	for _, ph := range d.plan.Phases {
 		for _, a := range ph.Arrivals {
 			if a.Producer == p.Name && a.Concurrency > p.Count*p.MaxInFlight {
-				d.Report(at, path, fmt.Sprintf("phase %s asks for %s senders, and producer group %s has %s in flight at most", quote(ph.Name), formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
+				d.Report(at, path, fmt.Sprintf("phase %s needs %s senders, but producer group %s allows only %s in flight", quote(ph.Name),
+					formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
 					"raise `count` or `maxInFlight`, or lower `closedLoop`")
 				return
 			}
@@ -118,7 +123,7 @@ func (d *decoder) everJoins(group string) bool {
 	})
 }
 
-// spanOf returns the place of a name in a section; if it is not there, that of the file.
+// spanOf returns the position of a name in a section, or that of the file if it is not there.
 func spanOf(root *node, section, name string) span {
 	if s := root.Get(section); s != nil {
 		if i := s.Index(name); i >= 0 {
@@ -128,7 +133,7 @@ func spanOf(root *node, section, name string) span {
 	return root.At
 }
 
-// planFeatures are things that a figure may need, and that a plan may not have.
+// planFeatures says which of the features that some metrics depend on a plan has.
 type planFeatures struct{ consumers, ordered, delays, transactions, requests, rewinds bool }
 
 func (d *decoder) features() (f planFeatures) {
@@ -145,23 +150,27 @@ func (d *decoder) features() (f planFeatures) {
 	return f
 }
 
-// explainMissing says why the plan can never have the figure that t is about.
+// explainMissing returns an error message if the metric of t needs a feature that the plan lacks.
 func (f planFeatures) explainMissing(t Threshold) (message, hint string) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
-	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived", "failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
+	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived",
+		"failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
 	switch {
 	case !f.consumers && needsReaders:
 		return fmt.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)), "add `consumers`, or leave out the threshold"
 	case !f.ordered && in("outOfOrder"):
-		return "`outOfOrder` is about keys whose messages are sent in order, and no producer group does that", "write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold"
+		return "`outOfOrder` needs ordered messages, and no producer group sends any",
+			"write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold"
 	case !f.delays && in("delivery", "early"):
-		return fmt.Sprintf("%s is about delayed messages, and no producer group has a `delay`", quote(t.Text)), "write `delay: 5s` in a producer group, or leave out the threshold"
+		return fmt.Sprintf("%s needs delayed messages, and no producer group has a `delay`", quote(t.Text)),
+			"write `delay: 5s` in a producer group, or leave out the threshold"
 	case !f.transactions && in("rolledBack", "visible"):
-		return fmt.Sprintf("%s is about transactions, and no producer group has any", quote(t.Metric)), "write `transaction: {commit: 90%, rollback: 10%}` in a producer group, or leave out the threshold"
+		return fmt.Sprintf("%s needs transactions, and no producer group has any", quote(t.Metric)),
+			"write `transaction: {commit: 90%, rollback: 10%}` in a producer group, or leave out the threshold"
 	case !f.requests && in("reply"):
-		return "`reply` is about requests, and no producer group sends any", "write `request: true` in a producer group, or leave out the threshold"
+		return "`reply` needs requests, and no producer group sends any", "write `request: true` in a producer group, or leave out the threshold"
 	case !f.rewinds && in("replayed", "notReplayed"):
-		return fmt.Sprintf("%s is about rewinds, and no phase has one", quote(t.Metric)), "add one to the `events` of a phase, or leave out the threshold"
+		return fmt.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)), "add one to the `events` of a phase, or leave out the threshold"
 	}
 	return "", ""
 }
@@ -177,14 +186,14 @@ func (d *decoder) checkThreshold(t Threshold, c position) {
 	}
 }
 
-// explainUnmeasurable says why the plan could not check t even if its phases were longer.
+// explainUnmeasurable returns an error message if t could not be checked even with longer phases.
 func (d *decoder) explainUnmeasurable(t Threshold) (message, hint string) {
 	if message, hint = d.features().explainMissing(t); message != "" {
 		return message, hint
 	}
 	for _, p := range d.plan.Phases {
 		if p.Name == t.Phase && p.Warmup {
-			return fmt.Sprintf("%s is a warm-up: what it measures does not count", quote(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
+			return fmt.Sprintf("%s is a warm-up phase, which thresholds do not apply to", quote(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
 		}
 	}
 	if planned, _, known := d.plannedSamples(t); t.Op != "" && known && planned == 0 {
@@ -193,7 +202,7 @@ func (d *decoder) explainUnmeasurable(t Threshold) (message, hint string) {
 	return "", ""
 }
 
-// describeScope names what t is about.
+// describeScope names the phase of t, or the whole workload.
 func (t Threshold) describeScope() string {
 	if t.Phase == "" {
 		return "the workload"
@@ -211,19 +220,22 @@ func (d *decoder) checkSamples(t Threshold, c position) {
 		message, hint := d.explainNoSamples(t)
 		d.Report(c.at, c.path, message, hint)
 	case t.Window > 0 && planned*t.Window.Seconds()/length.Seconds() < required:
-		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(required), where, formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
-			"ask for a lower percentile, a longer window, or plan more messages")
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s in %s", quote(t.Metric), formatCount(required), where,
+			formatCount(planned*t.Window.Seconds()/length.Seconds()), t.Window),
+			"use a lower percentile or a longer window, or plan more messages")
 	case planned < required:
-		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(required), where, formatCount(planned)), "ask for a lower percentile, or plan more messages")
+		d.Report(c.at, c.path, fmt.Sprintf("%s needs %s messages; %s plans %s", quote(t.Metric), formatCount(required), where,
+			formatCount(planned)), "use a lower percentile, or plan more messages")
 	}
 }
 
-// explainNoSamples says why there are no samples.
+// explainNoSamples returns the error message for a threshold without any samples.
 func (d *decoder) explainNoSamples(t Threshold) (message, hint string) {
 	of := Threshold{Op: t.Op, Metric: "count", Phase: t.Phase, Group: t.Group}
 	if all, _, _ := d.plannedSamples(of); all < 1 {
 		if t.Group != "" {
-			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.describeScope(), quote(t.Metric)), "name another phase or group"
+			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.describeScope(),
+				quote(t.Metric)), "name another phase or group"
 		}
 		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)), oneOf(d.measuredPhases())
 	}
@@ -231,11 +243,12 @@ func (d *decoder) explainNoSamples(t Threshold) (message, hint string) {
 	if t.Op == "receive" {
 		kind, op = "delayed messages", "delivery"
 	}
-	return fmt.Sprintf("%s would have no samples: it is about %s alone, whose times are those of %s", quote(t.Op+"."+t.Metric), kind, quote(op)), "ask for " + quote(op+"."+t.Metric)
+	return fmt.Sprintf("%s would have no samples: there are only %s, whose latency counts as %s", quote(t.Op+"."+t.Metric), kind,
+		quote(op)), "use " + quote(op+"."+t.Metric)
 }
 
-// plannedSamples returns how many messages a threshold is about, and in which time they come.
-// known is false if a closed loop decides the number.
+// plannedSamples returns the number of messages that a threshold covers, and the time over which they are sent.
+// known is false if the number depends on a closed loop.
 func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Duration, known bool) {
 	known = true
 	drains := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Name == t.Phase && p.Drain })
@@ -258,7 +271,7 @@ func (d *decoder) plannedSamples(t Threshold) (planned float64, length time.Dura
 	return planned, length, known
 }
 
-// shareOf returns the share of a producer group's messages that a threshold is about.
+// shareOf returns the share of a producer group's messages that a threshold covers.
 func (d *decoder) shareOf(t Threshold, producer string) float64 {
 	i := slices.Index(d.producerNames(), producer)
 	if i < 0 {
@@ -270,20 +283,19 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 		return 0
 	case t.Op == "delivery":
 		return d.receivedShare(t.Group, &p) * p.Delay.Share
-	case t.Op == "receive" && slices.Contains(timeMetrics, t.Metric): // times of delayed messages belong to delivery
+	case t.Op == "receive" && slices.Contains(timeMetrics, t.Metric): // the latency of delayed messages counts as delivery
 		return d.receivedShare(t.Group, &p) * (1 - p.Delay.Share)
 	case t.Op == "receive":
 		return d.receivedShare(t.Group, &p)
 	case t.Group != "" && t.Group != producer:
 		return 0
-	case t.Op == "send" && p.Request && slices.Contains(timeMetrics, t.Metric): // times of requests belong to reply
+	case t.Op == "send" && p.Request && slices.Contains(timeMetrics, t.Metric): // the latency of requests counts as reply
 		return 0
 	}
 	return 1
 }
 
-// receivedShare returns the share of a producer group's messages that a consumer group receives,
-// because of its tags.
+// receivedShare returns the share of a producer group's messages that match a consumer group's topic and tags.
 func (d *decoder) receivedShare(group string, p *Producer) float64 {
 	i := slices.Index(d.consumerNames(), group)
 	if i < 0 {

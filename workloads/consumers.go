@@ -50,19 +50,21 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	const either = "leave one out"
 	switch {
 	case o.has("sql") && o.has("tags"):
-		o.reject("sql", "`tags` and `sql` exclude each other", "ask for `TAGS` in the expression, or keep `tags` alone")
+		o.reject("sql", "`tags` and `sql` exclude each other", "test `TAGS` in the expression, or keep only `tags`")
 	case o.has("invisible") && c.Mode != Pop:
-		o.reject("invisible", "`invisible` belongs to `mode: pop`", "write `mode: pop`, or leave it out")
+		o.reject("invisible", "`invisible` requires `mode: pop`", "write `mode: pop`, or leave it out")
 	case c.Broadcast && c.Mode == Pop:
-		o.reject("broadcast", "`mode: pop` and `broadcast` exclude each other: the broker hands a message to one member", either)
+		o.reject("broadcast", "`mode: pop` and `broadcast` exclude each other: POP delivers a message to one member", either)
 	case c.Broadcast && o.has("fail"):
 		o.reject("fail", "`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again", either)
 	case c.Broadcast && o.has("churn"):
-		o.reject("churn", "`broadcast` and `churn` exclude each other: a member of a broadcast group keeps its offsets itself, so it is not known what it misses while it is away", either)
+		o.reject("churn", "`broadcast` and `churn` exclude each other: broadcast offsets are local, so what an absent member misses is not known", either)
 	case c.Mode == Pull && o.has("fail"):
-		o.reject("fail", "`mode: pull` and `fail` exclude each other: nothing sends a failed message back", "use `mode: push`, or leave out `fail`")
+		o.reject("fail", "`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry",
+			"use `mode: push`, or leave out `fail`")
 	case o.has("reply") && c.Topic != "" && !d.hasRequests[c.Topic] && !d.incomplete:
-		o.reject("reply", fmt.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)), "write `request: true` in the producer group, or leave out `reply`")
+		o.reject("reply", fmt.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)),
+			"write `request: true` in the producer group, or leave out `reply`")
 	}
 }
 
@@ -106,7 +108,7 @@ func (d *decoder) readEvery(o *object, key string) Every {
 	return e
 }
 
-// requiredDuration reads a duration whose presence required has checked; 0 if it is missing.
+// requiredDuration reads a duration after a call of required. It returns 0 if the value is missing.
 func (o *object) requiredDuration(key string, minimum, maximum time.Duration) time.Duration {
 	if n := o.fields[key]; n == nil || n.Kind == nullNode {
 		return 0
@@ -123,7 +125,7 @@ func (d *decoder) readSlow(o *object) Slow {
 	return Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
 }
 
-// readConsumedTopic is readGroupTopic for a consumer group: the topic must have a producer.
+// readConsumedTopic is readGroupTopic for a consumer group, whose topic must have a producer.
 func (d *decoder) readConsumedTopic(o *object) string {
 	topic := d.readGroupTopic(o)
 	if topic != "" && !d.hasProducer[topic] && !d.incomplete && !d.hasProducer[""] {
@@ -132,13 +134,14 @@ func (d *decoder) readConsumedTopic(o *object) string {
 		if n != nil {
 			at = n.At
 		}
-		d.Report(at, o.pathTo("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)), "read a topic that is written, or add a producer group for it")
+		d.Report(at, o.pathTo("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)),
+			"read a topic that is written, or add a producer group for it")
 	}
 	return topic
 }
 
-// readSQL reads an SQL92 expression over properties. It checks the expression now, because
-// a broker would only refuse it during the run, and the group would receive nothing.
+// readSQL reads an SQL92 filter. It checks the expression now, because a broker would reject it only during the
+// run, and the group would receive nothing.
 func (d *decoder) readSQL(o *object) string {
 	text, n := o.text("sql")
 	if n == nil {
@@ -152,13 +155,13 @@ func (d *decoder) readSQL(o *object) string {
 		d.Report(n.At, o.pathTo("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
 	case d.checkSQL != nil:
 		if err := d.checkSQL(text); err != nil {
-			d.Report(n.At, o.pathTo("sql"), "brokers refuse this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
+			d.Report(n.At, o.pathTo("sql"), "brokers reject this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
 		}
 	}
 	return text
 }
 
-// findUnbalanced says which quote or bracket of an expression has no partner, or "".
+// findUnbalanced returns an error message if a quote or parenthesis is unmatched, or "".
 func findUnbalanced(text string) string {
 	depth, inQuotes := 0, false
 	for _, r := range text {
@@ -172,7 +175,7 @@ func findUnbalanced(text string) string {
 			depth--
 		}
 		if depth < 0 {
-			return "a `)` in the expression closes nothing"
+			return "a `)` in the expression has no matching `(`"
 		}
 	}
 	switch {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// readVariant reads a value that is either the name of a kind or a mapping with `kind`. The
-// schema has a definition for each kind.
+// readVariant reads a value that is either the name of a kind or a mapping with `kind`, and returns the kind
+// and the mapping, if any. The schema has a definition for each kind.
 func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	names := kinds(key)
 	n := o.value(key)
@@ -62,7 +62,7 @@ func (d *decoder) readContent(o *object, keys Keys) Content {
 	return c
 }
 
-// readFileContent reads the file that bodies are cut from.
+// readFileContent reads the file from which bodies are taken.
 func (d *decoder) readFileContent(o, f *object, c *Content) {
 	const hint = "for example `content: {kind: file, path: payload.bin}`"
 	if f == nil {
@@ -100,10 +100,12 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 		}
 	}
 	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.incomplete {
-		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)), "write `keys: uniform` or `keys: zipf`, or leave it out")
+		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)),
+			"write `keys: uniform` or `keys: zipf`, or leave it out")
 	}
 	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.incomplete {
-		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)), "write `keys: {kind: flow, steps: […]}`, or leave it out")
+		d.Report(n.At, path, fmt.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)),
+			"write `keys: {kind: flow, steps: […]}`, or leave it out")
 	}
 	if d.ErrorCount() > before {
 		return false
@@ -120,7 +122,8 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 	}
 	for _, name := range []string{"id", "pad"} {
 		if _, taken := members[name]; taken {
-			d.Report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quote(name)), "`id` carries the identity of the message and `pad` fills it up; choose another name")
+			d.Report(n.At, path, fmt.Sprintf("the template cannot have a member %s", quote(name)),
+				"`id` carries the identity of the message and `pad` fills it up; choose another name")
 		}
 	}
 	return d.ErrorCount() == before

@@ -10,7 +10,7 @@ import (
 	"rmqbench/profiles/strictyaml"
 )
 
-// curveLevels fill a character of a curve, from empty to full.
+// curveLevels are the characters of a curve, from empty to full.
 var curveLevels = []rune(" ▁▂▃▄▅▆▇█")
 
 // Curve draws the planned arrival rate over the time of the run, with the names of the
@@ -145,7 +145,7 @@ func (p *Plan) phaseAxis(width int) string {
 			}
 			line[at] = r
 			if room == 2 {
-				line[at+1] = 0 // the wide character before it needs this column
+				line[at+1] = 0 // second column of a wide character; removed below
 			}
 			at += room
 		}
@@ -192,5 +192,5 @@ func (p *Plan) closedLoopNote() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "not drawn: the closed loops of " + strings.Join(names, ", ") + ", whose rate the answers decide"
+	return "not drawn: the closed loops of " + strings.Join(names, ", ") + ", whose rate depends on latency"
 }

@@ -30,14 +30,13 @@ type decoder struct {
 	files []*source // the workload and the files that it extends, indexed by span.File
 
 	checkSQL func(expression string) error // nil: only brokers check expressions
-	// rewritten says that the text of the run is not that of one file, because of
-	// extends or variables.
+	// rewritten is set if `extends` or variables make the effective text differ from the file's.
 	rewritten bool
-	// incomplete says that part of the text could not be read: things that seem to be missing
-	// may be there.
+	// incomplete is set if part of the text could not be read. Errors about missing or unknown names are
+	// suppressed then, because those may be in that part.
 	incomplete bool
 
-	scale               float64 // for lengths and times in the current phase
+	scale               float64 // for durations and times in the current phase
 	intensity           float64
 	globalScale         float64             // scale for all phases but warm-ups
 	topicsBroken        bool                // topics could not be read at all
@@ -48,8 +47,8 @@ type decoder struct {
 	hasArrivals         map[string]bool // producers with arrivals
 	hasProducer         map[string]bool // topics with a producer
 	hasRequests         map[string]bool // topics with a producer of requests
-	thresholdAt         []position      // where each threshold stands
-	phaseThresholdLists []thresholdList // thresholds of phases
+	thresholdAt         []position      // parallel to plan.Thresholds
+	phaseThresholdLists []thresholdList // read once all phases are known
 }
 
 // object is a mapping of the language with a fixed set of keys.
@@ -60,7 +59,7 @@ type object struct {
 	at        span
 	fields    map[string]*node
 	keySpans  map[string]span
-	malformed bool // an unknown key was found in it: that may be the key that seems to be missing
+	malformed bool // it is not a mapping, so missing keys are not reported
 }
 
 // object checks that n is a mapping, and that the schema has all of its keys. A
@@ -117,8 +116,7 @@ func (o *object) pathTo(key string) string {
 // has reports whether the key was written, with or without a value.
 func (o *object) has(key string) bool { return o.fields[key] != nil }
 
-// value returns the value of key, nil if the key is missing. A key without a value is a
-// mistake.
+// value returns the value of key, or nil if the key is missing. A key without a value is an error.
 func (o *object) value(key string) *node {
 	n := o.fields[key]
 	if n == nil || n.Kind != nullNode {
@@ -130,7 +128,7 @@ func (o *object) value(key string) *node {
 	return nil
 }
 
-// required is like value, but a missing key is a mistake.
+// required is like value, but a missing key is an error.
 func (o *object) required(key, hint string) *node {
 	if !o.has(key) {
 		if !o.d.incomplete && !o.malformed {
@@ -181,7 +179,7 @@ func (o *object) text(key string) (string, *node) {
 	return n.Text, n
 }
 
-// word returns the scalar under key when it is one of among, else def.
+// word returns the scalar under key if it is one of the candidates, and otherwise def.
 func (o *object) word(key, def string, candidates ...string) string {
 	s, n := o.text(key)
 	if n == nil {
@@ -207,7 +205,7 @@ func (o *object) quantity(key string, m measure, def, minimum, maximum float64) 
 	return def
 }
 
-// readQuantity reads a scalar as a quantity between least and most.
+// readQuantity reads a scalar as a quantity between minimum and maximum. After an error it returns def.
 func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimum, maximum float64) float64 {
 	if n.Kind != scalarNode {
 		d.Report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quote(key), m.name, n.Describe()), "for example "+m.example)
@@ -238,7 +236,8 @@ func (o *object) integer(key string, def, minimum, maximum int) int {
 	v := o.quantity(key, numbers, float64(def), float64(minimum), float64(maximum))
 	if v != math.Trunc(v) {
 		n := o.fields[key]
-		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be a whole number, found %s", quote(key), quote(n.Text)), fmt.Sprintf("did you mean `%.0f`?", v))
+		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be a whole number, found %s", quote(key), quote(n.Text)),
+			fmt.Sprintf("did you mean `%.0f`?", v))
 		return def
 	}
 	return int(v)
@@ -248,7 +247,7 @@ func (o *object) duration(key string, def, minimum, maximum time.Duration) time.
 	return asDuration(o.quantity(key, times, micros(def), micros(minimum), micros(maximum)))
 }
 
-// exclusiveKey returns which of the keys was written, "" if none was. More than one is a mistake.
+// exclusiveKey returns which of the keys is present, or "". More than one is an error.
 func (o *object) exclusiveKey(keys ...string) string {
 	var found []string
 	for _, key := range keys {
@@ -265,7 +264,7 @@ func (o *object) exclusiveKey(keys ...string) string {
 	return found[0]
 }
 
-// reject reports a key that is not allowed because of another one.
+// reject reports an error at a key.
 func (o *object) reject(key, message, hint string) {
 	o.d.Report(o.keySpans[key], o.pathTo(key), message, hint)
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// distNames are the distributions, as `distribution` names them.
+// distNames returns the allowed values of `distribution`.
 func distNames() []string {
 	var all []string
 	for _, form := range definition("distribution").at("anyOf").items {
@@ -20,7 +20,7 @@ func distNames() []string {
 	return all
 }
 
-// readDist reads a distribution of a measure between least and most.
+// readDist reads a single value or a distribution, whose parameters must be between minimum and maximum.
 func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, maximum float64) Dist {
 	n := o.value(key)
 	switch {
@@ -102,8 +102,9 @@ func distHint(m measure) string {
 	return "for example " + m.example + ", or `{distribution: lognormal, median: …, sigma: 0.5, max: …}`"
 }
 
-// distributionKeys has keys that show which distribution is meant if `distribution` is missing.
-var distributionKeys = []distributionKey{{"median", "lognormal"}, {"sigma", "lognormal"}, {"mean", "exponential"}, {"from", "uniform"}, {"to", "uniform"}, {"value", "fixed"}, {"values", "empirical"}}
+// distributionKeys are the keys that identify a distribution if `distribution` is missing.
+var distributionKeys = []distributionKey{{"median", "lognormal"}, {"sigma", "lognormal"}, {"mean", "exponential"},
+	{"from", "uniform"}, {"to", "uniform"}, {"value", "fixed"}, {"values", "empirical"}}
 
 type distributionKey struct{ key, kind string }
 
@@ -131,7 +132,7 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 	return ""
 }
 
-// readBounds reads min and max, the bounds of all samples. The middle has to lie between them.
+// readBounds reads min and max, which bound all samples. The parameter named middle must lie between them.
 func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, minimum, maximum float64) {
 	out.Min = f.quantity("min", m, minimum, minimum, maximum)
 	out.Max = f.quantity("max", m, maximum, minimum, maximum)
@@ -139,7 +140,7 @@ func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, min
 	d.checkOrdered(f, middle, "max", out.A, out.Max)
 }
 
-// checkOrdered reports a mistake if the value of low is greater than that of high.
+// checkOrdered reports an error if a, the value of the key low, is greater than b, the value of high.
 func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 	if a <= b {
 		return
@@ -153,7 +154,7 @@ func (d *decoder) checkOrdered(f *object, low, high string, a, b float64) {
 	d.Report(at, f.pathTo(high), fmt.Sprintf("%s is greater than %s", quote(low), quote(high)), "samples lie between the two")
 }
 
-// timeSampler draws times for one event.
+// timeSampler samples the times of one event.
 type timeSampler struct{ *rand.Rand }
 
 func newTimeSampler(seed uint64, path string) timeSampler {
@@ -162,9 +163,8 @@ func newTimeSampler(seed uint64, path string) timeSampler {
 	return timeSampler{rand.New(rand.NewPCG(seed, h.Sum64()))}
 }
 
-// time draws from a distribution of microseconds. Random times are rounded to
-// milliseconds. Values outside the bounds are drawn again; after many attempts the
-// nearest bound is taken.
+// time samples a distribution of microseconds, rounded to milliseconds unless it is fixed. It rejects samples
+// outside the bounds, and clamps to them after 1,000 attempts.
 func (r timeSampler) time(d Dist) time.Duration {
 	v := r.value(d)
 	if d.Kind == DistFixed || d.Kind == "" {
@@ -213,11 +213,11 @@ func (r timeSampler) weighted(values []Weighted) float64 {
 	return values[len(values)-1].Value
 }
 
-// isDistribution reports whether n is a distribution, and not a mapping from values to
-// shares.
+// isDistribution reports whether n is a distribution rather than a mapping from values to shares.
 func isDistribution(n *node) bool {
 	return slices.ContainsFunc(n.Entries, func(e entry) bool {
-		return nearest(e.Key, []string{"distribution"}) != "" || slices.ContainsFunc(distributionKeys, func(t distributionKey) bool { return t.key == e.Key })
+		return nearest(e.Key, []string{"distribution"}) != "" ||
+			slices.ContainsFunc(distributionKeys, func(t distributionKey) bool { return t.key == e.Key })
 	})
 }
 
@@ -241,16 +241,15 @@ func (d Dist) Mean() float64 {
 	return d.A
 }
 
-// exponentialMean returns the mean of the samples between Min and Max. An exponential
-// distribution has no memory: samples above Min exceed it by A on average, less what
-// Max cuts off.
+// exponentialMean returns the mean of the distribution truncated to [Min, Max]. It is memoryless, so samples
+// above Min exceed Min by A on average, less a correction for Max.
 func (d Dist) exponentialMean() float64 {
 	if d.Max == 0 {
 		return d.Min + d.A
 	}
 	width := d.Max - d.Min
 	if width <= d.A*1e-6 {
-		return d.Min + width/2 // the formula below would lose all digits by rounding
+		return d.Min + width/2 // the formula below would suffer from cancellation
 	}
 	return d.Min + d.A - width/math.Expm1(width/d.A)
 }
@@ -269,7 +268,7 @@ func (d Dist) logNormalMean() float64 {
 		return below(d.Max) - below(d.Min)
 	}
 	share := between(0)
-	if !(share > 1e-9) { // hardly any sample is within the bounds: all get the nearest bound
+	if !(share > 1e-9) { // almost no sample is within the bounds, so all are clamped
 		return max(d.Min, min(d.A, cmp.Or(d.Max, d.A)))
 	}
 	return d.A * math.Exp(d.B*d.B/2) * between(d.B) / share

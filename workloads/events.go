@@ -41,7 +41,7 @@ func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 	action := o.exclusiveKey(actions...)
 	if action == "" {
 		if !d.incomplete && !o.malformed {
-			d.Report(o.at, path, "the event does nothing", oneOf(actions))
+			d.Report(o.at, path, "the event has no action", oneOf(actions))
 		}
 		return nil
 	}
@@ -92,7 +92,7 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 		}
 		o.fields[e.Key], o.keySpans[e.Key] = e.Value, e.At
 		if group.Broadcast {
-			o.reject(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
+			o.reject(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets locally, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
 			continue
 		}
 		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)
@@ -103,7 +103,7 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 	return all
 }
 
-// findConsumer finds a consumer group. It reports a mistake if there is none of that name.
+// findConsumer returns a consumer group, or reports an error and returns nil.
 func (d *decoder) findConsumer(name string, at span, path string) *Consumer {
 	if i := slices.IndexFunc(d.plan.Consumers, func(c Consumer) bool { return c.Name == name }); i >= 0 {
 		return &d.plan.Consumers[i]
@@ -145,13 +145,14 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	group := d.readEventGroup(o, hint)
 	position := o.exclusiveKey(without(keysOf("rewind"), "group")...)
 	if position == "" && !d.incomplete && !o.malformed {
-		d.Report(o.at, path, "`rewind` says no place", "one of `to`, `offset`, `back` and `phase`; "+hint)
+		d.Report(o.at, path, "`rewind` has no destination", "one of `to`, `offset`, `back` and `phase`; "+hint)
 	}
 	if group == nil || position == "" || o.value(position) == nil {
 		return nil
 	}
 	if group.Broadcast {
-		o.reject("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets themselves", quote(group.Name)), "only a group that shares its messages can be rewound")
+		o.reject("group", fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets locally", quote(group.Name)),
+			"only a group in clustering mode can be rewound")
 		return nil
 	}
 	r := &Rewind{Group: group.Name}
@@ -170,7 +171,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	return r
 }
 
-// readStartedPhase reads the name of a phase that has begun.
+// readStartedPhase reads the name of this phase or an earlier one.
 func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 	name, n := o.text("phase")
 	if n == nil {
@@ -181,7 +182,7 @@ func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 		begun = append(begun, q.Name)
 	}
 	if !slices.Contains(begun, name) && !d.incomplete {
-		d.Report(n.At, o.pathTo("phase"), fmt.Sprintf("no phase %s has begun then", quote(name)), didYouMean(name, begun))
+		d.Report(n.At, o.pathTo("phase"), fmt.Sprintf("no phase %s has started by then", quote(name)), didYouMean(name, begun))
 	}
 	return name
 }
@@ -196,25 +197,25 @@ func (d *decoder) readPause(n *node, path string) *Pause {
 	return &Pause{Group: group.Name, For: o.duration("for", time.Second, time.Millisecond, maxPhase)}
 }
 
-// maxOccurrences is how often one event can happen in a phase at most.
+// maxOccurrences bounds how often one event repeats in a phase.
 const maxOccurrences = 1000
 
-// readEventTimes returns when an event happens within its phase. That is once at the time `at`
-// or, with `every`, again and again from then on, until the phase is over or the event
-// has happened `times` times. `at` and `every` may be distributions. The times drawn
-// depend on the seed and on the event's place in the file.
+// readEventTimes returns when an event happens within its phase: at the time `at` and, with `every`, repeatedly
+// until the phase ends or `times` is reached. `at` and `every` may be distributions, whose samples depend on
+// the seed and the event's path.
 func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Duration {
 	at := d.readDist(o, "at", times, Dist{Kind: DistFixed}, 0, micros(maxPhase))
 	every := d.readDist(o, "every", times, Dist{}, micros(time.Millisecond), micros(maxPhase))
 	maximum := o.integer("times", maxOccurrences, 1, maxOccurrences)
 	if o.has("times") && !o.has("every") {
-		o.reject("times", "`times` says how often, and nothing says how far apart", "add `every`, for example `every: 45s`")
+		o.reject("times", "`times` needs `every`", "add `every`, for example `every: 45s`")
 		return nil
 	}
 	draw := newTimeSampler(d.plan.Seed, path)
 	next := d.scaled(draw.time(at))
 	if p.Duration > 0 && next > p.Duration {
-		d.Report(o.fields["at"].At, o.pathTo("at"), fmt.Sprintf("%s is after the end of the phase (%s)", describeTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
+		d.Report(o.fields["at"].At, o.pathTo("at"), fmt.Sprintf("%s is after the end of the phase (%s)",
+			describeTime(o.fields["at"], d.unscaled(next)), d.unscaled(p.Duration)), "")
 		return nil
 	}
 	all := []time.Duration{next}
@@ -226,24 +227,25 @@ func (d *decoder) readEventTimes(o *object, path string, p *Phase) []time.Durati
 		all = append(all, next)
 	}
 	if next <= p.Duration && every.Kind != "" && !o.has("times") {
-		o.reject("every", fmt.Sprintf("the event would happen more than %s times in the phase", formatCount(maxOccurrences)), "make `every` longer, or say with `times` how often")
+		o.reject("every", fmt.Sprintf("the event would happen more than %s times in the phase", formatCount(maxOccurrences)),
+			"make `every` longer, or limit it with `times`")
 	}
 	if o.has("times") && len(all) < maximum && p.Duration > 0 {
-		o.reject("times", fmt.Sprintf("only %d of %d fit into the phase (%s)", len(all), maximum, d.unscaled(p.Duration)), "make the phase longer, or leave out `times` for as many as fit")
+		o.reject("times", fmt.Sprintf("only %d of %d fit into the phase (%s)", len(all), maximum, d.unscaled(p.Duration)),
+			"make the phase longer, or leave out `times` for as many as fit")
 	}
 	return all
 }
 
-// describeTime returns a time as it was written or, for a distribution, the time that was
-// drawn.
+// describeTime returns a time as it was written or, for a distribution, the sample.
 func describeTime(n *node, drawn time.Duration) string {
 	if n.Kind == scalarNode {
 		return quote(n.Text)
 	}
-	return fmt.Sprintf("the time drawn, %s,", drawn)
+	return fmt.Sprintf("the sampled time, %s,", drawn)
 }
 
-// hasRandomTime reports whether the time of an event is drawn at random.
+// hasRandomTime reports whether `at` or `every` is a distribution.
 func (d *decoder) hasRandomTime(o *object) bool {
 	return slices.ContainsFunc([]string{"at", "every"}, func(key string) bool {
 		n := o.fields[key]

@@ -6,10 +6,10 @@
 #   rmqbench run failover.yaml --profile go-controller --driver wire
 #
 # What to look at: "Faults" in the report. It has two kinds of gap. One is the
-# cluster's own: a new producer and a new consumer, which ask for the route and
-# connect each time, find nobody to serve them. The other is what the clients of the
-# load see. They have to notice the new master first: the official client asks for
-# the route every 30 s, the driver wire notices within milliseconds. The plot of each
+# cluster's own: a new producer and a new consumer, which fetch the route and
+# connect each time, find no broker that serves them. The other is what the clients of the
+# load see. They have to notice the new master first: the official client fetches
+# the route every 30 s, the wire driver notices within milliseconds. The plot of each
 # fault shows the steps of the recovery and the gap of each queue. The ledger lists
 # messages that were acknowledged and are gone.
 #
@@ -22,12 +22,12 @@
 #                                                  more time between faults: Java's replicas need it to be in sync again
 #   --set 'phases.faults.events.0.fault={partition: master of broker-a, for: 12s}'
 #   --set victim='controller leader'               also: any slave, master of broker-a
-# Compare Go and Java, in turns, with twelve faults of each kind. This takes some hours; when
-# interrupted, the same command goes on where it stopped:
+# Compare Go and Java, interleaved, with twelve faults of each kind. This takes some hours; when
+# interrupted, the same command resumes where it stopped:
 #   rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out failover --resume \
 #     --set stop=63s --set freeze=127s --set round=190s --set length=570s
-# The official client asks for routes every 30 s, so what its users wait for depends on
-# the moment of the fault. With three rounds of 190 s, each kind of fault strikes at three
+# The official client fetches routes every 30 s, so what its users wait for depends on
+# the moment of the fault. With three rounds of 190 s, each kind of fault occurs at three
 # points of the 30 s, 10 s apart.
 name: failover
 description: "the master is killed, stopped and frozen under load: who has to wait, how long, and why?"

@@ -9,8 +9,8 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// faultActions are the actions that a workload can ask for. Its faults end by themselves,
-// so it has no repairs.
+// faultActions are the actions that a workload may use. Its faults end after their duration, so it needs no
+// repairs.
 var faultActions = func() (all []string) {
 	for _, a := range faults.Actions() {
 		if a.Kind() != faults.Repair {
@@ -25,8 +25,8 @@ const (
 	targetHint = "name a node, or write `master of NAME`, `slave of NAME`, `any master`, `any slave`, `controller leader` or `controller follower`"
 )
 
-// featureOf returns the feature that a target needs for a fault. All faults of processes
-// need the same one; for others it has the name of the action.
+// featureOf returns the feature that a target needs for a fault. All process faults need NodeFaults; for the
+// others it is the name of the action.
 func featureOf(f *faults.Fault) Feature {
 	if f.Action.Kind() == faults.Process {
 		return NodeFaults
@@ -39,7 +39,7 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	f := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
 	if f.Action == "" {
 		if !d.incomplete && !o.malformed {
-			d.Report(o.at, path, "`fault` says nothing to do", faultHint)
+			d.Report(o.at, path, "`fault` has no action", faultHint)
 		}
 		return nil
 	}
@@ -47,7 +47,8 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	if f.Target == "" {
 		return nil
 	}
-	if f.Action != faults.Kill && f.Action != faults.Restart && o.required("for", fmt.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
+	if f.Action != faults.Kill && f.Action != faults.Restart &&
+		o.required("for", fmt.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
 		return nil
 	}
 	f.For = o.duration("for", 0, 0, maxPhase)
@@ -70,11 +71,11 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 	return target
 }
 
-// readLink reads which connections of a node a fault concerns.
+// readLink reads which connections of a node a network fault affects.
 func (d *decoder) readLink(o *object, f *faults.Fault) {
 	for _, key := range []string{"from", "way"} {
 		if o.has(key) && f.Action.Kind() != faults.Link {
-			o.reject(key, fmt.Sprintf("%s is about the network, and `%s` is not", quote(key), f.Action), "it goes with `partition`, `delay` and `loss`")
+			o.reject(key, fmt.Sprintf("%s applies to network faults, not to `%s`", quote(key), f.Action), "it applies to `partition`, `delay` and `loss`")
 			return
 		}
 	}
@@ -91,13 +92,13 @@ func (d *decoder) readSeverity(o *object, f *faults.Fault) {
 	slow := f.Action == faults.Delay || f.Action == faults.SlowDisk
 	switch {
 	case o.has("by") && !slow:
-		o.reject("by", fmt.Sprintf("`by` has no meaning for `%s`", f.Action), "it goes with `delay` and `slowDisk`")
+		o.reject("by", fmt.Sprintf("`by` has no meaning for `%s`", f.Action), "it applies to `delay` and `slowDisk`")
 	case slow && o.required("by", fmt.Sprintf("for example `fault: {%s: broker-a, by: 50ms, for: 10s}`", f.Action)) != nil:
 		f.By = o.duration("by", time.Millisecond, time.Microsecond, time.Minute)
 	}
 	switch {
 	case o.has("share") && f.Action != faults.Loss:
-		o.reject("share", fmt.Sprintf("`share` has no meaning for `%s`", f.Action), "it goes with `loss`")
+		o.reject("share", fmt.Sprintf("`share` has no meaning for `%s`", f.Action), "it applies to `loss`")
 	case f.Action == faults.Loss && o.required("share", "for example `fault: {loss: broker-a, share: 5%, for: 10s}`") != nil:
 		f.Share = o.quantity("share", shares, 0, 0, 1)
 	}
@@ -108,14 +109,14 @@ func describeFault(f *faults.Fault) string {
 	if f.For == 0 {
 		after = "started again at once"
 	}
-	link := "between " + f.Target + " and everybody"
+	link := "between " + f.Target + " and all others"
 	if len(f.Peers) > 0 {
 		link = "between " + f.Target + " and " + strings.Join(f.Peers, ", ")
 	}
-	link += map[string]string{faults.Out: ", for what it sends,", faults.In: ", for what it gets,"}[f.Way]
+	link += map[string]string{faults.Out: ", for what it sends,", faults.In: ", for what it receives,"}[f.Way]
 	switch f.Action {
 	case faults.Freeze:
-		return fmt.Sprintf("%s stands still for %s", f.Target, f.For)
+		return fmt.Sprintf("%s is frozen for %s", f.Target, f.For)
 	case faults.Kill:
 		return fmt.Sprintf("%s is killed, and %s", f.Target, after)
 	case faults.Partition:
@@ -127,7 +128,7 @@ func describeFault(f *faults.Fault) string {
 	case faults.FullDisk:
 		return fmt.Sprintf("the disk of %s is full for %s", f.Target, f.For)
 	case faults.SlowDisk:
-		return fmt.Sprintf("each call of %s that waits for its disk takes %s longer for %s", f.Target, f.By, f.For)
+		return fmt.Sprintf("each disk sync of %s takes %s longer for %s", f.Target, f.By, f.For)
 	}
 	return fmt.Sprintf("%s is stopped, and %s", f.Target, after)
 }

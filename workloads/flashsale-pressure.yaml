@@ -1,5 +1,5 @@
 # The flash sale on an overloaded broker, which also freezes twice during the rush.
-# Which messages does it refuse, for what reason, and does it lose any that it
+# Which messages does it reject, for what reason, and does it lose any that it
 # acknowledged?
 #
 #   rmqbench run flashsale-pressure.yaml
@@ -8,11 +8,11 @@
 #
 # What to look at: "Rejections" in the report lists each reason, the broker setting
 # that governs it, and what helps. The timeline shows when the broker began to
-# refuse messages and when it stopped. Latency counts from the time at which each
+# reject messages and when it stopped. Latency counts from the time at which each
 # message should have been sent, so it includes the wait while the broker was frozen.
 
 extends: flashsale.yaml
-description: "the flash sale on an overloaded broker: what does it refuse, and is anything lost?"
+description: "the flash sale on an overloaded broker: what does it reject, and is anything lost?"
 
 broker:
   sendMessageThreadPoolNums: 1            # one thread stores messages

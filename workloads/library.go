@@ -56,8 +56,7 @@ func (e *NotFoundError) Error() string {
 	return b.String()
 }
 
-// findWorkload returns the text of a workload and its place. That is the file of that name or,
-// if there is none, the entry in the library.
+// findWorkload returns the file with that name or, if there is none, the workload of the library.
 func findWorkload(name, dir string) (*source, []byte, error) {
 	where := name
 	if dir != "" && !filepath.IsAbs(name) {
@@ -77,12 +76,12 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 		return librarySource(name, entry, dir), text, err
 	}
 	if info, err := os.Stat(where); name != "" && err == nil && info.IsDir() {
-		return nil, nil, fmt.Errorf("%s is a folder: name the file of a workload in it", quote(name))
+		return nil, nil, fmt.Errorf("%s is a directory: name a workload file in it", quote(name))
 	}
 	return nil, nil, &NotFoundError{Name: name, Library: Library()}
 }
 
-var errIsDirectory = errors.New("is a folder")
+var errIsDirectory = errors.New("is a directory")
 
 // readFile reads a file, up to one byte more than a workload may have.
 func readFile(name string) ([]byte, error) {

@@ -1,33 +1,12 @@
-// Package workloads reads the workload language. It parses a YAML file strictly and
-// turns it into a Plan, which is pure data. The binary contains a library of workloads.
-// docs/workloads.md describes the language.
+// Package workloads implements the workload language, which docs/workloads.md describes. It turns a YAML file
+// into a Plan, which is pure data. The binary contains a library of workloads.
 //
-// # Files of the package
+// Load parses the file and those that it extends (package strictyaml), applies --set, substitutes variables,
+// decodes each section, and checks the plan as a whole. It reports all errors at once, each with its position.
+// The allowed keys and words come from the embedded JSON Schema, so that editors and Load agree: a new key is
+// added to workload.schema.json and to the read method of its section.
 //
-// From a file to a plan:
-//
-//	library.go      the workloads in the binary; source.go: files, and those that they extend
-//	text.go         the YAML, which becomes a tree of nodes, tree.go; vars.go and set.go change values in it
-//	schema.go       which keys there are; decode.go reads them
-//	errors.go       mistakes, with their place; suggest.go guesses what was meant
-//	units.go        quantities
-//	plan.go         the plan: pure data
-//
-// Sections of a workload:
-//
-//	sections.go     topics and what belongs to the whole
-//	producers.go    producer groups; keys.go: their keys, bodies.go: their bodies
-//	consumers.go    consumer groups
-//	phases.go       phases; arrivals.go: their load, with shapes.go and trace.go
-//	events.go       events; repeat.go: when they happen, faults.go: those of nodes
-//	threshold.go    thresholds; subject.go: what they are about, demand.go: those of the command line
-//	check.go        mistakes that only show in the whole
-//
-// What others ask a plan:
-//
-//	needs.go        what driver and target have to offer
-//	summary.go      it in words, with describe.go; curve.go: its arrivals as a drawing
-//	warmup.go       the load that makes Java nodes fast first
+// The same text and seed always give the same Plan. A Plan is safe for concurrent use unless it is modified.
 package workloads
 
 import (
@@ -51,18 +30,17 @@ type (
 // Options change how a workload is loaded.
 type Options struct {
 	Set []string // "path=value": each replaces a value of the file, or adds one
-	Dir string   // the folder for relative names; empty: the working directory
-	// CheckSQL returns in one line why brokers would refuse an SQL92 expression. If it
-	// is nil, expressions are not checked before the run.
+	Dir string   // the directory for relative names; empty: the working directory
+	// CheckSQL returns a one-line error if brokers would reject an SQL92 expression. If it is nil, only quotes
+	// and parentheses are checked.
 	CheckSQL func(expression string) error
 }
 
-// Load finds and reads the workload called name. If there is a file of that name, Load
-// takes it. Otherwise it takes the entry of the library with the same base name, with
-// or without ".yaml".
+// Load reads the workload file with this name, with or without ".yaml". If there is no such file, it reads the
+// workload of the library with the same base name.
 //
-// If there are mistakes in the file or in Set, the error is an *Errors with all of
-// them. Other errors mean that the file could not be found or opened.
+// Errors in the file or in Set are returned together as an *Errors. Other errors mean that the file could not
+// be found (*NotFoundError) or read.
 func Load(name string, opt Options) (*Plan, error) {
 	src, text, err := findWorkload(name, opt.Dir)
 	if err != nil {
@@ -71,9 +49,8 @@ func Load(name string, opt Options) (*Plan, error) {
 	return load(src, text, opt)
 }
 
-// Parse reads a workload from text. file is its name in messages and results. The
-// workload is named after it, without folder and extension, unless the text has a name.
-// Other files that the text names are relative to the folder of file.
+// Parse reads a workload from text. file is its name in messages and results, and the default for its name.
+// Paths in the text are relative to the directory of file.
 func Parse(file string, text []byte, set []string) (*Plan, error) {
 	return load(fileSource(file, file), text, Options{Set: set})
 }
@@ -125,8 +102,8 @@ func (p *Plan) hashFiles() string {
 	return ""
 }
 
-// baseName returns the file's name without folder and extension, with only characters
-// that the names of files and topics may have.
+// baseName returns the file's name without directory and extension, reduced to the characters that file names
+// and topics may have.
 func baseName(file string) string {
 	base := filepath.Base(filepath.ToSlash(file))
 	base = strings.TrimSuffix(strings.TrimSuffix(base, ".yaml"), ".yml")

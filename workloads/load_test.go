@@ -385,7 +385,7 @@ func TestFolderIsNoWorkload(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "sales"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load("sales", Options{Dir: dir}); err == nil || err.Error() != "`sales` is a folder: name the file of a workload in it" {
+	if _, err := Load("sales", Options{Dir: dir}); err == nil || err.Error() != "`sales` is a directory: name a workload file in it" {
 		t.Error(err)
 	}
 }
@@ -467,8 +467,8 @@ thresholds
   ramp.send.count != 0
   corrupt == 0
 
-In all 6,144 messages, about 6.2 MiB of bodies, 1m7.5s at most; peak 2,040/s; seed 42.
-The run is invalid when the generator is later than 5ms (p99) or drops more than 1% of the messages.
+In total 6,144 messages, about 6.2 MiB of bodies, 1m7.5s at most; peak 2,040/s; seed 42.
+The run is invalid when the generator is more than 5ms late (p99) or drops more than 1% of the messages.
 `
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("summary (-want +got):\n%s", diff)

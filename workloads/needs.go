@@ -2,8 +2,7 @@ package workloads
 
 import "slices"
 
-// Feature is something that a plan needs from driver and target in addition to sending
-// and pulling messages.
+// Feature is something that a plan needs from the driver and the target, beyond sending and pulling messages.
 type Feature string
 
 // The features.
@@ -19,7 +18,7 @@ const (
 	PopMode      Feature = "pop consumers"
 	SQLFilters   Feature = "SQL filters"
 	Rewinds      Feature = "rewinds"
-	NodeFaults   Feature = "faults" // only for nodes that the run has started itself
+	NodeFaults   Feature = "faults" // kill, stop, restart and freeze
 )
 
 // IsFault reports whether f is a kind of fault: NodeFaults, or the action of a network or disk fault.

@@ -10,7 +10,7 @@ const (
 	maxPhase     = 7 * 24 * time.Hour
 	maxRate      = 10e6
 	maxPoints    = 10_000  // points in the file
-	maxSegments  = 100_000 // straight lines that an arrival rate is turned into
+	maxSegments  = 100_000 // linear segments that approximate an arrival rate
 	defaultDrain = 30 * time.Second
 
 	// MaxMessages bounds the messages of a plan, because the ledger accounts for each
@@ -22,7 +22,7 @@ func (d *decoder) readPhases(o *object) {
 	d.hasArrivals, d.phaseAt = map[string]bool{}, map[string]span{}
 	if !o.has("phases") {
 		if o.has("extends") {
-			return // it could not be read; that was reported already
+			return // the base could not be read, which has been reported
 		}
 		o.required("phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 		return
@@ -65,7 +65,8 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	d.readEvents(o, &p)
 	d.deferThresholds(o, name)
 	if p.Drain && o.has("arrivals") {
-		d.Report(o.keySpans["arrivals"], o.pathTo("arrivals"), "a drain phase has no arrivals", "it waits until the consumers have caught up; leave out `arrivals`")
+		d.Report(o.keySpans["arrivals"], o.pathTo("arrivals"), "a drain phase has no arrivals",
+			"it waits until the consumers have caught up; leave out `arrivals`")
 		return p
 	}
 	p.Arrivals = d.readArrivals(o, p.Duration)
@@ -78,18 +79,19 @@ func (d *decoder) checkPhaseOrder() {
 	for i, p := range d.plan.Phases {
 		at, path := d.phaseAt[p.Name], "phases."+p.Name
 		if p.Warmup && measured {
-			d.Report(at, path, fmt.Sprintf("warm-up phase %s comes after a measured phase", quote(p.Name)), "move it to the beginning, or write `warmup: false`")
+			d.Report(at, path, fmt.Sprintf("warm-up phase %s comes after a measured phase", quote(p.Name)),
+				"move it to the beginning, or write `warmup: false`")
 		}
 		if p.Drain && i < len(d.plan.Phases)-1 {
-			d.Report(at, path, fmt.Sprintf("drain phase %s is not the last phase", quote(p.Name)), "move it to the end; for a pause in the middle, write a phase without `arrivals`")
+			d.Report(at, path, fmt.Sprintf("drain phase %s is not the last phase", quote(p.Name)),
+				"move it to the end; for a pause in the middle, write a phase without `arrivals`")
 		}
 		measured = measured || !p.Warmup && !p.Drain
 	}
 }
 
-// addDrain adds a drain phase at the end of a workload with consumers or faults. Without
-// one, messages that are still on their way at the end would count as lost, and a fault that
-// is not over would be cut short.
+// addDrain appends a drain phase to a workload with consumers or faults. Without one, messages still in flight
+// at the end would count as lost, and active faults would end early.
 func (d *decoder) addDrain() {
 	n := len(d.plan.Phases)
 	if n == 0 || len(d.plan.Consumers)+len(d.plan.Faults()) == 0 || slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain }) {

@@ -17,7 +17,7 @@ type Plan struct {
 	SHA256      string // of Text
 	FilesSHA256 string // of the arrivals and bodies in other files; "" if it uses none
 	Set         []string
-	LeftOut     []string // actions of the faults that RemoveFaults removed, in order
+	LeftOut     []string // actions of the faults that RemoveFaults has removed, in order
 	Seed        uint64
 	Intensity   float64           // as written; the rates below are already multiplied by it
 	Scale       float64           // as written; the times below are already multiplied by it
@@ -31,8 +31,7 @@ type Plan struct {
 	Limits     Limits
 }
 
-// Topic is created before the run. On a target that others use as well, it gets a name
-// of the run's own.
+// Topic is created before the run. In a shared cluster its name is made unique to the run.
 type Topic struct {
 	Name   string
 	Queues int
@@ -45,7 +44,7 @@ type Producer struct {
 	Name        string
 	Topic       string
 	Count       int // producer instances, each with its own connection
-	MaxInFlight int // most unanswered sends per instance; further arrivals are dropped and counted
+	MaxInFlight int // maximum of outstanding sends per instance; further arrivals are dropped and counted
 	Timeout     time.Duration
 	Size        Dist // bytes of the body, including the identity
 	Content     Content
@@ -56,7 +55,7 @@ type Producer struct {
 	Ordered     bool // messages with the same key go to one queue, each sent when the result of the previous one is known
 	Delay       Delay
 	Transaction Transaction
-	Request     bool // each message asks for a reply, and waits for it at most for Timeout
+	Request     bool // each message is a request, which waits for its reply for at most Timeout
 }
 
 // Delay says when messages should be delivered. At most one of Level and After is set.
@@ -74,8 +73,8 @@ func (d Delay) enabled() bool { return d.Level > 0 || d.After.Kind != "" }
 type Transaction struct {
 	Commit   float64
 	Rollback float64
-	// Unknown is the share that is left open until the broker asks. The answer is then
-	// commit for CheckCommit of them, and rollback for the others.
+	// Unknown is the share that is left open until the broker's transaction check. The check commits the share
+	// CheckCommit of those, and rolls back the others.
 	Unknown     float64
 	CheckCommit float64
 }
@@ -98,8 +97,8 @@ type Mode string
 const (
 	Push    Mode = "push"    // the client pulls, and handles several messages of a queue at once
 	Orderly Mode = "orderly" // queues are locked, and one message of a queue is handled at a time
-	Pull    Mode = "pull"    // the application asks for batches, and commits after each
-	Pop     Mode = "pop"     // the broker hands out messages, which are acknowledged one by one
+	Pull    Mode = "pull"    // the application pulls batches, and commits after each
+	Pop     Mode = "pop"     // the broker assigns messages, which are acknowledged individually
 )
 
 // Consumer is a group of members that share the messages of one topic. With Broadcast
@@ -112,21 +111,21 @@ type Consumer struct {
 	SQL          string // SQL92 expression over properties, or ""
 	Mode         Mode
 	Broadcast    bool
-	FromLast     bool // a new group begins after the messages that are there, instead of with the first one
-	Processing   Dist // microseconds that a member works on one message
+	FromLast     bool // a new group starts at the end of the queues instead of the beginning
+	Processing   Dist // processing time per message, in microseconds
 	Threads      int  // messages that one member processes at once
-	PullBatch    int  // messages asked for at once, 1…32 (more where the broker allows it)
+	PullBatch    int  // messages per pull request, 1…32 (more if the broker allows it)
 	Fail         Fail
 	MaxReconsume int           // retries before a message goes to the dead letter queue, default 16
 	Invisible    time.Duration // pop: how long the broker waits for an acknowledgement before it delivers a message again
-	Pause        Every         // all members stop taking messages
+	Pause        Every         // all members stop consuming
 	Slow         Slow
-	Churn        Every // one member after the other leaves, and comes back after For
+	Churn        Every // members leave in rotation, and rejoin after For
 	Reply        Dist  // bytes of the reply to a request; Kind "" for none
 }
 
-// Fail says on which messages a consumer fails. Only the message decides that. So a
-// message fails again each time it comes, until it has failed Attempts times.
+// Fail says on which messages a consumer fails. That depends only on the message, so it fails on each delivery
+// until it has failed Attempts times.
 type Fail struct {
 	Share    float64 // share of the messages that fail
 	Attempts int     // how many deliveries of such a message fail; -1: all, so that it becomes a dead letter
@@ -138,8 +137,7 @@ type Every struct {
 	Period, For time.Duration
 }
 
-// Slow makes Members of a group take Factor times as long for each message: the first ones,
-// and those that take their places.
+// Slow makes the first Members of a group, and their replacements, take Factor times as long for each message.
 type Slow struct {
 	Members int
 	Factor  float64
@@ -167,7 +165,7 @@ const (
 type Dist struct {
 	Kind     DistKind
 	A, B     float64
-	Min, Max float64 // samples outside these bounds are drawn again; Max 0 means no upper bound
+	Min, Max float64 // samples outside these bounds are rejected and resampled; Max 0 means no upper bound
 	Values   []Weighted
 }
 
@@ -185,7 +183,7 @@ const (
 	ContentCompressible ContentKind = "compressible" // compresses to about Ratio of its size
 	ContentZero         ContentKind = "zero"
 	ContentJSON         ContentKind = "json" // Template with {{key}}, {{sequence}}, {{producer}}, {{step}}, padded to size
-	ContentFile         ContentKind = "file" // part of Data, from a random place; after the end it goes on at the beginning
+	ContentFile         ContentKind = "file" // a slice of Data from a random offset, wrapping around at the end
 )
 
 // Content says what fills a body.
@@ -239,25 +237,24 @@ type Phase struct {
 // Rewind, Pause and Fault is set.
 type Event struct {
 	At      time.Duration
-	Drawn   bool           // At was drawn at random; the seed decides it
+	Drawn   bool           // At is random, determined by the seed
 	Members map[string]int // consumer group → members from now on
 	Rewind  *Rewind
 	Pause   *Pause
 	Fault   *faults.Fault
 }
 
-// Rewind sets a consumer group to another place in its topic. Exactly one of First,
-// Last, Offset, Back and Phase is set.
+// Rewind resets the offsets of a consumer group. Exactly one of First, Last, Offset, Back and Phase is set.
 type Rewind struct {
 	Group  string
 	First  bool
 	Last   bool
 	Offset *int64        // this offset in each queue
-	Back   time.Duration // to the messages of this long ago
+	Back   time.Duration // the offsets at this time before the event
 	Phase  string        // the start of this phase
 }
 
-// Pause stops all members of a group from taking messages.
+// Pause stops all members of a group from consuming.
 type Pause struct {
 	Group string
 	For   time.Duration
@@ -271,7 +268,7 @@ const (
 	Constant Process = "constant" // evenly spaced
 	Poisson  Process = "poisson"  // independent of each other, with exponential gaps
 	Trace    Process = "trace"    // at recorded times
-	Closed   Process = "closed"   // closed loop: the next message follows the answer to the last one
+	Closed   Process = "closed"   // closed loop: each sender waits for the response before its next message
 )
 
 // Arrivals says when the messages of one producer group are due in one phase. Rates
@@ -284,7 +281,7 @@ type Arrivals struct {
 	Times []time.Duration `json:"-"` // trace: when each message is due within the phase, in order
 
 	Concurrency int  // closed: number of senders in all instances together
-	Think       Dist // closed: µs between an answer and the next message; Kind "" for none
+	Think       Dist // closed: µs between a response and the next message; Kind "" for none
 }
 
 // RatePoint says that the rate is PerSecond at time At of the phase. Between two points
@@ -301,8 +298,8 @@ type Threshold struct {
 	Text   string
 	Phase  string        // empty: the whole run without warm-up
 	Group  string        // producer or consumer group; empty: all together
-	Op     string        // send, receive, reply, delivery; empty for a figure of the ledger or of a phase
-	Fault  string        // kill, stop, …: the threshold is about the gaps of all faults of that kind; or empty
+	Op     string        // send, receive, reply, delivery; empty for a metric of the ledger or of a phase
+	Fault  string        // kill, stop, …: the threshold applies to the gaps of all faults of that kind; or empty
 	Metric string        // p50 p90 p99 p99.9 p99.99 max mean rate errorRate count; lost duplicated …; catchUp drainRate; server read client consume
 	Cmp    string        // < <= > >= == !=
 	Value  float64       // microseconds for a time, per second for a rate, a share for a percentage

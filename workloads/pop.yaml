@@ -1,5 +1,5 @@
-# POP consumers: the broker hands out messages, and consumers own no queues. So a
-# slow consumer holds up nobody else, and when one dies, its messages go to the
+# POP consumers: the broker assigns messages, and consumers own no queues. So a
+# slow consumer delays no others, and when one dies, its messages go to the
 # others as soon as their invisible time is over.
 #
 #   rmqbench run pop.yaml --driver wire

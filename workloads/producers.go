@@ -85,12 +85,12 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 	for _, c := range []struct{ key, with, why string }{
 		{"batch", "delay", "messages of a batch cannot be delayed"},
 		{"batch", "transaction", "a batch cannot be a transaction"},
-		{"batch", "request", "a batch cannot ask for replies"},
+		{"batch", "request", "a batch cannot be a request"},
 		{"batch", "ordered", "a batch goes to one queue, and the messages of a key to the queue of their key"},
 		{"transaction", "delay", "a half message cannot be delayed"},
-		{"transaction", "request", "a half message cannot ask for a reply"},
+		{"transaction", "request", "a half message cannot be a request"},
 		{"transaction", "ordered", "a half message cannot be sent to the queue of its key"},
-		{"request", "delay", "a request that comes late is not answered in time"},
+		{"request", "delay", "a delayed request would time out"},
 		{"ordered", "delay", "delayed messages do not keep their order"},
 	} {
 		if set[c.key] && set[c.with] {
@@ -103,7 +103,8 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 // checkBatch reports batches that are too large for a broker.
 func (d *decoder) checkBatch(o *object, p *Producer) {
 	if bytes := float64(p.Batch) * p.Size.Mean(); p.Batch > 1 && bytes > MaxSize {
-		o.reject("batch", fmt.Sprintf("a batch of %d messages has about %s; a broker takes %s", p.Batch, formatSize(bytes), formatSize(MaxSize)), "make the batch or the messages smaller")
+		o.reject("batch", fmt.Sprintf("a batch of %d messages has about %s; a broker accepts at most %s", p.Batch, formatSize(bytes),
+			formatSize(MaxSize)), "make the batch or the messages smaller")
 	}
 }
 
@@ -158,12 +159,12 @@ func (d *decoder) readTransaction(o *object) Transaction {
 		t.CheckCommit = 1
 	}
 	if c := f.value("check"); c != nil && t.Unknown == 0 {
-		f.reject("check", "`check` is asked about `unknown` messages, and there are none", "give `unknown` a share, or leave out `check`")
+		f.reject("check", "`check` applies to `unknown` transactions, and there are none", "give `unknown` a share, or leave out `check`")
 	} else if c != nil {
 		g := d.object(c, f.pathTo("check"), "`check`", "check")
 		commit, rollback := weight(g, "commit"), weight(g, "rollback")
 		if commit+rollback == 0 && !d.incomplete && !g.malformed && !d.HasErrorIn(g.path) {
-			d.Report(g.at, g.path, "no answer of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
+			d.Report(g.at, g.path, "no outcome of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
 		} else if commit+rollback > 0 {
 			t.CheckCommit = commit / (commit + rollback)
 		}
@@ -191,7 +192,7 @@ func (d *decoder) readWeighted(n *node, path, what, example string, check func(n
 	add := func(name string, at span, weight float64) {
 		check(name, at)
 		if slices.ContainsFunc(tags, func(t Tag) bool { return t.Name == name }) {
-			d.Report(at, path, fmt.Sprintf("%s %s is here twice", what, quote(name)), "leave one out")
+			d.Report(at, path, fmt.Sprintf("%s %s appears twice", what, quote(name)), "leave one out")
 		}
 		tags = append(tags, Tag{Name: name, Weight: weight})
 	}
@@ -223,7 +224,8 @@ func (d *decoder) readWeighted(n *node, path, what, example string, check func(n
 
 func (d *decoder) readWeight(e entry, path, what string) float64 {
 	if e.Value.Kind == nullNode {
-		d.Report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quote(e.Key)), fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
+		d.Report(e.At, path+"."+e.Key, fmt.Sprintf("%s %s has no weight", what, quote(e.Key)),
+			fmt.Sprintf("write a share such as `70%%`, or a list of %ss for equal shares", what))
 		return 1
 	}
 	return d.readQuantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
@@ -244,7 +246,7 @@ func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
 
 var propertyName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,63}$`)
 
-// systemProperties are the names of properties that RocketMQ uses itself.
+// systemProperties are the message properties that RocketMQ reserves (Java: MessageConst).
 var systemProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
 	ORIGIN_MESSAGE_ID TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG RECONSUME_TIME MSG_REGION TRACE_ON UNIQ_KEY EXTEND_UNIQ_INFO
 	MAX_RECONSUME_TIMES CONSUME_START_TIME INNER_NUM INNER_BASE INNER_MULTI_DISPATCH INNER_MULTI_QUEUE_OFFSET DUP_INFO
@@ -262,7 +264,8 @@ func (d *decoder) readProperties(o *object) []Property {
 		return nil
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, o.pathTo("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()), "for example `properties: {region: [cn, us]}`")
+		d.Report(n.At, o.pathTo("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()),
+			"for example `properties: {region: [cn, us]}`")
 		return nil
 	}
 	if len(n.Entries) > maxProperties {
@@ -275,9 +278,10 @@ func (d *decoder) readProperties(o *object) []Property {
 	for _, e := range n.Entries {
 		f.fields[e.Key], f.keySpans[e.Key] = e.Value, e.At
 		if !propertyName.MatchString(e.Key) {
-			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("a property cannot be called %s", quote(e.Key)), "use letters, digits and `._-`, a letter first, at most 64")
+			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("a property cannot be called %s", quote(e.Key)),
+				"use letters, digits and `._-`, a letter first, at most 64")
 		} else if slices.Contains(systemProperties, e.Key) {
-			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("%s is a property of RocketMQ's own", quote(e.Key)), "choose another name")
+			d.Report(e.At, f.pathTo(e.Key), fmt.Sprintf("%s is a system property of RocketMQ", quote(e.Key)), "choose another name")
 		}
 		if v := f.value(e.Key); v != nil {
 			all = append(all, d.readProperty(f, e.Key, v))
@@ -293,7 +297,8 @@ func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	const maximum = 255
 	values := d.readWeighted(v, f.pathTo(key), "value", "for example `[cn, us]`", func(value string, at span) {
 		if value == "" || len(value) > maximum || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-			d.Report(at, f.pathTo(key), fmt.Sprintf("a property cannot have the value %s", quote(value)), fmt.Sprintf("use one line of text, at most %d bytes", maximum))
+			d.Report(at, f.pathTo(key), fmt.Sprintf("a property cannot have the value %s", quote(value)),
+				fmt.Sprintf("use one line of text, at most %d bytes", maximum))
 		}
 	})
 	if len(values) == 0 && d.ErrorCount() == 0 {
@@ -335,7 +340,7 @@ func (d *decoder) readKeys(o *object) Keys {
 	return k
 }
 
-// readFlow reads the steps of a key's life.
+// readFlow reads the steps that each key goes through.
 func (d *decoder) readFlow(o, f *object, k *Keys) {
 	const hint = "for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`"
 	if f == nil {
@@ -356,9 +361,10 @@ func (d *decoder) readFlow(o, f *object, k *Keys) {
 		case item.Kind != scalarNode:
 			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step must be a single value, found %s", item.Describe()), hint)
 		case !tagName.MatchString(item.Text):
-			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)), "it is the tag of its messages: use letters, digits and `._-`, at most 64")
+			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)),
+				"it is the tag of its messages: use letters, digits and `._-`, at most 64")
 		case slices.Contains(k.Steps, item.Text):
-			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("step %s is here twice", quote(item.Text)), "give it another name")
+			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("step %s appears twice", quote(item.Text)), "give it another name")
 		}
 		k.Steps = append(k.Steps, item.Text)
 	}

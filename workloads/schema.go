@@ -26,7 +26,7 @@ type schemaNode struct {
 	items   []*schemaNode
 }
 
-// schemaRoot is Schema, read once.
+// schemaRoot returns the parsed Schema.
 var schemaRoot = sync.OnceValue(func() *schemaNode {
 	dec := json.NewDecoder(bytes.NewReader(Schema))
 	dec.UseNumber()
@@ -144,7 +144,7 @@ func resolveRef(n *schemaNode) *schemaNode {
 	return n
 }
 
-// without returns words except some.
+// without returns a copy of words without some of them.
 func without(words []string, some ...string) []string {
 	return slices.DeleteFunc(slices.Clone(words), func(w string) bool { return slices.Contains(some, w) })
 }

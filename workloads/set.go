@@ -50,7 +50,7 @@ func (d *decoder) applySets(root *node) {
 	}
 }
 
-// setter walks one path.
+// setter applies one --set to the tree.
 type setter struct {
 	d             *decoder
 	set           int
@@ -79,7 +79,7 @@ func (s *setter) resolveVariable(root *node) bool {
 	return true
 }
 
-// partSpan returns the place of the k-th part of the path.
+// partSpan returns the position of the k-th part of the path.
 func (s *setter) partSpan(k int) span {
 	column := len(strictyaml.SetPrefix) + 1
 	for _, p := range s.parts[min(s.implicitParts, k):k] {
@@ -102,7 +102,8 @@ func (s *setter) descend(n *node, k int) {
 	switch n.Kind {
 	case scalarNode:
 		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inArrivals(k) {
-			s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)), "set it as a whole: `--set "+s.path(k-1)+"=…`")
+			s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)),
+				"set it as a whole: `--set "+s.path(k-1)+"=…`")
 			return
 		}
 		s.expandShorthand(n, k)
@@ -156,8 +157,9 @@ func (s *setter) intoMapping(n *node, k int) {
 func (s *setter) intoList(n *node, k int) {
 	i, err := strconv.Atoi(s.parts[k])
 	if err != nil || i < 0 || i > len(n.Items) {
-		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not one of its places", quote(s.path(k-1)), plural(len(n.Items), "element"), quote(s.parts[k])),
-			fmt.Sprintf("places count from 0; %d adds one", len(n.Items)))
+		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("%s is a list with %s: %s is not a valid index", quote(s.path(k-1)),
+			plural(len(n.Items), "element"), quote(s.parts[k])),
+			fmt.Sprintf("indexes start at 0; %d appends an element", len(n.Items)))
 		return
 	}
 	if i == len(n.Items) {

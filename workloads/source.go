@@ -19,7 +19,7 @@ const maxExtendsDepth = 8
 type source struct {
 	name  string // in messages
 	id    string // identifies the file, whatever its path
-	dir   string // the folder for relative names
+	dir   string // the directory for relative names
 	entry string // its name in the library, or ""
 }
 
@@ -61,14 +61,14 @@ func (d *decoder) readSource(src *source, text []byte) *node {
 func (d *decoder) extend(src *source, root, name *node) *node {
 	reject := func(message, hint string) *node {
 		d.Report(name.At, "extends", message, hint)
-		d.incomplete = true // things that seem to be missing may be there
+		d.incomplete = true
 		return root
 	}
 	switch {
 	case name.Kind == nullNode:
 		return reject("`extends` has no value", "write the name of a workload, or leave out the key")
 	case name.Kind != scalarNode:
-		return reject(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, name.Describe()), "one file extends one other")
+		return reject(fmt.Sprintf("`extends` must be %s, found %s", scalarNode, name.Describe()), "a file can extend only one other")
 	case strings.Contains(name.Text, "${"):
 		return reject("`extends` cannot use variables", "write the name out")
 	}
@@ -77,15 +77,16 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 		return reject(err.Error(), "")
 	}
 	if base == nil {
-		return reject(fmt.Sprintf("there is no workload %s to extend", quote(name.Text)), didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
+		return reject(fmt.Sprintf("there is no workload %s to extend", quote(name.Text)),
+			didYouMean(strings.TrimSuffix(path.Base(name.Text), ".yaml"), libraryNames()))
 	}
 	for _, f := range d.files {
 		if f.id == base.id {
-			return reject(describeCycle(d.files, base), "one of them must stand alone")
+			return reject(describeCycle(d.files, base), "remove `extends` from one of them")
 		}
 	}
 	if len(d.files) >= maxExtendsDepth {
-		return reject(fmt.Sprintf("more than %d files extend one another", maxExtendsDepth), "put some of them together")
+		return reject(fmt.Sprintf("more than %d files extend one another", maxExtendsDepth), "merge some of them")
 	}
 	under := d.readSource(base, text)
 	if under == nil {
@@ -94,7 +95,7 @@ func (d *decoder) extend(src *source, root, name *node) *node {
 	return mergeNodes(under, root, "")
 }
 
-// describeCycle describes how files extend each other in a circle.
+// describeCycle returns the error message for files that extend each other.
 func describeCycle(chain []*source, again *source) string {
 	i := slices.IndexFunc(chain, func(s *source) bool { return s.id == again.id })
 	if i == len(chain)-1 {
@@ -104,7 +105,7 @@ func describeCycle(chain []*source, again *source) string {
 	for _, s := range append(slices.Clone(chain[i:]), again) {
 		names = append(names, quote(s.name))
 	}
-	return "the files extend one another in a circle: " + strings.Join(names, " → ")
+	return "the files extend one another in a cycle: " + strings.Join(names, " → ")
 }
 
 // findBase finds the workload that src extends: a file relative to src or, if there is
@@ -174,7 +175,7 @@ func mergeNodes(under, over *node, key string) *node {
 	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isArrivalForm(e.Key) }); key == "arrivals" && i >= 0 {
 		out.Entries = slices.DeleteFunc(out.Entries, func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
 	}
-	next := -1 // where a new key goes; not known yet
+	next := -1 // index for the next new key; not known yet
 	for _, e := range over.Entries {
 		i := out.Index(e.Key)
 		switch {
@@ -220,13 +221,12 @@ func excludes(form, key string) bool {
 	return key != form && isArrivalForm(key) || key == "process" && (form == "trace" || form == "closedLoop")
 }
 
-// hasUserKeys reports whether the keys below key can be any word, because they are names
-// of the user or settings of the broker.
+// hasUserKeys reports whether the keys below key are chosen by the user, and not by the language.
 func hasUserKeys(key string) bool {
 	return namedSections[key] != "" || slices.Contains([]string{"vars", "broker", "arrivals", "members", "properties", "tags", "values"}, key)
 }
 
-// insertionIndex returns where a new key goes: to the end or, for a phase, before the drain.
+// insertionIndex returns where a new key goes: at the end or, for a phase, before the drain.
 func insertionIndex(n *node, key string) int {
 	last := len(n.Entries) - 1
 	if key != "phases" || last < 0 {
@@ -239,7 +239,7 @@ func insertionIndex(n *node, key string) int {
 	return last + 1
 }
 
-// maxContentSize is the largest size of a file with content.
+// maxContentSize is the size of the largest file from which bodies may be taken.
 const maxContentSize = 64 << 20
 
 // resolvePath finds the file that n names, relative to the workload file that n is in. It

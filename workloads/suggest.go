@@ -8,12 +8,15 @@ import (
 
 // synonyms are words that people write instead of the keys of the language.
 var synonyms = strictyaml.Synonyms{
-	"rate": {"tps", "qps", "throughput", "mps"}, "duration": {"time", "for", "length", "seconds", "period", "testDurationMinutes", "warmupDurationMinutes"},
-	"size": {"bytes", "messageSize", "recordSize", "body", "payload"}, "count": {"instances", "number", "connections", "clients", "workers", "producersPerTopic"},
+	"rate": {"tps", "qps", "throughput", "mps"}, "duration": {"time", "for", "length", "seconds", "period", "testDurationMinutes",
+		"warmupDurationMinutes"},
+	"size":    {"bytes", "messageSize", "recordSize", "body", "payload"},
+	"count":   {"instances", "number", "connections", "clients", "workers", "producersPerTopic"},
 	"members": {"instances", "count", "consumers", "consumerPerSubscription"}, "threads": {"concurrency", "parallelism"},
 	"process": {"distribution", "pattern"}, "maxInFlight": {"inflight", "window", "pending", "threads"},
 	"processing": {"delay", "work", "latency", "sleep"}, "tags": {"filter", "subscription", "expression", "tag"},
-	"exponent": {"s", "skew", "theta", "alpha"}, "arrivals": {"load", "traffic", "producerRate"}, "queues": {"partitions", "queueNums", "partitionsPerTopic"},
+	"exponent": {"s", "skew", "theta", "alpha"}, "arrivals": {"load", "traffic", "producerRate"},
+	"queues":  {"partitions", "queueNums", "partitionsPerTopic"},
 	"content": {"payloadFile", "useRandomizedPayloads", "randomBytesRatio"}, "keys": {"keyDistributor"}, "closedLoop": {"vus", "users"},
 	"kind": {"type"}, "distribution": {"type", "kind", "dist"}, "value": {"fixed"},
 	"from": {"start", "min"}, "to": {"end", "max"}, "lognormal": {"normal", "gaussian", "log-normal"},
@@ -33,13 +36,14 @@ func didYouMean(got string, candidates []string) string {
 	return oneOf(candidates)
 }
 
-// nestedObjects are the objects of the language that have most of its keys, with their places.
+// nestedObjects are the objects that have most keys of the language, with their paths.
 var nestedObjects = []struct{ name, path string }{
-	{"producer", "producers.NAME."}, {"consumer", "consumers.NAME."}, {"topic", "topics.NAME."}, {"phase", "phases.NAME."}, {"demand", "phases.NAME.arrivals."},
+	{"producer", "producers.NAME."}, {"consumer", "consumers.NAME."}, {"topic", "topics.NAME."}, {"phase", "phases.NAME."},
+	{"demand", "phases.NAME.arrivals."},
 }
 
-// didYouMeanKey is didYouMean for a key in the object at path. At the top of the file it may
-// belong further down.
+// didYouMeanKey is didYouMean for a key of the object at path. For a top-level key it also suggests keys of
+// nested objects.
 func didYouMeanKey(path, got string, candidates []string) string {
 	if path == "" && nearest(got, candidates) == "" {
 		for _, p := range nestedObjects {

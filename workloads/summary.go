@@ -31,9 +31,9 @@ func (p *Plan) Summary() string {
 		}
 		b.WriteString("\n")
 	}
-	fmt.Fprintf(&b, "In all %s messages%s, about %s of bodies, %s at most; peak %s; seed %d.\n",
+	fmt.Fprintf(&b, "In total %s messages%s, about %s of bodies, %s at most; peak %s; seed %d.\n",
 		formatCount(messages), p.loopsToo(), formatSize(bytes), p.Duration(), formatRate(peak), p.Seed)
-	fmt.Fprintf(&b, "The run is invalid when the generator is later than %s (p99) or drops more than %g%% of the messages.\n",
+	fmt.Fprintf(&b, "The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
 	return b.String()
 }
@@ -126,7 +126,8 @@ func (a Arrivals) describe(name bool, length time.Duration) string {
 		fmt.Fprintf(&b, "a recorded trace, up to %s", formatRate(a.Peak()))
 		return b.String()
 	case !a.few():
-		fmt.Fprintf(&b, "%s to %s in %d points, mean %s", formatRate(a.least()), formatRate(a.Peak()), len(a.Rate), formatRate(a.Planned(length)/length.Seconds()))
+		fmt.Fprintf(&b, "%s to %s in %d points, mean %s", formatRate(a.least()), formatRate(a.Peak()), len(a.Rate),
+			formatRate(a.Planned(length)/length.Seconds()))
 	default:
 		a.rates(&b)
 	}
@@ -206,14 +207,15 @@ func (p *Plan) writeGroups(b *strings.Builder) {
 		for _, key := range slices.Sorted(maps.Keys(p.Broker)) {
 			all = append(all, key+"="+printable(p.Broker[key]))
 		}
-		fmt.Fprintf(b, "brokers of the run's own: %s\n", strings.Join(all, ", "))
+		fmt.Fprintf(b, "broker settings: %s\n", strings.Join(all, ", "))
 	}
 	queues := map[string]int{}
 	for _, t := range p.Topics {
 		queues[t.Name] = t.Queues
 	}
 	for _, g := range p.Producers {
-		fmt.Fprintf(b, "producer group %s: %s to %s (%s), %s\n", g.Name, plural(g.Count, "connection"), g.Topic, plural(queues[g.Topic], "queue"), strings.Join(g.traits(), ", "))
+		fmt.Fprintf(b, "producer group %s: %s to %s (%s), %s\n", g.Name, plural(g.Count, "connection"), g.Topic,
+			plural(queues[g.Topic], "queue"), strings.Join(g.traits(), ", "))
 	}
 	for _, c := range p.Consumers {
 		fmt.Fprintf(b, "consumer group %s: %s of %s, %s\n", c.Name, plural(c.Members, "member"), c.Topic, strings.Join(c.traits(), ", "))
@@ -244,7 +246,7 @@ func (g *Producer) traits() []string {
 	add(g.Batch > 1, "batches of %d", g.Batch)
 	add(g.Delay.enabled(), "%s", g.Delay.describe())
 	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
-	add(g.Request, "each asks for a reply")
+	add(g.Request, "request-reply")
 	return all
 }
 
@@ -288,7 +290,7 @@ func (t Transaction) describe() string {
 	}
 	text := "in transactions: " + strings.Join(all, ", ")
 	if t.Unknown > 0 {
-		text += fmt.Sprintf(" (%s of these committed when asked)", formatPercent(t.CheckCommit))
+		text += fmt.Sprintf(" (%s of these committed by the check)", formatPercent(t.CheckCommit))
 	}
 	return text
 }
@@ -306,12 +308,12 @@ func (c *Consumer) traits() []string {
 		}
 	}
 	add(c.Mode != Push, "mode %s", c.Mode)
-	add(c.Mode == Pop, "held for %s", c.Invisible)
-	add(c.Broadcast, "each member gets all")
-	add(c.FromLast, "from the last message on")
+	add(c.Mode == Pop, "invisible for %s", c.Invisible)
+	add(c.Broadcast, "broadcast")
+	add(c.FromLast, "starts at the end")
 	add(c.PullBatch != defaultPullBatch, "%d at a time", c.PullBatch)
 	add(c.Fail.Share > 0, "%s", c.Fail.describe())
-	add(c.MaxReconsume != defaultReconsume, "dead after %s", formatRetries(c.MaxReconsume))
+	add(c.MaxReconsume != defaultReconsume, "dead letter after %s", formatRetries(c.MaxReconsume))
 	add(c.Pause.Period > 0, "all pause for %s every %s", c.Pause.For, c.Pause.Period)
 	add(c.Slow.Members > 0, "%s %g times as slow", plural(c.Slow.Members, "member"), c.Slow.Factor)
 	add(c.Churn.Period > 0, "one member away for %s every %s", c.Churn.For, c.Churn.Period)
@@ -322,7 +324,7 @@ func (c *Consumer) traits() []string {
 func (f Fail) describe() string {
 	switch f.Attempts {
 	case -1:
-		return "fails " + formatPercent(f.Share) + " for good"
+		return "fails " + formatPercent(f.Share) + " always"
 	case 1:
 		return "fails " + formatPercent(f.Share) + " once"
 	}
@@ -339,7 +341,7 @@ func (p *Plan) writeEvents(b *strings.Builder) {
 				when = fmt.Sprintf("%s into %s", e.At, ph.Name)
 			}
 			if e.Drawn {
-				when += fmt.Sprintf(" (drawn from seed %d)", p.Seed)
+				when += fmt.Sprintf(" (random, seed %d)", p.Seed)
 			}
 			fmt.Fprintf(b, "%s: %s\n", when, e.describe())
 		}
@@ -352,7 +354,7 @@ func (p *Plan) writeEvents(b *strings.Builder) {
 func (e Event) describe() string {
 	switch {
 	case e.Rewind != nil:
-		return "consumer group " + e.Rewind.Group + " is set " + e.Rewind.describeTarget()
+		return "consumer group " + e.Rewind.Group + " is reset " + e.Rewind.describeTarget()
 	case e.Pause != nil:
 		return fmt.Sprintf("consumer group %s pauses for %s", e.Pause.Group, e.Pause.For)
 	case e.Fault != nil:

@@ -14,32 +14,34 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// What a threshold can be about.
+// The metrics, operations and comparisons of thresholds.
 var (
 	timeMetrics  = []string{"p50", "p90", "p99", "p99.9", "p99.99", "max", "mean"}
 	opMetrics    = append(slices.Clone(timeMetrics), "rate", "errorRate", "count")
-	groupMetrics = []string{"received", "lost", "duplicated", "outOfOrder", "retried", "replayed", "redelivered", "notReplayed", "dead", "skippedOffsets", "backwardSteps"}
+	groupMetrics = []string{"received", "lost", "duplicated", "outOfOrder", "retried", "replayed", "redelivered", "notReplayed", "dead",
+		"skippedOffsets", "backwardSteps"}
 	// ledgerMetrics are counted over the whole run, groupMetrics also for one consumer group.
 	ledgerMetrics = slices.Concat([]string{"sent", "acked", "failed", "unknown"}, groupMetrics,
-		[]string{"corrupt", "foreign", "early", "rolledBack", "visible", "unknownReceived", "failedReceived", "offsetMismatches", "offsetConflicts", "disappeared"})
+		[]string{"corrupt", "foreign", "early", "rolledBack", "visible", "unknownReceived", "failedReceived", "offsetMismatches",
+			"offsetConflicts", "disappeared"})
 	phaseMetrics = []string{"catchUp", "drainRate"}                // for phases that begin with a backlog
 	gapMetrics   = []string{"server", "read", "client", "consume"} // of faults
 	ops          = []string{"send", "receive", "reply", "delivery"}
 	comparisons  = []string{"<=", "<", ">=", ">", "==", "!="}
 )
 
-// minSamples is how many messages a percentile needs to be meaningful.
+// minSamples is the number of messages that a percentile needs to be meaningful.
 var minSamples = map[string]float64{"p99": 100, "p99.9": 1_000, "p99.99": 10_000}
 
 var thresholdPattern = regexp.MustCompile(`^\s*([^\s<>=!]+)\s*(<=|>=|==|!=|<|>|=<|=>|=|!)\s*(.*?)\s*$`)
 
-// position is the place of a threshold in the text.
+// position is where a threshold is written.
 type position struct {
 	at   span
 	path string
 }
 
-// thresholdList is a list of thresholds in a phase.
+// thresholdList is the `thresholds` of the workload or of a phase.
 type thresholdList struct {
 	list        *node
 	path, phase string
@@ -138,10 +140,10 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 		return false
 	}
 	if t.Op == "" {
-		return reject(fmt.Sprintf("%s is not counted by windows", quote(t.Metric)), "leave out `per`")
+		return reject(fmt.Sprintf("%s is not measured per window", quote(t.Metric)), "leave out `per`")
 	}
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
-		return reject("what is missing in a window may still be on its way", "leave out `per`")
+		return reject("messages that are missing in a window may still be in flight", "leave out `per`")
 	}
 	micros, err := times.parse(text)
 	if err != nil {
@@ -151,14 +153,15 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 	t.Window = asDuration(min(micros, 1e15))
 	switch {
 	case t.Window < every || t.Window%every != 0:
-		return reject(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every), "results are kept by `limits.interval`; use a multiple of it")
+		return reject(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every),
+			"results are recorded once per `limits.interval`; use a multiple of it")
 	case t.Window > d.durationOf(t.Phase) && !d.incomplete:
-		return reject(fmt.Sprintf("a window of %s is longer than what it is about", quote(text)), "use a shorter one, or leave out `per`")
+		return reject(fmt.Sprintf("a window of %s is longer than the time that the threshold covers", quote(text)), "use a shorter one, or leave out `per`")
 	}
 	return true
 }
 
-// durationOf returns the length of a phase or, with "", of all phases that count.
+// durationOf returns the duration of a phase or, for "", of all phases except warm-ups.
 func (d *decoder) durationOf(phase string) (length time.Duration) {
 	for _, p := range d.plan.Phases {
 		if p.Name == phase || phase == "" && !p.Warmup {
@@ -168,7 +171,8 @@ func (d *decoder) durationOf(phase string) (length time.Duration) {
 	return length
 }
 
-// subSpan returns the place of a part of a plain scalar on one line: the first one from a byte on.
+// subSpan returns the position of the first occurrence of part in a single-line scalar, from the byte offset
+// from.
 func (d *decoder) subSpan(n *node, from int, part string) span {
 	at := n.At
 	i := strings.Index(n.Text[from:], part)
@@ -207,10 +211,10 @@ func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool 
 		return false
 	}
 	if t.Unit == "" && v != math.Trunc(v) {
-		d.Report(at, path, fmt.Sprintf("%s is a count, %s is not whole", quote(t.Metric), quote(text)), "")
+		d.Report(at, path, fmt.Sprintf("%s is a count, and %s is not a whole number", quote(t.Metric), quote(text)), "")
 		return false
 	}
-	if t.Unit != "/s" { // 0.7% is to be 0.007, not a hair less: 7 of 1,000 keep that limit
+	if t.Unit != "/s" { // 0.7% must be exactly 0.007, so that 7 of 1,000 meet the limit
 		v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 15, 64), 64)
 	}
 	t.Value = v
@@ -236,7 +240,7 @@ func (t Threshold) Holds(v float64) bool {
 	return false
 }
 
-// IsWorse reports whether a measured value is further from meeting the threshold than another.
+// IsWorse reports whether v is further from meeting the threshold than another value.
 func (t Threshold) IsWorse(v, than float64) bool {
 	switch t.Cmp {
 	case "<", "<=":
@@ -249,8 +253,8 @@ func (t Threshold) IsWorse(v, than float64) bool {
 	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
 }
 
-// FormatValue returns a measured value as text, in the unit of the threshold. An infinite
-// time means that a backlog was never worked off, or that a gap did not end.
+// FormatValue formats a measured value in the unit of the threshold. An infinite time means that a backlog was
+// never cleared, or that a gap did not end.
 func (t Threshold) FormatValue(v float64) string {
 	switch {
 	case t.Fault != "" && math.IsInf(v, 1):
@@ -270,17 +274,17 @@ func (t Threshold) FormatValue(v float64) string {
 	return strconv.FormatFloat(v, 'f', -1, 64)
 }
 
-// subject is the left side of a threshold while it is read into t.
+// subject parses the left side of a threshold into t.
 type subject struct {
 	d              *decoder
 	n              *node
 	path           string
 	text           string // "rush.analytics.receive.p99.9"
 	t              *Threshold
-	inPhaseSection bool // the threshold is in a phase, and does not name it
+	inPhaseSection bool // the threshold is listed in a phase, and does not name it
 }
 
-// fail reports a mistake in a part of the subject.
+// fail reports an error in a part of the subject, and returns false.
 func (s *subject) fail(part, message, hint string) bool {
 	at := s.d.subSpan(s.n, 0, s.text)
 	if i := strings.Index("."+s.text+".", "."+part+"."); i >= 0 {
@@ -302,12 +306,13 @@ func (s *subject) split() bool {
 	parts := strings.Split(head, ".")
 	s.t.Metric = parts[len(parts)-1] + fraction
 	before := parts[:len(parts)-1]
-	if slices.Contains(gapMetrics, s.t.Metric) || len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0]) {
+	if slices.Contains(gapMetrics, s.t.Metric) ||
+		len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0]) {
 		return s.splitGap(before)
 	}
 	rest := s.cutOperation(before)
 	if s.inPhaseSection && len(rest) > 0 && rest[0] == s.t.Phase {
-		return s.fail(rest[0], fmt.Sprintf("the threshold stands in phase %s already", quote(rest[0])), "leave out `"+rest[0]+".`")
+		return s.fail(rest[0], fmt.Sprintf("the threshold is already listed in phase %s", quote(rest[0])), "leave out `"+rest[0]+".`")
 	}
 	maximum := 2
 	if s.inPhaseSection {
@@ -315,7 +320,8 @@ func (s *subject) split() bool {
 	}
 	switch {
 	case len(rest) > maximum:
-		return s.fail(s.text, fmt.Sprintf("%s has too many parts", quote(s.text)), "a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`")
+		return s.fail(s.text, fmt.Sprintf("%s has too many parts", quote(s.text)),
+			"a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`")
 	case len(rest) == 2:
 		s.t.Phase, s.t.Group = rest[0], rest[1]
 	case len(rest) == 1 && (s.inPhaseSection || s.isGroup(rest[0]) && !s.d.isPhase(rest[0])):
@@ -326,8 +332,8 @@ func (s *subject) split() bool {
 	return true
 }
 
-// splitGap reads the subject of a threshold on a gap. The word before the gap is always a
-// kind of fault, even if a phase or a group has the same name.
+// splitGap parses the subject of a threshold on a failover gap. The word before the metric is always a kind of
+// fault, even if a phase or group has the same name.
 func (s *subject) splitGap(before []string) bool {
 	t, d := s.t, s.d
 	example := "`" + append([]string{string(faults.Kill)}, before...)[len(before)] + "." + t.Metric + " <= 5s`"
@@ -335,7 +341,7 @@ func (s *subject) splitGap(before []string) bool {
 	case !slices.Contains(gapMetrics, t.Metric):
 		return s.fail(t.Metric, "a fault has no "+quote(t.Metric), didYouMean(t.Metric, gapMetrics))
 	case len(before) == 0:
-		return s.fail(t.Metric, fmt.Sprintf("%s of which kind of fault?", quote(t.Metric)), "for example "+example)
+		return s.fail(t.Metric, fmt.Sprintf("%s needs a kind of fault", quote(t.Metric)), "for example "+example)
 	case len(before) > 1 || s.inPhaseSection:
 		return s.fail(s.text, "the gaps of faults are judged over the whole run", "write "+example+" in the `thresholds` of the workload")
 	case t.Cmp != "<" && t.Cmp != "<=":
@@ -344,15 +350,15 @@ func (s *subject) splitGap(before []string) bool {
 		return false
 	}
 	if !slices.ContainsFunc(d.plan.Faults(), func(f *faults.Fault) bool { return string(f.Action) == before[0] }) {
-		return s.fail(before[0], fmt.Sprintf("%s is about a fault %s, and no phase has one", quote(s.text), quote(before[0])), "add one to the `events` of a phase, or leave out the threshold")
+		return s.fail(before[0], fmt.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
+			"add one to the `events` of a phase, or leave out the threshold")
 	}
 	t.Fault = before[0]
 	return true
 }
 
-// cutOperation takes the operation from the parts before the metric. If the last part is
-// neither a phase nor a group, it must be meant as an operation. A group may have the
-// name of an operation: figures of the ledger have no operation.
+// cutOperation removes the operation from the parts before the metric. A last part that is neither a phase nor
+// a group is taken for an operation. A group may be named like an operation, because ledger metrics have none.
 func (s *subject) cutOperation(parts []string) []string {
 	if len(parts) == 0 {
 		return parts
@@ -410,18 +416,22 @@ func (s *subject) checkMetric() bool {
 	lead := strings.TrimSuffix(s.text, t.Metric)
 	switch known := slices.Contains(opMetrics, t.Metric); {
 	case slices.Contains(phaseMetrics, t.Metric) && t.Op != "":
-		return s.fail(t.Op, fmt.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
+		return s.fail(t.Op, fmt.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
+			fmt.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Phase == "":
-		return s.fail(t.Metric, fmt.Sprintf("%s of which phase?", quote(t.Metric)), fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
+		return s.fail(t.Metric, fmt.Sprintf("%s needs a phase", quote(t.Metric)), fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Group != "":
-		return s.fail(t.Group, fmt.Sprintf("%s is about all consumer groups together", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
+		return s.fail(t.Group, fmt.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
+			fmt.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
 	case slices.Contains(ledgerMetrics, t.Metric) && (t.Phase != "" || t.Op != ""):
 		if t.Group != "" && slices.Contains(groupMetrics, t.Metric) {
-			return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)), fmt.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
+			return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)),
+				fmt.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
 		}
 		return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	case known && t.Op == "":
-		return s.fail(t.Metric, fmt.Sprintf("%s of which operation?", quote(t.Metric)), fmt.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
+		return s.fail(t.Metric, fmt.Sprintf("%s needs an operation", quote(t.Metric)),
+			fmt.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
 	case !known && !s.hasNoOperation():
 		candidates := opMetrics
 		if t.Op == "" {
@@ -456,15 +466,15 @@ func (s *subject) checkGroup() bool {
 		if s.isProducerSide() {
 			side = "producer group"
 		}
-		return s.fail(t.Group, fmt.Sprintf("%s is about a %s, and %s is none", quote(what), side, quote(t.Group)), didYouMean(t.Group, s.groups()))
+		return s.fail(t.Group, fmt.Sprintf("%s applies to a %s, which %s is not", quote(what), side, quote(t.Group)), didYouMean(t.Group, s.groups()))
 	}
 	return s.fail(t.Group, fmt.Sprintf("there is no group %s", quote(t.Group)), didYouMean(t.Group, s.groups()))
 }
 
-// isProducerSide reports whether the threshold is about the producers' side.
+// isProducerSide reports whether the operation is one of producers.
 func (s *subject) isProducerSide() bool { return s.t.Op == "send" || s.t.Op == "reply" }
 
-// groups returns the groups that the threshold can be about.
+// groups returns the groups that the threshold may name.
 func (s *subject) groups() []string {
 	if s.isProducerSide() {
 		return s.d.producerNames()
@@ -482,10 +492,9 @@ func (d *decoder) measuredPhases() []string {
 	return names
 }
 
-// ParseThreshold parses a threshold that is not in the workload, for example one from the
-// command line. It may name the phases and groups of p. Its Text has single spaces
-// around the comparison, as in a file. The error is one sentence. It is an error if p never
-// has such a figure, but not if p has too few messages for it: the caller may make p longer.
+// ParseThreshold parses a threshold that is not in the workload, for example one from the command line. It may
+// name the phases and groups of p. Its Text has single spaces around the comparison. It is an error if p can
+// never have the metric, but not if p has too few messages for it, because the caller may lengthen p.
 func (p *Plan) ParseThreshold(text string) (Threshold, error) {
 	d := &decoder{plan: p}
 	t, ok := d.readThreshold(&node{Kind: scalarNode, Text: text}, "", "")

@@ -17,11 +17,11 @@ func TestDemand(t *testing.T) {
 		{"rush.send.p99<=50ms per 10s", "rush.send.p99 <= 50ms per 10s", ""},
 		{"orders-analytics.lost == 0", "orders-analytics.lost == 0", ""},
 		{"ruhs.send.p99 <= 20ms", "", "there is no phase `ruhs`; did you mean `rush`?"},
-		{"warm-up.send.p99 <= 20ms", "", "what it measures does not count"},
+		{"warm-up.send.p99 <= 20ms", "", "is a warm-up phase"},
 		{"send.p99.99 <= 20ms", "send.p99.99 <= 20ms", ""}, // of a longer run
 		{"rush.send.p99 <= 20", "", "a time needs a unit: `20`; did you mean `20ms`?"},
 		{"rush.send.p98 <= 20ms", "", "there is no metric `p98`"},
-		{"p99 <= 20ms", "", "`p99` of which operation?"},
+		{"p99 <= 20ms", "", "`p99` needs an operation"},
 		{"", "", "`` is not a threshold"},
 		{"\x1b[31m <= 2", "", "there is no"},
 		{"lost =< 0", "", "did you mean `<=`?"},

@@ -38,7 +38,8 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration) []ti
 	times, err := readTrace(f, speed, length)
 	switch {
 	case err != nil:
-		return reject(fmt.Sprintf("%s: %s", quote(file.Text), err), "write one time a line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
+		return reject(fmt.Sprintf("%s: %s", quote(file.Text), err),
+			"write one time per line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
 	case len(times) == 0 && length > 0:
 		return reject(fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
 	}
@@ -97,8 +98,8 @@ func (c *traceClock) seconds(text string) (float64, error) {
 	return (v - c.zero) * c.unit, nil
 }
 
-// readTrace reads arrivals until the end of the phase. The first line may be a heading.
-// Empty lines and comments (#) are skipped.
+// readTrace reads arrivals until the end of the phase. The first line may be a header. Empty lines and comments
+// (#) are skipped.
 func readTrace(r io.Reader, speed float64, length time.Duration) ([]time.Duration, error) {
 	const widest = 4096
 	scan := bufio.NewScanner(r)
@@ -122,12 +123,12 @@ func readTrace(r io.Reader, speed float64, length time.Duration) ([]time.Duratio
 		}
 	}
 	if err := scan.Err(); err != nil {
-		return nil, fmt.Errorf("it is no text of short lines: %w", err)
+		return nil, fmt.Errorf("it is not a text file with short lines: %w", err)
 	}
 	return times, nil
 }
 
-// traceParser reads the lines of a trace, one after the other.
+// traceParser parses the lines of a trace, in order.
 type traceParser struct {
 	clock     *traceClock // nil before the first time
 	last      float64

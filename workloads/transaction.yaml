@@ -1,5 +1,5 @@
 # Transactions: most are committed, some are rolled back, and some are left open, so
-# that the broker has to ask the producer how they end.
+# that the broker has to check their outcome with the producer.
 #
 #   rmqbench run transaction.yaml
 #   rmqbench run transaction.yaml --set scale=60
@@ -7,10 +7,10 @@
 #
 # What to look at: "visible" counts messages that were delivered although they were
 # rolled back. It has to be 0, and so has "lost". The slowest messages end to end are
-# those that the broker asked about: it waits for transactionTimeOut first, and then
+# those that the broker checked: it waits for transactionTimeOut first, and then
 # checks every transactionCheckInterval.
 
-description: "transactions: committed, rolled back, and those that the broker has to ask about"
+description: "transactions: committed, rolled back, and those that the broker has to check"
 
 broker:
   transactionTimeOut: 3000

@@ -29,7 +29,7 @@ type unit struct {
 	misspellings []string // common misspellings, for suggestions; they are not accepted
 }
 
-// The measures of the language: bytes, microseconds, per second, shares of one.
+// The measures of the language. Their base units are bytes, microseconds, per second and fractions of one.
 var (
 	sizes = measure{name: "a size", example: "`1KiB` or `200B`", defaultUnit: "B", units: []unit{
 		{"B", 1, []string{"b", "byte", "bytes"}},
@@ -94,7 +94,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 		total, rest, seen = total+value, strings.TrimSpace(tail), true
 	}
 	if math.IsInf(total, 0) || math.IsNaN(total) {
-		return 0, &quantityError{fmt.Sprintf("%s is beyond all bounds", quote(text)), "for example " + m.example}
+		return 0, &quantityError{fmt.Sprintf("%s is out of range", quote(text)), "for example " + m.example}
 	}
 	return total, nil
 }
@@ -133,7 +133,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 			if u.name == "" {
 				break
 			}
-			return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quote(name), m.name), "did you mean `" + number + u.name + "`?"}
+			return 0, &quantityError{fmt.Sprintf("%s is not a unit of %s", quote(name), m.name), "did you mean `" + number + u.name + "`?"}
 		}
 		if u.name != "" {
 			names = append(names, u.name)
@@ -142,7 +142,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 	if len(names) == 0 {
 		return 0, &quantityError{fmt.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)), "did you mean `" + number + "`?"}
 	}
-	return 0, &quantityError{fmt.Sprintf("%s is no unit of %s", quote(name), m.name), oneOf(names)}
+	return 0, &quantityError{fmt.Sprintf("%s is not a unit of %s", quote(name), m.name), oneOf(names)}
 }
 
 // asDuration turns microseconds into a Duration.
@@ -150,7 +150,7 @@ func asDuration(micros float64) time.Duration {
 	return time.Duration(math.Round(micros * 1e3))
 }
 
-// formatSize writes bytes for people: "1.2 KiB".
+// formatSize formats bytes: "1.2 KiB".
 func formatSize(b float64) string {
 	for _, u := range []struct {
 		name string
@@ -165,7 +165,7 @@ func formatSize(b float64) string {
 
 func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
 
-// formatCount writes 123456 as "123,456".
+// formatCount formats 123456 as "123,456".
 func formatCount(n float64) string {
 	s := strconv.FormatFloat(math.Round(n), 'f', 0, 64)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -174,7 +174,7 @@ func formatCount(n float64) string {
 	return s
 }
 
-// formatRate writes a rate for people: "2,000/s", "0.5/s".
+// formatRate formats a rate: "2,000/s", "0.5/s".
 func formatRate(perSecond float64) string {
 	if perSecond < 10 && perSecond != math.Trunc(perSecond) {
 		return strconv.FormatFloat(perSecond, 'g', 3, 64) + "/s"
@@ -182,7 +182,7 @@ func formatRate(perSecond float64) string {
 	return formatCount(perSecond) + "/s"
 }
 
-// formatMicros writes microseconds for people: "1.5ms".
+// formatMicros formats microseconds: "1.5ms".
 func formatMicros(us float64) string {
 	d := asDuration(us)
 	if d >= time.Second {
@@ -198,7 +198,7 @@ func plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// format writes a bound of a measure for people.
+// format formats a value for an error message.
 func (m measure) format(v float64) string {
 	switch m.name {
 	case sizes.name:
@@ -223,7 +223,7 @@ func formatPercent(share float64) string { return fmt.Sprintf("%.4g%%", share*10
 // ParseRate parses a rate, "200k/s", and returns messages per second.
 func ParseRate(text string) (float64, error) { return parseQuantity(rates, text) }
 
-// ParseShare parses a share, "5%", and returns it as part of one.
+// ParseShare parses a share, "5%", and returns it as a fraction.
 func ParseShare(text string) (float64, error) { return parseQuantity(shares, text) }
 
 // ParseTime parses a time that may be long, "30m" or "3d", and returns seconds.

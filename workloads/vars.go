@@ -29,12 +29,12 @@ func (d *decoder) substituteVariables(root *node) {
 	v.walk(root, "")
 	for _, name := range v.names {
 		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {
-			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)), "write `${"+name+"}` where its value is to stand, or leave it out")
+			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)), "write `${"+name+"}` where its value is needed, or leave it out")
 		}
 	}
 }
 
-// resolver knows the variables of a workload.
+// resolver substitutes the variables of a workload.
 type resolver struct {
 	d      *decoder
 	names  []string
@@ -83,8 +83,7 @@ func (v *resolver) walk(n *node, path string) {
 	}
 }
 
-// substitute replaces the variables in n. If one cannot be resolved, fill reports that once,
-// and makes sure that n causes no more messages.
+// substitute replaces the variables in n. If one cannot be resolved, it reports that once and mutes n.
 func (v *resolver) substitute(n *node, path string) {
 	if !strings.Contains(n.Text, "${") {
 		return
@@ -97,7 +96,7 @@ func (v *resolver) substitute(n *node, path string) {
 	}
 	text := referencePattern.ReplaceAllStringFunc(n.Text, func(ref string) string { return v.value(n, path, ref) })
 	if len(text) > strictyaml.MaxFileSize {
-		v.fail(n, path, "the value is too long once its variables are written out", "")
+		v.fail(n, path, "the value is too long after its variables are substituted", "")
 		return
 	}
 	n.Text = text
@@ -125,7 +124,7 @@ func (v *resolver) value(n *node, path, ref string) string {
 		v.reportUnknown(n, path, name)
 		return ""
 	case slices.Contains(v.stack, name):
-		v.fail(n, path, fmt.Sprintf("variable %s is made of itself", quote(name)), "give it a value of its own")
+		v.fail(n, path, fmt.Sprintf("variable %s refers to itself", quote(name)), "give it a value without that reference")
 		return ""
 	}
 	v.stack = append(v.stack, name)

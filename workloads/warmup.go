@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// maxInitialWarmUpRate is the highest rate at which WarmUp begins, in messages a second. Nodes whose
-// code is not compiled yet need most of two processors for it, and so do their compilers.
+// maxInitialWarmUpRate caps the first warm-up load, in messages per second. Before JIT compilation, Java nodes
+// and their compilers need most of two CPUs for that rate.
 const maxInitialWarmUpRate = 2000.
 
-// WarmUp returns the loads that nodes get before a run of p, one after the other, so that they
-// have done before all that the run asks for. Each has a single phase, in which the producer
-// groups send at the mean rates of their busiest phases, and every consumer group is there from
-// the start. If that is more than 2,000 messages a second together, the first load is lowered to
-// it, and a second one has the full rates: under them, nodes run other code.
+// WarmUp returns the loads that warm up the JIT compilers of Java nodes before a run of p, in order. Each has a
+// single phase, in which the producer groups send at the mean rates of their busiest phases and every consumer
+// group has members. If that exceeds 2,000 messages per second, the first load is capped to that and a second
+// one has the full rates, which exercise other code paths.
 func (p *Plan) WarmUp(length time.Duration) []*Plan {
 	full := p.warmUp(length)
 	mean, _ := full.Phases[0].ScalableRates()
@@ -59,7 +58,7 @@ func (p *Plan) busiestArrivals() []Arrivals {
 	return all
 }
 
-// scaleRates changes all rates of the phase.
+// scaleRates multiplies all rates of the phase by factor.
 func (ph *Phase) scaleRates(factor float64) {
 	for _, a := range ph.Arrivals {
 		for k := range a.Rate {

@@ -97,11 +97,11 @@ func (d *decoder) readWorkload(root *node) {
 
 // checkName reports a name that is not allowed in brokers, in file names or in thresholds.
 func (d *decoder) checkName(name string, at span, path, what string, form *regexp.Regexp) {
-	// The length is not in the expressions: the letters of all languages, 64 times, take 3 MB.
+	// The patterns do not bound the length, because \pL{64} takes 3 MB when compiled.
 	if utf8.RuneCountInString(name) > maxName || !form.MatchString(name) {
 		d.Report(at, path, fmt.Sprintf("%s cannot be %s", what, quote(name)), "use letters, digits, `-` and `_`, at most 64")
 	} else if form == plainName && systemName.MatchString(name) {
-		d.Report(at, path, fmt.Sprintf("%s is a name of RocketMQ's own", quote(name)), "choose another")
+		d.Report(at, path, fmt.Sprintf("the name %s is reserved by RocketMQ", quote(name)), "choose another")
 	}
 }
 
@@ -150,14 +150,16 @@ func (d *decoder) readBroker(o *object) {
 		return
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", n.Describe()), "for example `broker: {flushDiskType: SYNC_FLUSH}`")
+		d.Report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", n.Describe()),
+			"for example `broker: {flushDiskType: SYNC_FLUSH}`")
 		return
 	}
 	for _, e := range n.Entries {
 		path := "broker." + e.Key
 		switch {
 		case !brokerKey.MatchString(e.Key):
-			d.Report(e.At, path, fmt.Sprintf("a setting of a broker cannot be called %s", quote(e.Key)), "use the key of Java's configuration, for example `flushDiskType`")
+			d.Report(e.At, path, fmt.Sprintf("a setting of a broker cannot be called %s", quote(e.Key)),
+				"use the key of Java's configuration, for example `flushDiskType`")
 		case e.Value.Kind != scalarNode:
 			d.Report(e.At, path, fmt.Sprintf("%s must be a single value, found %s", quote(e.Key), e.Value.Describe()), "")
 		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):

@@ -109,7 +109,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"validate", "smoke.yaml", "--json"}, 0, `{"valid":true,"plan":{`, ""},
 		{[]string{"validate", "smoke.yaml", "--set", "seed=x", "--json"}, 2, `"errors":[{`, ""},
 		{[]string{"validate", "smoke.yaml", "--set", "seed=x"}, 2, "", "--set seed=x"},
-		{[]string{"validate", "testdata/refused-sql.yaml"}, 2, "", "refused-sql.yaml:4:22: brokers refuse this expression: Encountered \" \"=\" \"= \"\" at line 1, column 9."},
+		{[]string{"validate", "testdata/refused-sql.yaml"}, 2, "", "refused-sql.yaml:4:22: brokers reject this expression: Encountered \" \"=\" \"= \"\" at line 1, column 9."},
 		{[]string{"run", "testdata/refused-sql.yaml"}, 2, "", "nothing was started"},
 		{[]string{"validate"}, 2, "", "want WORKLOAD"},
 		{[]string{"frobnicate"}, 2, "", "rmqbench help"},
