@@ -11,8 +11,8 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// writeHere writes into the folder that a node works in, and syncs.
-func writeHere() error {
+// writeAndSync writes to the node's working directory, and syncs.
+func writeAndSync() error {
 	f, err := os.CreateTemp(".", "data-")
 	if err != nil {
 		return err
@@ -39,18 +39,18 @@ func withDisk(t *testing.T, a faults.Action) (Cluster, net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	if _, err := ask(conn, "write"); err != nil {
+	if _, err := roundTrip(conn, "write"); err != nil {
 		t.Fatalf("before the fault: %v", err)
 	}
 	return c, conn
 }
 
-// quicker asks until an answer takes less than bound, and reports whether one did: a
-// busy machine makes many of them slow.
-func quicker(t *testing.T, conn net.Conn, line string, bound time.Duration) bool {
+// eventuallyFaster repeats a request until it takes less than bound, and reports whether one did. A busy
+// machine makes many of them slow.
+func eventuallyFaster(t *testing.T, conn net.Conn, line string, bound time.Duration) bool {
 	t.Helper()
-	for end := time.Now().Add(answerBound); time.Now().Before(end); {
-		took, err := ask(conn, line)
+	for end := time.Now().Add(successTimeout); time.Now().Before(end); {
+		took, err := roundTrip(conn, line)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,16 +69,16 @@ func TestSlowDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if took, err := ask(conn, "write"); err != nil || took < by {
+	if took, err := roundTrip(conn, "write"); err != nil || took < by {
 		t.Errorf("a sync took %s, %v", took, err)
 	}
-	if !quicker(t, conn, "x", by) {
+	if !eventuallyFaster(t, conn, "x", by) {
 		t.Errorf("what needs no disk takes %s", by)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if !quicker(t, conn, "write", by) {
+	if !eventuallyFaster(t, conn, "write", by) {
 		t.Errorf("healed, and a sync still takes %s", by)
 	}
 	heldUntilHealed(t, c, faults.Fault{Action: faults.SlowDisk, Target: "broker-a", By: time.Hour}, conn, "write")
@@ -92,12 +92,12 @@ func TestFullDisk(t *testing.T) {
 	c, conn := withDisk(t, faults.FullDisk)
 	data := node(c, "broker-a").Data
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.FullDisk, Target: "any master"}); err == nil {
-		t.Error("a role was found without anybody to ask")
+		t.Error("a role was resolved without Options.Admin")
 	}
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.FullDisk, Target: "broker-a"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ask(conn, "write"); err == nil || !strings.Contains(err.Error(), "no space left on device") {
+	if _, err := roundTrip(conn, "write"); err == nil || !strings.Contains(err.Error(), "no space left on device") {
 		t.Errorf("on a full disk: %v", err)
 	}
 	if err := checkDisk(data); err != nil {
@@ -106,7 +106,7 @@ func TestFullDisk(t *testing.T) {
 	if err := fault(t.Context(), c, faults.Heal, "", 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ask(conn, "write"); err != nil {
+	if _, err := roundTrip(conn, "write"); err != nil {
 		t.Errorf("healed: %v", err)
 	}
 	if err := c.Stop(t.Context()); err != nil {

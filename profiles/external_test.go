@@ -17,10 +17,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// diskUse plays a cluster of two masters and their disks, one of which is of another cluster.
+// diskUse simulates two masters and their disk usage. One of them belongs to another cluster.
 type diskUse struct{ ours, theirs float64 }
 
-func (d *diskUse) ask(address string, request *protocol.Command) (protocol.Header, []byte, error) {
+func (d *diskUse) respond(address string, request *protocol.Command) (protocol.Header, []byte, error) {
 	if request.Code == protocol.CodeGetBrokerClusterInfo {
 		return nil, []byte(`{"brokerAddrTable":{
 			"broker-a":{"cluster":"C","brokerAddrs":{"0":"a:1","1":"a:2"}},
@@ -33,8 +33,8 @@ func (d *diskUse) ask(address string, request *protocol.Command) (protocol.Heade
 	return nil, fmt.Appendf(nil, `{"table":{"commitLogDiskRatio":"0.1","consumeQueueDiskRatio":"%g"}}`, share), nil
 }
 
-// TestDisksOfOthers: a load neither begins nor goes on while the disk of a master is too full.
-func TestDisksOfOthers(t *testing.T) {
+// TestExternalDiskLimit checks that a load neither starts nor continues while the disk of a master is too full.
+func TestExternalDiskLimit(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -43,7 +43,7 @@ func TestDisksOfOthers(t *testing.T) {
 	defer l.Close()
 	p := &Profile{Name: "staging", Kind: External, NameServers: []string{l.Addr().String()}, Cluster: "C"}
 	use := &diskUse{ours: 0.81, theirs: 0.99}
-	start := func() (Cluster, error) { return p.Start(t.Context(), Options{Admin: fakeAdmin(use.ask)}) }
+	start := func() (Cluster, error) { return p.Start(t.Context(), Options{Admin: fakeAdmin(use.respond)}) }
 	if _, err := start(); err == nil || !strings.Contains(err.Error(), "the disk of broker-a is 81% full, and the limit is 80%") {
 		t.Errorf("a start at 81%%: %v", err)
 	}
@@ -62,9 +62,8 @@ func TestDisksOfOthers(t *testing.T) {
 	}
 }
 
-// TestCommands: a fault that was made by a command is undone by the opposite one, after its time,
-// if the command failed, and if the run is over before. The commands have a session of their own, so
-// none can wait for a password.
+// TestCommands checks that a fault injected by a command is undone: after its duration, if the command failed,
+// and if the run ends first. Commands run in their own session, so none can wait for a password.
 func TestCommands(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -135,7 +134,7 @@ func TestNodesComeBack(t *testing.T) {
 	hurried, cancel := context.WithCancel(t.Context())
 	cancel()
 	for unknown, ctx := range map[int32]context.Context{3: t.Context(), math.MaxInt32: hurried} {
-		var left atomic.Int32 // answers in which the broker is not known
+		var left atomic.Int32 // responses that still lack the broker
 		p := &Profile{Name: "staging", Kind: External, NameServers: []string{here}, Nodes: []NodeSpec{{
 			Name: "one", Role: RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
 		}}}
@@ -153,7 +152,7 @@ func TestNodesComeBack(t *testing.T) {
 		}
 		left.Store(unknown)
 		if err := c.Stop(ctx); err != nil || left.Load() >= 0 && ctx.Err() == nil {
-			t.Errorf("stopped while %d more answers lack the broker: %v", left.Load(), err)
+			t.Errorf("stopped while %d more responses lack the broker: %v", left.Load(), err)
 		}
 	}
 }

@@ -16,10 +16,9 @@ import (
 	"rmqbench/profiles/target"
 )
 
-// talk acts as a node that answers each line with the same line. There are two
-// exceptions. For "call ADDRESS" or "try ADDRESS" it calls another node and answers with the result. For
-// "write" it answers once a MiB is on its disk.
-func talk(l net.Listener) {
+// serveEcho echoes each line, with two exceptions. For "call ADDRESS" or "try ADDRESS" it calls another node
+// and responds with the result. For "write" it responds once a MiB is on its disk.
+func serveEcho(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -28,37 +27,37 @@ func talk(l net.Listener) {
 		go func() {
 			defer conn.Close()
 			for s := bufio.NewScanner(conn); s.Scan(); {
-				answer := s.Text()
-				if verb, address, ok := strings.Cut(answer, " "); ok && dialBounds[verb] > 0 {
-					answer = "ok"
-					if _, err := callWithin(address, "hello", dialBounds[verb]); err != nil {
-						answer = strings.ReplaceAll(err.Error(), "\n", " ")
+				response := s.Text()
+				if verb, address, ok := strings.Cut(response, " "); ok && dialTimeouts[verb] > 0 {
+					response = "ok"
+					if _, err := callWithin(address, "hello", dialTimeouts[verb]); err != nil {
+						response = strings.ReplaceAll(err.Error(), "\n", " ")
 					}
 				}
-				if answer == "write" {
-					if err := writeHere(); err != nil {
-						answer = err.Error()
+				if response == "write" {
+					if err := writeAndSync(); err != nil {
+						response = err.Error()
 					}
 				}
-				fmt.Fprintln(conn, answer)
+				fmt.Fprintln(conn, response)
 			}
 		}()
 	}
 }
 
 const (
-	// callBound is how long to wait for a connection or an answer that should not come.
-	callBound = time.Second
-	// answerBound is how long an answer may take that should come.
-	answerBound = time.Minute
+	// failureTimeout is how long to wait for a connection or response that should not come.
+	failureTimeout = time.Second
+	// successTimeout is how long to wait for one that should.
+	successTimeout = time.Minute
 )
 
-// dialBounds has the time limit for a connection that should succeed ("call") or fail ("try").
-var dialBounds = map[string]time.Duration{"call": answerBound, "try": callBound}
+// dialTimeouts has the time limit for a connection that should succeed ("call") or fail ("try").
+var dialTimeouts = map[string]time.Duration{"call": successTimeout, "try": failureTimeout}
 
-// call makes a connection, sends a line and returns how long the answer took.
+// call connects, sends a line and returns the round-trip time.
 func call(address, line string) (time.Duration, error) {
-	return callWithin(address, line, answerBound)
+	return callWithin(address, line, successTimeout)
 }
 
 func callWithin(address, line string, dialBound time.Duration) (time.Duration, error) {
@@ -67,14 +66,14 @@ func callWithin(address, line string, dialBound time.Duration) (time.Duration, e
 		return 0, err
 	}
 	defer conn.Close()
-	return ask(conn, line)
+	return roundTrip(conn, line)
 }
 
-func ask(conn net.Conn, line string) (time.Duration, error) {
-	return askWithin(conn, line, answerBound)
+func roundTrip(conn net.Conn, line string) (time.Duration, error) {
+	return roundTripWithin(conn, line, successTimeout)
 }
 
-func askWithin(conn net.Conn, line string, bound time.Duration) (time.Duration, error) {
+func roundTripWithin(conn net.Conn, line string, bound time.Duration) (time.Duration, error) {
 	begin := time.Now()
 	fmt.Fprintln(conn, line)
 	_ = conn.SetReadDeadline(time.Now().Add(bound))
@@ -85,18 +84,18 @@ func askWithin(conn net.Conn, line string, bound time.Duration) (time.Duration, 
 	return time.Since(begin), err
 }
 
-// needLinks skips a test if faults of the network are not possible.
-func needLinks(t *testing.T) {
+// requireNetworkFaults skips a test if faults of the network are not possible.
+func requireNetworkFaults(t *testing.T) {
 	t.Helper()
 	if why := chaos.Unsupported(faults.Partition); why != "" {
 		t.Skip(why)
 	}
 }
 
-// linked starts a target whose links can fail.
-func linked(t *testing.T) Cluster {
+// startWithRelay starts a target whose links can fail.
+func startWithRelay(t *testing.T) Cluster {
 	t.Helper()
-	needLinks(t)
+	requireNetworkFaults(t)
 	c, err := start(t, "talk", func(_ *Profile, o *Options) { o.Faults = []faults.Action{faults.Partition} })
 	if err != nil {
 		t.Fatal(err)
@@ -104,8 +103,8 @@ func linked(t *testing.T) Cluster {
 	return c
 }
 
-// between makes one node call another, and returns "ok" or the error.
-func between(t *testing.T, c Cluster, verb, from, to string) string {
+// callBetween makes one node call another, and returns "ok" or the error.
+func callBetween(t *testing.T, c Cluster, verb, from, to string) string {
 	t.Helper()
 	_, err := call(node(c, from).Address, verb+" "+node(c, to).Address)
 	if err == nil {
@@ -121,9 +120,9 @@ func isTimeout(err error) bool {
 
 func TestPartition(t *testing.T) {
 	t.Parallel()
-	c := linked(t)
+	c := startWithRelay(t)
 	broker := node(c, "broker-a").Address
-	if got := between(t, c, "call", "broker-a", "namesrv"); got != "ok" {
+	if got := callBetween(t, c, "call", "broker-a", "namesrv"); got != "ok" {
 		t.Fatalf("before: %s", got)
 	}
 	old, err := net.Dial("tcp", broker)
@@ -140,26 +139,26 @@ func TestPartition(t *testing.T) {
 		t.Errorf("effect %+v", e)
 	}
 	for _, ends := range [][2]string{{"broker-a", "namesrv"}, {"namesrv", "broker-a"}} {
-		if got := between(t, c, "try", ends[0], ends[1]); !strings.Contains(got, "timeout") {
+		if got := callBetween(t, c, "try", ends[0], ends[1]); !strings.Contains(got, "timeout") {
 			t.Errorf("%s → %s: %s", ends[0], ends[1], got)
 		}
 	}
-	if _, err := ask(old, "still there"); err != nil {
+	if _, err := roundTrip(old, "still there"); err != nil {
 		t.Errorf("clients are not cut off: %v", err)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := between(t, c, "call", "broker-a", "namesrv"); got != "ok" {
+	if got := callBetween(t, c, "call", "broker-a", "namesrv"); got != "ok" {
 		t.Errorf("healed: %s", got)
 	}
 	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := callWithin(broker, "x", callBound); !isTimeout(err) {
+	if _, err := callWithin(broker, "x", failureTimeout); !isTimeout(err) {
 		t.Errorf("a new connection: %v", err)
 	}
-	if _, err := askWithin(old, "x", callBound); !isTimeout(err) {
+	if _, err := roundTripWithin(old, "x", failureTimeout); !isTimeout(err) {
 		t.Errorf("an old connection: %v", err)
 	}
 	if err := fault(t.Context(), c, faults.Heal, "broker-a", 0); err != nil {
@@ -170,51 +169,49 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// A link that is cut in one direction still carries data in the other, if that needs no
-// answer.
+// A link that is partitioned in one direction still carries data in the other.
 func TestOneWay(t *testing.T) {
 	t.Parallel()
-	c := linked(t)
+	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := ask(conn, "x"); err != nil {
+	if _, err := roundTrip(conn, "x"); err != nil {
 		t.Fatal(err)
 	}
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a", Way: faults.Out, Peers: []string{faults.Clients}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := askWithin(conn, "call "+node(c, "namesrv").Address, callBound); !isTimeout(err) {
-		t.Errorf("an answer came: %v", err)
+	if _, err := roundTripWithin(conn, "call "+node(c, "namesrv").Address, failureTimeout); !isTimeout(err) {
+		t.Errorf("a response arrived: %v", err)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	// The question had arrived: its answer comes now, before anything is asked again.
-	_ = conn.SetDeadline(time.Now().Add(answerBound))
+	// The request had arrived, so its response comes without another request.
+	_ = conn.SetDeadline(time.Now().Add(successTimeout))
 	if got, err := bufio.NewReader(conn).ReadString('\n'); got != "ok\n" {
 		t.Errorf("after the cut: %q, %v", got, err)
 	}
 }
 
-// heldUntilHealed checks that a fault delays the answer to a line, and that the answer
-// comes as soon as the fault is over.
+// heldUntilHealed checks that a fault delays the response to a line until the fault ends.
 func heldUntilHealed(t *testing.T, c Cluster, f faults.Fault, conn net.Conn, line string) {
 	t.Helper()
 	e, err := c.Fault(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := askWithin(conn, line, callBound); !isTimeout(err) {
-		t.Errorf("%s: the answer came, %v", f, err)
+	if _, err := roundTripWithin(conn, line, failureTimeout); !isTimeout(err) {
+		t.Errorf("%s: a response arrived, %v", f, err)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	_ = conn.SetDeadline(time.Now().Add(answerBound))
+	_ = conn.SetDeadline(time.Now().Add(successTimeout))
 	if got, err := bufio.NewReader(conn).ReadString('\n'); got != line+"\n" {
 		t.Errorf("%s is over: %q, %v", f, got, err)
 	}
@@ -222,7 +219,7 @@ func heldUntilHealed(t *testing.T, c Cluster, f faults.Fault, conn net.Conn, lin
 
 func TestDelay(t *testing.T) {
 	t.Parallel()
-	c := linked(t)
+	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
@@ -233,13 +230,13 @@ func TestDelay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if took, err := ask(conn, "x"); err != nil || took < 2*by {
+	if took, err := roundTrip(conn, "x"); err != nil || took < 2*by {
 		t.Errorf("there and back took %s, %v", took, err)
 	}
 	if err := e.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if !quicker(t, conn, "x", by) {
+	if !eventuallyFaster(t, conn, "x", by) {
 		t.Errorf("healed, and it still takes %s", by)
 	}
 	heldUntilHealed(t, c, faults.Fault{Action: faults.Delay, Target: "broker-a", By: time.Hour, Way: faults.Out}, conn, "x")
@@ -248,7 +245,7 @@ func TestDelay(t *testing.T) {
 // Lost packets are sent again by TCP, which takes 200 ms or more each time.
 func TestLoss(t *testing.T) {
 	t.Parallel()
-	c := linked(t)
+	c := startWithRelay(t)
 	conn, err := net.Dial("tcp", node(c, "broker-a").Address)
 	if err != nil {
 		t.Fatal(err)
@@ -259,7 +256,7 @@ func TestLoss(t *testing.T) {
 	}
 	slow, all := 0, 0
 	for ; (slow == 0 || slow == all) && all < 100; all++ {
-		took, err := ask(conn, "x") // several losses in a row double the wait each time
+		took, err := roundTrip(conn, "x") // several losses in a row double the wait each time
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -268,14 +265,14 @@ func TestLoss(t *testing.T) {
 		}
 	}
 	if slow == 0 || slow == all {
-		t.Errorf("%d of %d questions were slow", slow, all)
+		t.Errorf("%d of %d requests were slow", slow, all)
 	}
 }
 
 // A node that is down refuses connections, as without a relay.
 func TestDownIsRefused(t *testing.T) {
 	t.Parallel()
-	c := linked(t)
+	c := startWithRelay(t)
 	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Kill, Target: "broker-a"})
 	if err != nil {
 		t.Fatal(err)
@@ -298,7 +295,7 @@ func TestDownIsRefused(t *testing.T) {
 // one, even if the relay notices it and not the node.
 func TestLostRaceOfRelay(t *testing.T) {
 	t.Parallel()
-	needLinks(t)
+	requireNetworkFaults(t)
 	taken := make(chan net.Listener, 1)
 	c, err := start(t, "late", func(_ *Profile, o *Options) {
 		o.Faults = []faults.Action{faults.Partition}

@@ -82,7 +82,7 @@ nodes:
 
 const goodNodes = "nodes: [{name: n, role: namesrv}, {name: a, role: broker}]\n"
 
-func TestParseMistakes(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, text string
@@ -150,7 +150,7 @@ func TestLoadFile(t *testing.T) {
 	if p.File != file || p.NameServers[0] != "h:9876" {
 		t.Errorf("got %+v", p)
 	}
-	if p, err = Load("go-single"); err != nil || p.File != "go-single.yaml" { // this folder has it
+	if p, err = Load("go-single"); err != nil || p.File != "go-single.yaml" { // the package directory has that file
 		t.Errorf("a file of the name beside is passed over for the library: %+v, %v", p, err)
 	}
 	for _, p := range Library() {

@@ -17,7 +17,7 @@ func TestPortsOfOtherProcesses(t *testing.T) {
 	// own program, and keep them open.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	const port = maxPort + 100 // nobody else asks for it
+	const port = maxPort + 100 // outside the range that is handed out
 	other, err := net.ListenPacket("udp4", fmt.Sprintf("127.0.0.1:%d", port+1))
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func node(c Cluster, name string) Node {
 	return Node{}
 }
 
-// fault makes a fault of a node and returns when it is over.
+// fault injects a fault and returns when it is over.
 func fault(ctx context.Context, c Cluster, a faults.Action, node string, lasts time.Duration) error {
 	e, err := c.Fault(ctx, faults.Fault{Action: a, Target: node, For: lasts})
 	if err != nil {
@@ -39,9 +39,9 @@ func fault(ctx context.Context, c Cluster, a faults.Action, node string, lasts t
 	return e.Wait(ctx)
 }
 
-// bounced starts a target and calls f, which restarts its broker. It checks that there
+// checkRestart starts a target and calls f, which restarts its broker. It checks that there
 // is a new process in the same place, and that no death was reported.
-func bounced(t *testing.T, mode string, f func(Cluster) error) (before, after Node) {
+func checkRestart(t *testing.T, mode string, f func(Cluster) error) (before, after Node) {
 	t.Helper()
 	c, err := start(t, mode, nil)
 	if err != nil {
@@ -90,14 +90,14 @@ func TestRestart(t *testing.T) {
 			t.Errorf("before %+v, after %+v", before, after)
 		}
 	}
-	bounced(t, "node", func(c Cluster) error { return fault(t.Context(), c, faults.Restart, "broker-a", time.Millisecond) })
+	checkRestart(t, "node", func(c Cluster) error { return fault(t.Context(), c, faults.Restart, "broker-a", time.Millisecond) })
 }
 
 func TestKill(t *testing.T) {
 	t.Parallel()
 	const down = 50 * time.Millisecond
 	began := time.Now()
-	bounced(t, "node", func(c Cluster) error { began = time.Now(); return fault(t.Context(), c, faults.Kill, "broker-a", down) })
+	checkRestart(t, "node", func(c Cluster) error { began = time.Now(); return fault(t.Context(), c, faults.Kill, "broker-a", down) })
 	if took := time.Since(began); took < down {
 		t.Errorf("it was down for %s at most", took)
 	}
@@ -140,7 +140,7 @@ func TestDownHasNoProcess(t *testing.T) {
 	if err := <-over; err == nil || !strings.Contains(err.Error(), "kill broker-a: interrupted: enough") {
 		t.Error(err)
 	}
-	// Whoever waited has gone; the node is down until somebody starts it.
+	// The caller has given up waiting; the node stays down until it is started.
 	if err := fault(t.Context(), c, faults.Start, "broker-a", 0); err != nil {
 		t.Error(err)
 	}
@@ -152,7 +152,7 @@ func TestDownHasNoProcess(t *testing.T) {
 	}
 }
 
-// state returns the kernel's letter for what a process does.
+// state returns the letter with which ps shows the state of a process.
 func state(pid int) string {
 	if runtime.GOOS != "linux" {
 		text, _ := exec.Command("ps", "-o", "state=", "-p", strconv.Itoa(pid)).Output()
@@ -290,7 +290,7 @@ func TestDeathAfterRestart(t *testing.T) {
 	}
 }
 
-func TestFaultOfNobody(t *testing.T) {
+func TestUnknownFaultTarget(t *testing.T) {
 	t.Parallel()
 	c, err := start(t, "node", nil)
 	if err != nil {
@@ -306,7 +306,7 @@ func TestFaultOfNobody(t *testing.T) {
 }
 
 // A node that died by itself is started again by hand, by its name or with all others.
-func TestRevive(t *testing.T) {
+func TestStartCrashedNode(t *testing.T) {
 	t.Parallel()
 	c, err := start(t, "node", nil)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestSine: the straight lines have the sine's number of messages, over whole
-// days, parts of one, and the bottom of a wave.
+// TestSine checks that the linear segments have as many messages as the sine wave: over whole days, part of a
+// day, and a trough.
 func TestSine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -29,7 +29,7 @@ func TestSine(t *testing.T) {
 		p := parse(t, fmt.Sprintf("phases: {a: {duration: %s, arrivals: {sine: {%s}}}}\n", c.phase, c.sine))
 		length := p.Phases[0].Duration
 		got := p.Phases[0].Arrivals[0].Planned(length)
-		want := numerically(func(at float64) float64 {
+		want := integrate(func(at float64) float64 {
 			return c.low + (c.high-c.low)*(1+math.Cos(2*math.Pi*(at/c.day-c.peak/24)))/2
 		}, length.Seconds())
 		if math.Abs(got-want) > .001*want {
@@ -42,8 +42,8 @@ func TestSine(t *testing.T) {
 	}
 }
 
-// numerically integrates f from 0 to end by the midpoints of many strips.
-func numerically(f func(float64) float64, end float64) float64 {
+// integrate integrates f from 0 to end by the midpoint rule.
+func integrate(f func(float64) float64, end float64) float64 {
 	const strips = 200_000
 	sum := 0.
 	for i := range strips {
@@ -99,7 +99,7 @@ func TestTrace(t *testing.T) {
 	}
 }
 
-// curved has what a curve can show.
+// curved has every feature that a curve can show.
 const curved = `
 producers: {a: , b: }
 phases:
@@ -144,8 +144,8 @@ func TestCurveIsExact(t *testing.T) {
 	}
 }
 
-// TestHighest looks at single stretches of a demand.
-func TestHighest(t *testing.T) {
+// TestMaxRateBetween checks the peak rate in parts of a phase.
+func TestMaxRateBetween(t *testing.T) {
 	t.Parallel()
 	const s = time.Second
 	a := Arrivals{Rate: []RatePoint{{2 * s, 10}, {4 * s, 30}, {4 * s, 100}, {5 * s, 100}, {5 * s, 20}}}

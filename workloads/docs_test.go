@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	manual   = "../docs/workloads.md"
-	newcomer = "../docs/other-benchmarks.md"
+	manual         = "../docs/workloads.md"
+	migrationGuide = "../docs/other-benchmarks.md"
 )
 
 var example = regexp.MustCompile("(?s)```yaml\n(.*?)```")
@@ -25,7 +25,7 @@ var example = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 func examples(t *testing.T) (raw string, all []string) {
 	t.Helper()
 	b, err := os.ReadFile(manual)
-	more, err2 := os.ReadFile(newcomer)
+	more, err2 := os.ReadFile(migrationGuide)
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +39,8 @@ func examples(t *testing.T) (raw string, all []string) {
 	return string(b), all
 }
 
-// besideExamples is a folder with the files that the examples name.
-func besideExamples(t *testing.T) string {
+// exampleDir returns a directory with the files that the examples name.
+func exampleDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range map[string]string{"arrivals.csv": "time,count\n0.5,2\n7\n", "payload.bin": "payload"} {
@@ -59,7 +59,7 @@ func TestDocumentation(t *testing.T) {
 	if len(all) < 15 {
 		t.Fatalf("%d examples", len(all))
 	}
-	dir := besideExamples(t)
+	dir := exampleDir(t)
 	for _, text := range all {
 		if _, err := Parse(filepath.Join(dir, "example.yaml"), []byte(text), nil); err != nil {
 			t.Errorf("%v\nin:\n%s", err, text)
@@ -99,7 +99,7 @@ const (
 	referenceEnd   = "<!-- reference: end -->\n"
 )
 
-// TestDocsReference holds the tables at the end of the manual to the schema.
+// TestDocsReference checks that the tables at the end of the manual match the schema.
 func TestDocsReference(t *testing.T) {
 	raw, err := os.ReadFile(manual)
 	if err != nil {

@@ -15,18 +15,17 @@ import (
 	"rmqbench/profiles/strictyaml"
 )
 
-var update = flag.Bool("update", false, "write what is said now into testdata")
+var update = flag.Bool("update", false, "regenerate the files in testdata")
 
 const transcript = "testdata/errors.txt"
 
-// TestMistakes replays the transcript: a workload, its --set flags, and what is
-// said about them, word for word.
+// TestErrorMessages replays the transcript: a workload, its --set flags, and the exact error text.
 //
 //	=== name
 //	the file
-//	--- --set flags, one a line
+//	--- --set flags, one per line
 //	--- said
-func TestMistakes(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	t.Parallel()
 	raw, err := os.ReadFile(transcript)
 	if err != nil {
@@ -42,7 +41,7 @@ func TestMistakes(t *testing.T) {
 			set = strings.Split(sets, "\n")
 		}
 		p, err := Parse("sale.yaml", []byte(text), set)
-		got := said(t, name, p, err)
+		got := errorText(t, name, p, err)
 		if sets != "" {
 			head = name + "\n" + text + "\n--- --set\n" + sets
 		}
@@ -59,16 +58,16 @@ func TestMistakes(t *testing.T) {
 }
 
 const preface = `
-Mistakes in workloads and what is said about them. TestMistakes replays this
-file; "go test ./workloads -run TestMistakes -update" writes it anew.
+Invalid workloads and their error messages. TestErrorMessages replays this
+file; "go test ./workloads -run TestErrorMessages -update" regenerates it.
 `
 
-// said checks the form of an error and returns its text.
-func said(t *testing.T, name string, p *Plan, err error) string {
+// errorText checks the form of an error and returns its text.
+func errorText(t *testing.T, name string, p *Plan, err error) string {
 	t.Helper()
 	var all *Errors
 	if !errors.As(err, &all) || p != nil {
-		t.Errorf("%s: no mistakes found, plan %v, error %v", name, p, err)
+		t.Errorf("%s: no errors found, plan %v, error %v", name, p, err)
 		return ""
 	}
 	for _, e := range all.List {
@@ -83,9 +82,8 @@ func said(t *testing.T, name string, p *Plan, err error) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestFiveMistakes: five mistakes of different kinds, five messages, in order,
-// once each, whatever ends the lines.
-func TestFiveMistakes(t *testing.T) {
+// TestFiveErrors checks that five different errors yield five messages, in order, with either line ending.
+func TestFiveErrors(t *testing.T) {
 	t.Parallel()
 	const text = `producers: # of orders
   shop: {sise: 1KiB}
@@ -115,16 +113,16 @@ func checkFive(t *testing.T, err error) {
 	}
 	want := []string{"2:10 producers.shop.sise", "5:15 phases.rush.duration", "6:22 phases.rush.arrivals.rate", "7:11 phases.drain.arrivals", "9:5 thresholds.0"}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("mistakes (-want +got):\n%s", diff)
+		t.Errorf("errors (-want +got):\n%s", diff)
 	}
 	if !strings.HasSuffix(err.Error(), "\n5 errors in sale.yaml; nothing was started.") {
 		t.Errorf("the end of %s", err)
 	}
 }
 
-// TestPlacesInThresholds: a mistake in a threshold is shown where it is (|), and not at the same text
-// before it.
-func TestPlacesInThresholds(t *testing.T) {
+// TestThresholdErrorColumn checks that an error is shown at its position (|), not at an earlier occurrence of
+// the same text.
+func TestThresholdErrorColumn(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{
 		"send.p50 <= |50", "send.rate >= 5/s per |5", "send.p99 <= 10ms per |10ms", "rush.|s.send.p99 <= 5s", "lost == |0.5", "rush.|us.receive.p99 <= 5s",
@@ -138,7 +136,7 @@ func TestPlacesInThresholds(t *testing.T) {
 	}
 }
 
-// TestBeyondBounds: what is more than a run can have is refused, and not cut off.
+// TestBeyondBounds checks that a workload beyond the limits is rejected, not truncated.
 func TestBeyondBounds(t *testing.T) {
 	t.Parallel()
 	const every = "consumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: %s, pause: {group: c, for: 1ms}}]}}\n"
@@ -159,7 +157,7 @@ func TestBeyondBounds(t *testing.T) {
 	}
 }
 
-// hostile are files that want to harm the reader.
+// hostile returns files that are designed to crash or stall the parser.
 func hostile() map[string]string {
 	bomb := "a: &a [x, x, x, x, x, x, x, x, x]\n"
 	for c := 'b'; c <= 'j'; c++ {
@@ -234,9 +232,9 @@ func TestHostile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, err := Parse("x.yaml", []byte(text), nil)
-			got := said(t, name, p, err)
+			got := errorText(t, name, p, err)
 			if got == "" || len(got) > 64<<10 {
-				t.Errorf("%d bytes are said", len(got))
+				t.Errorf("%d bytes of error text", len(got))
 			}
 			if i := strings.IndexFunc(got, func(r rune) bool { return r < ' ' && r != '\n' || r == 0x7f }); i >= 0 {
 				t.Errorf("a control character is written to the terminal: %q", got[max(0, i-20):i+20])
@@ -303,7 +301,7 @@ func checkErrors(t *testing.T, err error) {
 	t.Helper()
 	var all *Errors
 	if !errors.As(err, &all) || len(all.List) == 0 {
-		t.Fatalf("not a list of mistakes: %v", err)
+		t.Fatalf("not a list of errors: %v", err)
 	}
 	text := all.Error()
 	if i := strings.IndexFunc(text, func(r rune) bool { return r < ' ' && r != '\n' || r == 0x7f }); i >= 0 {
@@ -311,7 +309,7 @@ func checkErrors(t *testing.T, err error) {
 	}
 }
 
-// checkPlan holds what others rely on.
+// checkPlan checks the invariants that users of a Plan rely on.
 func checkPlan(t *testing.T, p *Plan) {
 	t.Helper()
 	total := 0.

@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// folder writes files of a test and returns where.
-func folder(t *testing.T, files map[string]string) string {
+// writeFiles writes files into a temporary directory and returns it.
+func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -31,7 +31,7 @@ func folder(t *testing.T, files map[string]string) string {
 // the plan alone makes the same plan.
 func TestExtends(t *testing.T) {
 	t.Parallel()
-	dir := folder(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"base.yaml": `
 description: base
 producers:
@@ -126,11 +126,11 @@ func loaded(t *testing.T, dir, name string, set ...string) *Plan {
 	return p
 }
 
-// TestVariablesInText: what a variable stands for is still one value when the text of the plan is read.
+// TestVariablesInText checks that the value of a variable is still one value when Plan.Text is parsed again.
 func TestVariablesInText(t *testing.T) {
 	t.Parallel()
 	for _, value := range []string{"of:", "a: b", "- a", "-", "? a", "null", "~", "---", "...", "<<", "a\tb", "-5", "12:30", "a-b", "http://x"} {
-		dir := folder(t, map[string]string{"w.yaml": "vars: {x: '" + value + "'}\ndescription: ${x}\n" + tiny})
+		dir := writeFiles(t, map[string]string{"w.yaml": "vars: {x: '" + value + "'}\ndescription: ${x}\n" + tiny})
 		if p := loaded(t, dir, "w.yaml"); p.Description != strings.ReplaceAll(value, "\t", " ") {
 			t.Errorf("%q became %q", value, p.Description)
 		}
@@ -152,11 +152,11 @@ func consumerNamesOf(p *Plan) (names []string) {
 	return names
 }
 
-// TestFilesBeside: names in a file are relative to that file, also when another
-// one extends it.
-func TestFilesBeside(t *testing.T) {
+// TestRelativePaths checks that paths are relative to the file that names them, also when another one extends
+// it.
+func TestRelativePaths(t *testing.T) {
 	t.Parallel()
-	dir := folder(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"base/bin/payload": "0123456789",
 		"base/a.csv":       "1\n",
 		"base/base.yaml":   "producers: {p: {content: {kind: file, path: bin/payload}}}\nphases: {rush: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n",
@@ -234,8 +234,8 @@ description: about ${name} and $money
 	}
 }
 
-// TestScale: lengths and times within phases are stretched, warm-ups, rates and
-// the lengths of faults are not, and drains are never too short.
+// TestScale checks that scale applies to durations and times within phases, but not to warm-ups, rates or the
+// duration of faults, and never shortens a drain.
 func TestScale(t *testing.T) {
 	t.Parallel()
 	const text = `

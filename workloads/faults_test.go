@@ -26,7 +26,7 @@ phases:
       - {at: {distribution: uniform, from: 50s, to: 60s}, fault: {freeze: any master, for: 3s}}
 `
 
-// TestFaults reads every kind of fault, once, again and again, and at random.
+// TestFaults reads every kind of fault: single, repeated, and at random times.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	const s = time.Second
@@ -62,8 +62,8 @@ func TestFaultsGetADrain(t *testing.T) {
 	}
 }
 
-// TestRandomEvents: what is drawn is a matter of the seed, is told, and follows
-// its distribution.
+// TestRandomEvents checks that random times depend on the seed, are shown in the summary, and follow their
+// distribution.
 func TestRandomEvents(t *testing.T) {
 	t.Parallel()
 	text := func(seed string) string {

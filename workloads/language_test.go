@@ -84,7 +84,7 @@ thresholds:
   - restart.server <= 5s
 `
 
-func TestTheRest(t *testing.T) {
+func TestAdvancedFeatures(t *testing.T) {
 	t.Parallel()
 	got := parse(t, fuller)
 	const s = time.Second
@@ -119,10 +119,10 @@ func TestTheRest(t *testing.T) {
 		t.Errorf("producers (-want +got):\n%s", diff)
 	}
 	none := Dist{Kind: DistFixed}
-	sql := pushing(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true, Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
+	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true, Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
 	sql.PullBatch, sql.MaxReconsume = 8, 3
 	of := func(c Consumer, topic string, mode Mode) Consumer {
-		c = pushing(c, topic, 20)
+		c = withConsumerDefaults(c, topic, 20)
 		c.Processing, c.Mode = none, mode
 		if c.Tags == "" {
 			c.Tags = "*"
@@ -211,16 +211,15 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-func TestSummaryOfTheRest(t *testing.T) {
+func TestSummaryOfAdvancedFeatures(t *testing.T) {
 	t.Parallel()
 	golden(t, "summary.txt", parse(t, fuller).Summary())
 }
 
-// TestEveryField: each field of a Plan can be said in YAML, but for what the machine
-// has to say.
+// TestEveryField checks that YAML can set every field of a Plan, except the computed ones.
 func TestEveryField(t *testing.T) {
 	t.Parallel()
-	dir := folder(t, map[string]string{"a.csv": "1\n", "b.bin": "b"})
+	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b"})
 	files := "producers: {p: {content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
 	seen := map[string]bool{"Plan.LeftOut": true}
 	for _, text := range []string{full, fuller, files, disasters} {
@@ -240,7 +239,7 @@ func TestEveryField(t *testing.T) {
 	}
 }
 
-// collect notes which fields below v have a value of their own.
+// collect records which fields below v are not zero.
 func collect(v reflect.Value, name string, seen map[string]bool) {
 	switch v.Kind() {
 	case reflect.Struct:

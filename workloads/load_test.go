@@ -24,11 +24,11 @@ func parse(t *testing.T, text string, set ...string) *Plan {
 	return p
 }
 
-// tiny is the least that a workload must say.
+// tiny is the smallest valid workload.
 const tiny = "phases:\n  rush: {duration: 5s, arrivals: 500/s}\n"
 
-// pushing fills in what a consumer group has that says nothing.
-func pushing(c Consumer, topic string, threads int) Consumer {
+// withConsumerDefaults fills in the defaults of a consumer group.
+func withConsumerDefaults(c Consumer, topic string, threads int) Consumer {
 	c.Topic, c.Threads, c.Mode, c.PullBatch, c.MaxReconsume = topic, threads, Push, 32, 16
 	return c
 }
@@ -53,7 +53,7 @@ func TestDefaults(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("plan (-want +got):\n%s", diff)
 	}
-	if want := fmt.Sprintf("%x", sha256.Sum256([]byte(tiny))); got.SHA256 != want { // as it always was: older runs and baselines have it
+	if want := fmt.Sprintf("%x", sha256.Sum256([]byte(tiny))); got.SHA256 != want { // stored runs and baselines depend on this
 		t.Errorf("SHA256 is %q, want %q", got.SHA256, want)
 	}
 }
@@ -61,7 +61,7 @@ func TestDefaults(t *testing.T) {
 func TestConsumersGetADrain(t *testing.T) {
 	t.Parallel()
 	p := parse(t, tiny+"consumers: {fulfilment: }\n")
-	want := []Consumer{pushing(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20)}
+	want := []Consumer{withConsumerDefaults(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20)}
 	if diff := cmp.Diff(want, p.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
 	}
@@ -154,9 +154,9 @@ func TestEverything(t *testing.T) {
 			Tags:    []Tag{{"info", 1}, {"warn", 1}},
 		}},
 		Consumers: []Consumer{
-			pushing(Consumer{Name: "billing", Members: 2, Tags: "paid || created", Processing: Dist{Kind: DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
-			pushing(Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: Dist{Kind: DistFixed, A: 200}}, "orders", 20),
-			pushing(Consumer{Name: "all", Members: 1, Tags: "*", Processing: Dist{Kind: DistUniform, A: 0, B: 1000}}, "logs", 20),
+			withConsumerDefaults(Consumer{Name: "billing", Members: 2, Tags: "paid || created", Processing: Dist{Kind: DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
+			withConsumerDefaults(Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: Dist{Kind: DistFixed, A: 200}}, "orders", 20),
+			withConsumerDefaults(Consumer{Name: "all", Members: 1, Tags: "*", Processing: Dist{Kind: DistUniform, A: 0, B: 1000}}, "logs", 20),
 		},
 		Phases: []Phase{
 			{Name: "start", Duration: s, Warmup: true, Arrivals: []Arrivals{constant("shop", 20)}},
@@ -262,7 +262,7 @@ func TestSet(t *testing.T) {
 	}
 }
 
-// TestPlanned compares Planned and Peak with figures worked out by hand.
+// TestPlanned compares Planned and Peak with values calculated by hand.
 func TestPlanned(t *testing.T) {
 	t.Parallel()
 	const s = time.Second
@@ -312,7 +312,7 @@ func TestLibrary(t *testing.T) {
 	}
 }
 
-// TestFlashSale holds the default run to what the README promises.
+// TestFlashSale checks the default run against what the README promises.
 func TestFlashSale(t *testing.T) {
 	t.Parallel()
 	p, err := Load("flashsale.yaml", Options{Dir: t.TempDir()})
@@ -364,7 +364,7 @@ func TestFind(t *testing.T) {
 		"workloads/flashsale.yaml":             library["flashsale.yaml"],
 		"workloads/steady":                     library["steady.yaml"],
 		"steady.yml":                           library["steady.yaml"],
-		"smoke.yaml":                           library["smoke.yaml"], // a folder of that name is no workload
+		"smoke.yaml":                           library["smoke.yaml"], // a directory of that name is not a workload
 		"mine.yml":                             "mine",
 		"deep/er/own":                          "deep",
 		filepath.Join(dir, "deep/er/own.yaml"): "deep",
@@ -379,7 +379,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestFolderIsNoWorkload(t *testing.T) {
+func TestDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "sales"), 0o755); err != nil {

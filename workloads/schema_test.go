@@ -14,7 +14,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// compiled is the published schema, as a validator of others reads it.
+// compiled returns the published schema, compiled by an independent validator.
 func compiled(t *testing.T) *jsonschema.Schema {
 	t.Helper()
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(Schema))
@@ -33,8 +33,8 @@ func compiled(t *testing.T) *jsonschema.Schema {
 	return s
 }
 
-// validate reads text with a YAML parser of others and holds it to the schema.
-// read is false when that parser cannot read it.
+// validate parses text with an independent YAML parser and validates it against the schema. read is false if
+// that parser fails.
 func validate(t *testing.T, s *jsonschema.Schema, text string) (read bool, invalid error) {
 	t.Helper()
 	var v any
@@ -52,10 +52,9 @@ func validate(t *testing.T, s *jsonschema.Schema, text string) (read bool, inval
 	return true, s.Validate(doc)
 }
 
-// TestPatternsAreForAll: editors and validators have regular expressions of
-// their own; classes of Unicode such as \p{L} are unknown to some of them, which
-// then refuse the whole schema.
-func TestPatternsAreForAll(t *testing.T) {
+// TestPatternsArePortable checks that the schema uses no Unicode classes such as \p{L}, for which some editors
+// and validators reject the whole schema.
+func TestPatternsArePortable(t *testing.T) {
 	t.Parallel()
 	if i := bytes.Index(Schema, []byte(`\\p`)); i >= 0 {
 		t.Errorf("a class of Unicode: %s", Schema[i:i+40])
@@ -68,9 +67,8 @@ func TestPatternsAreForAll(t *testing.T) {
 	}
 }
 
-// TestEditorsSayWhatToWrite: what editors show instead of a pattern names an
-// example that the pattern takes.
-func TestEditorsSayWhatToWrite(t *testing.T) {
+// TestPatternExamples checks that the text which editors show for a pattern has an example that matches it.
+func TestPatternExamples(t *testing.T) {
 	t.Parallel()
 	said := regexp.MustCompile(`"pattern": ("[^"]*"), "patternErrorMessage": "[^"]* for example ([^"]*)"`).FindAllSubmatch(Schema, -1)
 	if len(said) < 5 {
@@ -87,8 +85,8 @@ func TestEditorsSayWhatToWrite(t *testing.T) {
 	}
 }
 
-// TestSchemaTakes what is right: the library, the manual, and every key.
-func TestSchemaTakes(t *testing.T) {
+// TestSchemaAccepts checks the schema against the library, the manual, and every key.
+func TestSchemaAccepts(t *testing.T) {
 	t.Parallel()
 	s := compiled(t)
 	all := map[string]string{"everything": full, "everything new": fuller}
@@ -110,9 +108,9 @@ func TestSchemaTakes(t *testing.T) {
 	}
 }
 
-// beyond are the mistakes of the transcript that a schema cannot see, because
-// they are about more than one place, or about names of the user's own.
-var beyond = []string{
+// beyondSchema are the errors of the transcript that a schema cannot detect, because they involve several
+// values or user-defined names.
+var beyondSchema = []string{
 	"intensity beyond bounds", "scale beyond bounds", "templates", "references", "no tags are sent", "unused", "whose arrivals", "points",
 	"order of phases", "nothing to measure", "too many messages", "thresholds that cannot be judged", "thresholds without consumers",
 	"a base that is not there", "files without an end", "a circle", "a base that extends itself", "a chain too long", "a variable as base",
@@ -121,8 +119,8 @@ var beyond = []string{
 	"thresholds on times that are measured elsewhere", "gaps of faults", "gaps of faults that are not there",
 }
 
-// TestSchemaRefuses: a mistake in the form of a workload is one for an editor, too.
-func TestSchemaRefuses(t *testing.T) {
+// TestSchemaRejects checks that editors flag the structural errors that Load reports.
+func TestSchemaRejects(t *testing.T) {
 	t.Parallel()
 	s := compiled(t)
 	raw, err := os.ReadFile(transcript)
@@ -136,14 +134,14 @@ func TestSchemaRefuses(t *testing.T) {
 			continue
 		}
 		ok, invalid := validate(t, s, text)
-		if ok && (invalid == nil) != slices.Contains(beyond, name) {
+		if ok && (invalid == nil) != slices.Contains(beyondSchema, name) {
 			t.Errorf("%s: the schema says %v", name, invalid)
 		}
 	}
 }
 
-// TestSchemaRefusesEach breaks one thing of a workload at a time.
-func TestSchemaRefusesEach(t *testing.T) {
+// TestSchemaRejectsEach breaks one thing of a workload at a time.
+func TestSchemaRejectsEach(t *testing.T) {
 	t.Parallel()
 	s := compiled(t)
 	for _, text := range []string{

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDemand(t *testing.T) {
+func TestParseThreshold(t *testing.T) {
 	t.Parallel()
 	plan, err := Load("flashsale", Options{Dir: t.TempDir()})
 	if err != nil {
@@ -36,7 +36,7 @@ func TestDemand(t *testing.T) {
 	}
 }
 
-// TestAtTheLimit: what is just as much as a threshold allows meets it, whatever its unit.
+// TestAtTheLimit checks that a value equal to the limit meets a threshold, in every unit.
 func TestAtTheLimit(t *testing.T) {
 	t.Parallel()
 	plan, err := Load("flashsale", Options{Dir: t.TempDir()})

@@ -1,6 +1,5 @@
-// Package faults has the words for faults that are made on purpose: what happens, to which
-// node of a cluster, and for how long. The workload language, the commands and the targets
-// share them.
+// Package faults describes injected faults: the action, the node that it applies to, and the duration. The
+// workload language, the command line and package profiles share these types, which are plain data.
 package faults
 
 import (
@@ -16,7 +15,7 @@ type Fault struct {
 	// without a target repairs all nodes.
 	Target string `json:"target,omitempty"`
 	// For is how long the fault lasts. For a node that is stopped, it is the time from
-	// the end of the process to the next start. 0: until somebody ends the fault; in a
+	// the end of the process to the next start. 0: until a repair ends the fault; in a
 	// workload, the node is started again at once.
 	For time.Duration `json:"for,omitempty"`
 
@@ -55,7 +54,7 @@ func (f Fault) ByRole() bool {
 	return is
 }
 
-// Action is what is done to a node.
+// Action is the kind of a fault, or of a repair.
 type Action string
 
 // The actions.
@@ -72,7 +71,7 @@ const (
 	FullDisk Action = "fullDisk" // the node's disk has no free space
 	SlowDisk Action = "slowDisk" // each call that waits for the disk takes By longer
 
-	Start Action = "start" // ends kill and stop, and starts a node that died by itself
+	Start Action = "start" // ends kill and stop, and starts a node that has crashed
 	Thaw  Action = "thaw"  // ends freeze
 	Heal  Action = "heal"  // ends faults of links and disks
 )

@@ -5,7 +5,7 @@ import (
 	"regexp"
 )
 
-// Role is what a node is in its cluster at the moment, or what a target asks for. The zero
+// Role is the current role of a node, or the role that a fault target selects. The zero
 // value is that of a node without a role.
 type Role struct {
 	Name  string // Master, Slave, Leader or Follower
@@ -42,7 +42,7 @@ func ParseRole(target string) (Role, bool) {
 // IsTarget reports whether text has the form of a node's name or of a role.
 func IsTarget(text string) bool { return nameForm.MatchString(text) || roleForm.MatchString(text) }
 
-// Includes reports whether a node with the role has is one that r asks for.
+// Includes reports whether a node with the role has is selected by r.
 func (r Role) Includes(has Role) bool {
 	return r.Name != "" && r.Name == has.Name && (r.Group == "" || r.Group == has.Group)
 }

@@ -23,7 +23,7 @@ func WriteScript(t *testing.T, path, text string) {
 	}
 }
 
-// FakeMachine gives the test a PATH of its own with a pretended java.
+// FakeMachine gives the test its own PATH and cache, with a fake java.
 func FakeMachine(t *testing.T) (bin, cache string) {
 	t.Helper()
 	bin, cache = t.TempDir(), t.TempDir()
@@ -51,7 +51,7 @@ func TestDistribution(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("ROCKETMQ_HOME", home)
 	if _, err := Find(t.Context()); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), home) {
-		t.Errorf("empty folder: %v", err)
+		t.Errorf("empty directory: %v", err)
 	}
 	WriteScript(t, filepath.Join(home, "lib", "rocketmq-broker-5.2.0.jar"), "")
 	p, err := Find(t.Context())
@@ -61,9 +61,9 @@ func TestDistribution(t *testing.T) {
 	if p.Version != "5.2.0" || p.Home != home || p.Major != 17 || p.Classpath != home+"/conf:"+home+"/lib/*" {
 		t.Errorf("got %+v", p)
 	}
-	said := ""
-	if p, err := FindVersion(t.Context(), "5.3.3", func(text string) { said += text }); err != nil || p.Version != "5.2.0" || !strings.Contains(said, "5.2.0, which is run instead of 5.3.3") {
-		t.Errorf("another version than asked for: %+v, %v, %q", p, err, said)
+	notices := ""
+	if p, err := FindVersion(t.Context(), "5.3.3", func(text string) { notices += text }); err != nil || p.Version != "5.2.0" || !strings.Contains(notices, "5.2.0, which is run instead of 5.3.3") {
+		t.Errorf("another version than requested: %+v, %v, %q", p, err, notices)
 	}
 	// Nodes start elsewhere, where a relative path would lead to nothing.
 	WriteScript(t, filepath.Join(home, "jdk", "bin", "java"), `echo 'openjdk version "21"' >&2`)
@@ -75,8 +75,7 @@ func TestDistribution(t *testing.T) {
 	}
 }
 
-// Several callers that need the jars at the same time get them from one run of Maven. What a killed
-// one has left goes.
+// Concurrent callers get the jars from one run of Maven, which removes what a killed run has left.
 func TestFetchOnce(t *testing.T) {
 	bin, cache := FakeMachine(t)
 	runs := filepath.Join(t.TempDir(), "runs")
@@ -122,7 +121,7 @@ echo 'Could not transfer artifact'; exit 1`)
 	}
 }
 
-func TestLockWaitsNoLongerThanAsked(t *testing.T) {
+func TestLockHonorsContext(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
 	unlock, err := lockFile(t.Context(), path)

@@ -47,7 +47,7 @@ func TestReplicas(t *testing.T) {
 	}
 }
 
-func TestGroupMistakes(t *testing.T) {
+func TestTopologyErrors(t *testing.T) {
 	t.Parallel()
 	const head = "name: a\nkind: go\nnodes:\n  - {name: n, role: namesrv}\n"
 	for text, want := range map[string]string{
@@ -71,19 +71,19 @@ func TestGroupMistakes(t *testing.T) {
 	}
 }
 
-// town answers for a whole cluster, from the config files of its nodes: the first
-// broker of a group is master, and the others are in sync after some questions.
-type town struct {
-	dir      string
-	mu       sync.Mutex
-	asked    int
-	patience int                 // questions until all are in sync
-	masters  map[string]string   // group → address; a test may move one
-	brokers  map[string][]string // group → addresses
-	leader   string
+// fakeCluster responds for a whole cluster, using the config files of its nodes. The first broker of a group is
+// master, and the others are in sync after a number of requests.
+type fakeCluster struct {
+	dir       string
+	mu        sync.Mutex
+	requests  int
+	syncAfter int                 // requests until all replicas are in sync
+	masters   map[string]string   // group → address; a test may move one
+	brokers   map[string][]string // group → addresses
+	leader    string
 }
 
-func (w *town) read() {
+func (w *fakeCluster) read() {
 	files, _ := filepath.Glob(filepath.Join(w.dir, "*.conf"))
 	w.brokers = map[string][]string{}
 	for _, file := range files { // in the order of their names
@@ -102,10 +102,10 @@ func (w *town) read() {
 	}
 }
 
-func (w *town) ask(address string, request *protocol.Command) (protocol.Header, []byte, error) {
+func (w *fakeCluster) respond(address string, request *protocol.Command) (protocol.Header, []byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.asked++
+	w.requests++
 	w.read()
 	switch request.Code {
 	case protocol.CodeGetBrokerClusterInfo:
@@ -133,7 +133,7 @@ func (w *town) ask(address string, request *protocol.Command) (protocol.Header, 
 			if a == w.masters[group] {
 				master = i + 1
 			}
-			if a == w.masters[group] || w.asked > w.patience {
+			if a == w.masters[group] || w.requests > w.syncAfter {
 				inSync = append(inSync, i+1)
 			}
 		}
@@ -145,14 +145,14 @@ func (w *town) ask(address string, request *protocol.Command) (protocol.Header, 
 	return nil, nil, fmt.Errorf("code %d rejected", request.Code)
 }
 
-func elect(t *testing.T, patience int, change func(*Options)) (Cluster, *town) {
+func startWithControllers(t *testing.T, syncAfter int, change func(*Options)) (Cluster, *fakeCluster) {
 	t.Helper()
 	p, err := Load("go-controller")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &town{dir: t.TempDir(), masters: map[string]string{}, patience: patience}
-	opt := Options{Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.ask), Command: []string{os.Args[0]}, Env: []string{playEnv + "=node"}}
+	w := &fakeCluster{dir: t.TempDir(), masters: map[string]string{}, syncAfter: syncAfter}
+	opt := Options{Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.respond), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"}}
 	if change != nil {
 		change(&opt)
 	}
@@ -171,7 +171,7 @@ func elect(t *testing.T, patience int, change func(*Options)) (Cluster, *town) {
 // Controllers know each other and the brokers know them, before any is started.
 func TestElectedConfig(t *testing.T) {
 	t.Parallel()
-	c, w := elect(t, 0, nil)
+	c, w := startWithControllers(t, 0, nil)
 	var controllers, peers []string
 	for _, n := range c.Nodes() {
 		if n.Role == RoleController {
@@ -206,7 +206,7 @@ func TestElectedConfig(t *testing.T) {
 // Roles are looked up when the fault happens.
 func TestTargetsByRole(t *testing.T) {
 	t.Parallel()
-	c, w := elect(t, 0, nil)
+	c, w := startWithControllers(t, 0, nil)
 	hit := func(target string) string {
 		t.Helper()
 		e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Freeze, Target: target})
@@ -257,29 +257,29 @@ func TestTargetsByRole(t *testing.T) {
 }
 
 // Start waits until all replicas are in sync, and reports what is missing meanwhile.
-func TestSettle(t *testing.T) {
+func TestAwaitHealthy(t *testing.T) {
 	t.Parallel()
-	said := make(chan string, 100)
-	_, w := elect(t, 150, func(o *Options) { o.Notice = func(text string) { said <- text } })
-	if w.asked <= 150 {
-		t.Errorf("it was not waited for: %d questions", w.asked)
+	notices := make(chan string, 100)
+	_, w := startWithControllers(t, 150, func(o *Options) { o.Notice = func(text string) { notices <- text } })
+	if w.requests <= 150 {
+		t.Errorf("it was not waited for: %d requests", w.requests)
 	}
 	select {
-	case got := <-said:
+	case got := <-notices:
 		if got != "waiting: 1 of 2 replicas of broker-a are in sync" {
 			t.Errorf("told: %q", got)
 		}
-	default: // too quick to be worth a word
+	default: // it took less than healthNoticeAfter
 	}
 }
 
 // If a node dies while Start waits for the others, Start returns an error.
-func TestSettleSeesDeath(t *testing.T) {
+func TestExitDuringStart(t *testing.T) {
 	t.Parallel()
 	p, _ := Load("go-single")
 	dir := t.TempDir()
 	_, err := p.Start(t.Context(), Options{
-		Dir: dir, Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=short"},
+		Dir: dir, Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=short"},
 		Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 			firstTime(dir, "polled") // the broker exits now
 			return nil, nil, errors.New("nobody there")

@@ -24,28 +24,26 @@ import (
 	"rmqbench/profiles/internal/rocketmq"
 )
 
-// The test binary started again with this variable plays a node, or a program
-// that starts nodes.
-const playEnv = "RMQBENCH_TEST_PLAY"
+// With this variable set, the test binary acts as a node, or as a program that starts nodes.
+const fakeModeEnv = "RMQBENCH_TEST_PLAY"
 
 func TestMain(m *testing.M) {
-	switch os.Getenv(playEnv) {
+	switch os.Getenv(fakeModeEnv) {
 	case "":
 		os.Exit(m.Run())
 	case "parent":
-		playParent(func(Cluster) error { return nil })
+		runFakeParent(func(Cluster) error { return nil })
 	case "faultyparent":
-		playParent(restartAndFreeze)
+		runFakeParent(restartAndFreeze)
 	case "linkedparent":
-		playParent(func(Cluster) error { return nil }, faults.Partition, faults.SlowDisk)
+		runFakeParent(func(Cluster) error { return nil }, faults.Partition, faults.SlowDisk)
 	default:
-		os.Exit(playNode(os.Getenv(playEnv), os.Args[1:]))
+		os.Exit(runFakeNode(os.Getenv(fakeModeEnv), os.Args[1:]))
 	}
 }
 
-// playNode listens where its config file says, as a node does, and behaves as
-// the mode wants.
-func playNode(mode string, args []string) int {
+// runFakeNode listens where its config file says, and behaves according to mode.
+func runFakeNode(mode string, args []string) int {
 	role, conf, dir := args[0], readProperties(args[len(args)-1]), filepath.Dir(args[len(args)-1])
 	if mode == "late" && role == RoleBroker {
 		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
@@ -59,7 +57,7 @@ func playNode(mode string, args []string) int {
 		}
 		defer l.Close()
 		if mode == "talk" {
-			go talk(l)
+			go serveEcho(l)
 		}
 	}
 	term := make(chan os.Signal, 1)
@@ -117,11 +115,10 @@ func readProperties(file string) map[string]string {
 	return all
 }
 
-// playParent starts a target, does something to it, says which processes it
-// has, and waits to be killed.
-func playParent(do func(Cluster) error, prepared ...faults.Action) {
+// runFakeParent starts a cluster, calls do, prints the nodes, and waits to be killed.
+func runFakeParent(do func(Cluster) error, prepared ...faults.Action) {
 	p, _ := Load("go-single")
-	c, err := p.Start(context.Background(), Options{Command: []string{os.Args[0]}, Env: []string{playEnv + "=node"}, Faults: prepared})
+	c, err := p.Start(context.Background(), Options{Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"}, Faults: prepared})
 	if err == nil {
 		err = do(c)
 	}
@@ -141,7 +138,7 @@ func start(t *testing.T, mode string, change func(*Profile, *Options)) (Cluster,
 	}
 	opt := Options{
 		Dir: t.TempDir(), Data: t.TempDir(),
-		Command: []string{os.Args[0]}, Env: []string{playEnv + "=" + mode},
+		Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=" + mode},
 	}
 	if change != nil {
 		change(p, &opt)
@@ -306,7 +303,7 @@ func TestBusyPort(t *testing.T) {
 	}
 }
 
-func TestRefusedOverride(t *testing.T) {
+func TestRejectedOverride(t *testing.T) {
 	t.Parallel()
 	for key, want := range map[string]string{"brokerIP1": "set by rmqbench itself", "brokerName": "into the settings of that node"} {
 		_, err := start(t, "node", func(_ *Profile, o *Options) { o.Overrides = map[string]string{key: "1.2.3.4"} })
@@ -320,7 +317,7 @@ func TestInterruptedStart(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	p, _ := Load("go-single")
-	opt := Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{playEnv + "=silent"}}
+	opt := Options{Dir: t.TempDir(), Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=silent"}}
 	go func() {
 		// The broker's log exists once its process does.
 		waitUntil(func() bool { return exists(filepath.Join(opt.Dir, "broker-a.log")) })
@@ -384,7 +381,7 @@ func TestParentKilled(t *testing.T) {
 
 func parentKilled(t *testing.T, mode string) {
 	parent := exec.Command(os.Args[0])
-	parent.Env = append(os.Environ(), playEnv+"="+mode, "TMPDIR="+t.TempDir())
+	parent.Env = append(os.Environ(), fakeModeEnv+"="+mode, "TMPDIR="+t.TempDir())
 	out, err := parent.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
