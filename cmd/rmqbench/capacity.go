@@ -129,13 +129,6 @@ func (f *capacityFlags) bounds() (maxRate, tolerance float64, err error) {
 	return maxRate, tolerance, nil
 }
 
-func flagMistake(name, value string, err error, want string) error {
-	if err != nil {
-		return fmt.Errorf("--%s %s: %w", name, value, err)
-	}
-	return fmt.Errorf("--%s %s: want %s", name, value, want)
-}
-
 // capacityConfig checks the flags and converts them.
 func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Config, err error) {
 	c = capacity.Config{Objectives: f.slo, MaxTime: f.maxTime, Resume: f.resume}

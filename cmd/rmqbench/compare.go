@@ -283,3 +283,14 @@ func (s *state) written(c *compare.Comparison, f *compareFlags) string {
 	screen, _ := s.screen(s.stdout)
 	return c.Text(screen) + "\n"
 }
+
+// compareFile is the name of the page of a comparison.
+const compareFile = "compare.html"
+
+// madeAgain tells the reader of a comparison of runs that were moved aside.
+func madeAgain(left int) []string {
+	if left == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("Runs left out because they were broken off and made again: %d.", left)}
+}

@@ -1,17 +1,12 @@
 package main
 
 import (
-	"bufio"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -144,43 +139,3 @@ func (s *state) archive(rec *results.Record, out string) error {
 	s.say("Archive: %s\n", out)
 	return nil
 }
-
-// writeNew writes a file that is not there yet, a pipe, or standard output. The file gets its
-// name once it is whole: nobody could tell the half of a table from all of it. The bytes are
-// written as they are, so write has to escape text.
-func (s *state) writeNew(path string, write func(io.Writer) error) error {
-	if path == "" || path == "/dev/stdout" { // which may be a file that is there
-		w := bufio.NewWriter(terminal.Unwrap(s.stdout))
-		err := write(w)
-		if err == nil {
-			err = w.Flush()
-		}
-		return err
-	}
-	if isStream(path) {
-		return writeStream(path, write)
-	}
-	there := wrong(fmt.Errorf("%s is there already: remove it, or name another file with --out", path))
-	if _, err := os.Lstat(path); err == nil {
-		return there
-	}
-	f, err := unfinished(path)
-	if err != nil {
-		return wrong(fmt.Errorf("writing the export: %w; name a file that can be written with --out", err))
-	}
-	w := bufio.NewWriter(f)
-	err = cmp.Or(write(w), w.Flush(), f.Chmod(0o644), f.Sync(), f.Close()) // the others follow from the first
-	if err == nil {
-		err = finish(f.Name(), path)
-	}
-	switch {
-	case errors.Is(err, fs.ErrExist): // of another process, which was faster
-		return errors.Join(there, os.Remove(f.Name()))
-	case err != nil:
-		return failed(errors.Join(fmt.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
-	}
-	return nil
-}
-
-// isArchive reports whether an argument is a file that is to have a run in it.
-func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, ".json") }

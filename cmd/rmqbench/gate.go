@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
@@ -11,13 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/cmd/internal/terminal"
-	"rmqbench/report"
 	"rmqbench/report/gate"
 	"rmqbench/results"
 )
@@ -30,29 +26,6 @@ type gateFlags struct {
 	minEffect             string
 	opt                   gate.Options
 }
-
-// toOutput stands for --markdown without a file.
-const toOutput = "-"
-
-// fileOrOutput is a flag with or without a file; the help shows it as --markdown[=FILE].
-type fileOrOutput string
-
-// noFile is the value of the flag alone.
-const noFile = "FILE"
-
-// Set implements pflag.Value.
-func (f *fileOrOutput) Set(file string) error {
-	if *f = fileOrOutput(file); file == noFile {
-		*f = toOutput
-	}
-	return nil
-}
-
-// String implements pflag.Value.
-func (f *fileOrOutput) String() string { return string(*f) }
-
-// Type implements pflag.Value: of a bool, the help names no value but that in brackets.
-func (f *fileOrOutput) Type() string { return "bool" }
 
 func newGate(s *state) *cobra.Command {
 	f := &gateFlags{}
@@ -100,15 +73,6 @@ func newGate(s *state) *cobra.Command {
 	flags.BoolVar(&f.opt.Force, "force", false, "accept a baseline of another workload, target or machine, with a warning")
 	completeFiles(cmd, map[string][]string{"baseline": {"json"}, "junit": {"xml"}, "markdown": {"md"}, "html": {"html"}})
 	return cmd
-}
-
-// completeFiles offers files with these endings for flags.
-func completeFiles(cmd *cobra.Command, endings map[string][]string) {
-	for name, all := range endings {
-		if err := cmd.MarkFlagFilename(name, all...); err != nil {
-			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // no such flag: a mistake of this program
-		}
-	}
 }
 
 func (s *state) gate(args []string, f *gateFlags) error {
@@ -160,19 +124,6 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	return nil
 }
 
-// parseEffect reads --min-effect, "10%" or "0.1".
-func parseEffect(text string) (float64, error) {
-	number, percent := strings.CutSuffix(strings.TrimSpace(text), "%")
-	v, err := strconv.ParseFloat(number, 64)
-	if percent {
-		v /= 100
-	}
-	if err != nil || !(v > 0 && v <= 10) || !percent && v >= 1 { // 5 is meant as 5 %
-		return 0, fmt.Errorf("--min-effect %s: want a change such as 5%% or 0.05", text)
-	}
-	return v, nil
-}
-
 // printGate writes the decision to standard output.
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	screen, _ := s.screen(s.stdout)
@@ -210,55 +161,6 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 		}
 	}
 	return nil
-}
-
-// replaceOurs writes a file, over an older one of the same kind but over nothing
-// else: a README or a baseline speaks of rmqbench too.
-func replaceOurs(path string, body []byte) error {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target // or the new file would take the place of the link
-	}
-	if isStream(path) {
-		return writeStream(path, func(w io.Writer) error { _, err := terminal.NewWriter(w).Write(body); return err })
-	}
-	old, err := os.ReadFile(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
-		return fmt.Errorf("%w; name a file that can be written", err)
-	case len(old) > 0 && !report.SameKind(old, body):
-		return fmt.Errorf("%s is there and was not made by rmqbench: move it away, or name another file", path)
-	}
-	if err := results.ReplaceFile(path, body); err != nil {
-		return fmt.Errorf("%w; name a file that can be written", err)
-	}
-	return nil
-}
-
-// isStream reports whether a path is that of a pipe or a device, such as /dev/stdout and
-// /dev/null. A file must not take its place, and there may be nothing to read for ever.
-func isStream(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && !info.IsDir() && !info.Mode().IsRegular()
-}
-
-// writeStream writes to a pipe or a device.
-func writeStream(path string, write func(io.Writer) error) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return fmt.Errorf("%w; name a file that can be written", err)
-	}
-	w := bufio.NewWriter(f)
-	return cmp.Or(write(w), w.Flush(), f.Close()) // the others follow from the first
-}
-
-func appendTo(file, text string) error {
-	f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text + "\n")
-	return errors.Join(err, f.Close())
 }
 
 // updateBaseline makes runs the baseline. A file that is there has to be one.

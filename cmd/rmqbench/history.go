@@ -3,15 +3,11 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"rmqbench/report/gate"
 	"rmqbench/results"
-	"rmqbench/workloads/runner"
 )
 
 // historyFlags are what the user asks of a history beside the runs.
@@ -86,58 +82,4 @@ func (s *state) history(args []string, f *historyFlags) error {
 		}
 	}
 	return err
-}
-
-// openReadable opens every run in and below the arguments that can be read, and
-// says which cannot. An argument that is not there is an error.
-func openReadable(args []string) (recs []*results.Record, left []string, err error) {
-	for _, arg := range args {
-		if isArchive(arg) {
-			if rec, err := openArchive(arg); err != nil {
-				left = append(left, fmt.Sprintf("Left out: %v.", err))
-			} else {
-				recs = append(recs, rec)
-			}
-			continue
-		}
-		dir := runFolder(arg)
-		switch {
-		case dir == "" && arg == results.DefaultRoot:
-			return nil, nil, fmt.Errorf("there are no runs in %s: make some with `rmqbench run flashsale.yaml`, or name the folder that has them", arg)
-		case dir == "":
-			return nil, nil, fmt.Errorf("%s is not there; give a folder with runs, such as %s", arg, results.DefaultRoot)
-		}
-		dirs, _ := runner.Find(dir)
-		dirs, searches := withoutSteps(filepath.Clean(dir), dirs)
-		for _, search := range searches {
-			left = append(left, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))
-		}
-		for _, d := range dirs {
-			rec, err := openFound(d)
-			if err != nil {
-				left = append(left, fmt.Sprintf("Left out: %v.", err))
-				continue
-			}
-			recs = append(recs, rec)
-		}
-	}
-	if len(recs)+len(left) == 0 {
-		return nil, nil, noRunIn(strings.Join(args, ", "))
-	}
-	return recs, left, nil
-}
-
-// withoutSteps takes out the runs of capacity searches below dir, and returns the folders of these:
-// each step would be a series of its own.
-func withoutSteps(dir string, runs []string) (rest, searches []string) {
-	for _, run := range runs {
-		in := filepath.Dir(run)
-		switch {
-		case run == dir, in == dir, !isFile(filepath.Join(in, results.CapacityFile)):
-			rest = append(rest, run)
-		case !slices.Contains(searches, in):
-			searches = append(searches, in)
-		}
-	}
-	return rest, searches
 }

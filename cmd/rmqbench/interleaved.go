@@ -269,14 +269,6 @@ func (t *interleavedSeries) checkValidRuns() error {
 	return noneValid(variants)
 }
 
-func commaList(list string) []string {
-	all := strings.Split(list, ",")
-	for i := range all {
-		all[i] = strings.TrimSpace(all[i])
-	}
-	return all
-}
-
 // inSomeRuns reports whether later runs may have a figure that the first ones lack,
 // such as the time in which a group caught up, or that of a fault.
 func inSomeRuns(metric string) bool {

@@ -1,17 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"rmqbench/report"
 	"rmqbench/results"
-	"rmqbench/workloads/runner"
 )
 
 func newReport(s *state) *cobra.Command {
@@ -68,42 +64,6 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 		return failed(err)
 	}
 	return nil
-}
-
-// eachRun replaces the folder of a series, a comparison or a search by the folders of
-// its runs. A folder without runs stays, so that openRun returns the error.
-func eachRun(args []string) (runs []string) {
-	for _, arg := range args {
-		var below []string
-		if dir := runFolder(arg); dir != "" {
-			below, _ = runner.Find(dir)
-		}
-		if len(below) == 0 {
-			below = []string{arg}
-		}
-		runs = append(runs, below...)
-	}
-	return runs
-}
-
-// openRun reads a run by its folder, by its name where runs are kept, or from an archive.
-func openRun(arg string) (*results.Record, error) {
-	if isArchive(arg) {
-		return openArchive(arg)
-	}
-	rec, err := runner.Open(cmp.Or(runFolder(arg), arg))
-	if errors.Is(err, results.ErrSchema) {
-		return nil, err
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w; give the folder of a run, such as one below %s", err, results.DefaultRoot)
-	}
-	return rec, nil
-}
-
-func isFolder(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
 }
 
 // printReport prints the text of a run, and where to read on if that is there.

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmqbench/results"
+	"rmqbench/workloads/runner"
+)
+
+// runFolder returns the folder that an argument means, of a run or of a series,
+// by itself or below the place where runs are kept; "" when there is none.
+func runFolder(arg string) string {
+	for _, dir := range []string{arg, filepath.Join(results.DefaultRoot, arg)} {
+		if filepath.Base(dir) == results.RunFile && isFile(dir) {
+			return filepath.Dir(dir)
+		}
+		if isFolder(dir) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// openRuns opens every run in and below the arguments, in order. left counts
+// those that were moved aside because they were made again.
+func openRuns(args []string) (recs []*results.Record, left int, err error) {
+	for _, arg := range args {
+		dir := runFolder(arg)
+		if _, err := os.Stat(arg); dir == "" && errors.Is(err, fs.ErrNotExist) {
+			return nil, 0, fmt.Errorf("%s is not there; give the folder of a run, or of a series of runs, such as one below %s", arg, results.DefaultRoot)
+		}
+		if dir == "" || isArchive(arg) { // a file: it holds a run, or says why it does not
+			rec, err := openRun(arg)
+			if err != nil {
+				return nil, 0, err
+			}
+			recs = append(recs, rec)
+			continue
+		}
+		dirs, aside := runner.Find(dir)
+		if len(dirs) == 0 {
+			return nil, 0, noRunIn(dir)
+		}
+		below, err := openAll(dirs)
+		if err != nil {
+			return nil, 0, err
+		}
+		recs, left = append(recs, below...), left+aside
+	}
+	return recs, left, nil
+}
+
+func noRunIn(dir string) error {
+	return fmt.Errorf("%s holds no run: neither it nor a folder in it has a %s or an archive (%s)", dir, results.RunFile, results.ArchiveSuffix)
+}
+
+// openAll opens the runs of one argument in the order in which they were made,
+// so that a comparison that is looked at again has the same base and columns.
+func openAll(dirs []string) ([]*results.Record, error) {
+	var recs []*results.Record
+	for _, d := range dirs {
+		rec, err := openFound(d)
+		if err != nil {
+			return nil, fmt.Errorf("%w; mend it, or name the other runs one by one", err)
+		}
+		recs = append(recs, rec)
+	}
+	slices.SortStableFunc(recs, func(a, b *results.Record) int { return a.Run.Started.Compare(b.Run.Started) })
+	return recs, nil
+}
+
+// openFound reads a run from its folder or its archive.
+func openFound(path string) (*results.Record, error) {
+	if isArchive(path) {
+		return openArchive(path)
+	}
+	return runner.Open(path)
+}
+
+// isArchive reports whether an argument is a file that is to have a run in it.
+func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, ".json") }
+
+// openReadable opens every run in and below the arguments that can be read, and
+// says which cannot. An argument that is not there is an error.
+func openReadable(args []string) (recs []*results.Record, left []string, err error) {
+	for _, arg := range args {
+		if isArchive(arg) {
+			if rec, err := openArchive(arg); err != nil {
+				left = append(left, fmt.Sprintf("Left out: %v.", err))
+			} else {
+				recs = append(recs, rec)
+			}
+			continue
+		}
+		dir := runFolder(arg)
+		switch {
+		case dir == "" && arg == results.DefaultRoot:
+			return nil, nil, fmt.Errorf("there are no runs in %s: make some with `rmqbench run flashsale.yaml`, or name the folder that has them", arg)
+		case dir == "":
+			return nil, nil, fmt.Errorf("%s is not there; give a folder with runs, such as %s", arg, results.DefaultRoot)
+		}
+		dirs, _ := runner.Find(dir)
+		dirs, searches := withoutSteps(filepath.Clean(dir), dirs)
+		for _, search := range searches {
+			left = append(left, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))
+		}
+		for _, d := range dirs {
+			rec, err := openFound(d)
+			if err != nil {
+				left = append(left, fmt.Sprintf("Left out: %v.", err))
+				continue
+			}
+			recs = append(recs, rec)
+		}
+	}
+	if len(recs)+len(left) == 0 {
+		return nil, nil, noRunIn(strings.Join(args, ", "))
+	}
+	return recs, left, nil
+}
+
+// withoutSteps takes out the runs of capacity searches below dir, and returns the folders of these:
+// each step would be a series of its own.
+func withoutSteps(dir string, runs []string) (rest, searches []string) {
+	for _, run := range runs {
+		in := filepath.Dir(run)
+		switch {
+		case run == dir, in == dir, !isFile(filepath.Join(in, results.CapacityFile)):
+			rest = append(rest, run)
+		case !slices.Contains(searches, in):
+			searches = append(searches, in)
+		}
+	}
+	return rest, searches
+}
+
+// eachRun replaces the folder of a series, a comparison or a search by the folders of
+// its runs. A folder without runs stays, so that openRun returns the error.
+func eachRun(args []string) (runs []string) {
+	for _, arg := range args {
+		var below []string
+		if dir := runFolder(arg); dir != "" {
+			below, _ = runner.Find(dir)
+		}
+		if len(below) == 0 {
+			below = []string{arg}
+		}
+		runs = append(runs, below...)
+	}
+	return runs
+}
+
+// openRun reads a run by its folder, by its name where runs are kept, or from an archive.
+func openRun(arg string) (*results.Record, error) {
+	if isArchive(arg) {
+		return openArchive(arg)
+	}
+	rec, err := runner.Open(cmp.Or(runFolder(arg), arg))
+	if errors.Is(err, results.ErrSchema) {
+		return nil, err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w; give the folder of a run, such as one below %s", err, results.DefaultRoot)
+	}
+	return rec, nil
+}
+
+func isFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return path != "" && err == nil && !info.IsDir()
+}
