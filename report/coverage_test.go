@@ -69,7 +69,7 @@ func TestFailedHasOneDefinition(t *testing.T) {
 			t.Errorf("%q is missing", want)
 		}
 	}
-	if n, _ := rec.Run.Ledger.Figure("", "failed"); n != 4 {
+	if n, _ := rec.Run.Ledger.Value("", "failed"); n != 4 {
 		t.Errorf("the metric failed is %d, the ledger has 4", n)
 	}
 }

@@ -109,7 +109,7 @@ func withRefusals(r *results.Run) {
 
 func withMachine(r *results.Run) {
 	r.Calibration = &results.Calibration{Measured: reporttest.Epoch.Add(-time.Hour), LoopbackPerSec: 41_200, LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
-		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4, Folder: "/var/tmp/bench", Cores: 2}
+		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4, Dir: "/var/tmp/bench", Cores: 2}
 	r.Generator.GCMaxPauseMillis, r.Generator.GCCycles, r.Generator.MachineCPU = 0.31, 27, 0.734
 	r.Generator.StealShare, r.Generator.PeakBytes = 0.0021, 96<<20
 	for i, host := range []string{"load-0", "load-1", "load-2"} {

@@ -25,7 +25,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 	t := doc.Table{Caption: l.Sprintf("Every message, warm-up included"), TextColumns: 1, Head: l.Headings("", "Messages", "Meaning")}
 	for _, r := range ledgerRows(l) {
-		if n, _ := sum.Figure("", r.metric); r.always || n > 0 {
+		if n, _ := sum.Value("", r.metric); r.always || n > 0 {
 			t.AddIf(r.violation && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name, ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
@@ -59,7 +59,7 @@ func ledgerCell(l locale.Language, rec *results.Record, group, metric string) do
 	case results.NotKnown:
 		return doc.Plain(l.Sprintf("not known"))
 	}
-	n, _ := rec.Run.Ledger.Figure(group, metric)
+	n, _ := rec.Run.Ledger.Value(group, metric)
 	return doc.Count(n)
 }
 
@@ -169,7 +169,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 		{l.Sprintf("Skipped offsets"), results.KindSkippedOffset, false},
 		{l.Sprintf("Backward steps"), results.KindBackwardStep, false},
 	} {
-		if !c.always && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Figure(g.Name, c.metric); return n > 0 }) {
+		if !c.always && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Value(g.Name, c.metric); return n > 0 }) {
 			continue
 		}
 		t.Head = append(t.Head, c.name)

@@ -40,7 +40,7 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 func limitFacts(l locale.Language, c *results.Calibration) []doc.Fact {
 	return []doc.Fact{
 		{l.Sprintf("Measured"), c.Measured.UTC().Format("2006-01-02 15:04 UTC")},
-		{l.Sprintf("Directory"), present.OrUnknown(l, c.Folder)}, {l.Sprintf("Cores"), strconv.Itoa(c.Cores)},
+		{l.Sprintf("Directory"), present.OrUnknown(l, c.Dir)}, {l.Sprintf("Cores"), strconv.Itoa(c.Cores)},
 		{l.Sprintf("Round trip p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.LoopbackP50), locale.Micros(c.LoopbackP99))},
 		{l.Sprintf("Append and sync p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.SyncP50), locale.Micros(c.SyncP99))},
 		{l.Sprintf("Syncs"), locale.Rate(c.SyncsPerSec)},

@@ -19,7 +19,7 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 	t = &doc.Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Threshold", "Measured")}
 	bad := 0
 	for _, th := range all {
-		word, missed := l.Sprintf("✓ passed"), !th.Passed && (!early || run.Judges(th))
+		word, missed := l.Sprintf("✓ passed"), !th.Passed && (!early || run.IsConclusive(th))
 		switch {
 		case missed:
 			word = l.Sprintf("✗ failed")
@@ -80,7 +80,7 @@ func headlines(l locale.Language, rec *results.Record) []doc.Headline {
 	latency := doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, &o.Latency, "p99").Text,
 		Note: l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name))}
 	switch {
-	case o.Latency.NoAnswer("p99"):
+	case o.Latency.AmongFailures("p99"):
 		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
 		latency.Note, latency.Bad = l.Sprintf("busiest phase, %s: %s of the messages had errors", locale.Clean(p.Name), locale.Percent(share)), true
 	case o.Latency.P99 == nil:
@@ -140,7 +140,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 
 // countUnsubscribed returns a lower bound of the acknowledged messages that no group was to receive.
 func countUnsubscribed(sum *results.Ledger) int64 {
-	if len(sum.Groups) == 0 || len(sum.Untold()) > 0 {
+	if len(sum.Groups) == 0 || len(sum.GroupsWithUnknownTotal()) > 0 {
 		return 0
 	}
 	n := sum.Acked

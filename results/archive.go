@@ -28,8 +28,8 @@ const (
 	maxArchived      = 16 << 30
 	maxArchivedFiles = 10_000
 	maxArchivedDepth = 10   // folders within folders
-	maxArchivedRatio = 1000 // times the size of the archive, beyond archivedFree
-	archivedFree     = 64 << 20
+	maxArchivedRatio = 1000 // times the size of the archive, beyond archiveAllowance
+	archiveAllowance = 64 << 20
 )
 
 // Archive writes the folder of a run to w. Links and hidden files are left out,
@@ -92,7 +92,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 		if err != nil {
 			return err
 		}
-		lines := mapped(strings.SplitAfter(string(text), "\n"), concealLine)
+		lines := mapSlice(strings.SplitAfter(string(text), "\n"), concealLine)
 		text = []byte(strings.Join(lines, ""))
 		body, size = bytes.NewReader(text), int64(len(text))
 	}
@@ -123,12 +123,12 @@ func OpenArchive(file, into string) (*Record, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the archive: %w", err)
 	}
-	u := &unpacker{left: min(maxArchived, archivedFree+maxArchivedRatio*info.Size())}
+	u := &unpacker{budget: min(maxArchived, archiveAllowance+maxArchivedRatio*info.Size())}
 	if u.root, err = os.OpenRoot(into); err != nil {
 		return nil, fmt.Errorf("unpack %s: %w", file, err)
 	}
 	defer func() { _ = u.root.Close() }()
-	if err := u.all(f); err != nil {
+	if err := u.unpack(f); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	if len(u.runs) != 1 {
@@ -144,13 +144,13 @@ func OpenArchive(file, into string) (*Record, error) {
 
 // unpacker unpacks an archive into a folder, and writes nothing outside of it.
 type unpacker struct {
-	root  *os.Root
-	left  int64 // bytes that may still come
-	files int
-	runs  []string // folders with a run
+	root   *os.Root
+	budget int64 // bytes that may still come
+	files  int
+	runs   []string // folders with a run
 }
 
-func (u *unpacker) all(from io.Reader) error {
+func (u *unpacker) unpack(from io.Reader) error {
 	z, err := zstd.NewReader(from, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(128<<20), zstd.WithDecoderLowmem(true))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrArchive, err)
@@ -160,29 +160,29 @@ func (u *unpacker) all(from io.Reader) error {
 	for {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) { // the checksum of it all comes after the end of the tar file
-			if _, err := io.Copy(io.Discard, io.LimitReader(z, u.left)); err != nil {
-				return notWhole(err)
+			if _, err := io.Copy(io.Discard, io.LimitReader(z, u.budget)); err != nil {
+				return archiveError(err)
 			}
 			return nil
 		}
 		if err != nil {
-			return notWhole(err)
+			return archiveError(err)
 		}
-		if err := u.one(t, h); err != nil {
+		if err := u.unpackEntry(t, h); err != nil {
 			return err
 		}
 	}
 }
 
-// notWhole distinguishes a file of another kind from an archive that was cut off.
-func notWhole(err error) error {
+// archiveError distinguishes a file of another kind from an archive that was cut off.
+func archiveError(err error) error {
 	if errors.Is(err, zstd.ErrMagicMismatch) {
 		return fmt.Errorf("%w: it is not compressed with Zstandard", ErrArchive)
 	}
 	return fmt.Errorf("%w: it is damaged or cut off (%w); copy it once more", ErrArchive, err)
 }
 
-func (u *unpacker) one(t *tar.Reader, h *tar.Header) error {
+func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	name := path.Clean(h.Name)
 	u.files++
 	switch {
@@ -194,12 +194,12 @@ func (u *unpacker) one(t *tar.Reader, h *tar.Header) error {
 		return fmt.Errorf("%w: it holds %q, which is neither a file nor a folder", ErrArchive, h.Name)
 	case strings.Count(name, "/") > maxArchivedDepth:
 		return fmt.Errorf("%w: it holds more than %d folders within each other", ErrArchive, maxArchivedDepth)
-	case h.Size > u.left || u.files > maxArchivedFiles:
+	case h.Size > u.budget || u.files > maxArchivedFiles:
 		return fmt.Errorf("%w: it would take more than %d MiB or %d files", ErrArchive, int64(maxArchived)>>20, maxArchivedFiles)
 	case h.Typeflag == tar.TypeDir:
 		return u.root.MkdirAll(filepath.FromSlash(name), 0o755)
 	}
-	u.left -= h.Size
+	u.budget -= h.Size
 	if path.Base(name) == RunFile {
 		u.runs = append(u.runs, path.Dir(name))
 	}
@@ -218,25 +218,25 @@ func (u *unpacker) one(t *tar.Reader, h *tar.Header) error {
 
 // write copies a file, and distinguishes errors of the archive from those of the disk.
 func (u *unpacker) write(f *os.File, t *tar.Reader) error {
-	source := &faulty{Reader: t}
+	source := &errorRecorder{Reader: t}
 	_, err := io.Copy(f, source)
 	err = errors.Join(err, f.Close())
 	switch {
 	case source.err != nil:
-		return notWhole(source.err)
+		return archiveError(source.err)
 	case err != nil:
 		return fmt.Errorf("unpack it: %w; set TMPDIR to a folder with more room", err)
 	}
 	return nil
 }
 
-// faulty remembers the error of a reader.
-type faulty struct {
+// errorRecorder remembers the error of a reader.
+type errorRecorder struct {
 	io.Reader
 	err error
 }
 
-func (r *faulty) Read(b []byte) (int, error) {
+func (r *errorRecorder) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
 		r.err = err

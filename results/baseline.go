@@ -44,13 +44,13 @@ type BaselineWorkload struct {
 	LeftOut     []string `json:"leftOut,omitempty"` // actions of faults that were not possible there
 }
 
-// apart names the differences between two workloads, with both values.
-func (w BaselineWorkload) apart(other BaselineWorkload) (what, own, others string) {
+// diff names the differences between two workloads, with both values.
+func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string) {
 	switch {
 	case w.SHA256 != other.SHA256:
-		return "the text of the workload", short(w.SHA256), short(other.SHA256)
+		return "the text of the workload", shortHash(w.SHA256), shortHash(other.SHA256)
 	case w.FilesSHA256 != other.FilesSHA256 && w.FilesSHA256 != "" && other.FilesSHA256 != "":
-		return "the files that the workload reads", short(w.FilesSHA256), short(other.FilesSHA256)
+		return "the files that the workload reads", shortHash(w.FilesSHA256), shortHash(other.FilesSHA256)
 	case !slices.Equal(w.LeftOut, other.LeftOut):
 		return "the faults that were left out", orNone(strings.Join(w.LeftOut, ", ")), orNone(strings.Join(other.LeftOut, ", "))
 	}
@@ -108,7 +108,7 @@ func NewBaseline(recs []*Record) *Baseline {
 	for i, r := range recs {
 		b.Runs = append(b.Runs, BaselineRun{ID: r.Run.ID, Started: r.Run.Started.UTC().Truncate(time.Second), Commit: r.Run.Tool.Commit})
 		for _, m := range r.Metrics() {
-			if !gated(m) || !r.Run.says(m) || math.IsInf(m.Value, 1) { // JSON has no number for that
+			if !isGated(m) || !r.Run.isInformative(m) || math.IsInf(m.Value, 1) { // JSON has no number for that
 				continue
 			}
 			n, ok := at[m.Name]
@@ -118,7 +118,7 @@ func NewBaseline(recs []*Record) *Baseline {
 					Name: m.Name, Unit: m.Unit, Better: m.Better.String(), Values: make([]*float64, len(recs)),
 				})
 			}
-			v := readable(m.Value)
+			v := roundSignificant(m.Value)
 			b.Metrics[n].Values[i] = &v
 		}
 	}
@@ -138,31 +138,31 @@ func BaselineOf(run *Run) *Baseline {
 	return &Baseline{
 		Schema:   BaselineSchema,
 		Workload: run.Workload.identity(),
-		Target:   BaselineTarget{Profile: run.Profile.Name, Driver: run.Driver, Settings: run.targetSettings(), InForce: run.InForce()},
+		Target:   BaselineTarget{Profile: run.Profile.Name, Driver: run.Driver, Settings: run.targetSettings(), InForce: run.EffectiveSettings()},
 		Machine:  BaselineMachine{run.Environment.CPU, run.Environment.Cores, int(math.Round(float64(run.Environment.MemoryBytes) / (1 << 30))), run.Environment.CPULimit},
 		System:   map[string]string{"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor},
 	}
 }
 
-// gated reports whether a baseline keeps a metric, because its change says something
+// isGated reports whether a baseline keeps a metric, because its change says something
 // about the target. The maximum and the far tail of a run say little about the next
 // run, and the service time repeats the latency.
-func gated(m Metric) bool {
+func isGated(m Metric) bool {
 	last := m.Name[strings.LastIndexByte(m.Name, '.')+1:]
 	tail := strings.HasSuffix(m.Name, ".p99.9") || strings.HasSuffix(m.Name, ".p99.99") || last == "max" || last == "p90"
 	return m.Better != Neither && !tail && !strings.Contains(m.Name, ".serviceTime.") && !strings.HasPrefix(m.Name, "generator.")
 }
 
-// says reports whether a metric of a phase adds information. The figures of groups are
+// isInformative reports whether a metric of a phase adds information. The figures of groups are
 // part of their sum. Throughput is kept for closed loops and for the phase with the highest
 // offered rate: in a calmer phase it falls when a faster target carries less backlog into it.
-func (r *Run) says(m Metric) bool {
+func (r *Run) isInformative(m Metric) bool {
 	i := slices.IndexFunc(r.Phases, func(p Phase) bool { return p.Name == m.Phase })
 	if i < 0 {
 		return true
 	}
 	name := strings.TrimPrefix(m.Name, m.Phase+".")
-	if m.Figure == "rate" && !r.Phases[i].Closed && m.Phase != r.highestOffered() {
+	if m.Suffix == "rate" && !r.Phases[i].Closed && m.Phase != r.highestOffered() {
 		return false
 	}
 	for _, o := range r.Phases[i].Operations {
@@ -190,15 +190,15 @@ func (r *Run) highestOffered() (name string) {
 // isRate reports whether the metric is the throughput of an operation.
 func (m BaselineMetric) isRate() bool { return strings.HasSuffix(m.Name, ".rate") }
 
-// readable rounds to five digits: no run is repeated better than that.
-func readable(v float64) float64 {
+// roundSignificant rounds to five digits: no run is repeated better than that.
+func roundSignificant(v float64) float64 {
 	short, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'g', 5, 64), 64)
 	return short
 }
 
-// Differs names the differences that make the figures of two baselines incomparable,
+// Diff names the differences that make the figures of two baselines incomparable,
 // such as another workload or machine. Each is a phrase with both values.
-func (b *Baseline) Differs(other *Baseline) []string {
+func (b *Baseline) Diff(other *Baseline) []string {
 	var all []string
 	add := func(what, own, others string) {
 		if own != others {
@@ -207,7 +207,7 @@ func (b *Baseline) Differs(other *Baseline) []string {
 	}
 	add("the workload", b.Workload.Name, other.Workload.Name)
 	if len(all) == 0 {
-		add(b.Workload.apart(other.Workload))
+		add(b.Workload.diff(other.Workload))
 	}
 	add("the seed", strconv.FormatUint(b.Workload.Seed, 10), strconv.FormatUint(other.Workload.Seed, 10))
 	add("the target", b.Target.Profile, other.Target.Profile)
@@ -217,14 +217,14 @@ func (b *Baseline) Differs(other *Baseline) []string {
 	return all
 }
 
-// OtherSettings returns the settings in force that differ between two baselines of one
+// SettingsDiff returns the settings in force that differ between two baselines of one
 // target, and those of their systems, with both values, "" where a setting is missing. The figures stay comparable:
 // such a setting may be the very change that is to be judged.
-func (b *Baseline) OtherSettings(other *Baseline) [][3]string {
+func (b *Baseline) SettingsDiff(other *Baseline) [][3]string {
 	if b.Target.Profile != other.Target.Profile {
 		return nil
 	}
-	return append(otherSettings(b.Target.InForce, other.Target.InForce), otherSettings(b.System, other.System)...)
+	return append(diffSettings(b.Target.InForce, other.Target.InForce), diffSettings(b.System, other.System)...)
 }
 
 // SharesRuns reports whether two baselines have a run in common.
@@ -239,7 +239,7 @@ func (b *Baseline) Subject() string {
 	return fmt.Sprintf("%s on %s by %s", orNone(b.Workload.Name), orNone(b.Target.Profile), orNone(b.Target.Driver))
 }
 
-func short(hash string) string { return hash[:min(12, len(hash))] }
+func shortHash(hash string) string { return hash[:min(12, len(hash))] }
 
 func orNone(s string) string { return cmp.Or(s, "none") }
 
@@ -299,7 +299,7 @@ func ReadBaseline(path string) (*Baseline, error) {
 	}
 	b := &Baseline{}
 	if err := json.Unmarshal(body, b); err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", path, ErrBaseline, misfit(err))
+		return nil, fmt.Errorf("%s: %w: %w", path, ErrBaseline, describeJSONError(err))
 	}
 	if err := b.check(); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrBaseline, err)
@@ -354,16 +354,16 @@ func (m *BaselineMetric) Numbers() []float64 {
 	return out
 }
 
-// Keep makes the new baseline b a successor of old: b keeps only the metrics that old
+// InheritFrom makes the new baseline b a successor of old: b keeps only the metrics that old
 // has, with their MinEffect. It returns the names of the others. If the text of the workload has
 // changed, b keeps all its metrics, because they may be new. It also keeps its rates if old is
 // of an earlier schema, which had none of open loops.
-func (b *Baseline) Keep(old *Baseline) (left []string) {
+func (b *Baseline) InheritFrom(old *Baseline) (dropped []string) {
 	b.Metrics = slices.DeleteFunc(b.Metrics, func(m BaselineMetric) bool {
 		known := b.Workload.SHA256 != old.Workload.SHA256 || m.isRate() && old.Schema != b.Schema ||
 			slices.ContainsFunc(old.Metrics, func(o BaselineMetric) bool { return o.Name == m.Name })
 		if !known {
-			left = append(left, m.Name)
+			dropped = append(dropped, m.Name)
 		}
 		return !known
 	})
@@ -374,5 +374,5 @@ func (b *Baseline) Keep(old *Baseline) (left []string) {
 			}
 		}
 	}
-	return left
+	return dropped
 }

@@ -66,8 +66,8 @@ func TestBaselineRoundTrip(t *testing.T) {
 	}
 	set := []string{"namesrv=h:1", "cluster=c"} // the second is a variable, where the target is ours
 	there, here := &Run{Workload: Workload{Set: set}, Profile: Profile{Kind: "external"}}, &Run{Workload: Workload{Set: set}, Profile: Profile{Kind: "go"}}
-	if len(there.targetSettings())+len(there.OwnSet())+len(here.targetSettings()) > 0 || len(here.OwnSet()) != 1 {
-		t.Errorf("which cluster it is counts as a setting: %v %v, %v %v", there.targetSettings(), there.OwnSet(), here.targetSettings(), here.OwnSet())
+	if len(there.targetSettings())+len(there.WorkloadSets())+len(here.targetSettings()) > 0 || len(here.WorkloadSets()) != 1 {
+		t.Errorf("which cluster it is counts as a setting: %v %v, %v %v", there.targetSettings(), there.WorkloadSets(), here.targetSettings(), here.WorkloadSets())
 	}
 	if !strings.Contains(string(body), `"values":[1234600,1234600]}`) {
 		t.Errorf("values are not short in\n%s", body)
@@ -121,12 +121,12 @@ func TestBaselineKeep(t *testing.T) {
 	old, now := &Baseline{Metrics: metrics("a", "b")}, &Baseline{Metrics: metrics("b", "c")}
 	old.Metrics[1].MinEffect = 0.3
 	now.Workload.FilesSHA256 = "new" // of the same text
-	now.Keep(old)
+	now.InheritFrom(old)
 	if len(now.Metrics) != 1 || now.Metrics[0].MinEffect != 0.3 {
 		t.Errorf("kept %+v", now.Metrics)
 	}
 	now = &Baseline{Workload: BaselineWorkload{SHA256: "new"}, Metrics: metrics("b", "c")}
-	if now.Keep(old); len(now.Metrics) != 2 || now.Metrics[0].MinEffect != 0.3 {
+	if now.InheritFrom(old); len(now.Metrics) != 2 || now.Metrics[0].MinEffect != 0.3 {
 		t.Errorf("of another workload, kept %+v", now.Metrics)
 	}
 }

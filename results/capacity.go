@@ -47,13 +47,13 @@ type Capacity struct {
 	Replicas  int     `json:"replicas"`  // of each message, the master's included
 	NodeCores int     `json:"nodeCores"` // that each node may use, 0 for somebody else's
 
-	Steps     []CapacityStep   `json:"steps"`
-	Answer    CapacityAnswer   `json:"answer"`
-	Resources []ResourceUse    `json:"resources"` // at the edge; the one that ran out first
-	Drain     *CapacityDrain   `json:"drain,omitempty"`
-	Ask       CapacityAsk      `json:"ask"`
-	Plan      *CapacityPlan    `json:"plan,omitempty"`
-	Runs      []CapacityBroken `json:"broken,omitempty"` // runs that were interrupted, and are no steps
+	Steps       []CapacityStep   `json:"steps"`
+	Result      CapacityResult   `json:"answer"`
+	Resources   []ResourceUse    `json:"resources"` // at the edge; the one that ran out first
+	Drain       *CapacityDrain   `json:"drain,omitempty"`
+	Inputs      CapacityInputs   `json:"ask"`
+	Plan        *CapacityPlan    `json:"plan,omitempty"`
+	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that were interrupted, and are no steps
 }
 
 // CapacityLatency is the latency that an objective is about.
@@ -80,7 +80,7 @@ func (c *Capacity) LimitingLatency() CapacityLatency {
 	for _, l := range c.Latencies {
 		missed := func(t Threshold) bool { return t.Expression == l.Objective && !t.Passed }
 		if slices.ContainsFunc(c.Steps, func(s CapacityStep) bool {
-			return s.Rate == c.Answer.Missed && s.Outcome == "missed" && slices.ContainsFunc(s.Objectives, missed)
+			return s.Rate == c.Result.Missed && s.Outcome == "missed" && slices.ContainsFunc(s.Objectives, missed)
 		}) {
 			return l
 		}
@@ -91,15 +91,15 @@ func (c *Capacity) LimitingLatency() CapacityLatency {
 	return CapacityLatency{Operation: OpSend, Metric: "p99"}
 }
 
-// CapacityBroken is a run of a search that did not reach its end.
-type CapacityBroken struct {
-	Folder string `json:"folder"`
+// InterruptedRun is a run of a search that did not reach its end.
+type InterruptedRun struct {
+	Dir    string `json:"folder"`
 	Reason string `json:"reason"`
 }
 
 // CapacityStep is one run of a search.
 type CapacityStep struct {
-	Folder  string  `json:"folder"` // of the run, beside capacity.json
+	Dir     string  `json:"folder"` // of the run, beside capacity.json
 	Rate    float64 `json:"rate"`   // offered in Phase
 	Length  float64 `json:"length"` // of the workload as it is written
 	Hold    bool    `json:"hold"`
@@ -138,7 +138,7 @@ type StepUse struct {
 	DeliveredSec float64        `json:"deliveredSec"` // messages to consumers, all groups together
 	ConsumerBusy float64        `json:"consumerBusy"` // share of its threads that the busiest group had at work
 	Consumer     string         `json:"consumer"`     // that group
-	Refused      map[string]int `json:"refused"`      // by kind, over the whole step
+	Rejected     map[string]int `json:"refused"`      // by kind, over the whole step
 	Planned      int64          `json:"planned"`      // sends of the whole step
 
 	StoredBytes   float64 `json:"storedBytes"`   // of the commit log for a message, over the whole step
@@ -146,8 +146,8 @@ type StepUse struct {
 	PeakAnonBytes int64   `json:"peakAnonBytes"` // own memory of the largest broker
 }
 
-// CapacityAnswer is what a search found.
-type CapacityAnswer struct {
+// CapacityResult is what a search found.
+type CapacityResult struct {
 	End          string  `json:"end"`          // found, max, unmeasurable, none, blind, short, steps, time, interrupted
 	Rate         float64 `json:"rate"`         // highest offered rate that met the objectives; 0: none
 	Throughput   float64 `json:"throughput"`   // of sends at that rate, in the run of PlanStep
@@ -161,19 +161,19 @@ type CapacityAnswer struct {
 
 // ResourceUse is how much of a resource was in use at the edge.
 type ResourceUse struct {
-	Name  string  `json:"name"`
-	Used  float64 `json:"used"`
-	Limit float64 `json:"limit"` // 0: not known
-	Unit  string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
-	Out   bool    `json:"out"`   // it ran out
-	Ours  bool    `json:"ours"`  // it belongs to the generator, or is shared with it
-	About string  `json:"about"` // which one: a kind of refusal, a consumer group
-	Mine  float64 `json:"mine"`  // the part of Used that nodes and generator took; the rest is other programs'
+	Name          string  `json:"name"`
+	Used          float64 `json:"used"`
+	Limit         float64 `json:"limit"` // 0: not known
+	Unit          string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
+	Exhausted     bool    `json:"out"`   // it ran out
+	GeneratorSide bool    `json:"ours"`  // it belongs to the generator, or is shared with it
+	About         string  `json:"about"` // which one: a kind of refusal, a consumer group
+	UsedByRun     float64 `json:"mine"`  // the part of Used that nodes and generator took; the rest is other programs'
 }
 
 // CapacityDrain says how fast a backlog was drained, in a run made for that purpose.
 type CapacityDrain struct {
-	Folder     string  `json:"folder"`
+	Dir        string  `json:"folder"`
 	Backlog    int64   `json:"backlog"`    // deliveries after consumers came back
 	Rate       float64 `json:"rate"`       // deliveries a second meanwhile
 	PerMessage float64 `json:"perMessage"` // deliveries that a message makes: one for each group that wants it
@@ -181,8 +181,8 @@ type CapacityDrain struct {
 	Done       bool    `json:"done"`       // the backlog was gone before the run ended
 }
 
-// CapacityAsk has the questions that a plan answers. Times are in seconds.
-type CapacityAsk struct {
+// CapacityInputs has the questions that a plan answers. Times are in seconds.
+type CapacityInputs struct {
 	Target    float64 `json:"target"`    // messages a second; 0: what was found
 	Headroom  float64 `json:"headroom"`  // share of each broker that stays free
 	Retention float64 `json:"retention"` // how long messages are kept
@@ -206,7 +206,7 @@ type CapacityPlan struct {
 	DiskBytes   float64 `json:"diskBytes"`
 	DiskTotal   float64 `json:"diskTotal"` // of the whole cluster
 
-	OwnBytes   float64 `json:"ownBytes"`   // memory of the process
+	AnonBytes  float64 `json:"ownBytes"`   // memory of the process
 	CacheBytes float64 `json:"cacheBytes"` // page cache for what was written last
 
 	DrainRate     float64 `json:"drainRate"`     // messages a second of the whole cluster; 0: not measured
@@ -222,7 +222,7 @@ type CapacityPlan struct {
 func (c *Capacity) PlanStep() (found *CapacityStep) {
 	for i := range c.Steps {
 		s := &c.Steps[i]
-		if s.Rate == c.Answer.Rate && s.Outcome == "met" && (found == nil || s.Hold || !found.Hold) {
+		if s.Rate == c.Result.Rate && s.Outcome == "met" && (found == nil || s.Hold || !found.Hold) {
 			found = s
 		}
 	}

@@ -46,12 +46,12 @@ type Disk struct {
 // exist yet, its nearest existing parent counts. What cannot be found out stays empty, and
 // does not make a run fail.
 func Probe(path string) Environment {
-	return probe(os.DirFS("/"), existing(path))
+	return probe(os.DirFS("/"), nearestExisting(path))
 }
 
-// existing returns the nearest folder at or above path that is there, without
+// nearestExisting returns the nearest folder at or above path that is there, without
 // symbolic links.
-func existing(path string) string {
+func nearestExisting(path string) string {
 	abs, err := filepath.Abs(path)
 	if err != nil {
 		return ""
@@ -70,28 +70,28 @@ func existing(path string) string {
 }
 
 func probe(root fs.FS, path string) Environment {
-	on := mountOf(read(root, "proc/self/mountinfo"), path)
-	cpus, memory := limits(root)
-	all := kilobytes(root, "MemTotal")
+	on := mountOf(readOrEmpty(root, "proc/self/mountinfo"), path)
+	cpus, memory := cgroupLimits(root)
+	all := meminfoBytes(root, "MemTotal")
 	if memory > 0 && (all == 0 || memory < all) {
 		all = memory
 	}
 	return Environment{
 		OS:          osName(root),
 		Kernel:      firstLine(root, "proc/sys/kernel/osrelease"),
-		CPU:         cpuModel(read(root, "proc/cpuinfo")),
+		CPU:         cpuModel(readOrEmpty(root, "proc/cpuinfo")),
 		Cores:       runtime.NumCPU(),
 		MemoryBytes: all,
 		Filesystem:  on.kind,
 		Governor:    firstLine(root, "sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
 		Disk:        diskOf(root, on),
-		HugePages:   chosen(firstLine(root, "sys/kernel/mm/transparent_hugepage/enabled")),
-		SwapBytes:   kilobytes(root, "SwapTotal"),
+		HugePages:   selectedOption(firstLine(root, "sys/kernel/mm/transparent_hugepage/enabled")),
+		SwapBytes:   meminfoBytes(root, "SwapTotal"),
 		CPULimit:    cpus, MemoryLimit: memory,
 	}
 }
 
-func read(root fs.FS, name string) []byte {
+func readOrEmpty(root fs.FS, name string) []byte {
 	b, err := fs.ReadFile(root, name)
 	if err != nil {
 		return nil
@@ -100,14 +100,14 @@ func read(root fs.FS, name string) []byte {
 }
 
 func firstLine(root fs.FS, name string) string {
-	line, _, _ := bytes.Cut(read(root, name), []byte("\n"))
+	line, _, _ := bytes.Cut(readOrEmpty(root, name), []byte("\n"))
 	return string(bytes.TrimSpace(line))
 }
 
 // osName returns "linux/amd64" with the distribution's own name when it tells.
 func osName(root fs.FS) string {
 	name := runtime.GOOS + "/" + runtime.GOARCH
-	if pretty := value(read(root, "etc/os-release"), "PRETTY_NAME", "="); pretty != "" {
+	if pretty := lookup(readOrEmpty(root, "etc/os-release"), "PRETTY_NAME", "="); pretty != "" {
 		return strings.Trim(pretty, `"`) + " (" + name + ")"
 	}
 	return name
@@ -116,22 +116,22 @@ func osName(root fs.FS) string {
 // cpuModel reads /proc/cpuinfo, whose keys differ between architectures.
 func cpuModel(cpuinfo []byte) string {
 	for _, key := range []string{"model name", "Model", "Hardware", "cpu"} {
-		if v := value(cpuinfo, key, ":"); v != "" {
+		if v := lookup(cpuinfo, key, ":"); v != "" {
 			return v
 		}
 	}
 	return ""
 }
 
-// kilobytes returns a size of /proc/meminfo in bytes, 0 when it is not there.
-func kilobytes(root fs.FS, key string) int64 {
-	kb, _, _ := strings.Cut(value(read(root, "proc/meminfo"), key, ":"), " ")
+// meminfoBytes returns a size of /proc/meminfo in bytes, 0 when it is not there.
+func meminfoBytes(root fs.FS, key string) int64 {
+	kb, _, _ := strings.Cut(lookup(readOrEmpty(root, "proc/meminfo"), key, ":"), " ")
 	n, _ := strconv.ParseInt(kb, 10, 64) // 0 when unknown
 	return n << 10
 }
 
-// value returns what follows key and sep on the first line that starts so.
-func value(text []byte, key, sep string) string {
+// lookup returns what follows key and sep on the first line that starts so.
+func lookup(text []byte, key, sep string) string {
 	s := bufio.NewScanner(bytes.NewReader(text))
 	for s.Scan() {
 		k, v, ok := strings.Cut(s.Text(), sep)
@@ -159,7 +159,7 @@ func mountOf(mountinfo []byte, path string) (best mount) {
 		if !ok || len(f) < 6 || len(g) == 0 {
 			continue
 		}
-		if at := unescape.Replace(f[4]); within(path, at) && len(at) >= len(best.at) {
+		if at := unescape.Replace(f[4]); isWithin(path, at) && len(at) >= len(best.at) {
 			best = mount{at: at, device: f[2], kind: g[0], options: f[5]}
 			if len(g) > 2 {
 				best.source, best.super = g[1], g[2]
@@ -172,14 +172,14 @@ func mountOf(mountinfo []byte, path string) (best mount) {
 // unescape undoes the octal escapes of mountinfo.
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-func within(path, dir string) bool {
+func isWithin(path, dir string) bool {
 	return path != "" && (dir == "/" || path == dir || strings.HasPrefix(path, dir+"/"))
 }
 
 // diskOf describes the disk below a mount, as far as the kernel tells.
 func diskOf(root fs.FS, on mount) Disk {
-	d := Disk{Mount: on.how()}
-	name := value(read(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
+	d := Disk{Mount: on.describeOptions()}
+	name := lookup(readOrEmpty(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
 	if name == "" && strings.HasPrefix(on.source, "/dev/") { // btrfs has numbers of its own
 		name = path.Base(on.source)
 	}
@@ -195,14 +195,14 @@ func diskOf(root fs.FS, on mount) Disk {
 	}
 	d.Device, d.Model = name, firstLine(root, at+"device/model")
 	d.Rotational = firstLine(root, at+"queue/rotational") == "1"
-	d.Scheduler = chosen(firstLine(root, at+"queue/scheduler"))
+	d.Scheduler = selectedOption(firstLine(root, at+"queue/scheduler"))
 	d.WriteCache = firstLine(root, at+"queue/write_cache")
 	return d
 }
 
-// how returns the options of a mount, each once. It leaves out paths, such as the
+// describeOptions returns the options of a mount, each once. It leaves out paths, such as the
 // layers of a container, and names of users, which say nothing about a disk.
-func (m *mount) how() string {
+func (m *mount) describeOptions() string {
 	var all []string
 	for o := range strings.SplitSeq(m.options+","+m.super, ",") {
 		if o != "" && !slices.Contains(all, o) && !strings.ContainsAny(o, "/\\@") && !strings.Contains(o, "user") && !secretName.MatchString(o) {
@@ -212,9 +212,9 @@ func (m *mount) how() string {
 	return strings.Join(all, ",")
 }
 
-// chosen returns the word in brackets of "always [madvise] never", or all of a
+// selectedOption returns the word in brackets of "always [madvise] never", or all of a
 // line that has none.
-func chosen(line string) string {
+func selectedOption(line string) string {
 	_, rest, _ := strings.Cut(line, "[")
 	if word, _, ok := strings.Cut(rest, "]"); ok {
 		return word
@@ -222,10 +222,10 @@ func chosen(line string) string {
 	return line
 }
 
-// limits returns what the control groups of this process allow it, from its own
+// cgroupLimits returns what the control groups of this process allow it, from its own
 // up to the outermost that can be seen: cores and bytes, 0 for no limit.
-func limits(root fs.FS) (cpus float64, memory int64) {
-	groups := append(read(root, "proc/self/cgroup"), "\n0::/\n"...)
+func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
+	groups := append(readOrEmpty(root, "proc/self/cgroup"), "\n0::/\n"...)
 	for line := range strings.Lines(string(groups)) {
 		part := strings.SplitN(strings.TrimSpace(line), ":", 3) // cgroups(7): "0::/a/b", or "4:memory:/a/b" of version 1
 		if len(part) < 3 {
@@ -233,8 +233,8 @@ func limits(root fs.FS) (cpus float64, memory int64) {
 		}
 		for at := path.Clean("/" + part[2]); ; at = path.Dir(at) {
 			for _, kind := range strings.Split(part[1], ",") {
-				c, m := limitsAt(root, kind, path.Join("sys/fs/cgroup", kind, at))
-				cpus, memory = least(cpus, c), least(memory, m)
+				c, m := cgroupLimitsAt(root, kind, path.Join("sys/fs/cgroup", kind, at))
+				cpus, memory = tighterLimit(cpus, c), tighterLimit(memory, m)
 			}
 			if at == "/" {
 				break
@@ -244,8 +244,8 @@ func limits(root fs.FS) (cpus float64, memory int64) {
 	return cpus, memory
 }
 
-// limitsAt reads those of one group; kind is the controller of version 1, "" for version 2.
-func limitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
+// cgroupLimitsAt reads those of one group; kind is the controller of version 1, "" for version 2.
+func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	var quota, period string
 	switch kind {
 	case "":
@@ -267,8 +267,8 @@ func limitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	return cpus, memory
 }
 
-// least of two limits, of which 0 is none.
-func least[T int64 | float64](a, b T) T {
+// tighterLimit of two limits, of which 0 is none.
+func tighterLimit[T int64 | float64](a, b T) T {
 	if a <= 0 || b > 0 && b < a {
 		return max(0, b)
 	}
@@ -297,6 +297,6 @@ type Calibration struct {
 	TimerP50       int64     `json:"timerP50"`       // µs by which a sleeper wakes up late
 	TimerP999      int64     `json:"timerP999"`      // µs
 	RecordNanos    float64   `json:"recordNanos"`    // recording of one message by this program
-	Folder         string    `json:"folder"`         // whose disk was measured
+	Dir            string    `json:"folder"`         // whose disk was measured
 	Cores          int       `json:"cores"`
 }

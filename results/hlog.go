@@ -154,16 +154,16 @@ func parseInterval(line string, base float64) (Interval, error) {
 	if err != nil {
 		return i, fmt.Errorf("length of interval: %w", err)
 	}
-	i.Start, i.End = seconds(base+start), seconds(base+start+length)
-	i.Offset = i.Start.Sub(seconds(base))
+	i.Start, i.End = timeFromSeconds(base+start), timeFromSeconds(base+start+length)
+	i.Offset = i.Start.Sub(timeFromSeconds(base))
 	if i.Histogram, err = hdrhistogram.Decode([]byte(part[3])); err != nil {
 		return i, fmt.Errorf("histogram: %w", err)
 	}
 	return i, nil
 }
 
-// seconds returns the time of s seconds since the epoch, to the millisecond.
-func seconds(s float64) time.Time { return time.UnixMilli(int64(math.Round(s * 1000))).UTC() }
+// timeFromSeconds returns the time of s seconds since the epoch, to the millisecond.
+func timeFromSeconds(s float64) time.Time { return time.UnixMilli(int64(math.Round(s * 1000))).UTC() }
 
 // readLogFile is ReadLog on a file.
 func readLogFile(path string, f func(Interval) error) error {

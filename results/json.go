@@ -18,49 +18,49 @@ var RunSchema []byte
 
 // Encode returns the text of run.json for run.
 func Encode(run *Run) ([]byte, error) {
-	body, err := json.MarshalIndent(normal(*run), "", "  ")
+	body, err := json.MarshalIndent(normalize(*run), "", "  ")
 	if err != nil {
 		return nil, fmt.Errorf("encode the run: %w", err)
 	}
 	return append(body, '\n'), nil
 }
 
-// normal returns run in the form of the schema: with empty lists instead of null, times
+// normalize returns run in the form of the schema: with empty lists instead of null, times
 // in UTC, no number that JSON cannot hold and no secret, and incomplete until it is
 // finished.
-func normal(run Run) Run {
+func normalize(run Run) Run {
 	run.Schema = Schema
 	run.Started, run.Finished = run.Started.UTC(), run.Finished.UTC()
 	if run.Finished.IsZero() {
 		run.Verdict.Status = Incomplete
 		if len(run.Verdict.Reasons) == 0 {
-			run.Verdict.Reasons = []string{unfinished}
+			run.Verdict.Reasons = []string{unfinishedReason}
 		}
 	}
-	run.Verdict.Reasons = list(run.Verdict.Reasons)
+	run.Verdict.Reasons = nonNilSlice(run.Verdict.Reasons)
 	run = WithoutSecrets(run)
-	run.Workload.Set = list(run.Workload.Set)
-	run.Profile.Settings = dict(run.Profile.Settings)
-	run.Thresholds, run.Phases = list(run.Thresholds), list(run.Phases)
-	run.Faults, run.Nodes = list(run.Faults), list(run.Nodes)
-	run.Ledger.Violations = list(run.Ledger.Violations)
-	run.Phases = mapped(run.Phases, normalPhase)
-	run.Faults = mapped(run.Faults, func(f Fault) Fault { f.Gap = dict(f.Gap); return f })
-	run.Nodes = mapped(run.Nodes, func(n Node) Node { n.CPUSeconds = finite(n.CPUSeconds); return n })
+	run.Workload.Set = nonNilSlice(run.Workload.Set)
+	run.Profile.Settings = nonNilMap(run.Profile.Settings)
+	run.Thresholds, run.Phases = nonNilSlice(run.Thresholds), nonNilSlice(run.Phases)
+	run.Faults, run.Nodes = nonNilSlice(run.Faults), nonNilSlice(run.Nodes)
+	run.Ledger.Violations = nonNilSlice(run.Ledger.Violations)
+	run.Phases = mapSlice(run.Phases, normalizePhase)
+	run.Faults = mapSlice(run.Faults, func(f Fault) Fault { f.Gap = nonNilMap(f.Gap); return f })
+	run.Nodes = mapSlice(run.Nodes, func(n Node) Node { n.CPUSeconds = finite(n.CPUSeconds); return n })
 	run.Environment.CPULimit = finite(run.Environment.CPULimit)
-	run.Generator = normalGenerator(run.Generator)
-	run.Events, run.Refusals = list(run.Events), list(run.Refusals)
-	run.Ledger.Groups, run.Ledger.NotChecked = list(run.Ledger.Groups), run.uncheckedCounts()
-	run.Calibration = normalCalibration(run.Calibration)
+	run.Generator = normalizeGenerator(run.Generator)
+	run.Events, run.Refusals = nonNilSlice(run.Events), nonNilSlice(run.Refusals)
+	run.Ledger.Groups, run.Ledger.NotChecked = nonNilSlice(run.Ledger.Groups), run.uncheckedCounts()
+	run.Calibration = normalizeCalibration(run.Calibration)
 	if run.Shard != nil {
-		own := normalShard(*run.Shard)
+		own := normalizeShard(*run.Shard)
 		run.Shard = &own
 	}
-	run.Merged = mapped(run.Merged, normalShard)
+	run.Merged = mapSlice(run.Merged, normalizeShard)
 	return run
 }
 
-func normalGenerator(g Generator) Generator {
+func normalizeGenerator(g Generator) Generator {
 	for _, v := range []*float64{
 		&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean,
 	} {
@@ -69,7 +69,7 @@ func normalGenerator(g Generator) Generator {
 	return g
 }
 
-func normalCalibration(c *Calibration) *Calibration {
+func normalizeCalibration(c *Calibration) *Calibration {
 	if c == nil {
 		return nil
 	}
@@ -81,14 +81,14 @@ func normalCalibration(c *Calibration) *Calibration {
 	return &own
 }
 
-func normalShard(s Shard) Shard {
+func normalizeShard(s Shard) Shard {
 	s.Start = s.Start.UTC()
 	return s
 }
 
-func normalPhase(p Phase) Phase {
-	p.Operations = mapped(list(p.Operations), func(o Operation) Operation {
-		o.Errors, o.Rate, o.OfferedRate = dict(o.Errors), finite(o.Rate), finite(o.OfferedRate)
+func normalizePhase(p Phase) Phase {
+	p.Operations = mapSlice(nonNilSlice(p.Operations), func(o Operation) Operation {
+		o.Errors, o.Rate, o.OfferedRate = nonNilMap(o.Errors), finite(o.Rate), finite(o.OfferedRate)
 		o.Latency.Mean = finite(o.Latency.Mean)
 		o.ServiceTime.Mean = finite(o.ServiceTime.Mean)
 		o.ErrorLatency.Mean = finite(o.ErrorLatency.Mean)
@@ -111,13 +111,13 @@ func finitePoint(p Point) Point {
 	p.Steal = finite(p.Steal)
 	ops := make(map[string]OpPoint, len(p.Ops))
 	for name, op := range p.Ops {
-		ops[name] = op.Carried()
+		ops[name] = op.Significant()
 	}
-	p.Nodes, p.Ops, p.Lag = nodes, ops, dict(p.Lag)
+	p.Nodes, p.Ops, p.Lag = nodes, ops, nonNilMap(p.Lag)
 	return p
 }
 
-func mapped[T any](s []T, f func(T) T) []T {
+func mapSlice[T any](s []T, f func(T) T) []T {
 	if s == nil {
 		return nil
 	}
@@ -128,14 +128,14 @@ func mapped[T any](s []T, f func(T) T) []T {
 	return out
 }
 
-func list[T any](s []T) []T {
+func nonNilSlice[T any](s []T) []T {
 	if s == nil {
 		return []T{}
 	}
 	return s
 }
 
-func dict[V any](m map[string]V) map[string]V {
+func nonNilMap[V any](m map[string]V) map[string]V {
 	if m == nil {
 		return map[string]V{}
 	}
@@ -165,7 +165,7 @@ func Decode(body []byte, run *Run) error {
 		} `json:"tool"`
 	}
 	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
-		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
+		return fmt.Errorf("%w: %w", ErrSchema, describeJSONError(err))
 	}
 	version, err := strconv.Atoi(strings.TrimPrefix(head.Schema, schemaName))
 	switch {
@@ -178,16 +178,16 @@ func Decode(body []byte, run *Run) error {
 	}
 	*run = Run{}
 	if err := json.Unmarshal(body, run); err != nil {
-		return fmt.Errorf("%w: %w", ErrSchema, misfit(err))
+		return fmt.Errorf("%w: %w", ErrSchema, describeJSONError(err))
 	}
-	*run = normal(*run)
+	*run = normalize(*run)
 	upgrade(run, version)
 	return nil
 }
 
-// misfit says what is wrong with the text of a file of ours in words of that file,
+// describeJSONError says what is wrong with the text of a file of ours in words of that file,
 // not of this program.
-func misfit(err error) error {
+func describeJSONError(err error) error {
 	var other *json.UnmarshalTypeError
 	if !errors.As(err, &other) {
 		return fmt.Errorf("it is damaged or cut off: %w", err)

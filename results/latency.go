@@ -114,9 +114,9 @@ func valueAtRank(h *hdrhistogram.Histogram, rank int64) int64 {
 	return h.ValueAtPercentile(100 * float64(rank) / float64(h.TotalCount()))
 }
 
-// NoAnswer reports whether l lacks a time because too many messages had errors. The time is a
+// AmongFailures reports whether l lacks a time because too many messages had errors. The time is a
 // percentile, by its name, or "max" or "mean", which a single failed message takes away.
-func (l *Latency) NoAnswer(name string) bool {
+func (l *Latency) AmongFailures(name string) bool {
 	if name == "max" || name == "mean" {
 		return l.Failed > 0
 	}

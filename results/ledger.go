@@ -209,9 +209,9 @@ type GroupLedger struct {
 	ConsumerOrder
 }
 
-// Figure returns a count by its name in JSON, for one group or for all messages (""). ok is
+// Value returns a count by its name in JSON, for one group or for all messages (""). ok is
 // false if there is no such count, or if it was not checked.
-func (l *Ledger) Figure(group, metric string) (n int64, ok bool) {
+func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 	checked := l.Count(metric)
 	all := l.counts()
 	if group != "" {
@@ -244,9 +244,9 @@ func (l *Ledger) counts() map[string]int64 {
 	}
 }
 
-// Untold lists the consumer groups of which only the broker knows what they should have
+// GroupsWithUnknownTotal lists the consumer groups of which only the broker knows what they should have
 // received.
-func (l *Ledger) Untold() (names []string) {
+func (l *Ledger) GroupsWithUnknownTotal() (names []string) {
 	for _, g := range l.Groups {
 		if g.Expected < 0 {
 			names = append(names, g.Name)
@@ -286,7 +286,7 @@ const (
 // group or for the whole run (""). Any name that is not listed here is a check of deliveries.
 func (r *Run) Coverage(group, metric string) Coverage {
 	l := &r.Ledger
-	count := func(name string) int64 { n, _ := l.Figure(group, name); return n }
+	count := func(name string) int64 { n, _ := l.Value(group, name); return n }
 	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
 	all := func(f func(GroupLedger) bool) bool {
 		return len(groups) > 0 && !slices.ContainsFunc(groups, func(g GroupLedger) bool { return !f(g) })
@@ -295,7 +295,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack"}, metric):
 		return Checked
 	case slices.Contains(ConsistencyChecks, metric):
-		if _, ok := l.Figure(group, metric); !ok {
+		if _, ok := l.Value(group, metric); !ok {
 			return NotChecked
 		}
 		return Checked
@@ -368,7 +368,7 @@ func OutcomeOf(kind string) Outcome {
 		return OutcomeUnknown
 	case "dropped":
 		return OutcomeDropped
-	case errorUnnamed:
+	case unknownErrorKind:
 		return ""
 	}
 	return OutcomeFailed

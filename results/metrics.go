@@ -30,7 +30,7 @@ type Metric struct {
 	Better Direction
 
 	Group, Operation string // that it is about, where it is about one
-	Figure           string // the rest of its name: "p99", "serviceTime.p50", "lost"
+	Suffix           string // the rest of its name: "p99", "serviceTime.p50", "lost"
 }
 
 // Metrics returns the figures of a run: first those of its phases without warm-ups, then
@@ -48,15 +48,15 @@ func (r *Record) Metrics() []Metric {
 	}
 	if r.Run.Shared() {
 		all = slices.DeleteFunc(all, func(m Metric) bool {
-			return m.Figure == "errorRate" && (m.Operation == OpReceive || m.Operation == OpDelivery)
+			return m.Suffix == "errorRate" && (m.Operation == OpReceive || m.Operation == OpDelivery)
 		})
 	}
 	if r.Run.RatesByDueTime {
-		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Figure == "rate" })
+		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Suffix == "rate" })
 	}
 	whole := slices.Concat(r.ledgerMetrics(), faultMetrics(r.Run.Faults), r.resourceMetrics())
 	for i := range whole {
-		whole[i].Figure = whole[i].Name
+		whole[i].Suffix = whole[i].Name
 	}
 	return append(all, whole...)
 }
@@ -68,9 +68,9 @@ func (p *Phase) metrics() []Metric {
 	}
 	if c := p.CatchUp; c != nil {
 		if c.Millis >= 0 {
-			all = append(all, Metric{Name: p.Name + ".catchUp", Phase: p.Name, Value: float64(c.Millis) * 1000, Unit: "us", Better: Lower, Figure: "catchUp"})
+			all = append(all, Metric{Name: p.Name + ".catchUp", Phase: p.Name, Value: float64(c.Millis) * 1000, Unit: "us", Better: Lower, Suffix: "catchUp"})
 		}
-		all = append(all, Metric{Name: p.Name + ".drainRate", Phase: p.Name, Value: c.Rate, Unit: "/s", Better: Higher, Figure: "drainRate"})
+		all = append(all, Metric{Name: p.Name + ".drainRate", Phase: p.Name, Value: c.Rate, Unit: "/s", Better: Higher, Suffix: "drainRate"})
 	}
 	return all
 }
@@ -92,8 +92,8 @@ func (o *Operation) metrics(p *Phase) (all []Metric) {
 	if o.Group != "" {
 		name = p.Name + "." + o.Group + "." + o.Name + "."
 	}
-	add := func(figure string, v float64, unit string, better Direction) {
-		all = append(all, Metric{name + figure, p.Name, v, unit, better, o.Group, o.Name, figure})
+	add := func(suffix string, v float64, unit string, better Direction) {
+		all = append(all, Metric{name + suffix, p.Name, v, unit, better, o.Group, o.Name, suffix})
 	}
 	o.Latency.metrics(func(q string, v float64) { add(q, v, "us", Lower) })
 	o.ServiceTime.metrics(func(q string, v float64) { add("serviceTime."+q, v, "us", Lower) })
@@ -119,12 +119,12 @@ func (l *Latency) metrics(add func(name string, v float64)) {
 		switch us := *p.us; {
 		case us != nil:
 			add(p.name, float64(*us))
-		case l.NoAnswer(p.name):
+		case l.AmongFailures(p.name):
 			add(p.name, math.Inf(1))
 		}
 	}
 	switch {
-	case l.NoAnswer("max"):
+	case l.AmongFailures("max"):
 		add("max", math.Inf(1))
 	case l.Count > 0:
 		add("max", float64(l.Max))
@@ -139,7 +139,7 @@ func (r *Record) ledgerMetrics() (all []Metric) {
 		return nil
 	}
 	for _, name := range []string{"lost", "duplicated", "outOfOrder", "corrupt", "failed", "unknown"} {
-		if n, _ := l.Figure("", name); r.Run.Coverage("", name) == Checked {
+		if n, _ := l.Value("", name); r.Run.Coverage("", name) == Checked {
 			all = append(all, Metric{Name: name, Value: float64(n), Better: Lower})
 		}
 	}
@@ -205,9 +205,9 @@ func replicationMetrics(brokers []Replication) (all []Metric) {
 			away = max(away, c.Millis)
 		}
 	}
-	for _, figure := range []string{"p50", "p99", "max"} {
-		if n, ok := worst[figure]; ok {
-			all = append(all, Metric{Name: "replication." + figure, Value: float64(n), Unit: "bytes", Better: Lower})
+	for _, suffix := range []string{"p50", "p99", "max"} {
+		if n, ok := worst[suffix]; ok {
+			all = append(all, Metric{Name: "replication." + suffix, Value: float64(n), Unit: "bytes", Better: Lower})
 		}
 	}
 	if away > 0 {
@@ -282,8 +282,8 @@ func (r *Run) Shared() bool {
 	return r.Shard != nil || len(r.Merged) > 0 && len(r.Merged) < r.Merged[0].Of
 }
 
-// counted returns the points outside warm-ups.
-func (r *Record) counted(yield func(*Point) bool) {
+// measuredPoints returns the points outside warm-ups.
+func (r *Record) measuredPoints(yield func(*Point) bool) {
 	counts := map[string]bool{}
 	for _, p := range r.Run.Phases {
 		counts[p.Name] = !p.Warmup
@@ -300,7 +300,7 @@ func (r *Record) counted(yield func(*Point) bool) {
 func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 	seconds, last := 0.0, int64(0) // last: the end of the last point that has the node
 	var acked int64                // in the same intervals as the CPU time, so including late answers to the warm-up
-	for p := range r.counted {
+	for p := range r.measuredPoints {
 		acked += p.Ops[OpSend].Count
 		use, seen := p.Nodes[node]
 		if !seen {
@@ -318,7 +318,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 // highestLag of any group outside warm-ups, -1 when it was never known.
 func (r *Record) highestLag() int64 {
 	top := int64(-1)
-	for p := range r.counted {
+	for p := range r.measuredPoints {
 		for _, n := range p.Lag {
 			top = max(top, n)
 		}

@@ -58,7 +58,7 @@ func TestMetrics(t *testing.T) {
 	for _, part := range []Run{{Shard: &one}, {Merged: []Shard{one}}} {
 		rec.Run.Shard, rec.Run.Merged = part.Shard, part.Merged
 		for _, m := range rec.Metrics() {
-			if m.Name == "lost" || m.Figure == "errorRate" && m.Operation != OpSend {
+			if m.Name == "lost" || m.Suffix == "errorRate" && m.Operation != OpSend {
 				t.Errorf("one of several generators tells %s", m.Name)
 			}
 		}
@@ -86,9 +86,9 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 	}
 }
 
-// TestMistaken: of a run that is older than the count of sends, nothing is told of what
+// TestMiscountedInOlderRuns: of a run that is older than the count of sends, nothing is told of what
 // it had wrong.
-func TestMistaken(t *testing.T) {
+func TestMiscountedInOlderRuns(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		delivery       string // operation

@@ -73,7 +73,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out.Run.Replication = nil // percentiles of each run: there are none of all
 	lateness := NewHistogram()
 	for i, r := range recs {
-		if why := unlike(&first, &r.Run); why != "" {
+		if why := poolDiff(&first, &r.Run); why != "" {
 			return nil, fmt.Errorf("%w: %s and %s differ in %s", ErrNoPool, recs[0].Source(), r.Source(), why)
 		}
 		if slices.ContainsFunc(recs[:i], func(o *Record) bool { return o.Run.Same(&r.Run) }) {
@@ -83,7 +83,7 @@ func Pool(recs []*Record) (*Record, error) {
 			return nil, fmt.Errorf("%w: %s is a shard, a part of one load: `rmqbench merge` puts them together", ErrNoPool, r.Source())
 		}
 		samples := r.PhaseSamples()
-		if err := r.hasAll(samples); err != nil {
+		if err := r.checkSamples(samples); err != nil {
 			return nil, err
 		}
 		out.pool(r, samples)
@@ -97,14 +97,14 @@ func Pool(recs []*Record) (*Record, error) {
 	return out, nil
 }
 
-// hasAll returns ErrNoPool if a latency in the summary has no sample. Percentiles of the other runs
+// checkSamples returns ErrNoPool if a latency in the summary has no sample. Percentiles of the other runs
 // would pass for those of all.
-func (r *Record) hasAll(samples []Sample) error {
+func (r *Record) checkSamples(samples []Sample) error {
 	for _, p := range r.Run.Phases {
 		for i := range p.Operations {
 			o := &p.Operations[i]
 			for _, m := range Timings {
-				if m.Operation == o.Name && m.Of(o).Count > 0 && sampleOf(samples, p.Name, o.Group, o.Name, m.From) < 0 {
+				if m.Operation == o.Name && m.Of(o).Count > 0 && indexOfSample(samples, p.Name, o.Group, o.Name, m.From) < 0 {
 					return fmt.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, r.Source(), p.Name)
 				}
 			}
@@ -113,20 +113,20 @@ func (r *Record) hasAll(samples []Sample) error {
 	return nil
 }
 
-// sampleOf returns the index of a sample, -1 if there is none.
-func sampleOf(all []Sample, phase, group, operation, from string) int {
+// indexOfSample returns the index of a sample, -1 if there is none.
+func indexOfSample(all []Sample, phase, group, operation, from string) int {
 	return slices.IndexFunc(all, func(s Sample) bool {
 		return s.Phase == phase && s.Group == group && s.Operation == operation && s.From == from
 	})
 }
 
-func unlike(a, b *Run) string {
+func poolDiff(a, b *Run) string {
 	switch {
 	case !a.Workload.SameLoad(&b.Workload):
 		return "their workload"
 	case a.Profile.Name != b.Profile.Name || a.Driver != b.Driver:
 		return "their target or driver"
-	case !slices.Equal(a.targetSettings(), b.targetSettings()) || len(otherSettings(a.InForce(), b.InForce())) > 0:
+	case !slices.Equal(a.targetSettings(), b.targetSettings()) || len(diffSettings(a.EffectiveSettings(), b.EffectiveSettings())) > 0:
 		return "the settings of their target"
 	case BaselineOf(a).Machine != BaselineOf(b).Machine:
 		return "their machine"
@@ -153,7 +153,7 @@ func (r *Record) pool(other *Record, samples []Sample) {
 		sum.StartMillis, sum.EndMillis = start, end
 	}
 	for _, s := range samples {
-		i := sampleOf(r.pooled, s.Phase, s.Group, s.Operation, s.From)
+		i := indexOfSample(r.pooled, s.Phase, s.Group, s.Operation, s.From)
 		if i < 0 {
 			i = len(r.pooled)
 			r.pooled = append(r.pooled, Sample{s.Phase, s.Group, s.Operation, s.From, NewHistogram()})
@@ -186,7 +186,7 @@ func (r *Record) fillPooled() {
 		for j := range p.Operations {
 			o := &p.Operations[j]
 			for _, m := range Timings {
-				at := sampleOf(r.pooled, p.Name, o.Group, o.Name, m.From)
+				at := indexOfSample(r.pooled, p.Name, o.Group, o.Name, m.From)
 				if m.Operation == o.Name && at >= 0 {
 					*m.Of(o) = LatencyOfDue(r.pooled[at].Histogram, p.FailedCount(o, m.From))
 				}

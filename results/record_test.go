@@ -136,7 +136,7 @@ func killedWriter(dir string) {
 	<-time.After(time.Hour) // until killed; a select without cases would end as a deadlock
 }
 
-func TestOpenTornFolder(t *testing.T) {
+func TestOpenTornFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w, err := Create(dir, &Run{Started: t0, Phases: []Phase{{Name: "calm", Warmup: true}, {Name: "rush", Closed: true}, {Name: "never begun"}}})

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// errorUnnamed stands for failures of unknown kind: if the generator died, only the
+// unknownErrorKind stands for failures of unknown kind: if the generator died, only the
 // timeline has them, which does not name the kind.
-const errorUnnamed = "failed (kind not known)"
+const unknownErrorKind = "failed (kind not known)"
 
 // recoverPhases puts the phases of a run together whose generator died, from
 // the timeline and the logs. A phase that the summary has with its operations
@@ -90,7 +90,7 @@ func addPoint(p *Phase, name string, op OpPoint) {
 	o.Count += op.Count
 	o.Completed += op.Count
 	if op.Errors > 0 {
-		o.Errors[errorUnnamed] += op.Errors
+		o.Errors[unknownErrorKind] += op.Errors
 	}
 }
 

@@ -139,9 +139,9 @@ func TestRunMatchesItsSchema(t *testing.T) {
 	}
 }
 
-// TestSchemaRefuses checks that the schema demands what it should: each row
+// TestSchemaRejects checks that the schema demands what it should: each row
 // takes something away from a good run or puts something bad into it.
-func TestSchemaRefuses(t *testing.T) {
+func TestSchemaRejects(t *testing.T) {
 	t.Parallel()
 	schema := compile(t, false)
 	body, err := Encode(fullRun())
@@ -194,7 +194,7 @@ func TestRunSurvivesEncoding(t *testing.T) {
 	}
 }
 
-func TestDecodeRefusesOtherFiles(t *testing.T) {
+func TestDecodeRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1","phases":3}`} {
 		var run Run
@@ -276,7 +276,7 @@ func TestFailedRankLast(t *testing.T) {
 		var values, missing []string
 		for _, p := range l.quantiles()[:4] {
 			switch us := l.At(p.name); {
-			case l.NoAnswer(p.name) == (us != nil):
+			case l.AmongFailures(p.name) == (us != nil):
 				values = append(values, "–")
 			case us == nil:
 				values = append(values, "none")
@@ -285,7 +285,7 @@ func TestFailedRankLast(t *testing.T) {
 			}
 		}
 		for _, name := range []string{"max", "mean"} {
-			if l.NoAnswer(name) {
+			if l.AmongFailures(name) {
 				missing = append(missing, name)
 			}
 		}
@@ -329,7 +329,7 @@ func TestFailedInOlderRuns(t *testing.T) {
 	var never []string
 	for _, m := range (&Record{Run: run}).Metrics() {
 		if math.IsInf(m.Value, 1) && m.Operation == OpSend {
-			never = append(never, m.Figure)
+			never = append(never, m.Suffix)
 		}
 	}
 	if got := strings.Join(never, " "); got != "p99 p99.9 max serviceTime.p99 serviceTime.p99.9 serviceTime.max" {
@@ -337,7 +337,7 @@ func TestFailedInOlderRuns(t *testing.T) {
 	}
 }
 
-func TestFolderNames(t *testing.T) {
+func TestDirectoryNames(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ workload, profile, want string }{
 		{"flashsale", "go-single", "20250314T092653Z-flashsale-go-single"},
@@ -357,7 +357,7 @@ func TestFolderNames(t *testing.T) {
 	}
 }
 
-func TestCreateRefusesAFolderWithARun(t *testing.T) {
+func TestCreateRejectsUsedDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w, err := Create(dir, &Run{})
@@ -422,8 +422,8 @@ func TestReplaceFileNamesTheFile(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
-		t.Errorf("left behind: %v %v", left, err)
+	if dropped, err := os.ReadDir(dir); err != nil || len(dropped) != 1 {
+		t.Errorf("left behind: %v %v", dropped, err)
 	}
 }
 
@@ -457,9 +457,9 @@ func TestSaveReplacesInOneStep(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			left, err := filepath.Glob(filepath.Join(dir, ".run.json*"))
-			if err != nil || len(left) > 0 {
-				t.Errorf("left behind: %v %v", left, err)
+			dropped, err := filepath.Glob(filepath.Join(dir, ".run.json*"))
+			if err != nil || len(dropped) > 0 {
+				t.Errorf("left behind: %v %v", dropped, err)
 			}
 			return
 		default:

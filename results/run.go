@@ -79,15 +79,15 @@ type Workload struct {
 
 // SameLoad reports whether two workloads are the same, apart from the seed.
 func (w *Workload) SameLoad(other *Workload) bool {
-	what, _, _ := w.Apart(other)
+	what, _, _ := w.Diff(other)
 	return what == ""
 }
 
-// Apart names the differences between two workloads, with both values. It returns "" if
+// Diff names the differences between two workloads, with both values. It returns "" if
 // they differ in nothing but the seed. Their files are compared if both have a hash of
 // them.
-func (w *Workload) Apart(other *Workload) (what, own, others string) {
-	return w.identity().apart(other.identity())
+func (w *Workload) Diff(other *Workload) (what, own, others string) {
+	return w.identity().diff(other.identity())
 }
 
 func (w *Workload) identity() BaselineWorkload {
@@ -155,27 +155,27 @@ type Threshold struct {
 // Miss returns the threshold with the value that missed it.
 func (t Threshold) Miss() string { return fmt.Sprintf("%s (it was %s)", t.Expression, t.Actual) }
 
-// amounts are the counts of the ledger that are smaller if the generator was late.
-var amounts = []string{"sent", "acked", "received"}
+// volumeCounts are the counts of the ledger that are smaller if the generator was late.
+var volumeCounts = []string{"sent", "acked", "received"}
 
-// Counted reports whether a threshold is about a count of the ledger that stays right
+// IsLedgerCount reports whether a threshold is about a count of the ledger that stays right
 // if the generator is late, such as lost messages. Counts of how much was sent or
 // received are not.
-func (t Threshold) Counted() bool {
+func (t Threshold) IsLedgerCount() bool {
 	subject := strings.FieldsFunc(t.Expression, func(r rune) bool { return strings.ContainsRune(" <>=!", r) })
 	if len(subject) == 0 {
 		return false
 	}
 	metric := subject[0][strings.LastIndexByte(subject[0], '.')+1:]
-	_, ok := (&Ledger{}).Figure("", metric)
-	return ok && !slices.Contains(amounts, metric) || slices.Contains(ConsistencyChecks, metric)
+	_, ok := (&Ledger{}).Value("", metric)
+	return ok && !slices.Contains(volumeCounts, metric) || slices.Contains(ConsistencyChecks, metric)
 }
 
-// Judges reports whether the result of a threshold in this run says something about the
+// IsConclusive reports whether the result of a threshold in this run says something about the
 // target. If the run is not valid as a measurement, only final counts do, such as that of
 // lost messages.
-func (r *Run) Judges(t Threshold) bool {
-	return r.Verdict.Status == Valid || t.Counted() && !t.Open
+func (r *Run) IsConclusive(t Threshold) bool {
+	return r.Verdict.Status == Valid || t.IsLedgerCount() && !t.Open
 }
 
 // Phase is a named part of the run. Times are relative to Run.Started.
@@ -271,7 +271,7 @@ type Shard struct {
 	ClockAheadUs   int64     `json:"clockAheadUs"`   // of the target's clock, against this machine's
 	ClockUncertain int64     `json:"clockUncertain"` // µs
 	Host           string    `json:"host"`
-	Folder         string    `json:"folder"`
+	Dir            string    `json:"folder"`
 }
 
 // Node is one process of the target.

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// OfTarget reports whether a path of --set is a key of the target's profile, rather
+// IsTargetKey reports whether a path of --set is a key of the target's profile, rather
 // than a value of the workload or a setting of the brokers. Some keys exist only for
 // external targets: elsewhere the workload may have a variable of that name.
-func OfTarget(path string, external bool) bool {
+func IsTargetKey(path string, external bool) bool {
 	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) || strings.HasPrefix(path, "java.")
 }
 
@@ -20,25 +20,25 @@ var (
 	externalKeys = []string{"cluster", "maxDisk"}
 )
 
-// whichTarget are the keys that do not say what a target is, but where, and how full its disks may be.
-var whichTarget = []string{"namesrv", "cluster", "tlsCA", "maxDisk"}
+// locatorKeys are the keys that do not say what a target is, but where, and how full its disks may be.
+var locatorKeys = []string{"namesrv", "cluster", "tlsCA", "maxDisk"}
 
-// ofTarget reports whether a --set changed the target, not the workload.
-func (r *Run) ofTarget(set string) bool {
+// isTargetSet reports whether a --set changed the target, not the workload.
+func (r *Run) isTargetSet(set string) bool {
 	path, _, _ := strings.Cut(set, "=")
-	return strings.HasPrefix(path, "broker.") || OfTarget(path, r.Profile.Kind == "external")
+	return strings.HasPrefix(path, "broker.") || IsTargetKey(path, r.Profile.Kind == "external")
 }
 
-// OwnSet returns the --set values that changed the workload itself, in order.
-func (r *Run) OwnSet() []string {
-	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.ofTarget)
+// WorkloadSets returns the --set values that changed the workload itself, in order.
+func (r *Run) WorkloadSets() []string {
+	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.isTargetSet)
 }
 
 // targetSettings returns the --set values that changed the target, in order. Those that
 // changed the workload are part of its hash.
 func (r *Run) targetSettings() (all []string) {
 	for _, set := range r.Workload.Set {
-		if path, _, _ := strings.Cut(set, "="); r.ofTarget(set) && !slices.Contains(whichTarget, path) {
+		if path, _, _ := strings.Cut(set, "="); r.isTargetSet(set) && !slices.Contains(locatorKeys, path) {
 			all = append(all, strings.TrimPrefix(set, "broker."))
 		}
 	}
@@ -46,9 +46,9 @@ func (r *Run) targetSettings() (all []string) {
 	return all
 }
 
-// whereabouts are the settings with names, addresses and folders of nodes, which differ
+// locationSettings are the settings with names, addresses and folders of nodes, which differ
 // between runs and clusters.
-var whereabouts = []string{
+var locationSettings = []string{
 	"brokerClusterName", "brokerName",
 	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "controllerAddr", "controllerDLegerPeers",
 	"storePathRootDir", "storePathCommitLog", "storePathDLedgerCommitLog", "configStorePath", "kvConfigPath", "controllerStorePath",
@@ -57,11 +57,11 @@ var whereabouts = []string{
 // Elected are the settings that controllers decide, in each run anew.
 var Elected = []string{"brokerId", "brokerRole"}
 
-// remarks are not settings, though nodes report them too: what Java nodes run on, and how.
-var remarks = []string{"java.machine", "java.rocketmq", "java.warmUp"}
+// annotationKeys are not settings, though nodes report them too: what Java nodes run on, and how.
+var annotationKeys = []string{"java.machine", "java.rocketmq", "java.warmUp"}
 
-// InForce returns the settings of the target that are the same after every start.
-func (r *Run) InForce() map[string]string {
+// EffectiveSettings returns the settings of the target that are the same after every start.
+func (r *Run) EffectiveSettings() map[string]string {
 	all := maps.Clone(r.Profile.Settings)
 	key := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] } // "broker-a.brokerId"
 	controlled := false
@@ -69,14 +69,14 @@ func (r *Run) InForce() map[string]string {
 		controlled = controlled || key(name) == "enableControllerMode" && value == "true"
 	}
 	maps.DeleteFunc(all, func(name, _ string) bool {
-		return slices.Contains(remarks, name) || slices.Contains(whereabouts, key(name)) || controlled && slices.Contains(Elected, key(name))
+		return slices.Contains(annotationKeys, name) || slices.Contains(locationSettings, key(name)) || controlled && slices.Contains(Elected, key(name))
 	})
 	return all
 }
 
-// otherSettings returns the settings that differ between two targets, with both values,
+// diffSettings returns the settings that differ between two targets, with both values,
 // and nothing if the settings of one are unknown.
-func otherSettings(a, b map[string]string) (all [][3]string) {
+func diffSettings(a, b map[string]string) (all [][3]string) {
 	if len(a) == 0 || len(b) == 0 {
 		return nil
 	}
@@ -137,11 +137,11 @@ func ConcealSet(set string) string {
 // a run calls it, so that no caller can forget it.
 func WithoutSecrets(run Run) Run {
 	run.Profile.Settings = ConcealSettings(run.Profile.Settings)
-	run.Workload.Set = mapped(run.Workload.Set, ConcealSet)
+	run.Workload.Set = mapSlice(run.Workload.Set, ConcealSet)
 	run.Workload.Text = concealText(run.Workload.Text)
-	run.Nodes = mapped(run.Nodes, func(n Node) Node {
+	run.Nodes = mapSlice(run.Nodes, func(n Node) Node {
 		n.Settings = ConcealSettings(n.Settings)
-		n.Command = strings.Join(mapped(strings.Split(n.Command, " "), ConcealSet), " ")
+		n.Command = strings.Join(mapSlice(strings.Split(n.Command, " "), ConcealSet), " ")
 		return n
 	})
 	return run

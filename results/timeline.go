@@ -56,27 +56,27 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 }
 
 func (r *Record) readTimeline() {
-	together := 1 // intervals in a point
+	perPoint := 1 // intervals in a point
 	var next []Point
 	_ = r.EachPoint(func(p Point) error { // f has no error
-		if len(next) > 0 && (len(next) == together || next[0].Phase != p.Phase) {
-			r.Points = append(r.Points, joined(next))
+		if len(next) > 0 && (len(next) == perPoint || next[0].Phase != p.Phase) {
+			r.Points = append(r.Points, joinPoints(next))
 			next = next[:0]
 		}
 		next = append(next, p)
 		if len(r.Points) >= maxPoints {
-			r.Points = halved(r.Points)
-			together *= 2
+			r.Points = halvePoints(r.Points)
+			perPoint *= 2
 		}
 		return nil
 	})
 	if len(next) > 0 {
-		r.Points = append(r.Points, joined(next))
+		r.Points = append(r.Points, joinPoints(next))
 	}
 }
 
-// halved joins neighbours of the same phase, two and two.
-func halved(points []Point) []Point {
+// halvePoints joins neighbours of the same phase, two and two.
+func halvePoints(points []Point) []Point {
 	out := points[:0]
 	for i := 0; i < len(points); i++ {
 		pair := points[i : i+1]
@@ -84,15 +84,15 @@ func halved(points []Point) []Point {
 			pair = points[i : i+2]
 			i++
 		}
-		out = append(out, joined(pair))
+		out = append(out, joinPoints(pair))
 	}
 	clear(points[len(out):])
 	return out
 }
 
-// joined makes one point of some that follow each other: what was counted is
+// joinPoints makes one point of some that follow each other: what was counted is
 // added, of what was measured the greatest counts, of shares the mean.
-func joined(part []Point) Point {
+func joinPoints(part []Point) Point {
 	if len(part) == 1 {
 		return part[0]
 	}
@@ -184,8 +184,8 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 // HasLateness reports whether LateMicros is a measurement: some send was due in the interval.
 func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }
 
-// Carried returns p with 0 for percentiles that have too few samples (see MinSamples).
-func (p OpPoint) Carried() OpPoint {
+// Significant returns p with 0 for percentiles that have too few samples (see MinSamples).
+func (p OpPoint) Significant() OpPoint {
 	for _, c := range []struct {
 		q  float64
 		us *int64

@@ -8,8 +8,8 @@ func upgrade(run *Run, version int) {
 		markRatesByDueTime(run)
 		extractIgnoredSettings(&run.Profile)
 	}
-	forgetMistaken(run)
-	forgetFailed(run)
+	dropMiscounted(run)
+	dropFailedPercentiles(run)
 }
 
 // extractIgnoredSettings moves the remarks that schema v1 appended to the values of settings into p.Ignored.
@@ -39,27 +39,27 @@ func markRatesByDueTime(run *Run) {
 	}
 }
 
-// forgetFailed removes the percentiles that fall among failed messages from runs of old
+// dropFailedPercentiles removes the percentiles that fall among failed messages from runs of old
 // versions, which took them from the others alone. Those that are left may be a little low.
-func forgetFailed(run *Run) {
+func dropFailedPercentiles(run *Run) {
 	for i := range run.Phases {
 		p := &run.Phases[i]
 		for k := range p.Operations {
 			o := &p.Operations[k]
 			for _, m := range Timings {
 				if m.Operation == o.Name && m.Of(o).Failed == 0 {
-					m.Of(o).forget(p.FailedCount(o, m.From))
+					m.Of(o).dropFailedPercentiles(p.FailedCount(o, m.From))
 				}
 			}
 		}
 	}
 }
 
-// forgetMistaken removes wrong figures from runs of old versions, which did not count
+// dropMiscounted removes wrong figures from runs of old versions, which did not count
 // sends yet. These took the delayed messages that came for all that were to come. They
 // also counted as a backlog the delayed messages that waited for their time, and
 // messages on their way to consumers that kept up.
-func forgetMistaken(run *Run) {
+func dropMiscounted(run *Run) {
 	var acked, sends int64
 	delayed := false
 	for _, p := range run.Phases {
@@ -87,12 +87,12 @@ func forgetMistaken(run *Run) {
 	}
 }
 
-// forget removes the percentiles that fall among failed messages, of a latency that was
+// dropFailedPercentiles removes the percentiles that fall among failed messages, of a latency that was
 // summarised without them.
-func (l *Latency) forget(failed int64) {
+func (l *Latency) dropFailedPercentiles(failed int64) {
 	l.Failed = failed
 	for _, p := range l.quantiles() {
-		if l.NoAnswer(p.name) {
+		if l.AmongFailures(p.name) {
 			*p.us = nil
 		}
 	}

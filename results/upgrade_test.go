@@ -174,7 +174,7 @@ func TestRatesOfV1AreNotThroughput(t *testing.T) {
 	current := *old
 	current.Run.RatesByDueTime, current.Run.ID = false, "current"
 	for rec, want := range map[*Record]bool{old: false, again: false, &current: true} {
-		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Figure == "rate" }); got != want {
+		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Suffix == "rate" }); got != want {
 			t.Errorf("%s has rates: %v, want %v", rec.Run.ID, got, want)
 		}
 	}
@@ -205,7 +205,7 @@ func TestThroughputInBaselines(t *testing.T) {
 		}
 		next := *b
 		next.Metrics = slices.Clone(b.Metrics)
-		next.Keep(old)
+		next.InheritFrom(old)
 		rates := slices.DeleteFunc(next.Metrics, func(m BaselineMetric) bool { return !m.isRate() })
 		if len(rates) != 1 || rates[0].Name != "rush.send.rate" || *rates[0].Values[0] != 400 {
 			t.Errorf("the successor of v2 with %s has the rates %+v", name, rates)

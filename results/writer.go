@@ -28,8 +28,8 @@ const (
 // DefaultRoot is where runs are kept when nobody says otherwise.
 const DefaultRoot = "results/runs"
 
-// unfinished is the reason that stands in run.json until the run ends.
-const unfinished = "The run did not reach its end: rmqbench was killed, or is still running. " +
+// unfinishedReason is the reason that stands in run.json until the run ends.
+const unfinishedReason = "The run did not reach its end: rmqbench was killed, or is still running. " +
 	"What was measured until then is kept; run it again for a whole result."
 
 // ID returns the name of a run's folder, <UTC time>-<workload>-<profile>, with
@@ -99,14 +99,14 @@ func Create(dir string, run *Run) (*Writer, error) {
 	if runs, _ := fs.Glob(os.DirFS(dir), "*/"+RunFile); len(runs) > 0 { // only fails on a bad pattern
 		return nil, fmt.Errorf("folder %s holds other runs, such as %s, which this one would hide: choose another with --out", dir, filepath.Dir(runs[0]))
 	}
-	if name := ours(dir); name != "" {
+	if name := conflictingFile(dir); name != "" {
 		return nil, fmt.Errorf("folder %s holds a file %s, which the run would write over: choose another with --out", dir, name)
 	}
 	if run.ID == "" {
 		run.ID = filepath.Base(dir)
 	}
 	run.Schema = Schema
-	timeline, err := create(filepath.Join(dir, TimelineFile))
+	timeline, err := createExclusive(filepath.Join(dir, TimelineFile))
 	if err != nil {
 		return nil, fmt.Errorf("create the timeline: %w; name a folder that can be written with --out", err)
 	}
@@ -117,9 +117,9 @@ func Create(dir string, run *Run) (*Writer, error) {
 	return w, nil
 }
 
-// ours returns the first entry of dir that has a name which files of a run have,
+// conflictingFile returns the first entry of dir that has a name which files of a run have,
 // "" without one. Others may stand beside them.
-func ours(dir string) string {
+func conflictingFile(dir string) string {
 	entries, err := os.ReadDir(dir)
 	if err != nil { // what is to be written there will say so
 		return ""
@@ -133,7 +133,7 @@ func ours(dir string) string {
 	return ""
 }
 
-func create(path string) (*os.File, error) {
+func createExclusive(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o644)
 }
 
@@ -188,7 +188,7 @@ func (w *Writer) log(name string) (*os.File, error) {
 	if name == "" || name != fileName(name) {
 		return nil, fmt.Errorf("%q is no name for a file", name)
 	}
-	f, err := create(filepath.Join(w.dir, name+".hlog"))
+	f, err := createExclusive(filepath.Join(w.dir, name+".hlog"))
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func ReplaceFileUnsynced(path string, body []byte) error { return replaceFile(pa
 func replaceFile(path string, body []byte, synced bool) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return inPlace(err, path)
+		return withPath(err, path)
 	}
 	if _, err = f.Write(body); synced {
 		err = errors.Join(err, f.Sync())
@@ -239,13 +239,13 @@ func replaceFile(path string, body []byte, synced bool) error {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name()) // what went wrong before says more
-		return inPlace(err, path)
+		return withPath(err, path)
 	}
 	return nil
 }
 
-// inPlace has an error name the file that was to be written, not the temporary one.
-func inPlace(err error, path string) error {
+// withPath has an error name the file that was to be written, not the temporary one.
+func withPath(err error, path string) error {
 	var of *fs.PathError
 	var renamed *os.LinkError
 	switch {

@@ -9,8 +9,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// TestStranger has a run at a target that does not know its user: a sentence, and what to do.
-func TestStranger(t *testing.T) {
+// TestUnknownUser has a run at a target that does not know its user: a sentence, and what to do.
+func TestUnknownUser(t *testing.T) {
 	t.Parallel()
 	server := remoting.NewServer(remoting.ServerOptions{})
 	server.HandleDefault(func(r *remoting.Request) {

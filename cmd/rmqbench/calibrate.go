@@ -35,7 +35,7 @@ func newCalibrate(s *state) *cobra.Command {
 			"The result is kept for 30 days in the user's cache folder, or in the file that\n" +
 			calibrate.FileEnv + " names, where runs look for it. --file writes it elsewhere.",
 		Example: "  rmqbench calibrate\n  rmqbench calibrate --data /var/lib/rocketmq",
-		Args:    nothing,
+		Args:    noArguments,
 		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
 	}
 	cmd.Flags().StringVar(&f.data, "data", os.TempDir(), "`DIR` on the disk that brokers use")
@@ -50,7 +50,7 @@ func newEcho(s *state) *cobra.Command {
 	return &cobra.Command{
 		Use:    "echo",
 		Hidden: true,
-		Args:   nothing,
+		Args:   noArguments,
 		RunE: func(*cobra.Command, []string) error {
 			return calibrate.ServeEcho(os.Stdin, s.stdout)
 		},
@@ -61,19 +61,19 @@ func (s *state) calibrate(f calibrateFlags) error {
 	found, err := calibrate.File(s.getenv) // by runs
 	file := cmp.Or(f.file, found)
 	if file == "" {
-		return wrong(err)
+		return usageError(err)
 	}
 	if err := calibrate.Check(file); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if info, err := os.Stat(f.data); err != nil || !info.IsDir() {
-		return wrong(fmt.Errorf("--data %s is not a folder; name one on the disk that brokers use", f.data))
+		return usageError(fmt.Errorf("--data %s is not a folder; name one on the disk that brokers use", f.data))
 	}
-	echo, err := itself("echo")
+	echo, err := selfCommand("echo")
 	if err != nil {
 		return err
 	}
-	others := loadAverage()
+	load := loadAverage()
 	began := time.Now()
 	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
 		Folder: f.data, Quick: f.quick, Command: echo, Notice: s.note,
@@ -81,7 +81,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 	if err != nil {
 		return err
 	}
-	s.warnOthers(others)
+	s.warnIfBusy(load)
 	if err := calibrate.Save(file, c); err != nil {
 		return err
 	}
@@ -96,10 +96,10 @@ func (s *state) calibrate(f calibrateFlags) error {
 // busyLoad is the load per core above which other work distorts the measurement.
 const busyLoad = 0.5
 
-// warnOthers says that other work was going on, which makes limits too low.
-func (s *state) warnOthers(load float64) {
+// warnIfBusy says that other work was going on, which makes limits too low.
+func (s *state) warnIfBusy(load float64) {
 	if load > busyLoad*float64(runtime.NumCPU()) {
-		s.say("rmqbench: other work was going on (load average %.1f on %d cores): these limits are lower than the machine's; calibrate again when it is quiet\n",
+		s.logf("rmqbench: other work was going on (load average %.1f on %d cores): these limits are lower than the machine's; calibrate again when it is quiet\n",
 			load, runtime.NumCPU())
 	}
 }
@@ -121,7 +121,7 @@ func loadAverage() float64 {
 // printLimits prints a calibration in words, and says whether runs will find its file.
 func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file string, found bool) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Limits of this machine (%s), measured in %d s\n\n", calibrate.Machine(c.Folder), int(took.Round(time.Second).Seconds()))
+	fmt.Fprintf(&b, "Limits of this machine (%s), measured in %d s\n\n", calibrate.Machine(c.Dir), int(took.Round(time.Second).Seconds()))
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range [][2]string{
 		{"loopback", fmt.Sprintf("%s sends of 1 KiB to a server that only answers", locale.Rate(c.LoopbackPerSec))},

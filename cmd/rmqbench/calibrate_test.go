@@ -59,8 +59,8 @@ func TestCalibrateReplacesNothingElse(t *testing.T) {
 		if code != exitUsage || !strings.Contains(stderr, file+" is not a calibration") {
 			t.Errorf("exit code %d, %s", code, stderr)
 		}
-		if left, err := os.ReadFile(file); err != nil || string(left) != text {
-			t.Errorf("the file has %q, %v", left, err)
+		if skipped, err := os.ReadFile(file); err != nil || string(skipped) != text {
+			t.Errorf("the file has %q, %v", skipped, err)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestPrintLimits(t *testing.T) {
 	var out strings.Builder
 	c := &results.Calibration{
 		LoopbackPerSec: 98_000, LoopbackP50: 73, LoopbackP99: 1400, AppendBytesSec: 412e6, SyncsPerSec: 1900,
-		SyncP50: 480, SyncP99: 2100, TimerP50: 12, TimerP999: 80, RecordNanos: 130.4, Folder: t.TempDir(),
+		SyncP50: 480, SyncP99: 2100, TimerP50: 12, TimerP999: 80, RecordNanos: 130.4, Dir: t.TempDir(),
 	}
 	if err := printLimits(&out, c, 41*time.Second, "c.json", false); err != nil {
 		t.Fatal(err)
@@ -87,15 +87,15 @@ func TestPrintLimits(t *testing.T) {
 	}
 }
 
-func TestWarnOthers(t *testing.T) {
+func TestWarnIfBusy(t *testing.T) {
 	t.Parallel()
 	var errs strings.Builder
 	s := &state{stderr: &errs}
-	s.warnOthers(0.01)
+	s.warnIfBusy(0.01)
 	if errs.Len() > 0 {
 		t.Errorf("a quiet machine: %s", &errs)
 	}
-	s.warnOthers(1000)
+	s.warnIfBusy(1000)
 	if !strings.Contains(errs.String(), "load average 1000.0") {
 		t.Errorf("a busy machine: %s", &errs)
 	}

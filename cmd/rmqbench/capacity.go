@@ -85,27 +85,27 @@ func newCapacity(s *state) *cobra.Command {
 
 // These are higher than any real rate or time, and low enough for the calculations of a plan.
 const (
-	mostTarget = 1e9
-	mostTime   = 3653 * 86400 // seconds
+	maxPlanRate    = 1e9
+	maxPlanSeconds = 3653 * 86400 // seconds
 )
 
-// asked reads the questions to the plan.
-func (f *capacityFlags) asked() (results.CapacityAsk, error) {
-	ask := results.CapacityAsk{Backlog: float64(f.backlog)}
+// planInputs reads the questions to the plan.
+func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
+	ask := results.CapacityInputs{Backlog: float64(f.backlog)}
 	var err error
 	if f.target != "" {
-		if ask.Target, err = workloads.ParseRate(f.target); err != nil || ask.Target <= 0 || ask.Target > mostTarget {
-			return ask, flagMistake("target", f.target, err, "a rate above 0 and up to a billion a second, for example 200k/s")
+		if ask.Target, err = workloads.ParseRate(f.target); err != nil || ask.Target <= 0 || ask.Target > maxPlanRate {
+			return ask, flagError("target", f.target, err, "a rate above 0 and up to a billion a second, for example 200k/s")
 		}
 	}
 	if ask.Headroom, err = workloads.ParseShare(f.headroom); err != nil || ask.Headroom < 0 || ask.Headroom > 0.95 {
-		return ask, flagMistake("headroom", f.headroom, err, "a share from 0% to 95%")
+		return ask, flagError("headroom", f.headroom, err, "a share from 0% to 95%")
 	}
-	if ask.Retention, err = workloads.ParseTime(f.retention); err != nil || ask.Retention == 0 || ask.Retention > mostTime {
-		return ask, flagMistake("retention", f.retention, err, "a time above 0 and up to ten years")
+	if ask.Retention, err = workloads.ParseTime(f.retention); err != nil || ask.Retention == 0 || ask.Retention > maxPlanSeconds {
+		return ask, flagError("retention", f.retention, err, "a time above 0 and up to ten years")
 	}
-	if ask.Outage, err = workloads.ParseTime(f.outage); err != nil || ask.Outage > mostTime {
-		return ask, flagMistake("outage", f.outage, err, "a time of up to ten years")
+	if ask.Outage, err = workloads.ParseTime(f.outage); err != nil || ask.Outage > maxPlanSeconds {
+		return ask, flagError("outage", f.outage, err, "a time of up to ten years")
 	}
 	if f.backlog < 0 {
 		return ask, errors.New("--backlog cannot be negative")
@@ -113,15 +113,15 @@ func (f *capacityFlags) asked() (results.CapacityAsk, error) {
 	return ask, nil
 }
 
-// bounds reads the limits of the search.
-func (f *capacityFlags) bounds() (maxRate, tolerance float64, err error) {
+// searchBounds reads the limits of the search.
+func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 	if f.maxRate != "" {
 		if maxRate, err = workloads.ParseRate(f.maxRate); err != nil || maxRate <= 0 {
-			return 0, 0, flagMistake("max-rate", f.maxRate, err, "a rate above 0, for example 50k/s")
+			return 0, 0, flagError("max-rate", f.maxRate, err, "a rate above 0, for example 50k/s")
 		}
 	}
 	if tolerance, err = workloads.ParseShare(f.tolerance); err != nil || tolerance < 0.005 || tolerance > 1 {
-		return 0, 0, flagMistake("tolerance", f.tolerance, err, "a share from 0.5% to 100%")
+		return 0, 0, flagError("tolerance", f.tolerance, err, "a share from 0.5% to 100%")
 	}
 	if f.maxTime <= 0 {
 		return 0, 0, errors.New("--max-time wants a time above 0, for example 1h")
@@ -132,11 +132,11 @@ func (f *capacityFlags) bounds() (maxRate, tolerance float64, err error) {
 // capacityConfig checks the flags and converts them.
 func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Config, err error) {
 	c = capacity.Config{Objectives: f.slo, MaxTime: f.maxTime, Resume: f.resume}
-	if c.MaxRate, c.Tolerance, err = f.bounds(); err != nil {
-		return c, wrong(err)
+	if c.MaxRate, c.Tolerance, err = f.searchBounds(); err != nil {
+		return c, usageError(err)
 	}
-	if c.Ask, err = f.asked(); err != nil {
-		return c, wrong(err)
+	if c.Inputs, err = f.planInputs(); err != nil {
+		return c, usageError(err)
 	}
 	c.Run, err = s.runOptions(workload, &f.run)
 	return c, err
@@ -149,12 +149,12 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	}
 	search, err := capacity.Prepare(config)
 	if err != nil {
-		return s.badWorkload(err, f.run.json)
+		return s.workloadError(err, f.run.json)
 	}
 	if f.run.dryRun {
 		return s.dryRunSearch(search, config)
 	}
-	_, isTerminal := s.screen(s.stdout)
+	_, isTerminal := s.terminalOptions(s.stdout)
 	p := &stepPrinter{runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json}
 	ctx := s.stop.listen()
 	c, problem := search.Run(ctx, p)
@@ -233,7 +233,7 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 	case f.markdown:
 		return cmp.Or(unsaved, s.printf("%s", capacityreport.Markdown(c, s.language())))
 	}
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	text := "\n" + capacityreport.Text(c, screen) + "\n"
 	if unsaved == nil {
 		text += "Report: " + page + "\n"
@@ -244,24 +244,24 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 // capacityError turns the end of the search into an exit code, with the sentence that is
 // worth repeating below the report.
 func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
-	so := "no rate has met the objectives so far"
-	if c.Answer.Rate > 0 {
-		so = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, locale.Rate(c.Answer.Rate))
+	soFar := "no rate has met the objectives so far"
+	if c.Result.Rate > 0 {
+		soFar = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, locale.Rate(c.Result.Rate))
 	}
-	again := "go on with --resume --out " + dir
-	switch capacity.End(c.Answer.End) {
+	resume := "go on with --resume --out " + dir
+	switch capacity.End(c.Result.End) {
 	case capacity.None:
-		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Answer.Missed), lastReason(c, capacity.Missed))}
+		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Result.Missed), lastReason(c, capacity.Missed))}
 	case capacity.NoneMeasurable:
-		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Answer.Unmeasurable), lastReason(c, capacity.Invalid))}
+		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable), lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
-		return wrong(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))
+		return usageError(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))
 	case capacity.OutOfSteps:
-		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), so)
+		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), soFar)
 	case capacity.OutOfTime:
-		return fmt.Errorf("the next step would have ended after --max-time %s: %s; %s and a new --max-time", maxTime, so, again)
+		return fmt.Errorf("the next step would have ended after --max-time %s: %s; %s and a new --max-time", maxTime, soFar, resume)
 	case capacity.Interrupted:
-		return fmt.Errorf("%w: %s; %s", context.Cause(ctx), so, again)
+		return fmt.Errorf("%w: %s; %s", context.Cause(ctx), soFar, resume)
 	}
 	return nil
 }

@@ -24,14 +24,14 @@ limits: {interval: 100ms, lateness: 10s}
 	out := filepath.Join(dir, "search")
 	stdout, stderr, code := execute(t, "capacity", sale, "--driver", "wire", "--out", out, "--tolerance", "10%", "--outage", "0", "--slo", "lag bounded")
 	c, err := results.OpenCapacity(out)
-	if err != nil || code != exitFine {
+	if err != nil || code != exitOK {
 		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)
 	}
-	t.Logf("found %.0f/s in %d runs\n%s", c.Answer.Rate, len(c.Steps), stderr)
-	if c.Answer.Rate < 150 || c.Answer.Rate > 215 {
-		t.Errorf("found %.0f/s, and the consumers take 200/s\n%s", c.Answer.Rate, stderr)
+	t.Logf("found %.0f/s in %d runs\n%s", c.Result.Rate, len(c.Steps), stderr)
+	if c.Result.Rate < 150 || c.Result.Rate > 215 {
+		t.Errorf("found %.0f/s, and the consumers take 200/s\n%s", c.Result.Rate, stderr)
 	}
-	if len(c.Resources) == 0 || !c.Resources[0].Out || !c.Answer.LowerBound {
-		t.Errorf("the consumers are the workload's own: %+v, %+v", c.Answer, c.Resources)
+	if len(c.Resources) == 0 || !c.Resources[0].Exhausted || !c.Result.LowerBound {
+		t.Errorf("the consumers are the workload's own: %+v, %+v", c.Result, c.Resources)
 	}
 }

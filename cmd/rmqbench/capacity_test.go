@@ -97,12 +97,12 @@ phases:
 		})
 	}
 	t.Cleanup(func() {
-		if isFolder(empty) {
+		if isDir(empty) {
 			t.Error("a mistake has made the folder of a search")
 		}
-		for folder, n := range map[string]int{other: 1, damaged: 1} {
-			if entries, err := os.ReadDir(folder); err != nil || len(entries) != n {
-				t.Errorf("%s holds %v, %v", folder, entries, err)
+		for dir, n := range map[string]int{other: 1, damaged: 1} {
+			if entries, err := os.ReadDir(dir); err != nil || len(entries) != n {
+				t.Errorf("%s holds %v, %v", dir, entries, err)
 			}
 		}
 	})
@@ -119,11 +119,11 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 		if err != nil {
 			t.Fatal(err)
 		}
-		noBacklog := c.Ask.Outage > 0 && !c.Finished.IsZero() && (c.Drain == nil || c.Drain.Backlog < 200)
-		if try == 5 || c.Answer.Missed == 0 && c.Answer.Unmeasurable == 0 && !noBacklog {
+		noBacklog := c.Inputs.Outage > 0 && !c.Finished.IsZero() && (c.Drain == nil || c.Drain.Backlog < 200)
+		if try == 5 || c.Result.Missed == 0 && c.Result.Unmeasurable == 0 && !noBacklog {
 			return c
 		}
-		t.Logf("the machine disturbed the search: %+v, %+v", c.Answer, c.Drain)
+		t.Logf("the machine disturbed the search: %+v, %+v", c.Result, c.Drain)
 		if err := os.RemoveAll(out); err != nil {
 			t.Fatal(err)
 		}
@@ -141,20 +141,20 @@ func TestCapacity(t *testing.T) {
 	var stdout, stderr string
 	var code int
 	c := undisturbedSearch(t, out, func() { stdout, stderr, code = execute(t, args...) })
-	if code != exitFine || !strings.Contains(stdout, "the highest rate that was allowed") || !strings.Contains(stdout, "≥ 300/s") {
+	if code != exitOK || !strings.Contains(stdout, "the highest rate that was allowed") || !strings.Contains(stdout, "≥ 300/s") {
 		t.Fatalf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 	}
 	last := c.Steps[len(c.Steps)-1]
-	if !c.Answer.Held || c.Answer.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
-		t.Errorf("answer %+v, plan %+v, last step %+v", c.Answer, c.Plan, last)
+	if !c.Result.Held || c.Result.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
+		t.Errorf("answer %+v, plan %+v, last step %+v", c.Result, c.Plan, last)
 	}
 	if d := c.Drain; d == nil || d.PerMessage != 1 || !d.Done || d.Backlog < 200 || c.Plan.DrainRate <= 0 {
 		t.Errorf("the consumers were away for a phase of 300 messages: %+v, plan %+v", d, c.Plan)
 	}
 	for _, s := range c.Steps {
-		rec, err := results.Open(filepath.Join(out, s.Folder))
+		rec, err := results.Open(filepath.Join(out, s.Dir))
 		if err != nil || len(rec.Run.Thresholds) != 2 {
-			t.Errorf("step %s is no ordinary run with the objectives as thresholds: %v", s.Folder, err)
+			t.Errorf("step %s is no ordinary run with the objectives as thresholds: %v", s.Dir, err)
 		}
 	}
 
@@ -175,7 +175,7 @@ func TestCapacity(t *testing.T) {
 		t.Errorf("more steps on another machine: exit code %d, %s", code, stderr)
 	}
 	stdout, stderr, code = execute(t, append(args, "--resume", "--outage", "0", "--target", "3k/s", "--retention", "6d12h", "--markdown")...)
-	if code != exitFine || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") || strings.Contains(stderr, "Step") {
+	if code != exitOK || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") || strings.Contains(stderr, "Step") {
 		t.Errorf("planning again: exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 	}
 }
@@ -191,17 +191,17 @@ func TestCapacityDryRun(t *testing.T) {
 	} {
 		stdout, stderr, code := execute(t, "capacity", sale, "--slo", "lost==0", "--max-rate", most, "--out", out, "--dry-run")
 		for _, want := range []string{"go-single", "Objectives: lost == 0", begins, "runs, which take ", "Nothing was started."} {
-			if code != exitFine || !strings.Contains(stdout, want) {
+			if code != exitOK || !strings.Contains(stdout, want) {
 				t.Errorf("exit code %d, lacks %q: %s%s", code, want, stdout, stderr)
 			}
 		}
 	}
 	// Every window needs a hundred messages, however low the rate is.
 	stdout, stderr, code := execute(t, "capacity", sale, "--slo", "rush.send.p99<=20ms per 100ms", "--out", out, "--dry-run")
-	if code != exitFine || !strings.Contains(stdout, "begins with rush at 1,010/s") {
+	if code != exitOK || !strings.Contains(stdout, "begins with rush at 1,010/s") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
-	if isFolder(out) {
+	if isDir(out) {
 		t.Error("it has made its folder")
 	}
 }
@@ -211,7 +211,7 @@ func TestCapacityUnsaved(t *testing.T) {
 	t.Parallel()
 	var stdout bytes.Buffer
 	s := &state{stdout: &stdout, getenv: func(string) string { return "" }}
-	c := &results.Capacity{Phase: "rush", Answer: results.CapacityAnswer{End: "found", Rate: 2000, Missed: 2100}}
+	c := &results.Capacity{Phase: "rush", Result: results.CapacityResult{End: "found", Rate: 2000, Missed: 2100}}
 	err := s.printCapacity(c, filepath.Join(t.TempDir(), "gone"), new(capacityFlags))
 	if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(stdout.String(), "met at up to 2,000/s") || strings.Contains(stdout.String(), "Report:") {
 		t.Errorf("%v, printed %s", err, stdout.String())
@@ -236,7 +236,7 @@ func TestCapacityExternal(t *testing.T) {
 		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
 			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--slo", "lost==0", "--outage", "0")
 	})
-	if code != exitFine || c.Answer.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
+	if code != exitOK || c.Result.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
 	}
 	if e := c.Environment; e.Cores == 0 || e.Filesystem != "" || e.Disk != (results.Disk{}) {
@@ -249,7 +249,7 @@ func TestCapacityExternal(t *testing.T) {
 }
 
 // No rate is slow enough for an objective that nothing can meet.
-func TestCapacityThatIsNotThere(t *testing.T) {
+func TestCapacityNoRateMeetsObjectives(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)), "--driver", "wire",
@@ -287,14 +287,14 @@ func TestCapacityInterrupted(t *testing.T) {
 		}
 		code = s.main(ctx)
 	})
-	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Runs) != 1 || c.Answer.Rate != 200 || !c.Finished.IsZero() {
+	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
 	}
 	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; go on with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
 	}
 	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
-	if code != exitFine || !strings.Contains(text, "confirmed by a longer run") {
+	if code != exitOK || !strings.Contains(text, "confirmed by a longer run") {
 		t.Errorf("going on: exit code %d\n%s\n%s", code, text, errs)
 	}
 	before, err := results.OpenCapacity(out)
@@ -302,7 +302,7 @@ func TestCapacityInterrupted(t *testing.T) {
 		t.Fatalf("a search that is over: %+v, %v", before, err)
 	}
 	execute(t, append(args, "--resume", "--outage", "0", "--target", "1k/s")...)
-	if again, err := results.OpenCapacity(out); err != nil || !again.Finished.Equal(before.Finished) {
-		t.Errorf("planned with again, the search ends at %v, not at %v: %v", again.Finished, before.Finished, err)
+	if resume, err := results.OpenCapacity(out); err != nil || !resume.Finished.Equal(before.Finished) {
+		t.Errorf("planned with again, the search ends at %v, not at %v: %v", resume.Finished, before.Finished, err)
 	}
 }

@@ -35,7 +35,7 @@ func newCluster(s *state) *cobra.Command {
 			"  rmqbench cluster status\n" +
 			"  rmqbench cluster fault kill master of broker-a --for 5s\n" +
 			"  rmqbench cluster down",
-		Args: nothing,
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.PersistentFlags().StringVar(&dir, "dir", "", "`DIR` for the cluster's state, logs and data; each cluster needs its own (default ~/.local/state/rmqbench/cluster)")
@@ -51,13 +51,13 @@ func (s *state) clusterClient(dir string) (daemon.Client, error) {
 			base = filepath.Join(home, ".local", "state")
 		}
 		if base == "" {
-			return daemon.Client{}, wrong(errors.New("there is no HOME to keep the cluster's state in: name a folder with --dir"))
+			return daemon.Client{}, usageError(errors.New("there is no HOME to keep the cluster's state in: name a folder with --dir"))
 		}
 		dir = filepath.Join(base, "rmqbench", "cluster")
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return daemon.Client{}, wrong(fmt.Errorf("--dir: %w", err))
+		return daemon.Client{}, usageError(fmt.Errorf("--dir: %w", err))
 	}
 	return daemon.Client{Dir: dir}, nil
 }
@@ -70,7 +70,7 @@ func newClusterStatus(s *state, dir *string) *cobra.Command {
 		Long: "Show the role of each node now, as the name server and the controllers report it. EPOCH counts\n" +
 			"the masters that a group has had. LAG is how many bytes of the master's log a replica lacks.",
 		Example: "  rmqbench cluster status\n  rmqbench cluster status --json",
-		Args:    nothing,
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			status, err := s.clusterStatus(*dir)
 			if err != nil {
@@ -119,7 +119,7 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 		}
 	}
 	if status.Problem != "" {
-		s.say("%s\n", status.Problem)
+		s.logf("%s\n", status.Problem)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 		Long: "Stop the cluster cleanly and remove its data. Data in a folder that you named with --data stays.\n" +
 			"If the rmqbench that held the cluster was killed, this removes what it left.",
 		Example: "  rmqbench cluster down",
-		Args:    nothing,
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := s.clusterClient(*dir)
 			if err != nil {
@@ -148,10 +148,10 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 
 // faultFlags are those of `cluster fault`.
 type faultFlags struct {
-	lasts, by  time.Duration
-	from       []string
-	way, share string
-	wait, json bool
+	duration, by time.Duration
+	from         []string
+	way, share   string
+	wait, json   bool
 }
 
 func newClusterFault(s *state, dir *string) *cobra.Command {
@@ -176,13 +176,13 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			fault, err := f.fault(args)
 			if err != nil {
-				return wrong(err)
+				return usageError(err)
 			}
-			return s.breakCluster(cmd.Context(), *dir, fault, f)
+			return s.injectFault(cmd.Context(), *dir, fault, f)
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&f.lasts, "for", 0, "`TIME` after which the fault ends by itself, for example 5s")
+	flags.DurationVar(&f.duration, "for", 0, "`TIME` after which the fault ends by itself, for example 5s")
 	flags.StringArrayVar(&f.from, "from", nil, "`PEER` at the other end of a link: a target, a role in quotes, or clients; may be repeated")
 	flags.StringVar(&f.way, "way", "", "`WAY` to disturb: out (only what the target sends) or in (only what it receives)")
 	flags.DurationVar(&f.by, "by", 0, "`TIME` that delay and slowDisk add, for example 50ms")
@@ -199,7 +199,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	}
 	fault := faults.Fault{
 		Action: faults.Action(args[0]), Target: strings.Join(args[1:], " "),
-		For: f.lasts, Peers: f.from, Way: f.way, By: f.by,
+		For: f.duration, Peers: f.from, Way: f.way, By: f.by,
 	}
 	if f.share != "" {
 		var percent float64
@@ -208,27 +208,27 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		}
 		fault.Share = percent / 100
 	}
-	half := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains([]string{"master", "slave", "any", "controller"}, peer) })
+	temp := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains([]string{"master", "slave", "any", "controller"}, peer) })
 	switch { // CheckFields does not know of flags
-	case half >= 0 && len(args) > 2 && !fault.ByRole(): // its other words are among these
-		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[half])
+	case temp >= 0 && len(args) > 2 && !fault.ByRole(): // its other words are among these
+		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[temp])
 	case fault.By <= 0 && (fault.Action == faults.Delay || fault.Action == faults.SlowDisk):
 		return fault, fmt.Errorf("%s needs --by, for example --by 50ms", fault.Action)
 	case fault.Action == faults.Loss && f.share == "":
 		return fault, errors.New("loss needs --share, for example --share 5%")
 	}
-	if f.wait && f.lasts == 0 && slices.Contains(lasting, fault.Action) {
+	if f.wait && f.duration == 0 && slices.Contains(lastingActions, fault.Action) {
 		return fault, errors.New("--wait would wait for ever: add --for, so that the fault ends")
 	}
 	return fault, profiles.CheckFaultFields(fault)
 }
 
-// lasting are the actions that last until they are ended.
-var lasting = []faults.Action{
+// lastingActions are the actions that last until they are ended.
+var lastingActions = []faults.Action{
 	faults.Kill, faults.Stop, faults.Freeze, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk, faults.SlowDisk,
 }
 
-func (s *state) breakCluster(ctx context.Context, dir string, fault faults.Fault, f faultFlags) error {
+func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault, f faultFlags) error {
 	client, err := s.clusterClient(dir)
 	if err != nil {
 		return err
@@ -320,7 +320,7 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	for _, set := range f.set {
 		if path, _, _ := strings.Cut(set, "="); path != "accessKey" && results.ConcealSet(set) != set {
-			return wrong(fmt.Errorf("--set %s: all users could read it in the process list while the cluster is up: "+
+			return usageError(fmt.Errorf("--set %s: all users could read it in the process list while the cluster is up: "+
 				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv))
 		}
 	}
@@ -340,20 +340,20 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	if !f.foreground {
 		return s.detach(client)
 	}
-	opt.Data, opt.Faults = f.data, s.failing(p, f)
-	s.stop.onNote(func(string) { s.note("Stopping the cluster.") })
-	return daemon.Serve(s.stop.listen(), s.stop.hard, client.Dir, p, opt)
+	opt.Data, opt.Faults = f.data, s.preparedFaults(p, f)
+	s.stop.setNote(func(string) { s.note("Stopping the cluster.") })
+	return daemon.Serve(s.stop.listen(), s.stop.abort, client.Dir, p, opt)
 }
 
-// failing returns the faults to prepare for, and tells the user which are impossible here.
-func (s *state) failing(p *profiles.Profile, f *upFlags) []faults.Action {
+// preparedFaults returns the faults to prepare for, and tells the user which are impossible here.
+func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action {
 	var disks, all []faults.Action
 	if f.disks {
 		disks = []faults.Action{faults.FullDisk, faults.SlowDisk}
 	}
 	for _, a := range disks {
 		if why := p.Unsupported(string(a)); why != "" {
-			s.say("There will be no %s: %s.\n", a, why)
+			s.logf("There will be no %s: %s.\n", a, why)
 		} else {
 			all = append(all, a)
 		}
@@ -362,7 +362,7 @@ func (s *state) failing(p *profiles.Profile, f *upFlags) []faults.Action {
 		return all
 	}
 	if why := p.Unsupported(string(faults.Partition)); why != "" {
-		s.say("Links cannot fail: %s.\n", why)
+		s.logf("Links cannot fail: %s.\n", why)
 		return all
 	}
 	return append(all, faults.Partition, faults.Delay, faults.Loss)
@@ -378,7 +378,7 @@ func (s *state) detach(client daemon.Client) error {
 	log, err := os.Create(filepath.Join(client.Dir, results.LogFile))
 	lock.Close()
 	if err != nil {
-		return wrong(fmt.Errorf("creating the log of the cluster: %w", err))
+		return usageError(fmt.Errorf("creating the log of the cluster: %w", err))
 	}
 	defer log.Close()
 	output, err := os.Open(log.Name())
@@ -386,7 +386,7 @@ func (s *state) detach(client daemon.Client) error {
 		return err
 	}
 	defer output.Close()
-	argv, err := itself(append(slices.Clone(s.args), "--foreground")...)
+	argv, err := selfCommand(append(slices.Clone(s.args), "--foreground")...)
 	if err != nil {
 		return err
 	}
@@ -396,7 +396,7 @@ func (s *state) detach(client daemon.Client) error {
 	}
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
-	s.stop.onNote(func(string) { s.note("Stopping.") })
+	s.stop.setNote(func(string) { s.note("Stopping.") })
 	defer context.AfterFunc(s.stop.listen(), func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	for tick := time.Tick(20 * time.Millisecond); client.PID() != cmd.Process.Pid; {
 		select {

@@ -27,15 +27,15 @@ const (
 	clusterLock = "cluster.lock"
 )
 
-// hold runs `cluster up --foreground` in this process until the test ends or it
+// serveCluster runs `cluster up --foreground` in this process until the test ends or it
 // gets a signal. It returns when the cluster is up.
-func hold(t *testing.T, dir string) (signals chan<- os.Signal, ended <-chan int) {
+func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-chan int) {
 	t.Helper()
 	events, over, code := make(chan os.Signal, 1), make(chan struct{}), make(chan int, 1)
-	said := &lines{seen: make(chan string, 1000)}
+	output := &lines{seen: make(chan string, 1000)}
 	s := &state{
 		args:   []string{"cluster", "up", "go-single", "--foreground", "--dir", dir},
-		getenv: func(string) string { return "" }, stdout: said, stderr: said,
+		getenv: func(string) string { return "" }, stdout: output, stderr: output,
 		signals: func() (<-chan os.Signal, func()) { return events, func() {} },
 		exit:    func(int) { t.Error("the process was ended under its commands") },
 	}
@@ -49,7 +49,7 @@ func hold(t *testing.T, dir string) (signals chan<- os.Signal, ended <-chan int)
 	})
 	for {
 		select {
-		case line := <-said.seen:
+		case line := <-output.seen:
 			if strings.Contains(line, "is up; name server") {
 				return events, code
 			}
@@ -77,7 +77,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func clusterNow(t *testing.T, dir string) (status daemon.Status, broker daemon.NodeStatus) {
+func clusterStatusOf(t *testing.T, dir string) (status daemon.Status, broker daemon.NodeStatus) {
 	t.Helper()
 	out, errs, code := execute(t, "cluster", "status", "--json", "--dir", dir)
 	if err := json.Unmarshal([]byte(out), &status); err != nil || code != 0 || len(status.Nodes) != 2 {
@@ -90,10 +90,10 @@ func TestCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	target := &profiles.Profile{Kind: profiles.Go}
-	_, ended := hold(t, dir)
-	_, broker := clusterNow(t, dir)
+	_, ended := serveCluster(t, dir)
+	_, broker := clusterStatusOf(t, dir)
 	for began := time.Now(); broker.Lag == nil && time.Since(began) < time.Minute; { // it has two seconds for an answer
-		_, broker = clusterNow(t, dir)
+		_, broker = clusterStatusOf(t, dir)
 	}
 	if broker.Role != "master of broker-a" || broker.PID == 0 || broker.Lag == nil || *broker.Lag != 0 {
 		t.Errorf("%+v", broker)
@@ -148,8 +148,8 @@ func TestCluster(t *testing.T) {
 func TestClusterInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	signals, ended := hold(t, dir)
-	status, _ := clusterNow(t, dir)
+	signals, ended := serveCluster(t, dir)
+	status, _ := clusterStatusOf(t, dir)
 	signals <- os.Interrupt
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code %d", code)
@@ -186,7 +186,7 @@ func TestBackground(t *testing.T) {
 	}
 }
 
-func TestClusterMistakes(t *testing.T) {
+func TestClusterUsageErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, upFile), []byte(`{"pid":1,"control":"127.0.0.1:1"}`), 0o600); err != nil {
@@ -263,22 +263,22 @@ func TestFaultExamples(t *testing.T) {
 }
 
 // What can fail here is prepared, and the rest is told.
-func TestFailing(t *testing.T) {
+func TestPreparedFaults(t *testing.T) {
 	t.Parallel()
-	var said bytes.Buffer
-	s := &state{stderr: &said}
+	var output bytes.Buffer
+	s := &state{stderr: &output}
 	p := &profiles.Profile{Kind: profiles.Go}
-	all := s.failing(p, &upFlags{disks: true, links: true})
+	all := s.preparedFaults(p, &upFlags{disks: true, links: true})
 	for _, a := range []faults.Action{faults.FullDisk, faults.SlowDisk, faults.Delay} {
-		if why := p.Unsupported(string(a)); slices.Contains(all, a) != (why == "") || !strings.Contains(said.String(), why) {
-			t.Errorf("%s (%s): prepared are %v, and told was %s", a, why, all, &said)
+		if why := p.Unsupported(string(a)); slices.Contains(all, a) != (why == "") || !strings.Contains(output.String(), why) {
+			t.Errorf("%s (%s): prepared are %v, and told was %s", a, why, all, &output)
 		}
 	}
 }
 
-// TestClusterElsewhere: a cluster that cannot be reached from here keeps the file
+// TestClusterOnAnotherHost: a cluster that cannot be reached from here keeps the file
 // without which nobody could stop it.
-func TestClusterElsewhere(t *testing.T) {
+func TestClusterOnAnotherHost(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	lock, err := daemon.Lock(t.Context(), dir) // as its holder has it
@@ -320,8 +320,8 @@ func TestDownAfterKill(t *testing.T) {
 		if begun {
 			writeFile(t, dir, upFile, `{"pid":1,"control":"127.0.0.1:1"}`)
 		}
-		if _, stderr, code := execute(t, "cluster", "down", "--dir", dir); code != 0 || names(t, dir) != clusterLock {
-			t.Errorf("exit code %d, left %s: %s", code, names(t, dir), stderr)
+		if _, stderr, code := execute(t, "cluster", "down", "--dir", dir); code != 0 || listDir(t, dir) != clusterLock {
+			t.Errorf("exit code %d, left %s: %s", code, listDir(t, dir), stderr)
 		}
 		if _, _, code := execute(t, "cluster", "down", "--dir", dir); code != exitUsage {
 			t.Errorf("once more: exit code %d", code)

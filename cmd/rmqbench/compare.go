@@ -24,7 +24,7 @@ import (
 type compareFlags struct {
 	runFlags
 	vary              []string
-	itself, force     bool
+	aa, force         bool
 	minEffect, metric string
 	coolDown          time.Duration
 	markdown, csv     bool
@@ -83,7 +83,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and, at the end, one line with the answer, or what --markdown and --csv ask for")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest time to wait before a run until the machine is quiet again; 0s: do not wait")
-	flags.BoolVar(&f.itself, "aa", false, "compare one target with itself: the noise floor of this machine")
+	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself: the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
 	flags.StringVar(&f.metric, "metric", "", "`NAME` of the figure that decides, for example rush.send.p99 (default: chosen by the workload)")
 	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines all the same, with a warning")
@@ -98,7 +98,7 @@ func completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]c
 		return runs, cobra.ShellCompDirectiveDefault
 	}
 	var offered []cobra.Completion
-	for _, c := range described(libraryWorkloads()) {
+	for _, c := range completions(libraryWorkloads()) {
 		if strings.HasPrefix(c, toComplete) {
 			offered = append(offered, c)
 		}
@@ -106,22 +106,22 @@ func completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]c
 	return append(offered, runs...), cobra.ShellCompDirectiveDefault
 }
 
-// making are the flags that only make sense when runs are made.
-var making = []string{"profile", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down"}
+// newRunFlags are the flags that only make sense when runs are made.
+var newRunFlags = []string{"profile", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down"}
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {
 	opt, err := f.options()
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	opt.Lang = s.language()
-	isRun := runFolder(args[0]) != "" || strings.HasSuffix(args[0], results.ArchiveSuffix)
+	isRun := resolveRunDir(args[0]) != "" || strings.HasSuffix(args[0], results.ArchiveSuffix)
 	if !isRun && (len(args) == 1 || isWorkload(args[0])) {
 		return s.compareWorkloads(args, f, opt)
 	}
-	for _, name := range making {
+	for _, name := range newRunFlags {
 		if cmd.Flags().Changed(name) {
-			return wrong(fmt.Errorf("--%s is for new runs, and %s is a finished one: leave the flag out, or name one WORKLOAD instead", name, args[0]))
+			return usageError(fmt.Errorf("--%s is for new runs, and %s is a finished one: leave the flag out, or name one WORKLOAD instead", name, args[0]))
 		}
 	}
 	return s.compareRuns(args, f, opt)
@@ -129,7 +129,7 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 
 func (f *compareFlags) options() (compare.Options, error) {
 	effect, err := parseEffect(f.minEffect)
-	return compare.Options{Metric: f.metric, Force: f.force, NoiseFloor: f.itself, MinEffect: effect}, err
+	return compare.Options{Metric: f.metric, Force: f.force, NoiseFloor: f.aa, MinEffect: effect}, err
 }
 
 // isWorkload reports whether there is a workload of that name, good or bad.
@@ -141,7 +141,7 @@ func isWorkload(name string) bool {
 // compareWorkloads makes the runs and compares them, for each workload by itself. Runs that
 // are not valid or miss a threshold are part of the answer, not the end of it.
 func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Options) error {
-	if f.itself { // one series of twice the length, taken apart in the order A B B A
+	if f.aa { // one series of twice the length, taken apart in the order A B B A
 		f.repeat *= 2
 	}
 	root := f.out
@@ -155,9 +155,9 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
 		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
-			return wrong(fmt.Errorf("two workloads would be kept in one folder, %s: name each of them once, and give the files different names", own.out))
+			return usageError(fmt.Errorf("two workloads would be kept in one folder, %s: name each of them once, and give the files different names", own.out))
 		}
-		t, err := s.comparison(name, &own, opt)
+		t, err := s.prepareComparison(name, &own, opt)
 		if err != nil {
 			return err
 		}
@@ -172,12 +172,12 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 		}
 		return nil
 	}
-	if err := s.runRounds(all); isBroken(err) {
+	if err := s.runRounds(all); endsSeries(err) {
 		return err
 	}
 	var worst error
 	for _, t := range all {
-		worst = worse(worst, t.checkValidRuns())
+		worst = worseOutcome(worst, t.checkValidRuns())
 	}
 	return worst
 }
@@ -192,86 +192,86 @@ func groupBySettings(all []*interleavedSeries) {
 	slices.SortStableFunc(all, func(a, b *interleavedSeries) int { return rank(a) - rank(b) })
 }
 
-// comparison checks what is asked of one workload.
-func (s *state) comparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
+// prepareComparison checks what is asked of one workload.
+func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
 	t, err := s.newInterleavedSeries(workload, &f.runFlags, f.vary)
 	if err != nil {
-		return nil, neitherNor(workload, err)
+		return nil, explainNotFound(workload, err)
 	}
 	switch {
-	case f.itself && len(t.jobs) > 1:
-		return nil, wrong(errors.New("--aa compares one target with itself: name one target, and vary nothing"))
-	case !f.itself && len(t.jobs) < 2:
-		return nil, wrong(errors.New("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa"))
+	case f.aa && len(t.jobs) > 1:
+		return nil, usageError(errors.New("--aa compares one target with itself: name one target, and vary nothing"))
+	case !f.aa && len(t.jobs) < 2:
+		return nil, usageError(errors.New("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa"))
 	}
 	if err := t.checkMetric(f.metric); err != nil {
-		return nil, wrong(err)
+		return nil, usageError(err)
 	}
 	if err := t.checkComparable(); err != nil && !f.force {
-		return nil, wrong(forced(err))
+		return nil, usageError(withForceHint(err))
 	}
 	t.opt, t.coolDown = opt, f.coolDown
-	t.render = func(c *compare.Comparison) string { return s.written(c, f) }
+	t.render = func(c *compare.Comparison) string { return s.renderComparison(c, f) }
 	return t, nil
 }
 
-// forced adds what to do about runs that are not comparable.
-func forced(err error) error { return fmt.Errorf("%w --force compares them all the same", err) }
+// withForceHint adds what to do about runs that are not comparable.
+func withForceHint(err error) error { return fmt.Errorf("%w --force compares them all the same", err) }
 
-// neitherNor is for an argument that is no workload, and might have been meant as a run.
-func neitherNor(name string, err error) error {
+// explainNotFound is for an argument that is no workload, and might have been meant as a run.
+func explainNotFound(name string, err error) error {
 	if !errors.As(err, new(*workloads.NotFoundError)) {
 		return err
 	}
-	return wrong(fmt.Errorf("%s is neither a run nor a workload: name one WORKLOAD of those that `rmqbench list` has, or the folders of two runs at least", name))
+	return usageError(fmt.Errorf("%s is neither a run nor a workload: name one WORKLOAD of those that `rmqbench list` has, or the folders of two runs at least", name))
 }
 
 // compareRuns compares runs that are there.
 func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options) error {
-	recs, left, err := openRuns(args)
+	recs, skipped, err := openRuns(args)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
-	opt.Notes = madeAgain(left)
+	opt.Notes = supersededNotes(skipped)
 	out := f.out
 	if out == "" {
 		out = compareFile
 	}
 	if err := checkPage(out); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	opt.Dir = filepath.Dir(out)
 	c, err := compare.New(recs, opt)
 	switch {
-	case errors.Is(err, compare.ErrNotComparable) && !f.itself:
-		return wrong(forced(err))
+	case errors.Is(err, compare.ErrNotComparable) && !f.aa:
+		return usageError(withForceHint(err))
 	case err != nil:
-		return wrong(err)
+		return usageError(err)
 	case len(c.Differences()) == 0:
-		return wrong(errors.New("these runs have no figure in common: one side measured nothing, or has other phases; `rmqbench report RUN` shows what a run has"))
+		return usageError(errors.New("these runs have no figure in common: one side measured nothing, or has other phases; `rmqbench report RUN` shows what a run has"))
 	}
 	if err := savePage(out, c); err != nil {
-		return wrong(fmt.Errorf("%w with --out", err))
+		return usageError(fmt.Errorf("%w with --out", err))
 	}
-	if err := s.printf("%s", s.written(c, f)); err != nil {
+	if err := s.printf("%s", s.renderComparison(c, f)); err != nil {
 		return err
 	}
 	if !f.quiet {
-		s.say("Comparison: %s\n", out)
+		s.logf("Comparison: %s\n", out)
 	}
-	return noneValid(c.InvalidVariants())
+	return noValidRunError(c.InvalidVariants())
 }
 
-// noneValid ends a comparison that has sides without a valid run.
-func noneValid(sides []string) error {
-	if len(sides) == 0 {
+// noValidRunError ends a comparison that has sides without a valid run.
+func noValidRunError(variants []string) error {
+	if len(variants) == 0 {
 		return nil
 	}
-	return &exitError{exitInvalid, fmt.Errorf("no run of %s is valid as a measurement; the page says why", strings.Join(sides, " and of "))}
+	return &exitError{exitInvalid, fmt.Errorf("no run of %s is valid as a measurement; the page says why", strings.Join(variants, " and of "))}
 }
 
-// written is the comparison in the form that was asked for.
-func (s *state) written(c *compare.Comparison, f *compareFlags) string {
+// renderComparison is the comparison in the form that was asked for.
+func (s *state) renderComparison(c *compare.Comparison, f *compareFlags) string {
 	switch {
 	case f.markdown:
 		return c.Markdown()
@@ -280,17 +280,17 @@ func (s *state) written(c *compare.Comparison, f *compareFlags) string {
 	case f.quiet:
 		return c.Conclusion() + "\n"
 	}
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	return c.Text(screen) + "\n"
 }
 
 // compareFile is the name of the page of a comparison.
 const compareFile = "compare.html"
 
-// madeAgain tells the reader of a comparison of runs that were moved aside.
-func madeAgain(left int) []string {
-	if left == 0 {
+// supersededNotes tells the reader of a comparison of runs that were moved aside.
+func supersededNotes(skipped int) []string {
+	if skipped == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("Runs left out because they were broken off and made again: %d.", left)}
+	return []string{fmt.Sprintf("Runs left out because they were broken off and made again: %d.", skipped)}
 }

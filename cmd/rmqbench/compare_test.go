@@ -13,8 +13,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// written writes runs of two targets below a folder, as turns leave them.
-func written(t *testing.T, edit func(target string, run int, r *results.Run)) string {
+// writeTwoSeries writes runs of two targets below a folder, as turns leave them.
+func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.Run)) string {
 	t.Helper()
 	root := t.TempDir()
 	us := func(v int64) *int64 { return &v }
@@ -47,7 +47,7 @@ func written(t *testing.T, edit func(target string, run int, r *results.Run)) st
 // TestCompareSeries compares what turns have left, by the folder of all of it.
 func TestCompareSeries(t *testing.T) {
 	t.Parallel()
-	root := written(t, nil)
+	root := writeTwoSeries(t, nil)
 	if err := os.Mkdir(filepath.Join(root, "go-single-wire", "6-incomplete"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestCompareSeries(t *testing.T) {
 // TestSeriesOfArchives: archives that lie in one folder are a series, as folders of runs are.
 func TestSeriesOfArchives(t *testing.T) {
 	t.Parallel()
-	runs, kept := written(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" }), t.TempDir()
+	runs, kept := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" }), t.TempDir()
 	for series, day := range map[string]string{"go-single-wire": "monday", "java-single-wire": "tuesday"} {
 		if err := os.Mkdir(filepath.Join(kept, day), 0o755); err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestSeriesOfArchives(t *testing.T) {
 // TestLinksToRuns: a folder of links has the runs that they lead to, but a link beside runs is none more.
 func TestLinksToRuns(t *testing.T) {
 	t.Parallel()
-	series, links := filepath.Join(written(t, nil), "go-single-wire"), t.TempDir()
+	series, links := filepath.Join(writeTwoSeries(t, nil), "go-single-wire"), t.TempDir()
 	for dir, want := range map[string]int{links: 1, series: 5} {
 		if err := os.Symlink(filepath.Join(series, "5"), filepath.Join(dir, "latest")); err != nil {
 			t.Fatal(err)
@@ -134,17 +134,17 @@ func TestLinksToRuns(t *testing.T) {
 // TestCompareBadInput: one sentence, the right exit code, and nothing touched.
 func TestCompareBadInput(t *testing.T) {
 	t.Parallel()
-	good := written(t, nil)
-	seeds := written(t, func(target string, _ int, r *results.Run) { r.Workload.Seed = uint64(len(target)) })
-	broken := written(t, nil)
+	good := writeTwoSeries(t, nil)
+	seeds := writeTwoSeries(t, func(target string, _ int, r *results.Run) { r.Workload.Seed = uint64(len(target)) })
+	broken := writeTwoSeries(t, nil)
 	if err := os.WriteFile(filepath.Join(broken, "go-single-wire", "3", results.RunFile), []byte(`{"schema":"rmq`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	headless := written(t, nil)
+	headless := writeTwoSeries(t, nil)
 	if err := os.Remove(filepath.Join(headless, "go-single-wire", "4", results.RunFile)); err != nil {
 		t.Fatal(err)
 	}
-	silent := written(t, func(_ string, _ int, r *results.Run) { r.Phases = nil })
+	silent := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Phases = nil })
 	twins := t.TempDir()
 	for _, dir := range []string{"a", "b"} {
 		if err := os.MkdirAll(filepath.Join(twins, dir), 0o755); err != nil {
@@ -209,7 +209,7 @@ func TestCompareBadInput(t *testing.T) {
 // TestNoPage: whoever wants the answer alone, or has made an empty file for the page, gets it.
 func TestNoPage(t *testing.T) {
 	t.Parallel()
-	root := written(t, nil)
+	root := writeTwoSeries(t, nil)
 	for _, out := range []string{os.DevNull, writeFile(t, t.TempDir(), "page", "")} {
 		if stdout, stderr, code := execute(t, "compare", root, "--quiet", "--out", out); code != 0 || !strings.Contains(stdout, "java-single's") {
 			t.Errorf("--out %s: exit code %d: %s%s", out, code, stdout, stderr)
@@ -244,8 +244,8 @@ func TestVary(t *testing.T) {
 	}
 }
 
-// TestAlikeTogether: workloads that can share a start of the brokers follow each other.
-func TestAlikeTogether(t *testing.T) {
+// TestGroupBySettings: workloads that can share a start of the brokers follow each other.
+func TestGroupBySettings(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := execute(t, "compare", "mixed", "smoke", "transaction", "steady", "--dry-run", "--profiles", "go-single,java-single", "--out", "all")
 	var order []string

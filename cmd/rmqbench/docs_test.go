@@ -37,9 +37,9 @@ func documented(t *testing.T, page string) (all [][]string) {
 	return all
 }
 
-// canBegin reports whether a command runs a workload of the library, with nothing left for the
+// isRunnable reports whether a command runs a workload of the library, with nothing left for the
 // reader to fill in.
-func canBegin(args []string) bool {
+func isRunnable(args []string) bool {
 	if len(args) < 2 || !slices.Contains([]string{"run", "capacity", "compare"}, args[0]) {
 		return false
 	}
@@ -62,12 +62,12 @@ func TestDocumentedCommands(t *testing.T) {
 		for _, page := range pages {
 			for _, args := range documented(t, page) {
 				checkFlags(t, page, args)
-				if !canBegin(args) {
+				if !isRunnable(args) {
 					continue
 				}
 				begun++
 				_, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"}, append(args, "--dry-run")...)
-				if code != exitFine {
+				if code != exitOK {
 					t.Errorf("%s: %q ends with %d: %s", page, args, code, stderr)
 				}
 			}

@@ -21,7 +21,7 @@ import (
 func TestUntrustedTextIsEscaped(t *testing.T) {
 	t.Parallel()
 	const hostile = "x\x1b]0;title\a\x1b[8m\u009b2J\r\u202ey"
-	root := written(t, func(_ string, _ int, r *results.Run) {
+	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
 		r.Workload.Name, r.Driver, r.Phases[0].Name = hostile, hostile, hostile
 		r.Thresholds = []results.Threshold{{Expression: hostile, Actual: hostile}}
 	})

@@ -16,7 +16,7 @@ import (
 
 // The exit codes, see docs/design.md.
 const (
-	exitFine         = 0
+	exitOK           = 0
 	exitFailed       = 1  // the target or the run failed
 	exitUsage        = 2  // wrong usage or input
 	exitInconclusive = 97 // gate: a regression was neither shown nor ruled out
@@ -39,29 +39,29 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
-// failed says that the target or the run failed.
-func failed(err error) error { return &exitError{exitFailed, err} }
+// failure says that the target or the run failed.
+func failure(err error) error { return &exitError{exitFailed, err} }
 
-// wrong says that usage or input is wrong.
-func wrong(err error) error { return &exitError{exitUsage, err} }
+// usageError says that usage or input is wrong.
+func usageError(err error) error { return &exitError{exitUsage, err} }
 
-// codeOf returns the exit code that an error stands for.
-func codeOf(err error) int {
-	var ending *exitError
+// exitCode returns the exit code that an error stands for.
+func exitCode(err error) int {
+	var exit *exitError
 	switch {
 	case err == nil:
-		return exitFine
-	case errors.As(err, &ending):
-		return ending.code
+		return exitOK
+	case errors.As(err, &exit):
+		return exit.code
 	case errors.Is(err, runner.ErrUsage), errors.Is(err, daemon.ErrUsage):
 		return exitUsage
 	}
 	return exitFailed
 }
 
-// isBroken reports whether an error ends a series of runs. One that is not valid or misses a
+// endsSeries reports whether an error ends a series of runs. One that is not valid or misses a
 // threshold does not.
-func isBroken(err error) bool { return codeOf(err) == exitFailed || codeOf(err) == exitUsage }
+func endsSeries(err error) bool { return exitCode(err) == exitFailed || exitCode(err) == exitUsage }
 
 // addExitCodes makes cmd and its subcommands return only exitErrors, which distinguishes their errors from cobra's.
 func addExitCodes(cmd *cobra.Command) {
@@ -71,7 +71,7 @@ func addExitCodes(cmd *cobra.Command) {
 			if err == nil || errors.As(err, new(*exitError)) {
 				return err
 			}
-			return &exitError{codeOf(err), err}
+			return &exitError{exitCode(err), err}
 		}
 	}
 	for _, sub := range cmd.Commands() {
@@ -79,9 +79,9 @@ func addExitCodes(cmd *cobra.Command) {
 	}
 }
 
-// readerLeft reports whether the only error is that the reader of standard output has
+// isBrokenPipe reports whether the only error is that the reader of standard output has
 // closed it, as head does. Nobody has to be told.
-func readerLeft(err error) bool {
+func isBrokenPipe(err error) bool {
 	for err != nil {
 		if output, ok := err.(*fs.PathError); ok {
 			return errors.Is(output, syscall.EPIPE)
@@ -95,13 +95,13 @@ func readerLeft(err error) bool {
 	return false
 }
 
-// ending turns a verdict and thresholds into an exit code, with the one sentence
+// verdictError turns a verdict and thresholds into an exit code, with the one sentence
 // that is worth repeating below the report.
-func ending(run *results.Run) error {
+func verdictError(run *results.Run) error {
 	if run.Verdict.Status == results.Incomplete {
-		return failed(errors.New(run.Verdict.Cause()))
+		return failure(errors.New(run.Verdict.Cause()))
 	}
-	if missed := missedBy(run); len(missed) > 0 {
+	if missed := missedThresholds(run); len(missed) > 0 {
 		return &exitError{exitThreshold, fmt.Errorf("threshold failed: %s", strings.Join(missed, "; "))}
 	}
 	if run.Verdict.Status == results.Invalid {
@@ -110,30 +110,30 @@ func ending(run *results.Run) error {
 	return nil
 }
 
-// missedBy names the thresholds that a run missed. If the run is not valid as a
+// missedThresholds names the thresholds that a run missed. If the run is not valid as a
 // measurement, only thresholds on counts are named: a lost message is not noise. For a
 // shard there are none, because merge judges the whole load.
-func missedBy(run *results.Run) (missed []string) {
+func missedThresholds(run *results.Run) (missed []string) {
 	for _, t := range run.Thresholds {
-		if !t.Passed && run.Shard == nil && run.Judges(t) {
+		if !t.Passed && run.Shard == nil && run.IsConclusive(t) {
 			missed = append(missed, t.Miss())
 		}
 	}
 	return missed
 }
 
-// worse returns the ending that weighs more: of a run that failed, of one that missed
+// worseOutcome returns the ending that weighs more: of a run that failed, of one that missed
 // a threshold, of one that is not valid. Of two alike it is the first.
-func worse(a, b error) error {
-	if weight(b) > weight(a) {
+func worseOutcome(a, b error) error {
+	if severity(b) > severity(a) {
 		return b
 	}
 	return a
 }
 
-func weight(err error) int {
-	switch codeOf(err) {
-	case exitFine:
+func severity(err error) int {
+	switch exitCode(err) {
+	case exitOK:
 		return 0
 	case exitInvalid:
 		return 1

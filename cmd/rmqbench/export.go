@@ -79,29 +79,29 @@ func (f *exportFlags) check(runs int) error {
 }
 
 func (s *state) export(args []string, f *exportFlags) error {
-	args = eachRun(args)
+	args = expandRuns(args)
 	if err := f.check(len(args)); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	var recs []*results.Record
 	for _, arg := range args {
 		rec, err := openRun(arg)
 		if err != nil {
-			return wrong(err)
+			return usageError(err)
 		}
 		if f.format != archiveFormat && len(rec.Metrics()) == 0 && len(rec.Points) == 0 {
-			return wrong(fmt.Errorf("%s has no figures: nothing was measured before it ended; leave it out", rec.Source()))
+			return usageError(fmt.Errorf("%s has no figures: nothing was measured before it ended; leave it out", rec.Source()))
 		}
 		recs = append(recs, rec)
 	}
 	if f.format == archiveFormat {
-		return s.archive(recs[0], f.out)
+		return s.exportArchive(recs[0], f.out)
 	}
 	given := recs
 	if f.pool {
 		all, err := results.Pool(recs)
 		if err != nil {
-			return wrong(fmt.Errorf("%w; leave --pool out, or name others", err))
+			return usageError(fmt.Errorf("%w; leave --pool out, or name others", err))
 		}
 		recs = []*results.Record{all}
 	}
@@ -109,19 +109,19 @@ func (s *state) export(args []string, f *exportFlags) error {
 	if f.timeline {
 		write = exporters[f.format][1]
 	}
-	err := s.writeNew(f.out, func(w io.Writer) error { return write(terminal.NewWriter(w), recs) })
+	err := s.writeNewFile(f.out, func(w io.Writer) error { return write(terminal.NewWriter(w), recs) })
 	for _, r := range given {
 		for _, problem := range r.Problems {
-			s.say("%s: %s\n", r.Source(), problem)
+			s.logf("%s: %s\n", r.Source(), problem)
 		}
 	}
 	return err
 }
 
-// archive packs the folder of a run.
-func (s *state) archive(rec *results.Record, out string) error {
+// exportArchive packs the folder of a run.
+func (s *state) exportArchive(rec *results.Record, out string) error {
 	if rec.Archive != "" {
-		return wrong(fmt.Errorf("%s is an archive already: copy it", rec.Archive))
+		return usageError(fmt.Errorf("%s is an archive already: copy it", rec.Archive))
 	}
 	if out == "" {
 		dir, err := filepath.Abs(rec.Dir)
@@ -130,12 +130,12 @@ func (s *state) archive(rec *results.Record, out string) error {
 		}
 		out = filepath.Base(dir) + results.ArchiveSuffix
 	}
-	if _, isTerminal := s.screen(s.stdout); isTerminal && out == "/dev/stdout" {
-		return wrong(errors.New("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out"))
+	if _, isTerminal := s.terminalOptions(s.stdout); isTerminal && out == "/dev/stdout" {
+		return usageError(errors.New("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out"))
 	}
-	if err := s.writeNew(out, func(w io.Writer) error { return results.Archive(w, rec.Dir) }); err != nil {
+	if err := s.writeNewFile(out, func(w io.Writer) error { return results.Archive(w, rec.Dir) }); err != nil {
 		return err
 	}
-	s.say("Archive: %s\n", out)
+	s.logf("Archive: %s\n", out)
 	return nil
 }

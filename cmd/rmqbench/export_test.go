@@ -15,9 +15,9 @@ import (
 
 const goldenRun = "../../results/testdata/runs/before-identity"
 
-// TestFolderOfRuns: `report results/runs/*` meets series, comparisons and searches
+// TestDirectoryOfRuns: `report results/runs/*` meets series, comparisons and searches
 // beside runs, and has a report for each run in them.
-func TestFolderOfRuns(t *testing.T) {
+func TestDirectoryOfRuns(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	dirs := []string{filepath.Join(root, "one"), filepath.Join(root, "turns", "go-single-wire", "1"), filepath.Join(root, "turns", "go-single-wire", "2")}
@@ -50,22 +50,22 @@ func TestUnfinishedExport(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "run.csv")
-	err := new(state).writeNew(path, func(io.Writer) error {
-		hidden := filepath.Join(dir, names(t, dir))
-		unpacked.Lock()
-		defer unpacked.Unlock()
-		if isFile(path) || !slices.Contains(unpacked.dirs, hidden) {
+	err := new(state).writeNewFile(path, func(io.Writer) error {
+		hidden := filepath.Join(dir, listDir(t, dir))
+		tempFiles.Lock()
+		defer tempFiles.Unlock()
+		if isFile(path) || !slices.Contains(tempFiles.dirs, hidden) {
 			t.Errorf("half of an export is in %s, which no interrupt removes", hidden)
 		}
 		return errors.New("no room")
 	})
-	if err == nil || names(t, dir) != "" {
-		t.Errorf("%v, and there is %s", err, names(t, dir))
+	if err == nil || listDir(t, dir) != "" {
+		t.Errorf("%v, and there is %s", err, listDir(t, dir))
 	}
-	err = new(state).writeNew(path, func(io.Writer) error { return os.WriteFile(path, []byte("mine"), 0o600) })
-	var ending *exitError
-	if mine, _ := os.ReadFile(path); !errors.As(err, &ending) || ending.code != exitUsage || string(mine) != "mine" || names(t, dir) != "run.csv" {
-		t.Errorf("%v; the file of another has %q, beside it is %s", err, mine, names(t, dir))
+	err = new(state).writeNewFile(path, func(io.Writer) error { return os.WriteFile(path, []byte("mine"), 0o600) })
+	var exit *exitError
+	if mine, _ := os.ReadFile(path); !errors.As(err, &exit) || exit.code != exitUsage || string(mine) != "mine" || listDir(t, dir) != "run.csv" {
+		t.Errorf("%v; the file of another has %q, beside it is %s", err, mine, listDir(t, dir))
 	}
 }
 
@@ -73,7 +73,7 @@ func TestUnfinishedExport(t *testing.T) {
 // not as one sample.
 func TestExportWithoutLogs(t *testing.T) {
 	t.Parallel()
-	runs := filepath.Join(written(t, nil), "go-single-wire") // without logs
+	runs := filepath.Join(writeTwoSeries(t, nil), "go-single-wire") // without logs
 	_, stderr, code := execute(t, "export", filepath.Join(runs, "1"), filepath.Join(runs, "2"), "--format", "openmetrics")
 	if code != 0 || !strings.Contains(stderr, filepath.Join(runs, "2")+": The log send.hlog is missing.") {
 		t.Errorf("exit code %d: %s", code, stderr)
@@ -98,8 +98,8 @@ func TestExport(t *testing.T) {
 	if _, stderr, code := execute(t, "export", goldenRun, "--format", "archive", "--out", archive); code != 0 || !strings.Contains(stderr, archive) {
 		t.Fatalf("%d: %s", code, stderr)
 	}
-	if again, stderr, code := execute(t, "export", archive); code != 0 || again != table {
-		t.Errorf("the archive says something else: %d %s\n%s", code, stderr, again)
+	if resume, stderr, code := execute(t, "export", archive); code != 0 || resume != table {
+		t.Errorf("the archive says something else: %d %s\n%s", code, stderr, resume)
 	}
 	if text, stderr, code := execute(t, "report", archive); code != 0 || !strings.Contains(text, "smoke against go-single") || strings.Contains(text, "Report:") {
 		t.Errorf("%d: %s\n%s", code, stderr, text)

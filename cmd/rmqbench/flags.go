@@ -19,10 +19,10 @@ import (
 
 // How many arguments a command takes.
 
-// nothing refuses arguments.
-func nothing(cmd *cobra.Command, args []string) error {
+// noArguments refuses arguments.
+func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return wrong(fmt.Errorf("%s takes no argument, found %q", cmd.CommandPath(), args[0]))
+		return usageError(fmt.Errorf("%s takes no argument, found %q", cmd.CommandPath(), args[0]))
 	}
 	return nil
 }
@@ -31,7 +31,7 @@ func nothing(cmd *cobra.Command, args []string) error {
 func oneArgument(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return wrong(fmt.Errorf("want %s", what))
+			return usageError(fmt.Errorf("want %s", what))
 		}
 		return nil
 	}
@@ -41,7 +41,7 @@ func oneArgument(what string) cobra.PositionalArgs {
 func someArguments(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return wrong(fmt.Errorf("want %s", what))
+			return usageError(fmt.Errorf("want %s", what))
 		}
 		return nil
 	}
@@ -104,7 +104,7 @@ func (s *state) language() locale.Language {
 // What the shell offers for arguments and flags. Files are offered too where a
 // file will do.
 
-func described(all []listed) []cobra.Completion {
+func completions(all []listEntry) []cobra.Completion {
 	var out []cobra.Completion
 	for _, e := range all {
 		out = append(out, cobra.CompletionWithDesc(e.Name, e.Description))
@@ -118,7 +118,7 @@ func completeWorkload(_ *cobra.Command, args []string, toComplete string) ([]cob
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	var out []cobra.Completion
-	for _, c := range described(libraryWorkloads()) {
+	for _, c := range completions(libraryWorkloads()) {
 		if strings.HasPrefix(c, toComplete) {
 			out = append(out, c)
 		}
@@ -163,38 +163,38 @@ func completeTarget(cmd *cobra.Command) {
 
 // completeProfile reads the library only when the shell asks for it.
 func completeProfile(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return described(libraryProfiles()), cobra.ShellCompDirectiveDefault
+	return completions(libraryProfiles()), cobra.ShellCompDirectiveDefault
 }
 
-func flagMistake(name, value string, err error, want string) error {
+func flagError(name, value string, err error, want string) error {
 	if err != nil {
 		return fmt.Errorf("--%s %s: %w", name, value, err)
 	}
 	return fmt.Errorf("--%s %s: want %s", name, value, want)
 }
 
-// toOutput stands for --markdown without a file.
-const toOutput = "-"
+// toStdout stands for --markdown without a file.
+const toStdout = "-"
 
-// fileOrOutput is a flag with or without a file; the help shows it as --markdown[=FILE].
-type fileOrOutput string
+// fileOrStdout is a flag with or without a file; the help shows it as --markdown[=FILE].
+type fileOrStdout string
 
 // noFile is the value of the flag alone.
 const noFile = "FILE"
 
 // Set implements pflag.Value.
-func (f *fileOrOutput) Set(file string) error {
-	if *f = fileOrOutput(file); file == noFile {
-		*f = toOutput
+func (f *fileOrStdout) Set(file string) error {
+	if *f = fileOrStdout(file); file == noFile {
+		*f = toStdout
 	}
 	return nil
 }
 
 // String implements pflag.Value.
-func (f *fileOrOutput) String() string { return string(*f) }
+func (f *fileOrStdout) String() string { return string(*f) }
 
 // Type implements pflag.Value: of a bool, the help names no value but that in brackets.
-func (f *fileOrOutput) Type() string { return "bool" }
+func (f *fileOrStdout) Type() string { return "bool" }
 
 // completeFiles offers files with these endings for flags.
 func completeFiles(cmd *cobra.Command, endings map[string][]string) {

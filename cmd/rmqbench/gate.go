@@ -49,12 +49,12 @@ func newGate(s *state) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
 				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // a variable that was not set would open the gate
-					return wrong(fmt.Errorf("--%s names no file: give one, or leave the flag out", name))
+					return usageError(fmt.Errorf("--%s names no file: give one, or leave the flag out", name))
 				}
 			}
 			for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
 				if f.update && cmd.Flags().Changed(name) {
-					return wrong(fmt.Errorf("--%s is for a decision, and --update makes a baseline instead: leave one of them out", name))
+					return usageError(fmt.Errorf("--%s is for a decision, and --update makes a baseline instead: leave one of them out", name))
 				}
 			}
 			return s.gate(args, f)
@@ -64,7 +64,7 @@ func newGate(s *state) *cobra.Command {
 	flags.StringVar(&f.baseline, "baseline", "", "`FILE` of the baseline to compare with; without it, thresholds alone decide")
 	flags.BoolVar(&f.update, "update", false, "make these runs the baseline, and print what that changes")
 	flags.StringVar(&f.junit, "junit", "", "write a JUnit `FILE`")
-	flags.Var((*fileOrOutput)(&f.markdown), "markdown", "print Markdown, or write it into FILE")
+	flags.Var((*fileOrStdout)(&f.markdown), "markdown", "print Markdown, or write it into FILE")
 	flags.Lookup("markdown").NoOptDefVal = noFile
 	flags.StringVar(&f.html, "html", "", "write the decision as a page, `FILE`")
 	flags.BoolVar(&f.github, "annotate", false, "print annotations for GitHub (on when GITHUB_ACTIONS is true)")
@@ -76,19 +76,19 @@ func newGate(s *state) *cobra.Command {
 }
 
 func (s *state) gate(args []string, f *gateFlags) error {
-	if i := slices.IndexFunc(args, func(a string) bool { return f.markdown == toOutput && strings.HasSuffix(a, ".md") }); i >= 0 {
-		return wrong(fmt.Errorf("%s is not a run; to write Markdown into that file, type --markdown=%s", args[i], args[i]))
+	if i := slices.IndexFunc(args, func(a string) bool { return f.markdown == toStdout && strings.HasSuffix(a, ".md") }); i >= 0 {
+		return usageError(fmt.Errorf("%s is not a run; to write Markdown into that file, type --markdown=%s", args[i], args[i]))
 	}
 	var err error
 	if f.opt.MinEffect, err = parseEffect(f.minEffect); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if f.opt.Spare < 0 {
-		return wrong(errors.New("--spare wants a number of 0 or more"))
+		return usageError(errors.New("--spare wants a number of 0 or more"))
 	}
 	recs, _, err := openRuns(args)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if f.update {
 		return s.updateBaseline(recs, f)
@@ -96,22 +96,22 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	var base *results.Baseline
 	if f.baseline != "" {
 		if base, err = results.ReadBaseline(f.baseline); errors.Is(err, fs.ErrNotExist) {
-			return wrong(fmt.Errorf("%w; make it of these runs with --update", err))
+			return usageError(fmt.Errorf("%w; make it of these runs with --update", err))
 		} else if err != nil {
-			return wrong(err)
+			return usageError(err)
 		}
 	}
 	f.opt.Lang = s.language()
 	g, err := gate.New(recs, base, f.opt)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
-	unwritten := s.writeGate(g, f)
-	if err := s.printGate(g, f); err != nil && !readerLeft(err) { // the decision stands without a reader
-		return failed(errors.Join(err, unwritten))
+	writeErr := s.writeGate(g, f)
+	if err := s.printGate(g, f); err != nil && !isBrokenPipe(err) { // the decision stands without a reader
+		return failure(errors.Join(err, writeErr))
 	}
-	if unwritten != nil {
-		return wrong(unwritten)
+	if writeErr != nil {
+		return usageError(writeErr)
 	}
 	switch g.Status {
 	case gate.Failed:
@@ -126,9 +126,9 @@ func (s *state) gate(args []string, f *gateFlags) error {
 
 // printGate writes the decision to standard output.
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	text := g.Text(screen)
-	if f.markdown == toOutput {
+	if f.markdown == toStdout {
 		text = g.Markdown()
 	}
 	if f.github || s.getenv("GITHUB_ACTIONS") == "true" {
@@ -149,14 +149,14 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 		flag, file string
 		write      func(io.Writer) error
 	}{{"junit", f.junit, g.JUnit}, {"markdown", f.markdown, markdown}, {"html", f.html, g.HTML}} {
-		if out.file == "" || out.file == toOutput {
+		if out.file == "" || out.file == toStdout {
 			continue
 		}
 		var body bytes.Buffer
 		if err := out.write(&body); err != nil {
 			return err
 		}
-		if err := replaceOurs(out.file, body.Bytes()); err != nil {
+		if err := replaceGenerated(out.file, body.Bytes()); err != nil {
 			return fmt.Errorf("writing --%s: %w", out.flag, err)
 		}
 	}
@@ -166,11 +166,11 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 // updateBaseline makes runs the baseline. A file that is there has to be one.
 func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if f.baseline == "" {
-		return wrong(errors.New("--update writes a baseline: name its file with --baseline"))
+		return usageError(errors.New("--update writes a baseline: name its file with --baseline"))
 	}
 	old, err := results.ReadBaseline(f.baseline)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, results.ErrOlderBaseline) {
-		return wrong(fmt.Errorf("%w; it is left as it is: name another file, or remove it", err))
+		return usageError(fmt.Errorf("%w; it is left as it is: name another file, or remove it", err))
 	}
 	now, err := s.newBaseline(recs, old, f)
 	if err != nil {
@@ -181,12 +181,12 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return err
 	}
 	if err := os.MkdirAll(cmp.Or(filepath.Dir(f.baseline), "."), 0o755); err != nil {
-		return wrong(fmt.Errorf("making the folder of the baseline: %w", err))
+		return usageError(fmt.Errorf("making the folder of the baseline: %w", err))
 	}
 	if err := results.ReplaceFile(f.baseline, body); err != nil {
-		return wrong(fmt.Errorf("writing the baseline: %w", err))
+		return usageError(fmt.Errorf("writing the baseline: %w", err))
 	}
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, screen), f.baseline)
 }
 
@@ -195,7 +195,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *gateFlags) (*results.Baseline, error) {
 	g, err := gate.New(recs, nil, f.opt) // which refuses what cannot be judged
 	if err != nil {
-		return nil, wrong(err)
+		return nil, usageError(err)
 	}
 	switch g.Status {
 	case gate.NotJudged:
@@ -205,15 +205,15 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	}
 	now := g.Baseline()
 	if old != nil && old.Subject() != now.Subject() && !f.opt.Force {
-		return nil, wrong(fmt.Errorf("%s is the baseline of %s, and these are runs of %s: name another file, or put them in its place with --force",
+		return nil, usageError(fmt.Errorf("%s is the baseline of %s, and these are runs of %s: name another file, or put them in its place with --force",
 			f.baseline, old.Subject(), now.Subject()))
 	}
 	if len(now.Runs) < 2 {
-		return nil, wrong(fmt.Errorf("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline))
+		return nil, usageError(fmt.Errorf("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline))
 	}
 	if old != nil {
-		if left := now.Keep(old); len(left) > 0 {
-			s.say("Left out, because %s has no line for them: %s.\n", f.baseline, strings.Join(left, ", "))
+		if skipped := now.InheritFrom(old); len(skipped) > 0 {
+			s.logf("Left out, because %s has no line for them: %s.\n", f.baseline, strings.Join(skipped, ", "))
 		}
 	}
 	if len(now.Metrics) == 0 { // nobody could read such a baseline

@@ -17,7 +17,7 @@ import (
 // and whatever is wrong gets one sentence and the right exit code.
 func TestGate(t *testing.T) {
 	t.Parallel()
-	root := written(t, func(target string, run int, r *results.Run) { // the second target is slower, and the same otherwise
+	root := writeTwoSeries(t, func(target string, run int, r *results.Run) { // the second target is slower, and the same otherwise
 		r.Profile.Name = "go-single"
 	})
 	before, slower := filepath.Join(root, "go-single-wire"), filepath.Join(root, "java-single-wire")
@@ -137,14 +137,14 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 // standard output to its end.
 func TestGateWithoutAReader(t *testing.T) {
 	t.Parallel()
-	root := written(t, func(_ string, _ int, r *results.Run) {
+	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
 	})
 	junit := filepath.Join(t.TempDir(), "gate.xml")
-	var said bytes.Buffer
-	s := &state{args: []string{"gate", filepath.Join(root, "go-single-wire"), "--junit", junit}, stdout: leaver{}, stderr: &said, getenv: func(string) string { return "" }}
+	var output bytes.Buffer
+	s := &state{args: []string{"gate", filepath.Join(root, "go-single-wire"), "--junit", junit}, stdout: closedPipe{}, stderr: &output, getenv: func(string) string { return "" }}
 	if code := s.main(t.Context()); code != exitThreshold || !isFile(junit) {
-		t.Errorf("exit code %d, a JUnit file: %t, said %s", code, isFile(junit), said.String())
+		t.Errorf("exit code %d, a JUnit file: %t, said %s", code, isFile(junit), output.String())
 	}
 }
 
@@ -152,7 +152,7 @@ func TestGateWithoutAReader(t *testing.T) {
 // what is in it, and problems become annotations without being asked for.
 func TestGateInActions(t *testing.T) {
 	t.Parallel()
-	root := written(t, func(_ string, _ int, r *results.Run) {
+	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "3"}}
 	})
 	summary := filepath.Join(t.TempDir(), "summary.md")
@@ -171,8 +171,8 @@ func TestGateInActions(t *testing.T) {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 	base := filepath.Join(t.TempDir(), "base.json")
-	if _, said, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(said, "left as it is") {
-		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, said)
+	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(output, "left as it is") {
+		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, output)
 	}
 	if body, err := os.ReadFile(summary); err != nil || !strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") && !strings.Contains(string(body), "## Gate: w against go-single") {
 		t.Errorf("%v, the summary is\n%s", err, body)
@@ -181,7 +181,7 @@ func TestGateInActions(t *testing.T) {
 
 func TestHistoryCommand(t *testing.T) {
 	t.Parallel()
-	root := written(t, nil)
+	root := writeTwoSeries(t, nil)
 	for name, body := range map[string]string{"other": "{", "newer": `{"schema":"rmqbench.run/v7"}`} {
 		if err := os.MkdirAll(filepath.Join(root, name), 0o755); err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func TestHistoryCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := filepath.Join(t.TempDir(), "history.html")
-	invalid := written(t, func(_ string, _ int, r *results.Run) { r.Verdict.Status = results.Invalid })
+	invalid := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Verdict.Status = results.Invalid })
 	for _, tt := range []struct {
 		args           []string
 		code           int

@@ -46,30 +46,30 @@ func newHistory(s *state) *cobra.Command {
 func (s *state) history(args []string, f *historyFlags) error {
 	var err error
 	if f.MinEffect, err = parseEffect(f.minEffect); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if len(args) == 0 {
 		args = []string{results.DefaultRoot}
 	}
-	recs, left, err := openReadable(args)
+	recs, skipped, err := openReadable(args)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
-	f.Unreadable, f.Lang = left, s.language()
+	f.Unreadable, f.Lang = skipped, s.language()
 	h, err := gate.NewHistory(recs, f.HistoryOptions)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if f.out != "" {
 		var page bytes.Buffer
 		if err := h.HTML(&page); err != nil {
 			return err
 		}
-		if err := replaceOurs(f.out, page.Bytes()); err != nil {
-			return wrong(fmt.Errorf("writing --out: %w", err))
+		if err := replaceGenerated(f.out, page.Bytes()); err != nil {
+			return usageError(fmt.Errorf("writing --out: %w", err))
 		}
 	}
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	switch {
 	case f.json:
 		err = h.JSON(s.stdout)

@@ -46,27 +46,27 @@ func (s *state) runInterleaved(workload string, f *runFlags) error {
 		return err
 	}
 	if err := t.checkComparable(); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if f.dryRun {
 		return t.dryRun()
 	}
 	t.opt.Lang, t.coolDown = s.language(), defaultCoolDown
-	t.render = func(c *compare.Comparison) string { return s.written(c, &compareFlags{runFlags: *f}) }
+	t.render = func(c *compare.Comparison) string { return s.renderComparison(c, &compareFlags{runFlags: *f}) }
 	return s.runRounds([]*interleavedSeries{t})
 }
 
 // newInterleavedSeries checks the input for all variants. It starts nothing.
 func (s *state) newInterleavedSeries(workload string, f *runFlags, vary []string) (*interleavedSeries, error) {
 	if f.shard.shard != "" || f.shard.shards > 0 || f.metrics != "" || f.json {
-		return nil, wrong(errors.New("interleaved runs do not work with --shard, --metrics or --json"))
+		return nil, usageError(errors.New("interleaved runs do not work with --shard, --metrics or --json"))
 	}
 	base, err := s.runOptions(workload, f)
 	if err != nil {
 		return nil, err
 	}
 	if !base.Shard.Start.IsZero() {
-		return nil, wrong(errInterleavedShard)
+		return nil, usageError(errInterleavedShard)
 	}
 	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: vary}.Prepare(base)
 	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
@@ -138,7 +138,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	var jobs []*runner.Job
 	for _, t := range all {
 		if err := t.createDir(); err != nil {
-			return wrong(err)
+			return usageError(err)
 		}
 		jobs = append(jobs, t.jobs...)
 	}
@@ -152,7 +152,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 			return err
 		}
 		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
-			return errors.Join(failed(context.Cause(ctx)), compareInterrupted(all, round))
+			return errors.Join(failure(context.Cause(ctx)), compareInterrupted(all, round))
 		}
 		for _, t := range all {
 			if err := t.compareRound(round, true); err != nil {
@@ -170,7 +170,7 @@ func compareInterrupted(all []*interleavedSeries, round runner.Round) (err error
 		if len(all) > 1 {
 			out = filepath.Dir(out)
 		}
-		first.say("The same command with --resume --out %s makes the runs that are missing.\n", out)
+		first.logf("The same command with --resume --out %s makes the runs that are missing.\n", out)
 	}
 	for _, t := range all {
 		err = errors.Join(err, t.compareRound(round, false))
@@ -178,10 +178,10 @@ func compareInterrupted(all []*interleavedSeries, round runner.Round) (err error
 	return err
 }
 
-// say prints progress, unless --quiet is set.
-func (t *interleavedSeries) say(format string, args ...any) {
+// logf prints progress, unless --quiet is set.
+func (t *interleavedSeries) logf(format string, args ...any) {
 	if !t.flags.quiet {
-		t.s.say(format, args...)
+		t.s.logf(format, args...)
 	}
 }
 
@@ -219,7 +219,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
 func (t *interleavedSeries) compareRound(round runner.Round, complete bool) error {
 	opt, last := t.opt, complete && round.Index+1 == t.flags.repeat
 	_, superseded := runner.Find(t.out)
-	opt.Dir, opt.Notes = t.out, append(madeAgain(superseded), t.noiseNotes(round)...)
+	opt.Dir, opt.Notes = t.out, append(supersededNotes(superseded), t.noiseNotes(round)...)
 	opt.MetricFallback = last // finished runs deserve a page even without the chosen metric
 	var recs []*results.Record
 	for _, j := range t.jobs {
@@ -229,14 +229,14 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 	switch {
 	case errors.Is(err, compare.ErrTooFewRuns) && !last:
 		return nil
-	case errors.Is(err, compare.ErrNoMetric) && !last && t.checkValidRuns() == nil && !inSomeRuns(opt.Metric):
+	case errors.Is(err, compare.ErrNoMetric) && !last && t.checkValidRuns() == nil && !isIntermittentMetric(opt.Metric):
 		// Every variant has a valid run without the metric, so later runs will lack it too.
-		return wrong(fmt.Errorf("%w; name one of them, and continue with --resume --out %s", err, t.out))
+		return usageError(fmt.Errorf("%w; name one of them, and continue with --resume --out %s", err, t.out))
 	case err != nil && !last:
-		t.say("Not compared yet: %v\n", err)
+		t.logf("Not compared yet: %v\n", err)
 		return nil
 	case err != nil:
-		return wrong(err)
+		return usageError(err)
 	}
 	page := filepath.Join(t.out, compareFile)
 	if err := savePage(page, c); err != nil {
@@ -247,14 +247,14 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		if !complete {
 			when = "Interrupted in"
 		}
-		screen, _ := t.s.screen(t.s.stderr)
-		t.say("%s round %d of %d: %s\n%s", when, round.Index+1, t.flags.repeat, c.Conclusion(), c.Faults(screen))
+		screen, _ := t.s.terminalOptions(t.s.stderr)
+		t.logf("%s round %d of %d: %s\n%s", when, round.Index+1, t.flags.repeat, c.Conclusion(), c.Faults(screen))
 		return nil
 	}
 	if err := t.s.printf("%s", t.render(c)); err != nil {
 		return err
 	}
-	t.say("Comparison: %s\n", page)
+	t.logf("Comparison: %s\n", page)
 	return nil
 }
 
@@ -266,12 +266,12 @@ func (t *interleavedSeries) checkValidRuns() error {
 			variants = append(variants, filepath.Base(j.Options.Out))
 		}
 	}
-	return noneValid(variants)
+	return noValidRunError(variants)
 }
 
-// inSomeRuns reports whether later runs may have a figure that the first ones lack,
+// isIntermittentMetric reports whether later runs may have a figure that the first ones lack,
 // such as the time in which a group caught up, or that of a fault.
-func inSomeRuns(metric string) bool {
+func isIntermittentMetric(metric string) bool {
 	some := []string{"catchUp", "drainRate", results.GapServer, results.GapRead, results.GapClient, results.GapConsume}
 	return slices.Contains(some, metric[strings.LastIndexByte(metric, '.')+1:])
 }

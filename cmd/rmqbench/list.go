@@ -10,8 +10,8 @@ import (
 	"rmqbench/workloads"
 )
 
-// listed is one workload or profile.
-type listed struct {
+// listEntry is one workload or profile.
+type listEntry struct {
 	Name        string `json:"name"`
 	Description string `json:"description"`
 }
@@ -25,12 +25,12 @@ func newList(s *state) *cobra.Command {
 		Long: "List the built-in workloads and profiles. A file of the same name in the working folder is used\n" +
 			"instead of a built-in one.",
 		Example: "  rmqbench list\n  rmqbench list --json",
-		Args:    nothing,
+		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
 			if asJSON {
 				return s.printJSON(struct {
-					Workloads []listed `json:"workloads"`
-					Profiles  []listed `json:"profiles"`
+					Workloads []listEntry `json:"workloads"`
+					Profiles  []listEntry `json:"profiles"`
 				}{libraryWorkloads(), libraryProfiles()})
 			}
 			w := tabwriter.NewWriter(s.stdout, 0, 0, 2, ' ', 0)
@@ -49,18 +49,18 @@ func newList(s *state) *cobra.Command {
 	return cmd
 }
 
-func libraryWorkloads() []listed {
-	var all []listed
+func libraryWorkloads() []listEntry {
+	var all []listEntry
 	for _, e := range workloads.Library() {
-		all = append(all, listed{e.Name, e.Description})
+		all = append(all, listEntry{e.Name, e.Description})
 	}
 	return all
 }
 
-func libraryProfiles() []listed {
-	var all []listed
+func libraryProfiles() []listEntry {
+	var all []listEntry
 	for _, p := range profiles.Library() {
-		all = append(all, listed{p.Name, p.Description})
+		all = append(all, listEntry{p.Name, p.Description})
 	}
 	return all
 }
@@ -72,7 +72,7 @@ func newSchema(s *state) *cobra.Command {
 		Long: "Print the JSON Schema of workload files. An editor that knows YAML completes and checks a\n" +
 			"workload whose first line is\n\n  # yaml-language-server: $schema=workload.schema.json",
 		Example: "  rmqbench schema > workload.schema.json",
-		Args:    nothing,
+		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
 			if _, err := s.stdout.Write(workloads.Schema); err != nil {
 				return err

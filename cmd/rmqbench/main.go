@@ -24,7 +24,7 @@ func main() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	log.SetOutput(terminal.NewWriter(os.Stderr)) // of libraries, and of slog's default logger
 	code := processState().main(context.Background())
-	removeUnpacked()
+	removeTempFiles()
 	os.Exit(code)
 }
 
@@ -35,16 +35,16 @@ func processState() *state {
 		stdout: os.Stdout, stderr: os.Stderr,
 		signals: func() (<-chan os.Signal, func()) {
 			c := make(chan os.Signal, 2)
-			signal.Notify(c, endings()...)
+			signal.Notify(c, terminationSignals()...)
 			return c, func() { signal.Stop(c) }
 		},
 		exit: os.Exit, mayDownload: true,
 	}
 }
 
-// endings are the signals that end a command. To listen for one is to ignore it no
+// terminationSignals are the signals that end a command. To listen for one is to ignore it no
 // longer: what nohup started stays when its terminal is closed.
-func endings() []os.Signal {
+func terminationSignals() []os.Signal {
 	all := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {
 		all = append(all, syscall.SIGHUP)

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		os.Exit(processState().main(context.Background()))
 	}
 	code := m.Run()
-	removeUnpacked()
+	removeTempFiles()
 	os.Exit(code)
 }
 
@@ -132,28 +132,28 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// leaver is the standard output of somebody who has seen enough.
-type leaver struct{}
+// closedPipe is the standard output of somebody who has seen enough.
+type closedPipe struct{}
 
-func (leaver) Write([]byte) (int, error) {
+func (closedPipe) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "/dev/stdout", Err: syscall.EPIPE}
 }
 
-func TestReaderLeaves(t *testing.T) {
+func TestBrokenPipe(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"list"}, {"export", goldenRun}, {"history", goldenRun, "--json"}} {
-		var said bytes.Buffer
-		s := &state{args: args, getenv: func(string) string { return "" }, stdout: leaver{}, stderr: &said}
-		if code := s.main(t.Context()); code != exitFailed || said.Len() > 0 {
-			t.Errorf("%v: exit code %d, said %q", args, code, said.String())
+		var output bytes.Buffer
+		s := &state{args: args, getenv: func(string) string { return "" }, stdout: closedPipe{}, stderr: &output}
+		if code := s.main(t.Context()); code != exitFailed || output.Len() > 0 {
+			t.Errorf("%v: exit code %d, said %q", args, code, output.String())
 		}
 	}
-	if readerLeft(errors.Join(errors.New("the broker died"), syscall.EPIPE)) || readerLeft(syscall.ENOSPC) {
+	if isBrokenPipe(errors.Join(errors.New("the broker died"), syscall.EPIPE)) || isBrokenPipe(syscall.ENOSPC) {
 		t.Error("another problem is kept quiet")
 	}
 }
 
-func TestEnding(t *testing.T) {
+func TestVerdictError(t *testing.T) {
 	t.Parallel()
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
 	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms"}}
@@ -174,7 +174,7 @@ func TestEnding(t *testing.T) {
 		{results.Incomplete, missed, 1},
 	}
 	for _, tt := range tests {
-		err := ending(&results.Run{Verdict: results.Verdict{Status: tt.status}, Thresholds: tt.missed})
+		err := verdictError(&results.Run{Verdict: results.Verdict{Status: tt.status}, Thresholds: tt.missed})
 		code := 0
 		if e := new(exitError); errors.As(err, &e) {
 			code = e.code
@@ -184,7 +184,7 @@ func TestEnding(t *testing.T) {
 		}
 	}
 	share := &results.Run{Verdict: results.Verdict{Status: results.Valid}, Thresholds: missed, Shard: &results.Shard{Of: 4}}
-	if err := ending(share); err != nil {
+	if err := verdictError(share); err != nil {
 		t.Errorf("a shard is held to what only the whole can meet: %v", err)
 	}
 }
@@ -206,17 +206,17 @@ func TestInterrupts(t *testing.T) {
 		signals <- os.Interrupt
 		<-i.ctx.Done()
 		synctest.Wait()
-		if cause := context.Cause(i.ctx); cause.Error() != "interrupted by Ctrl-C" || i.hard.Err() != nil || !strings.Contains(stderr.String(), "Stopping") {
-			t.Errorf("after one: cause %v, hard %v, said %q", cause, i.hard.Err(), &stderr)
+		if cause := context.Cause(i.ctx); cause.Error() != "interrupted by Ctrl-C" || i.abort.Err() != nil || !strings.Contains(stderr.String(), "Stopping") {
+			t.Errorf("after one: cause %v, hard %v, said %q", cause, i.abort.Err(), &stderr)
 		}
 		signals <- syscall.SIGHUP
 		signals <- syscall.SIGTERM
 		synctest.Wait()
-		if i.hard.Err() != nil {
+		if i.abort.Err() != nil {
 			t.Error("another signal is taken for a second Ctrl-C")
 		}
 		signals <- os.Interrupt
-		<-i.hard.Done()
+		<-i.abort.Done()
 		if code := <-exited; code != exitFailed {
 			t.Errorf("exit code %d", code)
 		}
@@ -225,7 +225,7 @@ func TestInterrupts(t *testing.T) {
 }
 
 // What must not be left undone is done before the process ends, however long it takes.
-func TestLastThings(t *testing.T) {
+func TestCleanupBeforeExit(t *testing.T) {
 	t.Parallel()
 	for _, third := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -238,7 +238,7 @@ func TestLastThings(t *testing.T) {
 			i := s.newInterrupts(t.Context())
 			i.listen()
 			defer i.release()
-			i.beforeEnd(func() { <-undone })
+			i.beforeExit(func() { <-undone })
 			signals <- os.Interrupt
 			signals <- os.Interrupt
 			time.Sleep(time.Hour)
@@ -296,7 +296,7 @@ func TestMetricsAddressTaken(t *testing.T) {
 	if code != exitUsage || !strings.Contains(stderr, "address already in use; choose another") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
-	if isFolder(out) {
+	if isDir(out) {
 		t.Error("something was begun")
 	}
 }

@@ -30,13 +30,13 @@ func (s *state) merge(args []string, out string) error {
 	for _, arg := range args {
 		rec, err := openRun(arg)
 		if err != nil {
-			return wrong(err)
+			return usageError(err)
 		}
 		recs = append(recs, rec)
 	}
 	rec, err := runner.Merge(recs, out)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	if _, err := report.Save(rec, s.language()); err != nil {
 		return err
@@ -44,5 +44,5 @@ func (s *state) merge(args []string, out string) error {
 	if err := s.printReport(rec); err != nil {
 		return err
 	}
-	return ending(&rec.Run)
+	return verdictError(&rec.Run)
 }

@@ -33,9 +33,9 @@ thresholds:
   - calm.send.rate >= 39/s
 `
 
-// shards writes the runs of two generators with 200 sends each; those of the
+// writeShards writes the runs of two generators with 200 sends each; those of the
 // second take longer.
-func shards(t *testing.T, edit func(i int, r *results.Run)) []string {
+func writeShards(t *testing.T, edit func(i int, r *results.Run)) []string {
 	t.Helper()
 	var dirs []string
 	for i, us := range []int64{1_000, 9_000} {
@@ -83,7 +83,7 @@ func ledgerOf(run uint64, shard int) *ledger.Ledger {
 func TestMergeCommand(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "merged")
-	stdout, stderr, code := execute(t, append([]string{"merge", "--out", out}, shards(t, nil)...)...)
+	stdout, stderr, code := execute(t, append([]string{"merge", "--out", out}, writeShards(t, nil)...)...)
 	if code != exitThreshold || !strings.Contains(stderr, "calm.send.p99 <= 2ms (it was 9") || !strings.Contains(stdout, "histograms were added") && !strings.Contains(stdout, "Generators") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
@@ -113,17 +113,17 @@ func TestMergeCommand(t *testing.T) {
 	}
 }
 
-func TestMergeCommandRefuses(t *testing.T) {
+func TestMergeCommandRejectsUnrelatedRuns(t *testing.T) {
 	t.Parallel()
-	both := shards(t, nil)
-	twice := shards(t, func(_ int, r *results.Run) { r.Shard.Index = 0 })
-	whole := shards(t, func(_ int, r *results.Run) { r.Shard = nil })
+	both := writeShards(t, nil)
+	twice := writeShards(t, func(_ int, r *results.Run) { r.Shard.Index = 0 })
+	whole := writeShards(t, func(_ int, r *results.Run) { r.Shard = nil })
 	for want, dirs := range map[string][]string{"are both shard 0": twice, "was not made with --shard": whole} {
 		out := filepath.Join(t.TempDir(), "m")
 		if _, stderr, code := execute(t, append([]string{"merge", "--out", out}, dirs...)...); code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit code %d: %s", want, code, stderr)
 		}
-		if isFolder(out) {
+		if isDir(out) {
 			t.Errorf("%s: a folder was made", want)
 		}
 	}
@@ -137,8 +137,8 @@ func TestMergeCommandRefuses(t *testing.T) {
 // there, and leaves nothing that was not.
 func TestMergeCommandLeavesNothing(t *testing.T) {
 	t.Parallel()
-	both := shards(t, nil)
-	whole := shards(t, func(_ int, r *results.Run) { r.Shard = nil })
+	both := writeShards(t, nil)
+	whole := writeShards(t, func(_ int, r *results.Run) { r.Shard = nil })
 	root := t.TempDir()
 	mine, empty := filepath.Join(root, "mine.yaml"), filepath.Join(root, "empty")
 	if err := errors.Join(os.WriteFile(mine, []byte("my own"), 0o600), os.Mkdir(empty, 0o755)); err != nil {
@@ -155,18 +155,18 @@ func TestMergeCommandLeavesNothing(t *testing.T) {
 		if _, stderr, code := execute(t, append([]string{"merge", "--out", tt.out}, tt.runs...)...); code != exitUsage {
 			t.Errorf("%s: exit code %d: %s", tt.out, code, stderr)
 		}
-		if body, err := os.ReadFile(mine); string(body) != "my own" || names(t, root) != "empty mine.yaml" {
-			t.Fatalf("after merging into %s there is %s; the file: %q, %v", tt.out, names(t, root), body, err)
+		if body, err := os.ReadFile(mine); string(body) != "my own" || listDir(t, root) != "empty mine.yaml" {
+			t.Fatalf("after merging into %s there is %s; the file: %q, %v", tt.out, listDir(t, root), body, err)
 		}
-		if names(t, empty) != "" {
-			t.Fatalf("after merging into %s there is half a run in it: %s", tt.out, names(t, empty))
+		if listDir(t, empty) != "" {
+			t.Fatalf("after merging into %s there is half a run in it: %s", tt.out, listDir(t, empty))
 		}
 	}
 }
 
 func TestMergeOfAnUnreadableWorkload(t *testing.T) {
 	t.Parallel()
-	dirs := shards(t, func(i int, r *results.Run) {
+	dirs := writeShards(t, func(i int, r *results.Run) {
 		r.Workload.Text = "phases: 3"
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "0", Passed: i == 0}}
 	})

@@ -17,10 +17,10 @@ import (
 	"rmqbench/results"
 )
 
-// writeNew writes a file that is not there yet, a pipe, or standard output. The file gets its
+// writeNewFile writes a file that is not there yet, a pipe, or standard output. The file gets its
 // name once it is whole: nobody could tell the half of a table from all of it. The bytes are
 // written as they are, so write has to escape text.
-func (s *state) writeNew(path string, write func(io.Writer) error) error {
+func (s *state) writeNewFile(path string, write func(io.Writer) error) error {
 	if path == "" || path == "/dev/stdout" { // which may be a file that is there
 		w := bufio.NewWriter(terminal.Unwrap(s.stdout))
 		err := write(w)
@@ -32,31 +32,31 @@ func (s *state) writeNew(path string, write func(io.Writer) error) error {
 	if isStream(path) {
 		return writeStream(path, write)
 	}
-	there := wrong(fmt.Errorf("%s is there already: remove it, or name another file with --out", path))
+	exists := usageError(fmt.Errorf("%s is there already: remove it, or name another file with --out", path))
 	if _, err := os.Lstat(path); err == nil {
-		return there
+		return exists
 	}
-	f, err := unfinished(path)
+	f, err := createTemp(path)
 	if err != nil {
-		return wrong(fmt.Errorf("writing the export: %w; name a file that can be written with --out", err))
+		return usageError(fmt.Errorf("writing the export: %w; name a file that can be written with --out", err))
 	}
 	w := bufio.NewWriter(f)
 	err = cmp.Or(write(w), w.Flush(), f.Chmod(0o644), f.Sync(), f.Close()) // the others follow from the first
 	if err == nil {
-		err = finish(f.Name(), path)
+		err = publishTemp(f.Name(), path)
 	}
 	switch {
 	case errors.Is(err, fs.ErrExist): // of another process, which was faster
-		return errors.Join(there, os.Remove(f.Name()))
+		return errors.Join(exists, os.Remove(f.Name()))
 	case err != nil:
-		return failed(errors.Join(fmt.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
+		return failure(errors.Join(fmt.Errorf("writing %s: %w", path, err), os.Remove(f.Name())))
 	}
 	return nil
 }
 
-// replaceOurs writes a file, over an older one of the same kind but over nothing
+// replaceGenerated writes a file, over an older one of the same kind but over nothing
 // else: a README or a baseline speaks of rmqbench too.
-func replaceOurs(path string, body []byte) error {
+func replaceGenerated(path string, body []byte) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // or the new file would take the place of the link
 	}
@@ -126,7 +126,7 @@ func savePage(path string, c *compare.Comparison) error {
 	if err := c.HTML(&page); err != nil {
 		return fmt.Errorf("comparing: %w", err)
 	}
-	if err := replaceOurs(path, page.Bytes()); err != nil {
+	if err := replaceGenerated(path, page.Bytes()); err != nil {
 		return fmt.Errorf("writing the comparison: %w", err)
 	}
 	return nil

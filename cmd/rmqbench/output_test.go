@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestStreamsStay: a file takes neither the place of a pipe nor that of a link. Who may write to
+// TestPipesAndLinksAreNotReplaced: a file takes neither the place of a pipe nor that of a link. Who may write to
 // /dev would otherwise lose /dev/null to --out /dev/null.
-func TestStreamsStay(t *testing.T) {
+func TestPipesAndLinksAreNotReplaced(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	pipe, page, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "page.md"), filepath.Join(dir, "link.md")
@@ -26,9 +26,9 @@ func TestStreamsStay(t *testing.T) {
 	}
 	defer reader.Close()
 	for name, write := range map[string]func() error{
-		"gate": func() error { return replaceOurs(pipe, []byte("all")) },
+		"gate": func() error { return replaceGenerated(pipe, []byte("all")) },
 		"export": func() error {
-			return new(state).writeNew(pipe, func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
+			return new(state).writeNewFile(pipe, func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
 		},
 	} {
 		if err := write(); err != nil {
@@ -43,11 +43,11 @@ func TestStreamsStay(t *testing.T) {
 		}
 	}
 	var out strings.Builder
-	err = (&state{stdout: &out}).writeNew("/dev/stdout", func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
+	err = (&state{stdout: &out}).writeNewFile("/dev/stdout", func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
 	if err != nil || out.String() != "all" {
 		t.Errorf("standard output has %q, %v", out.String(), err)
 	}
-	if err := replaceOurs(link, []byte("all")); err != nil {
+	if err := replaceGenerated(link, []byte("all")); err != nil {
 		t.Fatal(err)
 	}
 	if to, err := os.Readlink(link); to != page {

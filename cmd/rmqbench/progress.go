@@ -26,8 +26,8 @@ type runPrinter struct {
 	silent   bool             // do not print results
 	endpoint *export.Endpoint // nil without --metrics
 
-	view        *view // of the run in progress
-	last, worst error // outcome of the latest and of the worst run, with their exit codes
+	view        *liveView // of the run in progress
+	last, worst error     // outcome of the latest and of the worst run, with their exit codes
 }
 
 // Note implements runner.SeriesObserver.
@@ -40,7 +40,7 @@ func (p *runPrinter) Note(text string) {
 // RunStarting implements runner.SeriesObserver.
 func (p *runPrinter) RunStarting(j *runner.Job) runner.Observer {
 	p.view = p.newView(fmt.Sprintf("%s on %s by %s", j.Plan.Name, j.Profile.Name, j.Options.Driver))
-	p.s.stop.onNote(p.view.Note)
+	p.s.stop.setNote(p.view.Note)
 	return p.view
 }
 
@@ -55,9 +55,9 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 		if !r.Kept || !isFile(filepath.Join(rec.Dir, results.ReportFile)) { // the generator may have been killed before the report
 			_, unsaved = report.Save(rec, p.s.language())
 		}
-		p.last = cmp.Or(errors.Join(r.Err, unsaved, p.printResult(rec, r.Kept)), ending(&rec.Run))
+		p.last = cmp.Or(errors.Join(r.Err, unsaved, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
 	}
-	p.worst = worse(p.worst, p.last)
+	p.worst = worseOutcome(p.worst, p.last)
 }
 
 func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
@@ -70,20 +70,20 @@ func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
 			Run   *results.Run `json:"run"`
 		}{"result", rec.Dir, &rec.Run})
 	case p.flags.quiet, p.brief:
-		screen, _ := p.s.screen(p.s.stdout)
+		screen, _ := p.s.terminalOptions(p.s.stdout)
 		return p.s.printf("%s · %s\n", report.Line(rec, screen), filepath.Join(rec.Dir, results.ReportFile))
 	case kept:
-		p.s.say("%s is complete and is kept.\n", rec.Dir)
+		p.s.logf("%s is complete and is kept.\n", rec.Dir)
 	default:
 		return p.s.printReport(rec)
 	}
 	return nil
 }
 
-// view shows a run while it goes on: a block on a terminal, lines elsewhere,
+// liveView shows a run while it goes on: a block on a terminal, lines elsewhere,
 // JSON for machines. Nothing it writes is worth failing a measurement for, so
 // its errors are left alone.
-type view struct {
+type liveView struct {
 	mu       sync.Mutex
 	live     *live.View
 	brief    bool             // show only notes
@@ -92,11 +92,11 @@ type view struct {
 
 // newView chooses the form by where standard output goes. Lines that only a
 // person wants go to standard error, so that a pipe gets the report alone.
-func (p *runPrinter) newView(title string) *view {
+func (p *runPrinter) newView(title string) *liveView {
 	s, f := p.s, p.flags
 	opt := live.Options{Mode: live.Plain, Title: title}
 	w := s.stderr
-	screen, isTerminal := s.screen(s.stdout)
+	screen, isTerminal := s.terminalOptions(s.stdout)
 	switch {
 	case f.quiet:
 		opt.Mode = live.Quiet
@@ -105,26 +105,26 @@ func (p *runPrinter) newView(title string) *view {
 		opt.Mode, w = live.JSON, s.stdout
 	case isTerminal:
 		opt.Mode, opt.Color, w = live.Terminal, screen.Color, s.stdout
-		opt.Width, opt.ControlTag = widthNow(w), screen.ControlTag
+		opt.Width, opt.ControlTag = widthFunc(w), screen.ControlTag
 	}
-	return &view{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
+	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
 }
 
-// widthNow asks for the width at each redraw: windows are resized.
-func widthNow(w io.Writer) func() int {
+// widthFunc asks for the width at each redraw: windows are resized.
+func widthFunc(w io.Writer) func() int {
 	f := terminal.Unwrap(w).(*os.File)
 	return func() int { return terminalWidth(f) }
 }
 
 // LoadStarting implements runner.LoadObserver.
-func (v *view) LoadStarting(run *results.Run) {
+func (v *liveView) LoadStarting(run *results.Run) {
 	if v.endpoint != nil {
 		v.endpoint.Begin(run)
 	}
 }
 
 // Progress implements runner.Observer.
-func (v *view) Progress(snap results.Snapshot) {
+func (v *liveView) Progress(snap results.Snapshot) {
 	if v.endpoint != nil {
 		v.endpoint.Update(snap)
 	}
@@ -137,13 +137,13 @@ func (v *view) Progress(snap results.Snapshot) {
 }
 
 // Note implements runner.Observer.
-func (v *view) Note(text string) {
+func (v *liveView) Note(text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	_ = v.live.Note(text)
 }
 
-func (v *view) done() {
+func (v *liveView) done() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	_ = v.live.Done()

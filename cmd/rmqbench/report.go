@@ -24,15 +24,15 @@ func newReport(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE: func(_ *cobra.Command, args []string) error {
 			var problems error
-			for _, arg := range eachRun(args) { // one that is damaged or cannot be written hides no other
+			for _, arg := range expandRuns(args) { // one that is damaged or cannot be written hides no other
 				err := s.report(arg, asJSON, asMarkdown)
-				if readerLeft(err) {
+				if isBrokenPipe(err) {
 					return err
 				}
 				problems = errors.Join(problems, err)
 			}
 			if problems != nil {
-				return &exitError{codeOf(problems), problems}
+				return &exitError{exitCode(problems), problems}
 			}
 			return nil
 		},
@@ -46,7 +46,7 @@ func newReport(s *state) *cobra.Command {
 func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 	rec, err := openRun(arg)
 	if err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	var unsaved error
 	if rec.Archive == "" { // which has its report, and is not written to
@@ -61,14 +61,14 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 		err = s.printReport(rec)
 	}
 	if err = errors.Join(err, unsaved); err != nil {
-		return failed(err)
+		return failure(err)
 	}
 	return nil
 }
 
 // printReport prints the text of a run, and where to read on if that is there.
 func (s *state) printReport(rec *results.Record) error {
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	more := ""
 	if page := filepath.Join(rec.Dir, results.ReportFile); isFile(page) && rec.Archive == "" {
 		more = "\nReport: " + page + "\n"

@@ -11,9 +11,9 @@ import (
 	"rmqbench/results"
 )
 
-// TestReportOfAFolderToReadOnly: a run whose folder takes no new report can
+// TestReportInReadOnlyDirectory: a run whose folder takes no new report can
 // still be read, and nobody is sent to a page that is not there.
-func TestReportOfAFolderToReadOnly(t *testing.T) {
+func TestReportInReadOnlyDirectory(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
 	w, err := results.Create(dir, &results.Run{Started: time.Now(), Workload: results.Workload{Name: "sale"}})
@@ -36,7 +36,7 @@ func TestReportOfAFolderToReadOnly(t *testing.T) {
 // TestReportOfASeries: a run that is damaged, or takes no new report, hides no other.
 func TestReportOfASeries(t *testing.T) {
 	t.Parallel()
-	root := series(t, results.Run{Workload: results.Workload{Name: "sale"}}, nil, nil, nil)
+	root := writeSeries(t, results.Run{Workload: results.Workload{Name: "sale"}}, nil, nil, nil)
 	if err := errors.Join(os.MkdirAll(filepath.Join(root, "1", results.ReportFile, "x"), 0o755), os.WriteFile(filepath.Join(root, "2", results.RunFile), []byte("{"), 0o600)); err != nil {
 		t.Fatal(err)
 	}

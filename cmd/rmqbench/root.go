@@ -62,18 +62,18 @@ func newRoot(s *state) *cobra.Command {
 		if no := (*pflag.NotExistError)(nil); errors.As(err, &no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
 			err = fmt.Errorf("%w: say where your cluster is by --profile external --set namesrv=HOST:PORT", err)
 		}
-		return wrong(fmt.Errorf("%w; `%s --help` lists the flags", err, cmd.CommandPath()))
+		return usageError(fmt.Errorf("%w; `%s --help` lists the flags", err, cmd.CommandPath()))
 	})
 	root.SetHelpCommand(newHelp())
 	root.AddCommand(newRun(s), newValidate(s), newReport(s), newCompare(s), newMerge(s), newExport(s), newList(s), newSchema(s), newCalibrate(s), newCluster(s),
 		newNode(s), newEcho(s), newCapacity(s), newGate(s), newHistory(s))
-	refuseUnknownShells(root)
+	rejectUnknownShells(root)
 	return root
 }
 
-// refuseUnknownShells has `completion foo` be a mistake: a command that runs
+// rejectUnknownShells has `completion foo` be a mistake: a command that runs
 // nothing prints its help whatever it is given.
-func refuseUnknownShells(root *cobra.Command) {
+func rejectUnknownShells(root *cobra.Command) {
 	root.InitDefaultCompletionCmd("completion")
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
@@ -107,7 +107,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		text += "; did you mean " + near[0] + "?"
 	}
-	return wrong(errors.New(text + "\nType `rmqbench help` for a list of commands"))
+	return usageError(errors.New(text + "\nType `rmqbench help` for a list of commands"))
 }
 
 // version is the module's version and the commit it was built from.
@@ -130,7 +130,7 @@ func newNode(s *state) *cobra.Command {
 		Hidden:             true,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if code := cli.Run(cmd.Context(), args, s.stdout, s.stderr); code != exitFine {
+			if code := cli.Run(cmd.Context(), args, s.stdout, s.stderr); code != exitOK {
 				return &exitError{code: code}
 			}
 			return nil
@@ -138,8 +138,8 @@ func newNode(s *state) *cobra.Command {
 	}
 }
 
-// itself is the command line that starts this program again with a hidden command.
-func itself(args ...string) ([]string, error) {
+// selfCommand is the command line that starts this program again with a hidden command.
+func selfCommand(args ...string) ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("finding this program's own file: %w", err)

@@ -87,7 +87,7 @@ func (s *state) run(workload string, f *runFlags) error {
 	}
 	job, err := runner.Prepare(opt)
 	if err != nil {
-		return s.badWorkload(err, f.json)
+		return s.workloadError(err, f.json)
 	}
 	if f.dryRun {
 		return s.dryRun(job, f)
@@ -95,13 +95,13 @@ func (s *state) run(workload string, f *runFlags) error {
 	p := &runPrinter{s: s, flags: f}
 	if f.metrics != "" {
 		if p.endpoint, err = export.Serve(f.metrics); err != nil {
-			return wrong(fmt.Errorf("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err))
+			return usageError(fmt.Errorf("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err))
 		}
 		p.Note("Metrics: http://" + p.endpoint.Address + "/metrics")
 	}
 	ctx := s.stop.listen()
 	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, Observer: p}) {
-		if p.worst = worse(p.worst, err); isBroken(p.worst) || p.last != nil && ctx.Err() != nil {
+		if p.worst = worseOutcome(p.worst, err); endsSeries(p.worst) || p.last != nil && ctx.Err() != nil {
 			break
 		}
 	}
@@ -113,12 +113,12 @@ func (s *state) run(workload string, f *runFlags) error {
 
 // baseOptions returns the options that come from the process and its environment.
 func (s *state) baseOptions() (runner.Options, error) {
-	node, err := itself("node")
+	node, err := selfCommand("node")
 	calibration, _ := calibrate.File(s.getenv) // without a cache directory, runs have no calibration
 	return runner.Options{
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		Abort: s.stop.hard.Done(), BeforeExit: s.stop.beforeEnd,
+		Abort: s.stop.abort.Done(), BeforeExit: s.stop.beforeExit,
 	}, err
 }
 
@@ -133,7 +133,7 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 		err = f.check(o.Shard)
 	}
 	if err != nil {
-		return o, wrong(err)
+		return o, usageError(err)
 	}
 	return o, nil
 }
@@ -187,7 +187,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, j.Unchecked.Error())
 	}
 	const curveHeight = 10 // lines
-	screen, _ := s.screen(s.stdout)
+	screen, _ := s.terminalOptions(s.stdout)
 	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(), j.Plan.Curve(min(screen.Width, 100)-12, curveHeight), asLines(lines))
 }
 

@@ -14,14 +14,14 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// runFolder returns the folder that an argument means, of a run or of a series,
+// resolveRunDir returns the folder that an argument means, of a run or of a series,
 // by itself or below the place where runs are kept; "" when there is none.
-func runFolder(arg string) string {
+func resolveRunDir(arg string) string {
 	for _, dir := range []string{arg, filepath.Join(results.DefaultRoot, arg)} {
 		if filepath.Base(dir) == results.RunFile && isFile(dir) {
 			return filepath.Dir(dir)
 		}
-		if isFolder(dir) {
+		if isDir(dir) {
 			return dir
 		}
 	}
@@ -30,9 +30,9 @@ func runFolder(arg string) string {
 
 // openRuns opens every run in and below the arguments, in order. left counts
 // those that were moved aside because they were made again.
-func openRuns(args []string) (recs []*results.Record, left int, err error) {
+func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 	for _, arg := range args {
-		dir := runFolder(arg)
+		dir := resolveRunDir(arg)
 		if _, err := os.Stat(arg); dir == "" && errors.Is(err, fs.ErrNotExist) {
 			return nil, 0, fmt.Errorf("%s is not there; give the folder of a run, or of a series of runs, such as one below %s", arg, results.DefaultRoot)
 		}
@@ -52,9 +52,9 @@ func openRuns(args []string) (recs []*results.Record, left int, err error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		recs, left = append(recs, below...), left+aside
+		recs, skipped = append(recs, below...), skipped+aside
 	}
-	return recs, left, nil
+	return recs, skipped, nil
 }
 
 func noRunIn(dir string) error {
@@ -66,7 +66,7 @@ func noRunIn(dir string) error {
 func openAll(dirs []string) ([]*results.Record, error) {
 	var recs []*results.Record
 	for _, d := range dirs {
-		rec, err := openFound(d)
+		rec, err := openPath(d)
 		if err != nil {
 			return nil, fmt.Errorf("%w; mend it, or name the other runs one by one", err)
 		}
@@ -76,8 +76,8 @@ func openAll(dirs []string) ([]*results.Record, error) {
 	return recs, nil
 }
 
-// openFound reads a run from its folder or its archive.
-func openFound(path string) (*results.Record, error) {
+// openPath reads a run from its folder or its archive.
+func openPath(path string) (*results.Record, error) {
 	if isArchive(path) {
 		return openArchive(path)
 	}
@@ -89,17 +89,17 @@ func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, 
 
 // openReadable opens every run in and below the arguments that can be read, and
 // says which cannot. An argument that is not there is an error.
-func openReadable(args []string) (recs []*results.Record, left []string, err error) {
+func openReadable(args []string) (recs []*results.Record, skipped []string, err error) {
 	for _, arg := range args {
 		if isArchive(arg) {
 			if rec, err := openArchive(arg); err != nil {
-				left = append(left, fmt.Sprintf("Left out: %v.", err))
+				skipped = append(skipped, fmt.Sprintf("Left out: %v.", err))
 			} else {
 				recs = append(recs, rec)
 			}
 			continue
 		}
-		dir := runFolder(arg)
+		dir := resolveRunDir(arg)
 		switch {
 		case dir == "" && arg == results.DefaultRoot:
 			return nil, nil, fmt.Errorf("there are no runs in %s: make some with `rmqbench run flashsale.yaml`, or name the folder that has them", arg)
@@ -107,28 +107,28 @@ func openReadable(args []string) (recs []*results.Record, left []string, err err
 			return nil, nil, fmt.Errorf("%s is not there; give a folder with runs, such as %s", arg, results.DefaultRoot)
 		}
 		dirs, _ := runner.Find(dir)
-		dirs, searches := withoutSteps(filepath.Clean(dir), dirs)
+		dirs, searches := splitCapacitySteps(filepath.Clean(dir), dirs)
 		for _, search := range searches {
-			left = append(left, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))
+			skipped = append(skipped, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
 		for _, d := range dirs {
-			rec, err := openFound(d)
+			rec, err := openPath(d)
 			if err != nil {
-				left = append(left, fmt.Sprintf("Left out: %v.", err))
+				skipped = append(skipped, fmt.Sprintf("Left out: %v.", err))
 				continue
 			}
 			recs = append(recs, rec)
 		}
 	}
-	if len(recs)+len(left) == 0 {
+	if len(recs)+len(skipped) == 0 {
 		return nil, nil, noRunIn(strings.Join(args, ", "))
 	}
-	return recs, left, nil
+	return recs, skipped, nil
 }
 
-// withoutSteps takes out the runs of capacity searches below dir, and returns the folders of these:
+// splitCapacitySteps takes out the runs of capacity searches below dir, and returns the folders of these:
 // each step would be a series of its own.
-func withoutSteps(dir string, runs []string) (rest, searches []string) {
+func splitCapacitySteps(dir string, runs []string) (rest, searches []string) {
 	for _, run := range runs {
 		in := filepath.Dir(run)
 		switch {
@@ -141,12 +141,12 @@ func withoutSteps(dir string, runs []string) (rest, searches []string) {
 	return rest, searches
 }
 
-// eachRun replaces the folder of a series, a comparison or a search by the folders of
+// expandRuns replaces the folder of a series, a comparison or a search by the folders of
 // its runs. A folder without runs stays, so that openRun returns the error.
-func eachRun(args []string) (runs []string) {
+func expandRuns(args []string) (runs []string) {
 	for _, arg := range args {
 		var below []string
-		if dir := runFolder(arg); dir != "" {
+		if dir := resolveRunDir(arg); dir != "" {
 			below, _ = runner.Find(dir)
 		}
 		if len(below) == 0 {
@@ -162,7 +162,7 @@ func openRun(arg string) (*results.Record, error) {
 	if isArchive(arg) {
 		return openArchive(arg)
 	}
-	rec, err := runner.Open(cmp.Or(runFolder(arg), arg))
+	rec, err := runner.Open(cmp.Or(resolveRunDir(arg), arg))
 	if errors.Is(err, results.ErrSchema) {
 		return nil, err
 	}
@@ -172,7 +172,7 @@ func openRun(arg string) (*results.Record, error) {
 	return rec, nil
 }
 
-func isFolder(path string) bool {
+func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
 }

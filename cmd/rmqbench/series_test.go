@@ -15,8 +15,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// series writes runs into folders 1, 2, … of a folder of its own.
-func series(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
+// writeSeries writes runs into folders 1, 2, … of a folder of its own.
+func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
 	t.Helper()
 	root := t.TempDir()
 	for i, edit := range edits {
@@ -38,7 +38,7 @@ func series(t *testing.T, base results.Run, edits ...func(*results.Run)) string 
 	return root
 }
 
-func names(t *testing.T, dir string) string {
+func listDir(t *testing.T, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -51,8 +51,8 @@ func names(t *testing.T, dir string) string {
 	return strings.Join(all, " ")
 }
 
-// firstRound writes the first run of each side of a comparison, complete and valid.
-func firstRound(t *testing.T, workload, drivers, out string) {
+// writeFirstRound writes the first run of each side of a comparison, complete and valid.
+func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
 	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{Workload: workload, NodeSchema: cli.Schema{}})
 	if err != nil {
@@ -77,16 +77,16 @@ func firstRound(t *testing.T, workload, drivers, out string) {
 func TestWorstRunOfASeries(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "series")
-	firstRound(t, "smoke.yaml", "wire,client-go", out)
+	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
 	lost := func(r *results.Run) { r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1"}} }
-	for folder, edits := range map[string][]func(*results.Run){"go-single-wire": {late, late}, "go-single-client-go": {lost, late}} {
-		first := filepath.Join(out, folder, "1")
-		if err := os.CopyFS(filepath.Join(out, folder, "2"), os.DirFS(first)); err != nil {
+	for dir, edits := range map[string][]func(*results.Run){"go-single-wire": {late, late}, "go-single-client-go": {lost, late}} {
+		first := filepath.Join(out, dir, "1")
+		if err := os.CopyFS(filepath.Join(out, dir, "2"), os.DirFS(first)); err != nil {
 			t.Fatal(err)
 		}
 		for i, edit := range edits {
-			rec, err := results.Open(filepath.Join(out, folder, string(rune('1'+i))))
+			rec, err := results.Open(filepath.Join(out, dir, string(rune('1'+i))))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -117,54 +117,54 @@ func TestWorstRunOfASeries(t *testing.T) {
 	}
 }
 
-// TestInterruptedTurns: who interrupts a comparison is told how to go on with it,
+// TestInterruptedComparison: who interrupts a comparison is told how to go on with it,
 // whose folder they may not have named. It is not complete, whatever the run was
 // that the interruption came upon.
-func TestInterruptedTurns(t *testing.T) {
+func TestInterruptedComparison(t *testing.T) {
 	t.Parallel()
 	for _, begun := range []bool{false, true} {
 		out := filepath.Join(t.TempDir(), "series")
 		args := []string{"compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down", "0s", "--out", out}
 		if begun {
-			firstRound(t, "smoke.yaml", "wire,client-go", out)
+			writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 			args = append(args, "--resume")
 		}
-		var said bytes.Buffer
+		var output bytes.Buffer
 		s := &state{args: args, getenv: func(string) string { return "" },
-			stdout: &said, stderr: &said, signals: func() (<-chan os.Signal, func()) { return nil, func() {} }}
+			stdout: &output, stderr: &output, signals: func() (<-chan os.Signal, func()) { return nil, func() {} }}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if code := s.main(ctx); code != exitFailed || !strings.Contains(said.String(), "--resume --out "+out) {
-			t.Errorf("with a complete run %t: exit code %d: %s", begun, code, said.String())
+		if code := s.main(ctx); code != exitFailed || !strings.Contains(output.String(), "--resume --out "+out) {
+			t.Errorf("with a complete run %t: exit code %d: %s", begun, code, output.String())
 		}
-		if begun && !strings.Contains(said.String(), "Interrupted in round 1 of 2: ") {
-			t.Errorf("the round passes for whole: %s", said.String())
+		if begun && !strings.Contains(output.String(), "Interrupted in round 1 of 2: ") {
+			t.Errorf("the round passes for whole: %s", output.String())
 		}
 	}
 }
 
-// TestTurnsTellWhatIsToNote: runs that take turns have no live view, and say all the
+// TestInterleavedRunsShowNotes: runs that take turns have no live view, and say all the
 // same that Ctrl-C was heard, what is waited for, and what was left out.
-func TestTurnsTellWhatIsToNote(t *testing.T) {
+func TestInterleavedRunsShowNotes(t *testing.T) {
 	t.Parallel()
 	for quiet, want := range map[bool]string{false: "Stopping\n", true: ""} {
-		var said bytes.Buffer
-		s := &state{getenv: func(string) string { return "" }, stdout: &said, stderr: &said}
+		var output bytes.Buffer
+		s := &state{getenv: func(string) string { return "" }, stdout: &output, stderr: &output}
 		v := (&runPrinter{s: s, flags: &runFlags{quiet: quiet}, brief: true}).newView("t")
 		v.Note("Stopping")
 		v.Progress(results.Snapshot{Phase: "rush"})
-		if said.String() != want {
-			t.Errorf("quiet %t: %q", quiet, said.String())
+		if output.String() != want {
+			t.Errorf("quiet %t: %q", quiet, output.String())
 		}
 	}
 }
 
-// TestNoSideRunsInVain: what a target needs is looked for before any side runs.
-func TestNoSideRunsInVain(t *testing.T) {
+// TestAllTargetsAreCheckedFirst: what a target needs is looked for before any side runs.
+func TestAllTargetsAreCheckedFirst(t *testing.T) {
 	t.Setenv("JAVA_HOME", t.TempDir())
 	out := filepath.Join(t.TempDir(), "series")
 	_, stderr, code := execute(t, "compare", "smoke.yaml", "--profiles", "go-single,java-single", "--driver", "wire", "--repeat", "1", "--cool-down", "0s", "--out", out)
-	if code != exitFailed || !strings.Contains(stderr, "java-single cannot be started") || isFolder(filepath.Join(out, "go-single-wire")) {
+	if code != exitFailed || !strings.Contains(stderr, "java-single cannot be started") || isDir(filepath.Join(out, "go-single-wire")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
@@ -174,14 +174,14 @@ func TestNoSideRunsInVain(t *testing.T) {
 func TestMistypedMetric(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "series")
-	firstRound(t, "smoke.yaml", "wire,client-go", out)
+	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 	_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down", "0s", "--out", out, "--resume", "--metric", "rush.send.p99.99")
-	if code != exitUsage || !strings.Contains(stderr, "there are rush.send.rate") || !strings.Contains(stderr, "--resume --out "+out) || isFolder(filepath.Join(out, "go-single-wire", "2")) {
+	if code != exitUsage || !strings.Contains(stderr, "there are rush.send.rate") || !strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for metric, near := range map[string]string{"rsh.send.p99": "rush.send.p99", "kill.server": "there are", "drain.send.p99": "there are", "rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": ""} {
 		_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--dry-run", "--metric", metric)
-		if refused := code == exitUsage && strings.Contains(stderr, near); refused != (near != "") || code != exitFine && near == "" {
+		if refused := code == exitUsage && strings.Contains(stderr, near); refused != (near != "") || code != exitOK && near == "" {
 			t.Errorf("--metric %s: exit code %d: %s", metric, code, stderr)
 		}
 	}
@@ -201,8 +201,8 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	}
 	one := append(args[:len(args):len(args)], "--resume")
 	stdout, stderr, code := execute(t, one...)
-	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || names(t, root) != "1 2 3" {
-		t.Fatalf("exit code %d, %s: %s%s", code, names(t, root), stdout, stderr)
+	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 3" {
+		t.Fatalf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
 	}
 	before, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
 	if err != nil {
@@ -224,8 +224,8 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	stdout, stderr, code = execute(t, one...)
-	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || names(t, root) != "1 2 2-incomplete 3 3-incomplete" {
-		t.Errorf("exit code %d, %s: %s%s", code, names(t, root), stdout, stderr)
+	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
+		t.Errorf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
 	}
 	after, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
 	if err != nil || string(after) != string(before) {
@@ -247,7 +247,7 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 		Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}},
 	}}
 	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
-	if codeOf(p.worst) != exitFailed || !strings.Contains(out.String(), "4,321") {
+	if exitCode(p.worst) != exitFailed || !strings.Contains(out.String(), "4,321") {
 		t.Errorf("%v; the report: %s", p.worst, out.String())
 	}
 }

@@ -62,7 +62,7 @@ func TestSettingsAreChecked(t *testing.T) {
 func TestVaryJavaSetting(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--profile", "java-single", "--vary", "transferMsgByHeap=true,false")
-	if code != exitFine || !strings.Contains(stdout, "broker.transferMsgByHeap=false") {
+	if code != exitOK || !strings.Contains(stdout, "broker.transferMsgByHeap=false") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 }

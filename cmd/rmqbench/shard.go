@@ -36,28 +36,28 @@ const (
 	envStart = "RMQBENCH_START"
 )
 
-// maxWait bounds how far ahead a start may be; further is a mistyped date.
-const maxWait = 24 * time.Hour
+// maxStartDelay bounds how far ahead a start may be; further is a mistyped date.
+const maxStartDelay = 24 * time.Hour
 
 // parse returns the shard that the flags or the environment select.
 func (f *shardFlags) parse(getenv func(string) string, now time.Time) (runner.Shard, error) {
-	p, err := f.index(getenv)
+	p, err := f.shardIndex(getenv)
 	if err == nil {
 		p.RunID = f.runID
-		p.Start, err = f.begin(getenv, now, p.Of > 1)
+		p.Start, err = f.startTime(getenv, now, p.Of > 1)
 	}
 	return p, err
 }
 
-// index returns which shard of how many this is: by --shard, or else by the
+// shardIndex returns which shard of how many this is: by --shard, or else by the
 // environment that an Indexed Job sets.
-func (f *shardFlags) index(getenv func(string) string) (runner.Shard, error) {
+func (f *shardFlags) shardIndex(getenv func(string) string) (runner.Shard, error) {
 	whole := runner.Shard{Of: 1}
 	if f.shards < 0 || f.shards == 0 && f.isGiven("shards") {
 		return whole, errors.New("--shards wants a number of 1 or more")
 	}
 	if f.isGiven("shard") || f.shard != "" {
-		return f.named()
+		return f.parseShardFlag()
 	}
 	index, count := getenv(envIndex), getenv(envCount)
 	if f.shards > 0 {
@@ -71,7 +71,7 @@ func (f *shardFlags) index(getenv func(string) string) (runner.Shard, error) {
 	case count == "":
 		return whole, fmt.Errorf("%s is set, but the number of shards is not: add --shards N, or --shard 0/1 for the whole load", envIndex)
 	}
-	p, err := readShard(index, count)
+	p, err := parseShard(index, count)
 	if err != nil {
 		return p, fmt.Errorf("%s=%s of %s shards: %w", envIndex, index, count, err)
 	}
@@ -81,12 +81,12 @@ func (f *shardFlags) index(getenv func(string) string) (runner.Shard, error) {
 // isGiven reports whether a flag was given, even with the empty value of an unset variable.
 func (f *shardFlags) isGiven(flag string) bool { return f.given != nil && f.given(flag) }
 
-func (f *shardFlags) named() (runner.Shard, error) {
+func (f *shardFlags) parseShardFlag() (runner.Shard, error) {
 	index, count, found := strings.Cut(f.shard, "/")
 	if !found || strings.Contains(count, "/") {
 		return runner.Shard{Of: 1}, fmt.Errorf("--shard %q: want INDEX/COUNT, for example 0/4", f.shard)
 	}
-	p, err := readShard(index, count)
+	p, err := parseShard(index, count)
 	if err == nil && f.shards > 0 && f.shards != p.Of {
 		err = fmt.Errorf("--shards says %d", f.shards)
 	}
@@ -99,7 +99,7 @@ func (f *shardFlags) named() (runner.Shard, error) {
 // maxShards bounds the generators of one load; more is a mistyped number.
 const maxShards = 10_000
 
-func readShard(index, count string) (runner.Shard, error) {
+func parseShard(index, count string) (runner.Shard, error) {
 	n, err := strconv.Atoi(count)
 	if err != nil || n < 1 || n > maxShards {
 		return runner.Shard{Of: 1}, fmt.Errorf("the number of shards must be a whole number from 1 to %d", maxShards)
@@ -111,8 +111,8 @@ func readShard(index, count string) (runner.Shard, error) {
 	return runner.Shard{Index: i, Of: n}, nil
 }
 
-// begin returns when the load begins: by --start, or else by the environment.
-func (f *shardFlags) begin(getenv func(string) string, now time.Time, common bool) (time.Time, error) {
+// startTime returns when the load begins: by --start, or else by the environment.
+func (f *shardFlags) startTime(getenv func(string) string, now time.Time, common bool) (time.Time, error) {
 	text, from := f.start, "--start "+f.start
 	if text == "" {
 		text = getenv(envStart)
@@ -129,7 +129,7 @@ func (f *shardFlags) begin(getenv func(string) string, now time.Time, common boo
 		switch {
 		case common:
 			return time.Time{}, fmt.Errorf("%s is another moment for each shard: give all of them the same time, for example %s", from, now.Add(2*time.Minute).UTC().Format(time.RFC3339))
-		case err != nil || d < 0 || d > maxWait:
+		case err != nil || d < 0 || d > maxStartDelay:
 			return time.Time{}, fmt.Errorf("%s: want +DURATION of 24h at most, for example +90s", from)
 		}
 		return now.Add(d), nil
@@ -145,7 +145,7 @@ func absoluteStart(text, from string, now time.Time) (time.Time, error) {
 	if at.Before(now) {
 		return time.Time{}, fmt.Errorf("%s has passed, it is %s now: give all shards a later time", from, now.UTC().Format(time.RFC3339))
 	}
-	if at.After(now.Add(maxWait)) {
+	if at.After(now.Add(maxStartDelay)) {
 		return time.Time{}, fmt.Errorf("%s is more than 24 hours away", from)
 	}
 	return at, nil

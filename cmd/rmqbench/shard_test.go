@@ -10,7 +10,7 @@ import (
 
 var shardNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
 
-func TestPart(t *testing.T) {
+func TestParseShardFlags(t *testing.T) {
 	t.Parallel()
 	const at = "2030-01-02T03:04:05Z"
 	start := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)

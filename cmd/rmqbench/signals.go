@@ -12,27 +12,27 @@ import (
 // interrupts turns signals into the cancellation of contexts, once listen has been called. Until then
 // signals have their default effect.
 type interrupts struct {
-	s          *state
-	ctx        context.Context // canceled by the first signal: stop cleanly
-	hard       context.Context // canceled by the second Ctrl-C: stop immediately
-	cancel     context.CancelCauseFunc
-	cancelHard context.CancelFunc
-	released   chan struct{}
-	unlisten   func()
+	s           *state
+	ctx         context.Context // canceled by the first signal: stop cleanly
+	abort       context.Context // canceled by the second Ctrl-C: stop immediately
+	cancel      context.CancelCauseFunc
+	cancelAbort context.CancelFunc
+	released    chan struct{}
+	unlisten    func()
 
-	mu   sync.Mutex
-	note func(string) // acknowledges signals to the user
-	last func()       // see beforeEnd; may be nil
+	mu      sync.Mutex
+	note    func(string) // acknowledges signals to the user
+	cleanup func()       // see beforeExit; may be nil
 }
 
-// hangBound is how long an end at once may take before the process is ended
+// abortTimeout is how long an end at once may take before the process is ended
 // under it. Its children die with it.
-const hangBound = 3 * time.Second
+const abortTimeout = 3 * time.Second
 
 func (s *state) newInterrupts(parent context.Context) *interrupts {
 	i := &interrupts{s: s, note: s.note, released: make(chan struct{}), unlisten: func() {}}
 	i.ctx, i.cancel = context.WithCancelCause(parent)
-	i.hard, i.cancelHard = context.WithCancel(context.WithoutCancel(parent))
+	i.abort, i.cancelAbort = context.WithCancel(context.WithoutCancel(parent))
 	return i
 }
 
@@ -41,7 +41,7 @@ func (i *interrupts) release() {
 	i.unlisten()
 	close(i.released)
 	i.cancel(nil)
-	i.cancelHard()
+	i.cancelAbort()
 }
 
 // listen handles signals until release is called. It returns the context that the first one cancels.
@@ -52,27 +52,27 @@ func (i *interrupts) listen() context.Context {
 		select {
 		case sig := <-signals:
 			i.cancel(fmt.Errorf("interrupted by %s", signalName(sig)))
-			i.say("Stopping: what was measured is kept. Ctrl-C again stops at once.")
+			i.acknowledge("Stopping: what was measured is kept. Ctrl-C again stops at once.")
 		case <-i.released:
 			return
 		}
-		if !hurried(signals, i.released) {
+		if !awaitSecondInterrupt(signals, i.released) {
 			return
 		}
-		i.cancelHard()
-		i.doLast(signals)
+		i.cancelAbort()
+		i.runCleanup(signals)
 		select {
 		case <-i.released:
-		case <-time.After(hangBound):
+		case <-time.After(abortTimeout):
 			i.s.exit(exitFailed)
 		}
 	}()
 	return i.ctx
 }
 
-// hurried waits for a second Ctrl-C; false when done was closed before it. Other signals come twice
+// awaitSecondInterrupt waits for a second Ctrl-C; false when done was closed before it. Other signals come twice
 // by themselves: SIGHUP of a closed terminal, by its shell and by the kernel, and SIGTERM of timeout(1).
-func hurried(signals <-chan os.Signal, done <-chan struct{}) bool {
+func awaitSecondInterrupt(signals <-chan os.Signal, done <-chan struct{}) bool {
 	for {
 		select {
 		case sig := <-signals:
@@ -85,18 +85,18 @@ func hurried(signals <-chan os.Signal, done <-chan struct{}) bool {
 	}
 }
 
-// beforeEnd sets what has to be done even if the process is ended at once. It may take long, and may
+// beforeExit sets what has to be done even if the process is ended at once. It may take long, and may
 // be called when it is done already. A third signal ends the process all the same.
-func (i *interrupts) beforeEnd(last func()) {
+func (i *interrupts) beforeExit(last func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.last = last
+	i.cleanup = last
 }
 
-// doLast returns when that is done, or at the next signal.
-func (i *interrupts) doLast(signals <-chan os.Signal) {
+// runCleanup returns when that is done, or at the next signal.
+func (i *interrupts) runCleanup(signals <-chan os.Signal) {
 	i.mu.Lock()
-	last := i.last
+	last := i.cleanup
 	i.mu.Unlock()
 	if last == nil {
 		return
@@ -106,20 +106,20 @@ func (i *interrupts) doLast(signals <-chan os.Signal) {
 	select {
 	case <-over:
 		return
-	case <-time.After(hangBound):
-		i.say("The faults of your nodes are being undone, which may take minutes. Ctrl-C again leaves the nodes as they are.")
+	case <-time.After(abortTimeout):
+		i.acknowledge("The faults of your nodes are being undone, which may take minutes. Ctrl-C again leaves the nodes as they are.")
 	}
-	hurried(signals, over)
+	awaitSecondInterrupt(signals, over)
 }
 
-// onNote sets where signals are acknowledged.
-func (i *interrupts) onNote(note func(string)) {
+// setNote sets where signals are acknowledged.
+func (i *interrupts) setNote(note func(string)) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.note = note
 }
 
-func (i *interrupts) say(text string) {
+func (i *interrupts) acknowledge(text string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.note(text)

@@ -45,26 +45,26 @@ func (s *state) main(ctx context.Context) int {
 	var exit *exitError
 	switch {
 	case err == nil:
-		return exitFine
+		return exitOK
 	case errors.As(err, &exit):
 	case errors.As(err, new(*fs.PathError)): // help could not be written
 		exit = &exitError{exitFailed, err}
 	default: // from cobra: an unknown command or flag
 		exit = &exitError{exitUsage, fmt.Errorf("%w\nType `rmqbench help` for a list of commands", err)}
 	}
-	if exit.err != nil && !readerLeft(exit.err) {
-		s.say("rmqbench: %v\n", exit.err)
+	if exit.err != nil && !isBrokenPipe(exit.err) {
+		s.logf("rmqbench: %v\n", exit.err)
 	}
 	return exit.code
 }
 
-// say writes to standard error; there is nobody to tell when that fails.
-func (s *state) say(format string, args ...any) {
+// logf writes to standard error; there is nobody to tell when that fails.
+func (s *state) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.stderr, format, args...)
 }
 
 // note writes a line to standard error.
-func (s *state) note(text string) { s.say("%s\n", text) }
+func (s *state) note(text string) { s.logf("%s\n", text) }
 
 func (s *state) printf(format string, args ...any) error {
 	_, err := fmt.Fprintf(s.stdout, format, args...)
@@ -73,8 +73,8 @@ func (s *state) printf(format string, args ...any) error {
 
 func (s *state) printJSON(v any) error { return json.NewEncoder(s.stdout).Encode(v) }
 
-// screen describes the terminal that w is, if it is one.
-func (s *state) screen(w io.Writer) (opt tty.Options, isTerminal bool) {
+// terminalOptions describes the terminal that w is, if it is one.
+func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) {
 	f, ok := terminal.Unwrap(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return tty.Options{Width: 100, Lang: s.language()}, false

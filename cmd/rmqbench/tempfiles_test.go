@@ -37,15 +37,15 @@ func TestInterruptedArchive(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
 	cmd := readPipe(t, temp)
-	if names(t, temp) == "" {
+	if listDir(t, temp) == "" {
 		t.Error("nothing is unpacked: the test tests nothing")
 	}
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // the exit code tells
-	if code, left := cmd.ProcessState.ExitCode(), names(t, temp); code != exitFailed || left != "" {
-		t.Errorf("exit code %d, left behind: %s", code, left)
+	if code, skipped := cmd.ProcessState.ExitCode(), listDir(t, temp); code != exitFailed || skipped != "" {
+		t.Errorf("exit code %d, left behind: %s", code, skipped)
 	}
 }
 

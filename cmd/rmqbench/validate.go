@@ -49,7 +49,7 @@ func (s *state) validate(workload string, f *validateFlags) error {
 	o.Workload, o.Profile, o.Driver, o.Set = workload, f.profile, f.driver, f.set
 	plan, warnings, err := runner.Validate(o)
 	if err != nil {
-		return s.badWorkload(err, f.json)
+		return s.workloadError(err, f.json)
 	}
 	if f.json {
 		return s.printJSON(struct {
@@ -67,13 +67,13 @@ func (s *state) validate(workload string, f *validateFlags) error {
 	return s.printf("%s", text)
 }
 
-// badWorkload says what is wrong with a workload, as text or JSON.
-func (s *state) badWorkload(err error, asJSON bool) error {
-	var mistakes *workloads.Errors
-	if !asJSON || !errors.As(err, &mistakes) {
+// workloadError says what is wrong with a workload, as text or JSON.
+func (s *state) workloadError(err error, asJSON bool) error {
+	var problems *workloads.Errors
+	if !asJSON || !errors.As(err, &problems) {
 		return err
 	}
-	if err := s.printJSON(mistakes); err != nil {
+	if err := s.printJSON(problems); err != nil {
 		return err
 	}
 	return &exitError{code: exitUsage}

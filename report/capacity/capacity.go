@@ -52,7 +52,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	}
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
 	v.Summary = describeBottleneck(l, c)
-	if c.Answer.LowerBound && c.Answer.Rate > 0 {
+	if c.Result.LowerBound && c.Result.Rate > 0 {
 		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}
 	for _, s := range []*doc.Section{planSection(l, c), resourcesSection(l, c), stepsSection(l, c), machineSection(l, c), reproduceSection(l, c)} {
@@ -65,7 +65,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 
 // verdict describes how the search ended.
 func verdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
-	a, phase := c.Answer, locale.Clean(c.Phase)
+	a, phase := c.Result, locale.Clean(c.Phase)
 	rate := locale.Rate(a.Rate)
 	switch a.End {
 	case "found":
@@ -88,7 +88,7 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 }
 
 func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
-	a := c.Answer
+	a := c.Result
 	top := doc.Headline{Label: l.Sprintf("Highest rate"), Value: locale.None, Note: l.Sprintf("of messages in %s", locale.Clean(c.Phase))}
 	if a.Rate > 0 {
 		top.Value = locale.Rate(a.Rate)
@@ -110,7 +110,7 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
 		brokers.Value = formatUpperBound(l, p, strconv.Itoa(p.Brokers))
-		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Ask.Headroom))
+		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Inputs.Headroom))
 		if p.Needed > c.Brokers {
 			brokers.Note += l.Sprintf("; extrapolated from %s", l.Plural(int64(max(1, c.Brokers)), "broker"))
 		}
@@ -149,7 +149,7 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 		t.Head[4] = "p90"
 	}
 	for _, s := range c.Steps {
-		name := locale.Clean(s.Folder)
+		name := locale.Clean(s.Dir)
 		if s.Hold {
 			name = l.Sprintf("%s, hold", name)
 		}
@@ -197,11 +197,11 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if c.MaxRate > 0 {
 		words = append(words, "--max-rate", number(c.MaxRate)+"/s")
 	}
-	if c.Ask.Target > 0 {
-		words = append(words, "--target", number(c.Ask.Target)+"/s")
+	if c.Inputs.Target > 0 {
+		words = append(words, "--target", number(c.Inputs.Target)+"/s")
 	}
-	words = append(words, "--tolerance", number(c.Tolerance), "--headroom", number(c.Ask.Headroom),
-		"--retention", length(c.Ask.Retention), "--backlog", number(c.Ask.Backlog), "--outage", length(c.Ask.Outage))
+	words = append(words, "--tolerance", number(c.Tolerance), "--headroom", number(c.Inputs.Headroom),
+		"--retention", length(c.Inputs.Retention), "--backlog", number(c.Inputs.Backlog), "--outage", length(c.Inputs.Outage))
 	took := time.Duration(0)
 	if !c.Finished.IsZero() {
 		took = c.Finished.Sub(c.Started)

@@ -18,7 +18,7 @@ func sampleSearch() *results.Capacity {
 	step := func(folder string, rate float64, outcome, reason string, p99 int64) results.CapacityStep {
 		p50 := p99 / 8
 		sends := results.Latency{Count: 1e5, P50: &p50, P99: &p99}
-		return results.CapacityStep{Folder: folder, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
+		return results.CapacityStep{Dir: folder, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
 			Latency: sends, Latencies: map[string]results.Latency{"rush.send.p99 <= 20ms": sends},
 			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}
@@ -33,15 +33,15 @@ func sampleSearch() *results.Capacity {
 			step("04", 19_200, "met", "", 3100), step("05", 76_800, "missed", "rush.send.p99 <= 20ms (it was 900ms)", 900_000),
 			step("06", 76_800, "missed", "rush.send.p99 <= 20ms (it was 700ms)", 700_000), step("07", 38_400, "met", "", 9000), step("08", 38_400, "met", "", 8000),
 		},
-		Answer: results.CapacityAnswer{End: "found", Rate: 38_400, Held: true, Missed: 40_000},
+		Result: results.CapacityResult{End: "found", Rate: 38_400, Held: true, Missed: 40_000},
 		Resources: []results.ResourceUse{
-			{Name: "broker CPU", Used: 3.9, Limit: 4, Unit: "cores", Out: true}, {Name: "disk", Used: 60e6, Unit: "bytes/s"},
-			{Name: "refusals", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us", Ours: true},
+			{Name: "broker CPU", Used: 3.9, Limit: 4, Unit: "cores", Exhausted: true}, {Name: "disk", Used: 60e6, Unit: "bytes/s"},
+			{Name: "refusals", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us", GeneratorSide: true},
 		},
-		Drain: &results.CapacityDrain{Folder: "09", Backlog: 768_000, Rate: 300_000, PerMessage: 1.2, Seconds: 2.5, Done: true},
-		Ask:   results.CapacityAsk{Target: 200_000, Headroom: 0.3, Retention: 72 * 3600, Backlog: 1e6, Outage: 1800},
+		Drain:  &results.CapacityDrain{Dir: "09", Backlog: 768_000, Rate: 300_000, PerMessage: 1.2, Seconds: 2.5, Done: true},
+		Inputs: results.CapacityInputs{Target: 200_000, Headroom: 0.3, Retention: 72 * 3600, Backlog: 1e6, Outage: 1800},
 		Plan: &results.CapacityPlan{Target: 200_000, PerBroker: 38_400, Needed: 8, Brokers: 9, Nodes: 18, StoredBytes: 1344, DiskBytes: 8.7e12,
-			DiskTotal: 18 * 8.7e12, OwnBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55, OutageBacklog: 3.6e8, OutageBusy: 200},
+			DiskTotal: 18 * 8.7e12, AnonBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55, OutageBacklog: 3.6e8, OutageBusy: 200},
 	}
 	c.Steps[7].Hold = true
 	return c
@@ -79,17 +79,17 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		"external": {changed(func(c *results.Capacity) { c.Profile.Kind = "external" }), []string{"including what others stored meanwhile"}},
 		"broken":   {&results.Capacity{}, []string{"aborted before any rate"}},
 		"none": {changed(func(c *results.Capacity) {
-			c.Answer, c.Plan = results.CapacityAnswer{End: "none", Missed: 1}, nil
+			c.Result, c.Plan = results.CapacityResult{End: "none", Missed: 1}, nil
 		}), []string{"missed even at 1/s"}},
 		"generator": {changed(func(c *results.Capacity) {
-			c.Answer = results.CapacityAnswer{End: "unmeasurable", Rate: 38_400, Unmeasurable: 40_000, LowerBound: true}
-			c.Resources = []results.ResourceUse{{Name: "generator", Used: 52_000, Unit: "us", Out: true, Ours: true}}
+			c.Result = results.CapacityResult{End: "unmeasurable", Rate: 38_400, Unmeasurable: 40_000, LowerBound: true}
+			c.Resources = []results.ResourceUse{{Name: "generator", Used: 52_000, Unit: "us", Exhausted: true, GeneratorSide: true}}
 		}), []string{"The bottleneck was the generator, not the target: it was 52.0 ms late", "lower bound", "≥ 38,400/s"}},
 		"never drained": {changed(func(c *results.Capacity) { c.Plan.OutageBusy = -1 }), []string{"no faster than messages arrive"}},
 		"hostile names": {changed(func(c *results.Capacity) {
 			c.Workload.Name, c.Steps[0].Reason = "<script>alert(1)</script>", "\x1b[2J<b>"
 		}), []string{"&lt;script&gt;"}},
-		"one rate": {changed(func(c *results.Capacity) { c.Steps = c.Steps[:1]; c.Steps[0].Rate = 0.5; c.Answer.Rate = 0.5 }), nil},
+		"one rate": {changed(func(c *results.Capacity) { c.Steps = c.Steps[:1]; c.Steps[0].Rate = 0.5; c.Result.Rate = 0.5 }), nil},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestLimitedByConsumers(t *testing.T) {
 	const objective = "rush.receive.p50 <= 200ms"
 	c := sampleSearch()
 	c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: objective, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
-	c.Answer.Missed, c.Answer.LowerBound, c.Plan.UpperBound = 76_800, true, true
+	c.Result.Missed, c.Result.LowerBound, c.Plan.UpperBound = 76_800, true, true
 	for i := range c.Steps {
 		s := &c.Steps[i]
 		p50 := int64(s.Rate * 5)

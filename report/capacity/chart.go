@@ -31,7 +31,7 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 	of := c.LimitingLatency()
 	for _, s := range c.Steps {
 		median, top := of.Of(&s).P50, present.LatencyValue(of.Of(&s), of.Metric)
-		if s.Outcome == stepInvalid || median == nil || top == nil || result != nil && s.Rate == result.Rate && s.Folder != result.Folder {
+		if s.Outcome == stepInvalid || median == nil || top == nil || result != nil && s.Rate == result.Rate && s.Dir != result.Dir {
 			continue
 		}
 		byRate[s.Rate] = append(byRate[s.Rate], rateLatency{s.Rate, float64(*median), float64(*top)})
@@ -80,9 +80,9 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	if of.Bound > 0 {
 		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: 3, Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
 	}
-	if c.Answer.Rate > 0 {
-		ch.Title = l.Sprintf("%s by offered rate; the vertical line is at %s", latencyName(l, of), locale.Rate(c.Answer.Rate))
-		ch.Markers = []chart.Marker{{At: c.Answer.Rate}}
+	if c.Result.Rate > 0 {
+		ch.Title = l.Sprintf("%s by offered rate; the vertical line is at %s", latencyName(l, of), locale.Rate(c.Result.Rate))
+		ch.Markers = []chart.Marker{{At: c.Result.Rate}}
 	}
 	ch.X = func(ticks int) chart.Scale { return chart.RateScale(from, to, ticks) }
 	ch.Y = chart.LatencyScale(chart.Range(ch.Series))
@@ -125,7 +125,7 @@ func writeCurve(w *doc.TextWriter, c *results.Capacity) {
 			style = tty.Bad
 		}
 		sign := "  "
-		if p.rate == c.Answer.Rate {
+		if p.rate == c.Result.Rate {
 			sign = "→ "
 		}
 		w.Line(sign + tty.Pad(locale.Rate(p.rate), -12) + "  " + w.Options.Paint(style, strings.Repeat("█", length)) + " " + locale.Micros(p.at))

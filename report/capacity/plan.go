@@ -17,9 +17,9 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	switch {
 	case len(c.Steps) == 0:
 		return l.Sprintf("Nothing was measured.")
-	case c.Answer.End == "max":
+	case c.Result.End == "max":
 		return l.Sprintf("No resource was exhausted: raise --max-rate to find the limit.")
-	case len(c.Resources) == 0 || !c.Resources[0].Out:
+	case len(c.Resources) == 0 || !c.Resources[0].Exhausted:
 		return l.Sprintf("No monitored resource was exhausted at the limit.")
 	}
 	r := c.Resources[0]
@@ -41,7 +41,7 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.", locale.Decimal(r.Used), locale.Decimal(r.Limit))
 		}
 		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were busy, %s of them with nodes and generator.",
-			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.Mine))
+			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.UsedByRun))
 	}
 	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), resourceCell(l, r.Limit, r.Unit))
 }
@@ -84,23 +84,23 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 			share = doc.Percent(r.Used / r.Limit)
 		}
 		switch {
-		case r.Out && r.Ours:
+		case r.Exhausted && r.GeneratorSide:
 			word = l.Sprintf("exhausted; shared with the generator")
-		case r.Out:
+		case r.Exhausted:
 			word = l.Sprintf("exhausted")
 		case r.Limit > 0 && r.Used >= 0.9*r.Limit:
 			word = l.Sprintf("full, but the objectives were met")
 		case r.Limit == 0 && r.Unit == "bytes/s" && r.Name == "disk":
 			word = l.Sprintf("limit not known: rmqbench calibrate measures it")
 		}
-		t.AddIf(r.Out, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
+		t.AddIf(r.Exhausted, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
 	}
 	if len(t.Rows) == 0 {
 		return nil
 	}
 	s := &doc.Section{ID: "resources", Title: l.Sprintf("Bottleneck"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
 		l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at 90%% of its limit.")}}
-	if c.Answer.Missed == 0 && c.Answer.Unmeasurable == 0 {
+	if c.Result.Missed == 0 && c.Result.Unmeasurable == 0 {
 		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
 	}
 	if c.NodeCores == 0 {
@@ -154,16 +154,16 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("nothing")
 	}
 	if c.Brokers <= 1 {
-		return l.Sprintf("run %s: %s by 1 broker", locale.Clean(m.Folder), locale.Rate(m.Achieved))
+		return l.Sprintf("run %s: %s by 1 broker", locale.Clean(m.Dir), locale.Rate(m.Achieved))
 	}
-	return l.Sprintf("run %s: %s by %d brokers", locale.Clean(m.Folder), locale.Rate(m.Achieved), c.Brokers)
+	return l.Sprintf("run %s: %s by %d brokers", locale.Clean(m.Dir), locale.Rate(m.Achieved), c.Brokers)
 }
 
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
-	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Ask.Headroom)
+	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Inputs.Headroom)
 	one := planItem{name: l.Sprintf("Master brokers"), value: formatUpperBound(l, p, strconv.Itoa(p.Brokers)), measured: describeMeasurement(l, c),
 		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
-			locale.Percent(1-c.Ask.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
+			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
 	if p.Needed > c.Brokers {
 		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and disks in proportion", p.Needed, max(1, c.Brokers))
 	}
@@ -175,14 +175,14 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 }
 
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
-	p, kept, m := c.Plan, formatPlanTime(l, c.Ask.Retention), c.PlanStep()
+	p, kept, m := c.Plan, formatPlanTime(l, c.Inputs.Retention), c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
 		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
 	}
 	size := locale.Bytes(int64(p.StoredBytes))
-	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Folder), locale.Bytes(int64(m.Use.StoredBytes)))
+	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
 	if c.Profile.Kind == "external" { // the commit log also has other users' messages
-		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough", locale.Clean(m.Folder), locale.Bytes(int64(m.Use.StoredBytes)))
+		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough", locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
 	}
 	all := l.Sprintf("the rate is constant over the retention period")
 	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
@@ -197,16 +197,16 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 
 func planMemory(l locale.Language, c *results.Capacity) []planItem {
 	p, m := c.Plan, c.PlanStep()
-	if m == nil || p.OwnBytes == 0 {
+	if m == nil || p.AnonBytes == 0 {
 		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
 	}
-	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.OwnBytes + p.CacheBytes)),
-		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.OwnBytes)), locale.Bytes(int64(p.CacheBytes))),
-		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Folder)), l.Sprintf("memory does not grow with more topics, queues and connections")}}
+	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
+		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)), locale.Bytes(int64(p.CacheBytes))),
+		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Dir)), l.Sprintf("memory does not grow with more topics, queues and connections")}}
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
-	p, ask, d := c.Plan, c.Ask, c.Drain
+	p, ask, d := c.Plan, c.Inputs, c.Drain
 	if ask.Backlog == 0 && ask.Outage == 0 {
 		return nil
 	}
@@ -214,7 +214,7 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: no backlog was drained in this search")}}
 	}
 	speed, target := locale.Rate(p.DrainRate), locale.Rate(p.Target)
-	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Folder), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
+	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
 	if !d.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}

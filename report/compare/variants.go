@@ -56,13 +56,13 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 func changedSettings(variants []*variant) (all []dimension) {
 	inForce := map[string]string{}
 	for _, s := range variants {
-		own := s.runs[0].Record.Run.InForce()
+		own := s.runs[0].Record.Run.EffectiveSettings()
 		if maps.Copy(inForce, own); len(own) == 0 {
 			return nil
 		}
 	}
 	for _, key := range report.SortedKeys(inForce) {
-		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.InForce()[key], unset) }}
+		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.EffectiveSettings()[key], unset) }}
 		if len(f.values(variants)) > 1 {
 			all = append(all, f)
 		}
@@ -223,7 +223,7 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 		c.variants = by(seriesDir)
 	}
 	if alike && (len(c.variants) == 1 || len(c.variants) == len(all)) {
-		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Record.Run.InForce()) })
+		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Record.Run.EffectiveSettings()) })
 		if c.dimensions = changedSettings(c.variants); len(c.dimensions) == 0 {
 			c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprintf("%p", g) })
 		}

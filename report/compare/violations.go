@@ -69,7 +69,7 @@ func (c *Comparison) describeFailedThresholds() string {
 // failedThresholds returns the thresholds that a run has failed. Those of a shard are for the whole load.
 func failedThresholds(r *results.Run) (all []string) {
 	for _, t := range r.Thresholds {
-		if !t.Passed && r.Judges(t) && r.Shard == nil {
+		if !t.Passed && r.IsConclusive(t) && r.Shard == nil {
 			all = append(all, t.Expression)
 		}
 	}

@@ -102,7 +102,7 @@ func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
 		w := &g.Record.Run.Workload
 		for _, before := range all[:i] {
 			o := &before.Record.Run
-			if what, a, b := o.Workload.Apart(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.OwnSet(), g.Record.Run.OwnSet()) {
+			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), g.Record.Run.WorkloadSets()) {
 				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b), l.Sprintf("the runs did not apply the same load"))}
 			}
 		}

@@ -21,7 +21,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
 		return w.String()
 	}
-	for _, d := range now.Differs(old) {
+	for _, d := range now.Diff(old) {
 		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Translate(locale.Clean(d))), "")
 	}
 	for _, s := range describeChangedSettings(l, now, old) {

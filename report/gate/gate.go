@@ -163,7 +163,7 @@ func explainSkippedRun(run *results.Run) locale.Deferred {
 // checkCompatible rejects runs that differ from each other or from the baseline in workload, target or machine.
 func (g *Gate) checkCompatible() error {
 	for _, r := range g.recs {
-		if d := g.now.Differs(results.BaselineOf(&r.Run)); len(d) > 0 {
+		if d := g.now.Diff(results.BaselineOf(&r.Run)); len(d) > 0 {
 			return fmt.Errorf("these are not runs of one series: %s and %s differ in %s; gate them separately", g.recs[0].Source(), r.Source(), d[0])
 		}
 	}
@@ -183,7 +183,7 @@ func (g *Gate) checkCompatible() error {
 	if g.now.SharesRuns(g.base) {
 		g.notes = append(g.notes, g.l.Sprintf("The baseline was made from some of these same runs, so they cannot differ from it."))
 	}
-	g.differences = g.now.Differs(g.base)
+	g.differences = g.now.Diff(g.base)
 	if len(g.differences) > 0 && !g.opt.Force {
 		return fmt.Errorf("%w: %s; create one from these runs with --update, or use it anyway with --force",
 			ErrBaselineMismatch, strings.Join(g.differences, "; "))
@@ -193,7 +193,7 @@ func (g *Gate) checkCompatible() error {
 
 // describeChangedSettings returns a sentence for each effective setting that differs between the baselines.
 func describeChangedSettings(l locale.Language, now, old *results.Baseline) (all []string) {
-	for _, s := range now.OtherSettings(old) {
+	for _, s := range now.SettingsDiff(old) {
 		all = append(all, l.Sprintf("The setting %s is %s now, and was %s.", locale.Clean(s[0]), orNone(l, s[1]), orNone(l, s[2])))
 	}
 	return all
@@ -214,14 +214,14 @@ func (g *Gate) judgeThresholds() {
 	blocked := len(g.blockers) > 0
 	for _, r := range slices.Concat(g.recs, g.invalid) {
 		for _, t := range r.Run.Thresholds {
-			if r.Run.Judges(t) && (!blocked || t.Counted()) {
+			if r.Run.IsConclusive(t) && (!blocked || t.IsLedgerCount()) {
 				g.countThreshold(t)
 			}
 		}
 	}
 	for i := range g.thresholds {
 		t := &g.thresholds[i]
-		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !t.Counted()
+		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !t.IsLedgerCount()
 	}
 	if blocked {
 		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return t.Passed })

@@ -110,7 +110,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 			continue
 		}
 		this := results.BaselineOf(&r.Run)
-		i := slices.IndexFunc(of, func(b *results.Baseline) bool { return len(b.Differs(this)) == 0 })
+		i := slices.IndexFunc(of, func(b *results.Baseline) bool { return len(b.Diff(this)) == 0 })
 		if i < 0 {
 			i, of, groups = len(groups), append(of, this), append(groups, nil)
 		}

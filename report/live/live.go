@@ -366,7 +366,7 @@ func liveEvent(s results.Snapshot) event {
 func dropUnsupportedPercentiles(p results.Point) results.Point {
 	ops := make(map[string]results.OpPoint, len(p.Ops))
 	for name, op := range p.Ops {
-		ops[name] = op.Carried()
+		ops[name] = op.Significant()
 	}
 	p.Ops = ops
 	return p

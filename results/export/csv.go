@@ -30,7 +30,7 @@ func CSV(w io.Writer, recs []*results.Record) error {
 			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver, string(r.Run.Verdict.Status),
 		}
 		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r)) {
-			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Figure, formatNumber(m.Value), unitOf(m), m.Name)...))
+			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Suffix, formatNumber(m.Value), unitOf(m), m.Name)...))
 		}
 	}
 	if err := out.WriteAll(rows); err != nil {
@@ -81,7 +81,7 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 			}
 			add := func(suffix string, n int64, unit string) {
 				all = append(all, results.Metric{
-					Name: name + suffix, Phase: p.Name, Group: o.Group, Operation: o.Name, Figure: suffix, Value: float64(n), Unit: unit,
+					Name: name + suffix, Phase: p.Name, Group: o.Group, Operation: o.Name, Suffix: suffix, Value: float64(n), Unit: unit,
 				})
 			}
 			add("planned", o.Planned, "")

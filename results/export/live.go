@@ -193,7 +193,7 @@ func (c sink) interval(p *results.Point) {
 	for name, op := range p.Ops {
 		c.gauge(descRate, float64(op.Count)/span, name)
 		c.gauge(descTarget, float64(op.Planned)/span, name)
-		carried := op.Carried()
+		carried := op.Significant()
 		for q, us := range map[string]int64{"0.5": carried.P50, "0.99": carried.P99, "0.999": carried.P999, "1": carried.Max} {
 			if us > 0 {
 				c.gauge(descLatency, float64(us)/1e6, name, q)

@@ -243,7 +243,7 @@ type timeline struct{ rate, planned, latency, lag, cpu, memory, backlog, late *f
 func (t *timeline) point(run string, at time.Time, p *results.Point) {
 	span := float64(max(1, p.SpanMillis)) / 1000
 	for _, name := range sortedKeys(p.Ops) {
-		op := p.Ops[name].Carried()
+		op := p.Ops[name].Significant()
 		t.rate.gauge(at, float64(op.Count)/span, "run", run, "operation", name)
 		t.planned.gauge(at, float64(op.Planned)/span, "run", run, "operation", name)
 		for _, q := range []struct {

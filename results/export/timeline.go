@@ -56,7 +56,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 // or a lag that nobody could tell, is not there.
 func readings(p *results.Point, backlog bool) (all []reading) {
 	for _, name := range sortedKeys(p.Ops) {
-		op := p.Ops[name].Carried()
+		op := p.Ops[name].Significant()
 		for _, c := range []struct {
 			metric string
 			n      int64

@@ -14,9 +14,9 @@ import (
 // mergedLogs is what is kept of the merged logs, which are too large to be kept
 // themselves.
 type mergedLogs struct {
-	phases map[string]results.Histograms      // log → phase → sum
-	points map[string]map[int]results.OpPoint // log → interval → percentiles
-	whole  results.Histograms                 // tag of the log of whole phases → sum
+	phases      map[string]results.Histograms      // log → phase → sum
+	points      map[string]map[int]results.OpPoint // log → interval → percentiles
+	wholePhases results.Histograms                 // tag of the log of whole phases → sum
 }
 
 // mergeLogs adds the logs of the shards, interval by interval.
@@ -46,7 +46,7 @@ func (m *merger) mergeLogs(w *results.Writer) (*mergedLogs, error) {
 // was killed, which then has no such log: they would lack its samples.
 func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 	type bounds struct{ from, to time.Duration }
-	out.whole = results.Histograms{}
+	out.wholePhases = results.Histograms{}
 	if slices.ContainsFunc(m.recs, func(r *results.Record) bool { return r.Recovered }) {
 		return nil
 	}
@@ -59,15 +59,15 @@ func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 				from, to = min(from, b.from), max(to, b.to)
 			}
 			at[line.Tag] = bounds{from, to}
-			out.whole.Add(line.Tag, line.Histogram)
+			out.wholePhases.Add(line.Tag, line.Histogram)
 			return nil
 		})
 		if err != nil {
 			r.AddProblem("The log %s.hlog is incomplete: %v.", results.LogPhases, err)
 		}
 	}
-	for _, tag := range sortedKeys(out.whole) {
-		h := out.whole[tag]
+	for _, tag := range sortedKeys(out.wholePhases) {
+		h := out.wholePhases[tag]
 		h.SetTag(tag)
 		if err := w.Interval(results.LogPhases, m.start.Add(at[tag].from), m.start.Add(at[tag].to), h); err != nil {
 			return err
@@ -86,9 +86,9 @@ type slotted struct {
 
 // logReader is where the merge of a log is in that of one shard.
 type logReader struct {
-	next func() (slotted, bool)
-	have slotted
-	ok   bool
+	next    func() (slotted, bool)
+	current slotted
+	ok      bool
 }
 
 // mergeLog goes through one log of all shards at once, and holds no more than
@@ -99,19 +99,19 @@ func (m *merger) mergeLog(w *results.Writer, name string, out *mergedLogs) error
 		next, stop := iter.Pull(m.logOf(i, name))
 		defer stop()
 		r := &logReader{next: next}
-		r.have, r.ok = next()
+		r.current, r.ok = next()
 		readers = append(readers, r)
 	}
 	for {
-		slot, any := nextSlot(readers)
-		if !any {
+		slot, found := nextSlot(readers)
+		if !found {
 			return nil
 		}
 		sums := results.Histograms{}
 		for _, r := range readers {
-			for r.ok && r.have.slot <= slot {
-				sums.Add(r.have.phase, r.have.histogram)
-				r.have, r.ok = r.next()
+			for r.ok && r.current.slot <= slot {
+				sums.Add(r.current.phase, r.current.histogram)
+				r.current, r.ok = r.next()
 			}
 		}
 		if err := m.writeSlot(w, name, slot, sums, out); err != nil {
@@ -121,13 +121,13 @@ func (m *merger) mergeLog(w *results.Writer, name string, out *mergedLogs) error
 }
 
 // nextSlot returns the earliest interval that a shard is at.
-func nextSlot(readers []*logReader) (slot int, any bool) {
+func nextSlot(readers []*logReader) (slot int, found bool) {
 	for _, r := range readers {
-		if r.ok && (!any || r.have.slot < slot) {
-			slot, any = r.have.slot, true
+		if r.ok && (!found || r.current.slot < slot) {
+			slot, found = r.current.slot, true
 		}
 	}
-	return slot, any
+	return slot, found
 }
 
 // logOf gives the intervals of a shard's log. What cannot be read of it becomes

@@ -19,18 +19,18 @@ import (
 	"rmqbench/results"
 )
 
-// ErrNotTogether reports runs that are not the shards of one load.
-var ErrNotTogether = errors.New("not the shards of one run")
+// ErrUnrelated reports runs that are not the shards of one load.
+var ErrUnrelated = errors.New("not the shards of one run")
 
-// Merge merges the shards of one load into a new run in the folder out, which must not
+// Shards merges the shards of one load into a new run in the folder out, which must not
 // hold a run yet. Timelines are aligned by the start of each shard, by the target's clock.
 // Histograms are added interval by interval, and every percentile is taken from the sums:
 // none is averaged. The merged run is incomplete if a shard is missing or did not reach its
-// end. Merge returns ErrNotTogether for runs that do not belong together. It does not judge
+// end. Merge returns ErrUnrelated for runs that do not belong together. It does not judge
 // thresholds, which the caller has to do for the whole load.
-func Merge(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Record, error) {
+func Shards(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Record, error) {
 	recs = slices.Clone(recs)
-	if err := Together(recs); err != nil {
+	if err := CheckShards(recs); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(recs, func(a, b *results.Record) int { return cmp.Compare(a.Run.Shard.Index, b.Run.Shard.Index) })
@@ -51,38 +51,38 @@ func Merge(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Rec
 // case the merged run is incomplete.
 type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []string, err error)
 
-// mostShards limits the number of shards that a run may claim, because each missing one
+// maxShards limits the number of shards that a run may claim, because each missing one
 // is named.
-const mostShards = 10_000
+const maxShards = 10_000
 
-// Together checks that the runs are different shards of one load, as Merge does
+// CheckShards checks that the runs are different shards of one load, as Merge does
 // before it writes anything.
-func Together(recs []*results.Record) error {
+func CheckShards(recs []*results.Record) error {
 	if len(recs) == 0 {
-		return fmt.Errorf("%w: no run was given", ErrNotTogether)
+		return fmt.Errorf("%w: no run was given", ErrUnrelated)
 	}
 	seen := map[int]string{}
 	for _, r := range recs {
 		s, name := r.Run.Shard, filepath.Base(r.Dir)
 		if s == nil {
-			return fmt.Errorf("%w: %s was not made with --shard", ErrNotTogether, name)
+			return fmt.Errorf("%w: %s was not made with --shard", ErrUnrelated, name)
 		}
-		if s.Of < 1 || s.Of > mostShards || s.Index < 0 || s.Index >= s.Of {
-			return fmt.Errorf("%w: %s says that it is shard %d of %d", ErrNotTogether, name, s.Index, s.Of)
+		if s.Of < 1 || s.Of > maxShards || s.Index < 0 || s.Index >= s.Of {
+			return fmt.Errorf("%w: %s says that it is shard %d of %d", ErrUnrelated, name, s.Index, s.Of)
 		}
 		if other, twice := seen[s.Index]; twice {
-			return fmt.Errorf("%w: %s and %s are both shard %d", ErrNotTogether, other, name, s.Index)
+			return fmt.Errorf("%w: %s and %s are both shard %d", ErrUnrelated, other, name, s.Index)
 		}
 		seen[s.Index] = name
-		if why := differs(&recs[0].Run, &r.Run); why != "" {
-			return fmt.Errorf("%w: %s and %s differ in %s", ErrNotTogether, filepath.Base(recs[0].Dir), name, why)
+		if why := shardDiff(&recs[0].Run, &r.Run); why != "" {
+			return fmt.Errorf("%w: %s and %s differ in %s", ErrUnrelated, filepath.Base(recs[0].Dir), name, why)
 		}
 	}
 	return nil
 }
 
-// differs names a difference between two runs that shards of one load cannot have.
-func differs(a, b *results.Run) string {
+// shardDiff names a difference between two runs that shards of one load cannot have.
+func shardDiff(a, b *results.Run) string {
 	switch {
 	case a.Shard.Run != b.Shard.Run:
 		return fmt.Sprintf("the run that they are of (%s, %s)", a.Shard.Run, b.Shard.Run)
@@ -125,7 +125,7 @@ func newMerger(recs []*results.Record) *merger {
 		}
 		m.shift = append(m.shift, time.Duration(began.UnixNano()))
 		s := *r.Run.Shard
-		s.Folder = r.Source()
+		s.Dir = r.Source()
 		m.run.Merged = append(m.run.Merged, s)
 	}
 	for i := range m.shift {
@@ -197,18 +197,18 @@ func (m *merger) write(w *results.Writer, ledgers LedgerJoin) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range m.points(logs) {
+	for _, p := range m.mergePoints(logs) {
 		if err := w.Point(p); err != nil {
 			return err
 		}
 	}
-	m.phases(logs)
-	m.happenings()
-	m.run.Generator = m.generator(logs)
-	m.run.Nodes, m.run.Replication = m.nodes(), m.replication()
+	m.mergePhases(logs)
+	m.mergeEvents()
+	m.run.Generator = m.mergeGenerator(logs)
+	m.run.Nodes, m.run.Replication = m.mergeNodes(), m.mergeReplication()
 	var notes []string
 	if m.run.Ledger, notes, err = ledgers(m.recs); err != nil {
-		return fmt.Errorf("joining the ledgers: %w: %w", ErrNotTogether, err)
+		return fmt.Errorf("joining the ledgers: %w: %w", ErrUnrelated, err)
 	}
 	m.run.Verdict = m.verdict()
 	m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, m.run.Ledger.FailedChecks()...)
@@ -229,7 +229,7 @@ func (m *merger) write(w *results.Writer, ledgers LedgerJoin) error {
 // incomplete if a shard is missing.
 func (m *merger) verdict() results.Verdict {
 	v := results.Verdict{Status: results.Valid}
-	if missing := m.missing(); len(missing) > 0 {
+	if missing := m.missingShards(); len(missing) > 0 {
 		v.Status = results.Incomplete
 		v.Reasons = append(v.Reasons, fmt.Sprintf("%s missing of %d (%s): the load was not whole; merge again with the run of each",
 			isAre(len(missing)), m.recs[0].Run.Shard.Of, strings.Join(missing, ", ")))
@@ -275,8 +275,8 @@ func isAre(n int) string {
 	return strconv.Itoa(n) + " shards are"
 }
 
-// missing names the shards that were not given.
-func (m *merger) missing() []string {
+// missingShards names the shards that were not given.
+func (m *merger) missingShards() []string {
 	var out []string
 	for i := range m.recs[0].Run.Shard.Of {
 		if !slices.ContainsFunc(m.recs, func(r *results.Record) bool { return r.Run.Shard.Index == i }) {

@@ -128,7 +128,7 @@ func TestMergeEqualsOne(t *testing.T) {
 			late := time.Duration(rnd.IntN(200)) * time.Millisecond
 			recs = append([]*results.Record{shardOf(t, i, n, seconds, late, draw, nil)}, recs...)
 		}
-		merged, err := Merge(recs, filepath.Join(t.TempDir(), "merged"), noLedgers)
+		merged, err := Shards(recs, filepath.Join(t.TempDir(), "merged"), noLedgers)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -212,7 +212,7 @@ func TestMergeAddsUp(t *testing.T) {
 		r.Phases[0].CatchUp = &results.CatchUp{Backlog: 50, Millis: 2000, Received: 60, Rate: 30}
 		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}}
 	})
-	m, err := Merge([]*results.Record{b, a}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Shards([]*results.Record{b, a}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestMergeAddsUp(t *testing.T) {
 	if len(r.Nodes) != 1 || r.Nodes[0].CPUSeconds != 3.1 || r.Generator.CPUSeconds != 4 || r.Generator.GCMaxPauseMillis != 1 || r.Generator.PeakBytes != 20 {
 		t.Errorf("%+v %+v", r.Nodes, r.Generator)
 	}
-	if r.Verdict.Status != results.Invalid || r.Verdict.Reasons[0] != "shard 1: late" || r.Shard != nil || len(r.Merged) != 2 || r.Merged[1].Folder != b.Dir {
+	if r.Verdict.Status != results.Invalid || r.Verdict.Reasons[0] != "shard 1: late" || r.Shard != nil || len(r.Merged) != 2 || r.Merged[1].Dir != b.Dir {
 		t.Errorf("%+v %+v", r.Verdict, r.Merged)
 	}
 	if l := m.Points[2].Lag["g"]; l != 20 || m.Points[2].Nodes["generator 1"].CPU != 0.5 {
@@ -250,7 +250,7 @@ func TestMergeUsesTheTargetsClock(t *testing.T) {
 	t.Parallel()
 	a := shardOf(t, 0, 2, 2, 0, few(100), nil)
 	b := shardOf(t, 1, 2, 2, 10*time.Second, few(100), func(r *results.Run) { r.Shard.ClockAheadUs = -9_997_000 })
-	m, err := Merge([]*results.Record{a, b}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Shards([]*results.Record{a, b}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil || len(m.Points) != 2 || m.Points[0].Ops[results.OpSend].Count != 20 {
 		t.Errorf("%v: %+v", err, m.Points)
 	}
@@ -274,7 +274,7 @@ func TestMergeOfKilledAndMissingShards(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(a.Dir, results.LogPhases+".hlog"), whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, err := Merge([]*results.Record{a, c}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Shards([]*results.Record{a, c}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestMergeOfKilledAndMissingShards(t *testing.T) {
 	}
 }
 
-func TestMergeRefuses(t *testing.T) {
+func TestMergeRejectsUnrelatedRuns(t *testing.T) {
 	t.Parallel()
 	shard := func(i int, edit func(*results.Run)) *results.Record { return shardOf(t, i, 2, 1, 0, few(1), edit) }
 	a := shard(0, nil)
@@ -305,19 +305,19 @@ func TestMergeRefuses(t *testing.T) {
 		"their driver":             shard(1, func(r *results.Run) { r.Driver = "client-go" }),
 		"their target":             shard(1, func(r *results.Run) { r.Profile.Name = "x" }),
 	} {
-		_, err := Merge([]*results.Record{a, other}, filepath.Join(t.TempDir(), "m"), noLedgers)
-		if !errors.Is(err, ErrNotTogether) || !strings.Contains(err.Error(), want) {
+		_, err := Shards([]*results.Record{a, other}, filepath.Join(t.TempDir(), "m"), noLedgers)
+		if !errors.Is(err, ErrUnrelated) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
-	if _, err := Merge(nil, t.TempDir(), noLedgers); !errors.Is(err, ErrNotTogether) {
+	if _, err := Shards(nil, t.TempDir(), noLedgers); !errors.Is(err, ErrUnrelated) {
 		t.Errorf("nothing: %v", err)
 	}
-	if _, err := Merge([]*results.Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "holds a run already") {
+	if _, err := Shards([]*results.Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "holds a run already") {
 		t.Errorf("into a run: %v", err)
 	}
 	fails := errors.New("no ledger")
-	if _, err := Merge([]*results.Record{a}, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) { return results.Ledger{}, nil, fails }); !errors.Is(err, fails) {
+	if _, err := Shards([]*results.Record{a}, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) { return results.Ledger{}, nil, fails }); !errors.Is(err, fails) {
 		t.Errorf("a ledger that fails: %v", err)
 	}
 }
@@ -342,7 +342,7 @@ func TestMergeOfDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := Merge([]*results.Record{rec}, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Shards([]*results.Record{rec}, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -386,7 +386,7 @@ func TestMergeWholePhases(t *testing.T) {
 		}
 		recs = append(recs, rec)
 	}
-	m, err := Merge(recs, filepath.Join(t.TempDir(), "m"), noLedgers)
+	m, err := Shards(recs, filepath.Join(t.TempDir(), "m"), noLedgers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -413,7 +413,7 @@ func TestMergeWithoutAllLedgers(t *testing.T) {
 	t.Parallel()
 	const note = "shard 1 has no ledger"
 	recs := []*results.Record{shardOf(t, 0, 2, 1, 0, few(1), nil), shardOf(t, 1, 2, 1, 0, few(1), nil)}
-	m, err := Merge(recs, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) {
+	m, err := Shards(recs, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) {
 		return results.Ledger{Sent: 10}, []string{note}, nil
 	})
 	if err != nil {

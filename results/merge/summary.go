@@ -9,8 +9,8 @@ import (
 	"rmqbench/results"
 )
 
-// points adds the timelines of the shards.
-func (m *merger) points(logs *mergedLogs) []results.Point {
+// mergePoints adds the timelines of the shards.
+func (m *merger) mergePoints(logs *mergedLogs) []results.Point {
 	sums := map[int]*results.Point{}
 	for i, r := range m.recs {
 		for _, p := range r.Points {
@@ -75,8 +75,8 @@ func setPercentiles(p *results.Point, slot int, logs *mergedLogs) {
 	}
 }
 
-// phases adds the phases of the shards.
-func (m *merger) phases(logs *mergedLogs) {
+// mergePhases adds the phases of the shards.
+func (m *merger) mergePhases(logs *mergedLogs) {
 	for i, r := range m.recs {
 		for _, p := range r.Run.Phases {
 			p.StartMillis += m.shift[i].Milliseconds()
@@ -109,7 +109,7 @@ func mergedLatencies(p *results.Phase, o *results.Operation, logs *mergedLogs) {
 			continue
 		}
 		failed := p.FailedCount(o, m.From)
-		if l := results.LatencyOfDue(logs.whole[results.PhaseTag(m.Log, o.Group, p.Name)], failed); l.Count > 0 && l.Count == m.Of(o).Count {
+		if l := results.LatencyOfDue(logs.wholePhases[results.PhaseTag(m.Log, o.Group, p.Name)], failed); l.Count > 0 && l.Count == m.Of(o).Count {
 			*m.Of(o) = l
 		} else if l := results.LatencyOfDue(logs.phases[m.Log][p.Name], failed); l.Count > 0 && o.Group == "" {
 			*m.Of(o) = l
@@ -117,8 +117,8 @@ func mergedLatencies(p *results.Phase, o *results.Operation, logs *mergedLogs) {
 	}
 }
 
-// happenings merges the events, faults and refusals of the shards.
-func (m *merger) happenings() {
+// mergeEvents merges the events, faults and refusals of the shards.
+func (m *merger) mergeEvents() {
 	refusals := map[string]*results.Refusal{}
 	for i, r := range m.recs {
 		shift := m.shift[i].Milliseconds()
@@ -161,8 +161,8 @@ func mergeRefusal(all map[string]*results.Refusal, f results.Refusal, shift int6
 	have.First, have.Last = min(have.First, f.First), max(have.Last, f.Last)
 }
 
-// generator adds what the generators used; of shares the greatest counts.
-func (m *merger) generator(logs *mergedLogs) results.Generator {
+// mergeGenerator adds what the generators used; of shares the greatest counts.
+func (m *merger) mergeGenerator(logs *mergedLogs) results.Generator {
 	var sum results.Generator
 	for _, r := range m.recs {
 		g := r.Run.Generator
@@ -188,9 +188,9 @@ func (m *merger) generator(logs *mergedLogs) results.Generator {
 	return sum
 }
 
-// replication returns each broker once. All shards asked the same brokers, so the one
+// mergeReplication returns each broker once. All shards asked the same brokers, so the one
 // that asked most often counts.
-func (m *merger) replication() []results.Replication {
+func (m *merger) mergeReplication() []results.Replication {
 	var out []results.Replication
 	for _, r := range m.recs {
 		for _, b := range r.Run.Replication {
@@ -206,8 +206,8 @@ func (m *merger) replication() []results.Replication {
 	return out
 }
 
-// nodes returns each process of the target once, with the most that a shard saw.
-func (m *merger) nodes() []results.Node {
+// mergeNodes returns each process of the target once, with the most that a shard saw.
+func (m *merger) mergeNodes() []results.Node {
 	var out []results.Node
 	for _, r := range m.recs {
 		for _, n := range r.Run.Nodes {

@@ -213,7 +213,7 @@ func TestRefusedRankLast(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, l := range []*results.Latency{intended, call} {
-			if l.P90 == nil || l.P99 != nil || !l.NoAnswer("p99") || l.Failed != int64(len(r.books.Planted)) {
+			if l.P90 == nil || l.P99 != nil || !l.AmongFailures("p99") || l.Failed != int64(len(r.books.Planted)) {
 				t.Errorf("one in twenty was refused: %+v", *l)
 			}
 		}

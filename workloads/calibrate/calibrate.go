@@ -80,7 +80,7 @@ func measure(ctx context.Context, o Options, how effort) (*results.Calibration, 
 	if err != nil {
 		return nil, fmt.Errorf("folder %s: %w", o.Folder, err)
 	}
-	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Folder: folder, Cores: runtime.NumCPU()}
+	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Dir: folder, Cores: runtime.NumCPU()}
 	for _, part := range []struct {
 		name string
 		do   func() error

@@ -67,8 +67,8 @@ func TestMeasure(t *testing.T) {
 	if c.LoopbackP99 < c.LoopbackP50 || c.SyncP99 < c.SyncP50 || c.TimerP999 < c.TimerP50 {
 		t.Errorf("percentiles fall: %+v", c)
 	}
-	if c.Folder != dir || time.Since(c.Measured) > time.Minute {
-		t.Errorf("measured %s in %s", c.Measured, c.Folder)
+	if c.Dir != dir || time.Since(c.Measured) > time.Minute {
+		t.Errorf("measured %s in %s", c.Measured, c.Dir)
 	}
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
 		t.Errorf("%s is left over", left[0].Name())
@@ -151,7 +151,7 @@ func TestLoad(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "new", "calibration.json")
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	c := &results.Calibration{Measured: now, LoopbackPerSec: 5, Folder: dir, Cores: 2}
+	c := &results.Calibration{Measured: now, LoopbackPerSec: 5, Dir: dir, Cores: 2}
 	refused := func(name string, file, folder string, now time.Time, want string) {
 		t.Helper()
 		if got, why := Load(file, folder, now); got != nil || !strings.Contains(why, want) {
@@ -217,7 +217,7 @@ func TestMachine(t *testing.T) {
 	}
 	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
 	for _, folder := range []string{dir, "/proc"} {
-		if err := Save(file, &results.Calibration{Folder: folder, Measured: time.Now()}); err != nil {
+		if err := Save(file, &results.Calibration{Dir: folder, Measured: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 	}

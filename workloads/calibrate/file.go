@@ -129,7 +129,7 @@ func Save(file string, c *results.Calibration) error {
 	if err != nil || all.Machines == nil {
 		all = &kept{Schema: schema, Machines: map[string]results.Calibration{}}
 	}
-	all.Machines[Machine(c.Folder)] = *c
+	all.Machines[Machine(c.Dir)] = *c
 	text, err := json.MarshalIndent(all, "", "  ")
 	if err != nil {
 		return fmt.Errorf("writing the calibration: %w", err)

@@ -17,12 +17,12 @@ import (
 // back after the last arrivals.
 func (s *Search) measureDrain(ctx context.Context) error {
 	c := s.record
-	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Answer.End)
+	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Result.End)
 	away, back := memberOverrides(s.job.Plan)
 	if !found || c.Drain != nil || !s.needsDrain() {
 		return nil
 	}
-	step := Step{Rate: c.Answer.Rate, Length: 1}
+	step := Step{Rate: c.Result.Rate, Length: 1}
 	if time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime {
 		s.notef("No time is left to measure how fast a backlog is drained: raise --max-time, and go on with --resume.")
 		return nil
@@ -40,7 +40,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	})
 	if err != nil || rec == nil {
 		if rec == nil && err == nil {
-			c.Answer.End = string(Interrupted)
+			c.Result.End = string(Interrupted)
 		}
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 // needsDrain reports whether the plan needs to know how fast a backlog goes down.
 func (s *Search) needsDrain() bool {
 	away, _ := memberOverrides(s.job.Plan)
-	return len(away) > 0 && (s.record.Ask.Outage > 0 || s.record.Ask.Backlog > 0)
+	return len(away) > 0 && (s.record.Inputs.Outage > 0 || s.record.Inputs.Backlog > 0)
 }
 
 // memberOverrides are the consumer groups whose members can come and go, with their
@@ -100,7 +100,7 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	if run.Verdict.Status == results.Incomplete || len(run.Phases) == 0 || run.Ledger.Acked == 0 {
 		return nil
 	}
-	d := &results.CapacityDrain{Folder: runDirName(rec), Done: run.Ledger.Left == 0}
+	d := &results.CapacityDrain{Dir: runDirName(rec), Done: run.Ledger.Left == 0}
 	var worked []results.Point
 	for _, p := range rec.Points {
 		if n := p.Ops[results.OpReceive].Count; p.Phase == run.Phases[len(run.Phases)-1].Name && n > 0 && p.SpanMillis > 0 {

@@ -22,17 +22,17 @@ const (
 // planFor computes what a cluster needs, nil if no rate was found. It plans with the measured
 // throughput, and assumes that twice as many brokers take twice the rate; reports have to say so.
 func planFor(c *results.Capacity) *results.CapacityPlan {
-	rate := min(c.Answer.Rate, c.Answer.Throughput) // more than was offered is chance, or the backlog of an earlier phase
+	rate := min(c.Result.Rate, c.Result.Throughput) // more than was offered is chance, or the backlog of an earlier phase
 	if rate <= 0 {
 		return nil
 	}
-	ask := &c.Ask
-	p := &results.CapacityPlan{Target: ask.Target, PerBroker: rate / float64(max(1, c.Brokers))}
-	p.UpperBound = c.Answer.LowerBound || c.Answer.End != string(Found)
+	in := &c.Inputs
+	p := &results.CapacityPlan{Target: in.Target, PerBroker: rate / float64(max(1, c.Brokers))}
+	p.UpperBound = c.Result.LowerBound || c.Result.End != string(Found)
 	if p.Target <= 0 {
 		p.Target = rate
 	}
-	usable := p.PerBroker * (1 - ask.Headroom)
+	usable := p.PerBroker * (1 - in.Headroom)
 	p.Needed = max(1, int(math.Ceil(p.Target/usable-1e-9)))
 	p.Brokers = p.Needed + 1
 	p.Nodes = p.Brokers * max(1, c.Replicas)
@@ -41,12 +41,12 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		if s.Use.StoredBytes > 0 {
 			p.StoredBytes = s.Use.StoredBytes + QueueEntry + IndexEntry*s.Use.KeysPerRecord
 		}
-		p.OwnBytes = float64(s.Use.PeakAnonBytes)
+		p.AnonBytes = float64(s.Use.PeakAnonBytes)
 	}
 	// While one broker is down, the others have to take the whole load.
 	each := p.Target / float64(p.Needed)
 	p.DiskUsable = DiskUsable
-	p.DiskBytes = each * p.StoredBytes * ask.Retention / DiskUsable
+	p.DiskBytes = each * p.StoredBytes * in.Retention / DiskUsable
 	p.DiskTotal = p.DiskBytes * float64(p.Nodes)
 	p.CacheBytes = each * p.StoredBytes * CacheSeconds
 	planDrain(p, c)
@@ -56,7 +56,7 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 // planDrain computes how long it takes to work off a backlog. It assumes that there are
 // more consumers when there are more brokers.
 func planDrain(p *results.CapacityPlan, c *results.Capacity) {
-	p.OutageBacklog = p.Target * c.Ask.Outage
+	p.OutageBacklog = p.Target * c.Inputs.Outage
 	d := c.Drain
 	if d == nil || d.Rate <= 0 || d.PerMessage <= 0 {
 		return
@@ -69,5 +69,5 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 		}
 		return messages / left
 	}
-	p.BacklogIdle, p.BacklogBusy, p.OutageBusy = c.Ask.Backlog/p.DrainRate, took(c.Ask.Backlog), took(p.OutageBacklog)
+	p.BacklogIdle, p.BacklogBusy, p.OutageBusy = c.Inputs.Backlog/p.DrainRate, took(c.Inputs.Backlog), took(p.OutageBacklog)
 }

@@ -26,7 +26,7 @@ type Config struct {
 	MaxRate    float64       // highest rate at any moment, in messages per second; 0: no limit, not for an external target
 	Tolerance  float64       // relative precision of the result, for example 0.05
 	MaxTime    time.Duration // no step starts that could end later than this after Prepare
-	Ask        results.CapacityAsk
+	Inputs     results.CapacityInputs
 	Resume     bool // continue the search in Run.Out; a finished one only gets a new plan
 }
 
@@ -107,7 +107,7 @@ func (s *Search) prepare() error {
 	}
 	base := s.job.Describe()
 	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
-	s.record.Profile, s.record.Driver, s.record.Ask = base.Profile, base.Driver, c.Ask
+	s.record.Profile, s.record.Driver, s.record.Inputs = base.Profile, base.Driver, c.Inputs
 	if need := s.maxStepTime(Step{Rate: s.options.Start, Length: s.options.Length(s.options.Start)}); need > c.MaxTime {
 		return fmt.Errorf("one step takes up to %s, longer than --max-time %s: raise it, or shorten the workload, for example with --set scale=0.2",
 			need.Round(time.Second), c.MaxTime)

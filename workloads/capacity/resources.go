@@ -35,17 +35,17 @@ const (
 // the lowest bad rate or, if no rate was bad, at the highest good rate; nil without
 // steps.
 func limitingStep(c *results.Capacity) *results.CapacityStep {
-	bound := c.Answer.Missed
-	if u := c.Answer.Unmeasurable; u > 0 && (bound == 0 || u < bound) {
+	bound := c.Result.Missed
+	if u := c.Result.Unmeasurable; u > 0 && (bound == 0 || u < bound) {
 		bound = u
 	}
 	if bound == 0 {
-		bound = c.Answer.Rate
+		bound = c.Result.Rate
 	}
 	var edge *results.CapacityStep
 	for i := range c.Steps {
 		s := &c.Steps[i]
-		if s.Rate == bound && (s.Outcome != string(Met) || edge == nil || bound == c.Answer.Rate) {
+		if s.Rate == bound && (s.Outcome != string(Met) || edge == nil || bound == c.Result.Rate) {
 			edge = s
 		}
 	}
@@ -63,14 +63,14 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	all := append(brokerResources(c, &s.Use), generatorResources(c, s)...)
 	if s.Outcome == string(Met) { // nothing was used up
 		for i := range all {
-			all[i].Out = false
+			all[i].Exhausted = false
 		}
 	}
 	slices.SortStableFunc(all, func(a, b results.ResourceUse) int {
 		switch {
-		case a.Out == b.Out:
+		case a.Exhausted == b.Exhausted:
 			return 0
-		case a.Out:
+		case a.Exhausted:
 			return -1
 		}
 		return 1
@@ -80,53 +80,53 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 
 func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
 	refused, kind := 0, ""
-	for _, k := range slices.Sorted(maps.Keys(u.Refused)) {
-		if refused += u.Refused[k]; kind == "" || u.Refused[k] > u.Refused[kind] {
+	for _, k := range slices.Sorted(maps.Keys(u.Rejected)) {
+		if refused += u.Rejected[k]; kind == "" || u.Rejected[k] > u.Rejected[kind] {
 			kind = k
 		}
 	}
 	if u.Planned > 0 {
 		share := float64(refused) / float64(u.Planned)
-		all = append(all, results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Out: share > maxErrorShare, About: kind})
+		all = append(all, results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Exhausted: share > maxErrorShare, About: kind})
 	}
 	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}
 	if c.Calibration != nil {
 		disk.Limit = c.Calibration.AppendBytesSec
 	}
-	disk.Out = nearLimit(disk)
+	disk.Exhausted = nearLimit(disk)
 	if u.SyncFlush && u.IOStall != nil {
-		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Out: *u.IOStall >= stallShare || disk.Out}
+		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Exhausted: *u.IOStall >= stallShare || disk.Exhausted}
 	}
 	delivered := u.DeliveredSec * u.BodyBytes
-	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s", Out: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
+	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s", Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
 	if c.NodeCores == 0 { // an external cluster: its disks and processors are not known
 		return all
 	}
 	broker := results.ResourceUse{Name: BrokerCPU, Used: u.BrokerCPU, Limit: min(float64(c.NodeCores), coresOf(&c.Environment)), Unit: "cores"}
-	broker.Out = nearLimit(broker)
+	broker.Exhausted = nearLimit(broker)
 	return append(all, disk, cache, broker)
 }
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
 	u, cores := &s.Use, coresOf(&c.Environment)
 	if u.ConsumerBusy > 0 { // first: the workload says how long their work takes, so no other machine would help
-		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share", Ours: true, About: u.Consumer}
-		threads.Out = nearLimit(threads)
+		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share", GeneratorSide: true, About: u.Consumer}
+		threads.Exhausted = nearLimit(threads)
 		all = append(all, threads)
 	}
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
-	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores", Ours: true, Mine: min(u.NodesCPU+u.GeneratorCPU, cores)}
-	machine.Out = nearLimit(machine)
+	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores", GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
+	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {
-		loop := results.ResourceUse{Name: Loopback, Used: u.SendsSec, Limit: c.Calibration.LoopbackPerSec, Unit: "/s", Ours: true}
-		loop.Out = nearLimit(loop)
+		loop := results.ResourceUse{Name: Loopback, Used: u.SendsSec, Limit: c.Calibration.LoopbackPerSec, Unit: "/s", GeneratorSide: true}
+		loop.Exhausted = nearLimit(loop)
 		all = append(all, loop)
 	}
-	late := results.ResourceUse{Name: Generator, Unit: "us", Ours: true, Out: u.Late && s.Outcome == string(Invalid)}
+	late := results.ResourceUse{Name: Generator, Unit: "us", GeneratorSide: true, Exhausted: u.Late && s.Outcome == string(Invalid)}
 	if u.Lateness != nil {
 		late.Used = float64(*u.Lateness)
-	} else if !late.Out { // too few messages for a percentile
+	} else if !late.Exhausted { // too few messages for a percentile
 		return all
 	}
 	return append(all, late)
@@ -146,19 +146,19 @@ func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= ful
 // setResult writes the result of a search to c. Its steps have to be in c already: what
 // was used up in them decides whether the target may be able to take more.
 func setResult(c *results.Capacity, at State) {
-	c.Answer = results.CapacityAnswer{
-		End: cmp.Or(string(at.End), c.Answer.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
+	c.Result = results.CapacityResult{
+		End: cmp.Or(string(at.End), c.Result.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
 	}
 	if s := c.PlanStep(); s != nil {
-		c.Answer.Throughput = s.Achieved
+		c.Result.Throughput = s.Achieved
 	}
 	c.Resources = resourcesOf(c)
 	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
 	ours := false
-	if len(c.Resources) > 0 && c.Resources[0].Out {
-		ours = c.Resources[0].Ours
+	if len(c.Resources) > 0 && c.Resources[0].Exhausted {
+		ours = c.Resources[0].GeneratorSide
 	} else if s := limitingStep(c); s != nil { // one slow member, or too few queues, do not show as busy threads
 		ours = s.OnlyConsumers
 	}
-	c.Answer.LowerBound = at.Rate > 0 && (!bounded || ours)
+	c.Result.LowerBound = at.Rate > 0 && (!bounded || ours)
 }

@@ -13,9 +13,9 @@ func edge(outcome Outcome, use results.StepUse) *results.Capacity {
 		Calibration: &results.Calibration{AppendBytesSec: 500e6, LoopbackPerSec: 400_000}}
 	calm := results.StepUse{StoredBytes: 1000, KeysPerRecord: 1, PeakAnonBytes: 64 << 20}
 	c.Steps = []results.CapacityStep{
-		{Folder: "01", Rate: 1000, Outcome: string(Met), Use: calm},
-		{Folder: "02", Rate: 1100, Outcome: string(outcome), Use: use},
-		{Folder: "03", Rate: 1000, Achieved: 1000, Outcome: string(Met), Hold: true, Use: calm},
+		{Dir: "01", Rate: 1000, Outcome: string(Met), Use: calm},
+		{Dir: "02", Rate: 1100, Outcome: string(outcome), Use: use},
+		{Dir: "03", Rate: 1000, Achieved: 1000, Outcome: string(Met), Hold: true, Use: calm},
 	}
 	at := State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 	if outcome == Invalid {
@@ -36,8 +36,8 @@ func TestExhaustedResource(t *testing.T) {
 		bound   bool   // the answer is a lower bound
 	}{
 		{"nothing", Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 1, IOStall: &stalled}, "", false},
-		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Refused: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
-		{"a refusal in a million is none", Missed, results.StepUse{Planned: 1e6, Refused: map[string]int{"SYSTEM_BUSY": 1}}, "", false},
+		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Rejected: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
+		{"a refusal in a million is none", Missed, results.StepUse{Planned: 1e6, Rejected: map[string]int{"SYSTEM_BUSY": 1}}, "", false},
 		{"bytes to the disk", Missed, results.StepUse{WriteBytesSec: 480e6}, Disk, false},
 		{"waits for the disk", Missed, results.StepUse{WriteBytesSec: 1e6, SyncFlush: true, IOStall: &stalled}, Disk, false},
 		{"page cache", Missed, results.StepUse{ReadBytesSec: 50e6, DeliveredSec: 100_000, BodyBytes: 1000}, PageCache, false},
@@ -54,11 +54,11 @@ func TestExhaustedResource(t *testing.T) {
 			t.Parallel()
 			c := edge(tt.outcome, tt.use)
 			got := ""
-			if c.Resources[0].Out {
+			if c.Resources[0].Exhausted {
 				got = c.Resources[0].Name
 			}
-			if got != tt.out || c.Answer.LowerBound != tt.bound {
-				t.Errorf("%q ran out, lower bound %v; wanted %q, %v\n%+v", got, c.Answer.LowerBound, tt.out, tt.bound, c.Resources)
+			if got != tt.out || c.Result.LowerBound != tt.bound {
+				t.Errorf("%q ran out, lower bound %v; wanted %q, %v\n%+v", got, c.Result.LowerBound, tt.out, tt.bound, c.Resources)
 			}
 		})
 	}
@@ -68,11 +68,11 @@ func TestExhaustedResource(t *testing.T) {
 func TestContainerCPUExhausted(t *testing.T) {
 	t.Parallel()
 	c := edge(Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 0.9, MachineCPU: 0.25})
-	if r := resourcesOf(c)[0]; r.Out {
+	if r := resourcesOf(c)[0]; r.Exhausted {
 		t.Errorf("a quarter of eight cores is busy: %+v", r)
 	}
 	c.Environment.CPULimit = 2
-	if r := resourcesOf(c)[0]; r.Name != MachineCPU || !r.Out || r.Limit != 2 {
+	if r := resourcesOf(c)[0]; r.Name != MachineCPU || !r.Exhausted || r.Limit != 2 {
 		t.Errorf("1.9 cores are busy of 2 that the container has: %+v", r)
 	}
 }
@@ -83,8 +83,8 @@ func TestNothingExhausted(t *testing.T) {
 	c := &results.Capacity{NodeCores: 2, Environment: results.Environment{Cores: 2},
 		Steps: []results.CapacityStep{{Rate: 500, Outcome: string(Met), Use: results.StepUse{NodesCPU: 2}}}}
 	setResult(c, State{Rate: 500, Held: true, End: MaxReached})
-	if c.Resources[0].Out || !c.Answer.LowerBound {
-		t.Errorf("resources %+v, answer %+v", c.Resources, c.Answer)
+	if c.Resources[0].Exhausted || !c.Result.LowerBound {
+		t.Errorf("resources %+v, answer %+v", c.Resources, c.Result)
 	}
 	if resourcesOf(&results.Capacity{}) != nil {
 		t.Error("a search without steps has resources")
@@ -96,11 +96,11 @@ func TestPlanFor(t *testing.T) {
 	c := edge(Missed, results.StepUse{})
 	c.Replicas = 3
 	c.Drain = &results.CapacityDrain{Rate: 6000, PerMessage: 2, Backlog: 10_000, Done: true}
-	c.Ask = results.CapacityAsk{Target: 5000, Headroom: 0.5, Retention: 100, Backlog: 60_000, Outage: 60}
+	c.Inputs = results.CapacityInputs{Target: 5000, Headroom: 0.5, Retention: 100, Backlog: 60_000, Outage: 60}
 	got := planFor(c)
 	want := results.CapacityPlan{
 		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
-		StoredBytes: 1040, DiskUsable: DiskUsable, DiskBytes: 500 * 1040 * 100 / DiskUsable, DiskTotal: 500 * 1040 * 100 / DiskUsable * 33, OwnBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
+		StoredBytes: 1040, DiskUsable: DiskUsable, DiskBytes: 500 * 1040 * 100 / DiskUsable, DiskTotal: 500 * 1040 * 100 / DiskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
 		DrainRate: 30_000, BacklogIdle: 2, BacklogBusy: 60_000. / 25_000, OutageBacklog: 300_000, OutageBusy: 12,
 	}
 	if *got != want {
@@ -110,15 +110,15 @@ func TestPlanFor(t *testing.T) {
 	if p := planFor(c); p.OutageBusy != -1 || p.BacklogIdle != 120 {
 		t.Errorf("a drain that is slower than arrivals: %+v", p)
 	}
-	c.Ask = results.CapacityAsk{}
+	c.Inputs = results.CapacityInputs{}
 	if p := planFor(c); p.Target != 1000 || p.Needed != 1 || p.Brokers != 2 {
 		t.Errorf("without a target: %+v", p)
 	}
-	c.Ask.Target = 1e-7 // which is no broker at all, rounded
+	c.Inputs.Target = 1e-7 // which is no broker at all, rounded
 	if p := planFor(c); p.Needed != 1 || math.IsInf(p.DiskBytes, 0) {
 		t.Errorf("one message in four months: %+v", p)
 	}
-	c.Answer.Rate = 0
+	c.Result.Rate = 0
 	if planFor(c) != nil {
 		t.Error("there is a plan without a rate")
 	}
@@ -137,10 +137,10 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 		"busy consumers":                         {func(c *results.Capacity, _ *State) { c.Steps[1].Use.ConsumerBusy = 1 }, 10, true},
 		"one slow member":                        {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
 		"consumers wait for the broker":          {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
-		"interrupted":                            {func(c *results.Capacity, at *State) { c.Answer.End, at.End = "interrupted", Running }, 10, true},
+		"interrupted":                            {func(c *results.Capacity, at *State) { c.Result.End, at.End = "interrupted", Running }, 10, true},
 	} {
 		c, at := edge(Missed, results.StepUse{}), State{Rate: 1000, Held: true, Missed: 1100, End: Found}
-		c.Ask.Target = 10_000
+		c.Inputs.Target = 10_000
 		tt.change(c, &at)
 		setResult(c, at)
 		if p := planFor(c); p.Needed != tt.needed || p.UpperBound != tt.upperBound {

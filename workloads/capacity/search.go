@@ -58,7 +58,7 @@ func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity,
 func (s *Search) finish() error {
 	c := s.record
 	c.Plan = planFor(c)
-	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Answer.End))
+	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Result.End))
 	if !resumable && c.Finished.IsZero() { // a new plan does not change when the search ended
 		c.Finished = time.Now().UTC()
 	}
@@ -110,10 +110,10 @@ func (s *Search) resume(saved *results.Capacity) error {
 	}
 	for _, step := range saved.Steps {
 		if step.Rate <= 0 || step.Length <= 0 || step.Outcome == "" {
-			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, s.dir, step.Folder)
+			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, s.dir, step.Dir)
 		}
 	}
-	saved.Ask, saved.MaxRate, saved.Tolerance, saved.Tool = own.Ask, own.MaxRate, own.Tolerance, own.Tool
+	saved.Inputs, saved.MaxRate, saved.Tolerance, saved.Tool = own.Inputs, own.MaxRate, own.Tolerance, own.Tool
 	saved.Latencies, saved.Peak = own.Latencies, own.Peak
 	s.record = saved
 	if _, at := Next(s.options, s.stepResults()); at.End != "" { // its answer can be planned with on any machine
@@ -149,7 +149,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 		case time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime:
 			end = OutOfTime
 		}
-		s.record.Answer.End = string(end)
+		s.record.Result.End = string(end)
 		setResult(s.record, at)
 		if end != Running {
 			return nil
@@ -162,7 +162,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 			continue
 		}
 		if err != nil {
-			s.record.Answer.End = string(Failed)
+			s.record.Result.End = string(Failed)
 			return err
 		}
 		failures = 0
@@ -206,7 +206,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 		return nil, nil, errors.Join(problem, err)
 	}
 	if ctx.Err() != nil && rec.Run.Verdict.Status == results.Incomplete {
-		s.record.Runs = append(s.record.Runs, results.CapacityBroken{Folder: runDirName(rec), Reason: rec.Run.Verdict.Cause()})
+		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: rec.Run.Verdict.Cause()})
 		return nil, nil, nil
 	}
 	if len(rec.Run.Phases) == 0 {

@@ -14,7 +14,7 @@ import (
 // evaluateStep judges a run as a step of the search.
 func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonitor) *results.CapacityStep {
 	run := &rec.Run
-	result := &results.CapacityStep{Folder: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
+	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
 	result.Use = s.resourceUsage(rec, monitor)
 	for _, p := range run.Phases {
 		for _, o := range p.Operations {

@@ -49,7 +49,7 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
 	case t.Op == "":
 		var n int64
-		n, ok = c.Run.Ledger.Figure(t.Group, t.Metric)
+		n, ok = c.Run.Ledger.Value(t.Group, t.Metric)
 		v = float64(n)
 	case t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
 		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
@@ -123,8 +123,8 @@ func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
 		}
 		n += max(0, missing)
 	}
-	lost, _ := c.Run.Ledger.Figure(t.Group, "lost")
-	left, _ := c.Run.Ledger.Figure(t.Group, "left")
+	lost, _ := c.Run.Ledger.Value(t.Group, "lost")
+	left, _ := c.Run.Ledger.Value(t.Group, "left")
 	return min(n, lost+left)
 }
 
@@ -181,7 +181,7 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 	case t.Metric != "lost":
 		return out
 	}
-	if open := l.Untold(); t.Group != "" && slices.Contains(open, t.Group) || len(open) > 0 && len(open) == len(l.Groups) {
+	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) || len(open) > 0 && len(open) == len(l.Groups) {
 		return unknown
 	}
 	return c.unreached(out, t, "left", "had not been consumed")
@@ -189,8 +189,8 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 
 // unreached marks a threshold as open if it fails when another figure is added to its own.
 func (c *Case) unreached(out results.Threshold, t workloads.Threshold, figure, words string) results.Threshold {
-	known, _ := c.Run.Ledger.Figure(t.Group, t.Metric)
-	open, _ := c.Run.Ledger.Figure(t.Group, figure)
+	known, _ := c.Run.Ledger.Value(t.Group, t.Metric)
+	open, _ := c.Run.Ledger.Value(t.Group, figure)
 	if open > 0 && !t.Holds(float64(known+open)) {
 		out.Passed, out.Open = false, true
 		out.Actual += fmt.Sprintf(", but %d %s when the run ended", open, words)

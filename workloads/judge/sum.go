@@ -40,7 +40,7 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 	}
 	l := results.LatencyOfDue(s.Times, s.Failed)
 	switch {
-	case l.NoAnswer(metric):
+	case l.AmongFailures(metric):
 		return math.Inf(1), true
 	case metric == "mean":
 		return l.Mean, l.Count > 0

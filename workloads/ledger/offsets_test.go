@@ -64,7 +64,7 @@ func (h offsetHistory) fetch(offset int64, f driver.Fetch) {
 func consistencyOf(l *results.Ledger) string {
 	var out []string
 	for _, check := range results.ConsistencyChecks {
-		if n, ok := l.Figure("", check); ok {
+		if n, ok := l.Value("", check); ok {
 			out = append(out, fmt.Sprint(n))
 		} else {
 			out = append(out, "-")

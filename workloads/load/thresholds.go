@@ -211,7 +211,7 @@ func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
 		switch {
 		case w.generatorLag != "":
 			out = append(out, w.generatorLag)
-		case !t.Counted(): // those count in any case
+		case !t.IsLedgerCount(): // those count in any case
 			return nil
 		}
 	}

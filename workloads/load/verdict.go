@@ -128,7 +128,7 @@ func steppedClock(largest time.Duration) string {
 // kept failing, so that more time would not have helped them.
 func (e *engine) notes(run *results.Run, refused bool) []string {
 	var out []string
-	for _, group := range run.Ledger.Untold() {
+	for _, group := range run.Ledger.GroupsWithUnknownTotal() {
 		out = append(out, fmt.Sprintf("what consumer group %s lost is not known: its expression asks for what brokers and clients add to messages; ask for TAGS and properties of producers", group))
 	}
 	for i := range e.phases {

@@ -22,7 +22,7 @@ import (
 // results.DefaultRoot if out is empty, and evaluates the thresholds on the whole load. After an error
 // no partial run is left.
 func Merge(shards []*results.Record, out string) (*results.Record, error) {
-	if err := merge.Together(shards); err != nil {
+	if err := merge.CheckShards(shards); err != nil {
 		return nil, err
 	}
 	_, err := os.Lstat(out)
@@ -58,7 +58,7 @@ func removeContents(dir string) error {
 
 // mergeInto writes the merged run with the thresholds judged on the whole of it.
 func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
-	rec, err := merge.Merge(recs, out, ledger.Join)
+	rec, err := merge.Shards(recs, out, ledger.Join)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 	for _, s := range all {
 		path, value, found := strings.Cut(s, "=")
 		key, ofBroker := strings.CutPrefix(path, "broker.")
-		ofTarget := results.OfTarget(path, external)
+		ofTarget := results.IsTargetKey(path, external)
 		switch {
 		case (ofBroker || ofTarget) && (!found || value == ""):
 			return out, fmt.Errorf("--set %s: want path=value", s)

@@ -34,7 +34,7 @@ func OptionalMicros(us *int64) doc.Cell {
 
 // Latency returns a percentile by its name, or "mean" or "max".
 func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
-	if of.NoAnswer(name) {
+	if of.AmongFailures(name) {
 		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return OptionalMicros(LatencyValue(of, name))
@@ -43,7 +43,7 @@ func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
 // LatencyValue returns a percentile, "mean" or "max" in µs, nil if the latency has none.
 func LatencyValue(of *results.Latency, name string) *int64 {
 	switch {
-	case of.Count == 0 || of.NoAnswer(name):
+	case of.Count == 0 || of.AmongFailures(name):
 		return nil
 	case name == "max":
 		return &of.Max

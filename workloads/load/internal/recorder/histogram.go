@@ -117,5 +117,5 @@ func OpPoint(h *Histogram) results.OpPoint {
 	}
 	all := h.Export()
 	at := func(q float64) int64 { return results.ValueAtPercentile(all, q) }
-	return results.OpPoint{Count: h.Count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Carried()
+	return results.OpPoint{Count: h.Count(), P50: at(50), P99: at(99), P999: at(99.9), Max: all.Max()}.Significant()
 }
