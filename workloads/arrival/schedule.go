@@ -1,3 +1,10 @@
+// Package arrival computes when each message of a plan is due, which is what makes the load open loop.
+//
+// A schedule is a pure function of the plan and its seed: nothing that happens during a run changes it, and the
+// schedules of all shards add up to that of a single generator. A Schedule is for one goroutine.
+//
+// A new rate shape needs no change here, because package workloads compiles every shape to rate points. A new
+// arrival process goes into phaseCurve.setArrivals and Schedule.nextOfAll.
 package arrival
 
 import (
@@ -18,27 +25,23 @@ type Arrival struct {
 	Phase    int           // of the plan
 }
 
-// Schedule lists the arrivals of one producer group in their order. The same plan and group
-// give the same arrivals on every machine, whatever happens while they are sent. Each
-// arrival takes the same time to compute, without allocation. There is no drift: times are
-// computed from the start of the phase, never from the previous arrival.
+// Schedule yields the arrivals of one producer group in order, each in constant time and without allocation.
+// Times are computed from the start of the phase, never from the previous arrival, so they do not drift.
 //
-// A phase has a rate r(t), piecewise linear, and its integral
+// A phase has a piecewise linear rate r(t), whose integral Λ(t) is the number of messages expected until t.
 //
-//	Λ(t) = ∫ r   from the start of the phase to t,   arrivals expected until t.
+//   - Constant arrivals lie where Λ is c, c+1, c+2 …. The fraction c carries over from the previous constant
+//     phase, and is initially the group's offset (random.Stagger).
+//   - Poisson arrivals lie where Λ is E₁, E₁+E₂, …, with independent exponential Eᵢ of mean 1 (time
+//     rescaling theorem). The process is memoryless, so it restarts in each phase.
+//   - In a trace each message has its recorded time, and a batch leaves with its first message.
+//   - A closed loop has no arrivals. Its sends are numbered from FirstClosed on.
 //
-// Constant arrivals lie where Λ is c, c+1, c+2 …, so that each stretch of time has as
-// many arrivals as the rate says; c, below 1, is left over from the previous constant
-// phase, and is at first the group's offset (see stagger). Poisson arrivals lie where Λ is E₁, E₁+E₂, …, with independent exponential Eᵢ
-// of mean 1: a unit process stretched in time is the process of rate r (time rescaling
-// theorem). It has no memory, so it starts anew in each phase. With batches of n
-// messages Λ counts messages, so all steps in Λ are n times as long; if a constant
-// phase sends a few messages too many, the next one sends fewer. In a trace each
-// message has its recorded time, and a batch leaves with its first message. A closed
-// loop has no arrivals: its messages are numbered from FirstClosed on.
+// With batches of n messages all steps in Λ are n times as long. If a constant phase sends a few messages too
+// many, the next one sends fewer.
 //
-// The time t for a value of Λ has a closed form. On a piece of length L where the rate goes
-// from p to q, with k = (q−p)/L, the time x into the piece at which its Λ is a solves
+// On a segment of length L where the rate goes from p to q, with k = (q−p)/L, the time x at which Λ has
+// grown by a solves
 //
 //	p·x + k·x²/2 = a      ⟹      x = 2a / (p + √(p² + 2·k·a)),
 //
@@ -53,11 +56,11 @@ type Schedule struct {
 	number  int64
 	last    time.Duration
 	batch   int
-	shard   int64 // arrivals are listed if Number mod shares is this
+	shard   int64 // only arrivals with Number mod shards == shard are returned
 	shards  int64
 }
 
-// phaseCurve is what one phase asks of the group.
+// phaseCurve is the group's rate curve, or trace, in one phase.
 type phaseCurve struct {
 	start, length time.Duration
 	segments      []segment
@@ -67,15 +70,15 @@ type phaseCurve struct {
 	trace         []time.Duration // within the phase
 }
 
-// segment is a stretch in which the rate is a straight line.
+// segment is a part of a phase in which the rate is linear.
 type segment struct {
 	start, length float64 // seconds, within the phase
 	from, slope   float64 // per second, per second²
 	before, area  float64 // Λ at its start, and how much Λ grows in it
 }
 
-// roundingSlack is a part of an arrival that can only come from rounding: a rate of 0.3/s for ten
-// seconds means three arrivals, although 0.3 is not exact in binary.
+// roundingSlack absorbs floating-point error: 0.3/s for ten seconds is three arrivals, although 0.3 is not
+// exact in binary.
 const roundingSlack = 1e-6
 
 // NewSchedule returns the arrivals of producer group g of the plan.
@@ -102,9 +105,10 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 	return s
 }
 
+// BatchSize returns the number of messages in each send of producer group g.
 func BatchSize(plan *workloads.Plan, g int) int { return max(1, plan.Producers[g].Batch) }
 
-// InPhase returns what phase p asks of group g, nil for nothing.
+// InPhase returns the arrivals that phase p specifies for producer group g, or nil.
 func InPhase(plan *workloads.Plan, g int, p *workloads.Phase) *workloads.Arrivals {
 	for i := range p.Arrivals {
 		if p.Arrivals[i].Producer == plan.Producers[g].Name && !p.Drain {
@@ -126,17 +130,13 @@ func (d *phaseCurve) setArrivals(a *workloads.Arrivals) {
 	}
 }
 
-// poissonSigmas is a number of standard deviations. A Poisson process exceeds its mean by more than
-// that once in 10³² runs, which is taken for never.
+// poissonSigmas bounds a Poisson count: it exceeds its mean by this many standard deviations once in 10³²
+// runs.
 const poissonSigmas = 12
 
-// FirstClosed returns the number of the first send of the closed loops of producer
-// group g. The k-th send has number FirstClosed+k and, with batches of n messages,
-// index n·number, as arrivals have. FirstClosed is higher than all numbers that the
-// schedule can reach, but not by much. So the numbers of both do not depend on how fast
-// the target answers. FirstClosed is a multiple of the group's Count, so that producer
-// p has the numbers p, p+Count, p+2·Count … after it. One of several generators takes
-// every n-th of those.
+// FirstClosed returns the number of the first closed-loop send of producer group g. It lies just above all
+// numbers that the schedule can reach, so that neither numbering depends on the speed of the target. It is a
+// multiple of the group's Count, so that producer p still sends the numbers p mod Count.
 func FirstClosed(plan *workloads.Plan, g int) int64 {
 	batch := float64(BatchSize(plan, g))
 	most := 0.
@@ -156,8 +156,7 @@ func FirstClosed(plan *workloads.Plan, g int) int64 {
 	return (int64(most)/count + 1) * count
 }
 
-// setRate cuts the points into pieces. The first rate also holds before its
-// point, the last one after it.
+// setRate builds the segments. The first rate also holds before its point, and the last one after it.
 func (d *phaseCurve) setRate(points []workloads.RatePoint) {
 	for i, p := range points {
 		from, end, rate := p.At, d.length, p.PerSecond
@@ -171,7 +170,7 @@ func (d *phaseCurve) setRate(points []workloads.RatePoint) {
 	}
 }
 
-// addSegment appends the piece from a to b, cut at limit, where the rate goes from p to q.
+// addSegment appends the segment from a to b, truncated at limit, in which the rate goes from p to q.
 func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
 	if a >= b || a >= limit {
 		return
@@ -210,7 +209,7 @@ func (s *Schedule) Next() (a Arrival, ok bool) {
 	}
 }
 
-// nextOfAll returns the next arrival of the whole schedule.
+// nextOfAll returns the next arrival of any shard.
 func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 	for s.phase < len(s.phases) {
 		p := &s.phases[s.phase]
@@ -258,7 +257,7 @@ func (s *Schedule) currentTime(p *phaseCurve) time.Duration {
 	return p.start + min(time.Duration(x*1e9), p.length-1)
 }
 
-// timeOf returns how far into the piece its Λ reaches a.
+// timeOf returns the seconds into the segment at which its Λ reaches a.
 func (q *segment) timeOf(a float64) float64 {
 	if a <= 0 {
 		return 0

@@ -29,8 +29,8 @@ type queueConflicts struct {
 	Offsets SequenceSet
 }
 
-// conflictsOf returns the conflicting offsets of a queue, and adds the queue to s.Conflicts
-// if it is new. The caller holds the lock of s, also while it uses the set.
+// conflictsOf returns the conflicting offsets of a queue, adding the queue if it is new. The caller holds s.mu
+// while it uses the set.
 func (s *state) conflictsOf(q topicQueue) *SequenceSet {
 	i := slices.IndexFunc(s.conflicts, func(c *queueConflicts) bool { return c.topicQueue == q })
 	if i < 0 {
@@ -40,8 +40,8 @@ func (s *state) conflictsOf(q topicQueue) *SequenceSet {
 	return &s.conflicts[i].Offsets
 }
 
-// reportReplaced records a conflict for a message that a view did not receive although it
-// received the message's offset. This finds conflicts that no single generator saw.
+// reportReplaced records a conflict for a missing message whose offset the subscriber did receive. This finds
+// conflicts that no single generator saw.
 func (f *summarizer) reportReplaced(sub *subscriber, missing results.Violation) {
 	q := topicQueue{sub.topic, missing.Broker, int64(missing.Queue)}
 	if f.conflicts[q] == nil {
@@ -53,7 +53,7 @@ func (f *summarizer) reportReplaced(sub *subscriber, missing results.Violation) 
 	}
 }
 
-// countConsistency fills in the counts of the whole run, after accounts and queues.
+// countConsistency fills in the totals. It runs after accounts and queues have been added.
 func (f *summarizer) countConsistency() {
 	c := &f.out.Consistency
 	var conflicts int64
@@ -68,7 +68,7 @@ func (f *summarizer) countConsistency() {
 	}
 }
 
-// consumerOrder checks how a view went through one queue.
+// consumerOrder counts the skips and backward steps of a subscriber in one queue.
 func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOrder) {
 	v := f.s.subscribers[sub]
 	c.BackwardSteps = ifChecked(q.backwardSteps, q.fetchOrderKnown)
@@ -96,9 +96,9 @@ func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOr
 	return c
 }
 
-// holes returns the offsets between the lowest and the highest received one that were
-// neither delivered nor left out by a rewind. Unless the view consumed everything, offsets
-// that may still be in progress or waiting for a replay are not holes.
+// holes returns the offsets between the lowest and the highest received one that were neither delivered nor
+// skipped by a rewind. Unless the subscriber consumed everything, offsets that may still be in progress or
+// awaiting a replay are excluded.
 func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 	end := q.highest
 	switch {
@@ -119,7 +119,6 @@ func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 	return between.Minus(&explained)
 }
 
-// mergeConsistency adds what another generator found in the queues of topics.
 func (s *state) mergeConsistency(t *state) {
 	s.offsetsObserved = s.offsetsObserved || t.offsetsObserved
 	s.readBack = s.readBack && t.readBack
@@ -128,8 +127,7 @@ func (s *state) mergeConsistency(t *state) {
 	}
 }
 
-// sameAnomaly reports whether two generators have named the same offset or message in a
-// check that counts each only once.
+// sameAnomaly reports whether two generators found the same anomaly, in a check that counts each only once.
 func sameAnomaly(a, b *results.Violation) bool {
 	switch {
 	case a.Kind != b.Kind:

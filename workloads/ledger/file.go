@@ -30,24 +30,22 @@ const (
 	fileMagic       = fileMagicPrefix + "3"
 )
 
-// maxFileSize bounds what is read.
 const maxFileSize = 4 << 30
 
-// errBadFile reports a ledger.bin that cannot be read, because it is torn, damaged, or of
-// another version.
+// errBadFile means that the file is torn, damaged, or of an unsupported version.
 var errBadFile = errors.New("not a ledger that this rmqbench can read")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// coder is told of every part of a state in the order of the file: one writes
-// it, the other reads it.
+// A coder visits every field of a state in file order. writer and reader implement it, so the format is defined
+// once.
 type coder interface {
 	number(*int64)
 	text(*string)
 	set(*SequenceSet)
-	length(n int) int // of a list: n when it is written
+	length(n int) int // writes or reads the length of a list
 	failed() bool
-	has(version int) bool // the file has what came with a version
+	has(version int) bool // whether the file has the fields that a version added
 }
 
 type writer struct{ b []byte }
@@ -76,8 +74,8 @@ func (r *reader) failed() bool       { return r.err != nil }
 func (r *reader) has(v int) bool     { return r.version >= v }
 func (r *reader) length(int) int     { return r.cursor.length() }
 
-// codeList codes the items of l with f; what is read is made item by item, so that
-// a length alone allocates nothing.
+// codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates
+// nothing.
 func codeList[T any](c coder, l *[]T, f func(*T)) {
 	n := c.length(len(*l))
 	for i := 0; i < n && !c.failed(); i++ {
@@ -88,7 +86,7 @@ func codeList[T any](c coder, l *[]T, f func(*T)) {
 	}
 }
 
-// codePointers is items for items that are locked while they are coded.
+// codePointers is codeList for items that contain a lock.
 func codePointers[T any](c coder, l *[]*T, f func(*T)) {
 	codeList(c, l, func(p **T) {
 		if *p == nil {
@@ -101,7 +99,7 @@ func codePointers[T any](c coder, l *[]*T, f func(*T)) {
 func codeBool(c coder, b *bool) {
 	n := boolToInt(*b)
 	c.number(&n)
-	if v := n != 0; v != *b { // others may read it while it is written to a file
+	if v := n != 0; v != *b { // a writer must not store: other goroutines read the field
 		*b = v
 	}
 }
@@ -118,18 +116,17 @@ func codeSets(c coder, all ...*SequenceSet) {
 	}
 }
 
-// code tells c of the state. What is written of it is as it is at that moment,
-// part by part, when others change it meanwhile.
+// code visits the state. Each part is consistent under its own lock, but the whole is not an atomic snapshot.
 func (s *state) code(c coder) {
 	run, saved := int64(s.run), s.savedAt.UnixNano()
 	codeInts(c, &run, &saved)
-	if _, ok := c.(*reader); ok { // others read Run while the file is written
+	if _, ok := c.(*reader); ok { // a writer must not store: other goroutines read the field
 		s.run = uint64(run)
 	}
 	s.savedAt = time.Unix(0, saved).UTC()
 	codePointers(c, &s.subscribers, func(v *subscriber) { v.code(c) })
 	codePointers(c, &s.accounts, func(a *account) { a.code(c, len(s.subscribers)) })
-	s.mu.Lock() // last, so that it names every broker of the accounts
+	s.mu.Lock() // last, so that the list has every broker that the accounts refer to
 	defer s.mu.Unlock()
 	codeInts(c, &s.foreign, &s.corrupt)
 	codeList(c, &s.brokers, c.text)
@@ -184,13 +181,13 @@ func (q *queueState) code(c coder) {
 	})
 }
 
-func (a *account) code(c coder, views int) {
+func (a *account) code(c coder, subscribers int) {
 	a.Lock()
 	defer a.Unlock()
 	codeBool(c, &a.local)
 	next := a.next.Load()
 	codeInts(c, &a.producer, &next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
-	a.next.CompareAndSwap(0, next) // of a writer it is that, or has grown since
+	a.next.CompareAndSwap(0, next) // sets it only when reading
 	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.stored)
 	if c.has(3) {
 		c.number(&a.offsetsCompared)
@@ -200,14 +197,14 @@ func (a *account) code(c coder, views int) {
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.deferred)
 		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, &v.firstSeenAsRetry, &v.dead)
-		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(views)) {
-			r.fail("an account is about a group that there is none of")
+		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(subscribers)) {
+			r.fail("an account refers to an unknown group")
 			v.subscriberIndex = 0
 		}
 	})
 }
 
-// storedLocation is a place as it is written.
+// storedLocation is a location in the file.
 type storedLocation struct{ sequence, broker, queue, offset int64 }
 
 func (p *locationTable) code(c coder) {
@@ -224,7 +221,7 @@ func (p *locationTable) code(c coder) {
 	}
 }
 
-// maxBrokerIndex is more brokers than there are anywhere.
+// maxBrokerIndex clamps the broker index in a corrupt file.
 const maxBrokerIndex = 1 << 20
 
 func codeViolation(c coder, v *results.Violation) {
@@ -247,10 +244,9 @@ func codeObservation(c coder, o *results.Observation) {
 	o.Producer, o.Queue = int(producer), int(queue)
 }
 
-// Save writes the state to path in one step: a reader sees the old file or the new one.
-// readState returns now as the time of the state. Only one Save may run at a time; the
-// parts of the state may change meanwhile, under their locks. The file is not synced: brokers
-// may use the same disk, and a sync would hold up theirs again and again during the load.
+// Save atomically replaces the file at path and stamps it with now. Recording may continue meanwhile, but only
+// one Save may run at a time. The file is not synced, because that would repeatedly stall brokers on the same
+// disk.
 func (s *state) Save(path string, now time.Time) error {
 	s.savedAt = now
 	w := &writer{b: []byte(fileMagic)}
@@ -262,10 +258,8 @@ func (s *state) Save(path string, now time.Time) error {
 	return nil
 }
 
-// readState reads the ledger of a run; path is its ledger.bin, or the run's folder. The
-// field Saved is the time at which it was written, and its figures are as of then: if the
-// generator was killed, that is some time before its death. Errors are errBadFile, or those
-// of the file system.
+// readState reads a saved ledger; path is the file or the run's directory. Errors wrap errBadFile or come from
+// the file system.
 func readState(path string) (*state, error) {
 	if filepath.Base(path) != results.LedgerFile {
 		path = filepath.Join(path, results.LedgerFile)
@@ -296,14 +290,14 @@ func decodeState(b []byte) (*state, error) {
 	version := int(b[len(fileMagicPrefix)]) - '0'
 	switch {
 	case version < oldestVersion || version > fileVersion:
-		return nil, fmt.Errorf("%w: its layout is %q, and this one reads versions %d to %d; use the rmqbench that wrote it", errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
+		return nil, fmt.Errorf("%w: its format is %q, and this one reads versions %d to %d; use the rmqbench that wrote it", errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, fmt.Errorf("%w: its checksum does not match", errBadFile)
 	}
 	s, r := new(state), &reader{cursor{b: b[len(fileMagic):end]}, version}
 	s.code(r)
 	if r.err == nil && len(r.b) > 0 {
-		r.fail("there is more than a ledger")
+		r.fail("trailing data follows the ledger")
 	}
 	if r.err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadFile, r.err)

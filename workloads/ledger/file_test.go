@@ -93,8 +93,8 @@ func TestDamagedLedgerFiles(t *testing.T) {
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},
 		"cut, with a checksum": {encodedLedger(w.b[:len(w.b)/3]), "damaged"},
-		"more than a ledger":   {encodedLedger(append(append([]byte{}, w.b...), 0)), "more than a ledger"},
-		"huge length":          {encodedLedger([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), "are said to follow"},
+		"more than a ledger":   {encodedLedger(append(append([]byte{}, w.b...), 0)), "trailing data"},
+		"huge length":          {encodedLedger([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), "exceeds the file"},
 	} {
 		path := filepath.Join(t.TempDir(), results.LedgerFile)
 		if err := os.WriteFile(path, c.file, 0o600); err != nil {
@@ -206,8 +206,8 @@ func TestSentCountDuringBurst(t *testing.T) {
 			}
 			got = state.accounts[0].sent()
 		} else {
-			figures, _ := l.Counts()
-			got = figures.Sent
+			counts, _ := l.Counts()
+			got = counts.Sent
 		}
 		if most := begun.Load(); got < max(last, least) || got > most {
 			t.Errorf("%d are said to be sent, after %d: there were %d to %d", got, last, least, most)

@@ -1,3 +1,20 @@
+// Package ledger accounts for every message of a run: whether it was acknowledged, and how often and in which
+// order each consumer group received it. It makes the checks of Jepsen's queue checker (jepsen.tests.kafka);
+// RocketMQ has no counterpart.
+//
+// A message is identified by its producer and sequence number (payload.Identity). Each producer has an account,
+// and each account has one subscription for each subscriber of its topic. A subscriber is a consumer group, or
+// one member of a broadcast group. Index k always refers to account.subs.
+//
+// Invariants:
+//   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet).
+//   - Recording a message does not allocate in the steady state.
+//   - A message is lost only if that is proven; otherwise it is counted as not reached.
+//   - Merging the saved ledgers of several generators gives the counts that one generator would have had,
+//     except that order is checked per generator.
+//
+// A Ledger is safe for concurrent use. Lock order: Ledger.eventMu, subscriber, queueState, account, topicRings,
+// state.
 package ledger
 
 import (
@@ -14,26 +31,23 @@ import (
 )
 
 const (
-	// maxLocations bounds the messages whose place (broker, queue, offset) the ledger
-	// remembers from their acknowledgement until they are received. Other lost messages are
-	// counted and named as well, but without a place.
+	// maxLocations bounds the acknowledged, undelivered messages whose location is remembered. Further lost
+	// messages are still reported, but without a location.
 	maxLocations = 1 << 18
-	// recentLocations is how many of the latest messages, of all producers, have their places in
-	// a table, which is the cheapest way.
+	// recentLocations is the total size of the tables that hold the latest locations.
 	recentLocations = 1 << 16
-	// maxQueue bounds the queue numbers that a ledger accepts from brokers.
-	maxQueue = 1 << 12
-	// maxBrokers bounds the number of brokers.
+	// maxQueue and maxBrokers bound the memory that a broker's responses can claim.
+	maxQueue   = 1 << 12
 	maxBrokers = 1 << 10
 )
 
-// Config lists the producers and consumer groups of a ledger.
+// Config describes the producers and consumer groups of a run.
 type Config struct {
 	Run       uint64
-	Producers []Producer // of the whole run, by number, including those of other generators
+	Producers []Producer // indexed by producer number, including those of other generators
 	Groups    []Group
-	Ordered   bool // check the order of each key
-	Queues    int  // of all topics on one broker; it sizes the offset rings
+	Ordered   bool // check per-key order
+	Queues    int  // number of queues on one broker, over all topics; sizes the offset rings
 
 	// OnExpected, if not nil, is called for each delivery that a group should get, once the message is
 	// acknowledged or was received without an acknowledgement. intended is in Unix nanoseconds. It is called
@@ -41,62 +55,58 @@ type Config struct {
 	OnExpected func(group int, intended int64, delayed bool)
 }
 
-// Producer is one producer instance as the ledger sees it.
+// Producer describes one producer instance.
 type Producer struct {
 	Topic  string
-	Remote bool // it belongs to another generator: this ledger does not know what it sends
-	// Unordered exempts its messages from the check of order.
+	Remote bool // it belongs to another generator, so its sends are not recorded here
+	// Unordered exempts its messages from the order check.
 	Unordered bool
-	// MessagesPerKey is how many messages a key has; 0 if not known. After that many the ledger can
-	// forget the key. With 1 there is no order to check.
+	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1
+	// there is no order to check.
 	MessagesPerKey int
-	// Steps are the tags of a key's messages in their order, if each message has the tag of
-	// its step. A group that subscribes to some of them receives fewer messages of a key.
+	// Steps are the tags of a key's messages in order, if each message is tagged with its step. A group that
+	// subscribes to only some of them receives fewer messages per key.
 	Steps []string
 }
 
-// Group is one consumer group as the ledger sees it.
+// Group describes one consumer group.
 type Group struct {
 	Name  string
 	Topic string
 	Tags  string // subscription expression
-	// SQL is an expression over properties instead of Tags. The ledger evaluates it with
-	// Match. Without Match it cannot know which messages the group should receive, and so
-	// reports none as lost. What the group does receive is checked as for any other.
+	// SQL is a filter on properties, used instead of Tags and evaluated with Match. Without Match the ledger
+	// cannot know which messages the group should receive and reports none as lost, but still checks the
+	// deliveries.
 	SQL   string
 	Match func(tag string, properties []driver.Property) bool
-	// Members is the number of members of a broadcast group. Each of them should receive
-	// every message, and is accounted for separately.
+	// Members is the size of a broadcast group, each member of which should receive every message; 0 for other
+	// groups.
 	Members int
-	// InvisibleTime is set for a group that pops: how long the broker waits for the
-	// acknowledgement of a message before it delivers it again.
+	// InvisibleTime is set for a POP group: how long the broker waits for an ack before it redelivers a
+	// message.
 	InvisibleTime time.Duration
-	// MaySkip says that the group can pass over offsets although it has no filter and does
-	// not pop.
+	// MaySkip means that the group may legitimately skip offsets although it neither filters nor pops.
 	MaySkip bool
 }
 
-// Ledger accounts for every message by its identity. It needs memory only for messages that
-// are in flight or missing, see results.SequenceSet. Its state is a results.state,
-// which can be saved during the run.
-//
-// Lock order: events, view, queue, account, topicRings, state.
+// Ledger is the live ledger of one generator. For each send, call RecordSend and then RecordResult. Deliveries
+// may be recorded at any time after RecordSend.
 type Ledger struct {
 	state
 
 	unsharded bool // there is only one generator
 	groups    []Group
-	byGroup   [][]int // views of each group
+	byGroup   [][]int // indices of each group's subscribers
 
 	topics    map[string]*topicRings
 	ringShift int
 
-	brokerNames atomic.Pointer[[]string] // as in state
+	brokerNames atomic.Pointer[[]string] // lock-free copy of state.brokers
 	now         atomic.Int64             // Unix nanoseconds of the last tick
-	eventMu     sync.Mutex               // one event of a group at a time
+	eventMu     sync.Mutex               // serializes events
 }
 
-// New makes the ledger of a run.
+// New returns an empty ledger.
 func New(c Config) *Ledger {
 	l := &Ledger{unsharded: true, groups: c.Groups, state: state{run: c.Run}}
 	l.brokerNames.Store(new([]string))
@@ -111,7 +121,7 @@ func New(c Config) *Ledger {
 }
 
 func (l *Ledger) addSubscribers(g *Group, onExpected func(int, int64, bool)) {
-	var views []int
+	var subscribers []int
 	for m := range max(1, g.Members) {
 		v := &subscriber{
 			groupName: g.Name, topic: g.Topic, member: -1, filterUnknown: g.SQL != "" && g.Match == nil,
@@ -128,10 +138,10 @@ func (l *Ledger) addSubscribers(g *Group, onExpected func(int, int64, bool)) {
 		v.contiguous = g.SQL == "" && v.filter == nil && g.InvisibleTime == 0 && !g.MaySkip
 		v.name = v.displayName()
 		v.queueTable.Store(new([][]*queueState))
-		views = append(views, v.index)
+		subscribers = append(subscribers, v.index)
 		l.subscribers = append(l.subscribers, v)
 	}
-	l.byGroup = append(l.byGroup, views)
+	l.byGroup = append(l.byGroup, subscribers)
 }
 
 func (l *Ledger) addAccount(number int, p *Producer, c Config) {
@@ -141,8 +151,8 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 		producer: int64(number), local: !p.Remote, topic: l.ringsOf(p.Topic),
 		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
 	}
-	for g, views := range l.byGroup {
-		for _, i := range views {
+	for g, subscribers := range l.byGroup {
+		for _, i := range subscribers {
 			v := l.subscribers[i]
 			if c.Groups[g].Topic != p.Topic {
 				a.subIndex = append(a.subIndex, -1)
@@ -153,15 +163,14 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 				subscriberIndex: int64(i), subscriber: v, filterUnknown: v.filterUnknown, highest: -1, early: newLocationTable(max(4, earlyLocations/n), maxLocations),
 			})
 			a.filtered = a.filtered || v.filter != nil || v.match != nil
-			if life := v.messagesPerKey(p); c.Ordered && !p.Unordered && life != 1 {
-				a.subs[len(a.subs)-1].order = newKeyOrder(life)
+			if perKey := v.messagesPerKey(p); c.Ordered && !p.Unordered && perKey != 1 {
+				a.subs[len(a.subs)-1].order = newKeyOrder(perKey)
 			}
 		}
 	}
 	l.accounts = append(l.accounts, a)
 }
 
-// wants reports whether the view should receive a message, as far as that is known.
 func (v *subscriber) wants(tag string, properties []driver.Property) bool {
 	if v.match != nil {
 		return v.match(tag, properties)
@@ -169,7 +178,7 @@ func (v *subscriber) wants(tag string, properties []driver.Property) bool {
 	return v.filter.matches(tag)
 }
 
-// messagesPerKey returns how many messages of a key the view receives; 0 if not known.
+// messagesPerKey returns how many messages of a key the subscriber receives, or 0 if unknown.
 func (v *subscriber) messagesPerKey(p *Producer) int {
 	switch {
 	case p.MessagesPerKey == 1:
@@ -188,7 +197,7 @@ func (v *subscriber) messagesPerKey(p *Producer) int {
 	return n
 }
 
-// RecordSend records that a message, or a batch, is about to be given to the driver.
+// RecordSend records that a message or batch is about to be passed to the driver.
 func (l *Ledger) RecordSend(m *driver.Message) {
 	a := l.accounts[m.Producer]
 	n := int64(m.Messages())
@@ -198,7 +207,7 @@ func (l *Ledger) RecordSend(m *driver.Message) {
 	}
 }
 
-// applyFilters records which views should not receive a message, or some messages of a batch.
+// applyFilters records which subscribers should not receive the messages of m.
 func (a *account) applyFilters(m *driver.Message, n int64) {
 	a.Lock()
 	defer a.Unlock()
@@ -211,9 +220,8 @@ func (a *account) applyFilters(m *driver.Message, n int64) {
 	}
 }
 
-// expects reports whether view k should receive message i of a send, by what filter
-// recorded before. It must not read the properties: their memory may already belong to
-// another message.
+// expects reports whether subscription k should receive message i of m, using what applyFilters recorded. It
+// must not read the properties, whose memory may have been reused.
 func (a *account) expects(k int, m *driver.Message, i int64) bool {
 	if a.subs[k].subscriber.match != nil {
 		return !a.subs[k].filtered.Has(m.Sequence + i)
@@ -228,8 +236,8 @@ func (a *account) wants(k int, m *driver.Message, i int64) bool {
 	return a.subs[k].subscriber.wants(m.Tag, m.Properties)
 }
 
-// filterOut records that a view should not receive a message. Messages that an SQL expression
-// filters out are kept in a set of their own, because their tags do not show that.
+// filterOut records that subscription k should not receive a message. SQL exclusions go into a set of their
+// own, because the tag does not show them later.
 func (a *account) filterOut(k int, seq int64) {
 	v := &a.subs[k]
 	v.seen.Add(seq)
@@ -298,21 +306,18 @@ func (a *account) recordAck(m *driver.Message, i int64, at location) (expected i
 	return expected
 }
 
-// notifyExpected calls promise for a message that the view should receive, if that is known.
 func (v *subscription) notifyExpected(intended int64, delayed bool) {
 	if v.subscriber.onExpected != nil && !v.filterUnknown {
 		v.subscriber.onExpected(v.subscriber.group, intended, delayed)
 	}
 }
 
-// isMissing reports whether view k has not received a message.
 func (a *account) isMissing(k int, seq int64) bool {
 	return seq > a.subs[k].highest || !a.subs[k].seen.Has(seq)
 }
 
-// recordUnexpected puts a message into set: the messages without acknowledgement, or those that
-// were rolled back. Views that have received it already are counted, as those will be that
-// receive it later. recordUnexpected returns the first of them, or -1.
+// recordUnexpected adds a failed, unknown or rolled back message to set. If a subscriber has already received
+// it, it increments received and returns the index of that subscription; otherwise it returns -1.
 func (a *account) recordUnexpected(set *SequenceSet, m *driver.Message, i int64, received *int64) int {
 	seq := m.Sequence + i
 	if !set.Add(seq) {
@@ -320,7 +325,7 @@ func (a *account) recordUnexpected(set *SequenceSet, m *driver.Message, i int64,
 	}
 	first := -1
 	for k := range a.subs {
-		if !a.subs[k].seen.Has(seq) || !a.expects(k, m, i) { // Seen has the filtered messages as well
+		if !a.subs[k].seen.Has(seq) || !a.expects(k, m, i) { // seen includes filtered messages
 			continue
 		}
 		a.subs[k].notifyExpected(m.Intended.UnixNano(), m.IsDelayed())
@@ -332,7 +337,6 @@ func (a *account) recordUnexpected(set *SequenceSet, m *driver.Message, i int64,
 	return first
 }
 
-// brokerIndex returns the number of a broker by its name.
 func (l *Ledger) brokerIndex(name string) int32 {
 	if all := *l.brokerNames.Load(); len(all) > 0 && all[0] == name {
 		return 0
@@ -379,9 +383,9 @@ func (f tagFilter) matches(tag string) bool {
 	return f == nil || slices.Contains(f, tag)
 }
 
-// SubscriberOf returns the view of a member of a group. All members of a group share one, unless
-// the group broadcasts.
+// SubscriberOf returns the subscriber index of a group member, for RecordDelivery. All members share one,
+// unless the group broadcasts.
 func (l *Ledger) SubscriberOf(group, member int) int {
-	views := l.byGroup[group]
-	return views[member%len(views)]
+	subscribers := l.byGroup[group]
+	return subscribers[member%len(subscribers)]
 }

@@ -63,9 +63,9 @@ func TestLedgerMemory(t *testing.T) {
 	}
 }
 
-// TestPlacesAreBounded: with everything acknowledged and nothing received, the
+// TestLocationsAreBounded: with everything acknowledged and nothing received, the
 // ledger forgets places, not messages.
-func TestPlacesAreBounded(t *testing.T) {
+func TestLocationsAreBounded(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*")
 	l.accounts[0].locations = newLocationTable(64, 36)

@@ -5,17 +5,16 @@ import (
 	"math/bits"
 )
 
-// location is where a broker stored a message; Broker is an index of state.Brokers.
+// location is where a message is stored. Broker is an index of state.brokers.
 type location struct {
 	Offset        int64
 	Broker, Queue int32
 }
 
-// locationTable remembers where the messages are stored that some group has yet to receive. The
-// latest are in a table. Those that are not received for long move to a map of limited
-// size, beyond which places are forgotten. Only one goroutine may use it at a time.
+// locationTable maps sequence numbers to locations. The latest are in a direct-mapped table. Evicted entries
+// move to a bounded map, and are forgotten when that is full. It is not safe for concurrent use.
 type locationTable struct {
-	table       []locationSlot // by sequence modulo its length; made when first needed
+	table       []locationSlot // indexed by sequence modulo its length; allocated on first use
 	slots       int
 	overflow    map[int64]location
 	maxOverflow int
@@ -26,12 +25,10 @@ type locationSlot struct {
 	place    location
 }
 
-// newLocationTable makes a table for the latest slots messages and a map for room others.
-func newLocationTable(slots, room int) locationTable {
-	return locationTable{slots: 1 << bits.Len(uint(max(1, slots)-1)), maxOverflow: room}
+func newLocationTable(slots, maxOverflow int) locationTable {
+	return locationTable{slots: 1 << bits.Len(uint(max(1, slots)-1)), maxOverflow: maxOverflow}
 }
 
-// Put remembers the place of a message.
 func (p *locationTable) Put(sequence int64, at location) {
 	if p.table == nil {
 		p.table = make([]locationSlot, max(1, p.slots))
@@ -53,7 +50,7 @@ func (p *locationTable) putOverflow(sequence int64, at location) {
 	p.overflow[sequence] = at
 }
 
-// Take returns the place of a message and forgets it; ok is false when it is not known.
+// Take is Get, and also removes the entry.
 func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 	if p.table == nil {
 		return at, false
@@ -70,7 +67,6 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 	return at, ok
 }
 
-// Get returns the place of a message; ok is false when it is not known.
 func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 	if len(p.table) > 0 {
 		if s := &p.table[int(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
@@ -81,7 +77,6 @@ func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 	return at, ok
 }
 
-// Len returns how many places are known.
 func (p *locationTable) Len() (n int) {
 	for range p.All() {
 		n++
@@ -89,7 +84,7 @@ func (p *locationTable) Len() (n int) {
 	return n
 }
 
-// All returns the places that are known, in no order.
+// All yields the entries in no particular order.
 func (p *locationTable) All() iter.Seq2[int64, location] {
 	return func(yield func(int64, location) bool) {
 		for _, s := range p.table {

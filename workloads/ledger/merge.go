@@ -3,26 +3,21 @@ package ledger
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"rmqbench/results"
 )
 
-// mergeStates merges the ledgers of several generators of one run. Each generator knows
-// what its own producers sent and its own consumers received. Sets are united, counts are
-// added. The given states must not be used afterwards.
+// mergeStates merges the ledgers of a run's generators, each of which knows only its own sends and deliveries.
+// It consumes its arguments, and fails if they are not of one run.
 //
-// If members of one group on two generators received the same message, both generators
-// took it for the first delivery. After the merge the second delivery is judged as a single
-// generator would judge it: it is a retry if the message had been failed, a replay if its
-// offset is after that of a rewind, a redelivery if it is in the window of an event, and
-// otherwise a duplicate. Order is only checked among the messages that one generator
-// received.
-//
-// An error says which states do not belong together.
+// If members of a group on two generators received the same message, each counted a first delivery. The merge
+// classifies the second one as a single generator would: as a retry, replay, redelivery or duplicate. Order is
+// not checked across generators.
 func mergeStates(all ...*state) (*state, error) {
 	if len(all) == 0 {
-		return nil, errors.New("merge ledgers: there are none")
+		return nil, errors.New("merge ledgers: none given")
 	}
 	out := all[0]
 	for _, s := range all[1:] {
@@ -38,7 +33,7 @@ func (s *state) merge(t *state) error {
 		return err
 	}
 	if t.savedAt.Before(s.savedAt) {
-		s.savedAt = t.savedAt // it is good as of the oldest
+		s.savedAt = t.savedAt // the result is only as recent as its oldest part
 	}
 	brokers := s.adoptBrokers(t.brokers)
 	m := make([]subscriberMerge, len(s.subscribers))
@@ -63,7 +58,6 @@ func (s *state) merge(t *state) error {
 	return nil
 }
 
-// checkSameRun reports why two states are not of one run.
 func (s *state) checkSameRun(t *state) error {
 	switch {
 	case s.run != t.run:
@@ -87,7 +81,7 @@ func (s *state) checkSameRun(t *state) error {
 	return nil
 }
 
-// adoptBrokers returns the numbers in s of the brokers of another state.
+// adoptBrokers maps the broker indices of another state to those of s, adding new brokers.
 func (s *state) adoptBrokers(names []string) []int32 {
 	out := make([]int32, len(names))
 	for i, name := range names {
@@ -101,18 +95,17 @@ func (s *state) adoptBrokers(names []string) []int32 {
 	return out
 }
 
-// subscriberMerge is what came of merging one view.
+// subscriberMerge accumulates the repeated deliveries found while merging one subscriber.
 type subscriberMerge struct {
 	subscriber *subscriber
-	// replayed and redelivered are second deliveries whose place gives the cause,
-	// again are those of messages seen by both that did not come as a retry.
+	// replayed and redelivered count offsets that both generators received and that have a cause. seenByBoth
+	// counts messages that both received, except for retries.
 	replayed, redelivered, seenByBoth int64
-	deferred                          int64               // of all accounts of the view
-	causeless                         []results.Violation // by place, of those without
-	twice                             []results.Violation // by number
+	deferred                          int64               // sum of subscription.deferred
+	byLocation                        []results.Violation // repeats without a cause, identified by location
+	byMessage                         []results.Violation // repeats identified by sequence number
 }
 
-// mergeQueues unites what the views got from each queue.
 func (m *subscriberMerge) mergeQueues(t *subscriber) {
 	m.subscriber.consumedAll = m.subscriber.consumedAll && t.consumedAll
 	for _, q := range t.queues {
@@ -129,9 +122,7 @@ func (m *subscriberMerge) mergeQueues(t *subscriber) {
 
 func (m *subscriberMerge) mergeQueue(p, q *queueState) {
 	both := new(SequenceSet)
-	for from, to := range p.received.And(&q.received) {
-		both.AddRange(from, to)
-	}
+	union(both, p.received.And(&q.received))
 	p.mergeRewinds(q)
 	p.mergeWindows(q)
 	p.received.Union(&q.received)
@@ -153,7 +144,7 @@ func (m *subscriberMerge) mergeQueue(p, q *queueState) {
 	}
 }
 
-// classifyRepeat finds why an offset was delivered to both.
+// classifyRepeat finds the cause of an offset that both generators received.
 func (m *subscriberMerge) classifyRepeat(p *queueState, offset int64) {
 	switch p.takeCause(offset) {
 	case Replayed:
@@ -161,8 +152,8 @@ func (m *subscriberMerge) classifyRepeat(p *queueState, offset int64) {
 	case Redelivered, undecided:
 		m.redelivered++
 	default:
-		if len(m.causeless) < results.MaxViolations {
-			m.causeless = append(m.causeless, results.Violation{
+		if len(m.byLocation) < results.MaxViolations {
+			m.byLocation = append(m.byLocation, results.Violation{
 				Kind: results.KindDuplicated, Group: m.subscriber.displayName(), Producer: -1, Sequence: -1,
 				Broker: p.broker, Queue: int(p.id), Offset: offset, Retry: p.retry,
 			})
@@ -170,9 +161,8 @@ func (m *subscriberMerge) classifyRepeat(p *queueState, offset int64) {
 	}
 }
 
-// mergeRewinds merges the rewinds of one queue, event by event. An offset that
-// one of the generators delivered for the first time since the rewind, and
-// another had delivered before, came again.
+// mergeRewinds merges the rewinds of a queue by event. An offset that is fresh for one generator, and that the
+// other had received before the rewind, is a replay.
 func (q *queueState) mergeRewinds(t *queueState) {
 	for i := range t.rewinds {
 		b := &t.rewinds[i]
@@ -191,7 +181,6 @@ func (q *queueState) mergeRewinds(t *queueState) {
 	slices.SortFunc(q.rewinds, func(a, b rewind) int { return int(a.event - b.event) })
 }
 
-// findBlocked finds the offsets that both had got before the rewind.
 func (r *rewind) findBlocked(b *rewind, got, other *SequenceSet) {
 	var mine, others SequenceSet
 	r.blocked = SequenceSet{}
@@ -200,8 +189,7 @@ func (r *rewind) findBlocked(b *rewind, got, other *SequenceSet) {
 	union(&r.blocked, mine.And(&others))
 }
 
-// merge takes in what another generator knows of the same rewind; got and
-// other are what each got of the queue.
+// merge adds another generator's record of the same rewind. got and other are the offsets that each received.
 func (r *rewind) merge(b *rewind, got, other *SequenceSet) {
 	if r.pending && !b.pending {
 		r.from, r.pending = b.from, false
@@ -215,7 +203,6 @@ func (r *rewind) merge(b *rewind, got, other *SequenceSet) {
 	r.fresh = *fresh
 }
 
-// mergeWindows merges the windows of one queue, event by event.
 func (q *queueState) mergeWindows(t *queueState) {
 	for i := range t.windows {
 		w := &t.windows[i]
@@ -234,13 +221,15 @@ func (q *queueState) mergeWindows(t *queueState) {
 	slices.SortFunc(q.windows, func(a, b redeliveryWindow) int { return int(a.event - b.event) })
 }
 
-func union(s *SequenceSet, ranges func(func(from, to int64) bool)) {
+// union adds ranges to s and returns how many numbers were new.
+func union(s *SequenceSet, ranges iter.Seq2[int64, int64]) (added int64) {
 	for from, to := range ranges {
-		s.AddRange(from, to)
+		added += s.AddRange(from, to)
 	}
+	return added
 }
 
-// finish counts what was seen by two generators and was no retry.
+// finish divides the messages that two generators received among replays, redeliveries and duplicates.
 func (m *subscriberMerge) finish(s *state) {
 	all := m.seenByBoth + m.deferred - m.subscriber.explained
 	replayed := min(m.replayed, all)
@@ -250,21 +239,20 @@ func (m *subscriberMerge) finish(s *state) {
 	m.subscriber.replayed += replayed
 	m.subscriber.redelivered += redelivered
 	m.subscriber.duplicated += left
-	named := m.causeless
-	if m.seenByBoth == left { // then it is known which messages they are
-		named = m.twice
+	named := m.byLocation
+	if m.seenByBoth == left { // all are duplicates, so the messages can be named
+		named = m.byMessage
 	}
 	for _, v := range named[:min(int64(len(named)), left)] {
 		s.addViolation(v)
 	}
 }
 
-// merge unites the accounts of one producer.
 func (a *account) merge(s *state, b *account, m []subscriberMerge, brokers []int32) {
 	s.countUnackedDeliveries(a, b)
 	s.countUnackedDeliveries(b, a)
 	a.local = a.local || b.local
-	a.next.Store(max(a.next.Load(), b.next.Load())) // that of a producer of others is 0
+	a.next.Store(max(a.next.Load(), b.next.Load())) // it is 0 for a remote producer
 	a.gaps += b.gaps
 	a.failedReceived += b.failedReceived
 	a.unknownReceived += b.unknownReceived
@@ -291,13 +279,13 @@ func (a *account) merge(s *state, b *account, m []subscriberMerge, brokers []int
 	}
 }
 
-// countUnackedDeliveries counts the messages of a, which has their outcomes, that b received
-// and that were not acknowledged. What is filtered only a knows.
+// countUnackedDeliveries counts the unacknowledged messages that b received. a must be the producer's own
+// account, because only that has the outcomes.
 func (s *state) countUnackedDeliveries(a, b *account) {
 	for k := range b.subs {
 		v := &b.subs[k]
-		a.failedReceived += a.storeAll(a.failed.And(&v.seen))
-		a.unknownReceived += a.storeAll(a.unknown.And(&v.seen))
+		a.failedReceived += union(&a.stored, a.failed.And(&v.seen))
+		a.unknownReceived += union(&a.stored, a.unknown.And(&v.seen))
 		for from, to := range a.rolledBack.And(&v.seen) {
 			for ; from < to; from++ {
 				a.visible += boolToInt(a.stored.Add(from))
@@ -307,13 +295,6 @@ func (s *state) countUnackedDeliveries(a, b *account) {
 			}
 		}
 	}
-}
-
-func (a *account) storeAll(ranges func(func(from, to int64) bool)) (n int64) {
-	for from, to := range ranges {
-		n += a.stored.AddRange(from, to)
-	}
-	return n
 }
 
 func (v *subscription) merge(w *subscription, m *subscriberMerge, producer int) {
@@ -332,16 +313,14 @@ func (v *subscription) merge(w *subscription, m *subscriberMerge, producer int) 
 	v.seen.Union(&w.seen)
 	v.filtered.Union(&w.filtered)
 	v.secondRetryAllowed.Union(&w.secondRetryAllowed)
-	for from, to := range v.retryAllowed.And(&w.retryAllowed) {
-		v.secondRetryAllowed.AddRange(from, to)
-	}
+	union(&v.secondRetryAllowed, v.retryAllowed.And(&w.retryAllowed))
 	v.retryAllowed.Union(&w.retryAllowed)
 	v.pendingRetries.Union(&w.pendingRetries)
 	v.firstSeenAsRetry.Union(&w.firstSeenAsRetry)
 	v.dead.Union(&w.dead)
 }
 
-// mergeSeenByBoth takes a message that both received: one of the deliveries was not the first.
+// mergeSeenByBoth accounts for a message that both generators counted as a first delivery.
 func (v *subscription) mergeSeenByBoth(w *subscription, sequence int64, m *subscriberMerge, producer int) {
 	v.received--
 	if v.pendingRetries.Has(sequence) {
@@ -349,8 +328,8 @@ func (v *subscription) mergeSeenByBoth(w *subscription, sequence int64, m *subsc
 	} else {
 		w.pendingRetries.Remove(sequence)
 	}
-	stray := v.firstSeenAsRetry.Has(sequence) || w.firstSeenAsRetry.Has(sequence)
-	if stray && (v.takeRetry(sequence) || w.takeRetry(sequence)) {
+	firstAsRetry := v.firstSeenAsRetry.Has(sequence) || w.firstSeenAsRetry.Has(sequence)
+	if firstAsRetry && (v.takeRetry(sequence) || w.takeRetry(sequence)) {
 		if !v.firstSeenAsRetry.Remove(sequence) {
 			w.firstSeenAsRetry.Remove(sequence)
 		}
@@ -358,8 +337,8 @@ func (v *subscription) mergeSeenByBoth(w *subscription, sequence int64, m *subsc
 		return
 	}
 	m.seenByBoth++
-	if len(m.twice) < results.MaxViolations {
-		m.twice = append(m.twice, results.Violation{
+	if len(m.byMessage) < results.MaxViolations {
+		m.byMessage = append(m.byMessage, results.Violation{
 			Kind: results.KindDuplicated, Group: m.subscriber.displayName(), Producer: producer, Sequence: sequence, Queue: -1, Offset: -1,
 		})
 	}

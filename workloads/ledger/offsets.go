@@ -14,15 +14,15 @@ import (
 
 // The consistency checks on offsets; results.Consistency defines what they count.
 //
-//   - Mismatches: the place in an acknowledgement is compared with the place of each view's
-//     first delivery. Whichever comes first waits for the other in a results.Places.
-//   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. Beyond
-//     the ring, a conflict shows as a new message at an offset that the view has received,
-//     or at the end as a missing message at such an offset.
-//   - Skips: holes in the offsets that a view received, and gaps in the order of fetching.
-//   - Backward steps: from the order of fetching, which only the driver knows (driver.Fetch).
-//     Handlers run concurrently, so the order of deliveries proves nothing.
-//   - Disappeared messages: see readback.go.
+//   - Mismatches: the location in an acknowledgement is compared with that of each subscriber's first delivery.
+//     Whichever comes first waits for the other in a locationTable.
+//   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. Beyond the ring, a conflict
+//     shows as a new message at an offset that the subscriber has already received, or at the end as a missing
+//     message at such an offset.
+//   - Skips: holes in the received offsets, and gaps in the fetch order.
+//   - Backward steps: from the fetch order, which only the driver knows (driver.Fetch). Handlers run
+//     concurrently, so the order of deliveries proves nothing.
+//   - Disappeared messages: see Ledger.RecordReadBack.
 
 const (
 	// ringBudget is the number of slots, of 8 bytes each, that the offset rings of one
@@ -35,8 +35,8 @@ const (
 	maxMessage  = 1<<messageBits - 1
 	laps        = 1 << (64 - messageBits)
 
-	// earlyLocations is the table size, for all producers of a view together, for messages that
-	// are received before their acknowledgement.
+	// earlyLocations is the total table size of one subscriber for deliveries that precede their
+	// acknowledgement.
 	earlyLocations = 1 << 12
 )
 
@@ -80,14 +80,12 @@ func (r *offsetRing) all(yield func(offset int64, message uint64) bool) {
 	}
 }
 
-// topicRings has the offset rings of one topic.
 type topicRings struct {
 	name  string
 	mu    sync.Mutex                      // held while a ring is added
 	rings atomic.Pointer[[][]*offsetRing] // by broker and queue; copied on write
 }
 
-// ringsOf returns the rings of a topic. Only New calls it.
 func (l *Ledger) ringsOf(topic string) *topicRings {
 	if l.topics[topic] == nil {
 		l.topics[topic] = &topicRings{name: topic}
@@ -102,7 +100,7 @@ func ringShift(queues int) int {
 	return bits.Len(uint(min(max(ringBudget/max(1, queues), minRing), maxRing))) - 1
 }
 
-// ring returns the ring of the queue of a place, or nil if the queue number is invalid.
+// ring returns the ring for a location, or nil if its queue number is invalid.
 func (l *Ledger) ring(t *topicRings, at location) *offsetRing {
 	if all := *t.rings.Load(); int(at.Broker) < len(all) && uint(at.Queue) < uint(len(all[at.Broker])) {
 		if r := all[at.Broker][at.Queue]; r != nil {
@@ -149,8 +147,8 @@ func (l *Ledger) identityOf(message uint64) payload.Identity {
 	return payload.Identity{Producer: int((message - 1) % n), Sequence: int64((message - 1) / n)}
 }
 
-// checkConflict checks that no other message was observed at a place. group is empty for an
-// acknowledgement. occupied says that the caller knows of another message there.
+// checkConflict checks that no other message was observed at a location. group is empty for an acknowledgement.
+// occupied means that the caller already knows of another message there.
 func (l *Ledger) checkConflict(a *account, seq int64, at location, group string, occupied bool) {
 	r := l.ring(a.topic, at)
 	if r == nil {
@@ -189,11 +187,10 @@ func violation(kind, group string, o results.Observation) results.Violation {
 	}
 }
 
-// noLocation stands for a place that is not known.
 var noLocation = location{Offset: -1}
 
-// locationOf returns the place in its topic from which r was delivered, or noLocation. Retries
-// come from another topic, or repeat an earlier delivery within the client.
+// locationOf returns the location of r in its topic. It is noLocation for a retry, which comes from another
+// topic or is repeated within the client.
 func (q *queueState) locationOf(r *driver.Received) location {
 	if q == nil || r.Offset < 0 || r.Retry || r.Attempt > 0 {
 		return noLocation
@@ -201,7 +198,7 @@ func (q *queueState) locationOf(r *driver.Received) location {
 	return location{Offset: r.Offset, Broker: q.brokerIndex, Queue: r.Queue}
 }
 
-// compareOffsets checks that view k received a message from where it was acknowledged.
+// compareOffsets checks that subscription k received a message from the location that was acknowledged.
 func (l *Ledger) compareOffsets(a *account, k int, seq int64, acked, received location) {
 	if acked.Offset < 0 || received.Offset < 0 {
 		return
@@ -230,9 +227,9 @@ func (l *Ledger) compareEarlyDeliveries(a *account, seq int64, acked location) {
 	}
 }
 
-// checkRepeat checks the place from which view k received a message again. before says that
-// the view has received that offset before. If it has not, the message was stored twice: that
-// is a duplicate and no mismatch, whichever copy reached a handler first.
+// checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If
+// it was not, the message was stored twice, which is a duplicate and not a mismatch, whichever copy arrived
+// first.
 func (l *Ledger) checkRepeat(a *account, k int, seq int64, at location, before bool) {
 	if at.Offset < 0 {
 		return
@@ -295,11 +292,11 @@ func (q *queueState) lowest() int64 {
 	return -1
 }
 
-// SetOffsetRanges records which offsets the queues of a group have at the end of the run. It
-// reports whether retention has deleted an offset that the group received.
-func (l *Ledger) SetOffsetRanges(group int, extents map[driver.Queue]driver.Position) (expired bool) {
+// SetOffsetRanges records the offset range of each of a group's queues at the end of the run. It reports
+// whether retention has deleted an offset that the group received.
+func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Position) (expired bool) {
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
-		if p, ok := extents[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
+		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
 			q.minOffset, q.maxOffset = p.Min, p.Max
 			expired = expired || q.received.Len() > 0 && q.lowest() < p.Min
 		}

@@ -7,16 +7,15 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// maxKeys is how many keys of a producer are remembered at least, if it is not known when a
-// key ends. Beyond that, the keys that were not seen for longest are forgotten.
+// maxKeys is the minimum number of keys remembered per producer when messagesPerKey is unknown. Beyond that,
+// the least recently seen keys are forgotten.
 const maxKeys = 1 << 18
 
-// keyOrder checks for one view that the messages of a producer come in the order in which
-// they were sent: those with the same key or, without keys, those of one queue. Only first
-// deliveries count, to any member, so a rebalance or a missing message does not matter. A
-// key is forgotten after its last message.
+// keyOrder checks that one subscriber receives a producer's messages in send order: per key or, without keys,
+// per queue. Only first deliveries count, so rebalances and missing messages do not affect it. A key is
+// forgotten after its last message.
 type keyOrder struct {
-	messagesPerKey int // messages of a key; 0: not known
+	messagesPerKey int // 0: unknown
 	limit          int
 	young, old     map[uint64]lastOfKey
 }
@@ -26,8 +25,8 @@ type lastOfKey struct {
 	n        int // messages so far
 }
 
-func newKeyOrder(life int) *keyOrder {
-	return &keyOrder{messagesPerKey: life, limit: maxKeys, young: map[uint64]lastOfKey{}}
+func newKeyOrder(perKey int) *keyOrder {
+	return &keyOrder{messagesPerKey: perKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
 }
 
 var orderSeed = maphash.MakeSeed()
@@ -46,7 +45,7 @@ func (o *keyOrder) check(seq int64, r *driver.Received) bool {
 			last.sequence = -1
 		}
 	}
-	turn := seq > last.sequence
+	inOrder := seq > last.sequence
 	last.n++
 	last.sequence = max(last.sequence, seq)
 	switch {
@@ -56,17 +55,17 @@ func (o *keyOrder) check(seq int64, r *driver.Received) bool {
 		o.young[key] = last
 		o.rotate()
 	}
-	return turn
+	return inOrder
 }
 
-// rotate limits the number of keys whose last message is not known.
+// rotate drops the older generation of keys when the young one is full.
 func (o *keyOrder) rotate() {
 	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
 		o.old, o.young = o.young, map[uint64]lastOfKey{}
 	}
 }
 
-// markUnordered marks the groups for which the order of no producer's messages is checked.
+// markUnordered marks the groups that had no order check.
 func (l *Ledger) markUnordered(groups []results.GroupLedger) {
 	checked := map[string]bool{}
 	for _, a := range l.accounts {

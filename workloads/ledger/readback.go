@@ -13,7 +13,7 @@ func (l *Ledger) HasConflicts() bool {
 	return len(l.conflicts) > 0
 }
 
-// received returns the messages that some view received. The caller holds the lock.
+// received returns the messages that any subscriber received. The caller holds the lock.
 func (a *account) received() *SequenceSet {
 	if a.filtered {
 		return &a.readFiltered
@@ -28,8 +28,8 @@ func (a *account) received() *SequenceSet {
 	return all
 }
 
-// RecordReadBack records the messages that were received and are not in stored, which has
-// the content of the topics by producer.
+// RecordReadBack records as disappeared the messages that were received but are not in stored, the content of
+// the topics by producer number.
 func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 	var examples []results.Observation
 	index := map[uint64]int{} // of examples, by message number
@@ -64,9 +64,10 @@ func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 	l.readBack = true
 }
 
-const MaxReadBack = 2_000_000 // messages
+// MaxReadBack is the maximum number of messages in a run whose topics can be read back.
+const MaxReadBack = 2_000_000
 
-// SnapshotAcked copies which messages of each producer are acknowledged now.
+// SnapshotAcked returns a copy of the acknowledged sequence numbers, by producer number.
 func (l *Ledger) SnapshotAcked() []SequenceSet {
 	all := make([]SequenceSet, len(l.accounts))
 	for i, a := range l.accounts {
@@ -89,7 +90,7 @@ func (l *Ledger) AllStored(stored []SequenceSet) bool {
 	})
 }
 
-// ExceedsReadBack reports whether a message may have been received that account.read does not have.
+// ExceedsReadBack reports whether a sequence number beyond MaxReadBack makes RecordReadBack incomplete.
 func (l *Ledger) ExceedsReadBack() bool {
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
 		a.Lock()

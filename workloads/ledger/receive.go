@@ -9,20 +9,19 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// Delivery says whether a group received a message for the first time, or why again.
+// Delivery classifies a received message.
 type Delivery uint8
 
 const (
-	Foreign     Delivery = iota // not of this run, or not known which message of it
-	First                       // for the first time
-	Retried                     // again: the handler had failed it
-	Replayed                    // again: the group had been rewound
-	Redelivered                 // again: it was perhaps not committed when members or a broker came or went
-	Duplicated                  // again, without a reason
+	Foreign     Delivery = iota // not of this run, unidentifiable, or not subscribed to
+	First                       // the first delivery
+	Retried                     // repeated because the handler failed
+	Replayed                    // repeated because the group was rewound
+	Redelivered                 // repeated because it may have been uncommitted at a rebalance or restart
+	Duplicated                  // repeated without a cause
 )
 
-// queueOfDelivery returns the accounts of the queue that r came from, or nil if its number cannot be
-// right.
+// queueOfDelivery returns the state of the queue that r came from, or nil if the queue number is invalid.
 func (l *Ledger) queueOfDelivery(v *subscriber, r *driver.Received) *queueState {
 	return l.queueOf(v, l.brokerIndex(r.Broker), r.Queue, r.Retry)
 }
@@ -41,8 +40,7 @@ func (l *Ledger) queueOf(v *subscriber, broker, number int32, retry bool) *queue
 	return l.addQueue(v, broker, number, retry, at)
 }
 
-// addQueue makes the accounts of a queue. Readers look at the lists without a
-// lock, so they are copied.
+// addQueue creates the state of a queue. The table is copied on write, because readers take no lock.
 func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool, at int) *queueState {
 	v.Lock()
 	defer v.Unlock()
@@ -66,8 +64,7 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool, at in
 	return queues[at]
 }
 
-// RecordDelivery accounts for a message that a view received. id is valid unless the delivery is
-// foreign.
+// RecordDelivery records and classifies a message that a subscriber received. id is valid unless d is Foreign.
 func (l *Ledger) RecordDelivery(sub int, r *driver.Received) (id payload.Identity, d Delivery) {
 	id, err := payload.ReadIdentity(r.Body)
 	v := l.subscribers[sub]
@@ -90,7 +87,7 @@ func (l *Ledger) RecordDelivery(sub int, r *driver.Received) (id payload.Identit
 	return id, Foreign
 }
 
-// recordOwn is the part of receive for messages of this run.
+// recordOwn records the delivery of a message of this run.
 func (l *Ledger) recordOwn(sub int, r *driver.Received, id payload.Identity, corrupt bool) Delivery {
 	v := l.subscribers[sub]
 	a := l.accounts[id.Producer]
@@ -107,7 +104,7 @@ func (l *Ledger) recordOwn(sub int, r *driver.Received, id payload.Identity, cor
 	return d
 }
 
-// recordLocked is the part of deliver that needs the locks.
+// recordLocked requires the locks of a and, unless it is nil, of q.
 func (l *Ledger) recordLocked(a *account, v *subscriber, q *queueState, id payload.Identity, r *driver.Received, corrupt bool) Delivery {
 	k, seq := a.subIndex[v.index], id.Sequence
 	switch {
@@ -122,7 +119,7 @@ func (l *Ledger) recordLocked(a *account, v *subscriber, q *queueState, id paylo
 		a.corrupt++
 		l.reportViolation(results.KindCorrupt, v, a.identity(seq), r)
 	}
-	before := false // this place was delivered before
+	before := false // whether this offset was delivered before
 	if q != nil && r.Offset >= 0 {
 		before = !q.received.Add(r.Offset)
 	}
@@ -143,8 +140,8 @@ func (l *Ledger) recordLocked(a *account, v *subscriber, q *queueState, id paylo
 	return d
 }
 
-// recordFirst accounts for a first delivery, from the place at. occupied says that the view has
-// received another message from there.
+// recordFirst records a first delivery. occupied means that the subscriber has received another message from
+// the same location.
 func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.Received, at location, occupied bool) {
 	v, seq := &a.subs[k], id.Sequence
 	v.received++
@@ -155,19 +152,19 @@ func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.
 	if a.filtered && seq < MaxReadBack {
 		a.readFiltered.Add(seq)
 	}
-	acked, placed := a.ackedLocation(seq)
+	acked, located := a.ackedLocation(seq)
 	switch {
 	case at.Offset < 0:
-	case placed && acked == at && !occupied: // the ring has seen just this, in the acknowledgement
+	case located && acked == at && !occupied: // the acknowledgement already went through the ring
 		a.offsetsCompared++
 	default:
 		l.checkConflict(a, seq, at, v.subscriber.name, occupied)
-		if placed {
+		if located {
 			l.compareOffsets(a, k, seq, acked, at)
 		}
 	}
 	switch {
-	case !placed && !a.acked.Has(seq):
+	case !located && !a.acked.Has(seq):
 		l.recordUnacked(a, k, *id, r, at)
 	case !v.filterUnknown:
 		a.outstanding--
@@ -178,13 +175,11 @@ func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.
 	}
 }
 
-// identity returns what is known of the identity of a message.
 func (a *account) identity(seq int64) payload.Identity {
 	return payload.Identity{Producer: int(a.producer), Sequence: seq}
 }
 
-// recordUnacked accounts for a first delivery of a message that is not acknowledged,
-// or not yet.
+// recordUnacked records the first delivery of a message that has no acknowledgement so far.
 func (l *Ledger) recordUnacked(a *account, k int, id payload.Identity, r *driver.Received, at location) {
 	seq := id.Sequence
 	switch {
@@ -211,8 +206,8 @@ func (l *Ledger) recordUnacked(a *account, k int, id payload.Identity, r *driver
 	a.subs[k].notifyExpected(id.Intended, id.Due != 0)
 }
 
-// ackedLocation returns the place in the acknowledgement of a received message, if it is known.
-// It forgets the place once every view has received the message.
+// ackedLocation returns the acknowledged location of a received message, if known. It forgets the location once
+// every subscriber has received the message.
 func (a *account) ackedLocation(seq int64) (at location, ok bool) {
 	for k := range a.subs {
 		if len(a.subs) > 1 && !a.subs[k].filterUnknown && a.isMissing(k, seq) {
@@ -222,8 +217,7 @@ func (a *account) ackedLocation(seq int64) (at location, ok bool) {
 	return a.locations.Take(seq)
 }
 
-// recordRepeat accounts for a message that the view had received before. before says that the same
-// offset was delivered before.
+// recordRepeat classifies a repeated delivery. before means that the same offset was delivered before.
 func (l *Ledger) recordRepeat(a *account, k int, q *queueState, seq int64, r *driver.Received, before bool) Delivery {
 	v := &a.subs[k]
 	if v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
@@ -265,14 +259,13 @@ func (l *Ledger) recordRepeat(a *account, k int, q *queueState, seq int64, r *dr
 	return Duplicated
 }
 
-// recordRetry records one of the retries that a failed message still had to come.
 func recordRetry(v *subscription, seq int64) Delivery {
 	v.takeRetry(seq)
 	v.retried++
 	return Retried
 }
 
-// recordForeign counts a message that belongs to no known producer. q is nil or locked.
+// recordForeign counts a message that the subscriber should not have received. q is nil or locked.
 func (l *Ledger) recordForeign(kind string, v *subscriber, q *queueState, id payload.Identity, r *driver.Received) {
 	if q != nil && v.contiguous {
 		q.foreign.Add(r.Offset)
@@ -290,7 +283,6 @@ func (l *Ledger) recordForeign(kind string, v *subscriber, q *queueState, id pay
 	l.reportViolation(kind, v, id, r)
 }
 
-// reportViolation adds a violation to the list, if there is room.
 func (l *Ledger) reportViolation(kind string, v *subscriber, id payload.Identity, r *driver.Received) {
 	l.addViolation(results.Violation{
 		Kind: kind, Group: v.name, Producer: id.Producer, Sequence: id.Sequence,

@@ -9,13 +9,12 @@ import (
 	"rmqbench/results"
 )
 
-// Join joins the shards' ledgers message by message, which is the only way to know
-// what is lost. A shard without a ledger is left out and noted. If the ledger of a shard is missing,
-// or older than its end, its consumers may have received what the others lack: then nothing counts
-// as lost.
+// Join merges the saved ledgers of a run's shards message by message, which is the only way to know what was
+// lost. It implements results.LedgerJoin. A shard without a ledger is omitted and noted. If any ledger is
+// missing or outdated, nothing counts as lost, because that shard may have received what the others lack.
 func Join(recs []*results.Record) (whole results.Ledger, notes []string, err error) {
 	var all []*state
-	known := 0 // shards of which all is known
+	known := 0 // shards with a final ledger
 	for _, r := range recs {
 		state, err := readState(r.Dir)
 		if err != nil {
@@ -37,7 +36,7 @@ func Join(recs []*results.Record) (whole results.Ledger, notes []string, err err
 		return whole, nil, err
 	}
 	whole, _ = state.summarizeAsSaved()
-	for i := range whole.Groups { // the ledger's file does not have this
+	for i := range whole.Groups { // the file does not store Unordered
 		for _, r := range recs {
 			if slices.ContainsFunc(r.Run.Ledger.Groups, func(g results.GroupLedger) bool { return g.Name == whole.Groups[i].Name && g.Unordered }) {
 				whole.Groups[i].Unordered = true
@@ -50,15 +49,14 @@ func Join(recs []*results.Record) (whole results.Ledger, notes []string, err err
 	return whole, notes, nil
 }
 
-// markOutdated is for the ledger of a generator that was killed after its last save. Messages that it
-// sent later are not foreign to the others.
+// markOutdated marks the ledger of a generator that was killed after its last save, so that its later messages
+// do not count as foreign.
 func (s *state) markOutdated() {
 	for _, a := range s.accounts {
 		a.local = false
 	}
 }
 
-// markLostAsUnreached makes messages that seem to be lost ones that were not reached.
 func markLostAsUnreached(l *results.Ledger) {
 	l.Left, l.Lost = l.Left+l.Lost, 0
 	for i := range l.Groups {

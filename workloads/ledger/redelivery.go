@@ -9,53 +9,42 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// Second deliveries, and what may cause them.
+// A repeated delivery is classified by the first of these rules that applies.
 //
-// When a view receives a message again, it is the first of these that applies.
+//   - Retried: the handler failed on the message (RecordHandlerFailure), and no retry has arrived since. Each
+//     failure allows one retry. If the message has the same offset as before and the broker does not mark it as
+//     a retry, rewinds and events are considered first, and the retry is still expected. A failed message that
+//     is never retried is lost, unless it is in the dead letter queue or the group had not consumed everything.
+//   - Replayed: the queue was rewound to this offset or below after the offset had been delivered. Each rewind
+//     allows one more delivery. An offset that is not delivered again counts as not replayed, unless the next
+//     rewind overtook it.
+//   - Redelivered: the offset lies in the window of an event (ExpectRedelivery), such as a rebalance or a
+//     restart. Consumers commit, and brokers persist commits, only every few seconds, so each event allows one
+//     redelivery of the offsets lo < offset ≤ hi. lo is the highest offset received commitDelay before the
+//     event, or −1 if the queue had not been read for that long; after a rewind it is the highest offset
+//     replayed by then. hi is the highest offset received up to RebalanceWindow after the event. A rewind is an
+//     event too, for the messages in progress: those of the last maxOvertaking offsets that had not been
+//     received, and those received until the replay begins or rewindWindow is over. In a POP group an ack may
+//     be lost, after which the broker revives the message through the retry topic. Each event allows one such
+//     delivery per message.
+//   - Duplicated: none of the above. A message that was stored at two offsets is always a duplicate.
 //
-//   - Retried: the handler failed on the message (RecordHandlerFailure), and no retry has come
-//     since. Each failed attempt allows for one retry. If the message comes from the same
-//     offset as before, and the broker does not mark it as a retry, a rewind or an event is
-//     considered first: the retry is then still to come. A failed message that never comes
-//     again is lost, unless it is in the dead letter queue (dead) or the group had not
-//     consumed everything.
-//   - Replayed: the queue was rewound to this offset or a lower one after the offset had
-//     been delivered. Each rewind allows for one more delivery. An offset that does not come
-//     again counts as NotReplayed, unless the next rewind overtook it.
-//   - Redelivered: the offset lies in the window of an event (expectRedelivery): members
-//     came or went, or a consumer or a broker was restarted. Consumers commit every few
-//     seconds, and brokers save these commits every few seconds. So messages that are
-//     delivered around an event may come again, to another member. Each event allows for
-//     one redelivery of an offset.
-//     The window of a queue is Lo < offset ≤ Hi. Lo is the highest offset that had been
-//     received commitDelay before the event, or −1 if the queue had not been read for that
-//     long; after a rewind it is the highest offset replayed by then. Hi is the highest
-//     offset received at the event or, while queues change hands, within RebalanceWindow after it.
-//     A rewind is such an event too, for the messages that members are working on: those of
-//     the last results.Overtaking offsets that had not been received, and those that are
-//     received until the replay begins or rewindWindow is over.
-//     A group that pops acknowledges each message. If an acknowledgement gets lost, the
-//     broker delivers the message again by the retry topic after a while. Each event allows
-//     for one such delivery of a message.
-//   - Duplicated: none of the above. A message that was stored twice, at two offsets, always
-//     counts as duplicated.
-//
-// The ledger keeps the windows of the last MaxEvents events. It lists the last maxRewinds
-// rewinds, and keeps only the figures of older ones.
+// The ledger keeps the windows of the last MaxEvents events and the last maxRewinds rewinds. Of older rewinds
+// it keeps only the counts.
 const (
 	commitDelay     = 20 * time.Second
 	RebalanceWindow = 5 * time.Second
 	rewindWindow    = 30 * time.Second
-	reviveDelay     = 10 * time.Second // how late a broker may notice that an acknowledgement is missing
-	replayGrace     = 2 * time.Second  // how long after the first replayed message others may come that members were working on
+	reviveDelay     = 10 * time.Second // how late a broker may notice a missing ack
+	replayGrace     = 2 * time.Second  // how long messages in progress may still arrive after a replay has begun
 	MaxEvents       = 16
 	maxRewinds      = 8
-	// maxCheckpoints are made once a second. There are enough that the oldest is commitDelay old.
+	// maxCheckpoints is large enough for the oldest checkpoint to be commitDelay old.
 	maxCheckpoints     = 24
 	checkpointInterval = time.Second
 )
 
-// checkpoint is how far a queue had been received at a time.
+// checkpoint is the position in a queue at a time (Unix nanoseconds).
 type checkpoint struct{ at, position int64 }
 
 // recordFirst records the first delivery of a message, or of an offset.
@@ -74,15 +63,14 @@ func (q *queueState) recordFirst(offset int64) {
 	}
 }
 
-// recordRepeat records that an offset was delivered again for a good reason.
+// recordRepeat records a repeated delivery that has a cause.
 func (q *queueState) recordRepeat(offset int64) {
 	q.position = max(q.position, offset)
 	q.extendWindows(offset)
 }
 
-// extendWindows extends the growing windows to the offset. inProgress reports whether a rewind has just
-// set the queue back. Members were then still working on messages that come for the first
-// time now, so these do not show how far the group has read.
+// extendWindows extends the growing windows to offset. inProgress reports that a rewind has just reset the
+// queue: first deliveries are then of messages that were in progress, and do not advance the position.
 func (q *queueState) extendWindows(offset int64) (inProgress bool) {
 	for i := range q.windows {
 		if w := &q.windows[i]; w.growUntil > 0 {
@@ -93,9 +81,8 @@ func (q *queueState) extendWindows(offset int64) (inProgress bool) {
 	return inProgress
 }
 
-// openWindow begins a window of the offsets after lo, which grows until a time (Unix
-// nanoseconds). It reports false if the queue has the window already, because it was
-// first read during the event.
+// openWindow opens a window of the offsets after lo, which grows until a time (Unix nanoseconds). It returns
+// false if the queue already has the event's window, because it was first read during the event.
 func (q *queueState) openWindow(event, lo, until int64, unsharded bool) bool {
 	n := len(q.windows)
 	if n > 0 && q.windows[n-1].event == event {
@@ -107,16 +94,13 @@ func (q *queueState) openWindow(event, lo, until int64, unsharded bool) bool {
 	w := redeliveryWindow{event: event, lo: lo, hi: q.position, growUntil: until}
 	if !unsharded {
 		w.hi = q.highest
-		for from, to := range q.received.RangesFrom(lo + 1) {
-			w.before.AddRange(from, to)
-		}
+		union(&w.before, q.received.RangesFrom(lo+1))
 	}
 	q.windows = append(q.windows, w)
 	q.countGrowing()
 	return true
 }
 
-// countGrowing counts the windows that grow.
 func (q *queueState) countGrowing() {
 	q.growing = 0
 	for i := range q.windows {
@@ -126,7 +110,7 @@ func (q *queueState) countGrowing() {
 	}
 }
 
-// tick makes a mark, once a second, and ends windows whose time is over.
+// tick closes expired windows and takes a checkpoint once per checkpointInterval.
 func (q *queueState) tick(now int64) {
 	if q.growing > 0 {
 		for i := range q.windows {
@@ -143,8 +127,7 @@ func (q *queueState) tick(now int64) {
 	q.checkpointCount++
 }
 
-// committedFloor returns the offset up to which everything is certainly committed: what
-// comes after it perhaps is not.
+// committedFloor returns the highest offset that has certainly been committed, or -1.
 func (q *queueState) committedFloor(now int64) int64 {
 	lo := int64(-1)
 	for i := max(0, q.checkpointCount-maxCheckpoints); i < q.checkpointCount; i++ {
@@ -155,8 +138,8 @@ func (q *queueState) committedFloor(now int64) int64 {
 	return lo
 }
 
-// beginReplay records that the replay of a rewind has begun, so that messages that members
-// were working on before have all come.
+// beginReplay shortens the window of the last rewind: once the replay has begun, the messages that were in
+// progress have nearly all arrived.
 func (q *queueState) beginReplay(now int64) {
 	if q.growing == 0 {
 		return
@@ -185,7 +168,7 @@ func (l *Ledger) forEachQueue(group int, f func(v *subscriber, q *queueState)) {
 	}
 }
 
-// Tick tells the ledger the time, about once a second.
+// Tick advances the ledger's clock. Call it about once a second.
 func (l *Ledger) Tick(now time.Time) {
 	l.now.Store(now.UnixNano())
 	for g := range l.groups {
@@ -193,9 +176,8 @@ func (l *Ledger) Tick(now time.Time) {
 	}
 }
 
-// ExpectRedelivery says that members came or went, or that a consumer or a broker was
-// restarted. Messages that the group received just before, and may not have committed, can
-// then be delivered again.
+// ExpectRedelivery records an event, such as a rebalance or a restart, after which the group may receive
+// uncommitted messages once more.
 func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
@@ -205,8 +187,8 @@ func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 	})
 }
 
-// allowRevive reports whether a message may come by the retry topic because its
-// acknowledgement got lost at the last event. It allows that once per message.
+// allowRevive reports whether a lost POP ack at the last event explains a delivery through the retry topic. It
+// allows one per message.
 func (v *subscription) allowRevive(sequence, now int64) bool {
 	until := v.subscriber.reviveUntil.Load()
 	if now >= until {
@@ -218,8 +200,7 @@ func (v *subscription) allowRevive(sequence, now int64) bool {
 	return v.allowedRedeliveries.Add(sequence)
 }
 
-// beginEvent records a new event. Queues that are read for the first time before until get its
-// window as well.
+// beginEvent starts a new event. Queues that are first read before until get its window too.
 func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding bool) {
 	l.now.Store(max(l.now.Load(), now.UnixNano()))
 	for _, i := range l.byGroup[group] {
@@ -237,8 +218,8 @@ func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding boo
 	}
 }
 
-// RecordHandlerFailure records that the handler failed on the message that it was just given. The
-// message should come again, or become a dead letter.
+// RecordHandlerFailure records that the handler failed on a delivery. The message must then be retried or
+// become a dead letter.
 func (l *Ledger) RecordHandlerFailure(sub int, id payload.Identity) {
 	a, k := l.accountOf(sub, id)
 	if a == nil {
@@ -253,7 +234,7 @@ func (l *Ledger) RecordHandlerFailure(sub int, id payload.Identity) {
 	}
 }
 
-// accountOf returns the account of a message, or nil, and the index of the view in it.
+// accountOf returns the account of a message, or nil, and the index of the subscriber's subscription in it.
 func (l *Ledger) accountOf(sub int, id payload.Identity) (*account, int) {
 	if id.Producer < 0 || id.Producer >= len(l.accounts) || id.Sequence < 0 {
 		return nil, 0
@@ -265,7 +246,7 @@ func (l *Ledger) accountOf(sub int, id payload.Identity) (*account, int) {
 	return nil, 0
 }
 
-// RecordDeadLetter accounts for a message in the group's dead letter queue: it is not lost. It reports
+// RecordDeadLetter records a message in the group's dead letter queue, which therefore is not lost. It reports
 // whether the message belongs to this run.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
 	id, err := payload.ReadIdentity(r.Body)
@@ -289,7 +270,7 @@ func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
 	return ours
 }
 
-// RecordEarly records that a message came before it was due.
+// RecordEarly records that a delayed message was delivered before it was due.
 func (l *Ledger) RecordEarly(sub int, id payload.Identity, r *driver.Received) {
 	a, _ := l.accountOf(sub, id)
 	if a == nil {
@@ -304,9 +285,8 @@ func (l *Ledger) RecordEarly(sub int, id payload.Identity, r *driver.Received) {
 // undecided is a repeated delivery during a rewind whose target offset is not known yet.
 const undecided = Duplicated + 1
 
-// takeCause finds the reason why an offset is delivered again, and uses it up: one rewind,
-// or one event, explains only one more delivery. The newest rewind comes first, then the
-// oldest event.
+// takeCause classifies a repeated offset and uses up its cause, because each rewind or event explains only one
+// repeat. It tries the newest rewind first, then the oldest event.
 func (q *queueState) takeCause(offset int64) Delivery {
 	for i := len(q.rewinds) - 1; i >= 0; i-- {
 		r := &q.rewinds[i]

@@ -82,26 +82,26 @@ func (s *fixture) rewind(to int64) {
 // TestRepeatedDeliveries: each rule of what is the cause of a second delivery.
 func TestRepeatedDeliveries(t *testing.T) {
 	t.Parallel()
-	type figures struct{ Received, Lost, Duplicated, Retried, Replayed, Redelivered, NotReplayed, Dead, Left, Skipped int64 }
+	type counts struct{ Received, Lost, Duplicated, Retried, Replayed, Redelivered, NotReplayed, Dead, Left, Skipped int64 }
 	tests := []struct {
 		name string
 		run  func(s *fixture)
-		want figures
+		want counts
 	}{
 		{"twice without a cause", func(s *fixture) {
 			s.get(0, 100, First)
 			s.get(7, 8, Duplicated)
-		}, figures{Received: 100, Duplicated: 1}},
+		}, counts{Received: 100, Duplicated: 1}},
 		{"a retry comes", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
 			s.retry(7, 0, Retried)
-		}, figures{Received: 100, Retried: 1}},
+		}, counts{Received: 100, Retried: 1}},
 		{"a retry in place comes", func(s *fixture) { // orderly
 			s.get(0, 100, First)
 			s.fail(7)
 			s.get(7, 8, Retried)
-		}, figures{Received: 100, Retried: 1}},
+		}, counts{Received: 100, Retried: 1}},
 		{"failed again before the retry comes: two are to come", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
@@ -111,24 +111,24 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.retry(7, 0, Retried)
 			s.retry(7, 1, Retried)
 			s.retry(7, 2, Duplicated)
-		}, figures{Received: 100, Retried: 2, Redelivered: 1, Duplicated: 1}},
+		}, counts{Received: 100, Retried: 2, Redelivered: 1, Duplicated: 1}},
 		{"a retry comes twice", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
 			s.retry(7, 0, Retried)
 			s.retry(7, 0, Duplicated)
-		}, figures{Received: 100, Retried: 1, Duplicated: 1}},
+		}, counts{Received: 100, Retried: 1, Duplicated: 1}},
 		{"two attempts fail", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
 			s.retry(7, 0, Retried)
 			s.fail(7)
 			s.retry(7, 1, Retried)
-		}, figures{Received: 100, Retried: 2}},
+		}, counts{Received: 100, Retried: 2}},
 		{"a retry never comes", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
-		}, figures{Received: 100, Lost: 1}},
+		}, counts{Received: 100, Lost: 1}},
 		{"the last attempt failed and is dead", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
@@ -140,26 +140,26 @@ func TestRepeatedDeliveries(t *testing.T) {
 					s.t.Error("a dead letter is not ours")
 				}
 			}
-		}, figures{Received: 100, Retried: 1, Dead: 1}},
+		}, counts{Received: 100, Retried: 1, Dead: 1}},
 		{"dead without ever having come", func(s *fixture) {
 			s.get(0, 99, First)
 			_, r := s.at(99)
 			s.l.RecordDeadLetter(0, r)
-		}, figures{Received: 99, Dead: 1}},
+		}, counts{Received: 99, Dead: 1}},
 		{"a failed message comes from its place after a restart, and then as a retry", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
 			s.l.ExpectRedelivery(0, s.now)
 			s.get(7, 8, Redelivered)
 			s.retry(7, 0, Retried)
-		}, figures{Received: 100, Retried: 1, Redelivered: 1}},
+		}, counts{Received: 100, Retried: 1, Redelivered: 1}},
 		{"a retry is redelivered", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
 			s.retry(7, 0, Retried)
 			s.l.ExpectRedelivery(0, s.now)
 			s.retry(7, 0, Redelivered)
-		}, figures{Received: 100, Retried: 1, Redelivered: 1}},
+		}, counts{Received: 100, Retried: 1, Redelivered: 1}},
 		{"what was not committed comes again once", func(s *fixture) {
 			s.get(0, 40, First)
 			s.pass(30 * time.Second)
@@ -168,7 +168,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(40, 100, Redelivered)
 			s.get(40, 41, Duplicated) // once only
 			s.get(39, 40, Duplicated) // was committed
-		}, figures{Received: 100, Redelivered: 60, Duplicated: 2}},
+		}, counts{Received: 100, Redelivered: 60, Duplicated: 2}},
 		{"two events, twice", func(s *fixture) {
 			s.get(0, 100, First)
 			s.l.ExpectRedelivery(0, s.now)
@@ -176,7 +176,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(90, 100, Redelivered)
 			s.get(90, 100, Redelivered)
 			s.get(90, 91, Duplicated)
-		}, figures{Received: 100, Redelivered: 20, Duplicated: 1}},
+		}, counts{Received: 100, Redelivered: 20, Duplicated: 1}},
 		{"received soon after the event", func(s *fixture) {
 			s.get(0, 50, First)
 			s.pass(30 * time.Second)
@@ -187,13 +187,13 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(60, 100, First)
 			s.get(50, 60, Redelivered)
 			s.get(60, 61, Duplicated)
-		}, figures{Received: 100, Redelivered: 10, Duplicated: 1}},
+		}, counts{Received: 100, Redelivered: 10, Duplicated: 1}},
 		{"a queue first read soon after the event", func(s *fixture) {
 			s.l.ExpectRedelivery(0, s.now)
 			s.get(0, 100, First)
 			s.get(0, 100, Redelivered)
 			s.get(0, 1, Duplicated)
-		}, figures{Received: 100, Redelivered: 100, Duplicated: 1}},
+		}, counts{Received: 100, Redelivered: 100, Duplicated: 1}},
 		{"stored twice is a duplicate whatever happened", func(s *fixture) {
 			s.get(0, 100, First)
 			s.l.ExpectRedelivery(0, s.now)
@@ -202,39 +202,39 @@ func TestRepeatedDeliveries(t *testing.T) {
 			if _, d := s.l.RecordDelivery(0, r); d != Duplicated {
 				s.t.Errorf("is %d", d)
 			}
-		}, figures{Received: 100, Duplicated: 1}},
+		}, counts{Received: 100, Duplicated: 1}},
 		{"a rewind", func(s *fixture) {
 			s.get(0, 100, First)
 			s.rewind(30)
 			s.get(30, 100, Replayed)
 			s.get(30, 31, Duplicated)
 			s.get(29, 30, Duplicated)
-		}, figures{Received: 100, Replayed: 70, Duplicated: 2}},
+		}, counts{Received: 100, Replayed: 70, Duplicated: 2}},
 		{"a rewind that stops short", func(s *fixture) {
 			s.get(0, 100, First)
 			s.rewind(0)
 			s.get(0, 80, Replayed)
-		}, figures{Received: 100, Replayed: 80, NotReplayed: 20}},
+		}, counts{Received: 100, Replayed: 80, NotReplayed: 20}},
 		{"a rewind with messages that had not come before", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(50)
 			s.get(50, 90, Replayed)
 			s.get(90, 100, First)
-		}, figures{Received: 100, Replayed: 40}},
+		}, counts{Received: 100, Replayed: 40}},
 		{"a rewind is overtaken by another", func(s *fixture) {
 			s.get(0, 100, First)
 			s.rewind(0)
 			s.get(0, 20, Replayed)
 			s.rewind(10)
 			s.get(10, 100, Replayed)
-		}, figures{Received: 100, Replayed: 110}},
+		}, counts{Received: 100, Replayed: 110}},
 		{"a rewind is overtaken, and had left one out", func(s *fixture) {
 			s.get(0, 100, First)
 			s.rewind(0)
 			s.get(1, 20, Replayed)
 			s.rewind(10)
 			s.get(10, 100, Replayed)
-		}, figures{Received: 100, Replayed: 109, NotReplayed: 1}},
+		}, counts{Received: 100, Replayed: 109, NotReplayed: 1}},
 		{"the replay begins before the place is known", func(s *fixture) {
 			s.get(0, 100, First)
 			s.l.BeginRewind(0, s.now)
@@ -242,14 +242,14 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(40, 41, Replayed) // which turns out to be before the place
 			s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: 50}, nil)
 			s.get(60, 100, Replayed)
-		}, figures{Received: 100, Replayed: 50, Duplicated: 1}},
+		}, counts{Received: 100, Replayed: 50, Duplicated: 1}},
 		{"a rewind that fails", func(s *fixture) {
 			s.get(0, 100, First)
 			s.l.BeginRewind(0, s.now)
 			s.get(40, 41, Replayed)
 			s.l.EndRewind(0, nil, nil)
 			s.get(50, 51, Duplicated)
-		}, figures{Received: 100, Duplicated: 2}},
+		}, counts{Received: 100, Duplicated: 2}},
 		{"members come in the midst of the replay", func(s *fixture) {
 			s.get(0, 100, First)
 			s.pass(30 * time.Second) // all of it is committed
@@ -263,7 +263,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.pass(30 * time.Second)
 			s.l.ExpectRedelivery(0, s.now)
 			s.get(70, 71, Duplicated)
-		}, figures{Received: 100, Replayed: 80, Redelivered: 40, Duplicated: 2}},
+		}, counts{Received: 100, Replayed: 80, Redelivered: 40, Duplicated: 2}},
 		{"what was in hand at the rewind comes, and again", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(50)
@@ -271,7 +271,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(50, 90, Replayed)
 			s.get(90, 95, Redelivered)
 			s.get(95, 100, First)
-		}, figures{Received: 100, Replayed: 40, Redelivered: 5}},
+		}, counts{Received: 100, Replayed: 40, Redelivered: 5}},
 		{"what was in hand at the rewind, below others that were done, comes, and again", func(s *fixture) {
 			s.get(0, 60, First)
 			s.get(62, 90, First) // 60 and 61 take long
@@ -283,7 +283,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(90, 100, First)
 			s.get(60, 64, Duplicated) // once only
 			s.get(49, 50, Duplicated) // was through before, and is not replayed
-		}, figures{Received: 100, Replayed: 38, Redelivered: 2, Duplicated: 5}},
+		}, counts{Received: 100, Replayed: 38, Redelivered: 2, Duplicated: 5}},
 		{"what was in hand at the rewind does not tell how far the replay is", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(0)
@@ -296,7 +296,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(40, 90, Replayed)
 			s.get(90, 95, Redelivered)
 			s.get(95, 100, First)
-		}, figures{Received: 100, Replayed: 90, Redelivered: 25}},
+		}, counts{Received: 100, Replayed: 90, Redelivered: 25}},
 		{"members come when what was in hand at the rewind has come again", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(0)
@@ -306,7 +306,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.pass(10 * time.Second)
 			s.l.ExpectRedelivery(0, s.now)
 			s.get(90, 100, Redelivered)
-		}, figures{Received: 100, Replayed: 90, Redelivered: 20}},
+		}, counts{Received: 100, Replayed: 90, Redelivered: 20}},
 		{"a replay is in hand when the next rewind goes to a later place", func(s *fixture) {
 			s.get(0, 100, First)
 			s.rewind(0)
@@ -315,12 +315,12 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(50, 55, Replayed) // in hand
 			s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: 70}, nil)
 			s.get(70, 100, Replayed)
-		}, figures{Received: 100, Replayed: 85}},
+		}, counts{Received: 100, Replayed: 85}},
 		{"ahead: what is skipped is not lost", func(s *fixture) {
 			s.get(0, 50, First)
 			s.rewind(80)
 			s.get(80, 100, First)
-		}, figures{Received: 70, Skipped: 30}},
+		}, counts{Received: 70, Skipped: 30}},
 		{"ahead, and back again", func(s *fixture) {
 			s.get(0, 50, First)
 			s.rewind(80)
@@ -329,7 +329,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(40, 50, Replayed)
 			s.get(50, 79, First) // 79 does not come
 			s.get(80, 100, Replayed)
-		}, figures{Received: 99, Replayed: 30, Lost: 1}},
+		}, counts{Received: 99, Replayed: 30, Lost: 1}},
 		{"ahead from what had been committed", func(s *fixture) {
 			s.get(0, 10, First)
 			s.get(20, 50, First) // 10 to 19 were in hand
@@ -337,7 +337,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			at := driver.Queue{Broker: "b"}
 			s.l.EndRewind(0, map[driver.Queue]int64{at: 80}, map[driver.Queue]driver.Position{at: {Committed: 10}})
 			s.get(80, 100, First)
-		}, figures{Received: 60, Skipped: 40}},
+		}, counts{Received: 60, Skipped: 40}},
 	}
 	for _, c := range tests {
 		t.Run(strings.ReplaceAll(c.name, " ", "_"), func(t *testing.T) {
@@ -348,7 +348,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			path := t.TempDir() + "/ledger.bin"
 			got, rest := s.l.finish(func(int) bool { return true })
 			g := got.Groups[0]
-			f := figures{g.Received, g.Lost, g.Duplicated, g.Retried, g.Replayed, g.Redelivered, g.NotReplayed, g.Dead, g.Left, rest.Skipped}
+			f := counts{g.Received, g.Lost, g.Duplicated, g.Retried, g.Replayed, g.Redelivered, g.NotReplayed, g.Dead, g.Left, rest.Skipped}
 			if f != c.want {
 				t.Errorf("got  %+v\nwant %+v", f, c.want)
 			}

@@ -7,9 +7,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// BeginRewind records that the group is about to be set to another place. Call it before the
-// request to the broker, because members may begin the replay before the answer comes, and
-// call rewound afterwards.
+// BeginRewind records that the group's offsets are about to be reset. Call it before the request to the broker,
+// because the replay may begin before the response arrives, and call EndRewind afterwards.
 func (l *Ledger) BeginRewind(group int, now time.Time) {
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
@@ -29,9 +28,8 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 	})
 }
 
-// openRewindWindow begins the window of a rewind. It is for the messages that members were
-// working on: they come for the first time after the rewind, and may have lower offsets
-// than others that are done.
+// openRewindWindow opens the window for the messages that were in progress at a rewind. They are first received
+// after it, and may have lower offsets than messages that are done.
 func (q *queueState) openRewindWindow(event, until int64, unsharded bool) {
 	lo := max(-1, q.highest-maxOvertaking)
 	if !q.openWindow(event, lo, until, unsharded) {
@@ -39,19 +37,18 @@ func (q *queueState) openRewindWindow(event, until int64, unsharded bool) {
 	}
 	w := &q.windows[len(q.windows)-1]
 	for from, to := range q.received.RangesFrom(lo + 1) {
-		w.used.AddRange(from, to) // no member was working on it: only the rewind can bring it again
+		w.used.AddRange(from, to) // not in progress, so only the rewind can repeat it
 	}
 }
 
-// EndRewind records where each queue of the group was set to, and where the group stood
-// before, as far as known. Messages from the new offset on that had been received should
-// come again. If the new offset is further ahead, the skipped messages are not expected any
-// more. A queue that is not in set was not changed.
+// EndRewind records the new offset of each queue (set) and, as far as known, the previous positions (was).
+// Received messages from the new offset on are expected again. Messages that a reset forward skips are no
+// longer expected. Queues that are not in set are unchanged.
 func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver.Queue]driver.Position) {
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
 	for _, i := range l.byGroup[group] {
-		for at := range set { // also queues from which nothing was received: messages may be skipped there
+		for at := range set { // messages may also be skipped in a queue that was never read
 			l.queueOf(l.subscribers[i], l.brokerIndex(at.Broker), at.ID, false)
 		}
 		l.subscribers[i].endRewind()
@@ -68,7 +65,7 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 		}
 		q.completeRewind(to)
 		q.resetPosition(to, l.now.Load())
-		from := to // where it stood; for a queue that another generator reads, only the broker knows
+		from := to // the previous position; only the broker knows it if another generator reads the queue
 		if p, known := was[at]; known && p.Committed >= 0 {
 			from = p.Committed
 		} else if l.unsharded {
@@ -85,8 +82,8 @@ func (v *subscriber) endRewind() {
 	v.pendingRewind = 0
 }
 
-// completeRewind completes the pending rewind with its offset. Lower offsets that came again
-// in the meantime were not replayed: members were still working on them.
+// completeRewind sets the target of the pending rewind. Lower offsets that were repeated in the meantime were
+// in progress, not replayed, and are reclassified.
 func (q *queueState) completeRewind(to int64) {
 	n := len(q.rewinds)
 	if n == 0 || !q.rewinds[n-1].pending {
@@ -103,7 +100,6 @@ func (q *queueState) completeRewind(to int64) {
 	q.replayed += r.replayed.Len()
 }
 
-// classifyRepeat counts a delivery of an offset that had been delivered before.
 func (q *queueState) classifyRepeat(offset int64) {
 	switch q.takeCause(offset) {
 	case Replayed:
@@ -115,8 +111,7 @@ func (q *queueState) classifyRepeat(offset int64) {
 	}
 }
 
-// rangesWithin lists the ranges of from ≤ i < to that are in a set. The caller may then change
-// the set.
+// rangesWithin returns a copy of the ranges of s within [from, to), so that the caller may modify s.
 func rangesWithin(s *SequenceSet, from, to int64) (out [][2]int64) {
 	for a, b := range s.RangesFrom(from) {
 		if a >= to {
@@ -127,8 +122,7 @@ func rangesWithin(s *SequenceSet, from, to int64) (out [][2]int64) {
 	return out
 }
 
-// resetPosition records that the group is at offset to again: its commits of higher offsets no
-// longer hold.
+// resetPosition records that the group is back at offset to, which voids its higher commits.
 func (q *queueState) resetPosition(to, now int64) {
 	if to > q.position {
 		return
@@ -149,8 +143,7 @@ func (q *queueState) unskip(offset int64) {
 	}
 }
 
-// ReplayProgress returns how many messages should come again after the group's last rewind, and how
-// many have.
+// ReplayProgress returns how many messages the group's last rewind should replay, and how many it has replayed.
 func (l *Ledger) ReplayProgress(group int) (expected, replayed int64) {
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		n := len(q.rewinds)

@@ -8,62 +8,52 @@ import (
 
 const (
 	pageShift = 12
-	// pageSize is how many numbers one page of a SequenceSet covers.
-	pageSize = 1 << pageShift
-	// pageFew is how many numbers, present or missing, a page lists before it
-	// becomes a bitmap.
+	pageSize  = 1 << pageShift
+	// pageFew is the maximum number of present or missing entries that a page stores as a list.
 	pageFew = 32
-	// minSweep is how many bitmaps there are before any is looked at for
-	// whether a list would do.
-	minSweep = 16
-	// maxNumber is the greatest number of a set.
+	// minSweep is the number of bitmaps below which no sweep is made.
+	minSweep  = 16
 	maxNumber = 1<<61 - 1
-	// maxSpare bounds the bitmaps that are kept for use again.
+	// maxSpare bounds the free list of bitmaps.
 	maxSpare = 8
 )
 
-// A SequenceSet is a set of numbers from 0 on. It is made for several streams of numbers
-// that mostly arrive in order, with some missing.
+// A SequenceSet is a set of non-negative integers, optimized for a few streams that arrive mostly in order. The
+// zero value is empty. It is not safe for concurrent use, not even by readers.
 //
-// It is a sorted list of pieces: stretches of pages in which nothing is missing,
-// which are joined when they meet; bitmaps of pages that fill up just now; and
-// lists for pages that are left with few missing, or few present. So its memory
-// is bounded by what is in flight or missing, however long the run: 56 bytes for
-// each full stretch, about 130 for a page with few missing, and 600 for any
-// other. A jump far ahead costs one piece. The zero value is the empty set.
-//
-// Only one goroutine may use it at a time. Add allocates only once in thousands of numbers
-// that arrive in order.
+// It is a sorted list of pieces: runs of full pages, which are joined when they meet; bitmaps for pages that
+// are filling up; and lists for pages with few missing or few present. Memory is therefore bounded by what is
+// in flight or missing: 56 bytes per full run, about 130 per page with few missing, and 600 for any other page.
+// Add allocates once in thousands of consecutive numbers.
 type SequenceSet struct {
 	pieces []piece
 	n      int64
-	cache  [8]cached // bitmaps of late, by page
-	full   piece     // a full stretch that was looked at; it may have grown since
+	cache  [8]cached // recently used bitmaps, by page
+	full   piece     // the full run that was last looked up; it may have grown since
 	spare  []*bitmap
-	// bitmaps counts them, sweepAt is the count at which those that nobody
-	// touched since the last time are looked at.
+	// A sweep is made when the number of bitmaps reaches sweepAt.
 	bitmaps, sweepAt int
 }
 
 // piece covers the pages from ≤ page < to, more than one only when it is full.
 type piece struct {
 	from, to int64
-	bits     *bitmap  // kind isBitmap
-	few      []uint16 // kinds isHoles, isFew: sorted numbers within the page
+	bits     *bitmap  // for isBitmap
+	few      []uint16 // for isHoles and isFew: sorted numbers within the page
 	kind     pieceKind
 }
 
 type pieceKind uint8
 
 const (
-	isFull   pieceKind = iota
-	isBitmap           // any
-	isHoles            // few lists what is missing
-	isFew              // few lists what is there
+	isFull pieceKind = iota
+	isBitmap
+	isHoles // few lists what is missing
+	isFew   // few lists what is present
 )
 
 type bitmap struct {
-	words   [pageSize / 64]uint64
+	words   pageWords
 	n       int
 	touched bool // since the last sweep
 }
@@ -132,8 +122,8 @@ func (p *piece) has(i uint16) bool {
 	return true
 }
 
-// find returns the piece that covers page, or where one would have to be put.
-// It looks from the end, where a set grows, in steps that double.
+// find returns the index of the piece that covers page, or else the insertion point. It gallops from the end,
+// where sets grow.
 func (s *SequenceSet) find(page int64) (int, bool) {
 	hi := len(s.pieces)
 	lo := hi - 1
@@ -181,8 +171,7 @@ func (s *SequenceSet) addSlow(page int64, i uint16) bool {
 	return s.Add(page<<pageShift | int64(i))
 }
 
-// insert puts an empty page in at j: a bitmap beside others that are filling
-// up or full, a list where numbers are rare.
+// insert adds an empty page at index j: a bitmap next to dense pages, and a list among sparse ones.
 func (s *SequenceSet) insert(j int, page int64) {
 	p := piece{from: page, to: page + 1, kind: isFew}
 	if page == 0 || j > 0 && s.pieces[j-1].kind != isFew {
@@ -224,7 +213,7 @@ func (s *SequenceSet) newBitmap() *bitmap {
 	return new(bitmap)
 }
 
-// recycle takes a page's bitmap away.
+// recycle moves p's bitmap to the free list.
 func (s *SequenceSet) recycle(p *piece) {
 	s.bitmaps--
 	if c := &s.cache[p.from&7]; c.bits == p.bits {
@@ -248,25 +237,25 @@ func (s *SequenceSet) inflate(p *piece) {
 	p.bits, p.few, p.kind = b, nil, isBitmap
 }
 
-// words writes the numbers of a piece of one page, or of any page of a full one.
-func (p *piece) words(out *[pageSize / 64]uint64) {
+// words writes the bitmap of one of p's pages to out.
+func (p *piece) words(out *pageWords) {
 	switch p.kind {
 	case isBitmap:
 		*out = p.bits.words
 		return
 	case isFew:
-		*out = [pageSize / 64]uint64{}
+		*out = pageWords{}
 	default:
 		for w := range out {
 			out[w] = ^uint64(0)
 		}
 	}
-	for _, i := range p.few { // holes are taken away, what is there is put in
+	for _, i := range p.few { // clears holes, or sets members
 		out[i>>6] ^= 1 << (i & 63)
 	}
 }
 
-// filled makes the page's bitmap, in which nothing is missing any more, a full piece.
+// filled turns a complete bitmap into a full piece.
 func (s *SequenceSet) filled(page int64) {
 	j, _ := s.find(page)
 	s.recycle(&s.pieces[j])
@@ -289,9 +278,8 @@ func (s *SequenceSet) becomeFull(j int) {
 	s.pieces = slices.Delete(s.pieces, from+1, to)
 }
 
-// sweep makes lists of the bitmaps that have few missing or few present, when
-// bitmaps have become twice as many as the last time had left. A page that was
-// touched since then is given one more round.
+// sweep converts nearly empty and nearly full bitmaps to lists whenever their number has doubled. A page that
+// was touched since the last sweep is left for the next one.
 func (s *SequenceSet) sweep() {
 	if s.bitmaps < max(minSweep, s.sweepAt) {
 		return
@@ -355,7 +343,7 @@ func (s *SequenceSet) Remove(i int64) bool {
 	return true
 }
 
-// split cuts page out of the full piece j, as one with no holes yet.
+// split isolates page from the full piece j, as an empty list of holes.
 func (s *SequenceSet) split(j int, page int64) {
 	p := s.pieces[j]
 	parts := make([]piece, 0, 3)
@@ -416,9 +404,9 @@ func (s *SequenceSet) RangesFrom(first int64) iter.Seq2[int64, int64] {
 	}
 }
 
-// runs joins stretches that meet before it yields them.
+// runs coalesces adjacent ranges before it yields them.
 type runs struct {
-	first    int64 // what is before is left away
+	first    int64 // lower numbers are omitted
 	from, to int64
 	yield    func(from, to int64) bool
 }
@@ -448,7 +436,7 @@ func (p *piece) each(r *runs) bool {
 	return eachRun(&w, p.from<<pageShift, r.add)
 }
 
-// eachRun calls f for each stretch of ones in w, whose first bit stands for base.
+// eachRun calls f for each run of ones in w, whose first bit stands for base.
 func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
 	for i := 0; i < pageSize; {
 		from := nextBit(w, i, 0)
@@ -481,7 +469,7 @@ func (s *SequenceSet) Minus(t *SequenceSet) iter.Seq2[int64, int64] { return s.c
 // And returns the ranges of numbers that are in both sets, in order.
 func (s *SequenceSet) And(t *SequenceSet) iter.Seq2[int64, int64] { return s.combine(t, true) }
 
-// combine goes through both page by page, and through full stretches at once.
+// combine compares both sets page by page, and full runs in one step.
 func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64] {
 	return func(yield func(from, to int64) bool) {
 		r := runs{yield: yield}
@@ -499,7 +487,7 @@ func (s *SequenceSet) combine(t *SequenceSet, both bool) iter.Seq2[int64, int64]
 	}
 }
 
-// combine does p's pages from page up to the returned one.
+// combine processes p's pages from page up to next.
 func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next int64, ok bool) {
 	j, there := t.find(page)
 	if !there || t.pieces[j].kind == isFull {
@@ -568,9 +556,7 @@ func (s *SequenceSet) addPages(from, to int64) {
 				end = min(end, s.pieces[j].from)
 			}
 			s.n += (end - page) << pageShift
-			s.pieces = append(s.pieces, piece{})
-			copy(s.pieces[j+1:], s.pieces[j:])
-			s.pieces[j] = piece{from: page, to: end}
+			s.pieces = slices.Insert(s.pieces, j, piece{from: page, to: end})
 			page = end
 		} else {
 			page = s.pieces[j].to
@@ -581,7 +567,6 @@ func (s *SequenceSet) addPages(from, to int64) {
 	}
 }
 
-// fillPiece puts in what is missing in a piece.
 func (s *SequenceSet) fillPiece(j int) {
 	p := &s.pieces[j]
 	switch p.kind {

@@ -7,20 +7,19 @@ import (
 	"math/bits"
 )
 
-// A set is written as pieces, in order, after their number (uvarint). A piece is
+// A set is encoded as the number of its pieces (uvarint), followed by the pieces in order:
 //
-//	uvarint  gap<<1 | form     gap: numbers between the end of the piece before (or 0) and this one
-//	form 0   uvarint           length, at least 1: so many numbers follow each other
-//	form 1   512 bytes         a bitmap of the 4096 numbers from there; bit i of byte i/8, lowest first
+//	uvarint  gap<<1 | form     gap: distance from the end of the previous piece, or from 0
+//	form 0   uvarint           length of a run of consecutive numbers, at least 1
+//	form 1   512 bytes         bitmap of the next 4096 numbers; bit i%8 of byte i/8
 //
-// A bitmap stands where a page has so many stretches that it is the shorter form.
+// A page is written as a bitmap if that is shorter.
 
-// maxRuns is how many stretches of a page are still written as such.
+// maxRuns is the number of runs above which a page is written as a bitmap.
 const maxRuns = 128
 
-var errSet = errors.New("a set of numbers is damaged")
+var errSet = errors.New("a sequence set is invalid")
 
-// appendSet appends s as it is written to a file.
 func appendSet(b []byte, s *SequenceSet) []byte {
 	w := setWriter{}
 	for j := range s.pieces {
@@ -33,8 +32,8 @@ func appendSet(b []byte, s *SequenceSet) []byte {
 type setWriter struct {
 	out      []byte
 	pieces   uint64
-	end      int64 // of what is written
-	from, to int64 // stretch that may still grow
+	end      int64 // end of the last piece written
+	from, to int64 // pending run, which may still grow
 }
 
 func (w *setWriter) piece(p *piece) {
@@ -57,8 +56,7 @@ func (w *setWriter) piece(p *piece) {
 	w.end = base + pageSize
 }
 
-// countRuns counts the stretches of ones by where they begin. A set is locked
-// while it is written, so this has to be quick.
+// countRuns counts the runs of ones. It must be fast, because a set is locked while it is written.
 func countRuns(words *pageWords) (n int) {
 	before := uint64(0)
 	for _, w := range words {
@@ -92,8 +90,8 @@ func (w *setWriter) head(at int64, form uint64) {
 	w.pieces++
 }
 
-// cursor reads what a file of ours is made of. After the first error it
-// returns zeros; what it allocates is bounded by the bytes that there are.
+// cursor decodes the file. After the first error it returns zeros. Its allocations are bounded by the input
+// size.
 type cursor struct {
 	b   []byte
 	err error
@@ -109,7 +107,7 @@ func (c *cursor) fail(what string) {
 func (c *cursor) uvarint() uint64 {
 	v, n := binary.Uvarint(c.b)
 	if n <= 0 {
-		c.fail("a number is cut off")
+		c.fail("a number is truncated")
 		return 0
 	}
 	c.b = c.b[n:]
@@ -119,18 +117,18 @@ func (c *cursor) uvarint() uint64 {
 func (c *cursor) varint() int64 {
 	v, n := binary.Varint(c.b)
 	if n <= 0 {
-		c.fail("a number is cut off")
+		c.fail("a number is truncated")
 		return 0
 	}
 	c.b = c.b[n:]
 	return v
 }
 
-// length reads a count of things that take at least one byte each.
+// length reads the count of items that take at least one byte each.
 func (c *cursor) length() int {
 	v := c.uvarint()
 	if v > uint64(len(c.b)) {
-		c.fail(fmt.Sprintf("%d things are said to follow", v))
+		c.fail(fmt.Sprintf("a length of %d exceeds the file", v))
 		return 0
 	}
 	return int(v)

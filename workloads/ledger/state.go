@@ -11,36 +11,34 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// maxOvertaking is how many messages a consumer may be ahead in a queue while it still
-// works on an earlier one.
+// maxOvertaking is how far a consumer may get ahead in a queue while an earlier message is still in progress.
 const maxOvertaking = 2000
 
-// state is the full state of a ledger: of a live run, in the file of a run, or merged
-// from several generators. Its parts have locks of their own, so that callers can change
-// them while others read. Lock queues first, then accounts, then the state itself.
+// state is the part of a ledger that is saved and merged. mu guards brokers and the fields from foreign on;
+// subscribers, queues and accounts have their own locks.
 type state struct {
 	mu          sync.Mutex
 	run         uint64
-	savedAt     time.Time // when the file was written; zero for one in memory
+	savedAt     time.Time // zero if it was never saved
 	brokers     []string
 	subscribers []*subscriber
-	accounts    []*account // of every producer of the run, by number
+	accounts    []*account // by producer number, for all generators
 
 	foreign         int64 // not of this run
-	corrupt         int64 // those whose producer nobody can tell
+	corrupt         int64 // messages with a damaged identity
 	violations      []results.Violation
-	violationCounts kindCounts // of Violations
+	violationCounts kindCounts
 
 	offsetsObserved bool              // some acknowledgement or delivery had an offset
 	conflicts       []*queueConflicts // of the queues that have any
 	readBack        bool              // the topics were searched for every received message
 }
 
-// popMember is the Member of a group that pops. What one of its members popped and did not acknowledge
-// comes again after a while, however far the others are in the queue by then.
+// popMember is subscriber.member for a POP group. A message that was popped and not acked is redelivered later,
+// however far the group has advanced by then.
 const popMember = -2
 
-// displayName returns the group, and the member of one that broadcasts: "fanout/2".
+// displayName returns the group's name, with the member for a broadcast group: "fanout/2".
 func (v *subscriber) displayName() string {
 	if v.member < 0 {
 		return v.groupName
@@ -48,46 +46,44 @@ func (v *subscriber) displayName() string {
 	return fmt.Sprintf("%s/%d", v.groupName, v.member)
 }
 
-// redeliveryWindow holds the offsets Lo < o ≤ Hi which may be delivered once more,
-// because something happened while they were perhaps not committed.
+// redeliveryWindow has the offsets lo < o ≤ hi, which may be delivered once more because they may have been
+// uncommitted at an event.
 type redeliveryWindow struct {
-	event     int64 // number of the event, of those of the view
+	event     int64 // see subscriber.event
 	lo, hi    int64
-	growUntil int64 // Unix nanoseconds until which Hi grows; 0: it does not
+	growUntil int64 // Unix nanoseconds until which hi grows; 0 if it is final
 	used      SequenceSet
-	// before are the offsets after Lo that had been delivered before the event. They are
-	// kept if other generators have consumers too, to tell what those got later.
+	// before has the offsets above lo that were delivered before the event. Only sharded runs need it, for
+	// merging.
 	before SequenceSet
 
-	blocked SequenceSet // while merging: both had been delivered before the event
+	blocked SequenceSet // while merging: offsets that both generators received before the event
 }
 
-// rewind is a rewind of one queue to From. Offsets From ≤ o < To that had been
-// delivered before are to be delivered again.
+// rewind is a reset of one queue. The offsets from ≤ o < to that were delivered before should be delivered
+// again.
 type rewind struct {
 	event    int64
 	from, to int64
-	pending  bool        // From is not known yet
-	replayed SequenceSet // delivered once more
-	fresh    SequenceSet // delivered for the first time since, including those after To
+	pending  bool // from is not known yet
+	replayed SequenceSet
+	fresh    SequenceSet // first delivered after the rewind, including offsets beyond to
 
-	blocked SequenceSet // while merging: both had been delivered before
+	blocked SequenceSet // while merging: offsets that both generators received before the rewind
 }
 
-// allowRetry notes that the handler failed a message, so that it may come again.
 func (v *subscription) allowRetry(sequence int64) {
 	if !v.retryAllowed.Add(sequence) {
 		v.secondRetryAllowed.Add(sequence)
 	}
 }
 
-// takeRetry reports whether a retry of the message was expected, and marks it as received.
+// takeRetry uses up an allowed retry, and reports whether there was one.
 func (v *subscription) takeRetry(sequence int64) bool {
 	return v.secondRetryAllowed.Remove(sequence) || v.retryAllowed.Remove(sequence)
 }
 
-// recordSend notes that the n messages from sequence on are about to be sent. It
-// takes the lock only when they do not follow the one before.
+// recordSend records n messages from sequence on. It locks only if they do not follow the previous ones.
 func (a *account) recordSend(sequence, n int64) {
 	if a.next.CompareAndSwap(sequence, sequence+n) {
 		return
@@ -103,17 +99,14 @@ func (a *account) recordSend(sequence, n int64) {
 	}
 }
 
-// sent returns how many messages were sent.
 func (a *account) sent() int64 { return a.next.Load() - a.gaps }
 
-// addViolation records a violation, if there is room for one more.
 func (s *state) addViolation(v results.Violation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.violations = s.violationCounts.appendTo(s.violations, v)
 }
 
-// removeViolations removes the violations of one kind that name a message.
 func (s *state) removeViolations(kind string, producer int, sequence int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,24 +135,23 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 	return append(list, v)
 }
 
-// subscriber is a consumer group, or one member of a broadcast group: whoever should receive each
-// message once.
+// subscriber is whoever should receive each message exactly once: a consumer group, or one member of a
+// broadcast group.
 type subscriber struct {
-	sync.Mutex // of the list of queues
+	sync.Mutex // guards queues
 	groupName  string
 	topic      string
-	member     int64 // -1 for a whole group, or Popping
-	// filterUnknown says that it is unknown what the view is to receive, because the broker
-	// filters by an expression that is not evaluated here.
+	member     int64 // index in a broadcast group; otherwise -1 or popMember
+	// filterUnknown means that only the broker can evaluate the filter, so nothing is known to be missing.
 	filterUnknown bool
-	// contiguous says that the view should receive every offset of its queues.
+	// contiguous means that every offset of the queues should be received.
 	contiguous bool
-	// consumedAll says that the view had consumed all messages when the run ended.
+	// consumedAll means that no lag was left when the run ended.
 	consumedAll bool
 	queues      []*queueState
 
 	replayed, redelivered, duplicated int64 // found by merging
-	explained                         int64 // of its accounts' Deferred: what merging found the cause of
+	explained                         int64 // how many of subscription.deferred have a cause, found by merging
 
 	// The fields above are saved in the file; those below exist only during a run.
 
@@ -168,97 +160,97 @@ type subscriber struct {
 	name       string
 	filter     tagFilter
 	match      func(tag string, properties []driver.Property) bool
-	queueTable atomic.Pointer[[][]*queueState] // by broker and twice the queue's number, plus 1 for retry topics
+	queueTable atomic.Pointer[[][]*queueState] // by broker, then 2*queue, plus 1 for the retry topic
 
 	onExpected func(group int, intended int64, delayed bool) // see Config
 
-	invisibleTime time.Duration // as Group.Held
-	reviveUntil   atomic.Int64  // Unix nanoseconds until which messages that were held at the last event may come again
+	invisibleTime time.Duration // see Group
+	reviveUntil   atomic.Int64  // Unix nanoseconds until which messages popped before the last event may be revived
 
-	// written under ledger.events and view's lock
+	// Written under both Ledger.eventMu and the subscriber's lock.
 	event          int64 // number of the last event
-	rebalanceUntil int64 // Unix nanoseconds until which queues may still change hands
-	pendingRewind  int64 // number of a rewind whose target offset is not known yet; 0: none
+	rebalanceUntil int64 // Unix nanoseconds until which queues may still be reassigned
+	pendingRewind  int64 // event of a rewind whose target is not known yet; 0: none
 }
 
-// account is the ledger of one producer instance.
+// account is the ledger of one producer instance. A sequence number is in at most one of acked, failed, unknown
+// and rolledBack.
 type account struct {
 	sync.Mutex
 	producer int64
-	local    bool // its messages were sent here, so that Next is known
-	// next is one past the last sequence number sent. Gaps are the numbers below
-	// that were not sent. Next alone is not under the lock.
+	local    bool // its sends were recorded here, so next is known
+	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it. next is the
+	// only field that the lock does not guard.
 	next atomic.Int64
 	gaps int64
 
 	acked, failed, unknown, rolledBack SequenceSet
 
-	stored                          SequenceSet // of Failed, Unknown and rolledBack: received by some group
+	stored                          SequenceSet // failed, unknown or rolled back messages that some group received
 	failedReceived, unknownReceived int64
 	visible, corrupt, early         int64
 
 	offsetsCompared         int64
-	mismatched, disappeared SequenceSet // see Consistency
+	mismatched, disappeared SequenceSet // see results.Consistency
 
 	locations locationTable
-	subs      []subscription // of the views that read the producer's topic
+	subs      []subscription // one for each subscriber of the producer's topic
 
 	// The fields above are saved in the file; those below exist only during a run.
 
-	subIndex       []int // by view: index of Views, or -1
-	filtered       bool  // some view does not receive everything
-	outstanding    int64 // acked and expected, not yet received, summed over views
-	pendingRetries int64 // messages that the handler failed, and that have not come again
+	subIndex       []int // by subscriber: index of subs, or -1
+	filtered       bool  // some subscriber has a filter
+	outstanding    int64 // expected deliveries that have not arrived, over all subscribers
+	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
 	topic      *topicRings
-	earlyUntil int64 // no view's early has this message or a later one
-	// readFiltered has the messages below MaxReadBack that some view received. It is kept only if
-	// filtered is set, because Seen then has other messages too.
+	earlyUntil int64 // upper bound of the sequence numbers in subscription.early
+	// readFiltered has the received messages below MaxReadBack. It is kept only if filtered is set, because
+	// seen then includes messages that were not received.
 	readFiltered SequenceSet
 }
 
-// subscription is a results.subscription and what the ledger needs to keep it.
+// subscription is what one subscriber received from one producer.
 type subscription struct {
-	subscriberIndex int64 // index of state.Views
-	// seen are the messages received, and those not to be received by their tag.
+	subscriberIndex int64 // index of state.subscribers
+	// seen has the messages that were received or filtered out.
 	seen               SequenceSet
-	filtered           SequenceSet // of Seen: not to be received, by an expression
-	retryAllowed       SequenceSet // the handler failed them, and the retry may come
-	secondRetryAllowed SequenceSet // of those: it failed them again before the retry came, which brings another
-	pendingRetries     SequenceSet // of those: nothing came since
-	firstSeenAsRetry   SequenceSet // came first as a retry: other generators' members had failed them
+	filtered           SequenceSet // subset of seen: excluded by the SQL filter
+	retryAllowed       SequenceSet // the handler failed, so one retry may arrive
+	secondRetryAllowed SequenceSet // it failed again before that retry arrived
+	pendingRetries     SequenceSet // the handler failed, and nothing has arrived since
+	firstSeenAsRetry   SequenceSet // the handler failed on another generator
 	dead               SequenceSet // found in the dead letter queue
 
 	expected, received, duplicated, outOfOrder, retried int64
-	// deferred are second deliveries from a place that is new here, where other
-	// generators have consumers too: only they may know the cause. Without it, they
-	// are duplicates.
+	// deferred counts repeats from an offset that is new here, in a sharded run. Only another generator may
+	// know their cause; without one they are duplicates.
 	deferred int64
 
 	// The fields above are saved in the file; those below exist only during a run.
 
 	subscriber    *subscriber
-	filterUnknown bool      // as view.Open
+	filterUnknown bool      // copy of subscriber.filterUnknown
 	order         *keyOrder // nil: not checked
-	highest       int64     // sequence number in subscription.Seen
+	highest       int64     // maximum of seen
 
-	early locationTable // where messages were received whose send has no result yet
+	early locationTable // deliveries whose send has no result yet
 
-	allowedRedeliveries SequenceSet // messages that came again by the retry topic because of the event that ends at excuse
+	allowedRedeliveries SequenceSet // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
 }
 
-// queueState is what a view received from one queue.
+// queueState is what a subscriber received from one queue.
 type queueState struct {
 	sync.Mutex
 	broker   string
 	id       int64
 	retry    bool        // a queue of the group's retry topic
-	received SequenceSet // offsets that were delivered
-	highest  int64       // of them; -1 none
-	skipped  SequenceSet // offsets that a rewind forward left out
+	received SequenceSet // offsets
+	highest  int64       // maximum of received; -1 if it is empty
+	skipped  SequenceSet // offsets skipped by a rewind forward
 
-	foreign              SequenceSet // offsets that were delivered and are not in Got: foreign or unidentifiable messages
+	foreign              SequenceSet // offsets of foreign or unidentifiable messages, which are not in received
 	fetchGaps            SequenceSet // offsets that a member passed over while fetching
 	minOffset, maxOffset int64       // the broker had minOffset ≤ o < maxOffset at the end; 0: not known
 	fetchOrderKnown      bool        // the driver reported the order of fetching
@@ -268,16 +260,16 @@ type queueState struct {
 	rewinds []rewind
 
 	replayed, redelivered int64
-	duplicated            int64 // second deliveries that turned out to have no cause
-	notReplayed           int64 // of rewinds that are no longer listed
+	duplicated            int64 // repeats during a rewind that turned out to have no cause
+	notReplayed           int64 // of rewinds that were dropped from the list
 
 	// The fields above are saved in the file; those below exist only during a run.
 
-	brokerIndex     int32 // index of state.Brokers
-	position        int64 // highest received, since the group was last set back; -1 none
+	brokerIndex     int32 // index of state.brokers
+	position        int64 // highest offset received since the last rewind, or -1
 	checkpoints     [maxCheckpoints]checkpoint
-	checkpointCount int // marks made so far
-	growing         int // windows whose end still grows
-	// resetBy is the event that last set the group back in this queue; 0: none did.
+	checkpointCount int // total taken so far
+	growing         int // number of windows that still grow
+	// resetBy is the event that last moved position backwards, or 0.
 	resetBy int64
 }

@@ -6,17 +6,16 @@ import (
 	"rmqbench/results"
 )
 
-// remainder holds counts of a ledger that have no figure of their own in Ledger.
+// remainder has the counts that results.Ledger has no field for.
 type remainder struct {
-	InFlight int64 // sent, and no outcome; counted as unknown
-	Skipped  int64 // left out by a rewind forward
+	InFlight int64 // sent without a result; counted as unknown
+	Skipped  int64 // skipped by a rewind forward
 }
 
-// summarize settles the accounts. A message without an outcome is unknown. A message is
-// lost if it was acknowledged and not received, or failed by the consumer and not delivered
-// again, provided that its view had consumed everything there was, or was well past it in
-// its queue. Otherwise it had not been reached. A message in the dead letter queue is not
-// lost. consumed reports whether the view with an index had consumed everything.
+// summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the
+// handler and neither retried nor dead, provided that its subscriber had consumed everything or was well past
+// it in its queue. Otherwise it counts as not reached. consumed reports whether a subscriber had consumed
+// everything.
 func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
 	f := newSummarizer(s, consumed)
 	defer f.lockQueues()()
@@ -31,7 +30,7 @@ func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainde
 	return f.out, f.rest
 }
 
-// summarizeAsSaved is Figures with the state of the views as they were saved.
+// summarizeAsSaved is summarize with each subscriber's consumedAll.
 func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
 	return s.summarize(func(sub int) bool { return s.subscribers[sub].consumedAll })
 }
@@ -39,15 +38,15 @@ func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
 type summarizer struct {
 	s        *state
 	consumed []bool
-	group    []int // by view: index of out.Groups
+	group    []int // by subscriber: index of out.Groups
 	queueOf  []map[queueKey]*queueState
-	// unclaimed is, by view, how many offsets a rewind forward left out whose messages are not
-	// known. Each explains one missing message whose offset is not known.
+	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each
+	// explains one missing message without a known offset.
 	unclaimed []int64
 
 	out             results.Ledger
 	rest            remainder
-	violationCounts kindCounts // of out.Violations
+	violationCounts kindCounts
 
 	conflicts                 map[topicQueue]*SequenceSet
 	mismatches, disappeared   int64
@@ -79,7 +78,6 @@ func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
 	return f
 }
 
-// groupOf returns the group to which the figures of a view are added.
 func (f *summarizer) groupOf(v *subscriber) int {
 	for i := range f.out.Groups {
 		if f.out.Groups[i].Name == v.groupName {
@@ -94,7 +92,6 @@ func (f *summarizer) groupOf(v *subscriber) int {
 	return len(f.out.Groups) - 1
 }
 
-// lockQueues locks every queue, and returns what unlocks them.
 func (f *summarizer) lockQueues() (unlock func()) {
 	var locked []*queueState
 	for _, v := range f.s.subscribers {
@@ -142,7 +139,7 @@ func (f *summarizer) countUnclaimed() {
 	}
 }
 
-// queueAt returns what a view received from the queue of a place, or nil.
+// queueAt returns a subscriber's state of the queue of a location, or nil.
 func (f *summarizer) queueAt(sub int64, p location) *queueState {
 	if int(p.Broker) >= len(f.s.brokers) {
 		return nil
@@ -153,18 +150,8 @@ func (f *summarizer) queueAt(sub int64, p location) *queueState {
 func (f *summarizer) addAccount(a *account) {
 	a.Lock()
 	defer a.Unlock()
-	o := &f.out
-	o.Sent += a.sent()
-	o.Acked += a.acked.Len()
-	o.Failed += a.failed.Len()
-	o.Unknown += a.unknown.Len()
-	o.RolledBack += a.rolledBack.Len()
-	o.FailedReceived += a.failedReceived
-	o.UnknownReceived += a.unknownReceived
-	o.Visible += a.visible
-	o.Corrupt += a.corrupt
-	o.Early += a.early
-	o.OffsetsCompared += a.offsetsCompared
+	a.addOutcomes(&f.out)
+	f.out.OffsetsCompared += a.offsetsCompared
 	f.mismatches += a.mismatched.Len()
 	f.disappeared += a.disappeared.Len()
 	f.allShards = f.allShards && a.local
@@ -174,7 +161,19 @@ func (f *summarizer) addAccount(a *account) {
 	}
 }
 
-// inFlight returns how many messages have no outcome yet.
+func (a *account) addOutcomes(out *results.Ledger) {
+	out.Sent += a.sent()
+	out.Acked += a.acked.Len()
+	out.Failed += a.failed.Len()
+	out.Unknown += a.unknown.Len()
+	out.RolledBack += a.rolledBack.Len()
+	out.FailedReceived += a.failedReceived
+	out.UnknownReceived += a.unknownReceived
+	out.Visible += a.visible
+	out.Corrupt += a.corrupt
+	out.Early += a.early
+}
+
 func (a *account) inFlight() int64 {
 	return a.sent() - a.acked.Len() - a.failed.Len() - a.unknown.Len() - a.rolledBack.Len()
 }
@@ -189,7 +188,7 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 	g.OutOfOrder += v.outOfOrder
 	g.Retried += v.retried
 	g.Dead += v.dead.Len()
-	if a.local { // in a merged ledger, only now known
+	if a.local { // messages that were never sent can be recognized only after merging
 		never := v.seen.CountBetween(a.next.Load(), math.MaxInt64)
 		g.Received -= never
 		f.out.Foreign += never
@@ -214,7 +213,7 @@ func (f *summarizer) classifyMissing(a *account, v *subscription, g *results.Gro
 	}
 }
 
-// classify judges a message that did not arrive.
+// classify counts a missing message as skipped, not reached or lost.
 func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) {
 	out := results.Violation{
 		Kind: results.KindLost, Group: f.s.subscribers[v.subscriberIndex].displayName(), Producer: int(a.producer), Sequence: sequence, Queue: -1, Offset: -1,
@@ -230,8 +229,8 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 				f.rest.Skipped++
 				return
 			}
-			// One without an offset may not be in its queue yet, and one that failed
-			// comes again by another topic: the group has passed neither.
+			// A message without an offset may not be in its queue yet, and a retry comes through another topic,
+			// so the group cannot be past either.
 			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && f.s.subscribers[v.subscriberIndex].member != popMember
 		}
 	}
@@ -266,9 +265,9 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 	v.Lock()
 	queues := v.queues
 	v.Unlock()
-	for _, q := range queues { // in their order, so that the same ones are named every time
+	for _, q := range queues { // in list order, so that the examples are deterministic
 		if f.queueOf[sub][queueKey{q.broker, q.id, q.retry}] != q {
-			continue // came since the others were locked
+			continue // added after the others were locked
 		}
 		g.ConsumerOrder.Add(new(f.consumerOrder(sub, q)))
 		for i := range q.rewinds {
@@ -281,10 +280,9 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 	}
 }
 
-// countNotReplayed returns how many messages the i-th rewind of the list should have brought
-// again and did not. It calls f, unless nil, for their offsets. If not everything was
-// consumed, or another rewind came in between, only messages count that the replay had
-// passed, and had passed by far if the other rewind is to bring them again.
+// countNotReplayed counts the offsets that rewind i should have replayed and did not, and passes them to f
+// unless it is nil. If all is false or another rewind intervened, it counts only offsets that the replay had
+// passed: by maxOvertaking, unless the next rewind's target lies above them.
 func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n int64) {
 	r := &q.rewinds[i]
 	if r.pending {
@@ -316,7 +314,6 @@ func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n 
 	return n
 }
 
-// highestReplayed returns the highest offset that was delivered once more, or -1.
 func (r *rewind) highestReplayed() int64 {
 	if n := len(r.replayed.pieces); n > 0 {
 		top := int64(-1)
@@ -347,30 +344,21 @@ func (f *summarizer) finish() {
 	}
 }
 
-// Pending says how far the accounts are settled.
+// Pending counts what a run is still waiting for.
 type Pending struct {
-	Sends      int64 // sent, outcome not known yet
-	Deliveries int64 // acknowledged, and not yet received by a group that should receive it
-	Retries    int64 // failed by a handler, and neither delivered again since nor found dead
+	Sends      int64 // sends without a result
+	Deliveries int64 // expected deliveries of acknowledged messages
+	Retries    int64 // messages that a handler failed, and that are neither retried nor dead
 }
 
-// Counts returns the figures so far. Lost has the messages that have not been received yet;
-// with several generators that includes those that consumers of the others received.
+// Counts returns the running totals. Lost has all deliveries that are still pending, which in a sharded run
+// includes those that went to other generators.
 func (l *Ledger) Counts() (results.Ledger, Pending) {
 	var out results.Ledger
 	var st Pending
 	for _, a := range l.accounts {
 		a.Lock()
-		out.Sent += a.sent()
-		out.Acked += a.acked.Len()
-		out.Failed += a.failed.Len()
-		out.Unknown += a.unknown.Len()
-		out.RolledBack += a.rolledBack.Len()
-		out.FailedReceived += a.failedReceived
-		out.UnknownReceived += a.unknownReceived
-		out.Visible += a.visible
-		out.Early += a.early
-		out.Corrupt += a.corrupt
+		a.addOutcomes(&out)
 		for k := range a.subs {
 			v := &a.subs[k]
 			out.Received += v.received
@@ -407,9 +395,7 @@ func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 	return out
 }
 
-// finish returns the final figures; see results.state.Figures. consumedAll reports
-// whether a view (a group, or a member of a broadcast group) had consumed everything.
-// Messages that it had not reached are not lost: they are in the remainder.
+// finish is Finish with consumedAll given by subscriber.
 func (l *Ledger) finish(consumedAll func(sub int) bool) (results.Ledger, remainder) {
 	for i, v := range l.subscribers {
 		all := consumedAll(i)

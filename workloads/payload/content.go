@@ -19,7 +19,7 @@ func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
 		clear(b)
 	case workloads.ContentFile:
 		copyCyclic(b, g.data, s)
-		copy(b, identityMagic) // a file may look like JSON that begins with an identity; no body of this kind does
+		copy(b, identityMagic) // keeps a file's content from being parsed as a JSON identity
 	case workloads.ContentCompressible:
 		fillCompressible(b, randomBytesFor(size, g.ratio), s)
 	default:
@@ -28,8 +28,8 @@ func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
 	return b
 }
 
-// fillIncompressible fills a body with bytes that cannot be compressed. Short bodies are copied from
-// a random place in a store of random bytes, which takes a tenth of the time.
+// fillIncompressible copies short bodies from a random position in randomPool, which is ten times faster than
+// generating them.
 func fillIncompressible(b []byte, s *random.Stream) {
 	if len(b) > maxPooledBody {
 		fillRandom(b, s)
@@ -40,15 +40,14 @@ func fillIncompressible(b []byte, s *random.Stream) {
 
 const maxPooledBody = 16 << 10
 
-// randomPool is larger than the window in which compression looks for repetitions.
+// randomPool is larger than deflate's window.
 var randomPool = sync.OnceValue(func() []byte {
 	store, s := make([]byte, 64<<10), random.NewStream(random.PurposePadding)
 	fillRandom(store, &s)
 	return store
 })
 
-// copyCyclic fills b with data, from a random place. At the end of data it goes on at the
-// beginning.
+// copyCyclic fills b with data from a random position on, wrapping around at its end.
 func copyCyclic(b, data []byte, s *random.Stream) {
 	if len(data) == 0 {
 		fillRandom(b, s)
@@ -67,9 +66,8 @@ func resize(b []byte, n int) []byte {
 	return b[:n]
 }
 
-// fillRandom fills b with random bytes.
 func fillRandom(b []byte, s *random.Stream) {
-	at := *s // in a register
+	at := *s // a copy stays in a register
 	for len(b) >= 8 {
 		binary.LittleEndian.PutUint64(b, at.Uint64())
 		b = b[8:]
@@ -100,15 +98,15 @@ func fillCompressible(b []byte, n int, s *random.Stream) {
 	}
 }
 
-// What deflate makes of compressible content, in bytes. A block uses the codes
-// that are fixed or brings codes of its own, whichever is shorter.
+// A model of the size of compressible content after deflate, in bytes. A block uses fixed or dynamic Huffman
+// codes, whichever is shorter.
 const (
-	costIdentity = 38  // of the identity
-	costWrap     = 7   // of header, checksum and end
-	costRun      = 3.0 // of the zeros of a chunk
+	costIdentity = 38
+	costWrap     = 7   // header, checksum and end marker
+	costRun      = 3.0 // the zeros of one chunk
 	costFixed    = 1.055
-	costCodes    = 75     // of a block's own codes,
-	costOwn      = 1.0125 // and then of a random byte
+	costCodes    = 75     // the table of dynamic codes
+	costOwn      = 1.0125 // a random byte with dynamic codes; costFixed with fixed ones
 )
 
 // randomBytesFor returns how many bytes after the identity must be random, so that a body of
@@ -123,7 +121,7 @@ func randomBytesFor(size int, ratio float64) int {
 	return int(min(max(n, 0), float64(rest)))
 }
 
-// template is a JSON object cut at its placeholders.
+// template is a JSON object, split at its placeholders.
 type template struct {
 	parts   []templatePart
 	empty   bool // no members
@@ -135,7 +133,6 @@ type templatePart struct {
 	field string // the placeholder after text, or ""
 }
 
-// placeholders are the values of a message's placeholders.
 type placeholders struct {
 	key                []byte
 	producer, sequence int64
@@ -148,7 +145,7 @@ const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-
 // paddingSize is the number of letters kept to pad from.
 const paddingSize = 1 << 16
 
-// newTemplate cuts text, a JSON object, into parts, without its outer braces.
+// newTemplate parses text, a JSON object.
 func newTemplate(text string) template {
 	inner := strings.TrimSpace(text)
 	inner = strings.TrimSpace(strings.TrimSuffix(strings.TrimPrefix(inner, "{"), "}"))
@@ -210,7 +207,7 @@ func (t *template) append(b []byte, of *placeholders, size int, s *random.Stream
 	return append(b, shut...)
 }
 
-// pad appends n letters from a random place of the store of letters.
+// pad appends n random letters.
 func (t *template) pad(b []byte, n int, s *random.Stream) []byte {
 	for at := int(s.Uint64() % paddingSize); n > 0; at = 0 {
 		run := t.padding[at:min(paddingSize, at+n)]

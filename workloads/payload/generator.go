@@ -1,3 +1,9 @@
+// Package payload generates the content of messages: size, body, key, tag, properties, delay and transaction,
+// and the identity by which the ledger recognizes them.
+//
+// Everything except the identity is a pure function of the plan, its seed and the message's index, so every run
+// and every shard generates the same messages. Generating does not allocate in the steady state. A Generator is
+// for one goroutine; the functions are safe for concurrent use.
 package payload
 
 import (
@@ -26,8 +32,8 @@ type Generator struct {
 	key              keyChooser
 	properties       []property
 	content          workloads.ContentKind
-	ratio            float64 // compressible
-	data             []byte  // file
+	ratio            float64 // for compressible content
+	data             []byte  // for file content
 	json             template
 	delay            workloads.Delay
 	after            random.Dist
@@ -36,7 +42,7 @@ type Generator struct {
 	scratch          []byte // the key
 }
 
-// property is a property that every message has.
+// property generates one user property.
 type property struct {
 	name   string
 	values []string
@@ -66,7 +72,6 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 	return gen
 }
 
-// pickerOfTags returns the names of tags, and a picker that chooses among them by weight.
 func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 	var weights []float64
 	for _, t := range tags {
@@ -120,7 +125,8 @@ func (g *Generator) Key(index int64) string {
 // Owner returns which producer of an ordered group sends the messages of a key.
 func (g *Generator) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
 
-// KeyHash is the same on every machine: FNV-1a, stirred.
+// KeyHash returns a well-mixed hash of key (FNV-1a, then SplitMix64's finalizer) that is the same on every
+// machine.
 func KeyHash(key string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(key) {
@@ -129,7 +135,6 @@ func KeyHash(key string) uint64 {
 	return random.Mix(h)
 }
 
-// fillItem makes message index.
 func (g *Generator) fillItem(it *driver.Item, index int64) {
 	s := g.root.Sub(uint64(index))
 	size := int(g.size.Sample(&s))
@@ -177,9 +182,8 @@ func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byt
 // aliasString returns b as a string that shares its memory.
 func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// producerAndSequence returns the values of {{producer}} and {{sequence}} in a template: where the
-// message is in the plan. If keys choose the producer, the sequence counts over the whole
-// group.
+// producerAndSequence returns the values of {{producer}} and {{sequence}}. If keys choose the producer, the
+// sequence counts over the whole group.
 func (g *Generator) producerAndSequence(index int64) (producer, sequence int64) {
 	if g.ordered {
 		return int64(g.Owner(aliasString(g.scratch))), index
@@ -188,7 +192,6 @@ func (g *Generator) producerAndSequence(index int64) (producer, sequence int64) 
 	return number % g.count, number/g.count*g.batch + index%g.batch
 }
 
-// setDelayAndTransaction sets the delay and the transaction of message index.
 func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
 	m.Request = g.request
 	m.DelayLevel, m.DeliverAt = 0, time.Time{}
@@ -206,7 +209,7 @@ func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
 	}
 }
 
-// drawTransaction draws how a transaction ends, and what the broker is told when it asks.
+// drawTransaction draws how a transaction ends, and the response to the broker's check.
 func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
 	t := &g.transaction
 	switch u := s.Uniform() * (t.Commit + t.Rollback + t.Unknown); {

@@ -43,13 +43,13 @@ const (
 
 const identityMagic = "RMQB"
 
-// Identity names one message of one run.
+// Identity identifies one message of one run.
 type Identity struct {
 	Run      uint64
 	Producer int
 	Sequence int64
 	Intended int64 // Unix nanoseconds
-	Due      int64 // Unix milliseconds of a delayed message, see targetClock; 0 for any other
+	Due      int64 // Unix milliseconds at which a delayed message is due; otherwise 0
 	Hidden   bool  // its transaction is rolled back: it must not be delivered
 }
 
@@ -153,8 +153,8 @@ func isJSON(body []byte) bool {
 	return len(body) >= len(IdentityJSONPrefix) && strings.HasPrefix(string(body[:len(IdentityJSONPrefix)]), IdentityJSONPrefix)
 }
 
-// StampMessage writes their identities into the bodies of all messages of m. shared is as in
-// targetClock.
+// StampMessage stamps each message of m. levels is as DelayLevels returns it. shared is added to due times, to
+// express them in a clock that all generators share.
 func StampMessage(m *driver.Message, run uint64, levels []time.Duration, shared time.Duration) {
 	id := Identity{
 		Run: run, Producer: m.Producer, Sequence: m.Sequence, Intended: m.Intended.UnixNano(), Hidden: m.RollsBack(),
@@ -172,10 +172,9 @@ func StampMessage(m *driver.Message, run uint64, levels []time.Duration, shared 
 	}
 }
 
-// DueTime returns when m should be delivered; zero means at once. The delay of a level
-// counts from the intended time, as latencies do. The broker counts from when it got
-// the message, which is later, so a message that seems early really is. If the broker
-// does not have the level, it uses its last one.
+// DueTime returns when m should be delivered, or zero if it is not delayed. A delay level counts from the
+// intended time. The broker counts from the later arrival, so a message that seems early really is. Like a
+// broker, it uses the last level in place of a higher one.
 func DueTime(m *driver.Message, levels []time.Duration) time.Time {
 	if l := int(m.DelayLevel); l > 0 {
 		return m.Intended.Add(levels[min(l, len(levels)-1)])
@@ -183,12 +182,11 @@ func DueTime(m *driver.Message, levels []time.Duration) time.Time {
 	return m.DeliverAt
 }
 
-// defaultLevels are RocketMQ's delay levels as brokers have them by default
-// (messageDelayLevel).
+// defaultLevels is the default of the broker setting messageDelayLevel.
 const defaultLevels = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h"
 
-// DelayLevels returns the delay of each level, from 1 on. text is the setting
-// messageDelayLevel; "" means its default.
+// DelayLevels parses the broker setting messageDelayLevel, or its default if text is empty or invalid. The
+// result is indexed by level; level 0 is no delay.
 func DelayLevels(text string) []time.Duration {
 	if text == "" {
 		text = defaultLevels
@@ -201,7 +199,7 @@ func DelayLevels(text string) []time.Duration {
 		}
 		d, err := time.ParseDuration(word)
 		if err != nil {
-			return DelayLevels("") // brokers do so
+			return DelayLevels("") // as brokers do
 		}
 		if inDays {
 			d *= 24

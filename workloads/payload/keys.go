@@ -7,7 +7,6 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// keyChooser chooses the keys of messages.
 type keyChooser struct {
 	workloads.Keys
 	zipf random.Zipf
@@ -26,7 +25,7 @@ func (k *keyChooser) isRandom() bool {
 	return k.Kind == workloads.KeyUniform || k.Kind == workloads.KeyZipf
 }
 
-// append appends the key of message index, nothing when messages have none.
+// append appends the key of message index, if messages have keys.
 func (k *keyChooser) append(b []byte, s *random.Stream, index int64) []byte {
 	var number uint64
 	switch k.Kind {
@@ -45,7 +44,7 @@ func (k *keyChooser) append(b []byte, s *random.Stream, index int64) []byte {
 	return strconv.AppendUint(append(b, k.Prefix...), number, 10)
 }
 
-// step returns which step in the life of its key message index is.
+// step returns the name of the step that message index is in its key's flow, or "".
 func (k *keyChooser) step(index int64) string {
 	if k.Kind != workloads.KeyFlow || len(k.Steps) == 0 {
 		return ""

@@ -13,6 +13,7 @@ type Dist struct {
 	picker Picker  // empirical: of Values
 }
 
+// NewDist prepares d for sampling.
 func NewDist(d workloads.Dist) Dist {
 	var weights []float64
 	for _, v := range d.Values {
@@ -21,8 +22,7 @@ func NewDist(d workloads.Dist) Dist {
 	return Dist{Dist: d, mu: math.Log(d.A), picker: NewPicker(weights)}
 }
 
-// maxResamples is how often a sample outside the bounds is drawn again. After that the bound
-// itself is taken, so that drawing ends even if hardly any sample lies within the bounds.
+// maxResamples bounds how often a sample outside Min…Max is redrawn. After that it is clamped.
 const maxResamples = 100
 
 // Sample returns one sample within Min…Max.
@@ -39,8 +39,8 @@ func (d *Dist) Sample(s *Stream) float64 {
 	return d.Max
 }
 
-// UpperBound returns the greatest sample that can be expected: of distributions without an end,
-// one in a thousand million is greater.
+// UpperBound returns the maximum sample or, for an unbounded distribution, the value that one in 10⁹ samples
+// exceeds.
 func (d *Dist) UpperBound() float64 {
 	const greater = 1e-9
 	v := max(d.A, d.B)
@@ -86,9 +86,9 @@ func (d *Dist) SampleInt(s *Stream) int64 {
 	return int64(math.Round(d.Sample(s)))
 }
 
-// Picker chooses one of several things by weight.
+// Picker chooses an index by weight.
 type Picker struct {
-	cuts []uint64 // a random number below cuts[i] chooses thing i
+	cuts []uint64 // the first cut above a random number is the chosen index
 }
 
 // NewPicker returns a picker that chooses index i with a probability proportional to weights[i]. An index
@@ -111,7 +111,7 @@ func NewPicker(weights []float64) (p Picker) {
 	return p
 }
 
-// Pick returns the number of a thing, -1 when there is none.
+// Pick returns an index, or -1 if no weight is positive.
 func (p *Picker) Pick(s *Stream) int {
 	if len(p.cuts) == 0 {
 		return -1
@@ -151,9 +151,10 @@ func (s *Sampler) Next() float64 { return s.dist.Sample(&s.s) }
 type Zipf struct {
 	n, s        float64
 	first, last float64 // H at both ends
-	squeeze     float64 // k−x up to here needs no look at H
+	squeeze     float64 // up to this k−x, a draw is accepted without evaluating H
 }
 
+// NewZipf returns the distribution over n values with exponent s.
 func NewZipf(n int, s float64) Zipf {
 	z := Zipf{n: float64(n), s: s}
 	z.first = z.area(1.5) - 1
@@ -162,6 +163,7 @@ func NewZipf(n int, s float64) Zipf {
 	return z
 }
 
+// Sample draws a number in [0, n).
 func (z *Zipf) Sample(s *Stream) uint64 {
 	for {
 		u := z.last + s.Uniform()*(z.first-z.last)

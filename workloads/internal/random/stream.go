@@ -1,3 +1,6 @@
+// Package random provides the reproducible random numbers of a workload. Each value depends only on the plan's
+// seed and a few coordinates, never on the order in which goroutines draw. Values of these types are not safe
+// for concurrent use.
 package random
 
 import (
@@ -32,6 +35,7 @@ const (
 // run of consecutive i, so the number of generators need not be known. The first has offset 0.
 func Stagger(i int) float64 { return float64((uint64(i)*golden)>>11) / (1 << 53) }
 
+// NewStream returns the stream with the given coordinates.
 func NewStream(coordinates ...uint64) Stream {
 	s := Stream(0)
 	for _, c := range coordinates {
@@ -40,14 +44,16 @@ func NewStream(coordinates ...uint64) Stream {
 	return s
 }
 
-// Sub returns the i-th of the streams below s.
+// Sub returns the stream with i as a further coordinate.
 func (s Stream) Sub(i uint64) Stream { return Stream(Mix(uint64(s) + golden*(i+1))) }
 
+// Uint64 returns the next number.
 func (s *Stream) Uint64() uint64 {
 	*s += golden
 	return Mix(uint64(*s))
 }
 
+// Mix is SplitMix64's finalizer.
 func Mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
@@ -70,11 +76,9 @@ func (s *Stream) Uint64N(n uint64) uint64 {
 // Exponential returns a number of the exponential distribution of mean 1.
 func (s *Stream) Exponential() float64 { return -logarithm(s.Uniform()) }
 
-// logarithm is ln x for 0 < x < 1. It uses nothing but the four operations,
-// each rounded on its own, so that the result has the same bits on every
-// machine; math.Log differs in the last one. With m in [√½, √2) and
-// z = (m−1)/(m+1), ln m = 2·(z + z³/3 + z⁵/5 + …); |z| < 0.172 makes eleven terms
-// enough.
+// logarithm is ln x for 0 < x < 1. It uses only basic arithmetic, with each step rounded, so that the result is
+// bit-identical on every machine, which math.Log is not. With m in [√½, √2) and z = (m−1)/(m+1), ln m =
+// 2·(z + z³/3 + z⁵/5 + …); eleven terms suffice because |z| < 0.172.
 func logarithm(x float64) float64 {
 	m, e := math.Frexp(x)
 	if m < math.Sqrt2/2 {
