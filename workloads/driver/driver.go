@@ -1,6 +1,12 @@
-// Package driver is the interface between the load engine and a client library. A driver
-// sends each message once, at the time of the call. It never retries, and it reports every
-// outcome as it is.
+// Package driver is the interface between the load engine and a client library.
+//
+// A Driver sends each message once, at the time of the call. It never retries, and it reports every outcome as
+// it is. Only Driver itself is mandatory. Everything else is an optional interface that the engine detects:
+// Protocol and ErrorReporter on the driver, BufferedProducer and Copier on a producer, and those listed at
+// Admin. A driver's package also declares its Capabilities, which CheckNeeds compares with a plan before
+// anything starts.
+//
+// Drivers and producers must be safe for concurrent use.
 package driver
 
 import (
@@ -11,16 +17,16 @@ import (
 // Outcome is what became of one send.
 type Outcome uint8
 
-// The outcomes. Only Acked means that the broker stored the message as safely as asked.
+// Only Acked means that the broker stored the message as durably as configured.
 const (
 	Acked            Outcome = iota // SEND_OK; for a request, also that its reply came
 	FlushDiskTimeout                // stored, but not on disk in time
 	FlushSlaveTimeout
 	SlaveNotAvailable
 	Busy     // SYSTEM_BUSY: flow control
-	Rejected // any other error answered by the broker; Result.Code tells
-	Timeout  // no answer in time: it is not known whether the message was stored
-	Broken   // the connection failed when the request may have left already: the same
+	Rejected // any other error response; see Result.Code
+	Timeout  // no response in time; the message may have been stored
+	Broken   // the connection failed; the message may have been stored
 	Unsent   // failed before anything left: no route, no connection
 	Dropped  // never given to the driver: no slot was free
 	NoReply  // a request without a reply in time; it may have been stored
@@ -41,12 +47,12 @@ func (o Outcome) Unknown() bool { return o == Timeout || o == Broken || o == NoR
 // TxAction is what a producer does with a half message.
 type TxAction uint8
 
-// The actions. TxNone is for a message without a transaction.
+// TxNone is for a message without a transaction.
 const (
 	TxNone TxAction = iota
 	TxCommit
 	TxRollback
-	TxUnknown // left open: the broker asks later
+	TxUnknown // undecided until the broker checks it
 )
 
 // Property is a user property of a message.
@@ -60,12 +66,10 @@ type Item struct {
 	Properties []Property
 }
 
-// Message is one send. The engine reuses messages. A driver owns a message from Send
-// until it calls Done with it, and must not use it afterwards; it can keep data in the
-// field Driver.
+// Message is one send. The engine reuses messages: a driver owns one from Send until it calls Done with it.
 //
-// Messages are mostly sent by one processor and come back on another. The fields that are
-// needed then are the first ones, in few cache lines.
+// A message usually completes on another CPU than the one that sent it. The fields needed then come first, to
+// span few cache lines.
 type Message struct {
 	// Set by the engine; drivers do not change them.
 	Intended time.Time
@@ -75,15 +79,14 @@ type Message struct {
 	Phase    int
 	Token    any
 
-	Driver any // for the driver, which finds it here again when the message is reused
+	Driver any // private to the driver; preserved when the message is reused
 
-	// Transaction makes the message a half message. Once it is acknowledged, the driver
-	// ends it with Transaction. If the broker asks later, the driver answers with
-	// Check. Done is called after the end was sent.
+	// Transaction makes the message a half message. Once it is acknowledged, the driver ends it with
+	// Transaction and then calls Done. If the broker checks it later, the driver responds with Check.
 	Transaction, Check TxAction
 
-	// Request asks for a reply. Done is called with Acked when the reply has come, and with
-	// NoReply when it has not come within the producer's timeout.
+	// Request makes the send wait for a reply. The outcome is Acked when the reply arrives, and NoReply after
+	// the producer's timeout.
 	Request bool
 
 	DelayLevel int32     // 1…18; 0 for none
@@ -125,10 +128,10 @@ func (m *Message) RollsBack() bool {
 	return m.Transaction == TxRollback || m.Transaction == TxUnknown && m.Check != TxCommit
 }
 
-// Result is the broker's answer to a send.
+// Result is the result of a send.
 type Result struct {
 	Outcome Outcome
-	Code    int32  // response code when the broker answered
+	Code    int32  // the broker's response code, if it responded
 	Remark  string // its remark, for errors
 	Broker  string
 	Queue   int32
@@ -152,8 +155,8 @@ type ProducerConfig struct {
 	Done func(*Message, Result)
 }
 
-// Producer sends messages. Send does not wait for the answer. While fewer than MaxInFlight
-// messages are in flight, it blocks only for as long as it takes to hand over the message.
+// Producer sends messages. Send does not wait for the response. While fewer than MaxInFlight messages are in
+// flight, it blocks only to hand over the message.
 type Producer interface {
 	Send(m *Message)
 	// Close waits for the messages in flight, at most until ctx ends. Then it calls
@@ -183,8 +186,8 @@ type Received struct {
 	Stored  time.Time // the broker's store time
 	Body    []byte
 	Attempt int // deliveries before this one, as the broker counts (reconsumeTimes)
-	// Retry says that the message came by the group's retry topic. Broker, Queue and Offset
-	// are then its place in that topic.
+	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then
+	// refer.
 	Retry bool
 	Fetch Fetch
 }
@@ -207,10 +210,9 @@ type Fetch struct {
 // Mode is how a consumer gets its messages.
 type Mode uint8
 
-// The modes.
 const (
 	Push    Mode = iota // the client pulls, and handles several messages of a queue at once
-	Orderly             // queues are locked at the broker; one message of a queue at a time, and a failed one is tried again first
+	Orderly             // queues are locked at the broker and processed one message at a time
 	Pull                // batches are fetched, handled and committed, one after the other
 	Pop                 // the broker hands out messages, which are acknowledged one by one
 )
@@ -227,7 +229,7 @@ type ConsumerConfig struct {
 	Broadcast    bool // this member gets every message; offsets are its own
 	FromLast     bool // a new group begins after the messages that are there
 	Threads      int  // messages processed at once
-	PullBatch    int  // messages asked for at once; 0: 32
+	PullBatch    int  // messages per pull; 0: 32
 	MaxReconsume int  // retries before a message goes to the dead letter queue; 0: 16
 	Invisible    time.Duration
 	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a

@@ -8,9 +8,8 @@ import (
 	"rmqbench/workloads/ledger"
 )
 
-// ledgerProducers lists the producer instances of all generators by number, those of
-// the first generator first. If some producer groups send in order, only theirs are
-// checked for order.
+// ledgerProducers lists the producer instances of all generators, shard by shard. If some producer groups are
+// ordered, only those are checked for order.
 func (e *engine) ledgerProducers() []ledger.Producer {
 	var all []ledger.Producer
 	ordered := slices.ContainsFunc(e.plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
@@ -27,8 +26,7 @@ func (e *engine) ledgerProducers() []ledger.Producer {
 	return all
 }
 
-// messagesPerKey returns how many messages each key of a group has, 0 if that is not known, and
-// their tags.
+// messagesPerKey returns how many messages each key of a group has (0 if unknown), and their tags.
 func messagesPerKey(p *workloads.Producer) (messages int, steps []string) {
 	switch p.Keys.Kind {
 	case workloads.KeySequential:
@@ -64,8 +62,7 @@ func totalQueues(plan *workloads.Plan) (n int) {
 	return n
 }
 
-// checksOrder reports whether the ledger has to check the order of messages: some
-// producers send in order, or a threshold is about it.
+// checksOrder reports whether a producer is ordered or a threshold refers to order.
 func checksOrder(plan *workloads.Plan) bool {
 	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }) ||
 		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })

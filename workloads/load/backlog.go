@@ -10,30 +10,29 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// catchUpTracker watches how a backlog shrinks. Consumers that are behind at the start of a
-// phase have caught up when no more messages are outstanding than the target acknowledged
-// in the last second, or so few that they may just be on their way.
+// catchUpTracker measures how the backlog at the start of a phase shrinks. Consumers have caught up when no
+// more messages are outstanding than were acknowledged in the last second, or than may be in transit.
 type catchUpTracker struct {
 	phases          []*results.CatchUp // nil for a phase that began without a backlog
-	phase           int                // the current one
-	from            time.Duration      // its start
-	receivedAtStart int64              // received when it began
+	phase           int
+	from            time.Duration // start of the current phase
+	receivedAtStart int64
 
-	acked   [50]int64 // acknowledged in all, at the last looks
+	acked   [50]int64 // ring of the acknowledged totals over the last second
 	samples int
 }
 
 const (
 	progressInterval   = 20 * time.Millisecond
-	inTransitAllowance = 100  // that are on their way to a consumer which keeps up
-	minBacklog         = 1000 // outstanding at the start of a phase
+	inTransitAllowance = 100  // messages
+	minBacklog         = 1000 // messages; a smaller backlog is not tracked
 )
 
 func newCatchUpTracker(phases int) *catchUpTracker {
 	return &catchUpTracker{phases: make([]*results.CatchUp, phases), phase: -1}
 }
 
-// observe is called each progressInterval with how things stand in phase i.
+// observe takes a sample in phase i. It is called every progressInterval.
 func (f *catchUpTracker) observe(i int, now time.Duration, l *results.Ledger, outstanding int64) {
 	lastSecond := l.Acked - f.acked[f.samples%len(f.acked)]
 	f.acked[f.samples%len(f.acked)] = l.Acked
@@ -58,8 +57,8 @@ func (f *catchUpTracker) observe(i int, now time.Duration, l *results.Ledger, ou
 	}
 }
 
-// trackProgress checks how far consumers are behind, and tells the ledger the time once a second.
-// Of several generators none knows what the consumers of the others have received.
+// trackProgress samples the backlog and ticks the ledger once a second. A shard cannot know the backlog,
+// because the consumers of other shards receive some of its messages.
 func (e *engine) trackProgress() {
 	now := e.elapsed()
 	if now < 0 || len(e.plan.Consumers) == 0 || len(e.phases) == 0 {
@@ -75,12 +74,12 @@ func (e *engine) trackProgress() {
 	}
 }
 
-// rebalanceAfterRestart is how long members may take queues from each other after a broker was restarted: clients
-// send it a heartbeat every half minute, and share their queues anew every twenty seconds.
+// rebalanceAfterRestart is how long rebalancing may last after a broker restart: clients send a heartbeat every
+// 30 s and rebalance every 20 s.
 const rebalanceAfterRestart = time.Minute
 
-// expectRedeliveryAfterDisconnect has the ledger expect second deliveries while a connection is broken, and for a while after
-// it. Somebody may restart the brokers of an external cluster: no event of the plan tells that.
+// expectRedeliveryAfterDisconnect allows redeliveries during and after a broken connection. The brokers of an
+// external cluster may be restarted without an event in the plan.
 func (e *engine) expectRedeliveryAfterDisconnect(now time.Duration) {
 	since := e.now().UnixNano() - e.lastDisconnect.Load()
 	if since < int64(rebalanceAfterRestart) && len(e.plan.Faults()) == 0 && (e.redeliveryExpectedAt == 0 || now-e.redeliveryExpectedAt >= ledger.RebalanceWindow) {
@@ -89,16 +88,15 @@ func (e *engine) expectRedeliveryAfterDisconnect(now time.Duration) {
 	}
 }
 
-// dueTimeStep is the step in which due times are counted.
+// dueTimeStep is the resolution of notYetDue.
 const dueTimeStep = 20 * time.Millisecond
 
-// notYetDue counts deliveries of acknowledged messages that are not due yet. Consumers are not
-// behind with them.
+// notYetDue counts expected deliveries that are not due yet, and so are not part of the backlog.
 type notYetDue struct {
 	mu           sync.Mutex
 	due          map[int64]int64 // by steps since start
 	start        time.Time
-	elapsedSteps int64 // steps that have passed
+	elapsedSteps int64
 	sum          int64 // of due
 }
 
@@ -106,7 +104,6 @@ func newNotYetDue(start time.Time) *notYetDue {
 	return &notYetDue{due: map[int64]int64{}, start: start}
 }
 
-// add adds n deliveries that are due at a time.
 func (k *notYetDue) add(due time.Time, n int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -116,7 +113,6 @@ func (k *notYetDue) add(due time.Time, n int) {
 	}
 }
 
-// count returns how many deliveries are kept at now.
 func (k *notYetDue) count(now time.Time) int64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -127,9 +123,8 @@ func (k *notYetDue) count(now time.Time) int64 {
 	return k.sum
 }
 
-// trackNotYetDue counts n deliveries of a message, acknowledged at now, if the broker keeps it for
-// later. With several generators it does nothing, because none of them knows the backlog. A
-// half message that was left open counts as kept until the broker must have asked about it.
+// trackNotYetDue counts the n deliveries of a message that the broker holds back: a delayed message until it is
+// due, and an undecided half message until the broker must have checked it.
 func (e *engine) trackNotYetDue(m *driver.Message, n int, now time.Time) {
 	if e.sharded() {
 		return
@@ -144,12 +139,12 @@ func (e *engine) trackNotYetDue(m *driver.Message, n int, now time.Time) {
 	}
 }
 
-// backlog returns by how many deliveries the consumers are behind.
+// backlog returns the number of deliveries that are due and outstanding.
 func (e *engine) backlog(st ledger.Pending) int64 {
 	return max(0, st.Deliveries-e.notYetDue.count(e.clock.Now()))
 }
 
-// countExpected counts a message that consumer group g should receive.
+// countExpected implements ledger.Config.OnExpected.
 func (e *engine) countExpected(g int, intended int64, delayed bool) {
 	phase := e.phaseAt(time.Duration(intended - e.start.UnixNano()))
 	e.expected.At(phase, g).Add(1)

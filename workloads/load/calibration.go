@@ -26,10 +26,8 @@ func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 	return late
 }
 
-// RecordNanos measures what it costs to record a message that is sent, acknowledged and
-// received: its lateness, its latency from the intended time and from the call, and its
-// end-to-end latency. It records n messages and returns the nanoseconds for each. Reading
-// the clock is not included.
+// RecordNanos returns the cost in nanoseconds of recording one message that is sent, acknowledged and received,
+// averaged over n messages. It excludes reading the clock.
 func RecordNanos(n int) float64 {
 	const spread = 1 << 10 // so that values differ, as they do in a run
 	rec := recorder.New(1, 1, 1, 2)
@@ -45,7 +43,7 @@ func RecordNanos(n int) float64 {
 			receiver.RecordReceive(0, 0, len(m.Body), d)
 		}
 	}
-	record(spread) // the histograms are there now
+	record(spread) // allocates the histograms
 	began := time.Now()
 	record(n)
 	return float64(time.Since(began).Nanoseconds()) / float64(max(1, n))

@@ -16,7 +16,7 @@ import (
 const (
 	// errorGap is the longest pause within a series of errors: the official client retries after 3 s.
 	errorGap = 4 * time.Second
-	// persistentAfter is how long a series of refusals has to last to count as persistent.
+	// persistentAfter is how long a series of rejections must last to count as persistent.
 	persistentAfter = 2 * time.Second
 	// maxErrorKinds bounds the kinds of error that are kept; a broker chooses the codes.
 	maxErrorKinds = 64
@@ -29,21 +29,21 @@ const (
 	opDeadLetters driver.Op = "read dead letters"
 )
 
-// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every
-// pull is refused looks like a slow one. It is safe for concurrent use, and adding to a known
-// kind allocates nothing.
+// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every pull is
+// rejected would look like a slow one. It is safe for concurrent use, and adding to a known kind does not
+// allocate.
 type clientErrors struct {
 	log        *slog.Logger
 	protocol   driver.Protocol
-	persistent chan struct{} // closed when consumers are first refused persistently
+	persistent chan struct{} // closed at the first persistent rejection of a consumer
 
 	mu      sync.Mutex
 	kinds   []errorKind // in the order of their first occurrence
-	blocked error       // the first persistent refusal
+	blocked error       // the first persistent rejection
 	closed  bool        // the clients are shutting down, which causes errors of its own
 }
 
-// errorKind is the errors with one Op and Code. Text is that of the first in the latest series.
+// errorKind counts the errors with one Op and Code. Text is that of the first error in the latest series.
 type errorKind struct {
 	driver.ClientError
 	codeName    string
@@ -71,7 +71,7 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	k := &c.kinds[i]
 	if now.Sub(k.last) > errorGap {
 		k.ClientError, k.since = driver.ClientError{Op: err.Op, Code: err.Code, Text: recorder.CleanRemark(err.Text)}, now
-		c.log.Warn("a request of a client failed", "request", k.Op, "code", k.Code, "error", k.Text)
+		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
 	k.count++
 	k.last = now
@@ -87,7 +87,6 @@ func (c *clientErrors) close() {
 	c.closed = true
 }
 
-// firstBlocking returns the refusal for which persistent was closed.
 func (c *clientErrors) firstBlocking() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +103,8 @@ func (c *clientErrors) matching(keep func(*errorKind) bool) []errorKind {
 	return slices.DeleteFunc(slices.Clone(c.kinds), func(k errorKind) bool { return !keep(&k) })
 }
 
-// persists reports whether something keeps failing without which consumers cannot go on.
-// Rebalancing fails in normal operation too, until a broker knows the group.
+// persists reports whether a request that consumers depend on keeps failing. Rebalancing is exempt: it normally
+// fails until the broker knows the group.
 func (k *errorKind) persists() bool {
 	other := []driver.Op{driver.OpMembership, driver.OpReply, driver.OpEndTransaction, opSend, opQueryLag, opDeadLetters}
 	return !slices.Contains(other, k.Op) && k.last.Sub(k.since) >= persistentAfter
@@ -132,9 +131,9 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 	e.clientErrors.add(driver.ClientError{Op: op, Text: err.Error()}, e.clock.Now())
 }
 
-// judgeClientErrors returns why the run is incomplete, or "", and notes on other errors. A run is
-// incomplete if brokers refused consumers until its end, and these did not get all messages;
-// or if they got none, whatever the error. Other errors may be mere signs of overload.
+// judgeClientErrors returns why the run is incomplete, if it is, and notes on other errors. A run is incomplete
+// if consumers were rejected until its end and missed messages, or if they received nothing, whatever the
+// error. Other errors may only be signs of overload.
 func (e *engine) judgeClientErrors(run *results.Run) (incomplete string, notes []string) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
 	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)

@@ -15,8 +15,8 @@ import (
 // fire up to a millisecond late.
 const kernelSleep = 3 * time.Millisecond
 
-// preciseClock is the real time. On a quiet machine its sleeps end within some ten
-// microseconds of the time asked for.
+// preciseClock is the real clock. On a quiet Linux machine its sleeps end within tens of microseconds of their
+// deadline.
 type preciseClock struct{}
 
 func (preciseClock) Now() time.Time                  { return time.Now() }
@@ -43,7 +43,7 @@ func sleep(d time.Duration, done <-chan struct{}) bool {
 	}
 }
 
-// clockJumps finds jumps of the wall clock by comparing it with the monotonic clock.
+// clockJumps detects steps of the wall clock by comparing it with the monotonic clock.
 type clockJumps struct {
 	wall, mono time.Time
 	largest    time.Duration // 0: there was none
@@ -57,9 +57,8 @@ func newClockJumps() clockJumps {
 	return clockJumps{wall: now.Round(0), mono: now}
 }
 
-// readBothClocks returns the time with readings of both clocks that were taken together. Go
-// reads first the wall clock and then the monotonic clock. If the thread had to wait for a
-// processor in between, that would look like a jump, so they are read again.
+// readBothClocks returns a time whose wall and monotonic readings were taken together. If the thread is
+// descheduled between the two, which would look like a step, it reads again.
 func readBothClocks() time.Time {
 	for before := time.Now(); ; {
 		now := time.Now()
@@ -82,11 +81,9 @@ func (j *clockJumps) compare(now time.Time) {
 
 const maxSleepers = 32 // pacers that have a P of their own
 
-// tuneRuntime keeps garbage collection and scheduling of the generator out of the
-// measured latency. It returns a function that undoes this. Each pacer keeps a P (a
-// processor of the Go scheduler) while it sleeps, so that it runs as soon as it wakes up
-// and does not wait in a queue with the receivers. So GOMAXPROCS is raised by the number
-// of pacers, and by one more.
+// tuneRuntime keeps the generator's garbage collection and scheduling out of the measured latency. Each pacer
+// holds a P of the Go scheduler while it sleeps, so that it need not queue behind receivers when it wakes up.
+// GOMAXPROCS is therefore raised by the number of pacers plus one.
 func (e *engine) tuneRuntime() (undo func()) {
 	if _, real := e.clock.(preciseClock); !real {
 		return func() {}
@@ -96,14 +93,14 @@ func (e *engine) tuneRuntime() (undo func()) {
 	return func() { tuning.add(-1, -sleepers) }
 }
 
-// tuning is shared by all runs in this process: the run that ends first must not take
-// away the Ps that the pacers of others need.
+// tuning is shared by all runs in the process, so that the first to end does not take away the Ps of the
+// others.
 var tuning runtimeTuning
 
 type runtimeTuning struct {
 	mu             sync.Mutex
 	runs, sleepers int
-	gc, procs      int // what they were before the first
+	gc, procs      int // the values before the first run
 }
 
 func (t *runtimeTuning) add(runs, sleepers int) {
@@ -111,7 +108,7 @@ func (t *runtimeTuning) add(runs, sleepers int) {
 	defer t.mu.Unlock()
 	if t.runs == 0 {
 		t.gc, t.procs = debug.SetGCPercent(400), runtime.GOMAXPROCS(0)
-		if os.Getenv("GOGC") != "" { // the user has chosen
+		if os.Getenv("GOGC") != "" { // respect the user's setting
 			debug.SetGCPercent(t.gc)
 		}
 	}
@@ -122,23 +119,22 @@ func (t *runtimeTuning) add(runs, sleepers int) {
 		runtime.GOMAXPROCS(t.procs)
 		return
 	}
-	runtime.GOMAXPROCS(t.procs + t.sleepers + 1) // a container may have fewer than the machine
+	runtime.GOMAXPROCS(t.procs + t.sleepers + 1) // based on procs, because a container may have fewer CPUs than the machine
 }
 
-// targetClock is how the target's time differs from this machine's.
+// targetClock describes how the target's clocks differ from this machine's.
 type targetClock struct {
-	ahead, uncertainty time.Duration // of the first master, ± unsure
-	// Timed messages are sent with a time by the target's clock, which is skew ahead of
-	// ours (timerSkew). A message that comes less than blur too early may be on time.
+	ahead, uncertainty time.Duration // of the first master
+	// skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
+	// as on time.
 	skew, tolerance time.Duration
-	// shared is added to the due times in identities if other generators may read them: those
-	// are by the target's clock then.
+	// shared is added to the due times in identities in a sharded run, so that all generators use the target's
+	// clock.
 	shared time.Duration
 }
 
-// compareClocks measures how far the target's clocks differ from this machine's.
-// Several generators compare theirs through the target's first broker. Not every target
-// offers this.
+// compareClocks measures the target's clocks, if the admin client can. Shards compare their own clocks through
+// the first master.
 func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
 	if e.admin.clocks == nil {
 		return c
@@ -147,23 +143,21 @@ func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
 	defer cancel()
 	clocks, err := e.admin.clocks.Clocks(ctx)
 	if err != nil {
-		e.log.Info("the target does not tell its time", "error", err)
+		e.log.Info("cannot read the target's clock", "error", err)
 	}
 	if len(clocks) > 0 {
 		c.ahead, c.uncertainty = clocks[0].Ahead, clocks[0].Uncertain
 		c.skew, c.tolerance = timerSkew(clocks)
 	}
-	if e.sharded() { // the other's clock is known as well as this one
+	if e.sharded() { // the sending shard's clock is as uncertain as ours
 		c.shared, c.tolerance = c.ahead, c.tolerance+2*c.uncertainty
 	}
 	return c
 }
 
-// timerSkew returns skew, which is added to the delivery times of timed messages because the
-// target's clock is ahead by that much, and blur: a message that comes up to blur too early
-// counts as on time. Any master may deliver any message. So if the masters' clocks differ,
-// the times are those of this machine's clock.
-func timerSkew(clocks []driver.Clock) (skew, blur time.Duration) {
+// timerSkew computes targetClock.skew and tolerance. Any master may deliver any message, so if the masters'
+// clocks disagree, delivery times stay in this machine's clock.
+func timerSkew(clocks []driver.Clock) (skew, tolerance time.Duration) {
 	first, ours := clocks[0], true
 	skew = first.Ahead.Round(time.Millisecond)
 	for _, c := range clocks {
@@ -176,7 +170,7 @@ func timerSkew(clocks []driver.Clock) (skew, blur time.Duration) {
 		return 0, 0
 	}
 	for _, c := range clocks {
-		blur = max(blur, (c.Ahead-skew).Abs()+c.Uncertain+time.Millisecond)
+		tolerance = max(tolerance, (c.Ahead-skew).Abs()+c.Uncertain+time.Millisecond)
 	}
-	return skew, blur
+	return skew, tolerance
 }

@@ -108,8 +108,8 @@ func TestClocksOfSeveralMasters(t *testing.T) {
 		for _, ahead := range c.ahead {
 			clocks = append(clocks, driver.Clock{Ahead: ahead, Uncertain: ms})
 		}
-		if skew, blur := timerSkew(clocks); skew != c.skew || blur != c.blur {
-			t.Errorf("%v ahead: %v more, give or take %v", c.ahead, skew, blur)
+		if skew, tolerance := timerSkew(clocks); skew != c.skew || tolerance != c.blur {
+			t.Errorf("%v ahead: %v more, give or take %v", c.ahead, skew, tolerance)
 		}
 	}
 }

@@ -9,22 +9,19 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// A closed loop is a number of users. Each of them sends, waits for the answer, thinks,
-// and sends again. So the target decides the rate: during a stall the users wait, and
-// the messages that would have come meanwhile are never sent. Latency then looks better
-// than it is (coordinated omission), and the report says so.
+// In a closed loop each user sends, waits for the response, thinks, and sends again. The target therefore sets
+// the rate: during a stall the users wait, and the messages that would have arrived are never sent. Latency
+// looks better than it is (coordinated omission), and the report says so.
 
-// unsentPause is how long a user waits after a message that could not be sent. Such a
-// failure may be known at once, and the user would do nothing but try again.
+// unsentPause keeps a user from spinning when sends fail immediately.
 const unsentPause = 10 * time.Millisecond
 
-// user is one user of a closed loop.
 type user struct {
 	p       *pacer
 	phase   int
 	m       driver.Message
-	think   *random.Sampler // nil: does not think
-	delay   time.Duration   // of its first send: a part of a think time, so that users are out of step
+	think   *random.Sampler // nil: no think time
+	delay   time.Duration   // before the first send, so that users are out of step
 	outcome chan driver.Outcome
 }
 
@@ -48,7 +45,7 @@ func (p *pacer) startUsers(loops *sync.WaitGroup) {
 	}
 }
 
-// run sends from the start of the phase to its end, and waits for its last answer.
+// run sends throughout the phase and waits for its last result.
 func (u *user) run() {
 	e := u.p.e
 	if !u.sleep(e.phases[u.phase].From + u.delay - e.elapsed()) {
@@ -60,7 +57,7 @@ func (u *user) run() {
 			if o == driver.Unsent {
 				_ = u.sleep(unsentPause)
 			}
-		case <-e.producersClosed: // the producer is closed: no more answers come
+		case <-e.producersClosed: // no more results will arrive
 			return
 		}
 		if u.think != nil {
@@ -69,8 +66,8 @@ func (u *user) run() {
 	}
 }
 
-// sendUnlessStopped sends the user's next message. It reports false when the run has been stopped,
-// because producers may then be closing.
+// sendUnlessStopped sends the next message. It returns false once the run has stopped, because producers may be
+// closing.
 func (u *user) sendUnlessStopped() bool {
 	u.p.e.sendGate.RLock()
 	defer u.p.e.sendGate.RUnlock()
@@ -81,8 +78,7 @@ func (u *user) sendUnlessStopped() bool {
 	return true
 }
 
-// sleep reports false when the run has been stopped. It uses an ordinary timer: a precise
-// one occupies a processor, and there are more users than processors.
+// sleep returns false if the run stops. It uses an ordinary timer, because a precise one occupies a P.
 func (u *user) sleep(d time.Duration) bool {
 	return sleep(d, u.p.e.stopLoad)
 }

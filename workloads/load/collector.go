@@ -17,9 +17,8 @@ const (
 	lagTimeout = 2 * time.Second
 )
 
-// collector turns what the stripes hold into one Point per interval, passes it to the
-// sink and the live view, and keeps the totals. During the run nothing else touches the
-// totals.
+// collector merges the recorder's stripes into one results.Point per interval, passes that to the sink and to
+// Config.Progress, and owns engine.totals until it ends.
 type collector struct {
 	e       *engine
 	quit    chan struct{}
@@ -30,12 +29,12 @@ type collector struct {
 	last    time.Duration // end of the last interval
 
 	interval       recorder.Tally // of the current interval
-	failedRequests int64          // requests that failed in it
+	failedRequests int64          // request-reply calls that failed in the interval
 	windows        []*window      // by threshold; nil for those of a whole phase
 	sinkErr        error
 	total          struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
 
-	nextLedgerSave time.Time // not before
+	nextLedgerSave time.Time
 }
 
 func newCollector(e *engine) *collector {
@@ -64,7 +63,7 @@ func (c *collector) run() {
 		select {
 		case <-timer.C:
 			now := c.e.elapsed()
-			if next == 0 { // machine and nodes may have waited for long until the load began
+			if next == 0 { // discard the time before the load began
 				c.e.usage.Sample(false)
 				next = interval
 			}
@@ -85,8 +84,7 @@ func (c *collector) run() {
 	}
 }
 
-// nextWakeup returns the time of the next thing to do: the end of the interval, or of a window
-// that ends earlier.
+// nextWakeup returns at, or the end of a threshold window if that is earlier.
 func (c *collector) nextWakeup(at time.Duration) time.Duration {
 	for _, w := range c.windows {
 		if w != nil {
@@ -96,7 +94,7 @@ func (c *collector) nextWakeup(at time.Duration) time.Duration {
 	return at
 }
 
-// collect takes what the stripes hold and ends the windows that are over.
+// collect empties the stripes and ends the windows that are over.
 func (c *collector) collect(now time.Duration, last bool) {
 	c.e.rec.Collect(c.add)
 	for phase := range c.e.phases {
@@ -198,7 +196,6 @@ func (c *collector) write(p results.Point, t *recorder.Tally, end time.Duration)
 	}
 }
 
-// abortOnWriteError ends the run, at a time of it, because results could not be written.
 func (c *collector) abortOnWriteError(at time.Duration, err error) {
 	c.sinkErr = err
 	c.e.abort(fmt.Sprintf("results could not be written %s into the run (%v): make room or choose another --out; what was written until then is kept",
@@ -206,18 +203,17 @@ func (c *collector) abortOnWriteError(at time.Duration, err error) {
 }
 
 const (
-	ledgerSaveInterval = 5 * time.Second // the ledger's file is written, or less often:
-	ledgerSaveFactor   = 20              // one part in so many of the time may go into that
+	ledgerSaveInterval = 5 * time.Second // minimum
+	ledgerSaveFactor   = 20              // saving takes at most 1/20 of the time
 )
 
-// ledgerSaveDelay is how long to wait before the ledger is written again, after a write that
-// took so long. Consumers have to wait for parts of a write, and it takes longer as the
-// ledger grows.
+// ledgerSaveDelay returns the pause after a save that took a given time. A save blocks consumers briefly, and
+// takes longer as the ledger grows.
 func ledgerSaveDelay(took time.Duration) time.Duration {
 	return max(ledgerSaveInterval, ledgerSaveFactor*took)
 }
 
-// saveLedger writes the ledger's file now and then.
+// saveLedger saves the ledger if that is due, or if last is set.
 func (c *collector) saveLedger(last bool) {
 	now := c.e.clock.Now()
 	if c.e.cfg.Ledger == "" || !last && now.Before(c.nextLedgerSave) {
@@ -257,12 +253,11 @@ func (c *collector) snapshot(p results.Point, t *recorder.Tally) results.Snapsho
 	return s
 }
 
-// plannedCounter counts the planned messages of a producer group, interval by interval. It takes
-// them from the schedule. Where the schedule does not know them (in a closed loop, or when
-// several generators share the keys), it counts the messages that came due.
+// plannedCounter counts a producer group's planned messages per interval from the schedule. In a closed loop,
+// or when shards divide the keys, it counts the messages that came due instead.
 type plannedCounter struct {
-	due      func() int64 // how many have come due; nil: the schedule knows
-	lastDue  int64        // what due returned last
+	due      func() int64 // total that came due; nil: use the schedule
+	lastDue  int64
 	schedule *arrival.Schedule
 	next     arrival.Arrival
 	more     bool // next is valid
@@ -297,9 +292,8 @@ func (d *plannedCounter) until(end time.Duration) (n int64) {
 	return n
 }
 
-// writePhaseHistograms writes the histograms of whole phases, for all groups together and for each.
-// They cannot be computed from the intervals: an interval has the results that came in it,
-// which may belong to an earlier phase.
+// writePhaseHistograms writes the histograms of whole phases, in total and per group. They cannot be derived
+// from the interval logs, because an interval includes results that belong to an earlier phase.
 func (e *engine) writePhaseHistograms() {
 	if e.cfg.Out == nil || e.collector.sinkErr != nil {
 		return
@@ -319,7 +313,6 @@ func (e *engine) writePhaseHistograms() {
 	}
 }
 
-// writePhaseHistogram writes the histograms of one phase and group.
 func (e *engine) writePhaseHistogram(i int, group string, t *recorder.Tally) {
 	from, to := e.bounds(i)
 	to = max(to, from+time.Millisecond)

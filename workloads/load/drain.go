@@ -14,38 +14,37 @@ import (
 )
 
 const (
-	drainLinger        = 250 * time.Millisecond // how long everything has to stay received before the drain ends
-	shardedDrainLinger = 3 * time.Second        // the same with several generators: how long no group may be behind
+	drainLinger        = 250 * time.Millisecond // how long nothing must be pending before the drain ends
+	shardedDrainLinger = 3 * time.Second        // how long no group may lag, in a sharded run
 	deadLetterTimeout  = 10 * time.Second
-	deadLetterInterval = time.Second // between looks into the dead letter queues
+	deadLetterInterval = time.Second // between reads of the dead letter queues
 
-	commitTimeout      = 2 * time.Second // clients send their last commits without waiting for an answer
+	commitTimeout      = 2 * time.Second // clients send their last commits one-way
 	commitPollInterval = 50 * time.Millisecond
 	delayTolerance     = 5 * time.Second // how late a delayed message may come without counting as lost
-	// maxDrainStep limits the time that counts between two looks at the drain. If the
-	// machine was frozen in between, there was no time to send or to consume.
+	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the
+	// drain.
 	maxDrainStep = 10 * progressInterval
 )
 
-// drain is the state of the drain at the end of a run.
+// drain is the state of the final drain.
 type drain struct {
-	settled   time.Time     // since when all has been received; zero: it has not
-	lastCheck time.Duration // last, into the run; 0: never
+	settled   time.Time     // since when nothing has been pending, or zero
+	lastCheck time.Duration // time of the run; 0 before the first check
 	waited    time.Duration
 
 	received     int64         // deliveries so far
 	lastDelivery time.Duration // when the last of them was noticed
 }
 
-// deadLetterPoll is the state of the reading of dead letters during the drain.
+// deadLetterPoll limits reads of the dead letter queues to one at a time.
 type deadLetterPoll struct {
-	reading  sync.Mutex // held meanwhile
-	lastRead time.Time  // when it last began
+	reading  sync.Mutex
+	lastRead time.Time
 }
 
-// checkDrain reports whether the drain is over, and since when: all acknowledged messages
-// have been received, for at least a moment, or the time for that is up. It is called
-// again and again once everything has been sent.
+// checkDrain reports whether the drain is over: nothing has been pending for a while, or its time is up. It is
+// called repeatedly once everything has been sent.
 func (e *engine) checkDrain(d *drain) (at time.Duration, ok bool) {
 	l, st := e.ledger.Counts()
 	d.observeDeliveries(l.Received, e.elapsed())
@@ -74,7 +73,6 @@ func (e *engine) checkDrain(d *drain) (at time.Duration, ok bool) {
 	return now, d.waited >= timeout
 }
 
-// observeDeliveries notes how many deliveries there were by now.
 func (d *drain) observeDeliveries(received int64, now time.Duration) {
 	if received != d.received {
 		d.received, d.lastDelivery = received, now
@@ -88,9 +86,8 @@ func (d *drain) addWaitTime(now time.Duration) {
 	d.lastCheck = now
 }
 
-// hasPendingDeliveries reports whether consumers still have something to do. With several generators
-// the ledger cannot know: consumers of one also receive what others sent. Then the lag of
-// the groups decides.
+// hasPendingDeliveries reports whether consumers still have work. A shard's ledger cannot know that, so there
+// the groups' lag decides.
 func (e *engine) hasPendingDeliveries(st ledger.Pending) bool {
 	if !e.sharded() {
 		return st.Deliveries > 0 || st.Retries > 0
@@ -108,8 +105,8 @@ func (e *engine) hasPendingDeliveries(st ledger.Pending) bool {
 	return false
 }
 
-// maxHiddenTime is how long a message can be on its way to a group without showing in the
-// group's lag: while it is delayed or a half message, and while it waits for retries.
+// maxHiddenTime is how long a message can be pending without showing in the group's lag: while it is delayed, a
+// half message, or waiting for retries.
 func (e *engine) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
 	for i := range e.plan.Producers {
 		p := &e.plan.Producers[i]
@@ -124,15 +121,14 @@ func (e *engine) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
 	return d + e.totalRetryDelay(c)
 }
 
-// mayHaveLostCommits reports whether commits or rollbacks may have been lost. Clients send them
-// without waiting for an answer, and a new master may not have them. The broker then asks
-// about these transactions, as about those that were left open.
+// mayHaveLostCommits reports whether transaction commits or rollbacks may have been lost. They are sent
+// one-way, and a new master may lack them; the broker then checks these transactions like undecided ones.
 func (e *engine) mayHaveLostCommits() bool {
 	e.events.mu.Lock()
-	struck := len(e.events.faults) > 0
+	faulted := len(e.events.faults) > 0
 	e.events.mu.Unlock()
 	l, _ := e.ledger.Counts()
-	return struck || l.Failed+l.Unknown > 0
+	return faulted || l.Failed+l.Unknown > 0
 }
 
 // maxDelay is the longest delay that messages of a producer group can have.
@@ -144,30 +140,29 @@ func (e *engine) maxDelay(p *workloads.Producer) (d time.Duration) {
 	return max(d, time.Duration(after.UpperBound()*float64(time.Microsecond)))
 }
 
-// transactionCheckDelay is how long a broker takes to ask about a half message. It checks at
-// intervals for half messages that are old enough, and may miss one the first time. looks
-// is the number of checks to allow for; 1 is enough when nothing goes wrong.
-func transactionCheckDelay(settings map[string]string, looks int) time.Duration {
+// transactionCheckDelay is how long a broker may take to check a half message. It scans periodically for those
+// that are old enough; rounds is the number of scans to allow for, normally 1.
+func transactionCheckDelay(settings map[string]string, rounds int) time.Duration {
 	setting := func(key string, normal int64) time.Duration {
 		if n, err := strconv.ParseInt(settings[key], 10, 64); err == nil {
 			normal = n
 		}
 		return time.Duration(normal) * time.Millisecond
 	}
-	return setting("transactionTimeOut", 6_000) + time.Duration(looks)*setting("transactionCheckInterval", 30_000)
+	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
 }
 
 // firstRetryLevel is the delay level of the first retry; each one after it has the next.
 const firstRetryLevel = 3
 
-// totalRetryDelay is how long all retries of a message take that a group fails on.
+// totalRetryDelay is the sum of the delays of all retries of a failing message.
 func (e *engine) totalRetryDelay(c *workloads.Consumer) (d time.Duration) {
 	if c.Fail.Share == 0 {
 		return 0
 	}
 	levels, n := e.delayLevels, c.MaxReconsume
 	if c.Mode == workloads.Pop {
-		levels = payload.DelayLevels("") // the client's, which has those
+		levels = payload.DelayLevels("") // POP clients use the default levels
 	}
 	if c.Fail.Attempts >= 0 {
 		n = min(n, c.Fail.Attempts)
@@ -185,8 +180,8 @@ func (e *engine) mayHoldMessages(c *workloads.Consumer) bool {
 	return d > 0 && e.elapsed() < e.loadEnd()+d+delayTolerance
 }
 
-// pollDeadLetters reads the dead letter queues of groups that fail messages, now and then, in
-// the background. Nothing more is expected of a message that is there.
+// pollDeadLetters periodically reads the dead letter queues in the background, so that the drain does not wait
+// for dead messages.
 func (e *engine) pollDeadLetters() {
 	if e.clock.Now().Sub(e.deadLetters.lastRead) < deadLetterInterval || !e.deadLetters.reading.TryLock() {
 		return
@@ -198,8 +193,8 @@ func (e *engine) pollDeadLetters() {
 	}()
 }
 
-// readDeadLetters reads all dead letter queues, each within a bounded time. It returns the groups
-// whose queues it could not read to the end: their missing messages do not count as lost.
+// readDeadLetters reads the dead letter queues of groups whose handlers fail. It returns which ones it could
+// not read completely; their missing messages do not count as lost.
 func (e *engine) readDeadLetters() (unread []bool) {
 	unread = make([]bool, len(e.plan.Consumers))
 	for g, c := range e.plan.Consumers {
@@ -221,9 +216,9 @@ func (e *engine) readDeadLetters() (unread []bool) {
 	return unread
 }
 
-// fetchFinalLag asks how far each group got, after its members have committed. A target that
-// died is not asked. Members of a broadcast group keep their offsets themselves: they had
-// consumed everything if nothing more came to consumers.
+// fetchFinalLag determines which groups consumed everything, after their members have committed. It does not
+// query a target that died. A broadcast group keeps its offsets locally, and counts as done if consumers were
+// idle.
 func (e *engine) fetchFinalLag() {
 	e.deadLetters.reading.Lock()
 	defer e.deadLetters.reading.Unlock()
@@ -232,7 +227,7 @@ func (e *engine) fetchFinalLag() {
 		return
 	}
 	unread := e.readDeadLetters()
-	timeout := e.clock.Now().Add(commitTimeout) // of all groups together
+	timeout := e.clock.Now().Add(commitTimeout) // for all groups together
 	for g, c := range e.plan.Consumers {
 		lag, err := e.awaitCommits(&c, timeout)
 		if err != nil {
@@ -246,8 +241,7 @@ func (e *engine) fetchFinalLag() {
 	}
 }
 
-// awaitCommits asks for the lag of a group whose members have left. While there is a lag, it
-// asks again, until the time until.
+// awaitCommits polls the lag of a group whose members have left, until it is zero or the deadline passes.
 func (e *engine) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64, err error) {
 	if e.admin.lag == nil {
 		return unknownLag, nil

@@ -26,13 +26,13 @@ const (
 	startLead        = 50 * time.Millisecond // pacers are in place before the first arrival
 	rebalanceLead    = 300 * time.Millisecond
 	readyTimeout     = 30 * time.Second
-	slowReadyTimeout = 2 * time.Minute        // for orderly consumers: one that lost a queue may keep its lock for a minute
+	slowReadyTimeout = 2 * time.Minute        // an orderly consumer may keep the lock of a reassigned queue for a minute
 	closeTimeout     = 3 * time.Second        // for consumers, and for producers beyond their own timeout
 	implicitDrain    = 10 * time.Second       // for plans with consumers and without a drain phase
-	processingGrace  = 100 * time.Millisecond // then a closing consumer's work is cut short
+	processingGrace  = 100 * time.Millisecond // before a closing consumer's processing is cancelled
 )
 
-// engine is one run.
+// engine is the state of one run.
 type engine struct {
 	cfg   Config
 	plan  *workloads.Plan
@@ -45,14 +45,14 @@ type engine struct {
 	protocol driver.Protocol
 
 	phases  []phaseSpan
-	planned recorder.Grid[atomic.Int64] // messages of producer groups that came due
+	planned recorder.Grid[atomic.Int64] // messages that came due, by phase and producer group
 
-	expected  recorder.Grid[atomic.Int64] // deliveries to consumer groups, promised since the collector last looked
-	delayed   recorder.Grid[atomic.Int64] // of those, the ones of delayed messages
+	expected  recorder.Grid[atomic.Int64] // expected deliveries since the last collection, by phase and consumer group
+	delayed   recorder.Grid[atomic.Int64] // the delayed messages among them
 	notYetDue *notYetDue
 	rec       *recorder.Recorder
 	ledger    *ledger.Ledger
-	totals    recorder.Grid[recorder.Tally] // of streams, see recorder; only the collector touches them until it has ended
+	totals    recorder.Grid[recorder.Tally] // by phase and stream; owned by the collector until it ends
 	limits    workloads.Limits
 	usage     *sysmon.Monitor
 
@@ -62,15 +62,15 @@ type engine struct {
 	groups           []*consumerGroup
 	created          createdResources
 
-	delayLevels          []time.Duration // of delayed messages, from 1 on
+	delayLevels          []time.Duration // indexed by level
 	rejections           *recorder.Rejections
 	events               eventLog
-	eventsDone           atomic.Bool // every event has happened and is over
+	eventsDone           atomic.Bool
 	faultMonitor         *failover.Monitor
 	catchUp              *catchUpTracker
-	ticks                int           // of awaitEnd
+	ticks                int           // calls of trackProgress
 	lastDisconnect       atomic.Int64  // when a connection was last missing or broken, Unix nanoseconds
-	redeliveryExpectedAt time.Duration // when consumers were last excused for that, into the run
+	redeliveryExpectedAt time.Duration // when expectRedeliveryAfterDisconnect last took effect
 	deadLetters          deadLetterPoll
 
 	clientErrors *clientErrors
@@ -81,27 +81,26 @@ type engine struct {
 	users    sync.WaitGroup // of closed loops
 	sendGate sync.RWMutex   // held by users while they call a producer
 
-	// These are closed one after the other: when the load has to stop, when no more
-	// answers come, and when nothing more is received.
+	// These are closed in order: when sending must stop, when no more results arrive, and when no more
+	// deliveries arrive.
 	stopLoad, producersClosed, clientsClosed chan struct{}
 	stopOnce                                 sync.Once
 	end                                      endState
 }
 
-// endState is how a run came to its end.
+// endState records how a run ended. Durations count from its start.
 type endState struct {
-	abortReason   string         // why the run is incomplete; set before stopLoad is closed
-	abortedAt     time.Duration  // when it was cut short, with why
-	nodeDeath     *results.Fault // of the node that ended it
-	drainEnd      time.Duration  // when the final drain was over
-	consumersIdle bool           // consumers had received nothing for the last shardedDrainLinger of the drain
+	abortReason   string        // why the run is incomplete; set before stopLoad is closed
+	abortedAt     time.Duration // valid if abortReason is set
+	nodeDeath     *results.Fault
+	drainEnd      time.Duration
+	consumersIdle bool // no delivery in the last shardedDrainLinger of the drain
 
 	interference sysmon.Interference
 	consumedAll  []bool // by consumer group: it had no lag left
 	readBackErr  error  // why the topics could not be read back
 }
 
-// sumCounters adds up the counters of a phase.
 func sumCounters(all []atomic.Int64) (n int64) {
 	for i := range all {
 		n += all[i].Load()
@@ -109,7 +108,7 @@ func sumCounters(all []atomic.Int64) (n int64) {
 	return n
 }
 
-// phaseSpan is a phase with its place in the run.
+// phaseSpan is a phase with its start and end in the run.
 type phaseSpan struct {
 	workloads.Phase
 	From, To time.Duration
@@ -161,8 +160,8 @@ func newEngine(cfg Config) (*engine, error) {
 	return e, nil
 }
 
-// phaseSpans puts the phases one after the other. A plan with consumers gets a drain phase at
-// its end if it has none, so that messages in flight do not count as lost.
+// phaseSpans lays out the phases. A plan with consumers gets a final drain phase if it has none, so that
+// messages in flight do not count as lost.
 func phaseSpans(plan *workloads.Plan) []phaseSpan {
 	var out []phaseSpan
 	var at time.Duration
@@ -179,7 +178,6 @@ func phaseSpans(plan *workloads.Plan) []phaseSpan {
 	return out
 }
 
-// nodes returns the nodes of the target as they are now.
 func (e *engine) nodes() []profiles.Node {
 	if e.cfg.Nodes == nil {
 		return nil
@@ -197,7 +195,6 @@ func (e *engine) measuredFrom() time.Duration {
 	return 0
 }
 
-// run does the whole run, from creating topics to the result.
 func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	defer e.tuneRuntime()()
 	defer func() {
@@ -209,7 +206,7 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 		}
 	}()
 	if reporter, ok := e.cfg.Driver.(driver.ErrorReporter); ok {
-		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not keep all of it
+		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not retain the engine
 		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, clock.Now()) })
 	}
 	if err := e.setupUnlessNodeDies(ctx); err != nil {
@@ -244,7 +241,7 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	return e.summary(), nil
 }
 
-// setStart decides when the load begins. Several generators have agreed on a start.
+// setStart sets when the load begins: at Config.Start, or else as soon as possible.
 func (e *engine) setStart() error {
 	now := e.clock.Now()
 	e.start = now.Add(e.startDelay())
@@ -255,11 +252,11 @@ func (e *engine) setStart() error {
 		return fmt.Errorf("the common start %s was missed by %s: this generator was not ready; agree on a later one",
 			e.cfg.Start.UTC().Format(time.RFC3339), late.Round(time.Millisecond))
 	}
-	e.start = now.Add(e.cfg.Start.Sub(now)) // to the nanosecond: a message due between two phases is in the same one for all
+	e.start = now.Add(e.cfg.Start.Sub(now)) // exact, so that all shards agree on each message's phase
 	return nil
 }
 
-// runActions does everything in the plan except sending, and returns when all of it is over.
+// runActions runs events and churn, and returns when they are over.
 func (e *engine) runActions(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -303,8 +300,7 @@ func (e *engine) loadEnd() time.Duration {
 	return e.phases[n-1].To
 }
 
-// awaitEnd returns when the run is over: everything sent and received, or its
-// time is up, or something ended it early.
+// awaitEnd returns when everything is sent and received, the drain has timed out, or the run is aborted.
 func (e *engine) awaitEnd(ctx context.Context, pacers *sync.WaitGroup) {
 	sent := make(chan struct{})
 	go func() { pacers.Wait(); close(sent) }()
@@ -349,10 +345,9 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// stop stops the load.
 func (e *engine) stop() { e.stopOnce.Do(func() { close(e.stopLoad) }) }
 
-// abort halts the run and says why it is incomplete.
+// abort stops the load and records why the run is incomplete. Only the first stop or abort counts.
 func (e *engine) abort(why string) {
 	e.stopOnce.Do(func() {
 		e.end.abortReason = why
@@ -386,8 +381,8 @@ func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 *
 
 func (e *engine) elapsed() time.Duration { return e.clock.Since(e.start) }
 
-// now is the time for the stamps of messages. It is computed from the start of the run,
-// which is cheap, and ignores later changes of the wall clock.
+// now is the timestamp for messages. It derives from the monotonic clock, which is cheaper and immune to wall
+// clock steps.
 func (e *engine) now() time.Time { return e.start.Add(e.elapsed()) }
 
 // phaseAt returns the phase that an intended time belongs to.
@@ -400,8 +395,8 @@ func (e *engine) phaseAt(at time.Duration) int {
 	return max(0, len(e.phases)-1)
 }
 
-// completionPhase returns the phase that is running at now, or AfterRun. The search begins at
-// due, the phase in which the operation was due, because it mostly completes there.
+// completionPhase returns the phase that is running at now, or recorder.AfterRun. The search begins at due, the
+// phase in which the operation was due.
 func (e *engine) completionPhase(due int, now time.Time) int {
 	if isClosed(e.stopLoad) { // the last phase ended early
 		return recorder.AfterRun
@@ -445,8 +440,7 @@ func (e *engine) closeClients() {
 	wg.Wait()
 }
 
-// closeGrace is how long to wait for answers that are still due: as long as their timeout,
-// but only briefly when the run was cut short.
+// closeGrace is how long to wait for outstanding results: their timeout, or only briefly after an abort.
 func (e *engine) closeGrace() time.Duration {
 	if e.end.abortReason != "" || e.start.IsZero() {
 		return 500 * time.Millisecond

@@ -21,8 +21,7 @@ type eventLog struct {
 	running sync.WaitGroup
 }
 
-// runEvents makes each event happen at its time, in a goroutine of its own, so that an
-// event that takes long does not delay the next.
+// runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next.
 func (e *engine) runEvents(ctx context.Context) {
 	for i := range e.phases {
 		for k := range e.phases[i].Events {
@@ -89,7 +88,7 @@ func (e *engine) groupOf(name string) *consumerGroup {
 
 func (e *engine) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := e.groupOf(p.Group)
-	g.pausedUntil.Store(max(g.pausedUntil.Load(), e.start.Add(at+p.For).UnixNano())) // a longer one may not be over
+	g.pausedUntil.Store(max(g.pausedUntil.Load(), e.start.Add(at+p.For).UnixNano())) // a longer pause may still be in effect
 	e.events.add(results.Event{
 		AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds(),
 		Result: fmt.Sprintf("takes no message for %s", p.For),
@@ -102,8 +101,7 @@ func (e *engine) expectRedelivery() {
 	}
 }
 
-// rewind sets a group to another place, tells the ledger which messages should be
-// delivered again, and waits for them.
+// rewind resets a group's offsets, tells the ledger which messages to expect again, and waits for them.
 func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewind) {
 	g := e.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
@@ -122,7 +120,7 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 		ev.Rewind.Queues = len(set)
 		for q, offset := range set {
 			if exact, err := e.isExactRewind(ctx, topic, q, to, offset, before[q]); err != nil {
-				e.log.Warn("looking whether a rewind is exact", "queue", q.ID, "error", err)
+				e.log.Warn("checking whether a rewind is exact", "queue", q.ID, "error", err)
 			} else if exact {
 				ev.Rewind.Exact++
 			}
@@ -140,8 +138,8 @@ func setTo(place string, queues int) string {
 	return fmt.Sprintf("set to %s in %d queues", place, queues)
 }
 
-// rewind asks the brokers to set the group to another place. No member may come or go
-// meanwhile: one that leaves would commit its old offset.
+// rewind resets the group's offsets at the brokers. Membership must not change meanwhile, because a leaving
+// member would commit its old offset.
 func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[driver.Queue]driver.Position) (map[driver.Queue]int64, error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
@@ -152,7 +150,7 @@ func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[
 	return set, err
 }
 
-// rewindTarget returns where a rewind goes, by the broker's clock, and the same in words.
+// rewindTarget returns the target of a rewind, in the broker's clock, and a description of it.
 func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, string) {
 	switch {
 	case r.First:
@@ -188,14 +186,13 @@ func (e *engine) isExactRewind(ctx context.Context, topic string, q driver.Queue
 }
 
 const (
-	replayTimeout      = 60 * time.Second // bounds the wait for history, while the group has members
+	replayTimeout      = 60 * time.Second // counts only while the group has members
 	replayPollInterval = 10 * time.Millisecond
 )
 
-// awaitReplay records when the first message was delivered again, and returns when all
-// were. A group without members receives them when it has members again.
+// awaitReplay waits until the rewound messages have been replayed, and records when the first one arrived.
 func (e *engine) awaitReplay(g *consumerGroup, r *results.Rewind, begin time.Time) {
-	noteFirst := func() { // only once: a later rewind resets g.replay
+	noteFirst := func() { // only once: a later rewind resets firstReplayAt
 		if at := g.firstReplayAt.Load(); at != 0 && r.FirstMillis < 0 {
 			r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)
 		}
@@ -214,7 +211,6 @@ func (e *engine) awaitReplay(g *consumerGroup, r *results.Rewind, begin time.Tim
 	}
 }
 
-// results returns the events and faults of the run.
 func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -16,20 +16,19 @@ import (
 	"rmqbench/workloads/load/internal/failover"
 )
 
-// FaultInjector makes the faults of a workload in the nodes of the target.
+// FaultInjector injects the faults of a workload into the target's nodes.
 type FaultInjector interface {
 	// Roles returns the current roles of the nodes. With an error it returns those that
 	// are known.
 	Roles(ctx context.Context) (*profiles.Roles, error)
-	// Fault makes a fault of the node that f.Target names, and returns once it has taken
-	// effect.
+	// Fault injects f into the node named f.Target, and returns once it has taken effect.
 	Fault(ctx context.Context, f faults.Fault) (Effect, error)
 }
 
 // Effect is a fault that has taken effect.
 type Effect struct {
 	At time.Time
-	// Over returns when the fault is over: the node is back, or whole again.
+	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
 }
 
@@ -39,13 +38,13 @@ const (
 	// recoveryQuietPeriod is how long a fault is watched after it is over and every client is
 	// served.
 	recoveryQuietPeriod = 5 * time.Second
-	// failoverReadyTimeout is how long a fault of a master waits for a replica that can take its place.
+	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
 )
 
-// scheduleFault makes a fault and watches its effects. It begins faultLead before the fault is
-// due.
+// scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault
+// is due.
 func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
 	e.startEvent(at, ev, func() (string, error) {
@@ -67,7 +66,6 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 	})
 }
 
-// errTooLate says that a fault was not made because the run had ended.
 var errTooLate = errors.New("the run was over before it: nothing was done to the node")
 
 // injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
@@ -150,7 +148,7 @@ func (e *engine) awaitRecovery(watch *failover.Watch) {
 	}
 }
 
-// watchedFault is a fault that is no longer watched.
+// watchedFault is the result of a fault whose observation has ended.
 type watchedFault struct {
 	results.Fault
 	acked []ledger.SequenceSet // messages that were acknowledged by then, by producer
@@ -162,8 +160,8 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 	d.faults = append(d.faults, watchedFault{f, acked})
 }
 
-// awaitInSyncSlave waits before a fault of a master until another replica can replace it and has
-// the topics of the run. It gives up after a while. The text says so, for the record.
+// awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
+// It returns a remark for the event's result.
 func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) string {
 	if a.Role != faults.Master || a.Controller == "" {
 		return ""
@@ -198,7 +196,6 @@ func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Ta
 	return failover.ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
 }
 
-// newFaultMonitor returns the monitor for the faults of the run.
 func (e *engine) newFaultMonitor() *failover.Monitor {
 	c := failover.Config{
 		Now: e.clock.Now, Nodes: e.nodes, Prober: e.admin.prober, ProbeTopic: e.names.of(probeTopic),

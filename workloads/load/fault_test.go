@@ -79,17 +79,17 @@ func TestChooseTarget(t *testing.T) {
 func TestTargetFollowsSeed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // the choice also depends on the time of the run
-		struck := map[string]bool{}
+		faulted := map[string]bool{}
 		for seed := range uint64(20) {
 			first, err := fakeCluster{}.choose(seed, "any master")
 			again, _ := fakeCluster{}.choose(seed, "any master")
 			if err != nil || first.Name != again.Name {
 				t.Errorf("seed %d: %q, then %q, %v", seed, first.Name, again.Name, err)
 			}
-			struck[first.Name] = true
+			faulted[first.Name] = true
 		}
-		if len(struck) != 2 {
-			t.Errorf("20 seeds strike only %v", struck)
+		if len(faulted) != 2 {
+			t.Errorf("20 seeds strike only %v", faulted)
 		}
 	})
 }

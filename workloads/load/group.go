@@ -15,7 +15,7 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// consumerGroup is one consumer group of the run, with its running members.
+// consumerGroup runs the members of one consumer group.
 type consumerGroup struct {
 	e     *engine
 	index int // of the plan
@@ -23,16 +23,16 @@ type consumerGroup struct {
 
 	firstPause, firstChurn time.Duration // after the warm-up
 
-	pausedUntil   atomic.Int64 // no message is taken before this time, ns since 1970
-	firstReplayAt atomic.Int64 // when a rewind first brought a message again, ns since 1970; 0: not yet
+	pausedUntil   atomic.Int64 // Unix nanoseconds
+	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 
-	initialMembers int // members that begin together
+	initialMembers int // set only during start
 
-	changeMu sync.Mutex // held while members come or go, one change at a time
+	changeMu sync.Mutex // serializes membership changes and rewinds
 	mu       sync.Mutex
 	members  []*member
 	started  int  // members ever started
-	slow     int  // members that are slow
+	slow     int  // number of slow members
 	closed   bool // the run is over: no member joins any more
 	want     int  // members in all generators together
 }
@@ -51,14 +51,13 @@ func newGroup(e *engine, index int) *consumerGroup {
 	return &consumerGroup{e: e, index: index, spec: c, firstPause: firstOccurrence(c.Pause, pausing), firstChurn: firstOccurrence(c.Churn, churning)}
 }
 
-// firstOccurrence returns when the i-th of the groups with a periodic action first takes it: after
-// one period for the first group, and staggered within that period for the others.
+// firstOccurrence returns when the i-th group with a periodic action first takes it: after one period for group
+// 0, and staggered within that period for the others.
 func firstOccurrence(every workloads.Every, i int) time.Duration {
 	return every.Period - time.Duration(random.Stagger(i)*float64(every.Period))
 }
 
-// membersAtStart is how many members the group has before anything is sent. An event at the very
-// start of the run decides it, if there is one.
+// membersAtStart returns the initial size, which an event at time 0 overrides.
 func (g *consumerGroup) membersAtStart() int {
 	if len(g.e.phases) > 0 {
 		for _, ev := range g.e.phases[0].Events {
@@ -76,8 +75,8 @@ func (g *consumerGroup) size() int {
 	return len(g.members)
 }
 
-// start starts the first members, all at once. If one orderly member came before the
-// others, it would lock all queues, and could keep them for a minute.
+// start starts the initial members concurrently. An orderly member that came first would lock all queues, and
+// could keep them for a minute.
 func (g *consumerGroup) start(ctx context.Context) error {
 	g.initialMembers = g.membersAtStart()
 	g.want = g.initialMembers
@@ -92,8 +91,8 @@ func (g *consumerGroup) start(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// setMembers starts or closes members until all generators together have n. It returns when new
-// members own their queues or have left again, with a text that says what changed.
+// setMembers resizes the group to n members over all generators, waits until the new ones own their queues, and
+// describes the change.
 func (g *consumerGroup) setMembers(ctx context.Context, n int) (string, error) {
 	text, joined, err := g.resize(ctx, n)
 	if err == nil {
@@ -105,15 +104,14 @@ func (g *consumerGroup) setMembers(ctx context.Context, n int) (string, error) {
 	return text, err
 }
 
-// resize starts or closes members, and returns the new ones without waiting for their
-// queues: the official client may take a minute to hand over a queue, and the next change
-// must not be late.
+// resize starts or closes members. It returns the new ones without waiting for their queues, because client-go
+// may take a minute to reassign a queue and the next change must not be late.
 func (g *consumerGroup) resize(ctx context.Context, n int) (text string, joined []*member, err error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	have := g.size()
 	want := g.e.shardShare(n)
-	for range max(1, n-g.want, g.want-n) { // queues change hands whenever a member comes or goes
+	for range max(1, n-g.want, g.want-n) { // each join or leave is a rebalance
 		g.expectRedelivery()
 	}
 	g.want = n
@@ -134,7 +132,6 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text string, joined 
 	return fmt.Sprintf("%d now, %d before", g.size(), have) + uncommitted, joined, nil
 }
 
-// describeCommitFailure says that a member which has left could not commit; err is why, or nil.
 func (g *consumerGroup) describeCommitFailure(m *member, err error) string {
 	if err == nil {
 		return ""
@@ -164,8 +161,7 @@ func (g *consumerGroup) join(ctx context.Context) (*member, error) {
 	return m, nil
 }
 
-// joinWithRetry is join during the load, when the broker may be away: it tries again until the run is
-// over.
+// joinWithRetry retries join until the run ends, because a broker may be down during the load.
 func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
 	m, err := g.join(ctx)
 	for err != nil && g.e.waitUntil(g.e.elapsed()+time.Second) {
@@ -174,8 +170,7 @@ func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
 	return m, err
 }
 
-// newNextMember makes the next member. It is slow if the group lacks a slow one: whoever takes the
-// place of a slow member is as slow.
+// newNextMember creates the next member. The replacement of a slow member is slow too.
 func (g *consumerGroup) newNextMember() *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -188,7 +183,6 @@ func (g *consumerGroup) newNextMember() *member {
 	return m
 }
 
-// remove takes a member out of the group.
 func (g *consumerGroup) remove(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -198,7 +192,6 @@ func (g *consumerGroup) remove(m *member) {
 	}
 }
 
-// errRunEnded says that the run ended before a member had joined.
 var errRunEnded = errors.New("the run ended before the member had joined")
 
 func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
@@ -219,7 +212,7 @@ var modes = map[workloads.Mode]driver.Mode{
 	workloads.Push: driver.Push, workloads.Orderly: driver.Orderly, workloads.Pull: driver.Pull, workloads.Pop: driver.Pop,
 }
 
-// leave closes a member, which commits what it has done.
+// leave closes a member, which commits its offsets.
 func (g *consumerGroup) leave(m *member) error {
 	g.remove(m)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -233,14 +226,14 @@ func (g *consumerGroup) leave(m *member) error {
 	return nil
 }
 
-// awaitReady returns when members own their queues. During the load a broker may be away, and
-// clients then take up to a minute to find its successor.
+// awaitReady waits until members own their queues. During the load a broker may be down, and clients then take
+// up to a minute to find the new master.
 func awaitReady(ctx context.Context, members []*member) error {
 	patience := readyTimeout
 	if len(members) > 0 && (members[0].g.spec.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
 		patience = slowReadyTimeout
 	}
-	var refused <-chan struct{} // during the load a refusal may be due to a fault, and pass
+	var refused <-chan struct{} // nil during the load, when a fault may cause temporary rejections
 	if len(members) > 0 && members[0].g.e.start.IsZero() {
 		refused = members[0].g.e.clientErrors.persistent
 	}
@@ -265,13 +258,12 @@ func awaitReady(ctx context.Context, members []*member) error {
 	return nil
 }
 
-// expectRedelivery tells the ledger that members of the group come or go, so that messages
-// may be delivered twice. Each generator calls it, also for members of the others.
+// expectRedelivery tells the ledger about a rebalance. Every generator calls it, also for the members of other
+// shards.
 func (g *consumerGroup) expectRedelivery() { g.e.ledger.ExpectRedelivery(g.index, g.e.clock.Now()) }
 
-// churn makes one member leave every Period, and another come after For, until the load is
-// over. Several generators take turns. Events of the plan do not wait for churn. It returns
-// when the last member is back.
+// churn makes one member leave every Period and another join after For, until the load ends. Shards do so in
+// rotation. It returns when the last replacement has joined.
 func (g *consumerGroup) churn(ctx context.Context) {
 	var doing sync.WaitGroup
 	defer doing.Wait()
@@ -291,7 +283,7 @@ func (g *consumerGroup) churn(ctx context.Context) {
 	}
 }
 
-// replace closes the oldest member, and starts another after d.
+// replace is replaceOldest, followed by the wait for the new member's queues.
 func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (string, error) {
 	text, n, err := g.replaceOldest(ctx, d)
 	if err == nil && n != nil {
@@ -303,9 +295,8 @@ func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (string, e
 	return text, err
 }
 
-// replaceOldest closes the oldest member and starts another after d. It returns the new member,
-// without waiting for its queues, or nil if there is none: the group may have changed
-// meanwhile, so that no member is missing.
+// replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
+// meanwhile and needs no replacement.
 func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text string, joined *member, err error) {
 	m, left := g.removeOldest()
 	if m == nil {

@@ -13,8 +13,8 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// handle accounts for a message, records its latency, and then works on it for as long
-// as the plan says. It returns an error when the plan says that this message fails.
+// handle records a delivery and simulates its processing. It returns an error if the plan makes this message
+// fail.
 func (m *member) handle(r *driver.Received) error {
 	m.awaitResume()
 	now := m.g.e.clock.Now()
@@ -67,8 +67,8 @@ func (m *member) recordLatency(id payload.Identity, r *driver.Received, now time
 	m.lane.RecordDelayed(phase, completedIn, len(r.Body), late)
 }
 
-// worker simulates the processing of messages by sleeping. Sleeps end late, so each one
-// is shortened by what the last one took too long. That keeps the rate right.
+// worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous one, which
+// keeps the rate right.
 type worker struct {
 	sampler   *random.Sampler
 	timer     *time.Timer
@@ -115,17 +115,16 @@ func (g *consumerGroup) remainingPause(now time.Time) time.Duration {
 	return d
 }
 
-// member is one member of a consumer group.
 type member struct {
 	g           *consumerGroup
-	subscriber  int // of the ledger
+	subscriber  int // index in the ledger
 	name        string
 	slowdown    float64 // factor of its processing time
 	stagger     float64 // see driver.ConsumerConfig
 	lane        recorder.Lane
 	workers     chan *worker
 	consumer    driver.Consumer
-	leaving     chan struct{} // closed when the member must finish its current messages at once
+	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
 	replies     *random.Sampler
 	replyMu     sync.Mutex
@@ -151,13 +150,10 @@ func newMember(g *consumerGroup, n int) *member {
 	return m
 }
 
-// cancelProcessing makes the member finish its current messages at once.
 func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving) }) }
 
-// errPlannedFailure is the error of a consumer on a message that fails according to the plan.
-var errPlannedFailure = errors.New("the workload has this consumer fail the message")
+var errPlannedFailure = errors.New("simulated handler failure")
 
-// reply is the body of a reply.
 func (m *member) reply(*driver.Received) []byte {
 	m.replyMu.Lock()
 	defer m.replyMu.Unlock()

@@ -8,29 +8,27 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// pacer sends the arrivals of one producer group at their intended times. When it is late
-// it records by how much, and it never skips one.
+// pacer sends the arrivals of one producer group at their intended times. It never skips one, and records how
+// late it was.
 //
-// Messages that are due at the same time leave together. At high rates many are due each
-// time the pacer wakes up, and a write for each of them would cost more than all the rest.
+// Messages that are due together are flushed together: at high rates, one write per message would cost more
+// than everything else.
 type pacer struct {
 	*source
 	schedule   *arrival.Schedule
-	now        time.Duration           // into the run, when last asked for; negative before the start
-	unflushed  []*producerInstance     // instances with sends that wait for a release
-	buffered   []recorder.BufferedSend // those sends
-	sent       int                     // since the last release
-	sharesBody bool                    // messages have their bodies in one array, until they are sent
-	body       []byte                  // that array
+	now        time.Duration       // elapsed time at the last clock reading; negative before the start
+	unflushed  []*producerInstance // instances with buffered sends
+	buffered   []recorder.BufferedSend
+	sent       int    // since the last flush
+	sharesBody bool   // see canShareBody
+	body       []byte // the shared array
 }
 
-// maxBuffered is how many sends are gathered at most: one that becomes due meanwhile has to
-// wait for them.
+// maxBuffered bounds the sends per flush, because those that become due meanwhile have to wait.
 const maxBuffered = 128
 
-// minSleep is the least time that a pacer sleeps when several messages are due each time it
-// wakes up. Waking up for every single message would take so much processor time, here and
-// at the target, that all of them would be later than that.
+// minSleep is the shortest sleep when several messages are due at each wakeup. Waking up for every message
+// would cost so much CPU time, here and at the target, that all would be later than this.
 const minSleep = 100 * time.Microsecond
 
 func (e *engine) pacers() []*pacer {
@@ -69,9 +67,8 @@ func (p *pacer) run() {
 	}
 }
 
-// canShareBody reports whether the body and the key of a message are not needed any more once it
-// has been sent. Then all messages can use one array, which stays in the processor's cache;
-// separate bodies for all messages in flight would fill it.
+// canShareBody reports whether body and key are no longer needed once Send returns. All messages can then use
+// one array, which stays in the CPU cache.
 func (p *pacer) canShareBody() bool {
 	if p.batch > 1 || p.sequencer != nil {
 		return false
@@ -84,8 +81,7 @@ func (p *pacer) canShareBody() bool {
 	return true
 }
 
-// awaitDue waits until the time at of the run. Before it waits, it releases what was gathered.
-// It reports false when the run has been stopped.
+// awaitDue flushes and then waits until the time at of the run. It returns false if the run has stopped.
 func (p *pacer) awaitDue(at time.Duration) bool {
 	if at <= p.now && p.sent < maxBuffered {
 		return true
@@ -101,7 +97,6 @@ func (p *pacer) awaitDue(at time.Duration) bool {
 	return true
 }
 
-// enqueue makes the instance send m together with the others that are due.
 func (p *pacer) enqueue(i *producerInstance, m *driver.Message) {
 	if !i.needsFlush {
 		i.needsFlush = true

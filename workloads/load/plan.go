@@ -7,9 +7,8 @@ import (
 	"rmqbench/workloads"
 )
 
-// PossibleMetrics lists the figures that a run of the plan can have, without their values. It
-// includes those that depend on events, such as a node that died or a group that never
-// caught up.
+// PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes those
+// that depend on events, such as a node that died or a group that never caught up.
 func PossibleMetrics(plan *workloads.Plan) []results.Metric {
 	one := int64(1)
 	all := results.Latency{Count: 1, P50: &one, P90: &one, P99: &one, P999: &one, P9999: &one}
@@ -24,7 +23,7 @@ func PossibleMetrics(plan *workloads.Plan) []results.Metric {
 	rec.Run.Ledger.Groups = []results.GroupLedger{{Received: 1, Unordered: !checksOrder(plan)}}
 	producers, consumers := []string{""}, []string{""}
 	for i := range plan.Producers {
-		if len(plan.Producers) > 1 { // one is all there is
+		if len(plan.Producers) > 1 { // a single group has no metrics of its own
 			producers = append(producers, plan.Producers[i].Name)
 		}
 	}
@@ -73,8 +72,7 @@ func Workload(p *workloads.Plan, set []string) results.Workload {
 	}
 }
 
-// hasClosedLoop reports whether a phase has senders that wait for their answers: those
-// of one producer group or, with "", of any.
+// hasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any.
 func hasClosedLoop(p *workloads.Phase, producer string) bool {
 	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
 		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)

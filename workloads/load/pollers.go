@@ -15,38 +15,36 @@ import (
 )
 
 const (
-	// Replicas are checked some twenty times a second, at irregular times, so as not to
-	// be in step with the load: most messages are on their way for less than a
-	// millisecond.
+	// Replication lag is sampled at irregular times, so as not to be in step with the load: most messages are
+	// replicated in under a millisecond.
 	replicaPollInterval = 50 * time.Millisecond
-	// If there are none, they are looked for less often.
+	// replicaIdleInterval applies while there are no slaves.
 	replicaIdleInterval = time.Second
 	replicaTimeout      = 2 * time.Second
 
 	maxReplicationLag = 1 << 44 // bytes
 
-	// A slave that is farBehind was away. It is back when it is only caughtUpBelow.
+	// A catch-up begins when a slave lags by farBehind bytes, and ends below caughtUpBelow.
 	farBehind     = 64 << 20
 	caughtUpBelow = 1 << 20
 )
 
-// replicaPoller asks how far the slaves of each broker are behind. When a master is slow to
-// answer there are fewer samples, so the figures may look better than they are.
+// replicaPoller samples the replication lag of each broker. A slow master yields fewer samples, so the result
+// may look better than it is.
 type replicaPoller struct {
 	e        *engine
 	mu       sync.Mutex
-	maxLag   map[string]int64 // how far slaves were behind at most since the last take, by broker
+	maxLag   map[string]int64 // by broker, since the last take
 	byBroker map[string]*replication
 }
 
-// replication is what was seen of one broker's slaves.
+// replication has the samples of one broker.
 type replication struct {
-	all *hdrhistogram.Histogram // how far they were behind
+	all *hdrhistogram.Histogram // lag in bytes
 
-	// How slaves that were far behind caught up: the current one, if from is set, and the
-	// one that took longest.
+	// from is the start of the current catch-up, or zero.
 	from    time.Time
-	first   int64 // the offset that it had confirmed then
+	first   int64 // the confirmed offset at from
 	longest results.CaughtUp
 }
 
@@ -65,8 +63,7 @@ func (r *replicaPoller) run(ctx context.Context) {
 	}
 }
 
-// poll takes a sample of each master that answers. It reports whether any broker has a
-// slave.
+// poll samples every master that responds, and reports whether any has a slave.
 func (r *replicaPoller) poll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
@@ -99,7 +96,7 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 	}
 }
 
-// take returns the most that each broker's slaves were behind since the last call.
+// take returns each broker's maximum lag since the last call.
 func (r *replicaPoller) take() map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,7 +124,7 @@ const lagInterval = time.Second
 
 const unknownLag = -1
 
-// lagPoller asks every second how far each consumer group is behind.
+// lagPoller samples the lag of each consumer group once a second.
 type lagPoller struct {
 	e       *engine
 	mu      sync.Mutex
@@ -160,7 +157,7 @@ func (l *lagPoller) run(ctx context.Context) {
 	}
 }
 
-// poll asks for all groups at the same time, so that a slow answer delays no other.
+// poll queries all groups concurrently, so that a slow response delays no other.
 func (l *lagPoller) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()

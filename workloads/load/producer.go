@@ -30,7 +30,7 @@ func (s *source) nextClosed() arrival.Arrival {
 	}
 }
 
-// producerInstance is one producer with its own connection and its slots in flight.
+// producerInstance is one producer with its own connection.
 type producerInstance struct {
 	e          *engine
 	name       string
@@ -41,23 +41,21 @@ type producerInstance struct {
 	lane       recorder.Lane
 	producer   driver.Producer
 	buffered   driver.BufferedProducer // nil if the driver cannot send several messages together
-	needsFlush bool                    // it is in pacer.gathered; only the pacer uses this
+	needsFlush bool                    // it is in pacer.unflushed; used only by the pacer
 	sequencer  *sequencer              // nil if keys are not kept in order
 	sequence   int64                   // of the next message; guarded by source.mu
 }
 
-// messagePool are the messages that may be in flight. The one that came back last is used first:
-// its memory is still in the processor's cache, and there are only as many bodies as were
-// ever needed at once.
+// messagePool bounds the messages in flight. It is LIFO, so that a reused message is still in the CPU cache and
+// only as many bodies exist as were ever needed at once.
 type messagePool struct {
-	local []*driver.Message // the pacer's own stock, refilled with several at a time, so that it rarely needs the lock
+	local []*driver.Message // the pacer's stock, refilled in bulk so that it rarely locks
 
 	mu        sync.Mutex
 	free      []*driver.Message
-	uncreated int // not made yet
+	uncreated int
 }
 
-// refillSize is how many messages are moved to near at a time.
 const refillSize = 32
 
 // get returns a message, nil when all are in flight. Only the pacer calls it.
@@ -100,7 +98,6 @@ func newProducerInstance(e *engine, g, number, n int) *producerInstance {
 	}
 }
 
-// send gives m to the driver.
 func (i *producerInstance) send(m *driver.Message) {
 	m.Called = i.e.now()
 	i.producer.Send(m)
@@ -127,14 +124,14 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		i.sequencer.release(m)
 	}
 	if u, ok := m.Token.(*user); ok {
-		u.outcome <- r.Outcome // has room: a user waits for one answer at a time
+		u.outcome <- r.Outcome // never blocks: a user has one send in flight
 		return
 	}
 	i.pool.put(m)
 }
 
-// source makes the messages of one producer group and says which producer sends them. Only
-// the pacer uses it, except in phases with a closed loop.
+// source generates the messages of one producer group and assigns them to its instances. Only the pacer uses
+// it, except in closed-loop phases.
 type source struct {
 	e         *engine
 	group     int
@@ -146,7 +143,7 @@ type source struct {
 
 	mu              sync.Mutex
 	generator       *payload.Generator
-	closedLoopSends int64 // messages made for closed loops
+	closedLoopSends int64
 }
 
 func newSource(e *engine, g int, instances []*producerInstance) *source {
@@ -164,15 +161,14 @@ func newSource(e *engine, g int, instances []*producerInstance) *source {
 	return s
 }
 
-// routesByKey reports whether messages with the same key go to one queue: if the plan asks for
-// order.
+// routesByKey reports whether messages with the same key must go to the same queue.
 func (e *engine) routesByKey(g int) bool {
 	p := &e.plan.Producers[g]
 	return p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != ""
 }
 
-// ownsMessage reports whether this generator sends a message of a group that keeps keys in order:
-// all messages of a key are sent by the same generator.
+// ownsMessage reports whether this generator sends a message. In an ordered group, all messages of a key belong
+// to one shard.
 func (s *source) ownsMessage(index int64) bool {
 	if s.sequencer == nil || !s.e.sharded() {
 		return true
@@ -182,9 +178,8 @@ func (s *source) ownsMessage(index int64) bool {
 	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.e.shards()) == uint64(s.e.cfg.Shard.Index)
 }
 
-// fill makes the messages of arrival a in m. It returns which instance sends them, and
-// whether they may leave at once. The sequence numbers of a key and the order in which its
-// messages leave are decided under the same lock.
+// fill generates arrival a in m. It returns the instance that sends it, and whether it may be sent at once.
+// Sequence numbers and send order are decided under the same lock.
 func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,7 +191,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	}
 	m.Queue = -1
 	if s.keyed {
-		m.Queue = int32(payload.KeyHash(m.Key) & math.MaxInt32) // of all brokers together: the driver knows how many there are
+		m.Queue = int32(payload.KeyHash(m.Key) & math.MaxInt32) // the driver reduces it modulo the number of queues
 	}
 	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topic, i.number, i.sequence, a.Phase, token
 	i.sequence += int64(m.Messages())
@@ -208,7 +203,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	return i, s.sequencer == nil || s.sequencer.acquire(m)
 }
 
-// poolFor returns the slots of the instance that will send an arrival.
+// poolFor returns the pool of the instance that will send an arrival.
 func (s *source) poolFor(a arrival.Arrival) *messagePool {
 	if s.sequencer == nil {
 		return s.instanceFor(a.Number).pool

@@ -28,11 +28,8 @@ const (
 	offsetRangeTimeout = 5 * time.Second
 )
 
-// errAborted says why a run does not read its topics back: it was cut short, and has
-// to end at once.
 var errAborted = errors.New("the run was cut short")
 
-// errExpired says why messages that are in no queue prove nothing.
 var errExpired = errors.New("retention has deleted messages of this run")
 
 // readBack finds the messages that have disappeared, and those that are missing after the
@@ -52,8 +49,7 @@ func (e *engine) readBack(ctx context.Context) {
 	if e.sharded() {
 		return
 	}
-	// In the order in which the faults ended: a short fault within a long one is blamed for
-	// what was missing at its end.
+	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
 	for i := range e.events.faults {
 		f := &e.events.faults[i]
 		if f.Unread = err != nil; f.Unread {

@@ -37,13 +37,13 @@ func TestFaultsWithinFaults(t *testing.T) {
 	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
 	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
 	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
-	var ended, struck []string
+	var ended, faulted []string
 	_, listed := d.results()
 	for i, f := range d.faults {
-		ended, struck = append(ended, f.Action), append(struck, listed[i].Action)
+		ended, faulted = append(ended, f.Action), append(faulted, listed[i].Action)
 	}
-	if ended[0] != "kill" || ended[1] != "partition" || struck[0] != "partition" || struck[1] != "kill" {
-		t.Errorf("over %v, struck %v", ended, struck)
+	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
+		t.Errorf("over %v, struck %v", ended, faulted)
 	}
 }
 

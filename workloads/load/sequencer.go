@@ -26,7 +26,7 @@ type sequencer struct {
 // keyQueue has the messages that wait while one of the same key is in flight.
 type keyQueue struct{ waiting []*driver.Message }
 
-// newSequencer returns a sequencer for at most so many messages, in flight or waiting.
+// newSequencer returns a sequencer for at most limit messages, in flight or waiting.
 func newSequencer(e *engine, limit int) *sequencer {
 	return &sequencer{e: e, ready: make(chan *driver.Message, limit), keys: map[uint64]*keyQueue{}}
 }

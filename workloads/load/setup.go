@@ -33,7 +33,7 @@ type nameMapper struct {
 	run     string
 }
 
-// maxName keeps %RETRY% and %DLQ% topics of a group within RocketMQ's limit of 127 bytes.
+// maxName keeps the retry and dead letter topics of a group within the limit of 127 bytes.
 const maxName = 110
 
 func (n nameMapper) of(name string) string {
@@ -57,7 +57,6 @@ func (n nameMapper) of(name string) string {
 // createdResources lists the topics and groups that this run has created on the target.
 type createdResources struct{ topics, groups []string }
 
-// setupUnlessNodeDies calls setup, and gives up when a node dies meanwhile.
 func (e *engine) setupUnlessNodeDies(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -115,8 +114,7 @@ func (e *engine) setup(ctx context.Context) error {
 	return e.startProducers(ctx)
 }
 
-// awaitTarget returns when the target answers. It waits for brokers that have not registered yet;
-// any other error ends it at once.
+// awaitTarget waits for brokers to register. Any other error is returned at once.
 func (e *engine) awaitTarget(ctx context.Context) error {
 	if e.admin.pinger == nil {
 		return nil
@@ -147,7 +145,7 @@ func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
 	if exists {
-		e.log.Info("the topic was there before and is used as it is", "topic", name)
+		e.log.Info("using an existing topic unchanged", "topic", name)
 	}
 	return nil
 }
@@ -169,14 +167,13 @@ func (e *engine) createGroup(ctx context.Context, c *workloads.Consumer) error {
 	return nil
 }
 
-// awaitReplicas returns when all slaves have copied the run's topics from their masters. In
-// production, topics are older than any fault. A slave that took over without them would refuse
-// messages, or create the topics with fewer queues and so hide acknowledged messages, and the run
-// would blame the target for the age of its own topics.
+// awaitReplicas waits until all slaves have copied the run's topics. In production, topics are older than any
+// fault. A slave that took over without them would reject messages, or create the topics with fewer queues and
+// hide acknowledged messages, and the run would wrongly blame the target.
 func (e *engine) awaitReplicas(ctx context.Context) error {
 	roles, err := e.cfg.Faults.Roles(ctx)
-	if err != nil { // controllers may be silent while the name servers have named the replicas
-		e.log.Warn("looking for replicas", "error", err)
+	if err != nil { // controllers may be down while the name servers still list the replicas
+		e.log.Warn("listing replicas", "error", err)
 	}
 	deadline := e.clock.Now().Add(topicSyncTimeout)
 	for _, g := range roles.Groups {
@@ -204,7 +201,7 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 		case has:
 			return nil
 		case unanswered == maxFailedQueries:
-			e.log.Warn("a replica does not tell its topics, and is not waited for", "address", addr, "error", err)
+			e.log.Warn("not waiting for a replica that does not respond", "address", addr, "error", err)
 			return nil
 		case e.clock.Now().After(deadline):
 			return fmt.Errorf("it does not have them after %s; check that it replicates from its master", topicSyncTimeout)
@@ -215,12 +212,11 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 	}
 }
 
-// skipToEnd sets groups to the end of their topics if the plan says that they begin there.
-// The clients' own setting is not enough: what a broker makes of it depends on how old the
-// topic is.
+// skipToEnd resets groups that begin at the end of their topic. The client's own setting is not enough, because
+// its effect depends on the age of the topic.
 func (e *engine) skipToEnd(ctx context.Context) error {
 	if e.admin.rewinder == nil {
-		return nil // ConsumerConfig.FromLast has to do
+		return nil // rely on ConsumerConfig.FromLast
 	}
 	for _, c := range e.plan.Consumers {
 		if !c.FromLast || c.Broadcast {
@@ -234,10 +230,9 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 	return nil
 }
 
-// removeCreated deletes what this run created on a target that others use as well, and says
-// what it could not delete. It has its own timeout, because the context of the run may have
-// ended. Topics are deleted first: brokers find the retry topics of popping by the groups
-// that have offsets in a topic.
+// removeCreated deletes what an isolated run created, and describes what remains. It has its own timeout,
+// because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
+// groups that have offsets in a topic.
 func (e *engine) removeCreated() (leftovers string) {
 	left := slices.Concat(e.created.topics, e.created.groups)
 	switch {

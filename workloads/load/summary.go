@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// summary makes the record of the run when everything has ended.
+// summary builds the result after all goroutines have ended.
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
@@ -100,8 +100,8 @@ func (e *engine) sendOperations(i int, planned int64, total *recorder.Tally) []r
 	return out
 }
 
-// sendOperation returns the sends of a group. failed is how many of them have no latency because
-// they failed: requests have none in any case, but that of their replies.
+// sendOperation returns the sends of a group. failed is how many count as failed in the latencies, which
+// excludes requests: theirs is the latency of the reply.
 func (e *engine) sendOperation(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(e.protocol),
@@ -112,7 +112,6 @@ func (e *engine) sendOperation(group string, planned int64, t *recorder.Tally, f
 	}
 }
 
-// replyOperation returns the replies to requests.
 func (e *engine) replyOperation(group string, planned int64, t *recorder.Tally) results.Operation {
 	n, failed := t.Hist[recorder.ReplyLatency].Count(), t.Errors()
 	return results.Operation{
@@ -153,7 +152,7 @@ func deliveryOperations(group string, expected int64, t *recorder.Tally) []resul
 	}}
 }
 
-// sumPhases adds up all phases, and separately those that count, without warm-up.
+// sumPhases adds up all phases, and separately all except the warm-up.
 func (e *engine) sumPhases() (all, judged *recorder.Tally) {
 	all, judged = new(recorder.Tally), new(recorder.Tally)
 	e.totals.Each(func(i, _ int, t *recorder.Tally) {
@@ -181,12 +180,12 @@ func (e *engine) streamsOf(op, group string) []bool {
 	return out
 }
 
-// shardResult says which part of the load this generator made, nil when it made all of it.
+// shardResult identifies this shard, or returns nil if the run is not sharded.
 func (e *engine) shardResult() *results.Shard {
 	if !e.sharded() {
 		return nil
 	}
-	host, _ := os.Hostname() // "" when it has none
+	host, _ := os.Hostname()
 	return &results.Shard{
 		Index: e.cfg.Shard.Index, Of: e.cfg.Shard.Of, Run: e.cfg.RunID, Start: e.start.UTC().Round(0), Host: host,
 		ClockAheadUs: e.targetClock.ahead.Microseconds(), ClockUncertain: e.targetClock.uncertainty.Microseconds(),

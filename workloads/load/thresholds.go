@@ -14,7 +14,7 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// thresholds holds the run to all thresholds of its plan.
+// thresholds evaluates all thresholds of the plan.
 func (e *engine) thresholds(run *results.Run) []results.Threshold {
 	out, whole := []results.Threshold{}, e.judgeCase(run)
 	for i, t := range e.plan.Thresholds {
@@ -27,8 +27,8 @@ func (e *engine) thresholds(run *results.Run) []results.Threshold {
 	return out
 }
 
-// failsOnMissing reports whether consumers got so few messages that a threshold on them fails. Those
-// that never came are in none of its windows.
+// failsOnMissing reports whether a threshold fails because of messages that were never received. Those are in
+// none of its windows.
 func failsOnMissing(whole *judge.Case, t workloads.Threshold) bool {
 	if t.Op != results.OpReceive && t.Op != results.OpDelivery {
 		return false
@@ -41,8 +41,7 @@ func (e *engine) judgeCase(run *results.Run) *judge.Case {
 	return &judge.Case{Plan: e.plan, Run: run, Samples: e.samples}
 }
 
-// samples returns the times of an operation in the phases that keep accepts, as
-// results.Record.Samples reads them from the logs.
+// samples returns the latencies of an operation in the phases that keep accepts, like results.Record.Samples.
 func (e *engine) samples(op, group string, keep func(phase string) bool) *hdrhistogram.Histogram {
 	streams, all := e.streamsOf(op, group), new(recorder.Tally)
 	e.totals.Each(func(i, stream int, t *recorder.Tally) {
@@ -67,34 +66,31 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 	return &judge.Sum{Times: t.Hist[recorder.DeliveryError].Export(), Count: n, Completed: t.Completed.Delayed}
 }
 
-// window checks a threshold in each stretch of a given length. A stretch has the
-// messages that were completed in it, even if they were due earlier. The first stretch
-// begins with the phase or, without one, with the first phase after the warm-up. The
-// last stretch, in which the phase ends, also has all results that come after it: alone
-// they would be a stretch of nothing but slow and failed messages. Counts and rates include
-// the messages of earlier phases, and are checked only in stretches that are over by the end
-// of the phase.
+// window evaluates a threshold in consecutive windows of a fixed length. A window has the messages that
+// completed in it, even if they were due earlier. The first one begins with the threshold's phase, or else
+// after the warm-up. The last one also takes all results after the phase's end, which alone would be a window
+// of only slow and failed messages. Counts and rates include messages of earlier phases, and are evaluated only
+// in windows that end within the phase.
 type window struct {
 	workloads.Threshold
 	streams  []bool
 	phases   []bool
 	from, to time.Duration  // of the phases
-	began    time.Duration  // the current stretch
+	began    time.Duration  // start of the current window
 	next     time.Duration  // its end
-	tally    recorder.Tally // of the current stretch
+	tally    recorder.Tally // of the current window
 
-	hasSamples bool // there was a stretch with samples
+	hasSamples bool // in any window
 	worst      float64
-	worstText  string        // worst, as text
-	worstEnd   time.Duration // end of the worst stretch
+	worstText  string
+	worstEnd   time.Duration // end of the worst window
 
 	limit        time.Duration // of the generator's lateness
-	targetMissed bool          // in some stretch the target failed
-	generatorLag string        // what blame says, if only the generator failed so far
+	targetMissed bool          // the target missed the threshold in some window
+	generatorLag string        // set while only the generator's lateness has caused misses
 }
 
-// minWindow is the least length of a window. It bounds how often the stripes are
-// emptied.
+// minWindow bounds how often the stripes are emptied.
 const minWindow = 10 * time.Millisecond
 
 // newWindows makes the windows of the plan's thresholds; nil for those without windows.
@@ -135,14 +131,13 @@ func (e *engine) newWindow(t workloads.Threshold) *window {
 	return w
 }
 
-// add takes what was measured since the last time.
 func (w *window) add(phase, stream int, t *recorder.Tally) {
 	if w.phases[phase] && w.streams[stream] {
 		w.tally.Add(t)
 	}
 }
 
-// end checks the stretch if it is over at that time of the run, or if it is the last.
+// end evaluates the current window if it is over at that time of the run, or if it is the last.
 func (w *window) end(at time.Duration, last bool) {
 	if at < w.next && !last {
 		return
@@ -178,8 +173,8 @@ func (w *window) evaluate(at time.Duration) {
 	}
 }
 
-// explainGeneratorLag says that the current stretch misses a limit on times only because the generator was
-// late: from the calls, the limit held. Otherwise it returns "".
+// explainGeneratorLag returns a reason if the current window misses a latency limit that its service times
+// meet, because the generator was late.
 func (w *window) explainGeneratorLag() string {
 	service, there := map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
@@ -203,7 +198,7 @@ func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
 			continue
 		}
 		w := e.collector.windows[i]
-		if w == nil { // all of its phases are one stretch
+		if w == nil { // treat all of its phases as one window
 			w = e.newWindow(e.plan.Thresholds[i])
 			e.totals.Each(w.add)
 			w.generatorLag = w.explainGeneratorLag()
@@ -211,15 +206,14 @@ func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
 		switch {
 		case w.generatorLag != "":
 			out = append(out, w.generatorLag)
-		case !t.IsLedgerCount(): // those count in any case
+		case !t.IsLedgerCount(): // a failed count is reported in any case
 			return nil
 		}
 	}
 	return out
 }
 
-// countOutcomes returns how many sends and requests ended in a stretch, successfully or not.
-// Messages that consumers have not received do not count: they may be on their way.
+// countOutcomes returns how many sends and requests ended, successfully or not.
 func countOutcomes(t *recorder.Tally) (n int64) {
 	for _, o := range t.Outcomes {
 		n += o
@@ -227,7 +221,7 @@ func countOutcomes(t *recorder.Tally) (n int64) {
 	return n
 }
 
-// result returns the result of the threshold: that of its worst stretch.
+// result returns the result of the worst window.
 func (w *window) result() results.Threshold {
 	if !w.hasSamples {
 		return results.Threshold{Expression: w.Text, Actual: "no samples"}

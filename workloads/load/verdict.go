@@ -44,7 +44,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 	return v
 }
 
-// invalidatingReasons lists what makes the figures unusable.
+// invalidatingReasons lists what makes the measurement invalid.
 func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []string {
 	var out []string
 	add := func(reason string) {
@@ -124,8 +124,8 @@ func steppedClock(largest time.Duration) string {
 	return fmt.Sprintf("the clock of this machine was stepped by up to %s: stop time synchronisation from stepping it and run again", largest.Round(time.Millisecond))
 }
 
-// notes lists remarks. The figures are usable all the same. refused says that the consumers' requests
-// kept failing, so that more time would not have helped them.
+// notes lists remarks that leave the measurement valid. refused means that the consumers' requests kept
+// failing, so that more time would not have helped.
 func (e *engine) notes(run *results.Run, refused bool) []string {
 	var out []string
 	for _, group := range run.Ledger.GroupsWithUnknownTotal() {
@@ -144,7 +144,7 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 			out = append(out, reason)
 		}
 	}
-	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !refused { // with several generators it is only known when their results are merged
+	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !refused { // for shards this is known only after merging
 		out = append(out, fmt.Sprintf("acknowledged messages that had not been consumed when the run ended: %d; they are not counted as lost; give the drain phase more time to know", l.Left))
 	}
 	if !e.sharded() { // the merged run has them for all generators
@@ -161,7 +161,7 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 	return out
 }
 
-// notesOnPhase lists what has to be known about the latencies of a phase.
+// notesOnPhase lists caveats on the latencies of a phase.
 func (e *engine) notesOnPhase(i int) []string {
 	var out []string
 	p, t := &e.phases[i], recorder.SumTallies(e.totals.Phase(i))
@@ -178,8 +178,8 @@ func (e *engine) notesOnPhase(i int) []string {
 	return out
 }
 
-// fewSamplesNote says that there are too few samples for the percentile of a threshold. It
-// returns "" if there are enough, or none at all.
+// fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at
+// all.
 func fewSamplesNote(text, metric string, samples int64) string {
 	q, ok := results.Percentile(metric)
 	if !ok || samples == 0 || samples >= results.MinSamples(q) {
@@ -193,32 +193,29 @@ func idleProducerNote(producer string) string {
 	return fmt.Sprintf("producer %s was never asked to send: no phase has arrivals for it", producer)
 }
 
-// How much the machine may disturb a measurement until the verdict says so.
+// Limits on how much the machine may disturb a measurement before the verdict mentions it.
 const (
-	// saturatedShare of the intervals may have no processor time left. A start or a garbage
-	// collection fills one now and then, under any load.
+	// saturatedShare is the share of intervals that may have no idle CPU. A start or a garbage collection
+	// saturates one occasionally under any load.
 	saturatedShare = 0.10
-	// stealNoteShare is the stolen share of all processor time that is mentioned. With one
-	// part in twenty, percentiles from p95 on may be caused by the hypervisor.
+	// stealNoteShare is the overall CPU steal that is noted. At 5 %, the hypervisor may determine p95 and
+	// above.
 	stealNoteShare = 0.05
-	// stealBurstShare is the stolen share of one interval that is mentioned: one core out of
-	// four.
+	// stealBurstShare is the CPU steal in one interval that is noted: one core out of four.
 	stealBurstShare = 0.25
-	// stealInvalidShare is the stolen share of all processor time that makes the run invalid: no
-	// figure says anything about the target then.
+	// stealInvalidShare is the overall CPU steal that makes the run invalid.
 	stealInvalidShare = 0.25
-	// untimedLateness is a limit of lateness so high that the run cannot be meant to measure times.
+	// untimedLateness is a lateness limit so high that the run cannot be meant to measure latency.
 	untimedLateness = time.Second
-	// limitReached is the share of a limit of the machine from which on it counts as
-	// reached: limits differ by some percent from one measurement to the next.
+	// limitReached is the share of a calibrated limit that counts as reaching it, since calibrations vary by a
+	// few percent.
 	limitReached = 0.90
 	// minRateSpan is how long a phase must last for its rates to be compared with limits.
 	minRateSpan = time.Second
 )
 
-// judgeMachine returns how the machine disturbed the measurement: faults that make it
-// invalid, and notes. late is not empty when the generator was late. With a test's own
-// clock, the machine has no influence on the run.
+// judgeMachine returns the machine's disturbances: those that invalidate the run, and notes. late is set if the
+// generator was late. A run on a test's clock is never disturbed.
 func (e *engine) judgeMachine(late string) (faults, notes []string) {
 	put := func(reason string, fault bool) {
 		switch {
@@ -241,8 +238,8 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 	return faults, notes
 }
 
-// gcPauseReason says that the garbage collector stopped the generator for longer than it may be
-// late. Answers that came meanwhile look slower by that much.
+// gcPauseReason reports a GC pause beyond the lateness limit, which inflates the latency of responses that
+// arrived during it.
 func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) string {
 	if limit <= 0 || p.Longest <= limit {
 		return ""
@@ -251,7 +248,6 @@ func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) string {
 		p.Longest.Round(10*time.Microsecond), limit, p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds()))
 }
 
-// saturationReason says that the machine had no processor time left.
 func saturationReason(u *sysmon.CPUUsage) string {
 	if u.Intervals == 0 || float64(u.Saturated)/float64(u.Intervals) <= saturatedShare {
 		return ""
@@ -260,7 +256,6 @@ func saturationReason(u *sysmon.CPUUsage) string {
 		u.Saturated, u.Intervals, 100*u.BusyShare())
 }
 
-// stealReason says that the hypervisor gave processor time to other machines.
 func stealReason(u *sysmon.CPUUsage) string {
 	if u.StealShare() < stealNoteShare && u.MaxSteal < stealBurstShare {
 		return ""
@@ -269,8 +264,7 @@ func stealReason(u *sysmon.CPUUsage) string {
 		100*u.StealShare(), 100*u.MaxSteal)
 }
 
-// limitsReached says that the load reached a limit of the machine, if the limits were
-// measured. They do not apply to a target on other machines.
+// limitsReached reports the calibrated limits that the load reached. They do not apply to a remote target.
 func (e *engine) limitsReached() []string {
 	if e.cfg.Calibration == nil || !e.isLocalTarget() {
 		return nil
@@ -301,7 +295,6 @@ func (p *peakRate) observe(phase string, rate float64) {
 	}
 }
 
-// atLimits compares the highest rates with the limits of the machine.
 func atLimits(c *results.Calibration, sends, bytes peakRate) []string {
 	var out []string
 	if s := shareOfLimit(sends.rate, c.LoopbackPerSec); s > 0 {
@@ -315,8 +308,7 @@ func atLimits(c *results.Calibration, sends, bytes peakRate) []string {
 	return out
 }
 
-// shareOfLimit returns the share of a limit that a rate is, if the limit counts as reached, and
-// else 0.
+// shareOfLimit returns rate/limit if the limit counts as reached, and otherwise 0.
 func shareOfLimit(rate, limit float64) float64 {
 	if limit <= 0 || rate/limit < limitReached {
 		return 0
@@ -324,7 +316,6 @@ func shareOfLimit(rate, limit float64) float64 {
 	return rate / limit
 }
 
-// isLocalTarget reports whether the target runs on this machine.
 func (e *engine) isLocalTarget() bool {
 	for _, n := range e.nodes() {
 		if n.PID > 0 {

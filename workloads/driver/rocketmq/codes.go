@@ -10,8 +10,7 @@ type Protocol struct{}
 
 var _ driver.Protocol = Protocol{}
 
-// codeNames has the response codes with which a broker can refuse a send, and their
-// names in RocketMQ's ResponseCode.
+// codeNames has the codes with which a broker can reject a send (Java: ResponseCode).
 var codeNames = map[int32]string{
 	1: "SYSTEM_ERROR", 2: "SYSTEM_BUSY", 3: "REQUEST_CODE_NOT_SUPPORTED",
 	10: "FLUSH_DISK_TIMEOUT", 11: "SLAVE_NOT_AVAILABLE", 12: "FLUSH_SLAVE_TIMEOUT",

@@ -60,9 +60,8 @@ func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok boo
 	return out, ok
 }
 
-// explanation is one reason for which a broker refuses. It applies to remarks that contain
-// words; without words it applies to all remarks of the code that have no other row.
-// Settings have Java's names and the defaults of 5.3; times are in milliseconds.
+// explanation is one reason for a rejection. It applies to remarks that contain words or, without words, to all
+// other remarks of its code. Settings have Java's names and the defaults of 5.3; times are in milliseconds.
 type explanation struct {
 	code    int32
 	words   string
@@ -136,7 +135,7 @@ var explanations = []explanation{
 	{3, "", "", "the broker does not know this kind of request", "", "use a broker that offers what the workload asks for"},
 	{4, "", "", "a message of a transaction was not stored", "", "look into broker.log at that time"},
 
-	// 10, 11, 12: stored, but not as safely as asked
+	// 10, 11, 12: stored, but not as durably as configured
 	{10, "", "", "the message is in the broker's memory, and was not on its disk in time",
 		"syncFlushTimeout (5000), flushDiskType", "look for a disk that stands still; ASYNC_FLUSH does not wait for it"},
 	{11, "", "", "the message is stored, and there was no slave near enough to copy it to",

@@ -11,24 +11,22 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// How sightings become a result. The steps of the recovery divide a gap: each step gets the
-// time since the step before it. So the parts add up to the gap, and each second counts for
-// the first step that was still missing.
+// Each step of the recovery is charged the time since the previous step. So the parts add up to the gap, and
+// each moment counts for the first step that was still missing.
 
-// maxQueueGaps bounds the list of queues, which has those with the longest gaps.
+// maxQueueGaps bounds the list of queues; the longest gaps are kept.
 const maxQueueGaps = 128
 
 // gaps are the times after a fault in which clients had to wait.
 type gaps struct {
 	publishedAt                time.Duration // a gap that began before this is the first effect of the fault
-	newProducers, newConsumers interval      // of new producers, and of new consumers
-	open                       bool          // fresh had not ended
+	newProducers, newConsumers interval      // as seen by the probes
+	open                       bool          // newProducers had not ended
 	sending, consuming         interval      // of the clients of the load, all queues together
 	later                      interval      // a later gap of their sends
 }
 
-// decompose fills f with the result of what was seen until now. hit is when the fault
-// really struck, counted from s.at.
+// decompose fills f from the observations until now. injectedAt is when the fault took effect.
 func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,8 +66,7 @@ func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration
 	}
 }
 
-// addQueueGaps lists the gap of every queue. It also finds the time in which senders, and
-// consumers, had to wait for some queue.
+// addQueueGaps lists the gap of every queue, and joins them into g.sending, g.consuming and g.later.
 func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now time.Duration, groupName func(int) string) {
 	gapOf := func(group string, q driver.Queue, u *outageTracker) []interval {
 		one, open := u.mainOutage(now, g.publishedAt)
@@ -124,7 +121,6 @@ func compareNatural(a, b string) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
 }
 
-// addSteps lists the steps of the recovery in their order.
 func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Duration) {
 	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
 		if seen {
@@ -148,8 +144,8 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	}
 	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
 	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
-	// g.sending.called is when the send was made that first ended the gap of a queue.
-	// By then its client knew the new master.
+	// g.sending.called is the time of the send that first ended a queue's gap. By then its client knew the new
+	// master.
 	add(over(g.sending), results.StepLearned, g.sending.called, g.sending.called, "clients", "")
 	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
 	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
@@ -165,7 +161,7 @@ func (s *observations) addParts(f *results.Fault, g *gaps) {
 	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called}, {seen: true, at: gap.to}}
 	at := gap.begin()
 	for i, m := range marks {
-		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // what came later was not missing
+		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // a step after the gap did not prolong it
 			continue
 		}
 		next := max(at, min(m.at, gap.to))

@@ -1,3 +1,11 @@
+// Package failover observes a cluster from outside during a fault, and decomposes the gap in service into the
+// steps of the recovery: detection, election, role switch, route update and the clients' reconnection.
+//
+// There are three sources: probes every probeInterval, the results of the load's own messages, and the logs of
+// Go nodes. The result is a pure function of these observations, so tests can feed it scenarios with known
+// results. Durations count from the time at which the fault is due, and may be negative.
+//
+// A Monitor and its watches are safe for concurrent use.
 package failover
 
 import (
@@ -15,7 +23,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const stallThreshold = 500 * time.Millisecond // a client that waits longer than this waits because of the fault
+const stallThreshold = 500 * time.Millisecond // a longer wait is attributed to the fault
 
 // Config describes the cluster and the load. Topic names are those on the target, and consumer
 // groups are identified by their index in Groups.
@@ -34,7 +42,7 @@ type Config struct {
 // concurrent use, and takes no lock while no fault is watched.
 type Monitor struct {
 	cfg      Config
-	watching atomic.Int32 // len(all)
+	watching atomic.Int32 // len(watches)
 	mu       sync.Mutex
 	watches  []*observations
 	acks     recentAcks
@@ -118,6 +126,7 @@ func (w *Monitor) Locate(producer int, sequence int64) (q driver.Queue, offset i
 	return w.acks.locate(producer, sequence)
 }
 
+// RecordResult records the result of a send.
 func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Time) {
 	if w.watching.Load() == 0 {
 		return
@@ -132,6 +141,7 @@ func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Tim
 	}
 }
 
+// RecordDelivery records a first delivery; intended is in Unix nanoseconds.
 func (w *Monitor) RecordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
 	if w.watching.Load() == 0 {
 		return
@@ -159,15 +169,15 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 		if !one.Alive || !one.InSync || one.Address == r.Master {
 			continue
 		}
-		if has, _ := w.HasTopics(ctx, one.Address); has { // one that does not answer is not ready
+		if has, _ := w.HasTopics(ctx, one.Address); has { // one that does not respond is not ready
 			ready++
 		}
 	}
 	return ready, len(r.All) == 1
 }
 
-// HasTopics reports whether a replica has the topics of the run: a master
-// without them would refuse the messages.
+// HasTopics reports whether a replica has all topics of the run. As master it would reject messages without
+// them.
 func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 	for _, t := range append([]string{w.cfg.ProbeTopic}, w.cfg.Topics...) {
 		if has, err := w.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {
@@ -177,13 +187,13 @@ func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 	return true, nil
 }
 
-const maxRecentAcks = 1 << 16 // the latest ones, while a fault is watched
+const maxRecentAcks = 1 << 16
 
 // recentAcks remembers where the latest messages were stored.
 type recentAcks struct {
 	ring   []ack
 	next   int
-	broker string // of the last one, as a copy: names may share memory with a frame
+	broker string // a copy of the last name, which may alias a frame
 }
 
 type ack struct {
@@ -207,7 +217,6 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	a.next++
 }
 
-// locate returns where a message was stored; ok is false if that is no longer known.
 func (a *recentAcks) locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
 	for i := range a.ring {
 		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
@@ -220,24 +229,23 @@ func (a *recentAcks) locate(producer int, sequence int64) (q driver.Queue, offse
 	return q, -1, false
 }
 
-// findLeader asks one controller after the other which of them leads. The word of the leader
-// itself counts most: the others may not have noticed a change yet. Admin keeps its
-// connections, so this can be asked again and again while the cluster recovers.
+// findLeader queries each controller for the leader. A controller that names itself takes precedence, because
+// the others may not have noticed a change yet.
 func (c *Config) findLeader(ctx context.Context) string {
-	said := ""
+	named := ""
 	for _, n := range c.Nodes() {
 		if n.Role != profiles.RoleController {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, leaderTimeout)
-		addr, err := c.Prober.Leader(short, n.Address)
+		probeCtx, cancel := context.WithTimeout(ctx, leaderTimeout)
+		addr, err := c.Prober.Leader(probeCtx, n.Address)
 		cancel()
 		if err == nil && addr == n.Address {
 			return addr
 		}
 		if err == nil && addr != "" {
-			said = addr
+			named = addr
 		}
 	}
-	return said
+	return named
 }

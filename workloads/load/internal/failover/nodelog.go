@@ -10,14 +10,12 @@ import (
 	"rmqbench/profiles"
 )
 
-// Nodes in Go log, in lines that do not change, when a controller misses a master, when it
-// has elected another, when that one takes over, and when a name server knows it. That is
-// more precise than asking every ten milliseconds. If a log agrees with what was seen, the
-// time in the log is used.
+// Go nodes log stable lines when a controller loses a master, when it elects another, when that one switches
+// role, and when a name server registers it. These times are more precise than polling, and are used where they
+// agree with it.
 
-// logMarkers are the log lines that mark the steps after a fault.
 var logMarkers = []struct {
-	event, with string // its message, and another attribute
+	event, with string // the message, and another attribute that must be present
 	moment      func(*observations) *transition
 }{
 	{`msg="master lost"`, "", func(s *observations) *transition { return &s.detected }},
@@ -27,11 +25,11 @@ var logMarkers = []struct {
 }
 
 const (
-	maxLogBytes   = 4 << 20 // bytes of a node's log that are read at most
+	maxLogBytes   = 4 << 20 // per node
 	logResolution = time.Millisecond
 )
 
-// nodeLog is what a node logs after a fault is about to strike.
+// nodeLog is the part of a node's log that is written after the watch began.
 type nodeLog struct {
 	node profiles.Node
 	from int64
@@ -47,8 +45,7 @@ func nodeLogs(nodes []profiles.Node) []nodeLog {
 	return all
 }
 
-// read calls f for each line that was logged since, with its time. Lines of other programs
-// are left out.
+// read calls f for each line that has a timestamp in slog's format.
 func (l *nodeLog) read(f func(at time.Time, line string)) {
 	file, err := os.Open(l.node.Log)
 	if err != nil {
@@ -64,7 +61,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 	}
 }
 
-// refine replaces the times of what was seen by the more precise ones in the logs.
+// refine replaces polled times by those in the logs.
 func (s *observations) refine(logs []nodeLog, broker string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,7 +79,7 @@ func (s *observations) refine(logs []nodeLog, broker string) {
 	}
 }
 
-// refine takes the time at, if the moment can have been then.
+// refine adopts at if it lies within the transition's uncertainty.
 func (m *transition) refine(at time.Duration, source string) {
 	if m.seen && m.source == "" && m.notBefore-logResolution <= at && at <= m.at {
 		m.at, m.notBefore, m.source = at, at-logResolution, source

@@ -9,38 +9,37 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// observations records everything that was seen from outside after one fault, with the time
-// since the fault. decompose computes the result from that alone.
+// observations has everything that was seen of one fault. In its methods, requested is when a request was due
+// or sent, and now is when its response arrived.
 type observations struct {
 	mu         sync.Mutex
-	dueAt      time.Time // of the fault
-	targetAddr string    // address of the replica that was struck; "" if the node is no replica
-	master     string    // address of the broker's master at that time; "" if not known
+	dueAt      time.Time
+	targetAddr string // "" unless the fault hits a replica
+	master     string // address of the master before the fault; "" if unknown
 
-	controllerPoll, routePoll pollState // the questions that are asked again and again
+	controllerPoll, routePoll pollState
 	detected, elected         transition
 	leaderChanged             transition
 	published                 transition
-	routeWasEmpty             bool // the name servers had no master since
+	routeWasEmpty             bool // at some time since the fault
 	switched                  transition
-	lastRejected              map[string]time.Duration // by address: when a new client last sent a message in vain
-	newProducers              *outageTracker           // new clients, which ask for the route and connect each time
+	lastRejected              map[string]time.Duration // by address: when the last failed probe was sent
+	newProducers              *outageTracker           // probes, each with a route lookup and a new connection
 
-	newConsumers *outageTracker // new consumers: until they can read something new
-	readable     int64          // how much they could read last
-	anyQueue     *outageTracker // sends of the load, to any queue
+	newConsumers *outageTracker // served when a probe's message becomes readable
+	readable     int64          // last observed number of readable messages
+	anyQueue     *outageTracker // sends of the load
 	sends        map[driver.Queue]*outageTracker
 	consumed     map[groupQueue]*consumerTracker
-	// readers are the consumer groups that should receive all messages of a topic, by its
-	// name on the target.
+	// See Config for readers and isEmpty, which may be nil.
 	readers map[string][]int
-	isEmpty func(group int) bool // reports that a group has no members now; nil: all have some
+	isEmpty func(group int) bool
 }
 
-// consumerTracker is a consumer group on one queue.
+// consumerTracker tracks one consumer group on one queue.
 type consumerTracker struct {
 	*outageTracker
-	highestOffset int64 // highest offset received
+	highestOffset int64
 }
 
 type groupQueue struct {
@@ -48,8 +47,8 @@ type groupQueue struct {
 	queue driver.Queue
 }
 
-// transition is when a change was first seen. It happened after the last question whose answer
-// did not show it yet.
+// transition is a step of the recovery. It happened between notBefore, the last poll that did not show it, and
+// at.
 type transition struct {
 	seen          bool
 	at, notBefore time.Duration
@@ -57,10 +56,8 @@ type transition struct {
 	source        string // the log that gave a more precise time; "" if none did
 }
 
-// pollState is a question that is asked again and again.
-type pollState struct{ lastSent time.Duration } // when the last question that got an answer was sent
+type pollState struct{ lastSent time.Duration } // of the last poll that got a response
 
-// transitionAt makes a moment of an answer at now, and records when its question was sent.
 func (p *pollState) transitionAt(now time.Duration, detail string) transition {
 	return transition{seen: true, at: now, notBefore: min(p.lastSent, now), detail: detail}
 }
@@ -72,7 +69,6 @@ func newObservations(at time.Time, before time.Duration) *observations {
 	}
 }
 
-// recordReplicas records what the leading controller answered at now to a question sent at asked.
 func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +85,6 @@ func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Re
 	}
 }
 
-// recordLeader records a new leader of the controllers.
 func (s *observations) recordLeader(requested, now time.Duration, leader string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +93,7 @@ func (s *observations) recordLeader(requested, now time.Duration, leader string)
 	}
 }
 
-// recordRoute records which master the name servers named at now; "" for none.
+// recordRoute records the master in the route; "" for none.
 func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,8 +110,7 @@ func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 	}
 }
 
-// recordProbe records the result of a small message that was sent at asked to addr, over
-// a new connection. routed says that the route named this address then.
+// recordProbe records the result of a probe message to addr. routed means that the route named that address.
 func (s *observations) recordProbe(requested, now time.Duration, addr string, routed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +131,7 @@ func (s *observations) recordProbe(requested, now time.Duration, addr string, ro
 	}
 }
 
-// recordNoMaster records that a new client found no master in the route.
+// recordNoMaster records that a probe found no master in the route.
 func (s *observations) recordNoMaster(requested, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,7 +139,6 @@ func (s *observations) recordNoMaster(requested, now time.Duration) {
 	s.newConsumers.recordRejected(requested, now)
 }
 
-// recordReadable records, from an answer at now, how many messages a consumer can read.
 func (s *observations) recordReadable(now time.Duration, newest int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +148,7 @@ func (s *observations) recordReadable(now time.Duration, newest int64) {
 	}
 }
 
-// recordResult records the result of a message of the load.
+// recordResult records the result of a send of the load.
 func (s *observations) recordResult(m *driver.Message, r *driver.Result, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -198,7 +191,7 @@ func (s *observations) rejectAll(topic string, requested, at time.Duration) {
 	}
 }
 
-// sendTracker is called with s.mu held.
+// sendTracker requires s.mu.
 func (s *observations) sendTracker(queue driver.Queue, requested time.Duration) *outageTracker {
 	q := s.sends[queue]
 	if q == nil {
@@ -211,7 +204,7 @@ func (s *observations) sendTracker(queue driver.Queue, requested time.Duration) 
 
 func (s *observations) groupIsEmpty(group int) bool { return s.isEmpty != nil && s.isEmpty(group) }
 
-// consumeTracker is called with s.mu held.
+// consumeTracker requires s.mu.
 func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *consumerTracker {
 	c := s.consumed[k]
 	if c == nil {
@@ -235,8 +228,7 @@ func (s *observations) recordDelivery(group int, intended int64, r *driver.Recei
 	c.highestOffset = max(c.highestOffset, r.Offset)
 }
 
-// longestWait returns how long a client has been waiting at now, at most: a client of the load,
-// a consumer, or a new client.
+// longestWait returns the longest current wait of any producer, consumer or probe.
 func (s *observations) longestWait(now time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

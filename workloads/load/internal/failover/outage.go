@@ -5,29 +5,27 @@ import (
 	"time"
 )
 
-// outageTracker finds the longest time in which clients sent requests and none was served. Times
-// count from the fault, and may be negative.
+// outageTracker finds the longest time in which clients made requests and none was served.
 //
-// A stretch is the time between two answers. It is only an outage if a client sent a
-// request in it. So it begins with the first request that had to wait or was refused.
-// Some clients learn of a refusal long after others are served again, for example when
-// a send to a frozen broker times out. That is why the longest stretches are kept.
+// An interval between two successful responses is an outage only from the first request in it that had to wait
+// or was rejected. A client may learn of a failure long after others are served again, as when a send to a
+// frozen broker times out, so several intervals are kept.
 type outageTracker struct {
-	lastServed    time.Duration // last answer
-	waitingSince  time.Duration // earliest request since then that was not served; never: there is none
-	waitingUntil  time.Duration // when the last unserved request ended; never: it still waits
-	rejected      bool          // a request was refused since the last answer
-	longest       []interval    // the longest ones, at most maxIntervals
-	firstRejected []interval    // the first ones with a refused request, at most maxIntervals
+	lastServed    time.Duration
+	waitingSince  time.Duration // earliest unserved request since then, or never
+	waitingUntil  time.Duration // when the last unserved request ended; never if it still waits
+	rejected      bool          // a request was rejected since lastServed
+	longest       []interval    // at most maxIntervals
+	firstRejected []interval    // the first maxIntervals with a rejected request
 }
 
-// interval is the time between two answers.
+// interval is the time between two successful responses.
 type interval struct {
 	from, to  time.Duration
 	requested time.Duration // when the earliest request was due that was not served before to
-	called    time.Duration // when the send was made that ended it
-	rejected  bool          // a request was refused in it
-	open      bool          // it had not ended, and a client waited longer than a message normally takes
+	called    time.Duration // when the send that ended it was made
+	rejected  bool          // it has a rejected request
+	open      bool          // it had not ended, and a client was rejected or stalled
 }
 
 const (
@@ -44,17 +42,16 @@ func (s *interval) length() time.Duration { return s.to - s.begin() }
 
 func (s *interval) begin() time.Duration { return min(s.to, max(s.from, s.requested)) }
 
-// recordServed records an answer that came at now, for a message that was due at asked and sent at
-// called.
+// recordServed records a successful response to a request that was sent at called.
 func (s *outageTracker) recordServed(requested, called, now time.Duration) {
-	if now <= s.lastServed { // another answer overtook it
+	if now <= s.lastServed { // another response overtook it
 		return
 	}
 	s.addInterval(interval{from: s.lastServed, to: now, requested: min(requested, s.waitingSince), called: called, rejected: s.rejected})
 	s.lastServed, s.waitingSince, s.waitingUntil, s.rejected = now, never, 0, false
 }
 
-// addInterval adds a stretch to the lists, if it ended after the fault and is long enough.
+// addInterval keeps an interval if it ended after the fault and is among the first rejected or the longest.
 func (s *outageTracker) addInterval(one interval) {
 	if one.to <= 0 {
 		return
@@ -67,22 +64,21 @@ func (s *outageTracker) addInterval(one interval) {
 		s.longest = append(s.longest, one)
 		return
 	}
-	least := 0
+	shortest := 0
 	for i := range s.longest {
-		if s.longest[i].to-s.longest[i].from < s.longest[least].to-s.longest[least].from {
-			least = i
+		if s.longest[i].to-s.longest[i].from < s.longest[shortest].to-s.longest[shortest].from {
+			shortest = i
 		}
 	}
-	if one.to-one.from > s.longest[least].to-s.longest[least].from {
-		s.longest[least] = one
+	if one.to-one.from > s.longest[shortest].to-s.longest[shortest].from {
+		s.longest[shortest] = one
 	}
 }
 
-// recordRejected records at now that a request of asked was refused.
 func (s *outageTracker) recordRejected(requested, now time.Duration) {
-	for _, kept := range [][]interval{s.firstRejected, s.longest} {
-		for i := range kept {
-			if one := &kept[i]; requested < one.to && now > one.from {
+	for _, list := range [][]interval{s.firstRejected, s.longest} {
+		for i := range list {
+			if one := &list[i]; requested < one.to && now > one.from {
 				one.requested, one.rejected = min(one.requested, requested), true
 			}
 		}
@@ -93,7 +89,6 @@ func (s *outageTracker) recordRejected(requested, now time.Duration) {
 	}
 }
 
-// recordWaiting records that a client has been waiting since asked.
 func (s *outageTracker) recordWaiting(requested time.Duration) {
 	s.waitingSince, s.waitingUntil = min(s.waitingSince, max(requested, s.lastServed)), never
 }
@@ -111,10 +106,9 @@ func (s *outageTracker) currentWait(now time.Duration) time.Duration {
 // after some seconds.
 const maxRequestGap = 5 * time.Second
 
-// mainOutage returns the longest stretch that ended after the fault, or that has not ended
-// at now: then it is open, and lasts until the last request. A stretch that began
-// before then, with a refused request or a long wait, takes precedence over later ones:
-// the immediate effect of a fault matters more than later effects.
+// mainOutage returns the longest interval that ended after the fault or is still open. One that began before
+// publishedAt, with a rejection or a long wait, takes precedence over later ones, because the immediate effect
+// of a fault matters most.
 func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval, open bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
 	last := interval{from: s.lastServed, to: min(now, s.waitingUntil), requested: s.waitingSince, called: now, rejected: s.rejected}
@@ -137,10 +131,9 @@ func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval
 	return one, one == last
 }
 
-// minOutage is how long a wait must be to count as long.
+// minOutage is the shortest wait that counts as long.
 const minOutage = 100 * time.Millisecond
 
-// longestAfter returns the longest stretch that began after end.
 func (s *outageTracker) longestAfter(end time.Duration) (one interval) {
 	for _, candidate := range slices.Concat(s.firstRejected, s.longest) {
 		if candidate.begin() >= end && candidate.length() > one.length() {

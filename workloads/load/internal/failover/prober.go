@@ -12,28 +12,24 @@ import (
 const (
 	replicasTimeout = 2 * time.Second // for the query before a fault
 	probeInterval   = 10 * time.Millisecond
-	probeTimeout    = 500 * time.Millisecond // for an answer of a name server or controller
-	// leaderTimeout is how long a controller may take to name the leader.
-	leaderTimeout = 200 * time.Millisecond
-	// sendTimeout is how long a new client waits for its acknowledgement: the default
-	// timeout of clients.
+	probeTimeout    = 500 * time.Millisecond // for a response of a name server or controller
+	leaderTimeout   = 200 * time.Millisecond
+	// sendTimeout is the default send timeout of clients.
 	sendTimeout = 3 * time.Second
-	// maxProbes is how many new clients wait for one broker at a time.
+	// maxProbes bounds the probe messages in flight to one broker.
 	maxProbes = 64
 )
 
-// prober watches a broker from outside until its context ends. Every probeInterval it asks the
-// name servers for the master, asks the controller about the replicas, and sends a message
-// to every replica. Each question has its own loop, so that one without an answer does not
-// delay the others.
+// prober polls the route and the controller, sends a message to every replica, and reads from the master. Each
+// kind of probe has its own loop, so that one without a response does not delay the others.
 type prober struct {
 	cfg    *Config
 	obs    *observations
 	target *Target
 
-	routedMaster atomic.Pointer[string] // the master by the route; nil: not known yet
+	routedMaster atomic.Pointer[string] // nil: not known yet
 	mu           sync.Mutex
-	inFlight     map[string]int // fresh clients by address
+	inFlight     map[string]int // probe messages by address
 	sends        sync.WaitGroup
 }
 
@@ -53,12 +49,12 @@ func (l *prober) run(ctx context.Context) {
 	l.sends.Wait()
 }
 
-// repeat calls look again and again, every probeInterval, or as fast as look returns.
-func (l *prober) repeat(ctx context.Context, look func(context.Context)) {
+// repeat calls probe every probeInterval until ctx ends.
+func (l *prober) repeat(ctx context.Context, probe func(context.Context)) {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		look(ctx)
+		probe(ctx)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -69,10 +65,10 @@ func (l *prober) repeat(ctx context.Context, look func(context.Context)) {
 func (l *prober) now() time.Duration { return l.cfg.Now().Sub(l.obs.dueAt) }
 
 func (l *prober) probeRoute(ctx context.Context) {
-	short, cancel := context.WithTimeout(ctx, probeTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	requested := l.now()
-	addr, err := l.cfg.Prober.Master(short, l.cfg.ProbeTopic, l.target.Broker)
+	addr, err := l.cfg.Prober.Master(probeCtx, l.cfg.ProbeTopic, l.target.Broker)
 	if err != nil {
 		return
 	}
@@ -83,10 +79,10 @@ func (l *prober) probeRoute(ctx context.Context) {
 }
 
 func (l *prober) probeController(ctx context.Context) {
-	short, cancel := context.WithTimeout(ctx, probeTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	requested := l.now()
-	r, err := l.cfg.Prober.Replicas(short, l.target.Controller, l.target.Broker)
+	r, err := l.cfg.Prober.Replicas(probeCtx, l.target.Controller, l.target.Broker)
 	if err == nil {
 		l.obs.recordReplicas(requested, l.now(), &r)
 		l.addReplicas(r.All)
@@ -99,7 +95,6 @@ func (l *prober) probeController(ctx context.Context) {
 	}
 }
 
-// addReplicas adds replicas to which messages are sent.
 func (l *prober) addReplicas(all []driver.Replica) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,8 +105,8 @@ func (l *prober) addReplicas(all []driver.Replica) {
 	}
 }
 
-// probeSends sends a message to every replica. The one that the route names as master shows what
-// a new client sees. The others accept the message once they have become master.
+// probeSends sends a message to every replica. The routed master shows what a new client sees; the others
+// accept the message once they have become master.
 func (l *prober) probeSends(ctx context.Context) {
 	routed := l.routedMaster.Load()
 	if routed == nil {
@@ -134,7 +129,6 @@ func (l *prober) probeSends(ctx context.Context) {
 	}
 }
 
-// probeReads checks whether there is something new to read.
 func (l *prober) probeReads(ctx context.Context) {
 	routed := l.routedMaster.Load()
 	if routed == nil || *routed == "" {
@@ -147,7 +141,7 @@ func (l *prober) probeReads(ctx context.Context) {
 	}
 }
 
-// sendTo sends a message to addr with a new client, unless too many wait for it already.
+// sendTo sends a probe message in the background, unless too many are in flight.
 func (l *prober) sendTo(ctx context.Context, addr string, routed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,11 +150,11 @@ func (l *prober) sendTo(ctx context.Context, addr string, routed bool) {
 	}
 	l.inFlight[addr]++
 	l.sends.Go(func() {
-		patient, cancel := context.WithTimeout(ctx, sendTimeout)
+		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
 		requested := l.now()
-		err := l.cfg.Prober.Deliver(patient, addr, l.cfg.ProbeTopic, l.target.Broker)
-		if err == nil || ctx.Err() == nil { // else nobody waited for the answer
+		err := l.cfg.Prober.Deliver(sendCtx, addr, l.cfg.ProbeTopic, l.target.Broker)
+		if err == nil || ctx.Err() == nil { // otherwise the probe was merely cancelled
 			l.obs.recordProbe(requested, l.now(), addr, routed, err)
 		}
 		l.mu.Lock()

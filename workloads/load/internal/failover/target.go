@@ -10,11 +10,11 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// Target is the node that a fault is going to strike, as it was just before.
+// Target is the node of a fault, with the cluster's roles just before it.
 type Target struct {
-	Name         string   // of the node
-	Address      string   // of the node
-	Role         string   // name of its role; "" if it has none, or if that is not known
+	Name         string
+	Address      string
+	Role         string   // "" if it has none, or if that is unknown
 	Broker       string   // name of the broker whose gap is watched: the node's own, or else the first one
 	Master       string   // address of that broker's master
 	Replicas     []string // addresses of all its replicas

@@ -8,13 +8,11 @@ import (
 	"rmqbench/results"
 )
 
-// Histogram counts times in microseconds in the buckets of
-// results.NewHistogram, so that nothing is lost on the way from one to the other.
-// Its counts are kept in pages, which are allocated when first used: times of one kind are
-// close together, and a whole histogram takes 250 KiB.
+// Histogram counts microseconds in the same buckets as results.NewHistogram, so that Export is lossless. Its
+// pages are allocated on first use, because latencies cluster and a full histogram takes 250 KiB.
 //
-// Page 0 has a bucket for each value below 1024. Page k has the values of k+10 bits; the 10
-// bits after the leading one choose the bucket.
+// Page 0 has a bucket for each value below 1024. Page k has the values of k+10 bits; the 10 bits after the
+// leading one select the bucket.
 type Histogram struct {
 	pages [numPages]*[pageCounts]int64
 	total int64
@@ -26,10 +24,10 @@ const (
 	numPages   = 31
 )
 
-// maxMicros is the greatest time that can be recorded; longer ones count as that.
+// maxMicros is the value to which longer times are clamped.
 var maxMicros = results.NewHistogram().HighestTrackableValue()
 
-// record counts n times of so many microseconds, which must not be negative.
+// record counts n samples. micros must not be negative.
 func (h *Histogram) record(micros, n int64) {
 	micros = min(micros, maxMicros)
 	h.total += n
@@ -48,7 +46,6 @@ func (h *Histogram) page(i int) *[pageCounts]int64 {
 	return h.pages[i]
 }
 
-// add merges from into h.
 func (h *Histogram) add(from *Histogram) {
 	for i, p := range from.pages {
 		if p == nil {
@@ -62,7 +59,6 @@ func (h *Histogram) add(from *Histogram) {
 	h.total += from.total
 }
 
-// reset forgets the counts and keeps the pages.
 func (h *Histogram) reset() {
 	if h == nil || h.total == 0 {
 		return
@@ -102,7 +98,7 @@ func (h *Histogram) Export() *hdrhistogram.Histogram {
 	return out
 }
 
-// valueOf returns the least time of a bucket.
+// valueOf returns the lower bound of a bucket.
 func valueOf(page int, slot int64) int64 {
 	if page == 0 {
 		return slot

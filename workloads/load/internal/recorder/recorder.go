@@ -1,3 +1,9 @@
+// Package recorder counts outcomes and latencies by phase and stream, where a stream is a producer group or a
+// consumer group.
+//
+// Any goroutine may record through a Lane, without allocation in the steady state. Lanes are spread over
+// stripes to limit contention, and one collector goroutine drains the stripes with Recorder.Collect. No sample
+// is dropped or clamped to zero: negative times are counted separately.
 package recorder
 
 import (
@@ -7,11 +13,11 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// A stripe takes the measurements of a few goroutines. The collector replaces its tallies by
-// clean ones, so that these goroutines never wait for a merge.
+// A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a
+// merge.
 type stripe struct {
 	mu      sync.Mutex
-	current Grid[*Tally] // of streams; nil until first used
+	current Grid[*Tally] // cells are nil until first used
 	spare   Grid[*Tally]
 	_       [64]byte // stripes do not share a cache line
 }
@@ -38,8 +44,7 @@ func (s *stripe) complete(phase, stream int, c Completions) {
 	t.Completed.add(c)
 }
 
-// swap returns what was measured since the last take. The collector calls it, and returns
-// the tallies clean before it calls take again.
+// swap returns the tallies since the last swap. The caller must reset them before the next one.
 func (s *stripe) swap() *Grid[*Tally] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,16 +52,13 @@ func (s *stripe) swap() *Grid[*Tally] {
 	return &s.spare
 }
 
-// Recorder holds the stripes. The measurements of a producer instance always go to the same
-// stripe, and so do those of a consumer. Each pacer has a stripe of its own, which it shares
-// only with the collector.
+// Recorder holds the stripes. Each pacer has one of its own.
 type Recorder struct {
 	stripes []*stripe
 	pacers  []*stripe
 }
 
-// New makes a recorder for so many phases and streams. Each producer group is a
-// stream, and then each consumer group.
+// New returns a recorder. The first streams are the producer groups, and the rest are the consumer groups.
 func New(stripes, phases, producers, streams int) *Recorder {
 	r := &Recorder{}
 	for range stripes {
@@ -74,6 +76,7 @@ type Lane struct {
 	stream int
 }
 
+// Lane returns the lane for the n-th client of a stream.
 func (r *Recorder) Lane(n, stream int) Lane { return Lane{r.stripes[n%len(r.stripes)], stream} }
 
 // PacerLane returns the lane of the pacer of producer group g.
@@ -160,8 +163,8 @@ func (l Lane) recordDelivery(phase, completedIn, bodyBytes int, m Measure, d tim
 	l.stripe.mu.Unlock()
 }
 
-// Collect passes everything that was measured since the last collect to f. A tally is valid
-// only during the call.
+// Collect passes everything recorded since the last call to f. A tally is valid only during the call. Only one
+// goroutine may call Collect.
 func (r *Recorder) Collect(f func(phase, stream int, t *Tally)) {
 	for _, stripes := range [][]*stripe{r.stripes, r.pacers} {
 		for _, s := range stripes {
@@ -186,7 +189,7 @@ func (s *stripe) collect(f func(phase, stream int, t *Tally)) {
 // AfterRun stands for the phase of an operation that completed when all phases were over.
 const AfterRun = -1
 
-// BufferedSend is a send that waits for a release. Its lateness is measured when it leaves.
+// BufferedSend is a send that waits for a flush. Its lateness is measured when it is written.
 type BufferedSend struct {
 	Phase, Messages int
 	At              time.Duration // intended

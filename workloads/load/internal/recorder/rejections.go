@@ -20,18 +20,16 @@ const (
 	otherKind         = "other"
 )
 
-// rejectionKey identifies a kind of refusal.
 type rejectionKey struct {
 	code int32
 	kind string
 }
 
-// overflow is the key for all kinds after the first maxRejectionKinds. No broker refuses with
-// code 0.
+// overflow is the key for all kinds beyond maxRejectionKinds. No rejection has code 0.
 var overflow = rejectionKey{0, otherKind}
 
-// Rejections counts messages that brokers refused. Any goroutine may add to it. Adding to a
-// known kind allocates nothing.
+// Rejections counts rejected messages by kind. It is safe for concurrent use, and adding to a known kind does
+// not allocate.
 type Rejections struct {
 	protocol driver.Protocol
 
@@ -44,17 +42,15 @@ func NewRejections(p driver.Protocol) *Rejections {
 	return &Rejections{protocol: p, kinds: map[rejectionKey]*rejection{}}
 }
 
-// rejection is one kind of refusal.
 type rejection struct {
 	label       string // in Point.Refusals
 	count       int64
-	interval    int64 // of count, since the last take
+	interval    int64 // part of count since the last Take
 	first, last time.Duration
 	remark      string
 }
 
-// Add counts n messages that were refused at a time of the run. Code and remark
-// are as the broker sent them.
+// Add counts n messages that were rejected at a time of the run, with the broker's code and remark.
 func (r *Rejections) Add(at time.Duration, code int32, remark string, n int64) {
 	key := rejectionKey{code, r.protocol.RejectionKind(code, remark)}
 	r.mu.Lock()
@@ -82,7 +78,7 @@ func (r *Rejections) addKind(key rejectionKey, at time.Duration, remark string) 
 	return one
 }
 
-// label names a kind in one word or a few: "2 [TIMEOUT_CLEAN_QUEUE]", "17".
+// label returns a short name: "2 [TIMEOUT_CLEAN_QUEUE]", "17".
 func (k rejectionKey) label() string {
 	if k == overflow {
 		return otherKind
@@ -90,7 +86,7 @@ func (k rejectionKey) label() string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s", k.code, k.kind))
 }
 
-// Take returns what was refused since the last take, by label; nil when nothing was.
+// Take returns the counts since the last call, by label, or nil if there are none.
 func (r *Rejections) Take() map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +150,7 @@ func CodeName(p driver.Protocol, code int32) string {
 	return fmt.Sprintf("code %d", code)
 }
 
-// CleanRemark makes a remark fit for a report: on one line, and not long.
+// CleanRemark reduces a remark to one line of bounded length.
 func CleanRemark(s string) string {
 	s = s[:min(len(s), 4*maxRemark)] // a remark may be a stack trace
 	s = strings.Map(func(c rune) rune {

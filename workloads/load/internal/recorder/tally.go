@@ -32,7 +32,7 @@ var LogNames = [numMeasures]string{
 // they were due in. All throughput is computed from it.
 type Completions struct {
 	Acked    int64 // messages
-	Sends    int64 // that the acknowledged messages took; a batch is one
+	Sends    int64 // a batch is one send
 	Bytes    int64 // acknowledged payload
 	Received int64 // first deliveries
 	Delayed  int64 // those of delayed messages among them
@@ -46,8 +46,8 @@ func (c *Completions) add(o Completions) {
 	c.Delayed += o.Delayed
 }
 
-// Tally is what was measured of one stream in one phase. Every field but completed is about
-// the messages that were due in the phase, whenever they completed.
+// Tally has the measurements of one stream in one phase. All fields except Completed refer to the messages that
+// were due in the phase, whenever they completed.
 type Tally struct {
 	Hist          [numMeasures]*Histogram // nil until there is a sample
 	Negative      [numMeasures]int64      // number of times below zero; for DeliveryError, of early messages
@@ -79,7 +79,7 @@ func (t *Tally) Record(m Measure, d time.Duration, n int64) {
 	h.record(int64(d/time.Microsecond), n)
 }
 
-// Add merges from into t.
+// Add adds from to t.
 func (t *Tally) Add(from *Tally) {
 	if !from.Used {
 		return
@@ -110,7 +110,7 @@ func (t *Tally) Add(from *Tally) {
 	t.Completed.add(from.Completed)
 }
 
-// Reset forgets what was measured and keeps the memory.
+// Reset clears the tally and keeps its memory.
 func (t *Tally) Reset() {
 	for _, h := range t.Hist {
 		h.reset()
@@ -118,7 +118,7 @@ func (t *Tally) Reset() {
 	*t = Tally{Hist: t.Hist}
 }
 
-// AddRejections counts n messages that the broker refused with a code.
+// AddRejections counts n messages that the broker rejected with a code.
 func (t *Tally) AddRejections(code int32, n int64) {
 	if t.codes == nil {
 		t.codes = map[int32]int64{}
@@ -152,7 +152,7 @@ func (t *Tally) ErrorsByName(p driver.Protocol) map[string]int64 {
 	return out
 }
 
-// SumTallies returns a new tally with the sum of those of a phase.
+// SumTallies returns the sum of all.
 func SumTallies(all []Tally) *Tally {
 	sum := new(Tally)
 	for i := range all {

@@ -7,17 +7,15 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// saturationThreshold is the share of the machine's processor time above which threads mostly
-// have to wait for a processor. It is not 1, because the kernel counts in ticks of some
-// milliseconds.
+// saturationThreshold is the CPU utilization above which threads mostly have to wait. It is below 1 because the
+// kernel counts in ticks.
 const saturationThreshold = 0.95
 
-// CPUTimes are seconds of processor time of the machine, all cores together.
+// CPUTimes are CPU seconds of the machine, summed over all cores.
 type CPUTimes struct {
 	Idle, Steal, Total float64
 }
 
-// cpuMonitor watches the processors of the machine.
 type cpuMonitor struct {
 	fs       procfs.FS
 	known    bool // there is a /proc/stat
@@ -31,7 +29,7 @@ type CPUUsage struct {
 	Times     CPUTimes
 	Intervals int64
 	Saturated int64   // intervals
-	MaxSteal  float64 // greatest share of an interval that was stolen
+	MaxSteal  float64 // highest share of steal in an interval
 }
 
 func (m *cpuMonitor) begin() {
@@ -55,7 +53,6 @@ func (m *cpuMonitor) read() (CPUTimes, bool) {
 	}, true
 }
 
-// sample closes an interval.
 func (m *cpuMonitor) sample(measured bool) {
 	if !m.known {
 		return
@@ -71,7 +68,6 @@ func (m *cpuMonitor) sample(measured bool) {
 	}
 }
 
-// steal returns the share of the last interval that the hypervisor gave to others.
 func (m *cpuMonitor) steal() float64 { return share(m.last.Steal, m.last.Total) }
 
 // add counts an interval, unless it is too short for the kernel's ticks.
@@ -89,8 +85,7 @@ func (u *CPUUsage) add(t CPUTimes) {
 	u.MaxSteal = max(u.MaxSteal, share(t.Steal, t.Total))
 }
 
-// BusyShare returns the share of the processor time that was not available: in use, or
-// stolen by the hypervisor.
+// BusyShare returns the share of CPU time that was in use or stolen.
 func (u *CPUUsage) BusyShare() float64 {
 	if u.Times.Total <= 0 {
 		return 0
@@ -98,6 +93,7 @@ func (u *CPUUsage) BusyShare() float64 {
 	return 1 - share(u.Times.Idle, u.Times.Total)
 }
 
+// StealShare returns the share of CPU time that the hypervisor took.
 func (u *CPUUsage) StealShare() float64 { return share(u.Times.Steal, u.Times.Total) }
 
 // share returns part/whole, limited to 0…1, because counters in /proc/stat can go back a
@@ -112,14 +108,15 @@ func share(part, whole float64) float64 {
 // gcMonitor watches the garbage collector of this process. Go reports one pause per
 // cycle. That is the sum of two pauses, and so an upper bound for each.
 type gcMonitor struct {
-	stats    debug.GCStats // kept, so that reading it makes no garbage of its own
-	cycles   int64         // seen
+	stats    debug.GCStats // reused, so that sampling does not allocate
+	cycles   int64
 	all      GCPauses
-	measured GCPauses // within measured time
+	measured GCPauses
 	span     time.Duration
 	at       time.Time
 }
 
+// GCPauses sums up garbage collection pauses.
 type GCPauses struct {
 	Cycles          int64
 	Paused, Longest time.Duration
@@ -130,7 +127,6 @@ func (g *gcMonitor) begin() {
 	g.cycles, g.at = g.stats.NumGC, time.Now()
 }
 
-// sample closes an interval.
 func (g *gcMonitor) sample(measured bool) {
 	debug.ReadGCStats(&g.stats)
 	now := time.Now()

@@ -1,3 +1,8 @@
+// Package sysmon samples the CPU, memory and disk use of the target's nodes, the generator and the machine, and
+// the generator's garbage collection.
+//
+// All but garbage collection needs Linux's /proc. What cannot be read is not measured: the process has no point
+// on the timeline, and its totals have no memory size. A Monitor is for one goroutine at a time.
 package sysmon
 
 import (
@@ -11,17 +16,16 @@ import (
 	"rmqbench/results"
 )
 
-// Monitor measures from /proc what the nodes, the generator and the whole machine use. Nodes
-// without a PID have no figures, and neither has a system without /proc.
+// Monitor samples resource use at the end of each interval. Nodes without a PID are not measured.
 type Monitor struct {
-	currentNodes func() []profiles.Node // the nodes as they are now
-	processes    []*process             // of the nodes, then our own
+	currentNodes func() []profiles.Node
+	processes    []*process // of the nodes, then our own
 	cpu          cpuMonitor
 	gc           gcMonitor
 }
 
-// process is one watched node. A dead node keeps its last figures. A node that was
-// restarted has a new process, whose figures are added.
+// process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted one
+// accumulates.
 type process struct {
 	node       profiles.Node
 	pid        int // of its last process
@@ -40,11 +44,10 @@ type processStats struct {
 	read, write int64
 }
 
-// New begins to watch. ask returns the nodes; it is called in each interval, because a
-// restarted node has a new PID.
-func New(ask func() []profiles.Node) *Monitor {
-	u := &Monitor{currentNodes: ask}
-	for _, n := range ask() {
+// New takes the first sample. nodes is called for every sample, because a restarted node has a new PID.
+func New(nodes func() []profiles.Node) *Monitor {
+	u := &Monitor{currentNodes: nodes}
+	for _, n := range nodes() {
 		u.processes = append(u.processes, &process{node: n, pid: n.PID})
 	}
 	self := os.Getpid()
@@ -55,9 +58,8 @@ func New(ask func() []profiles.Node) *Monitor {
 	return u
 }
 
-// Sample reads all figures and returns what each process used since the last sample.
-// measured says that this time was not warm-up: only then the load of the machine
-// counts for the verdict.
+// Sample returns what each process used since the last sample, by node name. measured says whether the interval
+// counts towards Interference.
 func (u *Monitor) Sample(measured bool) map[string]results.NodePoint {
 	u.cpu.sample(measured)
 	u.gc.sample(measured)
@@ -136,7 +138,7 @@ func readProcess(pid int) (processStats, error) {
 	return s, nil
 }
 
-// Nodes returns the figures of the target's nodes over the whole run.
+// Nodes returns the totals of the target's nodes.
 func (u *Monitor) Nodes() []results.Node {
 	out := []results.Node{}
 	for _, p := range u.processes[:len(u.processes)-1] {
@@ -149,8 +151,7 @@ func (u *Monitor) Nodes() []results.Node {
 	return out
 }
 
-// Generator returns the figures of this process over the run, and of the
-// machine over its measured time.
+// Generator returns the totals of this process, and those of the machine over the measured intervals.
 func (u *Monitor) Generator() results.Generator {
 	p := u.processes[len(u.processes)-1]
 	return results.Generator{
