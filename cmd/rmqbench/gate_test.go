@@ -31,7 +31,7 @@ func TestGate(t *testing.T) {
 	}
 	base := filepath.Join(dir, "new", "base.json")
 	stdout, stderr, code := execute(t, "gate", before, "--baseline", base, "--update")
-	if code != 0 || !strings.Contains(stdout, "4 metrics of 5 runs") || !strings.Contains(stdout, base) {
+	if code != 0 || !strings.Contains(stdout, "4 metrics from 5 runs") || !strings.Contains(stdout, base) {
 		t.Fatalf("exit code %d\n%s%s", code, stdout, stderr)
 	}
 	kept, err := os.ReadFile(base)
@@ -88,7 +88,7 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--junit", base}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--html", junit}, 2, "", "was not made by rmqbench"},
-		{[]string{before, "--update", "--baseline", orders}, 2, "", "orders.json is the baseline of orders on go-single by wire, and these are runs of w on"},
+		{[]string{before, "--update", "--baseline", orders}, 2, "", "orders.json is the baseline of orders on go-single with wire, and these are runs of w on"},
 		{[]string{before, filepath.Join(before, "1"), "--baseline", base}, 2, "", "given twice"},
 		{[]string{before, "--markdown", foreign}, 2, "", "type --markdown="},
 		{nil, 2, "", "at least one RUN"},
@@ -211,7 +211,7 @@ func TestHistoryCommand(t *testing.T) {
 		{[]string{root, "--metric", "frob"}, 2, "", "no run has a metric called frob"},
 		{[]string{filepath.Join(root, "other")}, 2, "", "no valid run"},
 		{[]string{t.TempDir()}, 2, "", "holds no run"},
-		{[]string{invalid}, 2, "", "is invalid and is left out"},
+		{[]string{invalid}, 2, "", "is invalid and is excluded"},
 		{[]string{"/nowhere"}, 2, "", "/nowhere is not there"},
 		{nil, 2, "", "there are no runs in results/runs: make some"},
 	} {
