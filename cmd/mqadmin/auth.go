@@ -13,8 +13,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// copyFlags are the flags of commands that copy. Each broker has users and lists of its own:
-// what changes them goes to slaves, too, and what shows them asks masters.
+// copyFlags are the flags of copyUser and copyAcl. Brokers do not share users and access control lists, so
+// commands that change them also go to slaves, while commands that show them query masters.
 var copyFlags = flags{
 	{"f", "fromBroker", "`HOST:PORT` of the broker that has them", required},
 	{"t", "toBroker", "`HOST:PORT` of the broker that is to have them", required},
@@ -103,7 +103,8 @@ func updateUser(c *invocation) error {
 func deleteUser(c *invocation) error {
 	name := c.options["u"]
 	return c.forTargets(true, func(addr string) error {
-		// Java's brokers report success for an unknown user. If the question is refused, the request decides.
+		// Java's brokers report success for an unknown user, so look first. If the lookup is rejected, try
+		// anyway.
 		if user, err := c.node(addr).User(c.ctx, name); err == nil && user.Username == "" {
 			return fmt.Errorf("%s has no user %s", addr, name)
 		}
@@ -121,7 +122,7 @@ func (c *invocation) printUsers(users []protocol.UserInfo) {
 	}
 }
 
-// showFirstMaster asks the masters one after the other until one has something to show.
+// showFirstMaster tries the masters in turn until one has something to show.
 func (c *invocation) showFirstMaster(show func(addr string) (shown bool, err error)) error {
 	addrs, err := c.targetBrokers(false)
 	for _, addr := range addrs {
@@ -177,7 +178,7 @@ func copyUser(c *invocation) error {
 			return err
 		case user.Username == "":
 			return fmt.Errorf("%s has no user %s", from, name)
-		case user.Password == "": // a user that exists there would keep another one
+		case user.Password == "": // an existing user on the target would keep its old password
 			return fmt.Errorf("%s tells the password of %s to superusers only", from, name)
 		}
 		old, err := c.node(to).User(c.ctx, name)
@@ -211,7 +212,7 @@ func putACLCommand(verb string, put func(admin.Client, context.Context, *protoco
 	}
 }
 
-// resourcePattern is that of a resource. Java's brokers take any other text for all resources.
+// resourcePattern matches a valid resource. Java's brokers treat any other text as "all resources".
 var resourcePattern = regexp.MustCompile(`^(?i:\*|(cluster|namespace|topic|group):.+)$`)
 
 func deleteACL(c *invocation) error {
@@ -233,9 +234,9 @@ func deleteACL(c *invocation) error {
 	})
 }
 
-// deleteEntry deletes the entry for a resource that is in force: the custom one, else the default one.
-// It looks for the entry first, because Java's brokers search only the policy that is named, and
-// report success if they find nothing. If that question is refused, the request decides.
+// deleteEntry deletes the effective entry for a resource: the custom one, or else the default one. It looks the
+// entry up first, because Java's brokers search only the named policy and report success if they find nothing.
+// If the lookup is rejected, it tries the deletion anyway.
 func (c *invocation) deleteEntry(addr, subject, resource string) error {
 	request := &protocol.DeleteACLRequestHeader{Subject: subject, Resource: resource}
 	if list, err := c.node(addr).ACL(c.ctx, subject); err == nil {
@@ -313,13 +314,13 @@ func copyACL(c *invocation) error {
 		if err != nil {
 			return err
 		}
-		// Brokers do the same for a list that they have and for one that they do not.
+		// An update also creates a list that does not exist.
 		return c.confirm(c.node(to).UpdateACL(c.ctx, &list), "copy acl of %s from %s to %s success.\n", subject, from, to)
 	})
 }
 
-// updateACLConfig, deleteACLConfig and updateGlobalWhiteAddr are about access control as it
-// was before RocketMQ 5.3, which brokers have with aclEnable=true up to 5.3.2.
+// updateACLConfig, deleteACLConfig and updateGlobalWhiteAddr manage ACL 1.0 (aclEnable=true, up to RocketMQ
+// 5.3.2).
 func updateACLConfig(c *invocation) error {
 	request := protocol.NewRequest(protocol.CodeUpdateAndCreateACLConfig, &protocol.CreateAccessConfigRequestHeader{
 		AccessKey: c.options["a"], SecretKey: c.options["s"], Admin: c.bool("m", false), WhiteRemoteAddress: c.options["w"],

@@ -86,8 +86,8 @@ func updateBrokerConfig(c *invocation) error {
 	})
 }
 
-// showPerBroker runs show for the broker of -b, or for each broker of a cluster, slaves after
-// their master. A line above each output says which broker it is.
+// showPerBroker calls show for the broker of -b, or for each broker of a cluster with slaves after their
+// master. It prints a heading for each.
 func (c *invocation) showPerBroker(indent string, show func(addr string) error) error {
 	if addr, ok := c.options["b"]; ok {
 		c.printf("%s============%s============\n", indent, addr)
@@ -123,7 +123,7 @@ func getBrokerConfig(c *invocation) error {
 	})
 }
 
-// cleanCommand returns a command that sends a request without fields to all chosen brokers.
+// cleanCommand returns a command that sends a request without a header to the target brokers.
 func cleanCommand(code protocol.RequestCode) func(*invocation) error {
 	return func(c *invocation) error {
 		addrs, err := c.targetOrAllBrokers()
@@ -170,10 +170,10 @@ func (c *invocation) printEpochs(r replica) error {
 	return nil
 }
 
-// runtimeInfo is the state that a broker reports. It is empty if the broker does not answer.
+// runtimeInfo is the result of GET_BROKER_RUNTIME_INFO. It is nil if the broker did not respond.
 type runtimeInfo map[string]string
 
-// valueOr returns a value, or a default if only this value is missing.
+// valueOr returns a value, or missing if the broker responded without it.
 func (i runtimeInfo) valueOr(key, missing string) string {
 	if v, ok := i[key]; ok || i == nil {
 		return v
@@ -188,7 +188,7 @@ func (i runtimeInfo) float(key string) float64 {
 	return n
 }
 
-// yesterday and today return how much a count of messages grew.
+// yesterday and today return how much a message counter grew on that day.
 func (i runtimeInfo) yesterday(key string) int64 {
 	return int64(i.float(key+"TodayMorning") - i.float(key+"YesterdayMorning"))
 }
@@ -211,7 +211,7 @@ func brokerStatus(c *invocation) error {
 }
 
 func brokerConsumeStats(c *invocation) error {
-	limit := time.Duration(c.int64("t", 50_000)) * time.Millisecond // the answer has every group on every topic
+	limit := time.Duration(c.int64("t", 50_000)) * time.Millisecond // the response covers every group and topic
 	all, err := c.slowNode(c.options["b"], limit).BrokerConsumeStats(c.ctx, c.bool("o", false))
 	if err != nil {
 		return err
@@ -248,7 +248,7 @@ func sendMsgStatus(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	if _, err := send(); err != nil { // the first one makes the connection
+	if _, err := send(); err != nil { // not timed: it opens the connection
 		return err
 	}
 	for range c.int64("c", 50) {

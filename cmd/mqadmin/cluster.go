@@ -69,7 +69,7 @@ func clusterList(c *invocation) error {
 			all, err := c.replicas(cluster)
 			return errors.Join(err, forEach(all, func(r replica) error {
 				info, err := c.node(r.addr).RuntimeInfo(c.ctx)
-				row(c, cluster, r, info) // also of a broker that does not answer
+				row(c, cluster, r, info) // also if the broker did not respond
 				return err
 			}))
 		})
@@ -126,8 +126,8 @@ func clusterRT(c *invocation) error {
 	})
 }
 
-// measureSendLatency sends messages one after the other to the broker's own topic. It returns how
-// long they took on average, without the first one, and how many failed.
+// measureSendLatency sends messages sequentially to the topic named after a broker. It returns their mean
+// latency, excluding the first, and the number of failures.
 func (c *invocation) measureSendLatency(broker string) (millis float64, failures int64, err error) {
 	amount := c.int64("a", 100)
 	send, err := c.brokerSender(broker, strconv.FormatInt(time.Now().UnixMilli(), 10))

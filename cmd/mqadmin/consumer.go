@@ -14,15 +14,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// consumerConnections returns the members of a consumer group by their ids. If there is
-// none, the error is refused with RespConsumerNotOnline.
+// consumerConnections returns the members of a group, sorted by client id. An offline group yields
+// RespConsumerNotOnline.
 func (c *invocation) consumerConnections(group string) (protocol.ConsumerConnection, error) {
 	return queryFirstBroker(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerConnection, error) {
 		return c.consumerConnectionsAt(addr, group)
 	})
 }
 
-// connectionsOfFlags returns the members of the group -g, as the broker -b knows them if it is given.
+// connectionsOfFlags returns the members of the group -g, from the broker -b if that is given.
 func (c *invocation) connectionsOfFlags() (protocol.ConsumerConnection, error) {
 	if c.has("b") {
 		return c.consumerConnectionsAt(c.options["b"], c.options["g"])
@@ -98,8 +98,7 @@ func listProducers(c *invocation) error {
 	return nil
 }
 
-// runningInfo asks one member of a group for its state, with the stacks of its threads
-// if stacks is true.
+// runningInfo requests the state of one member of a group, optionally with its thread stacks.
 func (c *invocation) runningInfo(group, client string, stacks bool) (*protocol.ConsumerRunningInfo, error) {
 	request := &protocol.GetConsumerRunningInfoRequestHeader{ConsumerGroup: group, ClientID: client, JstackEnable: stacks}
 	info, err := queryFirstBroker(c, protocol.PrefixRetry+group, func(addr string) (protocol.ConsumerRunningInfo, error) {
@@ -108,8 +107,7 @@ func (c *invocation) runningInfo(group, client string, stacks bool) (*protocol.C
 	return &info, err
 }
 
-// consumerStatus writes the state of each member into a file below the working folder,
-// as Java's tool does.
+// consumerStatus writes the state of each member to a file below the working directory, as Java's tool does.
 func consumerStatus(c *invocation) error {
 	group, stacks := c.options["g"], c.has("s")
 	if c.has("i") {
@@ -152,7 +150,7 @@ func consumerStatus(c *invocation) error {
 	return err
 }
 
-// formatRunningInfo writes what a member tells of itself as Java does.
+// formatRunningInfo is Java's ConsumerRunningInfo.formatString.
 func formatRunningInfo(info *protocol.ConsumerRunningInfo) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -208,24 +206,23 @@ func formatProcessQueue(p protocol.ProcessQueueInfo) string {
 		p.Dropped, at(p.LastPullTimestamp), at(p.LastConsumeTimestamp))
 }
 
-// sortedSubscriptions returns what a member subscribes to, in Java's order.
+// sortedSubscriptions returns a member's subscriptions in Java's order.
 func sortedSubscriptions(info *protocol.ConsumerRunningInfo) []protocol.SubscriptionData {
 	return slices.SortedFunc(slices.Values(info.SubscriptionSet), func(a, b protocol.SubscriptionData) int {
 		return strings.Compare(a.Topic+"@"+a.SubString, b.Topic+"@"+b.SubString)
 	})
 }
 
-// isPushConsumer reports whether messages are pushed to the program around a member.
 func isPushConsumer(info *protocol.ConsumerRunningInfo) bool {
 	return info.Properties["PROP_CONSUME_TYPE"] == "CONSUME_PASSIVELY"
 }
 
-// sameSubscriptions reports whether all members subscribe to the same. They may
-// differ while the first is new, and if it pulls.
+// sameSubscriptions reports whether all members have the same subscriptions (Java: analyzeSubscription). It
+// does not check if the first member is a pull consumer or started less than two minutes ago.
 func sameSubscriptions(infos map[string]*protocol.ConsumerRunningInfo) bool {
 	ids := slices.Sorted(maps.Keys(infos))
 	first := infos[ids[0]]
-	started, _ := strconv.ParseInt(first.Properties["PROP_CONSUMER_START_TIMESTAMP"], 10, 64) // without it: long ago
+	started, _ := strconv.ParseInt(first.Properties["PROP_CONSUMER_START_TIMESTAMP"], 10, 64) // if absent: long ago
 	if !isPushConsumer(first) || time.Since(time.UnixMilli(started)) <= 2*time.Minute {
 		return true
 	}
@@ -236,7 +233,8 @@ func sameSubscriptions(infos map[string]*protocol.ConsumerRunningInfo) bool {
 	})
 }
 
-// formatStalledQueues names the queues in which a member makes no progress, a line each.
+// formatStalledQueues returns a line for each queue in which a member makes no progress (Java:
+// analyzeProcessQueue).
 func formatStalledQueues(client string, info *protocol.ConsumerRunningInfo) string {
 	var b strings.Builder
 	ordered, _ := strconv.ParseBool(info.Properties["PROP_CONSUMEORDERLY"])

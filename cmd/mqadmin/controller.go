@@ -41,7 +41,7 @@ func (c *invocation) controllers() []string {
 	return split(c.options["a"], "; ")
 }
 
-// controllerMetadata asks the controllers in turn, until one answers.
+// controllerMetadata tries the controllers in turn until one responds.
 func (c *invocation) controllerMetadata() (*protocol.GetMetaDataResponseHeader, error) {
 	var failed error
 	for _, addr := range c.controllers() {

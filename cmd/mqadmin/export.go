@@ -33,8 +33,8 @@ var exportCommands = []command{
 	}), run: exportPopRecord},
 }
 
-// writeExport writes content into a file in the folder of -f, and prints its name. JSON
-// members called clientInfo stay on one line.
+// writeExport writes content to a file in the directory of -f, and prints its path. JSON members called
+// clientInfo stay on one line.
 func (c *invocation) writeExport(name string, content any, end string) error {
 	path := c.valueOr("f", "/tmp/rocketmq/export") + "/" + name
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -56,7 +56,7 @@ func exportMetadata(c *invocation) error {
 		return err
 	}
 	topics, groups := map[string]protocol.TopicConfig{}, map[string]protocol.SubscriptionGroupConfig{}
-	for _, addr := range masters { // queues are added; of other settings the last one counts
+	for _, addr := range masters { // queue counts are summed; for other settings the last broker wins
 		moreTopics, err := c.userTopics(addr)
 		if err != nil {
 			return err
@@ -106,8 +106,8 @@ func (c *invocation) exportBroker(addr string) error {
 	return usagef("-b needs -t or -g, for one table")
 }
 
-// userTopics returns the topics of a broker, without its system topics. Topics for
-// retries and dead letters are included only with -s.
+// userTopics returns the topics of a broker without system topics. Retry and dead-letter topics are included
+// only with -s.
 func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error) {
 	all, err := c.node(addr).TopicConfigs(c.ctx)
 	if err != nil {
@@ -194,7 +194,7 @@ func (c *invocation) exportPopRecordOf(r replica) (err error) {
 	return err
 }
 
-// throughput is the traffic of a broker, with the names that the file has for it.
+// throughput is the traffic of a broker, by the keys of metrics.json.
 type throughput struct {
 	tps    map[string]float64
 	oneDay map[string]int64 // messages
@@ -224,7 +224,7 @@ func exportMetrics(c *invocation) error {
 	}, "")
 }
 
-// brokerMetrics returns the part of the file that is about one broker.
+// brokerMetrics returns one broker's section of metrics.json.
 func (c *invocation) brokerMetrics(addr string) (map[string]any, *throughput, error) {
 	info, err := c.node(addr).RuntimeInfo(c.ctx)
 	if err != nil {
@@ -247,7 +247,7 @@ func (c *invocation) brokerMetrics(addr string) (map[string]any, *throughput, er
 		return nil, nil, err
 	}
 	env := pickKeys(info, "totalMemKBytes")
-	if threads, ok := config["clientCallbackExecutorThreads"]; ok { // by default one for each processor
+	if threads, ok := config["clientCallbackExecutorThreads"]; ok { // defaults to the number of CPUs
 		env["cpuNum"] = threads
 	}
 	return map[string]any{
@@ -286,7 +286,7 @@ func (c *invocation) readThroughput(addr string, info runtimeInfo) (*throughput,
 func (c *invocation) clientVersions(groups *protocol.SubscriptionGroupTable) []string {
 	kinds := map[string]bool{}
 	for group := range groups.SubscriptionGroupTable {
-		members, _ := c.consumerConnections(group) // most groups of a table are offline
+		members, _ := c.consumerConnections(group) // most groups are offline, which is not an error
 		for _, m := range members.ConnectionSet {
 			kinds[m.Language.String()+"%"+protocol.VersionName(m.Version)] = true
 		}

@@ -11,9 +11,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// flag is one that a command takes: -t NAME or --topic NAME. Java's tool has some of
-// several letters after a single dash, such as -bn, so that this is the grammar of
-// its parser (commons-cli) and not that of package flag.
+// flag describes an option of a command: -t NAME or --topic NAME. Java's tool has short names of several
+// letters, such as -bn, so parsing follows its library, commons-cli, instead of package flag.
 type flag struct {
 	short, long string
 	usage       string
@@ -22,21 +21,20 @@ type flag struct {
 
 type flags []flag
 
-// flagKind says how a flag is used. A flag without a form takes a text and is optional. The
-// text must not be empty: a script with an unset variable must not delete everything
-// instead of one thing.
+// flagKind is a set of constraints on a flag. Without any, the flag is optional and takes a string. The string
+// must not be empty, so that a script with an unset variable cannot delete everything instead of one item.
 type flagKind uint16
 
 const (
-	required   flagKind = 1 << iota // has to be given
-	oneOf                           // of those marked so exactly one has to be given
-	anyOf                           // of those marked so at least one has to be given
-	noValue                         // takes no value
-	int64Value                      // takes a whole number
-	int32Value                      // takes a whole number of 32 bits
-	boolValue                       // takes true or false
-	timeValue                       // takes a time, as parseTime does
-	allowEmpty                      // takes an empty text, too
+	required   flagKind = 1 << iota // must be given
+	oneOf                           // exactly one of the flags with this kind must be given
+	anyOf                           // at least one of the flags with this kind must be given
+	noValue                         // a switch
+	int64Value                      // a 64-bit integer
+	int32Value                      // a 32-bit integer
+	boolValue                       // true or false
+	timeValue                       // a time; see parseTime
+	allowEmpty                      // the value may be empty
 )
 
 // commonFlags are the flags that every command takes.
@@ -45,7 +43,7 @@ var commonFlags = flags{
 	{"n", "namesrvAddr", "`HOST:PORT` of the name servers, with a semicolon between them; default: NAMESRV_ADDR of the environment", 0},
 }
 
-// The brokers that a command goes to; see call.chosen.
+// Flags that select the target brokers; see invocation.targetBrokers.
 var (
 	brokerOrMastersFlags = flags{
 		{"b", "brokerAddr", "`HOST:PORT` of one broker", oneOf},
@@ -55,7 +53,7 @@ var (
 		{"b", "brokerAddr", "`HOST:PORT` of one broker", oneOf},
 		{"c", "clusterName", "all brokers of this cluster", oneOf},
 	}
-	// brokerOrClusterFlags are the flags of commands that accept both; -b then wins.
+	// With brokerOrClusterFlags both may be given; -b takes precedence.
 	brokerOrClusterFlags = flags{
 		{"b", "brokerAddr", "`HOST:PORT` of one broker", anyOf},
 		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
@@ -68,7 +66,7 @@ var settingFlags = flags{
 	{"v", "value", "its new value", required | allowEmpty},
 }
 
-// options are the flags of a call, by their short names.
+// options has the values of the flags that were given, by short name.
 type options map[string]string
 
 func (g options) has(short string) bool {
@@ -76,10 +74,9 @@ func (g options) has(short string) bool {
 	return ok
 }
 
-// parse reads the arguments of a command. With an error, it returns what it had read
-// until then. As in Java's tool, the first of repeated flags counts, and words that
-// belong to no flag are ignored: people write `topicList -c CLUSTER`, where -c takes no
-// value.
+// parse parses the arguments of a command. With an error it also returns the options before it. As in Java's
+// tool, the first of repeated flags counts and stray words are ignored: people write `topicList -c CLUSTER`,
+// although -c takes no value.
 func (f flags) parse(args []string) (options, error) {
 	all, g, last := slices.Concat(f, commonFlags), options{}, ""
 	for len(args) > 0 {
@@ -87,7 +84,7 @@ func (f flags) parse(args []string) (options, error) {
 		args = args[1:]
 		switch {
 		case looksLikeFlag(arg):
-		case strings.HasSuffix(last, ","): // half of a list would be ignored
+		case strings.HasSuffix(last, ","): // the rest of a list would be ignored silently
 			return g, usagef("%s %s: write it without the blank, or in quotes", last, arg)
 		default:
 			continue
@@ -131,8 +128,8 @@ func (f flags) isFlag(arg string) bool {
 	return err == nil
 }
 
-// match finds the flag that an argument names: -t, -tVALUE, -t=VALUE, --topic,
-// --topic=VALUE, -topic, or as much of a long name as no other one begins with.
+// match finds the flag for an argument: -t, -tVALUE, -t=VALUE, --topic, --topic=VALUE, -topic, or an
+// unambiguous prefix of a long name.
 func (f flags) match(arg string) (fl flag, value string, hasValue bool, err error) {
 	long := strings.HasPrefix(arg, "--")
 	name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
@@ -240,8 +237,8 @@ func split(text, separators string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(separators, r) })
 }
 
-// checkChoices returns an error if a flag has others than these, with commas between them. Java's brokers
-// ignore those, and say that they did what they were told.
+// checkChoices returns an error if a comma-separated flag has an item that is not in known. Java's brokers
+// would ignore such an item and report success.
 func (c *invocation) checkChoices(short string, known ...string) error {
 	for _, word := range c.commaList(short) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, word) }) {
@@ -251,7 +248,7 @@ func (c *invocation) checkChoices(short string, known ...string) error {
 	return nil
 }
 
-// commaList returns the items of a flag that takes several, with commas between them.
+// commaList returns the items of a comma-separated flag.
 func (c *invocation) commaList(short string) []string {
 	var all []string
 	for item := range strings.SplitSeq(c.options[short], ",") {
@@ -270,7 +267,6 @@ func (g options) valueOr(short, def string) string {
 	return def
 }
 
-// int64 returns the value of a flag that takes a number.
 func (g options) int64(short string, def int64) int64 {
 	if n, err := strconv.ParseInt(g[short], 10, 64); err == nil {
 		return n
@@ -278,7 +274,6 @@ func (g options) int64(short string, def int64) int64 {
 	return def
 }
 
-// int32 returns the value of a flag that takes a 32-bit number.
 func (g options) int32(short string, def int32) int32 { return int32(g.int64(short, int64(def))) }
 
 // timestamp returns the value of a flag that takes a time, in ms since 1970.
@@ -287,7 +282,6 @@ func (g options) timestamp(short string) int64 {
 	return ms
 }
 
-// bool returns the value of a flag that takes true or false.
 func (g options) bool(short string, def bool) bool {
 	if v, ok := g[short]; ok {
 		return strings.EqualFold(v, "true")
@@ -295,7 +289,7 @@ func (g options) bool(short string, def bool) bool {
 	return def
 }
 
-// parseTime reads a moment as Java's tool takes it, in local time.
+// parseTime parses the time formats of Java's tool, in the local time zone.
 func parseTime(text string) (ms int64, ok bool) {
 	if text == "now" {
 		return time.Now().UnixMilli(), true

@@ -104,10 +104,10 @@ func updateSubGroup(c *invocation) error {
 	return c.confirm(err, "SubscriptionGroupConfig{%s}\n", strings.Join(members, ", "))
 }
 
-// groupField returns a setting of a group in Java's text form, "" for null.
+// groupField is a setting of a group in Java's text form; "" is null.
 type groupField struct{ name, value string }
 
-// groupFields are the settings of a group in Java's order.
+// groupFields returns the settings of a group in Java's order.
 func groupFields(g *protocol.SubscriptionGroupConfig) []groupField {
 	var subscriptions string
 	if g.SubscriptionDataSet != nil {
@@ -194,10 +194,10 @@ func deleteSubGroup(c *invocation) error {
 	return forEach([]string{protocol.PrefixRetry + group, protocol.PrefixDLQ + group}, c.removeTopic)
 }
 
-// lacksGroup reports whether it is certain that deleteSubGroup would find nothing to delete at these brokers: no
-// group, and none of the offsets and topics that a deleted one may have left. Brokers report success anyway.
+// lacksGroup reports whether deleteSubGroup would certainly find nothing to delete at these brokers: neither
+// the group, nor offsets or topics left by a deleted one. Brokers would report success anyway.
 func (c *invocation) lacksGroup(addrs []string, group string) bool {
-	mayHave := func(addr string) bool { // asking for one group would create it
+	mayHave := func(addr string) bool { // a request for the single group would create it
 		all, err := c.node(addr).GroupConfigs(c.ctx)
 		if _, has := all.SubscriptionGroupTable[group]; has || err != nil || !c.bool("r", false) {
 			return has || err != nil
@@ -213,7 +213,7 @@ func getConsumerConfig(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	clusters := map[string]string{} // by the names of brokers
+	clusters := map[string]string{} // by broker name
 	for cluster, names := range info.ClusterAddrTable {
 		for _, name := range names {
 			clusters[name] = cluster

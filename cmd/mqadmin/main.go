@@ -1,33 +1,13 @@
-// Command mqadmin inspects and changes RocketMQ clusters. It has the command names, the
-// flags and the output of the mqadmin that comes with RocketMQ.
+// Command mqadmin inspects and changes RocketMQ clusters. It has the command names, flags and output of the
+// mqadmin that comes with RocketMQ (Java: MQAdminStartup).
 //
-// # Map
+// A command is an entry in a table: a name, flags, and a function that sends requests through package admin and
+// prints the result. Everything runs on one goroutine. If one of several brokers fails, a command goes on with
+// the others and reports the failure at the end.
 //
-//	main.go       which commands there are; help
-//	flags.go      what a command takes
-//	call.go       one use of a command: flags, output, requests
-//	print.go      settings and JSON as Java's tool writes them; -i
-//	queue.go      queues that give or take messages; send.go sends some
-//	topic.go      topics; topicupdate.go changes them, topicorder.go notes their order
-//	static.go     static topics, whose queues can move from broker to broker
-//	namesrv.go    name servers: their tables and settings; containers of brokers
-//	broker.go     brokers: settings; brokerstats.go has their state, brokerstore.go their files and queues
-//	cluster.go    clusters: their brokers, replication
-//	controller.go controllers, and replicas as they know them
-//	group.go      consumer groups: their settings
-//	connection.go who is connected; member.go has members tell of themselves
-//	progress.go   how far groups are; offset.go resets them, monitor.go watches them
-//	traffic.go    how much goes through topics
-//	message.go    messages that are asked for by ids, keys or offsets; record.go writes them, track.go who has them
-//	pull.go       messages one after the other; produce.go sends some, trace.go shows what clients tell of them
-//	export.go     files about a cluster; exportmetrics.go has what goes through it
-//	user.go       users, and what they may do
-//
-// Commands are data: a name, flags, and a function that prints. There are two
-// differences from Java's tool. A failure is one sentence on standard error with exit
-// code 1, or 2 for wrong usage, where Java's tool prints a stack trace and exits with
-// 0. And an empty value, which a script passes if a variable is not set, is wrong
-// usage.
+// There are two deliberate differences from Java's tool. A failure prints one sentence on standard error and
+// exits with 1, or 2 for a usage error, where Java's tool prints a stack trace and exits with 0. And an empty
+// flag value, as from an unset variable in a script, is a usage error.
 package main
 
 import (
@@ -43,7 +23,7 @@ import (
 	"rmqbench/cmd/internal/terminal"
 )
 
-// command is one of mqadmin's.
+// command is a subcommand (Java: SubCommand).
 type command struct {
 	name    string
 	summary string
@@ -56,10 +36,10 @@ type command struct {
 var commands = slices.Concat(topicCommands, namesrvCommands, brokerCommands, clusterCommands, controllerCommands,
 	groupCommands, offsetCommands, messageCommands, exportCommands, userCommands)
 
-// A signal ends the process at once: a command that went on without answers would show what is not true.
+// main installs no signal handler: a command that continued with cancelled requests would print wrong results.
 func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) }
 
-// errUsage is wrapped by all errors of wrong usage.
+// errUsage is wrapped by all usage errors.
 var errUsage = errors.New("")
 
 func usagef(format string, args ...any) error {

@@ -126,7 +126,7 @@ func queryMsgByID(c *invocation) error {
 	})
 }
 
-// messageByID finds a message of the topic -t by the broker's id, or by the producer's.
+// messageByID finds a message of the topic -t by its offset message id or its UNIQ_KEY.
 func (c *invocation) messageByID(id string) (*message, error) {
 	found, err := c.viewMessage(id)
 	if err != nil {
@@ -142,7 +142,7 @@ func (c *invocation) messageByID(id string) (*message, error) {
 	return &found[0], nil
 }
 
-// viewMessage asks for a message by the broker's id, which says where it is.
+// viewMessage fetches a message by its offset message id, which contains the broker's address.
 func (c *invocation) viewMessage(id string) ([]message, error) {
 	host, offset, err := protocol.ParseOffsetMsgID(id)
 	if err != nil {
@@ -160,28 +160,28 @@ func (c *invocation) viewMessage(id string) ([]message, error) {
 	return found, err
 }
 
-// keyQuery asks for the messages with a key.
+// keyQuery is a search in the key index.
 type keyQuery struct {
 	topic, key string
 	cluster    string // "": all brokers of the topic
 	limit      int32  // for each broker
 	begin, end int64  // ms since 1970
-	unique     bool   // the key is the producer's id
+	unique     bool   // key is a UNIQ_KEY
 }
 
-// queryByKey returns the messages that the brokers of the topic find, and as an error
-// which brokers did not answer, or that there is none.
+// queryByKey returns the messages that the brokers of the topic find. The error names the brokers that failed,
+// or says that nothing was found.
 func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	route, err := c.namesrv().Route(c.ctx, c.routeTopic(s.topic))
 	if err != nil {
 		return nil, err
 	}
-	asked, light := s.topic, strings.HasPrefix(s.topic, protocol.PrefixLMQ)
+	indexTopic, light := s.topic, strings.HasPrefix(s.topic, protocol.PrefixLMQ)
 	if light {
-		asked = c.routeTopic(s.topic)
+		indexTopic = c.routeTopic(s.topic)
 	}
 	request := protocol.NewRequest(protocol.CodeQueryMessage, &protocol.QueryMessageRequestHeader{
-		Topic: asked, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end, UniqueKeyQuery: strconv.FormatBool(s.unique),
+		Topic: indexTopic, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end, UniqueKeyQuery: strconv.FormatBool(s.unique),
 	})
 	var all []message
 	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
@@ -206,8 +206,7 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	return all, err
 }
 
-// matches reports whether a message really has the key: brokers also find those whose
-// key has the same hash.
+// matches reports whether a message really has the key. Brokers also return hash collisions.
 func (s *keyQuery) matches(m *message, light bool) bool {
 	if s.unique {
 		return m.id() == s.key
@@ -270,7 +269,7 @@ func queryMsgByOffset(c *invocation) error {
 	return c.showMessage(&result.messages[0], text)
 }
 
-// printTracks prints how far each group is with a message. It writes end after each line.
+// printTracks prints the consumption state of a message for each group, each followed by end.
 func (c *invocation) printTracks(m *message, end string) error {
 	groups, err := c.consumersOf(m.Topic)
 	if err != nil {
@@ -289,10 +288,10 @@ func (c *invocation) printTracks(m *message, end string) error {
 	return c.ctx.Err()
 }
 
-// storingBroker returns the address to ask about the queue that a message is in: of the
-// broker name one of whose replicas stored it, "" if none did.
+// storingBroker returns the preferred address of the broker name that stored a message, or "" if it is not in
+// the route.
 func (c *invocation) storingBroker(m *message) string {
-	route, _ := c.namesrv().Route(c.ctx, m.Topic) // without it no broker did
+	route, _ := c.namesrv().Route(c.ctx, m.Topic) // on error the route is empty
 	for _, b := range route.BrokerDatas {
 		for _, addr := range b.BrokerAddrs {
 			if c.resolvesTo(addr, m.StoreHost) {
@@ -303,18 +302,17 @@ func (c *invocation) storingBroker(m *message) string {
 	return ""
 }
 
-// resolvesTo reports whether an address, which may have a name, is that of a host.
+// resolvesTo reports whether addr, which may contain a host name, refers to host.
 func (c *invocation) resolvesTo(addr string, host netip.AddrPort) bool {
 	name, port, err := net.SplitHostPort(addr)
 	if err != nil || port != strconv.Itoa(int(host.Port())) {
 		return false
 	}
-	ips, _ := net.DefaultResolver.LookupNetIP(c.ctx, "ip", name) // a name that nobody knows is no host's
+	ips, _ := net.DefaultResolver.LookupNetIP(c.ctx, "ip", name) // an unknown name matches nothing
 	return slices.ContainsFunc(ips, func(ip netip.Addr) bool { return ip.Unmap() == host.Addr() })
 }
 
-// track returns the state of a message in a group, in the words of Java's tool, and the
-// error if it is unknown.
+// track returns Java's TrackType for a message and a group, and the reason if it could not be determined.
 func (c *invocation) track(m *message, group, brokerAddr string) (state, reason string) {
 	members, err := c.consumerConnections(group)
 	switch {
@@ -352,8 +350,7 @@ func trackError(err error) (state, reason string) {
 	return state, err.Error()
 }
 
-// consumedState returns the state of a message that the group has passed: consumed, or filtered
-// out by its tags.
+// consumedState returns the TrackType of a message below the group's offset: consumed, or filtered out by tag.
 func consumedState(m *message, tags []string) string {
 	if len(tags) == 0 || slices.Contains(tags, "*") || slices.Contains(tags, m.property(protocol.PropTags)) {
 		return "CONSUMED"
@@ -361,8 +358,8 @@ func consumedState(m *message, tags []string) string {
 	return "CONSUMED_BUT_FILTERED"
 }
 
-// consumeDirectly lets a member of a group consume a message, and prints the result. Only push
-// consumers can do this; for other members it prints otherwise.
+// consumeDirectly makes a member of a group consume a message, and prints the result. If the member is not a
+// push consumer, it prints the format otherwise with the client id.
 func (c *invocation) consumeDirectly(m *message, otherwise string) error {
 	group, client := c.options["g"], c.options["d"]
 	info, err := c.runningInfo(group, client, false)

@@ -35,7 +35,7 @@ var namesrvCommands = []command{
 	}, run: removeBroker},
 }
 
-// forNameServers runs f for every name server, even if it fails for some.
+// forNameServers calls f for every name server, even if some calls fail.
 func (c *invocation) forNameServers(f func(addr string) error) error {
 	if err := c.resolveNameServers(); err != nil {
 		return err
@@ -51,7 +51,7 @@ func updateKV(c *invocation) error {
 	return c.confirm(c.putKV(c.options["s"], c.options["k"], c.options["v"]), "create or update kv config to namespace success.\n")
 }
 
-// removeKV deletes an entry, and fails if no name server has it: they report success anyway.
+// removeKV deletes an entry. It fails if no name server has it, although they would report success.
 func (c *invocation) removeKV(namespace, key string) error {
 	mayHave := func(addr string) bool {
 		_, err := c.node(addr).KV(c.ctx, namespace, key)
@@ -70,7 +70,7 @@ func deleteKV(c *invocation) error {
 	return c.confirm(c.removeKV(c.options["s"], c.options["k"]), "delete kv config from namespace success.\n")
 }
 
-// writePermCommand returns a command that has the name servers add or wipe the permission to write to a broker.
+// writePermCommand returns a command that adds or wipes a broker's write permission at every name server.
 func writePermCommand(verb string, change func(admin.Client, context.Context, string) (int32, error)) func(*invocation) error {
 	return func(c *invocation) error {
 		name := c.options["b"]
@@ -119,7 +119,7 @@ func removeBroker(c *invocation) error {
 		&protocol.RemoveBrokerRequestHeader{BrokerClusterName: parts[0], BrokerName: parts[1], BrokerID: id})
 }
 
-// sendToContainer waits longer than for other answers: brokers start and stop meanwhile.
+// sendToContainer uses a long timeout, because the container starts or stops a broker before it responds.
 func (c *invocation) sendToContainer(what string, code protocol.RequestCode, header protocol.Header) error {
 	err := c.exec(c.slowNode(c.options["c"], 4*requestTimeout), protocol.NewRequest(code, header))
 	return c.confirm(err, "%s %s success\n", what, c.options["c"])

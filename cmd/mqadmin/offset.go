@@ -37,7 +37,7 @@ var offsetCommands = []command{
 	}, run: func(c *invocation) error { return c.resetOffsets(endOfQueue) }},
 }
 
-// endOfQueue stands for a time in requests.
+// endOfQueue is the timestamp that means "after the last message".
 const endOfQueue = -1
 
 func resetOffsetByTime(c *invocation) error {
@@ -51,7 +51,6 @@ func resetOffsetByTime(c *invocation) error {
 	return c.resetOffsets(at)
 }
 
-// resetQueue resets a single queue.
 func (c *invocation) resetQueue(at int64) error {
 	group, topic, addr, queue := c.options["g"], c.options["t"], c.options["b"], c.int32("q", 0)
 	c.printf("start reset consumer offset by specified, group[%s], topic[%s], queueId[%s], broker[%s], timestamp(string)[%s], timestamp(long)[%d]\n",
@@ -69,8 +68,8 @@ func (c *invocation) resetQueue(at int64) error {
 	return c.confirm(c.setOffset(addr, group, topic, queue, offset), "reset consumer offset to %d\n", offset)
 }
 
-// setOffset sets the offset of a group in one queue. Brokers that leave resets to the
-// clients can only reset a whole topic: there the group has to be offline.
+// setOffset sets the offset of a group in one queue. Without useServerSideResetOffset a broker can only reset
+// whole topics, so the group must then be offline.
 func (c *invocation) setOffset(addr, group, topic string, queue int32, offset int64) error {
 	config, err := c.node(addr).Config(c.ctx, admin.Broker)
 	if err != nil {
@@ -109,9 +108,8 @@ func (c *invocation) offsetAt(addr, topic string, queue int32, at int64) (int64,
 // clampOffset turns the -1 that brokers report for an empty queue into 0.
 func clampOffset(offset int64, err error) (int64, error) { return max(0, offset), err }
 
-// resetOffsets resets all queues of a topic. Brokers do it themselves, or let the
-// members do it. If there are no members, these brokers refuse, and mqadmin sets the
-// offsets itself.
+// resetOffsets resets all queues of a topic. A broker does that itself or delegates to the members. If it
+// delegates and the group is offline, it rejects the request, and mqadmin commits the offsets instead.
 func (c *invocation) resetOffsets(at int64) error {
 	group, topic := c.options["g"], c.options["t"]
 	addrs, err := c.brokersOfTopic(c.routeTopic(topic))
@@ -141,7 +139,7 @@ func (c *invocation) resetOffsets(at int64) error {
 	return err
 }
 
-// resetAt has one broker reset the queues that it has of a topic.
+// resetAt resets the queues of the topic on one broker.
 func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]int64, error) {
 	node := admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		if c.has("cplus") { // the broker assumes that the members use the language of this request
@@ -155,7 +153,7 @@ func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]i
 	})
 }
 
-// resetOffline sets the offsets of a group without members, one by one.
+// resetOffline commits the offsets of an offline group, queue by queue.
 func (c *invocation) resetOffline(addrs []string, at int64) error {
 	group, topic, force, last := c.options["g"], c.options["t"], c.bool("f", true), "#rollbackOffset"
 	if c.has("s") {
@@ -185,8 +183,8 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 	})
 }
 
-// offsetsAt returns the offsets of a group in a broker's queues of a topic. If the
-// group has never consumed the topic, these are the first offsets.
+// offsetsAt returns the offsets of a group in a topic on one broker, or the minimum offsets if the group has
+// never consumed the topic.
 func (c *invocation) offsetsAt(addr, group, topic string) (map[protocol.MessageQueue]protocol.OffsetWrapper, error) {
 	all, err := c.committedOffsetsAt(addr, group, topic)
 	if err != nil || len(all) > 0 {
@@ -200,8 +198,8 @@ func (c *invocation) offsetsAt(addr, group, topic string) (map[protocol.MessageQ
 	return all, err
 }
 
-// committedOffsetsAt returns where a group is in a topic, nothing if it has never consumed
-// it. Asked for the one topic, brokers would say 0 then.
+// committedOffsetsAt returns the offsets of a group in a topic, and none if it has never consumed it. It
+// requests all topics, because for a single one brokers would report 0.
 func (c *invocation) committedOffsetsAt(addr, group, topic string) (map[protocol.MessageQueue]protocol.OffsetWrapper, error) {
 	stats, err := c.consumeStatsAt(addr, group, "")
 	maps.DeleteFunc(stats.OffsetTable, func(q protocol.MessageQueue, _ protocol.OffsetWrapper) bool { return q.Topic != topic })
@@ -219,7 +217,7 @@ func cloneGroupOffset(c *invocation) error {
 		all, err := c.committedOffsetsAt(addr, from, topic)
 		copied += len(all)
 		return errors.Join(err, forEach(sortedQueues(all), func(q protocol.MessageQueue) error {
-			if all[q].ConsumerOffset < 0 { // a part of a static topic's queue that the group has not come to
+			if all[q].ConsumerOffset < 0 { // a part of a static topic's queue that the group has not reached
 				return nil
 			}
 			return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{

@@ -13,8 +13,8 @@ import (
 // dateTimeMillis is the form in which Java's tool writes most times; the others are time.DateTime.
 const dateTimeMillis = "2006-01-02 15:04:05,000"
 
-// updateSetting has a node change the setting of -k to -v, and looks whether it did: a node also says so of a
-// setting that it does not have, and Java's of a value that it cannot read.
+// updateSetting sets the key -k to -v on a node, and reads it back. Nodes report success for unknown keys, and
+// Java's also for values that they cannot parse.
 func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
 	key, value := c.options["k"], c.options["v"]
 	if err := c.node(addr).UpdateConfig(c.ctx, kind, key, value); err != nil {
@@ -23,7 +23,7 @@ func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
 	all, err := c.node(addr).Config(c.ctx, kind)
 	now, has := all[key]
 	switch {
-	case err != nil || strings.EqualFold(now, value) || strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader": // which no node shows
+	case err != nil || strings.EqualFold(now, value) || strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader": // secrets cannot be read back
 		return err
 	case !has:
 		return fmt.Errorf("%s shows no setting %s", addr, key)
@@ -49,11 +49,11 @@ func (c *invocation) printSettings(all map[string]string) {
 	}
 }
 
-// indentJSON lays the JSON of protocol.Marshal or MarshalUnquoted out as Java's tool does:
-// each member has a line, unless its key is a number, and each item of a list. What Java
-// holds as a set, by the names of the members, stays on one line.
+// indentJSON formats the output of protocol.Marshal or MarshalUnquoted like fastjson's pretty printer. Each
+// array item gets a line, and so does each member unless its key is a number. The members named in sets, which
+// are Sets in Java, stay on one line.
 func indentJSON(text []byte, sets ...string) string {
-	var out, around []byte // around: the brackets that are open, ( for a set
+	var out, around []byte // around: the open brackets, with ( for a set
 	line := func() {
 		out = append(out, '\n')
 		for _, bracket := range around {
@@ -79,7 +79,7 @@ func indentJSON(text []byte, sets ...string) string {
 				bracket = '('
 			}
 			out = append(out, b)
-			if next := text[i+1]; next == b+2 { // its own end
+			if next := text[i+1]; next == b+2 { // the closing bracket: it is empty
 				out = append(out, next)
 				i++
 				continue
@@ -103,7 +103,7 @@ func indentJSON(text []byte, sets ...string) string {
 	return string(out)
 }
 
-// endOfString returns where the text in quotes ends that begins at i.
+// endOfString returns the index after the JSON string that begins at i.
 func endOfString(text []byte, i int) int {
 	for i++; text[i] != '"'; i++ {
 		if text[i] == '\\' {
@@ -113,7 +113,7 @@ func endOfString(text []byte, i int) int {
 	return i + 1
 }
 
-// formatList writes a list as Java does.
+// formatList is Java's List.toString.
 func formatList(list []string) string {
 	if list == nil {
 		return "null"
@@ -121,7 +121,7 @@ func formatList(list []string) string {
 	return fmt.Sprintf("[%s]", strings.Join(list, ", "))
 }
 
-// formatMap is Java's text of a map, sorted.
+// formatMap is Java's Map.toString, sorted by key.
 func formatMap(table map[string]string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(table)) {

@@ -14,11 +14,11 @@ import (
 
 var lmqClusterFlag = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or the topic whose messages it has", 0}
 
-// errBroadcast says that the members of a group keep their offsets themselves.
+// errBroadcast means that brokers have no offsets for a group because it is broadcasting.
 var errBroadcast = errors.New("every member of the group gets all messages, and keeps its offsets itself")
 
-// consumeStats returns the offsets of a group in its queues of one topic, or of all topics
-// if topic is "", as far as brokers answer. If there are none, the error says why.
+// consumeStats returns the offsets of a group in one topic, or in all topics if topic is "". If some brokers
+// fail, it returns the partial result with the error. If there are no offsets, the error says why.
 func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, error) {
 	all := &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 	addrs, err := c.offsetBrokers(group, topic)
@@ -44,9 +44,9 @@ func (c *invocation) consumeStats(group, topic string) (*protocol.ConsumeStats, 
 	return all, err
 }
 
-// offsetBrokers returns the brokers that may have offsets of a group, one address for each broker name.
-// topic may be "". Remoting clients create the group's retry topic on each broker that they use. Consumers
-// behind a gRPC proxy do not, so without that topic all brokers are asked.
+// offsetBrokers returns one address for each broker name that may have offsets of a group. topic may be "".
+// Remoting clients create the group's retry topic on each broker that they use. Consumers behind a gRPC proxy
+// do not, so without that topic it returns all brokers.
 func (c *invocation) offsetBrokers(group, topic string) ([]string, error) {
 	if topic != "" {
 		return c.brokersOfTopic(c.routeTopic(topic))
@@ -58,7 +58,7 @@ func (c *invocation) offsetBrokers(group, topic string) ([]string, error) {
 	return c.addrPerBrokerName()
 }
 
-// consumeStatsAt asks one broker, which may take its time: it looks at a message of each queue.
+// consumeStatsAt uses a long timeout, because the broker reads a message from each queue.
 func (c *invocation) consumeStatsAt(addr, group, topic string) (protocol.ConsumeStats, error) {
 	return c.slowNode(addr, 3*requestTimeout).ConsumeStats(c.ctx, group, topic)
 }
@@ -68,8 +68,7 @@ func sortedQueues[V any](table map[protocol.MessageQueue]V) []protocol.MessageQu
 	return slices.SortedFunc(maps.Keys(table), protocol.MessageQueue.Compare)
 }
 
-// totalLag returns the number of messages that a group has not consumed yet, and how many
-// of them its members are working on.
+// totalLag returns how many messages a group has not committed, and how many of these were pulled.
 func totalLag(all *protocol.ConsumeStats) (diff, inflight int64) {
 	for _, o := range all.OffsetTable {
 		diff += o.BrokerOffset - o.ConsumerOffset
@@ -110,8 +109,8 @@ func consumerProgress(c *invocation) error {
 	return err
 }
 
-// queueOwners returns the address of the member that has each queue of a group. Nobody
-// has one while the group is offline.
+// queueOwners returns the IP address of the member that each queue is assigned to. It is empty for an offline
+// group.
 func (c *invocation) queueOwners(group string) (map[protocol.MessageQueue]string, error) {
 	owners := map[protocol.MessageQueue]string{}
 	members, err := c.consumerConnections(group)
@@ -127,8 +126,7 @@ func (c *invocation) queueOwners(group string) (map[protocol.MessageQueue]string
 	})
 }
 
-// ignoreAbsent returns err, or nil if err only says that there is nothing to report
-// about a group.
+// ignoreAbsent returns nil if err only means that a topic, a group's members or its offsets do not exist.
 func ignoreAbsent(err error) error {
 	if errors.Is(err, errBroadcast) || protocol.IsResponseError(err, protocol.RespConsumerNotOnline, protocol.RespTopicNotExist) {
 		return nil
@@ -136,8 +134,8 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// groupsWithRetryTopic returns the consumer groups that have a retry topic. One that pops may
-// have several of them, and is there as often.
+// groupsWithRetryTopic returns the group of each retry topic. As in Java, a POP group appears once for each of
+// its retry topics.
 func (c *invocation) groupsWithRetryTopic() ([]string, error) {
 	topics, err := c.topics()
 	var all []string
@@ -251,13 +249,13 @@ func (c *invocation) printTopicTraffic(topic string) error {
 	}))
 }
 
-// traffic is how many messages passed.
+// traffic counts messages.
 type traffic struct {
 	perSecond float64 // in the last minute
 	today     int64   // in the last 24 hours, or since brokers began to count
 }
 
-// sumTraffic adds up a statistic of brokers. Where no message has passed there is none.
+// sumTraffic sums a statistic over brokers. A broker without samples reports an error, which counts as 0.
 func (c *invocation) sumTraffic(addrs []string, name, key string) (sum traffic, err error) {
 	err = forEach(addrs, func(addr string) error {
 		data, err := c.node(addr).Stats(c.ctx, name, key)
@@ -292,7 +290,7 @@ func (c *invocation) logMonitor(format string, args ...any) {
 	c.printf("%s [MONITOR] %s\n", time.Now().Format(time.DateTime), fmt.Sprintf(format, args...))
 }
 
-// monitorGroup reports how far an online group is, and what is wrong with its members.
+// monitorGroup reports the lag of an online group and the problems of its members.
 func (c *invocation) monitorGroup(group string) error {
 	members, err := c.consumerConnections(group)
 	if err != nil {
@@ -321,8 +319,8 @@ func (c *invocation) monitorGroup(group string) error {
 	return err
 }
 
-// reportProgress writes a line for each topic: the backlog of all queues and of the
-// fullest one, and how much older the last consumed message is than the newest.
+// reportProgress writes a line for each topic: the total lag, the largest lag of a queue, and the largest delay
+// in ms.
 func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) error {
 	queues := sortedQueues(all.OffsetTable)
 	var failed error
@@ -348,8 +346,8 @@ func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) er
 	return failed
 }
 
-// reportOffsetMoved reports groups that asked for deleted messages. Java's brokers record
-// that in a topic; told says how far each of its queues was read.
+// reportOffsetMoved reports groups that tried to pull deleted messages, which Java's brokers record in a topic.
+// readOffsets has the position in each queue of that topic.
 func (c *invocation) reportOffsetMoved(readOffsets map[protocol.MessageQueue]int64) error {
 	queues, err := c.queues(queueFilter{topic: protocol.TopicOffsetMoved, perm: protocol.PermRead})
 	if err != nil {

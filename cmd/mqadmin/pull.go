@@ -14,8 +14,8 @@ import (
 // toolsGroup is a consumer group that every broker has.
 const toolsGroup = "TOOLS_CONSUMER"
 
-// offsetRange returns the offsets between which the messages of a queue are: all of them,
-// or those between the times of two flags.
+// offsetRange returns the offset range of a queue, narrowed by the time flags named since and until if they are
+// given.
 func (c *invocation) offsetRange(q queue, since, until string) (from, to int64, err error) {
 	if c.has(since) {
 		from, err = c.offsetAt(q.addr, q.Topic, q.QueueID, c.timestamp(since))
@@ -32,14 +32,14 @@ func (c *invocation) offsetRange(q queue, since, until string) (from, to int64, 
 	return from, to, err
 }
 
-// pullResult is the answer to a pull.
+// pullResult is a decoded pull response (Java: PullResult).
 type pullResult struct {
-	status   string // what Java calls it
-	next     int64  // offset to go on with
+	status   string // Java's PullStatus
+	next     int64  // offset of the next pull
 	messages []message
 }
 
-// pullStatuses are the answers that tell where to go on.
+// pullStatuses has the PullStatus for each response code that comes with a next offset.
 var pullStatuses = map[protocol.ResponseCode]string{
 	protocol.RespSuccess:              "FOUND",
 	protocol.RespPullRetryImmediately: "NO_MATCHED_MSG",
@@ -49,8 +49,7 @@ var pullStatuses = map[protocol.ResponseCode]string{
 
 func (p *pullResult) atEnd() bool { return p.status == "NO_NEW_MSG" || p.status == "OFFSET_ILLEGAL" }
 
-// pull asks for messages from an offset on. Brokers filter by the hash of tags, so it
-// leaves out messages whose tag only has the same hash as a wanted one.
+// pull fetches messages from an offset on. Brokers filter by the hash of the tag, so it drops hash collisions.
 func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pullResult, error) {
 	const batch = 32
 	resp, err := c.invoke(c.ctx, q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
@@ -85,22 +84,22 @@ func matchesTags(m *message, tags string) bool {
 	return tags == "*" || slices.Contains(protocol.SplitTags(tags), m.property(protocol.PropTags))
 }
 
-// pullRange pulls the messages between two offsets of a queue. It shows each answer before
-// it asks for the next. If only some tags are wanted, brokers look for them beyond the end too.
+// pullRange pulls the messages between two offsets of a queue, and calls show for each response. It drops
+// messages beyond the end, which brokers return when they filter by tag.
 func (c *invocation) pullRange(q queue, group, tags string, from, to int64, show func(*pullResult)) error {
 	for at := from; at < to; {
 		p, err := c.pull(q, group, tags, at, to-at)
 		if err != nil {
 			return err
 		}
-		if !strings.HasPrefix(q.Topic, protocol.PrefixLMQ) { // its messages have the offsets of another queue
+		if !strings.HasPrefix(q.Topic, protocol.PrefixLMQ) { // a light queue's messages carry the offsets of their parent queue
 			p.messages = slices.DeleteFunc(p.messages, func(m message) bool { return m.QueueOffset >= to })
 		}
 		show(p)
 		if err := c.out.Flush(); err != nil || p.atEnd() {
 			return err
 		}
-		if p.next <= at { // as a slave answers whose master has just died
+		if p.next <= at { // for example from a slave whose master has just died
 			return fmt.Errorf("%s does not go on after offset %d of %s", q.addr, at, q)
 		}
 		at = p.next
@@ -119,7 +118,7 @@ func (c *invocation) printMessages(all []message, text func(body []byte) string)
 	}
 }
 
-// bodyDecoder returns what makes text of bodies if -d is true, as it is by default if def is.
+// bodyDecoder returns the decoder for the character set -c, or nil if -d is false. def is the default of -d.
 func (c *invocation) bodyDecoder(def bool) (func(body []byte) string, error) {
 	text, err := charsetDecoder(c.valueOr("c", "UTF-8"))
 	if !c.bool("d", def) {
@@ -161,7 +160,7 @@ func (c *invocation) printQueue(q queue, text func(body []byte) string) error {
 	return err
 }
 
-// printEnd says why an answer has no messages.
+// printEnd prints why a response has no messages.
 func (c *invocation) printEnd(q queue, p *pullResult) {
 	switch {
 	case p.atEnd():
@@ -231,7 +230,7 @@ func consumeMessage(c *invocation) error {
 	return failed
 }
 
-// consumeQueue prints the messages of a queue, the oldest first, and returns how many it took of those that are left to take.
+// consumeQueue prints at most left messages of a queue, oldest first, and returns their number.
 func (c *invocation) consumeQueue(q queue, left int64) (took int64, err error) {
 	from, to, err := c.offsetRange(q, "s", "e")
 	if err != nil {
@@ -250,7 +249,7 @@ func (c *invocation) consumeQueue(q queue, left int64) (took int64, err error) {
 	case took < to-from:
 		c.printf("The older %d message of the %d queue will be provided\n", left, q.QueueID)
 	case !c.has("e"):
-		end++ // one pull more finds the end, and says so
+		end++ // as in Java, one more pull reports the end
 	}
 	text, err := charsetDecoder("UTF-8")
 	if err != nil {

@@ -18,13 +18,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// message is a stored message with the body that its producer gave it.
+// message is a stored message with its body decompressed (Java: MessageExt).
 type message struct {
 	protocol.Message
-	broker string // name of the one that it was pulled from
+	broker string // name of the broker that it was pulled from
 }
 
-// decodeMessages reads the records of an answer. Those that were stored as one record are told apart.
+// decodeMessages decodes the records of a response, and splits inner batches.
 func decodeMessages(body []byte) ([]message, error) {
 	var all []message
 	err := protocol.DecodeMessages(body, func(m *protocol.Message) error {
@@ -44,11 +44,11 @@ func decodeMessages(body []byte) ([]message, error) {
 	return all, err
 }
 
-// maxBodySize is how large a body may become when it is unpacked.
+// maxBodySize limits a decompressed body.
 const maxBodySize = 64 << 20
 
-// decompressBody unpacks a body that its producer compressed. One that cannot be
-// unpacked stays as it is, and its system flag goes on to say so.
+// decompressBody decompresses a body that its producer compressed. If that fails, body and system flag stay as
+// they are.
 func decompressBody(m *protocol.Message) {
 	if m.SysFlag&protocol.SysFlagCompressed == 0 {
 		return
@@ -75,7 +75,7 @@ func decompress(kind int32, body []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(from, maxBodySize))
 }
 
-// property returns the value of a property, null as Java writes it where there is none.
+// property returns the value of a property, or "null", as Java prints a missing one.
 func (m *message) property(name string) string {
 	if value, ok := protocol.Property(m.Properties, name); ok {
 		return value
@@ -83,10 +83,9 @@ func (m *message) property(name string) string {
 	return "null"
 }
 
-// offsetMsgID is the id that the broker gave the message.
 func (m *message) offsetMsgID() string { return protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset) }
 
-// id is what clients call the message: the producer's id, if it gave one.
+// id returns the message id as Java's clients show it: the UNIQ_KEY, or else the offset message id.
 func (m *message) id() string {
 	if id, ok := protocol.Property(m.Properties, protocol.PropUniqKey); ok {
 		return id
@@ -103,7 +102,7 @@ func (m *message) formatProperties() string {
 	return formatMap(all)
 }
 
-// String writes all of the message as Java's clients do.
+// String is Java's MessageExt.toString.
 func (m *message) String() string {
 	transaction := "null"
 	if m.property(protocol.PropTransactionPrepared) == "true" {
@@ -117,7 +116,7 @@ func (m *message) String() string {
 		m.Topic, m.Flag, m.formatProperties(), formatBytes(m.Body), transaction)
 }
 
-// formatBytes writes bytes as Java does, whose bytes have a sign, and where no bytes are null.
+// formatBytes is Java's Arrays.toString for signed bytes.
 func formatBytes(body []byte) string {
 	if body == nil {
 		return "null"
@@ -150,7 +149,7 @@ func dumpCompactionLog(c *invocation) error {
 	}
 }
 
-// charsetDecoder returns what makes text of bodies in a character set, nothing without a name.
+// charsetDecoder returns a function that decodes bodies from a character set, or nil if name is empty.
 func charsetDecoder(name string) (func(body []byte) string, error) {
 	if name == "" {
 		return nil, nil
@@ -180,7 +179,7 @@ func (c *invocation) showMessage(m *message, text func(body []byte) string) erro
 	return errors.Join(err, c.printTracks(m, "\n"))
 }
 
-// printAttributes prints what a message has, one line each, and leaves the body in a file.
+// printAttributes prints the attributes of a message, and saves its body to a file.
 func (c *invocation) printAttributes(m *message, suffix string) error {
 	path, err := saveBody(m, suffix)
 	for _, line := range []struct {
@@ -207,11 +206,11 @@ func (c *invocation) printAttributes(m *message, suffix string) error {
 	return err
 }
 
-// saveBody writes a body to where Java's tool does.
+// saveBody writes a body to the directory that Java's tool uses.
 func saveBody(m *message, suffix string) (path string, err error) {
 	const dir = "/tmp/rocketmq/msgbodys"
 	name := m.id() + suffix
-	if filepath.Base(name) != name { // producers write what they like
+	if filepath.Base(name) != name { // the producer chose the id, so it may contain a path
 		name = m.offsetMsgID() + suffix
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {

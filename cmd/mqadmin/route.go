@@ -12,7 +12,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// queue is one of a topic, with the address of its broker.
+// queue is a message queue with the address of its broker.
 type queue struct {
 	protocol.MessageQueue
 	addr string
@@ -22,15 +22,15 @@ func (q queue) String() string {
 	return fmt.Sprintf("MessageQueue [topic=%s, brokerName=%s, queueId=%d]", q.Topic, q.BrokerName, q.QueueID)
 }
 
-// queueFilter says which queues of a topic are looked for.
+// queueFilter selects queues of a topic.
 type queueFilter struct {
 	topic      string
-	routeTopic string // topic whose route counts, if it is not this one
-	broker, id string // "": all of them
-	perm       int32  // protocol.PermRead, also from a slave while there is no master, or PermWrite
+	routeTopic string // use the route of this topic instead, if set
+	broker, id string // "": any
+	perm       int32  // PermWrite, or PermRead, which falls back to a slave if there is no master
 }
 
-// queues returns the queues that are wanted, at least one, by broker and number.
+// queues returns the queues that match w, sorted by broker and id. It fails if there are none.
 func (c *invocation) queues(w queueFilter) ([]queue, error) {
 	route, err := c.namesrv().Route(c.ctx, cmp.Or(w.routeTopic, w.topic))
 	if err != nil {
@@ -67,11 +67,11 @@ func (c *invocation) queues(w queueFilter) ([]queue, error) {
 	return all, nil
 }
 
-// autoCreateQueueNums is how many queues a broker makes of a topic that a message asks for.
+// autoCreateQueueNums is the number of queues of a topic that a send creates.
 const autoCreateQueueNums = 4
 
-// writableQueues returns the queues that take messages, of those that are wanted. Of a topic
-// that does not exist they are those that brokers make when it gets its first message.
+// writableQueues returns the writable queues that match w. For a topic that does not exist, these are the
+// queues that brokers would create on the first send.
 func (c *invocation) writableQueues(w queueFilter) ([]queue, error) {
 	w.perm = protocol.PermWrite
 	all, err := c.queues(w)
@@ -79,7 +79,7 @@ func (c *invocation) writableQueues(w queueFilter) ([]queue, error) {
 		return all, err
 	}
 	w.routeTopic = protocol.TopicAutoCreate
-	all, _ = c.queues(w) // nothing if brokers make no topics
+	all, _ = c.queues(w) // empty if no broker has autoCreateTopicEnable
 	all = slices.DeleteFunc(all, func(q queue) bool { return q.QueueID >= autoCreateQueueNums })
 	if len(all) == 0 {
 		return nil, err
@@ -103,7 +103,7 @@ func (c *invocation) targetOrAllBrokers() ([]string, error) {
 	return addrs, err
 }
 
-// replicasNamed returns the brokers of a name.
+// replicasNamed returns the replicas of a broker name.
 func (c *invocation) replicasNamed(name string) ([]replica, error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	all := replicasOf(&info, name)
@@ -137,8 +137,8 @@ type replica struct {
 	addr string
 }
 
-// replicasOf returns the brokers with some names, sorted by name and id, so that each
-// master comes before its slaves.
+// replicasOf returns the replicas of the given broker names, sorted by name and id, so that a master precedes
+// its slaves.
 func replicasOf(info *protocol.ClusterInfo, names ...string) []replica {
 	var all []replica
 	for _, name := range names {
@@ -163,7 +163,7 @@ func (c *invocation) replicas(cluster string) ([]replica, error) {
 	return replicasOf(&info, names...), nil
 }
 
-// forTargets calls f for each broker that chosen returns, even if some calls fail.
+// forTargets calls f for each of targetBrokers, even if some calls fail.
 func (c *invocation) forTargets(slaves bool, f func(addr string) error) error {
 	addrs, err := c.targetBrokers(slaves)
 	return errors.Join(err, forEach(addrs, f))
@@ -194,8 +194,7 @@ func (c *invocation) targetBrokers(slaves bool) ([]string, error) {
 	return addrs, err
 }
 
-// brokersOfTopic returns the brokers to ask about a topic: one address for each broker name that
-// has it.
+// brokersOfTopic returns one address for each broker name in the route of a topic.
 func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
@@ -218,8 +217,8 @@ func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	return addrs, nil
 }
 
-// queryFirstBroker asks the brokers of a topic one after the other until one answers:
-// clients need not be connected to all of them.
+// queryFirstBroker tries the brokers of a topic in turn until one succeeds. Clients need not be connected to
+// all of them.
 func queryFirstBroker[T any](c *invocation, topic string, query func(addr string) (T, error)) (result T, err error) {
 	addrs, err := c.brokersOfTopic(topic)
 	if err != nil {
@@ -233,7 +232,7 @@ func queryFirstBroker[T any](c *invocation, topic string, query func(addr string
 	return result, err
 }
 
-// routeTopic returns the topic whose route leads to a topic: a light queue has none of its own.
+// routeTopic returns the topic whose route locates topic. A light queue has no route, so -c names one.
 func (c *invocation) routeTopic(topic string) string {
 	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.PrefixSystemTopic+"wheel_timer" {
 		return c.valueOr("c", topic)
@@ -259,8 +258,7 @@ func masterOf(info *protocol.ClusterInfo, name string) (string, error) {
 	return "", fmt.Errorf("the name servers know no master of %s", name)
 }
 
-// preferredAddr returns where a broker can be asked: its master, or the first of its
-// slaves; "" if it has none.
+// preferredAddr returns the address of the master, or else of the first slave; "" if there is none.
 func preferredAddr(b protocol.BrokerData) string {
 	if len(b.BrokerAddrs) == 0 {
 		return ""

@@ -12,21 +12,21 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// sendResult is what became of a message that its broker has taken.
+// sendResult describes a message that a broker has stored (Java: SendResult).
 type sendResult struct {
 	protocol.SendMessageResponseHeader
 	to     queue
-	status string // SEND_OK, or what the broker did not wait for long enough
-	id     string // that the sender gave
+	status string // Java's SendStatus
+	id     string // the UNIQ_KEY
 }
 
-// String writes it as Java's clients do.
+// String is Java's SendResult.toString.
 func (s *sendResult) String() string {
 	return fmt.Sprintf("SendResult [sendStatus=%s, msgId=%s, offsetMsgId=%s, messageQueue=%s, queueOffset=%d, recallHandle=%s]",
 		s.status, s.id, s.MsgID, s.to, s.QueueOffset, cmp.Or(s.RecallHandle, "null"))
 }
 
-// sendStatuses are the answers of a broker that has the message.
+// sendStatuses has the SendStatus for each response code that means the message was stored.
 var sendStatuses = map[protocol.ResponseCode]string{
 	protocol.RespSuccess:           "SEND_OK",
 	protocol.RespFlushDiskTimeout:  "FLUSH_DISK_TIMEOUT",
@@ -34,7 +34,7 @@ var sendStatuses = map[protocol.ResponseCode]string{
 	protocol.RespSlaveNotAvailable: "SLAVE_NOT_AVAILABLE",
 }
 
-// newMessage returns a message with an id. properties are in the form of the wire.
+// newMessage returns a message with a new UNIQ_KEY. properties are in wire form.
 func newMessage(properties, body []byte) *message {
 	properties = protocol.AppendProperty(properties, protocol.PropUniqKey, protocol.NewUniqKey())
 	properties = protocol.AppendProperty(properties, protocol.PropWait, "true")
@@ -46,8 +46,8 @@ func (c *invocation) send(to queue, group string, properties, body []byte) (*sen
 	return c.sendExisting(to, group, newMessage(properties, body))
 }
 
-// sendToAny sends a message to one of the queues. If its broker does not take it, up to two others
-// are asked, as Java's producers do.
+// sendToAny sends a message to a random queue. If that fails, it tries up to two other brokers, as Java's
+// producer does.
 func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendResult, error) {
 	var failed error
 	for range 3 {
@@ -58,14 +58,14 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 		}
 		failed = errors.Join(failed, err)
 		queues = slices.DeleteFunc(slices.Clone(queues), func(q queue) bool { return q.BrokerName == to.BrokerName })
-		if len(queues) == 0 || protocol.IsResponseError(err, protocol.RespMessageIllegal) { // by all
+		if len(queues) == 0 || protocol.IsResponseError(err, protocol.RespMessageIllegal) { // every broker would reject it
 			break
 		}
 	}
 	return nil, failed
 }
 
-// sendExisting sends a message with all that it has, its id included.
+// sendExisting sends a message unchanged, including its UNIQ_KEY.
 func (c *invocation) sendExisting(to queue, group string, m *message) (*sendResult, error) {
 	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums, QueueID: to.QueueID,
@@ -88,7 +88,7 @@ func (c *invocation) fillerBody() ([]byte, error) {
 	return bytes.Repeat([]byte("a"), int(size)), nil
 }
 
-// brokerSender returns a function that sends messages to the queues of a broker's own topic in turn.
+// brokerSender returns a function that sends round-robin to the queues of the topic named after a broker.
 func (c *invocation) brokerSender(broker, group string) (send func() (*sendResult, error), err error) {
 	body, err := c.fillerBody()
 	if err != nil {
@@ -104,7 +104,6 @@ func (c *invocation) brokerSender(broker, group string) (send func() (*sendResul
 
 const producerGroup = "TOOLS_PRODUCER"
 
-// sendRow is a line about a message that was sent.
 const sendRow = "%-32v  %-4v  %-20v    %v\n"
 
 func sendMessage(c *invocation) error {
@@ -152,7 +151,7 @@ func checkMsgSendRT(c *invocation) error {
 		begin := time.Now()
 		_, err := c.send(q, producerGroup, nil, body)
 		took := time.Since(begin)
-		if i > 0 { // the first one makes the connection
+		if i > 0 { // the first send opens the connection
 			sum += took
 		}
 		c.printf(sendRow, q.BrokerName, q.QueueID, err == nil, took.Milliseconds())

@@ -35,10 +35,10 @@ func remappingStaticTopic(c *invocation) error {
 	})
 }
 
-// planner makes a plan from what the brokers know of a topic. targets are the brokers of -b or -c.
+// planner derives a plan from the current mappings of a topic. targets are the brokers of -b or -c.
 type planner func(b statictopic.Brokers, targets []string) (*statictopic.Plan, error)
 
-// changeStatic plans a change of a static topic, or takes the plan from a file, and carries it out.
+// changeStatic plans a change of a static topic, or reads the plan from a file, and applies it.
 func (c *invocation) changeStatic(plan planner) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
@@ -65,8 +65,8 @@ func (c *invocation) changeStatic(plan planner) error {
 	return nil
 }
 
-// planStatic makes a plan. It writes what the brokers know, and the plan, to files as Java's tool
-// does, and returns the name of the second one.
+// planStatic makes a plan. Like Java's tool, it saves the current mappings and the plan to files; file is the
+// plan's.
 func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *statictopic.Plan, file string, err error) {
 	topic := c.options["t"]
 	targets, err := c.staticTargets(info)
@@ -84,7 +84,7 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 	for _, t := range now {
 		before.Epoch = t.MappingDetail.Epoch // the same for all
 	}
-	old := protocol.Marshal(before) // the plan changes it
+	old := protocol.Marshal(before) // planning modifies the mappings
 	if p, err = plan(now, targets); err != nil {
 		return nil, "", err
 	}
@@ -95,7 +95,7 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 	return p, file, err
 }
 
-// savePlan writes a plan for the topic of -t to a file, and says where that is.
+// savePlan writes a plan for the topic of -t to a temporary file, and prints the path.
 func (c *invocation) savePlan(which, suffix string, epoch int64, text []byte) (path string, err error) {
 	path = filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d.%s", c.options["t"], epoch, suffix))
 	if err := os.WriteFile(path, text, 0o644); err != nil {
@@ -105,7 +105,6 @@ func (c *invocation) savePlan(which, suffix string, epoch int64, text []byte) (p
 	return path, nil
 }
 
-// readPlan reads a plan for a topic from a file.
 func readPlan(path, topic string) (*statictopic.Plan, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -128,7 +127,7 @@ func readPlan(path, topic string) (*statictopic.Plan, error) {
 	return p, nil
 }
 
-// staticTargets returns the names of the brokers that -b or -c names. All have a master.
+// staticTargets returns the broker names of -b or -c. It fails if one has no master.
 func (c *invocation) staticTargets(info *protocol.ClusterInfo) ([]string, error) {
 	names := split(c.options["b"], ", ")
 	for _, cluster := range split(c.options["c"], ", ") {
@@ -145,7 +144,7 @@ func (c *invocation) staticTargets(info *protocol.ClusterInfo) ([]string, error)
 	return names, nil
 }
 
-// mappings asks brokers what they know of a static topic. Those that do not have it are left out.
+// mappings fetches the mapping of a static topic from each broker that has the topic.
 func (c *invocation) mappings(topic string, brokers []protocol.BrokerData) (statictopic.Brokers, error) {
 	known := statictopic.Brokers{}
 	return known, forEach(brokers, func(b protocol.BrokerData) error {
@@ -158,9 +157,9 @@ func (c *invocation) mappings(topic string, brokers []protocol.BrokerData) (stat
 	})
 }
 
-// applyPlan tells the brokers a plan. Queues that move get their new leaders first, which take
-// messages at once; then the old ones refuse them. Only now it can be decided where the new
-// parts begin, and consumers go on with them.
+// applyPlan sends the new mappings to the brokers. The new leaders of moved queues get them first and accept
+// messages at once; then the old leaders stop accepting. Only then are the logical start offsets of the new
+// parts known, and a second round lets consumers continue there.
 func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) error {
 	var others []string
 	masters := map[string]string{}
@@ -195,7 +194,7 @@ func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) 
 	return putMappings(slices.Concat(p.In, others))
 }
 
-// putStaticTopic tells one broker what it has to know of a static topic.
+// putStaticTopic sends the configuration and mapping of a static topic to one broker.
 func (c *invocation) putStaticTopic(addr string, t *protocol.TopicConfigAndMapping) error {
 	h := topicHeader(&t.TopicConfig, "")
 	h.TopicFilterType, h.Force = t.TopicFilterType, protocol.Some(c.bool("fr", false))
@@ -252,7 +251,7 @@ func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.Offset
 	})
 }
 
-// logicalProgress returns how far a group is in a logical queue: its offset in the latest part where it has one.
+// logicalProgress returns a group's offsets in a logical queue, from the latest part in which it has committed.
 func logicalProgress(topic string, h statictopic.History, offsets map[protocol.MessageQueue]protocol.OffsetWrapper) protocol.OffsetWrapper {
 	last := h.At(math.MaxInt64)
 	sum := protocol.OffsetWrapper{BrokerOffset: statictopic.Logical(last, offsets[queueOf(topic, last)].BrokerOffset)}

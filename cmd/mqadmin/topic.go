@@ -125,8 +125,8 @@ func topicStatus(c *invocation) error {
 	return err
 }
 
-// queueRanges returns where the queues of a topic begin and end, and how many messages it gets a
-// second, as far as these brokers answer.
+// queueRanges returns the offset range of each queue of a topic, and its send rate. If some brokers fail, it
+// returns the partial result with the error.
 func (c *invocation) queueRanges(addrs []string, topic string) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
 	queues = map[protocol.MessageQueue]protocol.TopicOffset{}
 	err = forEach(addrs, func(addr string) error {
@@ -196,8 +196,8 @@ func topicList(c *invocation) error {
 	})
 }
 
-// clusterAndGroups returns the cluster of a topic, the first of several, and the groups that consume
-// it, one without a name if there are none.
+// clusterAndGroups returns the first cluster of a topic and the groups that consume it, or one empty name if
+// there are none.
 func (c *invocation) clusterAndGroups(topic string) (cluster string, groups []string, err error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if clusters := clustersWith(&route); len(clusters) > 0 {
@@ -255,7 +255,7 @@ func formatTopic(t *protocol.CreateTopicRequestHeader) string {
 			perm[i] = "RWX"[i]
 		}
 	}
-	changes, _ := parseAttributes(t.Attributes.Value) // looked at before
+	changes, _ := parseAttributes(t.Attributes.Value) // validated by the caller
 	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
 		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.TopicSysFlag, t.Order, formatMap(changes))
 }
@@ -273,10 +273,10 @@ func parseAttributes(changes string) (map[string]string, error) {
 	return all, nil
 }
 
-// permFlag returns what clients may do according to -p.
+// permFlag returns the validated value of -p.
 func (c *invocation) permFlag() (int32, error) {
 	perm := c.int64("p", 6)
-	if perm < 0 || perm >= int64(protocol.PermPriority) { // brokers would take it
+	if perm < 0 || perm >= int64(protocol.PermPriority) { // brokers would accept it
 		return 0, usagef("permission %d is none: want 2 (write), 4 (read) or 6 (both)", perm)
 	}
 	return int32(perm), nil
@@ -368,8 +368,8 @@ func (c *invocation) removeTopic(topic string) error {
 	return c.forNameServers(func(addr string) error { return c.node(addr).DeleteRoute(c.ctx, topic, c.options["c"]) })
 }
 
-// updateTopicPerm changes the masters that have the topic, and nothing else about it.
-// Java's tool gives all of them the queues of the first, and forgets that it is in order.
+// updateTopicPerm changes only the permission, on each master that has the topic. Java's tool also overwrites
+// the queue counts with those of the first master, and clears the order flag.
 func updateTopicPerm(c *invocation) error {
 	topic := c.options["t"]
 	perm, err := c.permFlag()
@@ -412,8 +412,8 @@ func updateTopicPerm(c *invocation) error {
 	})
 }
 
-// orderTopicNamespace is the namespace of the name servers in which topics in order have their
-// queues: broker-a:8;broker-b:8.
+// orderTopicNamespace is the key-value namespace that lists the queues of ordered topics:
+// broker-a:8;broker-b:8.
 const orderTopicNamespace = "ORDER_TOPIC_CONFIG"
 
 func updateOrderConf(c *invocation) error {
@@ -436,7 +436,8 @@ func updateOrderConf(c *invocation) error {
 	return usagef("-m %s: want put, get or delete", c.options["m"])
 }
 
-// putBrokerOrderConf notes the queues that a topic has on one broker, beside those on others.
+// putBrokerOrderConf records the queue count of an ordered topic for one broker, and keeps the other brokers'
+// entries.
 func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequestHeader) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {
@@ -464,7 +465,7 @@ func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequ
 	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")), "set broker orderConf. isOrder=true, orderConf=[%s]\n", queues)
 }
 
-// putClusterOrderConf notes that a topic has the same queues on all brokers of a cluster.
+// putClusterOrderConf records the same queue count for all brokers of a cluster.
 func (c *invocation) putClusterOrderConf(t *protocol.CreateTopicRequestHeader) error {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Clients leave traces as messages whose body has a line for each event, which ends
-// with 0x02; 0x01 is between its parts. The first part is the kind of the event.
+// The body of a trace message is a sequence of events, each ending with 0x02. 0x01 separates the fields of an
+// event. The first field is its kind (Java: TraceDataEncoder).
 const (
 	traceFieldSeparator = "\x01"
 	traceEnd            = "\x02"
 )
 
-// traceKind says where the parts of an event are in its line.
+// traceKind has the field positions for one kind of event.
 type traceKind struct{ id, time, group, cost, success int }
 
 var traceKinds = map[string]traceKind{
@@ -27,14 +27,14 @@ var traceKinds = map[string]traceKind{
 	"SubAfter": {id: 2, time: 7, group: 8, cost: 3, success: 4},
 }
 
-// traceEvent is one that befell a message.
+// traceEvent is one send or consumption of a message.
 type traceEvent struct {
 	kind, group, host string
 	time, cost        int64 // ms since 1970, ms
 	success           bool
 }
 
-// parseTraceEvents returns what a message with traces tells of the message with an id.
+// parseTraceEvents returns the events in the trace message m that concern the message id.
 func parseTraceEvents(m *message, id string) []traceEvent {
 	var all []traceEvent
 	for line := range strings.SplitSeq(string(m.Body), traceEnd) {
@@ -43,7 +43,7 @@ func parseTraceEvents(m *message, id string) []traceEvent {
 		if !ok {
 			continue
 		}
-		if len(parts) == at.success { // of old clients, which leave the id of the broker out
+		if len(parts) == at.success { // old clients leave out the offset message id
 			at.success--
 		}
 		part := func(i int) string {
@@ -96,12 +96,12 @@ func (c *invocation) printEvents(kind, who, what string, all []traceEvent) {
 	c.printf("\n")
 }
 
-// sendTrace leaves the trace of a message that sendMessage sent at begin, unless its broker wants none.
+// sendTrace sends the trace event for a message that was sent at begin, unless its broker has traceOn=false.
 func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	if !s.TraceOn {
 		return nil
 	}
-	const normal = "0" // kind of message
+	const normal = "0" // Java's MessageType.Normal_Msg
 	line := strings.Join([]string{
 		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.options["c"], c.options["k"], s.to.addr,
 		strconv.Itoa(len(c.options["p"])), strconv.FormatInt(time.Since(begin).Milliseconds(), 10), normal, s.MsgID, "true",

@@ -13,7 +13,7 @@ type DataVersion struct {
 	Counter      int64 `json:"counter"`
 }
 
-// Next makes v the version after a change at now (ms since 1970), in the term stateVersion.
+// Next advances v after a change at now (ms since 1970). stateVersion is the broker's state machine version.
 func (v *DataVersion) Next(stateVersion, now int64) {
 	v.StateVersion, v.Timestamp = stateVersion, now
 	v.Counter++
@@ -25,14 +25,14 @@ func (v DataVersion) Compare(o DataVersion) int {
 		cmp.Compare(v.Counter, o.Counter), cmp.Compare(v.Timestamp, o.Timestamp))
 }
 
-// MessageQueue names a queue of a topic on a broker.
+// MessageQueue identifies a queue of a topic on a broker.
 type MessageQueue struct {
 	Topic      string `json:"topic"`
 	BrokerName string `json:"brokerName"`
 	QueueID    int32  `json:"queueId"`
 }
 
-// Compare orders queues as Java does: topic, broker, number.
+// Compare orders queues as Java does: by topic, broker name and queue id.
 func (q MessageQueue) Compare(o MessageQueue) int {
 	return cmp.Or(strings.Compare(q.Topic, o.Topic),
 		strings.Compare(q.BrokerName, o.BrokerName), cmp.Compare(q.QueueID, o.QueueID))
@@ -67,38 +67,29 @@ func (q *MessageQueue) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plainQueue)(q))
 }
 
-// MarshalText returns the language's name.
-func (l Language) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
-
-// UnmarshalText reads a name. An unknown one becomes LanguageUnknown.
-func (l *Language) UnmarshalText(text []byte) error {
-	*l = parseLanguage(string(text))
-	return nil
-}
-
 // KVTable is a table of strings, such as a broker's runtime information or a
 // name server's namespace.
 type KVTable struct {
 	Table map[string]string `json:"table"`
 }
 
-// TopicList lists topics.
+// TopicList is the response body of the requests that list topics.
 type TopicList struct {
 	TopicList  []string `json:"topicList"`
 	BrokerAddr string   `json:"brokerAddr,omitempty"`
 }
 
-// GroupList lists groups.
+// GroupList is the response body of QUERY_TOPIC_CONSUME_BY_WHO.
 type GroupList struct {
 	GroupList []string `json:"groupList"`
 }
 
-// ConsumerList lists the clients of a group, in answer to GET_CONSUMER_LIST_BY_GROUP.
+// ConsumerList is the response body of GET_CONSUMER_LIST_BY_GROUP.
 type ConsumerList struct {
 	ConsumerIDList []string `json:"consumerIdList"`
 }
 
-// LockBatchBody asks for queues to be locked or unlocked.
+// LockBatchBody is the body of LOCK_BATCH_MQ and UNLOCK_BATCH_MQ.
 type LockBatchBody struct {
 	ConsumerGroup  string         `json:"consumerGroup"`
 	ClientID       string         `json:"clientId"`
@@ -106,12 +97,12 @@ type LockBatchBody struct {
 	MQSet          []MessageQueue `json:"mqSet"`
 }
 
-// LockBatchResult tells which queues the client now holds.
+// LockBatchResult is the response body of LOCK_BATCH_MQ: the queues that the client now holds.
 type LockBatchResult struct {
 	LockOKMQSet []MessageQueue `json:"lockOKMQSet"`
 }
 
-// UserInfo is a user of authentication.
+// UserInfo is a user account, the body of the AUTH_*_USER requests and responses.
 type UserInfo struct {
 	Username   string `json:"username"`
 	Password   string `json:"password,omitempty"`
@@ -119,7 +110,7 @@ type UserInfo struct {
 	UserStatus string `json:"userStatus,omitempty"`
 }
 
-// ACLInfo lists what a subject may do.
+// ACLInfo is the access control list of a subject.
 type ACLInfo struct {
 	Subject  string       `json:"subject"`
 	Policies []PolicyInfo `json:"policies"`

@@ -1,6 +1,6 @@
 package protocol
 
-// ConsumeStats is the answer to GET_CONSUME_STATS.
+// ConsumeStats is the response body of GET_CONSUME_STATS.
 type ConsumeStats struct {
 	OffsetTable map[MessageQueue]OffsetWrapper `json:"offsetTable"`
 	ConsumeTPS  float64                        `json:"consumeTps"`
@@ -14,7 +14,7 @@ type OffsetWrapper struct {
 	LastTimestamp  int64 `json:"lastTimestamp"` // ms since 1970, of the last message consumed
 }
 
-// ConsumeStatsList is the answer to GET_BROKER_CONSUME_STATS.
+// ConsumeStatsList is the response body of GET_BROKER_CONSUME_STATS.
 type ConsumeStatsList struct {
 	ConsumeStatsList  []map[string][]ConsumeStats `json:"consumeStatsList"` // one group each
 	BrokerAddr        string                      `json:"brokerAddr,omitempty"`
@@ -22,8 +22,7 @@ type ConsumeStatsList struct {
 	TotalInflightDiff int64                       `json:"totalInflightDiff"`
 }
 
-// ResetOffsetBody holds the new offset of each queue, for a consumer or for the
-// administrator who reset it.
+// ResetOffsetBody holds the new offset of each queue. A broker sends it to consumers and to the administrator.
 type ResetOffsetBody struct {
 	OffsetTable map[MessageQueue]int64 `json:"offsetTable"`
 }
@@ -41,20 +40,19 @@ type MessageQueueForC struct {
 	Offset     int64  `json:"offset"`
 }
 
-// ConsumerStatusBody is the answer to GET_CONSUMER_STATUS_FROM_CLIENT (the
+// ConsumerStatusBody is the response body of GET_CONSUMER_STATUS_FROM_CLIENT (the
 // first table) and to INVOKE_BROKER_TO_GET_CONSUMER_STATUS (the second, by client).
 type ConsumerStatusBody struct {
 	MessageQueueTable map[MessageQueue]int64            `json:"messageQueueTable,omitempty"`
 	ConsumerTable     map[string]map[MessageQueue]int64 `json:"consumerTable,omitempty"`
 }
 
-// ConsumeTimeSpanBody is the answer to QUERY_CONSUME_TIME_SPAN.
+// ConsumeTimeSpanBody is the response body of QUERY_CONSUME_TIME_SPAN.
 type ConsumeTimeSpanBody struct {
 	ConsumeTimeSpanSet []QueueTimeSpan `json:"consumeTimeSpanSet"`
 }
 
-// QueueTimeSpan says which times the messages of a queue are from, in ms since 1970, and
-// how late its consumers are, in ms.
+// QueueTimeSpan is the range of store times in a queue (ms since 1970) and the delay of its consumers (ms).
 type QueueTimeSpan struct {
 	MessageQueue     *MessageQueue `json:"messageQueue,omitempty"`
 	MinTimeStamp     int64         `json:"minTimeStamp"`
@@ -63,14 +61,14 @@ type QueueTimeSpan struct {
 	DelayTime        int64         `json:"delayTime"`
 }
 
-// SubscriptionBody is the answer to QUERY_SUBSCRIPTION_BY_CONSUMER.
+// SubscriptionBody is the response body of QUERY_SUBSCRIPTION_BY_CONSUMER.
 type SubscriptionBody struct {
 	Group            string            `json:"group"`
 	Topic            string            `json:"topic"`
 	SubscriptionData *SubscriptionData `json:"subscriptionData,omitempty"`
 }
 
-// BrokerStatsData is the answer to VIEW_BROKER_STATS_DATA.
+// BrokerStatsData is the response body of VIEW_BROKER_STATS_DATA.
 type BrokerStatsData struct {
 	StatsMinute *BrokerStatsItem `json:"statsMinute,omitempty"`
 	StatsHour   *BrokerStatsItem `json:"statsHour,omitempty"`
@@ -84,7 +82,7 @@ type BrokerStatsItem struct {
 	AvgPt float64 `json:"avgpt"`
 }
 
-// HARuntimeInfo is the answer to GET_BROKER_HA_STATUS.
+// HARuntimeInfo is the response body of GET_BROKER_HA_STATUS.
 type HARuntimeInfo struct {
 	Master                   bool                      `json:"master"`
 	MasterCommitLogMaxOffset int64                     `json:"masterCommitLogMaxOffset"`
@@ -114,19 +112,19 @@ type HAClientRuntimeInfo struct {
 	Activated               bool   `json:"activated"`
 }
 
-// SyncStateSet is the set of replicas of which each has every acknowledged message.
+// SyncStateSet is the set of in-sync replicas of a broker name, by the controllers' broker id.
 type SyncStateSet struct {
 	SyncStateSet      []int64 `json:"syncStateSet"`
 	SyncStateSetEpoch int32   `json:"syncStateSetEpoch"`
 }
 
-// ElectMasterBody is the answer to CONTROLLER_ELECT_MASTER.
+// ElectMasterBody is the response body of CONTROLLER_ELECT_MASTER.
 type ElectMasterBody struct {
 	BrokerMemberGroup *BrokerMemberGroup `json:"brokerMemberGroup,omitempty"`
 	SyncStateSet      []int64            `json:"syncStateSet"`
 }
 
-// EpochEntryCache is the answer to GET_BROKER_EPOCH_CACHE.
+// EpochEntryCache is the response body of GET_BROKER_EPOCH_CACHE.
 type EpochEntryCache struct {
 	ClusterName string       `json:"clusterName"`
 	BrokerName  string       `json:"brokerName"`
@@ -135,25 +133,25 @@ type EpochEntryCache struct {
 	MaxOffset   int64        `json:"maxOffset"`
 }
 
-// EpochEntry is the part of the commit log that one master wrote in one term.
+// EpochEntry is the range of the commit log that was written in one master epoch.
 type EpochEntry struct {
 	Epoch       int32 `json:"epoch"`
 	StartOffset int64 `json:"startOffset"`
-	EndOffset   int64 `json:"endOffset"` // exclusive; math.MaxInt64 while the term lasts
+	EndOffset   int64 `json:"endOffset"` // exclusive; math.MaxInt64 for the current epoch
 }
 
-// CheckRocksDBResult is the answer to CHECK_ROCKSDB_CQ_WRITE_PROGRESS.
+// CheckRocksDBResult is the response body of CHECK_ROCKSDB_CQ_WRITE_PROGRESS.
 type CheckRocksDBResult struct {
 	CheckResult string `json:"checkResult,omitempty"`
 	CheckStatus int32  `json:"checkStatus"`
 }
 
-// BrokerReplicasInfo is the answer to CONTROLLER_GET_SYNC_STATE_DATA, by broker name.
+// BrokerReplicasInfo is the response body of CONTROLLER_GET_SYNC_STATE_DATA, by broker name.
 type BrokerReplicasInfo struct {
 	ReplicasInfoTable map[string]ReplicasInfo `json:"replicasInfoTable"`
 }
 
-// ReplicasInfo are the replicas of one broker name.
+// ReplicasInfo describes the replicas of one broker name.
 type ReplicasInfo struct {
 	MasterBrokerID    *int64            `json:"masterBrokerId,omitempty"`
 	MasterAddress     string            `json:"masterAddress,omitempty"`
@@ -171,7 +169,7 @@ type ReplicaIdentity struct {
 	Alive         bool   `json:"alive"`
 }
 
-// ColdReadInfo is the answer to GET_COLD_DATA_FLOW_CTR_INFO: how many bytes each group
+// ColdReadInfo is the response body of GET_COLD_DATA_FLOW_CTR_INFO: how many bytes each group
 // reads, and may read, of messages that are no longer in memory.
 type ColdReadInfo struct {
 	RuntimeTable            map[string]ColdReads `json:"runtimeTable"` // groups that read such messages
@@ -181,7 +179,7 @@ type ColdReadInfo struct {
 	GlobalAcc               int64                `json:"globalAcc"`
 }
 
-// ColdReads are the reads of one group. Times are ms since 1970.
+// ColdReads counts the cold reads of one group. Times are ms since 1970.
 type ColdReads struct {
 	ColdAcc               int64 `json:"coldAcc"`
 	CreateTimeMills       int64 `json:"createTimeMills"`

@@ -71,12 +71,12 @@ type Connection struct {
 	Version    int32    `json:"version"`
 }
 
-// ProducerConnection is the answer to GET_PRODUCER_CONNECTION_LIST.
+// ProducerConnection is the response body of GET_PRODUCER_CONNECTION_LIST.
 type ProducerConnection struct {
 	ConnectionSet []Connection `json:"connectionSet"`
 }
 
-// ConsumerConnection is the answer to GET_CONSUMER_CONNECTION_LIST.
+// ConsumerConnection is the response body of GET_CONSUMER_CONNECTION_LIST.
 type ConsumerConnection struct {
 	ConnectionSet     []Connection                `json:"connectionSet"`
 	SubscriptionTable map[string]SubscriptionData `json:"subscriptionTable"`
@@ -85,7 +85,7 @@ type ConsumerConnection struct {
 	ConsumeFromWhere  string                      `json:"consumeFromWhere,omitempty"`
 }
 
-// ProducerTable is the answer to GET_ALL_PRODUCER_INFO, by group.
+// ProducerTable is the response body of GET_ALL_PRODUCER_INFO, by group.
 type ProducerTable struct {
 	Data map[string][]ProducerInfo `json:"data"`
 }
@@ -99,7 +99,7 @@ type ProducerInfo struct {
 	LastUpdateTimestamp int64    `json:"lastUpdateTimestamp"` // ms since 1970
 }
 
-// ConsumerRunningInfo is a client's answer to GET_CONSUMER_RUNNING_INFO.
+// ConsumerRunningInfo is a client's response body for GET_CONSUMER_RUNNING_INFO.
 type ConsumerRunningInfo struct {
 	Properties       map[string]string                    `json:"properties"`
 	SubscriptionSet  []SubscriptionData                   `json:"subscriptionSet"`
@@ -136,7 +136,7 @@ type PopProcessQueueInfo struct {
 	LastPopTimestamp int64 `json:"lastPopTimestamp"`
 }
 
-// ConsumeStatus are a consumer's own rates (per second) and times (ms).
+// ConsumeStatus has the rates (per second) and latencies (ms) that a consumer measures itself.
 type ConsumeStatus struct {
 	PullRT            float64 `json:"pullRT"`
 	PullTPS           float64 `json:"pullTPS"`
@@ -146,7 +146,7 @@ type ConsumeStatus struct {
 	ConsumeFailedMsgs int64   `json:"consumeFailedMsgs"`
 }
 
-// ConsumeDirectlyResult is a client's answer to CONSUME_MESSAGE_DIRECTLY.
+// ConsumeDirectlyResult is a client's response body for CONSUME_MESSAGE_DIRECTLY.
 type ConsumeDirectlyResult struct {
 	Order          bool   `json:"order"`
 	AutoCommit     bool   `json:"autoCommit"`

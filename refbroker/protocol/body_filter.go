@@ -1,17 +1,12 @@
 package protocol
 
-import (
-	"encoding/binary"
-	"fmt"
-)
-
 // ConsumerFilterTable is the file consumerFilter.json: the filter expressions of consumer
 // groups.
 type ConsumerFilterTable struct {
 	FilterDataByTopic map[string]*ConsumerFilterTopic `json:"filterDataByTopic"`
 }
 
-// ConsumerFilterTopic are the filters of the groups that subscribe to a topic.
+// ConsumerFilterTopic has the filters of the groups that subscribe to a topic.
 type ConsumerFilterTopic struct {
 	GroupFilterData map[string]*ConsumerFilterData `json:"groupFilterData"`
 	Topic           string                         `json:"topic"`
@@ -31,32 +26,8 @@ type ConsumerFilterData struct {
 	Topic           string           `json:"topic"`
 }
 
-// BloomFilterData are the positions of a group in the bit maps of messages.
+// BloomFilterData has the bits that stand for a group in the filter bitmaps of messages.
 type BloomFilterData struct {
-	BitNum int     `json:"bitNum"` // bits of a map
+	BitNum int     `json:"bitNum"` // length of a bitmap
 	BitPos []int32 `json:"bitPos"`
-}
-
-// RecordProperties returns the properties of the record at the start of b. The string
-// points into b. Errors wrap ErrBadRecord.
-func RecordProperties(b []byte) (string, error) {
-	size, err := RecordSize(b)
-	if err != nil {
-		return "", err
-	}
-	sysFlag := int32(binary.BigEndian.Uint32(b[OffSysFlag:]))
-	at := OffBodyLength(sysFlag)
-	if at > size {
-		return "", fmt.Errorf("%w: size %d", ErrBadRecord, size)
-	}
-	version := versionOf(binary.BigEndian.Uint32(b[OffMagic:]))
-	_, rest, ok := cutSized(b[at:size], 4)
-	if ok && version != 0 {
-		if _, rest, ok = cutSized(rest, int(version)); ok {
-			if properties, _, ok := cutSized(rest, 2); ok {
-				return alias(properties), nil
-			}
-		}
-	}
-	return "", fmt.Errorf("%w: no properties in %d bytes", ErrBadRecord, size)
 }

@@ -41,7 +41,7 @@ func (c *SubscriptionGroupConfig) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(c))
 }
 
-// GroupRetryPolicy says how long a message waits before each new attempt.
+// GroupRetryPolicy determines the delay before each retry of a message.
 type GroupRetryPolicy struct {
 	Type                   string                  `json:"type" enum:"EXPONENTIAL,CUSTOMIZED"`
 	ExponentialRetryPolicy *ExponentialRetryPolicy `json:"exponentialRetryPolicy,omitempty"`
@@ -63,7 +63,7 @@ func (p *ExponentialRetryPolicy) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(p))
 }
 
-// CustomizedRetryPolicy lists the waits in ms.
+// CustomizedRetryPolicy lists the delay before each retry, in ms.
 type CustomizedRetryPolicy struct {
 	Next []int64 `json:"next"`
 }
@@ -76,7 +76,7 @@ type SimpleSubscriptionData struct {
 	Version        int64  `json:"version"`
 }
 
-// SubscriptionGroupTable is the answer to GET_ALL_SUBSCRIPTIONGROUP_CONFIG and
+// SubscriptionGroupTable is the response body of GET_ALL_SUBSCRIPTIONGROUP_CONFIG and
 // the file subscriptionGroup.json.
 type SubscriptionGroupTable struct {
 	DataVersion            DataVersion                        `json:"dataVersion"`
@@ -89,14 +89,14 @@ type SubscriptionGroupList struct {
 	GroupConfigList []SubscriptionGroupConfig `json:"groupConfigList"`
 }
 
-// GroupForbidden is the answer to UPDATE_AND_GET_GROUP_FORBIDDEN.
+// GroupForbidden is the response body of UPDATE_AND_GET_GROUP_FORBIDDEN.
 type GroupForbidden struct {
 	Topic    string `json:"topic"`
 	Group    string `json:"group"`
 	Readable *bool  `json:"readable,omitempty"`
 }
 
-// ConsumerOffsetTable is the answer to GET_ALL_CONSUMER_OFFSET and the file
+// ConsumerOffsetTable is the response body of GET_ALL_CONSUMER_OFFSET and the file
 // consumerOffset.json: by topic@group, the offset of each queue.
 type ConsumerOffsetTable struct {
 	DataVersion    *DataVersion               `json:"dataVersion,omitempty"`
@@ -104,9 +104,9 @@ type ConsumerOffsetTable struct {
 	LmqOffsetTable map[string]int64           `json:"lmqOffsetTable,omitempty"` // only in lmqConsumerOffset.json
 }
 
-// CutOffsetKey splits topic@group, and returns ok=false if one of them is missing. The name of
-// a group may contain @ itself (G@broadcast), that of a topic may not, except for light message
-// queues, which have the names of MQTT's topics, and the retry and dead letter topics of such a group.
+// CutOffsetKey splits topic@group; ok is false if a part is missing. A group name may itself contain @
+// (G@broadcast). A topic name may not, with two exceptions: light message queues, which are named after MQTT
+// topics, and the retry and dead-letter topics of such a group.
 func CutOffsetKey(key string) (topic, group string, ok bool) {
 	if name, own := cutGroupPrefix(key); own && strings.Count(key, "@") > 1 {
 		for at := range len(key) - 1 { // the longest group that the topic is named after
@@ -136,25 +136,25 @@ func cutGroupPrefix(topic string) (rest string, ok bool) {
 	return strings.CutPrefix(topic, PrefixDLQ)
 }
 
-// DelayOffsetTable is the answer to GET_ALL_DELAY_OFFSET and the file
+// DelayOffsetTable is the response body of GET_ALL_DELAY_OFFSET and the file
 // delayOffset.json: by delay level, the offset of its queue.
 type DelayOffsetTable struct {
 	DataVersion *DataVersion    `json:"dataVersion,omitempty"`
 	OffsetTable map[int32]int64 `json:"offsetTable"`
 }
 
-// CorrectionOffsets is the answer to QUERY_CORRECTION_OFFSET, by queue.
+// CorrectionOffsets is the response body of QUERY_CORRECTION_OFFSET, by queue.
 type CorrectionOffsets struct {
 	CorrectionOffsets map[int32]int64 `json:"correctionOffsets"`
 }
 
-// MessageRequestModeTable is the answer to GET_ALL_MESSAGE_REQUEST_MODE and the
+// MessageRequestModeTable is the response body of GET_ALL_MESSAGE_REQUEST_MODE and the
 // file messageRequestMode.json: by topic and group.
 type MessageRequestModeTable struct {
 	MessageRequestModeMap map[string]map[string]MessageRequestMode `json:"messageRequestModeMap"`
 }
 
-// MessageRequestMode says how a group gets a topic's messages; body of SET_MESSAGE_REQUEST_MODE.
+// MessageRequestMode selects pull or pop for a group and topic. It is the body of SET_MESSAGE_REQUEST_MODE.
 type MessageRequestMode struct {
 	Topic            string `json:"topic"`
 	ConsumerGroup    string `json:"consumerGroup"`
@@ -171,7 +171,7 @@ type QueryAssignmentBody struct {
 	MessageModel  string `json:"messageModel" enum:"BROADCASTING,CLUSTERING"`
 }
 
-// AssignmentResult is the answer to QUERY_ASSIGNMENT. If the set is nil, the client keeps
+// AssignmentResult is the response body of QUERY_ASSIGNMENT. If the set is nil, the client keeps
 // the queues that it has.
 type AssignmentResult struct {
 	MessageQueueAssignments *[]MessageQueueAssignment `json:"messageQueueAssignments,omitempty"`

@@ -33,8 +33,8 @@ type RegisterBrokerBody struct {
 }
 
 const (
-	version3011     int32 = 37  // Java's name server draws the line here
-	version500      int32 = 413 // brokers send mappings from here on
+	version3011     int32 = 37  // V3_0_11; older brokers send only the topic table
+	version500      int32 = 413 // V5_0_0; from here on brokers send queue mappings
 	maxRegistration       = 32 << 20
 	zlibMark              = 0x78
 	topicTextParts        = 6
@@ -43,10 +43,10 @@ const (
 // ErrBadRegistration means that bytes are not the body of a registration.
 var ErrBadRegistration = errors.New("bad registration body")
 
-// DecodeRegisterBrokerBody reads either form. The first byte tells which it is, because
-// brokers of 5.3 send compressed bodies that they call uncompressed. version is that of
-// the request: before 3.0.11 the body is only the table of topics, and the list of filter
-// servers is nil. A body that would take too much memory is refused with ErrDecodedTooLarge.
+// DecodeRegisterBrokerBody decodes either form. It goes by the first byte, because 5.3 brokers send compressed
+// bodies with compressed=false. version is that of the request: before 3.0.11 the body is only the topic table,
+// and FilterServerList is nil. A body that would take too much memory is rejected with
+// fastjson.ErrDecodedTooLarge.
 func DecodeRegisterBrokerBody(body []byte, version int32) (*RegisterBrokerBody, error) {
 	b := &RegisterBrokerBody{FilterServerList: []string{}}
 	var err error
@@ -196,8 +196,8 @@ func (b *RegisterBrokerBody) Encode(compressed bool) []byte {
 		return Marshal(b)
 	}
 	var out bytes.Buffer
-	z, _ := zlib.NewWriterLevel(&out, zlib.BestCompression) // the level exists
-	_, _ = z.Write(b.appendParts(nil))                      // a Buffer takes all
+	z, _ := zlib.NewWriterLevel(&out, zlib.BestCompression) // the level is valid
+	_, _ = z.Write(b.appendParts(nil))                      // a Buffer cannot fail
 	_ = z.Close()
 	return out.Bytes()
 }

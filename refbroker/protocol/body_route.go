@@ -1,6 +1,6 @@
 package protocol
 
-// TopicRouteData is the answer to GET_ROUTEINFO_BY_TOPIC.
+// TopicRouteData is the response body of GET_ROUTEINFO_BY_TOPIC.
 type TopicRouteData struct {
 	OrderTopicConf            string                           `json:"orderTopicConf,omitempty"`
 	QueueDatas                []QueueData                      `json:"queueDatas"`
@@ -9,8 +9,8 @@ type TopicRouteData struct {
 	TopicQueueMappingByBroker map[string]TopicQueueMappingInfo `json:"topicQueueMappingByBroker,omitempty"`
 }
 
-// Marshal writes the route as JSON. The broker ids, which are keys, are quoted as standard
-// JSON wants it, or not, as a Java name server writes them to old clients.
+// Marshal encodes the route. If quoted is false, the broker ids that are map keys have no quotes, as a Java
+// name server writes them for old clients.
 func (d *TopicRouteData) Marshal(quoted bool) []byte {
 	if quoted {
 		return Marshal(d)
@@ -18,7 +18,7 @@ func (d *TopicRouteData) Marshal(quoted bool) []byte {
 	return MarshalUnquoted(d)
 }
 
-// QueueData says how many queues of a topic a broker name has.
+// QueueData has the queue counts and permissions of a topic on one broker name.
 type QueueData struct {
 	BrokerName     string `json:"brokerName"`
 	ReadQueueNums  int32  `json:"readQueueNums"`
@@ -36,7 +36,7 @@ type BrokerData struct {
 	EnableActingMaster bool             `json:"enableActingMaster"`
 }
 
-// ClusterInfo is the answer to GET_BROKER_CLUSTER_INFO.
+// ClusterInfo is the response body of GET_BROKER_CLUSTER_INFO.
 type ClusterInfo struct {
 	BrokerAddrTable  map[string]BrokerData `json:"brokerAddrTable"`
 	ClusterAddrTable map[string][]string   `json:"clusterAddrTable"`
@@ -49,7 +49,7 @@ type BrokerMemberGroup struct {
 	BrokerAddrs map[int64]string `json:"brokerAddrs"`
 }
 
-// BrokerMemberGroupBody is the answer to GET_BROKER_MEMBER_GROUP.
+// BrokerMemberGroupBody is the response body of GET_BROKER_MEMBER_GROUP.
 type BrokerMemberGroupBody struct {
 	BrokerMemberGroup *BrokerMemberGroup `json:"brokerMemberGroup,omitempty"`
 }

@@ -43,7 +43,7 @@ func (c *TopicConfig) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(c))
 }
 
-// TopicConfigAndMapping is the answer to GET_TOPIC_CONFIG.
+// TopicConfigAndMapping is the response body of GET_TOPIC_CONFIG.
 type TopicConfigAndMapping struct {
 	TopicConfig
 	MappingDetail *TopicQueueMappingDetail `json:"mappingDetail,omitempty"`
@@ -61,7 +61,7 @@ func (c *TopicConfigAndMapping) UnmarshalJSON(text []byte) error {
 	return c.TopicConfig.UnmarshalJSON(text)
 }
 
-// TopicConfigTable is the answer to GET_ALL_TOPIC_CONFIG, the topics of a
+// TopicConfigTable is the response body of GET_ALL_TOPIC_CONFIG, the topics of a
 // registration, and (without the mappings) the file topics.json.
 type TopicConfigTable struct {
 	DataVersion                DataVersion                        `json:"dataVersion"`
@@ -76,7 +76,7 @@ type TopicConfigList struct {
 	TopicConfigList []TopicConfig `json:"topicConfigList"`
 }
 
-// TopicQueueMappingInfo says which logical queues of a static topic are on a broker.
+// TopicQueueMappingInfo maps the logical queues of a static topic to the physical queues of one broker.
 type TopicQueueMappingInfo struct {
 	Topic       string          `json:"topic"`
 	Scope       string          `json:"scope"`
@@ -118,20 +118,20 @@ func (i *LogicQueueMappingItem) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(i))
 }
 
-// TopicStatsTable is the answer to GET_TOPIC_STATS_INFO.
+// TopicStatsTable is the response body of GET_TOPIC_STATS_INFO.
 type TopicStatsTable struct {
 	TopicPutTPS *float64                     `json:"topicPutTps,omitempty"` // 5.3.3 and later
 	OffsetTable map[MessageQueue]TopicOffset `json:"offsetTable"`
 }
 
-// TopicOffset says where a queue begins and ends.
+// TopicOffset is the offset range of a queue. MaxOffset is exclusive.
 type TopicOffset struct {
 	MinOffset           int64 `json:"minOffset"`
 	MaxOffset           int64 `json:"maxOffset"`
 	LastUpdateTimestamp int64 `json:"lastUpdateTimestamp"` // ms since 1970
 }
 
-// ConsumeQueueData is one unit of a consume queue.
+// ConsumeQueueData is one entry of a consume queue.
 type ConsumeQueueData struct {
 	PhysicOffset   int64  `json:"physicOffset"`
 	PhysicSize     int32  `json:"physicSize"`
@@ -142,7 +142,7 @@ type ConsumeQueueData struct {
 	Msg            string `json:"msg,omitempty"`
 }
 
-// ConsumeQueueBody is the answer to QUERY_CONSUME_QUEUE.
+// ConsumeQueueBody is the response body of QUERY_CONSUME_QUEUE.
 type ConsumeQueueBody struct {
 	SubscriptionData *SubscriptionData  `json:"subscriptionData,omitempty"`
 	FilterData       string             `json:"filterData,omitempty"`

@@ -1,26 +1,19 @@
-// Package protocol encodes and decodes RocketMQ's remoting protocol: frames,
-// commands with both header encodings, codes, request and response headers,
-// JSON bodies and the message record. It does no input or output.
+// Package protocol encodes and decodes RocketMQ's remoting protocol (Java:
+// org.apache.rocketmq.remoting.protocol and MessageDecoder). It does no I/O.
 //
-//   - Frames: FrameSize checks the length. DecodeCommand and AppendCommand read and
-//     write a whole frame, AppendHead writes one without its body.
-//   - Fields of a command: FieldReader reads any of them. The headers of sends and
-//     pulls, which every message needs, have types that do not allocate, such as
-//     SendMessageRequestHeader. Those of rare requests are plain structs for HeaderFields
-//     and DecodeHeader.
-//   - JSON bodies: the structs are in the body_*.go files. Unmarshal and Marshal read
-//     and write them. ToStandard turns the output of fastjson into standard JSON.
-//     UnmarshalRequest also limits the memory that a body may decode to.
-//   - Messages: DecodeMessage and AppendMessage; batches: DecodeBatch and
-//     AppendBatchItem; properties: Property, AppendProperty and others.
+//   - A frame holds one [Command]; see [DecodeCommand] and [AppendCommand].
+//   - The fields of a command are read and written through header structs; see [Header].
+//   - Most bodies are JSON in the dialect of fastjson; see [Marshal], [Unmarshal] and [UnmarshalRequest].
+//   - Messages have the same record format on the wire and in the commit log; see [Message].
 //
-// The byte layouts are described beside their code: frames in encode.go, records in
-// message.go, batches in record.go, registrations in body_register.go.
-// testdata/golden holds frames of the real programs, recorded by test/capture.
+// Decoding checks every length before it uses it, and does not copy: the strings and the body of a decoded
+// Command point into its frame and are valid until the frame is reused. Clone what you keep longer. Frames,
+// headers and records are encoded and decoded without allocation.
 //
-// Decoding does not copy: the strings and the body of a decoded Command point into
-// its frame, and are valid as long as the frame is not used again. Clone what you
-// keep longer. Decoding checks every length before it uses it.
+// Functions are safe for concurrent use. Values are not, unless their documentation says so.
+//
+// Client and server share this package, so a wrong field name would pass every test between them. The tests
+// therefore compare with frames of the Java programs in testdata/golden, which test/capture records.
 package protocol
 
 import (
@@ -30,8 +23,7 @@ import (
 	"strconv"
 )
 
-// MaxFrame is the longest frame that everybody accepts, its length field included. Nodes
-// and clients can be told to accept longer ones.
+// MaxFrame is the default limit on the length of a frame, including its length field.
 const MaxFrame = 16 << 20
 
 // Encoding is the form of a command's header.
@@ -49,7 +41,7 @@ const (
 	FlagOneway   int32 = 2
 )
 
-// Version is the version that this implementation names in its commands: V5_3_2.
+// Version is the version that this implementation puts in its commands: V5_3_2.
 const Version int32 = 477
 
 // VersionStandardJSON is V4_9_4. From this version on, clients get routes in standard
@@ -84,7 +76,7 @@ func VersionName(version int32) string {
 	return strconv.Itoa(int(version))
 }
 
-// Command is a remoting command: a request or a response.
+// Command is a request or a response (Java: RemotingCommand).
 type Command struct {
 	Code     RequestCode  // of a request; 0 in a response
 	Status   ResponseCode // of a response; the wire has one field for both codes
@@ -99,7 +91,7 @@ type Command struct {
 	Encoding Encoding
 }
 
-// IsResponse reports whether c answers a request.
+// IsResponse reports whether c is a response.
 func (c *Command) IsResponse() bool { return c.Flag&FlagResponse != 0 }
 
 // WireCode returns the code as it is encoded: Status for a response, Code for a request.
@@ -122,15 +114,15 @@ func (c *Command) setWireCode(code int32) {
 // IsOneway reports whether the sender of c wants no response.
 func (c *Command) IsOneway() bool { return c.Flag&FlagOneway != 0 }
 
-// Field is one entry of a command's extFields; values travel as text.
+// Field is one entry of a command's extFields. All values are sent as text.
 type Field struct{ Key, Value string }
 
 // Fields are the extFields of a command, in the order in which they were sent. Fields
 // that were null are left out.
 type Fields []Field
 
-// Get returns the value of key, and whether it is there. If a key was sent twice, the
-// last value counts, as in Java.
+// Get returns the value of key, and whether it is present. If a key was sent twice, the last value counts, as
+// in Java.
 func (f Fields) Get(key string) (string, bool) {
 	for i := len(f) - 1; i >= 0; i-- {
 		if f[i].Key == key {
@@ -151,9 +143,8 @@ func (f *Fields) Set(key, value string) {
 	*f = append(*f, Field{key, value})
 }
 
-// ResponseHasFields reports whether answers to requests with a code always have extFields, if
-// only an empty object, as RocketMQ's do. Some clients look for a field before they look at
-// the code of the answer, and fail without the object.
+// ResponseHasFields reports whether Java's responses to a request code always have extFields, if only an empty
+// object. Some clients read a field before they check the response code, and fail without the object.
 func ResponseHasFields(code RequestCode) bool {
 	switch code {
 	case CodeSendMessage, CodeSendMessageV2, CodeSendBatchMessage, CodePullMessage, CodeLitePullMessage,
@@ -165,7 +156,7 @@ func ResponseHasFields(code RequestCode) bool {
 	return false
 }
 
-// ResponseError is an answer with another code than success, as an error.
+// ResponseError is a response whose code is not RespSuccess (Java: MQBrokerException).
 type ResponseError struct {
 	Code   ResponseCode
 	Remark string
@@ -175,7 +166,7 @@ func (r *ResponseError) Error() string {
 	return fmt.Sprintf("%s (%d): %s", r.Code.Name(), r.Code, r.Remark)
 }
 
-// Err returns nil for an answer with RespSuccess, and a *ResponseError for any other answer.
+// Err returns nil for a response with RespSuccess, and a *ResponseError for any other.
 func (c *Command) Err() error {
 	if c.Status == RespSuccess {
 		return nil

@@ -16,9 +16,8 @@ const maxFields = 1024
 // ErrBadFrame means that bytes are not a frame. The rest of the connection cannot be read.
 var ErrBadFrame = errors.New("bad frame")
 
-// FrameSize returns how many bytes of a frame follow its length field, which is the
-// first four bytes of prefix. It refuses frames of more than limit bytes, the length field
-// included.
+// FrameSize decodes the length field in the first four bytes of prefix, and returns how many bytes follow it.
+// It rejects frames of more than limit bytes, including the length field.
 func FrameSize(prefix []byte, limit int) (int, error) {
 	if len(prefix) < lengthBytes {
 		return 0, fmt.Errorf("%w: length field of %d bytes", ErrBadFrame, len(prefix))
@@ -105,7 +104,7 @@ func decodeBinaryFields(b []byte, c *Command) error {
 			return fmt.Errorf("%w: field cut short after %d fields", ErrBadFrame, len(c.Fields))
 		}
 		b = rest
-		if len(key) == 0 || len(value) == 0 { // a null of the sender
+		if len(key) == 0 || len(value) == 0 { // Java's null
 			continue
 		}
 		if len(c.Fields) == maxFields {

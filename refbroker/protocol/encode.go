@@ -39,8 +39,8 @@ const (
 	maxBinaryKey = math.MaxInt16
 )
 
-// ErrFrameTooLarge means that the frame of a command would be longer than the limit, or its
-// header longer than three bytes can say.
+// ErrFrameTooLarge means that a frame would exceed the limit, or that its header length would not fit in three
+// bytes.
 var ErrFrameTooLarge = errors.New("frame too large")
 
 // AppendCommand appends c as a whole frame, with its body. If the frame would be longer
@@ -111,8 +111,7 @@ func appendBinaryHeader(dst []byte, c *Command) []byte {
 	return dst
 }
 
-// encoders keeps FieldEncoders for later use. Each would otherwise be an allocation,
-// because it is passed to an interface.
+// encoders pools FieldEncoders, which would otherwise escape to the heap through the Header interface.
 var encoders = sync.Pool{New: func() any { return new(FieldEncoder) }}
 
 func appendFields(dst []byte, c *Command) []byte {

@@ -33,7 +33,7 @@ type GetAllTopicConfigRequestHeader struct {
 	DataVersion string          `field:"dataVersion"` // JSON of the previous pages' version
 }
 
-// GetAllTopicConfigResponseHeader is the header of the response to GET_ALL_TOPIC_CONFIG with pages.
+// GetAllTopicConfigResponseHeader is the response header of GET_ALL_TOPIC_CONFIG with pages.
 type GetAllTopicConfigResponseHeader struct {
 	TotalNum int32 `field:"totalTopicNum"`
 }
@@ -46,7 +46,7 @@ type GetAllSubscriptionGroupRequestHeader struct {
 	DataVersion string          `field:"dataVersion"`
 }
 
-// GetAllSubscriptionGroupResponseHeader is the header of the response to GET_ALL_SUBSCRIPTIONGROUP_CONFIG with pages.
+// GetAllSubscriptionGroupResponseHeader is the response header of GET_ALL_SUBSCRIPTIONGROUP_CONFIG with pages.
 type GetAllSubscriptionGroupResponseHeader struct {
 	TotalNum int32 `field:"totalGroupNum"`
 }
@@ -174,7 +174,7 @@ type QueryMessageRequestHeader struct {
 	UniqueKeyQuery string `field:"_UNIQUE_KEY_QUERY,omitzero"` // exactly "true": Key is a UNIQ_KEY
 }
 
-// QueryMessageResponseHeader is the header of the response to QUERY_MESSAGE.
+// QueryMessageResponseHeader is the response header of QUERY_MESSAGE.
 type QueryMessageResponseHeader struct {
 	IndexLastUpdateTimestamp int64 `field:"indexLastUpdateTimestamp"`
 	IndexLastUpdatePhyOffset int64 `field:"indexLastUpdatePhyoffset"`
@@ -197,7 +197,7 @@ type ViewBrokerStatsDataRequestHeader struct {
 	StatsKey  string `field:"statsKey,required"`
 }
 
-// GetBrokerConfigResponseHeader is the header of the response to GET_BROKER_CONFIG.
+// GetBrokerConfigResponseHeader is the response header of GET_BROKER_CONFIG.
 type GetBrokerConfigResponseHeader struct {
 	Version string `field:"version"` // JSON of a DataVersion
 }
@@ -221,7 +221,7 @@ type ExchangeHAInfoRequestHeader struct {
 	MasterAddress     string `field:"masterAddress"`
 }
 
-// ExchangeHAInfoResponseHeader is the header of the response to EXCHANGE_BROKER_HA_INFO.
+// ExchangeHAInfoResponseHeader is the response header of EXCHANGE_BROKER_HA_INFO.
 type ExchangeHAInfoResponseHeader = ExchangeHAInfoRequestHeader
 
 // ResetMasterFlushOffsetHeader is the header of RESET_MASTER_FLUSH_OFFSET.

@@ -35,7 +35,7 @@ type PullMessageRequestHeader struct {
 	BrokerName           string `field:"bname,omitzero"`
 }
 
-// PullMessageResponseHeader is the header of the response to PULL_MESSAGE. Java clients need the required fields with
+// PullMessageResponseHeader is the response header of PULL_MESSAGE. Java clients need the required fields with
 // the codes 0, 19, 20 and 21. ForbiddenType comes with NO_PERMISSION: 1 broker, 2 group, 3 topic, 4 broadcast, 5
 // subscription.
 type PullMessageResponseHeader struct {
@@ -66,7 +66,7 @@ type PopMessageRequestHeader struct {
 	BrokerName     string `field:"bname"`
 }
 
-// PopMessageResponseHeader is the header of the response to POP_MESSAGE.
+// PopMessageResponseHeader is the response header of POP_MESSAGE.
 type PopMessageResponseHeader struct {
 	PopTime         int64  `field:"popTime,required"`       // ms since 1970
 	InvisibleTime   int64  `field:"invisibleTime,required"` // ms
@@ -99,7 +99,7 @@ type ChangeInvisibleTimeRequestHeader struct {
 	BrokerName    string `field:"bname"`
 }
 
-// ChangeInvisibleTimeResponseHeader is the header of the response to CHANGE_MESSAGE_INVISIBLETIME.
+// ChangeInvisibleTimeResponseHeader is the response header of CHANGE_MESSAGE_INVISIBLETIME.
 type ChangeInvisibleTimeResponseHeader struct {
 	PopTime       int64 `field:"popTime,required"`       // ms since 1970
 	InvisibleTime int64 `field:"invisibleTime,required"` // ms
@@ -126,7 +126,7 @@ type NotificationRequestHeader struct {
 	AttemptID     string `field:"attemptId,omitzero"`
 }
 
-// NotificationResponseHeader is the header of the response to NOTIFICATION.
+// NotificationResponseHeader is the response header of NOTIFICATION.
 type NotificationResponseHeader struct {
 	HasMsg      bool `field:"hasMsg"`
 	PollingFull bool `field:"pollingFull"`
@@ -139,7 +139,7 @@ type PollingInfoRequestHeader struct {
 	QueueID       int32  `field:"queueId,required"`
 }
 
-// PollingInfoResponseHeader is the header of the response to POLLING_INFO.
+// PollingInfoResponseHeader is the response header of POLLING_INFO.
 type PollingInfoResponseHeader struct {
 	PollingNum int32 `field:"pollingNum"` // pops that are waiting
 }
@@ -156,7 +156,7 @@ type ConsumerSendMsgBackRequestHeader struct {
 	BrokerName        string          `field:"bname"`
 }
 
-// HeartbeatResponseHeader is the header of the response to HEART_BEAT.
+// HeartbeatResponseHeader is the response header of HEART_BEAT.
 type HeartbeatResponseHeader struct {
 	SupportsV2          bool `field:"IS_SUPPORT_HEART_BEAT_V2"`
 	SubscriptionChanged bool `field:"IS_SUB_CHANGE"`
@@ -216,13 +216,13 @@ type SearchOffsetRequestHeader struct {
 	BrokerName   string         `field:"bname,omitzero"`
 }
 
-// OffsetResponseHeader is the header of the response to QUERY_CONSUMER_OFFSET, GET_MIN_OFFSET, GET_MAX_OFFSET and
+// OffsetResponseHeader is the response header of QUERY_CONSUMER_OFFSET, GET_MIN_OFFSET, GET_MAX_OFFSET and
 // SEARCH_OFFSET_BY_TIMESTAMP (Java: GetMaxOffsetResponseHeader and others).
 type OffsetResponseHeader struct {
 	Offset int64 `field:"offset,required"`
 }
 
-// GetEarliestMsgStoretimeResponseHeader is the header of the response to GET_EARLIEST_MSG_STORETIME.
+// GetEarliestMsgStoretimeResponseHeader is the response header of GET_EARLIEST_MSG_STORETIME.
 type GetEarliestMsgStoretimeResponseHeader struct {
 	Timestamp int64 `field:"timestamp,required"` // ms since 1970
 }

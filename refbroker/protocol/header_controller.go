@@ -2,21 +2,17 @@ package protocol
 
 import "strings"
 
-// Headers of the requests that brokers and mqadmin send to a controller, and that a
-// controller sends to brokers. HeaderFields writes them, DecodeHeader reads them. Their
-// bodies are in body_admin.go.
+// The headers of requests to and from controllers.
 //
-// A broker has two numbers. "Broker id" in this file is the one that the controller
-// assigned, from 1 on, which never changes. The other one is its id in routes, where the
-// master is 0.
+// A broker has two ids. In this file, "broker id" is the permanent one that the controllers assign, starting at
+// 1. It differs from the id in routes, where the master is 0.
 
-// GetMetaDataResponseHeader is the answer to CONTROLLER_GET_METADATA_INFO. Any controller
-// answers it, not only the leader.
+// GetMetaDataResponseHeader is the response header of CONTROLLER_GET_METADATA_INFO, which followers serve too.
 type GetMetaDataResponseHeader struct {
 	Group         string `field:"group,omitzero"`
 	LeaderID      string `field:"controllerLeaderId,omitzero"`      // empty: there is no leader
 	LeaderAddress string `field:"controllerLeaderAddress,omitzero"` // send all other requests there
-	IsLeader      bool   `field:"isLeader"`                         // whether the answering controller leads
+	IsLeader      bool   `field:"isLeader"`                         // whether the responding controller is the leader
 	Peers         string `field:"peers"`                            // "n0:host:port;n1:host:port;"; of jRaft "host:port;"
 }
 
@@ -37,7 +33,7 @@ type GetNextBrokerIDRequestHeader struct {
 	BrokerName  string `field:"brokerName,required"`
 }
 
-// GetNextBrokerIDResponseHeader is the answer to CONTROLLER_GET_NEXT_BROKER_ID.
+// GetNextBrokerIDResponseHeader is the response header of CONTROLLER_GET_NEXT_BROKER_ID.
 type GetNextBrokerIDResponseHeader struct {
 	ClusterName  string `field:"clusterName,omitzero"`
 	BrokerName   string `field:"brokerName,omitzero"`
@@ -53,14 +49,14 @@ type ApplyBrokerIDRequestHeader struct {
 	CheckCode   string `field:"registerCheckCode,required"` // "address;ms since 1970"
 }
 
-// ApplyBrokerIDResponseHeader is the answer to CONTROLLER_APPLY_BROKER_ID.
+// ApplyBrokerIDResponseHeader is the response header of CONTROLLER_APPLY_BROKER_ID.
 type ApplyBrokerIDResponseHeader struct {
 	ClusterName string `field:"clusterName,omitzero"`
 	BrokerName  string `field:"brokerName,omitzero"`
 }
 
-// RegisterBrokerToControllerRequestHeader is the header of CONTROLLER_REGISTER_BROKER, with which a
-// broker tells its address at each start.
+// RegisterBrokerToControllerRequestHeader is the header of CONTROLLER_REGISTER_BROKER, with which a broker
+// reports its address at each start.
 type RegisterBrokerToControllerRequestHeader struct {
 	ClusterName   string `field:"clusterName,omitzero"`
 	BrokerName    string `field:"brokerName,required"`
@@ -69,7 +65,7 @@ type RegisterBrokerToControllerRequestHeader struct {
 	InvokeTime    int64  `field:"invokeTime"` // ms since 1970
 }
 
-// RegisterBrokerToControllerResponseHeader is the answer to CONTROLLER_REGISTER_BROKER, with a
+// RegisterBrokerToControllerResponseHeader is the response header of CONTROLLER_REGISTER_BROKER, with a
 // SyncStateSet as body. The fields of the master are zero if no master is alive.
 type RegisterBrokerToControllerResponseHeader struct {
 	ClusterName       string `field:"clusterName,omitzero"`
@@ -85,7 +81,7 @@ type GetReplicaInfoRequestHeader struct {
 	BrokerName string `field:"brokerName,required"`
 }
 
-// GetReplicaInfoResponseHeader is the answer to CONTROLLER_GET_REPLICA_INFO, with a
+// GetReplicaInfoResponseHeader is the response header of CONTROLLER_GET_REPLICA_INFO, with a
 // SyncStateSet as body.
 type GetReplicaInfoResponseHeader struct {
 	MasterBrokerID int64  `field:"masterBrokerId,omitzero"` // 0: there is no master
@@ -102,7 +98,7 @@ type AlterSyncStateSetRequestHeader struct {
 	InvokeTime     int64  `field:"invokeTime"` // ms since 1970
 }
 
-// AlterSyncStateSetResponseHeader is the answer to CONTROLLER_ALTER_SYNC_STATE_SET,
+// AlterSyncStateSetResponseHeader is the response header of CONTROLLER_ALTER_SYNC_STATE_SET,
 // with the new SyncStateSet as body.
 type AlterSyncStateSetResponseHeader struct {
 	NewSyncStateSetEpoch int32 `field:"newSyncStateSetEpoch"`
@@ -112,7 +108,7 @@ type AlterSyncStateSetResponseHeader struct {
 type ElectMasterRequestHeader struct {
 	ClusterName string `field:"clusterName"`
 	BrokerName  string `field:"brokerName,required"`
-	BrokerID    int64  `field:"brokerId,default=-1"` // the broker that asks, or that is to be master; or AnyBroker
+	BrokerID    int64  `field:"brokerId,default=-1"` // the sender, the designated master, or AnyBroker
 	Designate   bool   `field:"designateElect"`
 	InvokeTime  int64  `field:"invokeTime"` // ms since 1970
 }
@@ -120,9 +116,9 @@ type ElectMasterRequestHeader struct {
 // AnyBroker in ElectMasterRequestHeader means that any broker may become master.
 const AnyBroker int64 = -1
 
-// MasterInfo names the master and its epoch. It is the answer to CONTROLLER_ELECT_MASTER,
-// with an ElectMasterBody as body, and the header of NOTIFY_BROKER_ROLE_CHANGED, with a
-// SyncStateSet as body.
+// MasterInfo identifies the master and its epoch. It is the response header of CONTROLLER_ELECT_MASTER (Java:
+// ElectMasterResponseHeader), with an ElectMasterBody, and the header of NOTIFY_BROKER_ROLE_CHANGED (Java:
+// NotifyBrokerRoleChangedRequestHeader), with a SyncStateSet.
 type MasterInfo struct {
 	MasterBrokerID    int64  `field:"masterBrokerId,omitzero"`
 	MasterAddress     string `field:"masterAddress,omitzero"`
@@ -145,7 +141,7 @@ type BrokerHeartbeatRequestHeader struct {
 	ClusterName      string `field:"clusterName,required"`
 	BrokerAddr       string `field:"brokerAddr,required"`
 	BrokerName       string `field:"brokerName,required"`
-	BrokerID         int64  `field:"brokerId"` // 0: missing, which a controller refuses
+	BrokerID         int64  `field:"brokerId"` // 0: missing, which a controller rejects
 	Epoch            int32  `field:"epoch,default=-1"`
 	MaxOffset        int64  `field:"maxOffset,default=-1"`
 	ConfirmOffset    int64  `field:"confirmOffset,default=-1"`

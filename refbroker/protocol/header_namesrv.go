@@ -22,7 +22,7 @@ type RegisterBrokerRequestHeader struct {
 	BodyCRC32              int32           `field:"bodyCrc32"` // 0: not checked
 }
 
-// RegisterBrokerResponseHeader is the header of the response to REGISTER_BROKER. The body is a KVTable or empty.
+// RegisterBrokerResponseHeader is the response header of REGISTER_BROKER. The body is a KVTable or empty.
 type RegisterBrokerResponseHeader struct {
 	HAServerAddr string `field:"haServerAddr,omitzero"`
 	MasterAddr   string `field:"masterAddr,omitzero"`
@@ -44,7 +44,7 @@ type QueryDataVersionRequestHeader struct {
 	BrokerID    int64  `field:"brokerId"`
 }
 
-// QueryDataVersionResponseHeader is the header of the response to QUERY_DATA_VERSION.
+// QueryDataVersionResponseHeader is the response header of QUERY_DATA_VERSION.
 type QueryDataVersionResponseHeader struct {
 	Changed bool `field:"changed"`
 }
@@ -77,7 +77,7 @@ type WipeWritePermOfBrokerRequestHeader struct {
 	BrokerName string `field:"brokerName,required"`
 }
 
-// WipeWritePermOfBrokerResponseHeader is the header of the response to WIPE_WRITE_PERM_OF_BROKER.
+// WipeWritePermOfBrokerResponseHeader is the response header of WIPE_WRITE_PERM_OF_BROKER.
 type WipeWritePermOfBrokerResponseHeader struct {
 	WipeTopicCount int32 `field:"wipeTopicCount"`
 }
@@ -85,7 +85,7 @@ type WipeWritePermOfBrokerResponseHeader struct {
 // AddWritePermOfBrokerRequestHeader is the header of ADD_WRITE_PERM_OF_BROKER.
 type AddWritePermOfBrokerRequestHeader = WipeWritePermOfBrokerRequestHeader
 
-// AddWritePermOfBrokerResponseHeader is the header of the response to ADD_WRITE_PERM_OF_BROKER.
+// AddWritePermOfBrokerResponseHeader is the response header of ADD_WRITE_PERM_OF_BROKER.
 type AddWritePermOfBrokerResponseHeader struct {
 	AddTopicCount int32 `field:"addTopicCount"`
 }
@@ -109,7 +109,7 @@ type KVConfigRequestHeader struct {
 	Value     Optional[string] `field:"value"`
 }
 
-// GetKVConfigResponseHeader is the header of the response to GET_KV_CONFIG.
+// GetKVConfigResponseHeader is the response header of GET_KV_CONFIG.
 type GetKVConfigResponseHeader struct {
 	Value string `field:"value"`
 }

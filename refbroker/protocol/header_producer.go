@@ -39,7 +39,7 @@ type RecallMessageRequestHeader struct {
 	BrokerName    string `field:"bname"`
 }
 
-// RecallMessageResponseHeader is the header of the response to RECALL_MESSAGE.
+// RecallMessageResponseHeader is the response header of RECALL_MESSAGE.
 type RecallMessageResponseHeader struct {
 	MsgID  string `field:"msgId,omitzero"`
 	Region string `field:"MSG_REGION"`

@@ -49,8 +49,8 @@ const (
 	sendRequired = sendFlag + 1
 )
 
-// sendNeeded are the fields without which Java fails, a bit each. If another required one
-// is missing, it only logs that. The number of queues counts only beside a defaultTopic.
+// sendNeeded has a bit for each field without which Java fails; it only logs other missing fields.
+// defaultTopicQueueNums is needed only together with defaultTopic.
 const sendNeeded = 1<<sendTopic | 1<<sendDefaultQueues | 1<<sendQueue | 1<<sendSysFlag | 1<<sendBorn | 1<<sendFlag
 
 var (
@@ -78,13 +78,11 @@ func sendField(key string) int {
 	return -1
 }
 
-// Decode fills h from the fields of the V2 form. Strings point into fields. Decode reads
-// all fields that it can, and returns an error for the first one that is missing or
-// unreadable. The error wraps ErrBadField.
+// Decode implements HeaderDecoder for the V2 form.
 func (h *SendMessageRequestHeader) Decode(fields Fields) error { return h.decode(fields, true) }
 
-// DecodeOf is Decode for a request with any send code, which decides the form. It ignores
-// fields of the other form. So access control and the handler cannot see different topics.
+// DecodeOf is like Decode, for the form that belongs to a request code. It ignores fields of the other form, so
+// that access control and the handler cannot see different topics.
 func (h *SendMessageRequestHeader) DecodeOf(code RequestCode, fields Fields) error {
 	return h.decode(fields, code != CodeSendMessage && code != CodeSendReplyMessage)
 }
@@ -177,7 +175,7 @@ func (h *SendMessageRequestHeader) appendCommon(e *FieldEncoder, keys *sendKeys)
 	e.Bool(keys[sendUnitMode], h.UnitMode)
 }
 
-// SendMessageResponseHeader is the header of the response to a send request.
+// SendMessageResponseHeader is the response header of a send request.
 type SendMessageResponseHeader struct {
 	// MsgID is the offset message id. For a batch it is the ids of all messages, joined
 	// by commas. If it is empty, AppendTo makes the id from StoreHost and
@@ -197,7 +195,7 @@ type SendMessageResponseHeader struct {
 
 var sendResponseRequired = []string{"msgId", "queueId", "queueOffset"}
 
-// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+// Decode implements HeaderDecoder.
 func (h *SendMessageResponseHeader) Decode(fields Fields) error {
 	*h = SendMessageResponseHeader{}
 	d := headerDecoder{missing: 1<<len(sendResponseRequired) - 1}
@@ -227,7 +225,7 @@ func (h *SendMessageResponseHeader) Decode(fields Fields) error {
 	return d.err(sendResponseRequired...)
 }
 
-// AppendTo writes h.
+// AppendTo implements Header.
 func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	if h.MsgID != "" {
 		e.String("msgId", h.MsgID)
@@ -267,7 +265,7 @@ func NewSendTemplate(h SendMessageRequestHeader) *SendTemplate {
 	h.AppendTo(&e)
 	from, piece := 0, 0
 	for rest := e.buf; len(rest) > 0; {
-		key, value, next, _ := cutBinaryField(rest) // our own: it is whole
+		key, value, next, _ := cutBinaryField(rest) // cannot fail: encoded just above
 		end := len(e.buf) - len(next)
 		switch string(key) {
 		case sendKeysV2[sendQueue], sendKeysV2[sendSysFlag], sendKeysV2[sendBorn]:
@@ -335,7 +333,7 @@ type ReplyMessageRequestHeader struct {
 
 var replyRequired = append(sendKeysV1[:sendRequired:sendRequired], "bornHost", "storeHost", "storeTimestamp")
 
-// Decode fills h from fields; see SendMessageRequestHeader.Decode.
+// Decode implements HeaderDecoder.
 func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
 	*h = ReplyMessageRequestHeader{}
 	d := headerDecoder{missing: 1<<len(replyRequired) - 1}
@@ -369,7 +367,7 @@ func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerDecoder) {
 	}
 }
 
-// AppendTo writes h.
+// AppendTo implements Header.
 func (h *ReplyMessageRequestHeader) AppendTo(e *FieldEncoder) {
 	h.appendCommon(e, &sendKeysV1)
 	e.String("bornHost", h.BornHost)

@@ -100,22 +100,20 @@ func ParseOffsetMsgID(id string) (host netip.AddrPort, physicalOffset int64, err
 // UniqKeyLen is the number of characters of a UNIQ_KEY.
 const UniqKeyLen = 32
 
-// A UNIQ_KEY is 16 bytes in upper-case hexadecimal, laid out as Java's
-// MessageClientIDSetter does:
+// A UNIQ_KEY is 16 bytes in upper-case hexadecimal, laid out as in Java's MessageClientIDSetter:
 //
 //	offset  bytes  field
 //	     0      4  IPv4 address
 //	     4      2  process id
-//	     6      4  number of the process (Java: hash of the class loader)
+//	     6      4  random number of the process (Java: hash of the class loader)
 //	    10      4  ms since the start of the month
 //	    14      2  counter
 //
-// Java's counter wraps after 65536 messages, so a sender that is faster than that per
-// millisecond gets a key twice. Here clock and counter are one number that only grows:
-// when the counter overflows, the clock is a millisecond ahead. The number of the process
-// is random. It changes each month, when the clock starts at 0 again.
+// Java's counter wraps after 65536 messages, so a sender that exceeds this per millisecond repeats keys. Here
+// clock and counter form one monotonic number: when the counter overflows, the clock runs a millisecond ahead.
+// The random number changes each month, when the clock restarts at 0.
 
-// uniqKeys makes the keys of one process.
+// uniqKeys generates the keys of one process.
 type uniqKeys struct {
 	prefix [6]byte
 	number uint32
@@ -192,7 +190,7 @@ func (k *uniqKeys) monthOf(ms int64) *monthSpan {
 
 // localIPv4 returns an address of this host, the loopback address if there is no other.
 func localIPv4() netip.Addr {
-	addrs, _ := net.InterfaceAddrs() // without them loopback will do
+	addrs, _ := net.InterfaceAddrs() // on error, fall back to loopback
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && !p.Addr().IsLoopback() {
 			return p.Addr()
@@ -211,7 +209,7 @@ type RecallHandle struct {
 	MessageID  string
 }
 
-// ErrRecallHandle means that a text is not a recall handle. Clients get its text.
+// ErrRecallHandle means that a text is not a recall handle. Its message is Java's, and is sent to clients.
 var ErrRecallHandle = errors.New("recall handle is invalid")
 
 // String returns the text of h.

@@ -35,7 +35,7 @@ var languageNames = [...]string{
 	"HTTP", "GO", "PHP", "OMS", "RUST", "NODE_JS",
 }
 
-// String returns the name that travels in JSON headers.
+// String returns the name that is used in JSON headers.
 func (l Language) String() string {
 	if int(l) < len(languageNames) {
 		return languageNames[l]
@@ -43,8 +43,7 @@ func (l Language) String() string {
 	return "UNKNOWN"
 }
 
-// parseLanguage returns the language with a name, in any case as for fastjson, or with a
-// number, or LanguageUnknown.
+// parseLanguage accepts a name in any case or an ordinal, as fastjson does. Anything else is LanguageUnknown.
 func parseLanguage(name string) Language {
 	for i, n := range languageNames {
 		if strings.EqualFold(n, name) {
@@ -57,4 +56,13 @@ func parseLanguage(name string) Language {
 		}
 	}
 	return LanguageUnknown
+}
+
+// MarshalText returns the language's name.
+func (l Language) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
+
+// UnmarshalText reads a name. An unknown one becomes LanguageUnknown.
+func (l *Language) UnmarshalText(text []byte) error {
+	*l = parseLanguage(string(text))
+	return nil
 }

@@ -77,7 +77,7 @@ const (
 	MaxPropertiesLen             = math.MaxInt16 // bytes of properties that a record can hold
 )
 
-// ErrBadRecord says that bytes are not a message record, or not a whole one.
+// ErrBadRecord means that bytes are not a complete message record.
 var ErrBadRecord = errors.New("bad message record")
 
 // Message is one stored message.
@@ -109,13 +109,10 @@ func OffStoreTimestamp(sysFlag int32) int {
 	return 56
 }
 
-// offStoreHost returns where the store host is in a record.
 func offStoreHost(sysFlag int32) int { return OffStoreTimestamp(sysFlag) + 8 }
 
-// offReconsumeTimes returns where the reconsume times are in a record.
 func offReconsumeTimes(sysFlag int32) int { return OffBodyLength(sysFlag) - 12 }
 
-// offPreparedTransactionOffset returns where the prepared transaction offset is in a record.
 func offPreparedTransactionOffset(sysFlag int32) int { return OffBodyLength(sysFlag) - 8 }
 
 // OffBodyLength returns where the length of the body is in a record. The body follows it.
@@ -339,7 +336,7 @@ func (m *Message) decodeTail(b []byte) error {
 	return nil
 }
 
-// cutSized reads a length of width bytes, and cuts off the bytes of that length after it.
+// cutSized splits b after a value that is prefixed by its length in width bytes.
 func cutSized(b []byte, width int) (v, rest []byte, ok bool) {
 	if len(b) < width {
 		return nil, nil, false
@@ -442,4 +439,28 @@ func BatchCount(body []byte) (int, error) {
 	n := 0
 	err := DecodeBatch(body, func(int32, []byte, string) error { n++; return nil })
 	return n, err
+}
+
+// RecordProperties returns the properties of the record at the start of b. The string
+// points into b. Errors wrap ErrBadRecord.
+func RecordProperties(b []byte) (string, error) {
+	size, err := RecordSize(b)
+	if err != nil {
+		return "", err
+	}
+	sysFlag := int32(binary.BigEndian.Uint32(b[OffSysFlag:]))
+	at := OffBodyLength(sysFlag)
+	if at > size {
+		return "", fmt.Errorf("%w: size %d", ErrBadRecord, size)
+	}
+	version := versionOf(binary.BigEndian.Uint32(b[OffMagic:]))
+	_, rest, ok := cutSized(b[at:size], 4)
+	if ok && version != 0 {
+		if _, rest, ok = cutSized(rest, int(version)); ok {
+			if properties, _, ok := cutSized(rest, 2); ok {
+				return alias(properties), nil
+			}
+		}
+	}
+	return "", fmt.Errorf("%w: no properties in %d bytes", ErrBadRecord, size)
 }

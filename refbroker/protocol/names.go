@@ -48,7 +48,7 @@ func HasIllegalRune(s string) bool {
 	return false
 }
 
-// IsSystemTopic reports whether brokers have a topic for their own use.
+// IsSystemTopic reports whether a topic is reserved for the broker's own use.
 func IsSystemTopic(topic string) bool {
 	switch topic {
 	case TopicAutoCreate, TopicSchedule, TopicBenchmark, TopicHalf, TopicOpHalf, TopicTrace, TopicMaxChecks,

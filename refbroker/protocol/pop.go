@@ -10,13 +10,13 @@ import (
 	"rmqbench/refbroker/protocol/fastjson"
 )
 
-// Where a fresh group begins to pop (initMode of POP_MESSAGE).
+// Start positions of a group without offsets (PopMessageRequestHeader.InitMode).
 const (
 	PopFromMin = 0
 	PopFromMax = 1
 )
 
-// The topic that a popped message is in (the field retry of a PopInfo).
+// Values of PopInfo.Retry: which topic a popped message is stored in.
 const (
 	PopNormal  = 0
 	PopRetryV1 = 1 // %RETRY%group_topic
@@ -37,10 +37,10 @@ type PopInfo struct {
 	QueueOffset   int64 // of the message
 }
 
-// String returns the text of p.
+// String returns the wire form of p.
 func (p *PopInfo) String() string { return string(p.Append(nil)) }
 
-// Append appends the text of p.
+// Append appends the wire form of p.
 func (p *PopInfo) Append(dst []byte) []byte {
 	for _, n := range [...]int64{p.StartOffset, p.PopTime, p.InvisibleTime, int64(p.ReviveQueueID), int64(p.Retry)} {
 		dst = append(strconv.AppendInt(dst, n, 10), ' ')
@@ -71,7 +71,7 @@ func ParsePopInfo(s string) (PopInfo, error) {
 	return p, nil
 }
 
-// set reads one part and reports whether it can be read.
+// set parses one part and reports whether it is valid.
 func (p *PopInfo) set(part int, text string) bool {
 	if part == 5 {
 		p.BrokerName = text
@@ -101,7 +101,7 @@ func (p *PopInfo) set(part int, text string) bool {
 	return err == nil
 }
 
-// Topic returns the topic that the message is in, which group popped from topic.
+// Topic returns the topic that stores the message, given that group popped it from topic.
 func (p *PopInfo) Topic(topic, group string) string { return PopTopic(p.Retry, topic, group) }
 
 // Fields returns the fields of ACK_MESSAGE and CHANGE_MESSAGE_INVISIBLETIME for the
@@ -130,8 +130,7 @@ func (p *PopInfo) ChangeInvisibleTimeHeader(topic, group string, d time.Duration
 	}
 }
 
-// PopTopic returns the topic that holds the messages which group pops from topic: with
-// retry PopNormal topic itself, else the group's retry topic.
+// PopTopic returns topic itself for PopNormal, and otherwise the group's retry topic for it.
 func PopTopic(retry int32, topic, group string) string {
 	if retry == PopNormal {
 		return topic
@@ -149,9 +148,9 @@ func AppendPopRetryTopic(dst []byte, retry int32, topic, group string) []byte {
 	return append(append(dst, between), topic...)
 }
 
-// Info returns the PopInfo of a message of the answer. Messages from a retry topic have it
-// as a property, because the broker changed their topic. For the others it is made from
-// StartOffsetInfo, which has "retry queue offset" for each queue, joined by semicolons.
+// Info returns the PopInfo of a message in the response. Messages from a retry topic carry it as a property,
+// because the broker changed their topic. For the others it is built from StartOffsetInfo, which has "retry
+// queue offset" for each queue, joined by semicolons.
 func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, error) {
 	if text, ok := Property(m.Properties, PropPopCK); ok {
 		return ParsePopInfo(text)
@@ -194,8 +193,8 @@ const (
 	TagPopBatchAck   = "bAck"
 )
 
-// PopCheckpoint says which messages were popped together. Messages that are not
-// acknowledged by PopTime + InvisibleTime are delivered again.
+// PopCheckpoint records the messages of one pop. Those that are not acknowledged by PopTime + InvisibleTime are
+// redelivered.
 type PopCheckpoint struct {
 	BitMap        uint32  `json:"bm"` // bit i: message i is done; 0 when written
 	BrokerName    string  `json:"bn"` // where the messages are
@@ -281,7 +280,7 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num)) {
 		err = errNoCheckpoint
 	}
-	return named("pop checkpoint", err)
+	return wrapBadJSON("pop checkpoint", err)
 }
 
 // Decode fills a from body, which it may change. a does not refer to body afterwards.
@@ -301,10 +300,10 @@ func (a *PopAck) Decode(body []byte) error {
 	if err == nil && (a.Topic == "" || a.Group == "") {
 		err = errNoCheckpoint
 	}
-	return named("acknowledgement of a pop", err)
+	return wrapBadJSON("acknowledgement of a pop", err)
 }
 
-// decodePopMember reads what checkpoints and acknowledgements have in common.
+// decodePopMember decodes the members that checkpoints and acknowledgements have in common.
 func decodePopMember(s *fastjson.Scanner, key string, broker, group, topic *string, popTime, start *int64, queue *int32) {
 	switch key {
 	case "bn":
@@ -324,21 +323,20 @@ func decodePopMember(s *fastjson.Scanner, key string, broker, group, topic *stri
 	}
 }
 
-func named(what string, err error) error {
+func wrapBadJSON(what string, err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("%s: %w: %w", what, fastjson.ErrBadJSON, err)
 }
 
-// PopOrderTable is the file consumerOrderInfo.json: by topic@group and queue, the last
-// pop in order.
+// PopOrderTable is the file consumerOrderInfo.json: the last ordered pop, by topic@group and queue.
 type PopOrderTable struct {
 	Table map[string]map[int32]*PopOrder `json:"table"`
 }
 
-// PopOrder is the last pop in order from a queue. Nobody gets further messages of the
-// queue until all of these are acknowledged or their invisible time is over.
+// PopOrder is the last ordered pop from a queue (Java: OrderInfo). It blocks the queue until all its messages
+// are acknowledged or their invisible time is over.
 type PopOrder struct {
 	AttemptID     string          `json:"a,omitempty"` // of the pop, if the client gave one, and so may repeat the pop
 	Acked         uint64          `json:"cm"`          // a bit for each of Offsets

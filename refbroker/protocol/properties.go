@@ -93,7 +93,7 @@ func splitPair(pair string) (name, value string, ok bool) {
 	return name, value, name != "" && value != ""
 }
 
-// Property returns the value of a property, and whether it is there.
+// Property returns the value of a property, and whether it is present.
 func Property(properties, name string) (string, bool) {
 	for properties != "" {
 		var pair string

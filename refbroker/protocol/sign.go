@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Credentials prove to brokers who a client is. The access key is the name of a user. The
-// secret key is the user's password, which is never sent. Do not change Credentials after
+// Credentials sign requests (Java: AclClientRPCHook). The access key is a user name. The secret key is the
+// user's password, which is never sent. Credentials are safe for concurrent use, and must not be changed after
 // the first use.
 type Credentials struct {
 	AccessKey     string
@@ -34,8 +34,8 @@ const (
 	fieldSignature     = "Signature"
 )
 
-// Sign returns a copy of cmd with the fields that name the sender and prove it. All fields
-// of the copy are in Fields, and its Header is nil.
+// Sign returns a copy of cmd with the access key and the signature. All fields of the copy are in Fields, and
+// its Header is nil.
 func (c *Credentials) Sign(cmd Command) Command {
 	c.once.Do(func() { c.secret = NewSecret(c.SecretKey) })
 	fields := cmd.allFields()
@@ -65,7 +65,7 @@ func (c *Command) allFields() Fields {
 	e := FieldEncoder{encoding: Binary}
 	c.Header.AppendTo(&e)
 	for rest := e.buf; len(rest) > 0; {
-		key, value, next, _ := cutBinaryField(rest) // our own: it is whole
+		key, value, next, _ := cutBinaryField(rest) // cannot fail: encoded just above
 		all = append(all, Field{alias(key), alias(value)})
 		rest = next
 	}
@@ -99,7 +99,7 @@ func (c *Command) SignedWith(s *Secret) bool {
 	return binding == alias(w.binding(c.Code, at.Unix()))
 }
 
-// Secret is a secret key, ready to sign with. Any number of goroutines may use it.
+// Secret is a secret key that is prepared for signing. It is safe for concurrent use.
 type Secret struct{ signers sync.Pool }
 
 // NewSecret makes a Secret from a password.
@@ -109,7 +109,7 @@ func NewSecret(key string) *Secret {
 	return s
 }
 
-// signer is the memory that one signature needs.
+// signer holds the reusable buffers for computing one signature.
 type signer struct {
 	mac    hash.Hash
 	sorted Fields
@@ -141,7 +141,7 @@ func (w *signer) sort(fields Fields) {
 	clear(all[len(w.sorted):])
 }
 
-// release forgets the fields, which would keep their frame in memory.
+// release drops the fields, which would keep their frame in memory.
 func (w *signer) release() { clear(w.sorted) }
 
 // signature returns the signature of RocketMQ's AclClientRPCHook in base64: the HMAC-SHA1

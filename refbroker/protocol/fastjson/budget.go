@@ -9,7 +9,7 @@ import (
 // ErrDecodedTooLarge means that a request would take too much memory when it is decoded.
 var ErrDecodedTooLarge = errors.New("too large when decoded")
 
-// Budget is how many bytes decoding may still allocate. A nil allowance has no limit.
+// Budget is the number of bytes that decoding may still allocate. A nil *Budget has no limit.
 type Budget int64
 
 // Estimates of what encoding/json allocates, in bytes.
@@ -20,6 +20,7 @@ const (
 
 var errBudget = fmt.Errorf("%w: it has too many elements", ErrDecodedTooLarge)
 
+// Take deducts n bytes. Once the budget is exceeded, it returns an error that wraps ErrDecodedTooLarge.
 func (a *Budget) Take(n int64) error {
 	if a == nil {
 		return nil
@@ -30,7 +31,7 @@ func (a *Budget) Take(n int64) error {
 	return nil
 }
 
-// ElementCost returns the memory for one element of a list or table of type t, 0 for other types.
+// ElementCost returns the bytes that one element of a slice or map of type t takes, and 0 for other types.
 func ElementCost(t reflect.Type) int64 {
 	if t == nil || t.Kind() != reflect.Slice && t.Kind() != reflect.Map {
 		return 0

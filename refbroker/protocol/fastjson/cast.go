@@ -59,9 +59,9 @@ func findMember(t reflect.Type, name string) *member {
 	return nil
 }
 
-// cast converts the last value of out, which begins at start, to the type of its target,
-// as fastjson does: between text and numbers or truth values, and from empty text to null
-// if the target is not text. It leaves other values for encoding/json to refuse.
+// cast converts the last value of out, which begins at start, to the type of its target, as fastjson does:
+// between strings and numbers or booleans, and from an empty string to null if the target is not a string. It
+// leaves other mismatches for encoding/json to reject.
 func (to target) cast(out []byte, start int) []byte {
 	v := out[start:]
 	quoted := v[0] == '"'

@@ -1,3 +1,12 @@
+// Package fastjson reads and writes the dialect of JSON that RocketMQ uses, that of Alibaba's fastjson 1.2. It
+// differs from the standard mainly in map keys, which may be numbers or objects, in references ("$ref"), and in
+// lenient conversions between types.
+//
+// Unmarshal rewrites its input to standard JSON and passes that to encoding/json. Scanner reads flat objects in
+// place, for hot paths. Input may be hostile: nesting and the expansion of references are always bounded, and a
+// Budget bounds the decoded size.
+//
+// Functions are safe for concurrent use. A Scanner or Budget belongs to one goroutine.
 package fastjson
 
 import (
@@ -15,7 +24,10 @@ import (
 	"unsafe"
 )
 
-// Append appends the JSON of v to dst.
+// Append appends the JSON of v, without white space. Struct members are named by their json tags and sorted
+// alphabetically. Nil pointers are left out. Nil slices and maps are written as empty ones, unless they are
+// omitempty. Byte slices are base64. Numeric map keys are quoted. Map keys that implement ObjectKey are written
+// as objects, {{"brokerName":…}:5}, which is not standard JSON.
 func Append(dst []byte, v any) []byte {
 	w := encoder{out: dst}
 	w.value(reflect.ValueOf(v))
@@ -29,7 +41,12 @@ func AppendUnquoted(dst []byte, v any) []byte {
 	return w.out
 }
 
-// Unmarshal decodes body into v.
+// Unmarshal decodes body into v as encoding/json does, but accepts what fastjson accepts: for example, clients
+// in C++ and Python write enums as numbers and some numbers as strings. It knows two more struct tags:
+// enum:"A,B" lists the constants of an enum in Java's order, and also:"name" is an alternative member name.
+//
+// The memory for the result is deducted from left, which may be nil, before it is allocated. Errors wrap
+// ErrBadJSON.
 func Unmarshal(body []byte, v any, left *Budget) error {
 	standard, err := standardize(body, targetOf(reflect.TypeOf(v), nil), left)
 	if err != nil {
@@ -125,7 +142,7 @@ type member struct {
 
 var memberPlans sync.Map // reflect.Type → []member
 
-// membersOf returns the members of a struct by name.
+// membersOf returns the members of a struct, sorted by name.
 func membersOf(t reflect.Type) []member {
 	if plan, ok := memberPlans.Load(t); ok {
 		return plan.([]member)

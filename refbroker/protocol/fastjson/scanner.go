@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// Scanner reads JSON as fastjson writes and accepts it. It replaces escapes in place, so it
-// changes its input, and needs no memory for text. After the first error it reads nothing
-// more; err says where that was.
+// Scanner reads JSON without allocating. It unescapes strings in place, so it modifies its input, and the
+// strings that it returns point into it. After the first error it reads nothing more, and Object reports the
+// position.
 type Scanner struct {
 	b      []byte
 	i      int
@@ -42,7 +42,7 @@ func (s *Scanner) peek() byte {
 	return 0
 }
 
-// consume consumes c if it comes next.
+// consume skips c if it comes next.
 func (s *Scanner) consume(c byte) bool {
 	if s.peek() != c || s.failed {
 		return false
@@ -51,8 +51,7 @@ func (s *Scanner) consume(c byte) bool {
 	return true
 }
 
-// Object reads an object. It calls f at each value, until f returns false; f has to read
-// the value.
+// Object reads an object. It calls f for each member; f must read or skip the value.
 func (s *Scanner) Object(f func(key string)) error {
 	if !s.consume('{') {
 		s.Fail()
@@ -221,8 +220,8 @@ func (s *Scanner) quoted() []byte {
 	return nil
 }
 
-// unescape is the part of quoted from the first escape on. It moves the text to the left,
-// because no escape is shorter than what it stands for.
+// unescape continues quoted from the first escape. It can work in place, because no escape is shorter than what
+// it stands for.
 func (s *Scanner) unescape(quote byte, start int) []byte {
 	w := s.i
 	for s.i < len(s.b) {
@@ -314,7 +313,7 @@ func (s *Scanner) hex4(at int) rune {
 	return r
 }
 
-// Integers reads a list of at most most numbers, or null.
+// Integers reads an array of at most limit integers, or null.
 func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
 	if !s.begins('[') || !s.consume('[') {
 		return nil

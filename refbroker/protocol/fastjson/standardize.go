@@ -27,8 +27,8 @@ const (
 // and comments are corrected. Errors wrap ErrBadJSON. src is not changed.
 func ToStandard(src []byte) ([]byte, error) { return standardize(src, target{}, nil) }
 
-// standardize is ToStandard, and also converts the values to the types of a target. It takes
-// the memory that decoding the result will need from left.
+// standardize is like ToStandard, and also casts the values to the types of a target. It deducts from left the
+// memory that decoding the result will need.
 func standardize(src []byte, to target, left *Budget) ([]byte, error) {
 	l := converter{src: src, budget: left}
 	if err := l.convert(to); err != nil || !l.refs {
@@ -49,7 +49,6 @@ func standardize(src []byte, to target, left *Budget) ([]byte, error) {
 	return resolved, counted.convert(to)
 }
 
-// convert converts all of src.
 func (l *converter) convert(to target) error {
 	l.out = make([]byte, 0, len(l.src)+len(l.src)/8)
 	l.value(0, to)
@@ -74,18 +73,18 @@ func (l *converter) charge(n int64) {
 	}
 }
 
-// converter converts src into out.
+// converter rewrites src as standard JSON in out.
 type converter struct {
 	src  []byte
 	i    int
 	out  []byte
 	refs bool // a $ref was seen
-	keys int  // objects that are keys around this place
+	keys int  // nesting depth of objects that are keys
 	err  error
 
 	budget *Budget
-	grown  int   // bytes of out that were taken from left
-	values int64 // how many units of genericCost the tree takes that resolveRefs builds
+	grown  int   // bytes of out that were charged to the budget
+	values int64 // size of the tree that resolveRefs would build, in units of genericCost
 }
 
 func (l *converter) fail(what string) {
@@ -424,9 +423,8 @@ func (r *refWriter) writeList(list []any, depth int) error {
 	return nil
 }
 
-// resolvePath returns the value at a path such as $.table.a\-b[0]. A backslash escapes the
-// special character after it. References to the parent or to the root are cycles, for
-// which lookup returns nothing.
+// resolvePath returns the value at a path such as $.table.a\-b[0]. A backslash escapes the character after it.
+// References to the parent or the root would be cycles, and resolve to nil.
 func resolvePath(v any, path string) any {
 	path, ok := strings.CutPrefix(path, "$")
 	if !ok || path == "" {

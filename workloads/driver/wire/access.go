@@ -11,8 +11,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// Access has what clients need for a secured target: credentials and TLS. The zero
-// value is for a target without access control, over plain connections.
+// Access holds the credentials and TLS settings for a secured target. The zero value means neither.
 type Access struct {
 	Credentials *protocol.Credentials // nil: requests are not signed
 	TLS         *tls.Config           // nil: plain
@@ -23,18 +22,18 @@ func (a Access) Client() *remoting.Client {
 	return remoting.NewClient(remoting.ClientOptions{Credentials: a.Credentials, TLS: a.TLS})
 }
 
-// How brokers refuse unknown users, and users without permission. Brokers from 5.3 on
-// answer with NO_PERMISSION, older ones with the text of an exception (aclEnable).
+// The remarks with which brokers reject unknown users and users without permission. From 5.3 on they come with
+// NO_PERMISSION; older brokers (aclEnable) send the text of an exception.
 var (
 	unauthenticatedRemark = regexp.MustCompile(`(?i)username cannot be null|^User:.* (is not found|not found|is disabled)|check signature failed|authentication failed` +
 		`|No accessKey is configured|No acl config for|No PlainAccessResource for`)
 	forbiddenRemark = regexp.MustCompile(`has no permission to access|No (default )?permission for|Need admin permission`)
 )
 
-// accessError is a refusal of which errors.Is tells whether access control is the reason.
+// accessError is a ResponseError that errors.Is can classify as a failure of access control.
 type accessError struct{ *protocol.ResponseError }
 
-// responseError returns nil for an answer with success, and the error for any other.
+// responseError is like resp.Err, but returns an accessError that does not refer to the frame.
 func responseError(resp *protocol.Command) error {
 	if resp.Status == protocol.RespSuccess {
 		return nil

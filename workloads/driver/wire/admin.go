@@ -18,11 +18,11 @@ import (
 
 const (
 	routePoll         = 20 * time.Millisecond
-	routeAwaitTimeout = 10 * time.Second // how long a new topic may take to be known everywhere
+	routeAwaitTimeout = 10 * time.Second // for a new topic to appear in the route
 	adminTimeout      = 5 * time.Second
 )
 
-// Admin creates and deletes topics and groups, and asks for the state of a cluster.
+// Admin implements the administrative interfaces of package driver. It is safe for concurrent use.
 type Admin struct {
 	nameServers *nameServers
 	client      *remoting.Client
@@ -59,8 +59,8 @@ func (a *Admin) Close() error {
 	return nil
 }
 
-// CreateTopic creates a topic with so many queues on every master, and waits until the name
-// server has the route to all of them.
+// CreateTopic creates a topic with the given number of queues on every master, and waits until all of them are
+// in the route. If the topic exists, it is not changed.
 func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exists bool, err error) {
 	_, err = a.nameServers.route(ctx, topic)
 	if err == nil {
@@ -104,8 +104,8 @@ func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string
 	}
 }
 
-// coversAll reports whether a route has queues on all masters. Those of a broker that is to be
-// removed can only be read (brokerPermission).
+// coversAll reports whether a route has queues on all masters. Read-only queues count too, as on a broker that
+// is being drained with brokerPermission.
 func coversAll(r *route, masters map[string]string) bool {
 	seen := map[string]bool{}
 	for _, q := range slices.Concat(r.writable, r.readable) {
@@ -131,7 +131,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// forMasters sends cmd to every master, even if some refuse.
+// forMasters calls f for every master, even if some calls fail.
 func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) error {
 	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
@@ -155,9 +155,9 @@ func (a *Admin) node(addr string) admin.Client {
 	})
 }
 
-// Ping asks every master for its runtime information. Any answer shows that it is
-// alive, even the error that Java's broker sends in its first seconds. Ping fails if a
-// master does not answer, or if access control does not know this client.
+// Ping requests the runtime information of every master. Any response shows that it is alive, even the error
+// that Java's broker sends in its first seconds. Ping fails if a master does not respond, or if this client
+// cannot authenticate.
 func (a *Admin) Ping(ctx context.Context) error {
 	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
@@ -207,8 +207,8 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 	return r, nil
 }
 
-// checkReadable returns an error if a broker takes messages of topic but does not let them be
-// read. They would seem lost, because no group has a lag in queues that it cannot see.
+// checkReadable returns an error if a broker's queues of topic are writable but not readable. Their messages
+// would seem lost, because a group has no lag in queues that it cannot see.
 func (r *route) checkReadable(topic string) error {
 	for _, w := range r.writable {
 		if !slices.ContainsFunc(r.readable, func(q routedQueue) bool { return q.BrokerName == w.BrokerName }) {
@@ -239,7 +239,7 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		}
 		exists = exists || has
 	}
-	if !g.Broadcast { // brokers create the retry topic with the first retry, and clients would learn of it half a minute late
+	if !g.Broadcast { // otherwise the first retry creates the topic, and clients discover it up to 30 s late
 		_, err = a.CreateTopic(ctx, protocol.PrefixRetry+group, 1)
 	}
 	return exists, err
@@ -288,8 +288,8 @@ func (a *Admin) Lag(ctx context.Context, group, topic string) (int64, error) {
 	return lag, nil
 }
 
-// Slaves asks every master how far its slaves are behind, as mqadmin haStatus
-// does. A master that does not answer is left out, with an error.
+// Slaves returns the replication lag of each broker name's slowest slave, as mqadmin haStatus shows it. A
+// master that fails is left out and reported in the error.
 func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
@@ -303,7 +303,7 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 			continue
 		}
 		for _, s := range status.HAConnectionInfo {
-			if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // below 0: the slave has not reported yet
+			if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // negative: the slave has not reported yet
 				out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
 			}
 		}
@@ -316,7 +316,7 @@ var errNoTime = errors.New("the broker does not list its producers with the time
 const (
 	clockTries = 8
 	clockGroup = "rmqbench_clock"
-	clockStep  = time.Millisecond // the precision of the broker's answer
+	clockStep  = time.Millisecond // resolution of the broker's timestamps
 )
 
 // Clocks compares the clock of each master, by name, with this machine's.
@@ -374,7 +374,6 @@ func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertai
 	return 0, 0, errNoTime
 }
 
-// unregisterClockClient unregisters the producer that clock used.
 func (a *Admin) unregisterClockClient(ctx context.Context, addr, id string) {
 	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
 		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))

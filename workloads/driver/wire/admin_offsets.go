@@ -62,11 +62,9 @@ func (a *Admin) committedOffset(ctx context.Context, q routedQueue, group string
 	return at, err
 }
 
-// Rewind sets the group to a place in each queue of topic. If a queue does not have
-// that place, its nearest end is used. Rewind returns the new offsets; after an error,
-// those of the queues that were set before it. If members run (online), the brokers are
-// asked to reset the offsets, so that the members go on from there. Otherwise the new
-// offsets are committed.
+// Rewind moves the group to a position in each queue of topic, clamped to the queue's range. It returns the new
+// offsets; after an error, those that were set so far. If the group is online, the brokers reset the offsets,
+// so that the members follow. Otherwise the offsets are committed.
 func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place, online bool) (map[driver.Queue]int64, error) {
 	out, err := a.rewind(ctx, group, topic, to, online)
 	if err != nil {
@@ -104,7 +102,7 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 	return out, nil
 }
 
-// resetByTime asks every broker to find the offsets for a time, in all queues at once.
+// resetByTime resets all queues to a time, with one request for each broker.
 func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group string, at time.Time, out map[driver.Queue]int64) error {
 	requested := map[string]bool{}
 	for _, q := range queues {
@@ -129,9 +127,9 @@ func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group str
 // negative, because that would mean the end of the queue.
 func storeTime(at time.Time) int64 { return max(0, at.UnixMilli()) }
 
-// checkServerSideReset checks that the brokers can set a queue to an offset while members
-// run. Brokers that leave the reset to the clients only accept a time, and would read
-// the request as the beginning of 1970.
+// checkServerSideReset checks that the brokers can reset a queue to an offset while the group is online.
+// Brokers that delegate the reset to clients accept only a time, and would read the request as the beginning of
+// 1970.
 func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) error {
 	for i, q := range queues {
 		if i > 0 && q.Addr == queues[i-1].Addr {
@@ -149,7 +147,7 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 	return nil
 }
 
-// resolveOffset returns the offset in q that a place stands for.
+// resolveOffset returns the offset in q that corresponds to a position.
 func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Place) (int64, error) {
 	if !to.At.IsZero() {
 		return a.node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
@@ -171,9 +169,8 @@ func (a *Admin) resetQueue(ctx context.Context, q routedQueue, group string, off
 	return err
 }
 
-// setCommitted commits an offset and checks the result. While a reset waits for the
-// group's next pull, a broker accepts commits but ignores them; it is then asked for
-// another reset.
+// setCommitted commits an offset and reads it back. While a reset waits for the group's next pull, a broker
+// ignores commits; setCommitted then replaces that reset.
 func (a *Admin) setCommitted(ctx context.Context, q routedQueue, group string, offset int64) error {
 	_, err := a.node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, offset))
 	if err != nil {

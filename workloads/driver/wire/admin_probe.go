@@ -13,7 +13,7 @@ var _ driver.Prober = (*Admin)(nil)
 
 const probeGroup = "rmqbench_scout"
 
-// Master asks for the route of topic, as a producer does.
+// Master returns the address of a broker name's master according to the route of topic, or "" if it has none.
 func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error) {
 	r, err := a.nameServers.route(ctx, topic)
 	if protocol.IsResponseError(err, protocol.RespTopicNotExist) { // no broker has it any more
@@ -30,7 +30,7 @@ func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error
 	return "", nil
 }
 
-// Leader asks one controller for the address of the leading one.
+// Leader returns the address of the leading controller, as one controller sees it.
 func (a *Admin) Leader(ctx context.Context, controller string) (string, error) {
 	m, err := nodeAt(a.client, controller).ControllerMetadata(ctx)
 	if err != nil {
@@ -39,7 +39,8 @@ func (a *Admin) Leader(ctx context.Context, controller string) (string, error) {
 	return m.LeaderAddress, nil
 }
 
-// Replicas asks the leading controller about one broker.
+// Replicas returns the replicas of a broker name. If controller is not the leader, the error is
+// driver.ErrNotLeader.
 func (a *Admin) Replicas(ctx context.Context, controller, broker string) (driver.Replicas, error) {
 	sets, err := nodeAt(a.client, controller).SyncStateSets(ctx, broker)
 	if protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
@@ -80,12 +81,12 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	return nil
 }
 
-// Newest asks for the end of a topic's first queue, up to which consumers can read.
+// Newest returns the maximum offset that consumers can read in the first queue of topic.
 func (a *Admin) Newest(ctx context.Context, addr, topic, broker string) (int64, error) {
 	return nodeAt(a.client, addr).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, BrokerName: broker})
 }
 
-// HasTopic asks one broker for the configuration of a topic.
+// HasTopic reports whether the broker at addr has a topic.
 func (a *Admin) HasTopic(ctx context.Context, addr, topic string) (bool, error) {
 	table, err := a.node(addr).TopicConfigs(ctx)
 	if err != nil {

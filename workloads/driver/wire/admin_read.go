@@ -51,7 +51,7 @@ func originalTopic(topic, group string) string {
 	return topic
 }
 
-// readQueue calls f for the messages of a queue, up to the end that the broker gave.
+// readQueue calls f for the messages of a queue within extent.
 func (a *Admin) readQueue(ctx context.Context, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received)) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		resp, err := a.pull(ctx, q, at)
@@ -81,8 +81,7 @@ func (a *Admin) readQueue(ctx context.Context, q routedQueue, extent protocol.To
 	return nil
 }
 
-// pull sends one pull request that does not wait for messages. An answer without
-// messages that says where to go on is not an error.
+// pull sends one pull request without long polling. An empty response with a next offset is not an error.
 func (a *Admin) pull(ctx context.Context, q routedQueue, at int64) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -99,7 +98,7 @@ func (a *Admin) pull(ctx context.Context, q routedQueue, at int64) (*protocol.Co
 	return resp, nil
 }
 
-// isPullResult reports whether the answer to a pull says where to go on.
+// isPullResult reports whether a pull response with this code has a next offset.
 func isPullResult(code protocol.ResponseCode) bool {
 	switch code {
 	case protocol.RespSuccess, protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved:
@@ -128,8 +127,8 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	return at, found, err
 }
 
-// Messages reads topic from its masters. It ends with the last message that was there
-// when it began.
+// Messages calls f for the messages of topic on its masters, up to the end of each queue at the time of the
+// call.
 func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
 	r, err := a.completeRoute(ctx, topic)
 	if err == nil {

@@ -18,15 +18,15 @@ const (
 	rebalanceInterval = 20 * time.Second
 	rebalanceRetry    = 100 * time.Millisecond // after a failed rebalance
 	commitInterval    = time.Second
-	requestTimeout    = 3 * time.Second // of one step of the upkeep
+	requestTimeout    = 3 * time.Second // also of one maintenance step
 	maxReconsume      = 16
 	assemblyTimeout   = 10 * time.Second // how long a member waits for the others that start with it
 	invisibleTime     = time.Minute
 )
 
-// consumer is one member of a group. Its upkeep (heartbeats, routes,
-// rebalancing, locks, commits) runs in one goroutine, each owned queue has a
-// puller, or each broker a popper, and Threads workers call the handler.
+// consumer is one member of a group (Java: DefaultMQPushConsumerImpl). One goroutine, maintain, does
+// heartbeats, route updates, rebalancing, locks and commits. Each assigned queue has a puller or, in POP mode,
+// each broker has a popper. They feed Threads workers, which call the handler.
 //
 // Lock order: consumer.mu, then puller.mu.
 type consumer struct {
@@ -36,29 +36,29 @@ type consumer struct {
 	id            string
 	started       time.Time
 	strategy      consumeStrategy
-	tags          []string // nil: everything
-	topics        []string // the topic and, where failed messages go there, the group's retry topic
+	tags          []string // nil: all tags
+	topics        []string // the topic, and the group's retry topic if the mode uses it
 	subVersion    int64    // version of the subscriptions, ms since 1970
-	signsRequests bool     // the requests
+	signsRequests bool
 
 	ready         chan struct{}
 	stop          chan struct{}
-	needRebalance chan struct{} // asks for a rebalance, with new routes
-	needHeartbeat chan struct{} // asks for a heartbeat
+	needRebalance chan struct{} // triggers a route update and a rebalance
+	needHeartbeat chan struct{}
 	work          chan workItem
 
-	routes      map[string]*route // by topic; only for the upkeep
-	seenBrokers brokerLastSeen    // only for the upkeep
-	maintainer  sync.WaitGroup    // upkeep
-	loops       sync.WaitGroup    // pullers and poppers
-	releases    sync.WaitGroup    // pullers that give their queue away
+	routes      map[string]*route // by topic; owned by maintain
+	seenBrokers brokerLastSeen    // owned by maintain
+	maintainer  sync.WaitGroup
+	loops       sync.WaitGroup // pullers and poppers
+	releases    sync.WaitGroup // running calls of puller.release
 	workers     sync.WaitGroup
 
 	mu           sync.Mutex
 	owned        map[protocol.MessageQueue]*puller
-	releasing    map[protocol.MessageQueue]bool  // queues that are being given away
+	releasing    map[protocol.MessageQueue]bool  // queues that are being released
 	poppers      map[string]*popper              // by broker
-	localOffsets map[protocol.MessageQueue]int64 // broadcasting: the offsets of queues that went away
+	localOffsets map[protocol.MessageQueue]int64 // for broadcasting: the offsets of released queues
 	balanced     bool                            // a rebalance has succeeded
 	isReady      bool
 	closed       bool
@@ -76,11 +76,11 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		err = c.checkExpression(ctx)
 	}
 	if err == nil {
-		err = c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // the upkeep tells the others again
+		err = c.fatalError(c.sendToBrokers(ctx, c.heartbeatRequest())) // maintain retries the brokers that failed
 	}
 	if err != nil {
 		c.client.Close()
-		d.nameServers.reportError(driver.OpSubscribe, err) // during the load the engine only tries again
+		d.nameServers.reportError(driver.OpSubscribe, err) // during the load the engine retries without reporting
 		return nil, fmt.Errorf("consumer %s: %w", cfg.Instance, err)
 	}
 	for range cap(c.work) {
@@ -110,7 +110,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	}
 	encoding := protocol.Binary
 	if cfg.Mode == driver.Pop {
-		encoding = protocol.JSON // codes of popping do not fit into the binary header
+		encoding = protocol.JSON // POP request codes do not fit in the binary header
 	}
 	if cfg.Mode != driver.Pop && !cfg.Broadcast {
 		c.topics = append(c.topics, protocol.PrefixRetry+cfg.Group)
@@ -126,7 +126,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 // request was sent.
 func (c *consumer) Ready() <-chan struct{} { return c.ready }
 
-// checkReady is called with c.mu held.
+// checkReady closes c.ready if its condition is met. The caller holds c.mu.
 func (c *consumer) checkReady() {
 	if c.isReady || !c.balanced {
 		return
@@ -145,7 +145,7 @@ func (c *consumer) checkReady() {
 	close(c.ready)
 }
 
-// onConsumersChanged handles a broker's message that the group has changed.
+// onConsumersChanged handles NOTIFY_CONSUMER_IDS_CHANGED.
 func (c *consumer) onConsumersChanged(r *remoting.Request) {
 	var h protocol.NotifyConsumerIDsChangedRequestHeader
 	if h.Decode(r.Fields) == nil && h.ConsumerGroup == c.cfg.Group {
@@ -154,7 +154,7 @@ func (c *consumer) onConsumersChanged(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// onResetOffset handles a broker's message that the group goes on from other offsets.
+// onResetOffset handles RESET_CONSUMER_CLIENT_OFFSET.
 func (c *consumer) onResetOffset(r *remoting.Request) {
 	defer r.Ignore()
 	var body protocol.ResetOffsetBody
@@ -227,7 +227,7 @@ func (c *consumer) maintain() {
 	}
 }
 
-// runStep does one step of the upkeep, and reports what went wrong.
+// runStep runs one maintenance step with a timeout, and reports its error.
 func (c *consumer) runStep(op driver.Op, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
@@ -253,8 +253,7 @@ func (c *consumer) pullers() []*puller {
 	return slices.Collect(maps.Values(c.owned))
 }
 
-// Close stops pulling, waits for running handlers, commits offsets and leaves the
-// group. It takes at most until ctx ends.
+// Close stops pulling, waits for running handlers, commits offsets and leaves the group. ctx bounds the wait.
 func (c *consumer) Close(ctx context.Context) error {
 	c.mu.Lock()
 	if c.closed {
@@ -273,7 +272,7 @@ func (c *consumer) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		err = fmt.Errorf("consumer %s: handlers still at work: %w", c.cfg.Instance, ctx.Err())
 	}
-	c.maintainer.Wait() // it notices at once
+	c.maintainer.Wait() // returns promptly, because c.stop cancels its step
 	c.releases.Wait()
 	err = errors.Join(err, c.leave(ctx))
 	c.client.Close()

@@ -11,8 +11,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// A broker keeps a lock for one minute after the last request for it. A member relies
-// on it for half of that time, and renews it every 20 s.
+// A broker keeps a queue lock for one minute after the last request for it. A member renews it every 20 s, and
+// relies on it for only half of that minute.
 const (
 	lockInterval = 20 * time.Second
 	lockValidity = 30 * time.Second
@@ -68,9 +68,9 @@ func (c *consumer) lockBody(pullers []*puller) []byte {
 	return protocol.Marshal(&body)
 }
 
-// recordLock records the result of a request for the lock of p, and reports whether p
-// still has its queue. If another member may have had the lock meanwhile, the queue is
-// lost: it is taken again, from where the group is by then.
+// recordLock records the result of a lock request, and reports whether p holds its queue. If another member may
+// have held the lock in between, the queue is dropped, so that the next rebalance restarts it at the committed
+// offset.
 func (p *puller) recordLock(held bool, requested time.Time) bool {
 	before := p.lockedAt.Load()
 	if before != 0 && (!held || requested.UnixNano()-before > int64(lockTTL)) {
@@ -84,7 +84,7 @@ func (p *puller) recordLock(held bool, requested time.Time) bool {
 	return held
 }
 
-// dropQueue stops the puller of a queue that another member may have.
+// dropQueue stops the puller of a queue whose lock was lost.
 func (c *consumer) dropQueue(p *puller) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

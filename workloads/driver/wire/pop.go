@@ -11,17 +11,16 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// popRetryDelays has the delays before a failed pop message is tried again, the same as in
-// RocketMQ's client.
+// popRetryDelays has the delay before each retry of a popped message, as in Java's client.
 var popRetryDelays = [...]time.Duration{
 	10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
 	6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute,
 	30 * time.Minute, time.Hour, 2 * time.Hour,
 }
 
-// popper pops messages from one broker, from any queue of the topic. Either one request
-// is outstanding, or its messages are being passed to the workers. Messages that are
-// not acknowledged come again by themselves.
+// popper pops messages from all queues of the topic on one broker. At any time it either has one request
+// outstanding or is passing its messages to the workers. The broker redelivers messages that are not
+// acknowledged.
 type popper struct {
 	c       *consumer
 	broker  string
@@ -31,15 +30,15 @@ type popper struct {
 	started bool // guarded by consumer.mu
 }
 
-// popBatch is a pop and its answer.
+// popBatch is one pop request and its result.
 type popBatch struct {
 	p       *popper
-	addr    string        // the broker that was asked
-	done    chan struct{} // closed when the rest is there
+	addr    string        // where the request was sent
+	done    chan struct{} // closed when the fields below are set
 	err     error
 	msgs    []protocol.Message
 	info    []protocol.PopInfo // of each message
-	expires time.Time          // from then on other members get the messages
+	expires time.Time          // end of the invisible time
 }
 
 // updatePoppers runs one popper for each broker of the queues.
@@ -83,7 +82,7 @@ func (p *popper) run() {
 			}
 			b = p.sendPop()
 		case <-p.moved:
-			if b.addr != *p.addr.Load() { // the old master may be frozen: do not wait for its answer
+			if b.addr != *p.addr.Load() { // the old master may be frozen, so do not wait for it
 				b = p.sendPop()
 			}
 		case <-p.stop:
@@ -94,7 +93,6 @@ func (p *popper) run() {
 	}
 }
 
-// sendPop sends a pop.
 func (p *popper) sendPop() *popBatch {
 	kind, text := p.c.expression()
 	mode := int32(protocol.PopFromMin)
@@ -122,8 +120,8 @@ func (p *popper) sendPop() *popBatch {
 	return b
 }
 
-// complete copies the answer, in the reader of the connection. The invisible time
-// counts from now, because the pop may have waited for messages.
+// complete copies the response. It runs on the connection's reader. The invisible time counts from now, because
+// the pop may have waited for messages.
 func (b *popBatch) complete(resp *protocol.Command, err error) {
 	b.expires = time.Now().Add(b.p.c.cfg.Invisible)
 	if b.err = err; err == nil {
@@ -173,7 +171,8 @@ func (p *popper) deliver(b *popBatch) bool {
 	return true
 }
 
-// handleFailure does what is needed after a failed pop, and waits a little.
+// handleFailure reports a failed pop, triggers recovery and backs off. It returns false if the popper has been
+// stopped.
 func (p *popper) handleFailure(err error) bool {
 	p.c.nameServers.reportError(driver.OpPop, err)
 	signal(p.c.needHeartbeat)
@@ -191,13 +190,12 @@ func (p *popper) handleFailure(err error) bool {
 	return false
 }
 
-// begin reports whether a message may still be handled. Like RocketMQ's client, it
-// refuses messages whose invisible time ended while they waited for a worker: they come
-// again, here or at another member.
+// begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible
+// time ended while they waited for a worker, because the broker redelivers them.
 func (b *popBatch) begin() bool { return time.Now().Before(b.expires) }
 
-// fill converts message i. Whether it comes from a retry topic is taken from the answer
-// to the pop, because the broker may have changed the topic in the message.
+// fill converts message i. Retry comes from the PopInfo, because the broker may have changed the topic in the
+// message.
 func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
 	fillReceived(r, m, b.p.broker)
@@ -205,9 +203,8 @@ func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr st
 	return m, *b.p.addr.Load()
 }
 
-// end acknowledges a message, or makes a failed one come again after a while. The
-// broker does not limit the attempts, so after the last one the message is sent to the
-// dead letter queue here.
+// end acknowledges a message, or delays the redelivery of a failed one. The broker does not limit the attempts,
+// so after the last one end sends the message to the dead-letter queue.
 func (b *popBatch) end(i int, failed error) {
 	p, m, info := b.p, &b.msgs[i], &b.info[i]
 	cfg := &p.c.cfg

@@ -16,12 +16,13 @@ const (
 	defaultTimeout    = 3 * time.Second
 	heartbeatInterval = 30 * time.Second
 	routeInterval     = 30 * time.Second
-	routeRetry        = 100 * time.Millisecond // between look-ups after failures
+	routeRetry        = 100 * time.Millisecond // between route lookups after failures
 	routeTimeout      = 3 * time.Second
 	defaultQueueNums  = 4
 )
 
-// producer sends over one connection per broker.
+// producer sends over one connection per broker. Send is safe for concurrent use; Enqueue and Flush belong to
+// one goroutine.
 type producer struct {
 	cfg         driver.ProducerConfig
 	nameServers *nameServers
@@ -29,12 +30,12 @@ type producer struct {
 	id          string
 
 	requests pendingRequests // requests that wait for their replies
-	buffered []*master       // masters with sends that wait for Flush; only for the goroutine that calls it
+	buffered []*master       // masters with sends that wait for Flush
 
 	queues        atomic.Pointer[writeQueues]
-	seenBrokers   brokerLastSeen // only for maintain
-	needRoute     chan struct{}  // asks for a new route
-	needHeartbeat chan struct{}  // asks for a heartbeat
+	seenBrokers   brokerLastSeen // owned by routeLoop
+	needRoute     chan struct{}
+	needHeartbeat chan struct{}
 	stop          chan struct{}
 	closed        chan struct{} // closed when Close stops waiting
 	loops         sync.WaitGroup
@@ -100,7 +101,7 @@ func (p *producer) send(m *driver.Message, buffer bool) {
 	}
 }
 
-// transmit sends the request of a call. After an error nothing was sent.
+// transmit encodes a call and sends or buffers it. After an error nothing was sent.
 func (p *producer) transmit(c *sendCall, buffer bool) error {
 	f := requestBuffers.Get().(*requestBuffer)
 	defer requestBuffers.Put(f)
@@ -114,7 +115,7 @@ func (p *producer) transmit(c *sendCall, buffer bool) error {
 	return p.client.GoTimeout(c.to.addr, &f.command, p.cfg.Timeout, c.done)
 }
 
-// requestRoute asks for a new route without waiting for it.
+// requestRoute triggers a route lookup without waiting for it.
 func (p *producer) requestRoute() { signal(p.needRoute) }
 
 // routeLoop keeps the route up to date.
@@ -144,7 +145,7 @@ func (p *producer) routeLoop() {
 	}
 }
 
-// runStep calls f, and reports an error.
+// runStep calls f with a timeout, and reports its error.
 func (p *producer) runStep(f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), routeTimeout)
 	defer cancel()
@@ -155,10 +156,10 @@ func (p *producer) runStep(f func(context.Context) error) error {
 	return err
 }
 
-// heartbeatLoop sends heartbeats: now and then, and after a failure until they succeed. A restarted
-// broker does not know this producer any more: it would neither ask it about transactions nor
-// pass replies to it. A master that stands still takes a heartbeat for seconds without an
-// answer, and must not delay the look for its successor.
+// heartbeatLoop sends heartbeats periodically, and after a failure until they succeed. A restarted broker does
+// not know this producer, so it would send it neither transaction checks nor replies. The loop is separate from
+// routeLoop, because a heartbeat to a stalled master blocks for seconds and must not delay finding the new
+// master.
 func (p *producer) heartbeatLoop() {
 	beat := newTicker(heartbeatInterval, p.cfg.Stagger)
 	defer beat.Stop()
@@ -183,9 +184,8 @@ func (p *producer) refreshRoute(ctx context.Context) error {
 	return err
 }
 
-// applyRoute makes the producer send by a new route. If a broker has no master, it returns an
-// error, so that the route is soon looked up again. Nothing else would cause that,
-// because sends to the other brokers succeed.
+// applyRoute switches to a new route. If a broker has no master, it triggers another lookup and returns an
+// error. Nothing else would trigger one, because sends to the other brokers succeed.
 func (p *producer) applyRoute(r *route) error {
 	p.queues.Store(p.newWriteQueues(r))
 	if len(p.seenBrokers.missing(r.writable, time.Now())) > 0 {
@@ -195,7 +195,7 @@ func (p *producer) applyRoute(r *route) error {
 	return nil
 }
 
-// heartbeat tells every master of the topic that this producer exists.
+// heartbeat registers this producer with every master of the topic.
 func (p *producer) heartbeat(ctx context.Context) error {
 	body := producerHeartbeat(p.id, p.cfg.Group)
 	var first error
@@ -215,7 +215,7 @@ func producerHeartbeat(id, group string) []byte {
 	})
 }
 
-// Close waits for outstanding answers, at most until ctx ends.
+// Close waits for outstanding responses until ctx ends. Sends that are left then finish as driver.Broken.
 func (p *producer) Close(ctx context.Context) error {
 	if !p.inFlight.close() {
 		return nil
@@ -238,8 +238,8 @@ func (p *producer) Close(ctx context.Context) error {
 type master struct {
 	name, addr    string
 	single, batch *protocol.SendTemplate
-	buffered      *remoting.Batch // sends that wait for Flush; only for the goroutine that calls it
-	hasBuffered   bool            // it is in producer.gathered; only for the same goroutine
+	buffered      *remoting.Batch // sends that wait for Flush
+	hasBuffered   bool            // it is in producer.buffered
 }
 
 // writeQueue is one writable queue of a master.
@@ -286,7 +286,7 @@ func (p *producer) newMaster(q *routedQueue) *master {
 // Enqueue sends m with the next Flush.
 func (p *producer) Enqueue(m *driver.Message) { p.send(m, true) }
 
-// Flush sends the gathered messages, with one write for each broker.
+// Flush sends the enqueued messages, with one write for each broker.
 func (p *producer) Flush() {
 	for _, m := range p.buffered {
 		m.hasBuffered = false
@@ -305,8 +305,8 @@ func (p *producer) buffer(c *sendCall, cmd *protocol.Command) error {
 	return c.to.buffered.Go(cmd, c.done)
 }
 
-// inFlight counts a producer's sends in flight. Sends and answers are counted in separate
-// cache lines, because they are mostly handled by different processors.
+// inFlight counts a producer's outstanding sends. Sends and responses are counted in separate cache lines,
+// because they are mostly handled by different CPUs.
 type inFlight struct {
 	closing atomic.Bool
 	idle    chan struct{} // closed when closing and nothing is in flight
@@ -347,8 +347,8 @@ func (f *inFlight) signalIfIdle() {
 	}
 }
 
-// count returns how many sends are in flight. The number may be too high, because the
-// ended ones are read first. So 0 means that at some moment there were none.
+// count returns the number of outstanding sends. It may be too high, because ended is read first, but never too
+// low: 0 means that at some moment there were none.
 func (f *inFlight) count() int64 {
 	ended := f.ended.Load()
 	return f.begun.Load() - ended

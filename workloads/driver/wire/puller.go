@@ -14,50 +14,50 @@ import (
 )
 
 const (
-	defaultPullBatch = 32 // what a broker gives at most by default
+	defaultPullBatch = 32 // the default limit of brokers
 	pullSuspend      = 15 * time.Second
-	pullTimeout      = 30 * time.Second      // brokers look at waiting pulls every 5 s only
+	pullTimeout      = 30 * time.Second      // brokers check held pulls only every 5 s
 	pullBackoff      = 20 * time.Millisecond // short, because a late consumer would look like a slow broker
 )
 
-// errNotMoved is the error for an answer that would make the puller repeat the same
-// request for ever.
+// errNotMoved is the error for a response that would make the puller repeat the same request forever.
 var errNotMoved = errors.New("the broker says that the offset has moved to where it is")
 
-// puller reads one queue. While the messages of one pull are handled, the next pull is
-// outstanding.
+// puller reads one queue (Java: ProcessQueue and its PullRequest). It tracks unfinished messages in a window,
+// and never commits beyond the first of them. With prefetch, the next pull is outstanding while messages are
+// handled.
 type puller struct {
 	c             *consumer
 	q             protocol.MessageQueue
 	addr          atomic.Pointer[string]
 	stop          chan struct{}
 	halted        sync.Once
-	located       bool          // guarded by consumer.mu
+	located       bool          // the start offset is known; guarded by consumer.mu
 	predecessor   *puller       // the puller that had the queue until its offset was reset, or nil
-	orderlyResult chan bool     // if messages are handled one at a time: the current one is done
+	orderlyResult chan bool     // in sequential mode: whether the current message succeeded
 	emptied       chan struct{} // the window became empty
 	locked        chan struct{} // the lock was taken or renewed
 	lockedAt      atomic.Int64  // when the lock was last requested, nanoseconds since 1970
 
 	moved     chan struct{} // another master has the queue
-	next      int64         // where the next pull begins; only for run
-	pending   *pullBatch    // the outstanding pull; only for run
+	next      int64         // offset of the next pull; owned by run
+	pending   *pullBatch    // the outstanding pull; owned by run
 	header    protocol.PullMessageRequestHeader
 	responses chan *pullBatch
 
 	previous atomic.Int64 // offset of the last message fetched, -1 none; restart reads it
-	frontier int64        // one past the highest offset fetched, or where the puller began; only for run
+	frontier int64        // one past the highest offset fetched, or the start offset; owned by run
 
 	mu            sync.Mutex
 	window        []*pullBatch // batches that were passed to workers and are not finished, in order
 	spare         []*pullBatch
 	position      int64         // all messages below this offset were processed
 	lastCommitted int64         // position last committed, -1 never
-	commitDone    chan struct{} // closed once the current commit is answered; nil: there is none
+	commitDone    chan struct{} // closed when the outstanding commit ends; nil if there is none
 	active        int           // running handlers
 }
 
-// pullBatch is one answer to a pull.
+// pullBatch is one pull request and its result. It is reused.
 type pullBatch struct {
 	p        *puller
 	code     protocol.ResponseCode
@@ -143,8 +143,7 @@ func (p *puller) run() {
 	}
 }
 
-// awaitResponse waits for the answer to the outstanding pull. ok is false if the puller has
-// been stopped.
+// awaitResponse waits for the outstanding pull. ok is false if the puller has been stopped.
 func (p *puller) awaitResponse() (b *pullBatch, ok bool) {
 	for {
 		select {
@@ -160,8 +159,8 @@ func (p *puller) awaitResponse() (b *pullBatch, ok bool) {
 	}
 }
 
-// locate finds where the group goes on in the queue: at its committed offset or, if
-// there is none, at the first message or after the last one.
+// locate determines the start offset: the committed one, or else the beginning or end of the queue. It retries
+// until it succeeds, and returns false if the puller has been stopped.
 func (p *puller) locate() bool {
 	for !p.isLocated() {
 		offset, err := p.fetchStartOffset()
@@ -212,8 +211,8 @@ func (p *puller) fetchStartOffset() (int64, error) {
 	if p.c.cfg.FromLast && p.q.Topic == p.c.topics[0] {
 		return nodeAt(p.c.client, q.Addr).MaxOffset(ctx, q.header())
 	}
-	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull.
-	// Asking for the first offset needs the permission Get, which a consumer need not have.
+	// Like Java's client, begin at 0 and let the broker correct that in its response to the pull. Querying the
+	// minimum offset needs the permission Get, which a consumer may lack.
 	return 0, nil
 }
 
@@ -238,7 +237,7 @@ func (p *puller) awaitPredecessor() bool {
 	return true
 }
 
-// sendPull sends the next pull. p.answers always gets an answer, even if it is an error.
+// sendPull sends the next pull. Its result arrives on p.responses, even if it is an error.
 func (p *puller) sendPull() {
 	b := p.newBatch()
 	b.state.Store(pullPending)
@@ -263,7 +262,7 @@ func (p *puller) newBatch() *pullBatch {
 	return b
 }
 
-// complete copies the answer, in the reader of the connection.
+// complete copies the response. It runs on the connection's reader.
 func (b *pullBatch) complete(resp *protocol.Command, err error) {
 	if !b.state.CompareAndSwap(pullPending, pullCompleted) {
 		return
@@ -283,9 +282,8 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 	b.p.responses <- b // never blocks: only one pull is outstanding
 }
 
-// resumeOffset returns where to go on when the broker says that the offset has moved to
-// next. The log of a new master may end below offsets that the old one delivered.
-// Messages that still wait for a worker are then pulled again.
+// resumeOffset returns where to continue after PULL_OFFSET_MOVED to next. The log of a new master may end below
+// offsets that the old one delivered. Messages that still wait for a worker are then pulled again.
 func (p *puller) resumeOffset(next int64) int64 {
 	if next > p.header.QueueOffset {
 		return next
@@ -318,7 +316,7 @@ func (b *pullBatch) read(resp *protocol.Command) {
 	}
 }
 
-// accept advances after an answer, and returns how long to wait before the next pull.
+// accept advances past a response, and returns how long to wait before the next pull.
 func (p *puller) accept(b *pullBatch) (wait time.Duration) {
 	if b.err != nil {
 		p.handleFailure(b.err)
@@ -344,7 +342,7 @@ func (p *puller) recordFetches(b *pullBatch) {
 	p.previous.Store(previous)
 }
 
-// handleFailure does what is needed after a failed pull.
+// handleFailure reports a failed pull and triggers recovery.
 func (p *puller) handleFailure(err error) {
 	if p.stopped() {
 		return
@@ -362,7 +360,7 @@ func (p *puller) handleFailure(err error) {
 const (
 	pullPending int32 = iota
 	pullCompleted
-	pullAbandoned // another master has the queue: this answer is ignored
+	pullAbandoned // the queue has a new master, so the response is ignored
 )
 
 // setMaster makes the puller read the queue from another master. Its current pull may hang
@@ -373,8 +371,7 @@ func (p *puller) setMaster(addr string) {
 	}
 }
 
-// resendPull sends the pull to the new master, unless the old one has answered. Only run
-// calls it.
+// resendPull sends the pull to the new master, unless the old one has responded. Only run calls it.
 func (p *puller) resendPull() {
 	if p.pending.state.CompareAndSwap(pullPending, pullAbandoned) {
 		p.sendPull()

@@ -57,8 +57,8 @@ func (c *consumer) sendToBrokers(ctx context.Context, cmd *protocol.Command) (fa
 	})
 }
 
-// checkExpression asks the brokers to check an SQL expression, as RocketMQ's client
-// does: the answer to a heartbeat does not say whether an expression is wrong.
+// checkExpression makes the brokers validate an SQL expression, as Java's client does. A heartbeat with an
+// invalid expression would succeed.
 func (c *consumer) checkExpression(ctx context.Context) error {
 	if c.cfg.SQL == "" {
 		return nil
@@ -72,8 +72,8 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 	return nil
 }
 
-// fatalError returns an error if a broker refused the request, or if none answered. A
-// single broker that does not answer, perhaps only a slave, is no reason to fail.
+// fatalError returns an error if a broker rejected the request, or if none responded. One unreachable broker,
+// perhaps only a slave, is tolerated.
 func (c *consumer) fatalError(failed []error) error {
 	err := errors.Join(failed...)
 	if protocol.IsResponseError(err) || len(failed) == len(c.brokers()) {
@@ -87,7 +87,6 @@ func (c *consumer) heartbeat(ctx context.Context) error {
 	return errors.Join(c.sendToBrokers(ctx, c.heartbeatRequest())...)
 }
 
-// heartbeatRequest returns the heartbeat of a member.
 func (c *consumer) heartbeatRequest() *protocol.Command {
 	data := protocol.ConsumerData{
 		GroupName: c.cfg.Group, ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
@@ -119,8 +118,8 @@ func (c *consumer) brokers() []string {
 	return slices.Compact(out)
 }
 
-// rebalance looks up the routes and takes this member's share of the queues. If it
-// cannot learn who the other members are, it keeps the queues that it has.
+// rebalance looks up the routes and takes this member's share of the queues. If it cannot get the member list,
+// it keeps its current queues.
 func (c *consumer) rebalance(ctx context.Context) error {
 	for _, topic := range c.topics {
 		r, err := c.nameServers.route(ctx, topic)
@@ -129,7 +128,7 @@ func (c *consumer) rebalance(ctx context.Context) error {
 			c.routes[topic] = r
 		case topic == c.topics[0]:
 			return err
-		} // the retry topic appears after the first heartbeat, or never: until then it has no queues
+		} // the retry topic may not exist yet
 	}
 	queues := c.routes[c.topics[0]].readable
 	missing := c.seenBrokers.missing(queues, time.Now())
@@ -182,17 +181,16 @@ func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueu
 	return mine, nil
 }
 
-// assembled reports whether the group has enough members for this one to take queues.
-// Members that start together wait for each other before they take their first queues.
-// Otherwise the first one would take all queues, and would still read them beside the
-// others until it had heard of these.
+// assembled reports whether the group has enough members for this one to take queues. Members that start
+// together wait for each other. Otherwise the first one would take all queues, and consume duplicates until it
+// learned of the others.
 func (c *consumer) assembled(members int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.balanced || members >= c.cfg.Together || time.Since(c.started) > assemblyTimeout
 }
 
-// stragglerTimeout is how long to wait for the other brokers once one has answered.
+// stragglerTimeout is how long to wait for the other brokers once one has responded.
 const stragglerTimeout = time.Second
 
 // fanOut calls f for all addresses at the same time, so that a frozen broker does not
@@ -219,9 +217,9 @@ func fanOut(ctx context.Context, left time.Duration, addrs iter.Seq[string], f f
 	return failed
 }
 
-// members returns all clients of the group that any broker knows. Asking one broker is
-// not enough. After a restart it knows only clients that have sent a heartbeat since,
-// and a member that takes the queues of the others would read them twice.
+// members returns the union of the group's members over all brokers. One broker is not enough: after a restart
+// it knows only the clients that have sent a heartbeat since, and a member that took the others' queues would
+// consume duplicates.
 func (c *consumer) members(ctx context.Context, brokers []string) ([]string, error) {
 	var mu sync.Mutex
 	var ids []string
@@ -239,9 +237,8 @@ func (c *consumer) members(ctx context.Context, brokers []string) ([]string, err
 	return slices.Compact(ids), nil
 }
 
-// allocateAveragely is RocketMQ's AllocateMessageQueueAveragely. Queues and members are sorted.
-// Each member gets queues that follow each other, and the first members get one more if
-// needed.
+// allocateAveragely is Java's AllocateMessageQueueAveragely. Queues and members are sorted. Each member gets
+// consecutive queues, and the first members get one more if there is a remainder.
 func allocateAveragely(queues []routedQueue, members []string, me string) []routedQueue {
 	index := slices.Index(members, me)
 	if index < 0 || len(queues) == 0 {
@@ -255,9 +252,9 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 	return queues[from : from+share]
 }
 
-// updateAssignment starts pullers for new queues and stops those of queues that this member has
-// lost. If a queue comes back while it is still being given away, its new puller starts
-// after that. Queues of brokers without a master are kept for now.
+// updateAssignment starts pullers for new queues and releases the queues that this member has lost. A queue
+// that comes back during its release is started after that. Queues of the missing brokers, which have no
+// master, are kept.
 func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, missing map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -274,7 +271,7 @@ func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, 
 		}
 		delete(c.owned, q)
 		c.releasing[q] = true
-		p.halt() // at once: another member may have begun with the queue
+		p.halt() // immediately: another member may already consume the queue
 		c.releases.Go(p.release)
 	}
 	for q, t := range mine {
@@ -292,8 +289,7 @@ func (c *consumer) start(p *puller) {
 	c.loops.Go(p.run)
 }
 
-// restart makes the queue of p go on from another offset at once. Messages that are
-// being handled are not committed any more.
+// restart replaces p with a puller that starts at offset. Messages that p is still handling are not committed.
 func (c *consumer) restart(p *puller, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

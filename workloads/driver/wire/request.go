@@ -13,8 +13,8 @@ import (
 // requestTick is how late the timeout of a request may be noticed.
 const requestTick = 10 * time.Millisecond
 
-// pendingRequests has a producer's requests that wait for their replies, by correlation id.
-// The broker sends the reply as a separate command, perhaps before it answers the send.
+// pendingRequests tracks a producer's request-reply messages by correlation id (Java: RequestFutureHolder). The
+// broker pushes the reply as a separate command, possibly before it responds to the send.
 type pendingRequests struct {
 	mu      sync.Mutex
 	waiting map[string]*pendingRequest
@@ -25,13 +25,12 @@ type pendingRequests struct {
 type pendingRequest struct {
 	c        *sendCall
 	deadline time.Time
-	stored   bool // the broker has answered the send, with res
+	stored   bool // the send has completed with res
 	replied  bool
 	res      driver.Result
 }
 
-// add makes the call a request. It appends the properties that RocketMQ's client sets
-// for one.
+// add registers a call as a request, and appends the properties that Java's client sets for one.
 func (q *pendingRequests) add(c *sendCall, b []byte) []byte {
 	c.correlationID = protocol.NewUniqKey()
 	q.mu.Lock()
@@ -55,8 +54,8 @@ func (q *pendingRequests) drop(c *sendCall) {
 	}
 }
 
-// onSendResult handles the answer to the send. If the message was not stored as asked, this
-// ends the request, unless the reply is there already.
+// onSendResult handles the response to the send. It ends the request if the send failed or the reply has
+// already arrived.
 func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	q.mu.Lock()
 	r := q.waiting[c.correlationID]
@@ -74,7 +73,7 @@ func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	}
 }
 
-// onReply handles a reply that a broker passes on.
+// onReply handles PUSH_REPLY_MESSAGE_TO_CLIENT.
 func (p *producer) onReply(r *remoting.Request) {
 	var h protocol.ReplyMessageRequestHeader
 	_ = h.Decode(r.Fields) // only the properties are needed
@@ -84,8 +83,8 @@ func (p *producer) onReply(r *remoting.Request) {
 	p.requests.reply(id)
 }
 
-// reply ends the request with this id, or records that its reply is there. A reply
-// without a request came too late, and is ignored.
+// reply ends the request with this id, or records that its reply has arrived early. A reply for an expired
+// request is ignored.
 func (q *pendingRequests) reply(id string) {
 	q.mu.Lock()
 	r := q.waiting[id]

@@ -82,19 +82,16 @@ func routedQueues(topic, broker, addr string, n int32) []routedQueue {
 
 func compareQueues(a, b routedQueue) int { return a.Compare(b.MessageQueue) }
 
-// How clients follow when the masters of their topic change. RocketMQ's clients ask for
-// routes every half minute, which takes up most of the time of a failover. This driver
-// notices a change at once, so that it measures only the time that the brokers need.
-
 // masterAbsenceLimit is how long a client looks for the new master of a broker. After that it
 // regards the broker as removed.
 const masterAbsenceLimit = time.Minute
 
-// errNoMaster says that some queues of a topic have no master at the moment.
+// errNoMaster means that some queues of a topic currently have no master.
 var errNoMaster = errors.New("a broker of the topic has no master")
 
-// routeWatchers tells all clients of a driver when the masters of a topic have changed, as
-// soon as one of them has learned it from the route.
+// routeWatchers notifies all clients of a driver as soon as one of them sees that the masters of a topic have
+// changed. Java's clients refresh routes every 30 s, which would dominate a failover. Reacting at once lets
+// this driver measure only the time that the brokers need.
 type routeWatchers struct {
 	mu       sync.Mutex
 	masters  map[string]string            // by topic
@@ -116,8 +113,7 @@ func (w *routeWatchers) remove(topic string, c chan<- struct{}) {
 	w.channels[topic] = slices.DeleteFunc(w.channels[topic], func(other chan<- struct{}) bool { return other == c })
 }
 
-// observe compares the masters in a route with those before, and tells the watchers of a
-// change.
+// observe notifies the watchers of topic if the masters in r differ from the last ones.
 func (w *routeWatchers) observe(topic string, r *route) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -134,12 +130,11 @@ func (w *routeWatchers) observe(topic string, r *route) {
 	}
 }
 
-// brokerLastSeen has the brokers of a topic, and when each last had a master.
+// brokerLastSeen records when each broker name of a topic last had a master.
 type brokerLastSeen map[string]time.Time
 
-// missing returns the brokers that recently had queues of the topic and have none now,
-// because their master is gone. While there are any, the client soon asks for the route
-// again.
+// missing returns the brokers that recently had queues of the topic and now have no master. While there are
+// any, the client keeps polling the route.
 func (m brokerLastSeen) missing(queues []routedQueue, now time.Time) map[string]bool {
 	for i := range queues {
 		m[queues[i].BrokerName] = now
@@ -162,7 +157,8 @@ func (q routedQueue) header() *protocol.TopicQueueRequestHeader {
 	return &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName}
 }
 
-// nameServers asks the name servers, one after the other until one answers.
+// nameServers looks up routes with failover between name servers. It also holds what the clients of a driver
+// share: route watchers, log and error reporting.
 type nameServers struct {
 	addrs   []string
 	client  *remoting.Client
@@ -189,8 +185,8 @@ func newNameServers(opts *Options) (*nameServers, error) {
 	return &nameServers{addrs: opts.NameServers, client: opts.client(0), log: opts.Log, cluster: opts.Cluster}, nil
 }
 
-// invoke sends a request to one name server after the other, until one answers. A refusal
-// is an answer as well. A name server that does not answer is asked last from then on.
+// invoke tries the name servers in turn until one responds, even with an error code. One that does not respond
+// is tried last from then on.
 func (n *nameServers) invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 	var failed error
 	for left := len(n.addrs); left > 0 && (failed == nil || ctx.Err() == nil); left-- {
@@ -205,8 +201,8 @@ func (n *nameServers) invoke(ctx context.Context, cmd *protocol.Command) (*proto
 	return nil, failed
 }
 
-// invokeOne asks one name server. It may take its share of the remaining time, so that the
-// others can be asked as well.
+// invokeOne limits a request to its share of the remaining time, so that the other name servers can still be
+// tried.
 func (n *nameServers) invokeOne(ctx context.Context, addr string, left int, cmd *protocol.Command) (*protocol.Command, error) {
 	if left > 1 {
 		limit := requestTimeout
@@ -220,7 +216,7 @@ func (n *nameServers) invokeOne(ctx context.Context, addr string, left int, cmd 
 	return invoke(ctx, n.client, addr, cmd)
 }
 
-// route asks for the route of a topic.
+// route looks up the route of a topic, and notifies the watchers of a change.
 func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
 	data, err := admin.New(n.invoke).Route(ctx, topic)
 	if err != nil {

@@ -14,15 +14,14 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-// sendCall is one send in flight. It is kept with its message, so that sending allocates
-// nothing. It is small, because it is written by the processor that sends and read by
-// the one that gets the answer.
+// sendCall is one outstanding send. It is cached in its message, so that sending does not allocate. It is kept
+// small, because one CPU writes it and another, which receives the response, reads it.
 type sendCall struct {
 	p             *producer
 	m             *driver.Message
 	to            writeQueue
 	done          remoting.Callback
-	correlationID string // correlation id, "" for none
+	correlationID string // of a request-reply message, else ""
 }
 
 // callOf returns the call of m, or makes one.
@@ -37,8 +36,8 @@ func (p *producer) callOf(m *driver.Message) *sendCall {
 	return c
 }
 
-// complete receives the answer, in the reader of the connection. For a half message or
-// a request more follows.
+// complete handles the response. It runs on the connection's reader. A half message or a request-reply message
+// is not finished yet.
 func (c *sendCall) complete(resp *protocol.Command, err error) {
 	var response protocol.SendMessageResponseHeader
 	res := c.result(resp, &response, err)
@@ -68,10 +67,10 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 		if err := response.Decode(resp.Fields); err == nil {
 			res.Queue, res.Offset = response.QueueID, response.QueueOffset
 			if c.m.DelayLevel > 0 || !c.m.DeliverAt.IsZero() {
-				res.Offset = -1 // the answer has its offset in the queue of delayed messages
+				res.Offset = -1 // the response has the offset in the delay queue
 			}
 		}
-	case driver.Rejected, driver.Busy: // a master that has become a slave says that it is busy
+	case driver.Rejected, driver.Busy: // a master that has become a slave reports busy
 		c.p.requestRoute()
 	}
 	return res
@@ -95,8 +94,8 @@ func (c *sendCall) finish(r driver.Result) {
 	p.inFlight.end()
 }
 
-// requestBuffer has the buffers in which a send request is built. It is reused for many sends,
-// so that it stays in the processor's cache.
+// requestBuffer is the memory in which a send request is built. It is pooled, so that it stays in the CPU
+// cache.
 type requestBuffer struct {
 	command protocol.Command
 	header  protocol.TemplateSend
@@ -109,7 +108,7 @@ var requestBuffers = sync.Pool{New: func() any { return new(requestBuffer) }}
 // defaultProperties are the properties of a message that has none of its own.
 const defaultProperties = protocol.PropWait + "\x01true\x02"
 
-// fill builds the request of a call. It is valid until the form is filled again.
+// fill builds the request of a call, which is valid until the next fill.
 func (f *requestBuffer) fill(c *sendCall) error {
 	m := c.m
 	f.header = protocol.TemplateSend{SendTemplate: c.to.single, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(), Properties: defaultProperties}
@@ -126,7 +125,7 @@ func (f *requestBuffer) fill(c *sendCall) error {
 	return nil
 }
 
-// properties returns the properties of a message; nil if there are only waits.
+// properties encodes the properties of a message. It returns nil if defaultProperties will do.
 func (f *requestBuffer) properties(c *sendCall) []byte {
 	m := c.m
 	plain := m.Key == "" && m.Tag == "" && len(m.Properties) == 0 && m.DelayLevel <= 0

@@ -16,7 +16,7 @@ const (
 	orderlyRetryDelay = time.Second     // RocketMQ's suspendCurrentQueueTimeMillis
 )
 
-// consumeStrategy says how the messages of a queue are handled. It depends on the mode.
+// consumeStrategy determines how the messages of a queue are handled in one consumer mode.
 type consumeStrategy struct {
 	// deliver passes a batch to the workers. It returns false if the puller has been
 	// stopped.
@@ -43,11 +43,11 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 	return w
 }
 
-// retryLocally makes a failed message be handled again, passes gives it up.
+// retryLocally and skipMessage are values for consumeStrategy.onFailure.
 func retryLocally(*puller, *protocol.Message) bool { return false }
 func skipMessage(*puller, *protocol.Message) bool  { return true }
 
-// messageSource is where workers get messages: an answer to a pull or a pop.
+// messageSource is the result of a pull or a pop, as workers see it.
 type messageSource interface {
 	begin() bool // a worker may start on a message
 	// fill fills r from message i, and returns the message and the address of its broker.
@@ -61,7 +61,7 @@ type workItem struct {
 	i    int
 }
 
-// runWorker is a worker: it calls the handler for one message after the other.
+// runWorker calls the handler for one message at a time until the consumer is closed.
 func (c *consumer) runWorker() {
 	var r driver.Received
 	for {
@@ -171,7 +171,7 @@ func (p *puller) deadLetterIfExhausted(b *pullBatch, i int) bool {
 	return false
 }
 
-// sendBack asks the broker to deliver m again later.
+// sendBack returns m to the broker for a retry, and reports whether that succeeded.
 func (p *puller) sendBack(m *protocol.Message) bool {
 	for range sendBackTries {
 		err := p.c.sendBack(*p.addr.Load(), p.q.BrokerName, m, m.Topic, 0)

@@ -8,11 +8,11 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// checkProperty is a property of half messages. It has the answer for the broker when
-// it asks about the transaction, because it may ask another producer of the group.
+// checkProperty is a property of half messages that holds the result of a transaction check. It is stored in
+// the message, because the broker may send the check to another producer of the group.
 const checkProperty = "rmqbench-check"
 
-// actions are the names of the actions in checkProperty, and what END_TRANSACTION calls them.
+// actions has, for each action, its name in checkProperty and its flag in END_TRANSACTION.
 var actions = [...]struct {
 	name string
 	flag int32
@@ -30,7 +30,7 @@ func actionNamed(name string) driver.TxAction {
 	return driver.TxNone
 }
 
-// appendTransaction appends what makes a message a half message.
+// appendTransaction appends the properties of a half message.
 func appendTransaction(b []byte, group string, check driver.TxAction) []byte {
 	b = appendUniqKey(b)
 	b = protocol.AppendProperty(b, protocol.PropTransactionPrepared, "true")
@@ -41,8 +41,8 @@ func appendTransaction(b []byte, group string, check driver.TxAction) []byte {
 	return b
 }
 
-// endTransaction commits or rolls back once the broker has the half message. Like RocketMQ's
-// client, it rolls back if the half message was not stored as safely as asked.
+// endTransaction commits or rolls back once the broker has the half message. Like Java's client, it rolls back
+// if the half message missed its flush or replication guarantee.
 func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMessageResponseHeader) {
 	action := c.m.Transaction
 	switch res.Outcome {
@@ -81,8 +81,8 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 	}
 }
 
-// unresolvedResult is the result of a half message whose commit or rollback did not reach the
-// broker or was refused. What becomes of it is decided when the broker asks.
+// unresolvedResult is the result of a half message whose commit or rollback failed. A later transaction check
+// decides its fate.
 func unresolvedResult(res driver.Result, err error) driver.Result {
 	res.Remark = err.Error()
 	if res.Outcome == driver.Acked {
@@ -93,8 +93,8 @@ func unresolvedResult(res driver.Result, err error) driver.Result {
 	return res
 }
 
-// onCheckTransaction answers the broker's question about a half message. The answer is in the
-// message itself. If it is TxUnknown, check does not answer.
+// onCheckTransaction handles CHECK_TRANSACTION_STATE according to the message's checkProperty. For TxUnknown it
+// sends nothing.
 func (p *producer) onCheckTransaction(r *remoting.Request) {
 	defer r.Ignore()
 	var m protocol.Message

@@ -12,8 +12,8 @@ import (
 // releaseTimeout is how long a member that loses a queue waits for running handlers.
 const releaseTimeout = time.Second
 
-// A pause fills the window with many small batches. Only a few are kept for reuse,
-// because each grows to the largest answer that it ever had.
+// A pause fills the window with many small batches. Only a few are kept for reuse, because each keeps the
+// buffer of its largest response.
 const (
 	maxSpare     = 8
 	maxSpareSize = 1 << 20
@@ -55,7 +55,7 @@ func (p *puller) processedOffset() int64 {
 	return p.processedOffsetLocked()
 }
 
-// processedOffsetLocked is like processed, for callers that hold p.mu.
+// processedOffsetLocked is processedOffset for callers that hold p.mu.
 func (p *puller) processedOffsetLocked() int64 {
 	if len(p.window) == 0 {
 		return p.position
@@ -128,16 +128,15 @@ func (p *puller) markDone(b *pullBatch, i int) {
 	p.markDoneLocked(b, i)
 }
 
-// markDoneLocked is like settled, for callers that hold p.mu.
+// markDoneLocked is markDone for callers that hold p.mu.
 func (p *puller) markDoneLocked(b *pullBatch, i int) {
 	b.finished[i] = true
 	b.left--
 	p.advance()
 }
 
-// commit sends the group's offset to the broker, without waiting for the answer. A
-// broker may handle two commits in the wrong order, and the last one counts. So a queue
-// has only one commit outstanding, and pulls do not commit.
+// commit sends the group's offset to the broker without waiting. A broker may handle two commits out of order,
+// and the last one wins. So a queue has only one commit outstanding, and pulls do not commit.
 func (p *puller) commit() {
 	at, done := p.beginCommit()
 	if done == nil {
@@ -157,8 +156,8 @@ func (p *puller) commit() {
 	}
 }
 
-// beginCommit begins a commit if there is something new and no other commit is
-// outstanding. It returns the channel that committed closes, or nil.
+// beginCommit starts a commit if the offset has changed and no other commit is outstanding. It returns the
+// channel that endCommit closes, or nil.
 func (p *puller) beginCommit() (at int64, done chan struct{}) {
 	located := p.isLocated()
 	p.mu.Lock()
@@ -170,7 +169,6 @@ func (p *puller) beginCommit() (at int64, done chan struct{}) {
 	return at, p.commitDone
 }
 
-// endCommit ends a commit.
 func (p *puller) endCommit(at int64, ok bool, done chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,7 +194,7 @@ func (p *puller) commitNow(ctx context.Context) error {
 	return nil
 }
 
-// awaitCommit waits for the answer to the outstanding commit.
+// awaitCommit waits for the outstanding commit, if any.
 func (p *puller) awaitCommit(ctx context.Context) error {
 	p.mu.Lock()
 	done := p.commitDone
@@ -212,9 +210,8 @@ func (p *puller) awaitCommit(ctx context.Context) error {
 	}
 }
 
-// release gives the queue to another member. It waits for running handlers and then
-// commits, so that the other member begins after their messages. An orderly queue is
-// not given away before that.
+// release hands the queue over to another member. It waits for running handlers and then commits, so that the
+// other member starts after their messages. An ordered queue stays locked until then.
 func (p *puller) release() {
 	p.halt()
 	p.awaitIdle()
@@ -229,8 +226,8 @@ func (p *puller) release() {
 	signal(p.c.needRebalance) // the queue may belong to this member again
 }
 
-// awaitIdle waits for running handlers. The time is bounded unless the queue is
-// orderly, and also when the consumer is being closed.
+// awaitIdle waits for running handlers, for at most releaseTimeout. For an ordered queue that limit applies
+// only once the consumer is being closed.
 func (p *puller) awaitIdle() {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()

@@ -1,14 +1,16 @@
-// Package wire is rmqbench's own driver. It uses the remoting protocol directly, with
-// many requests in flight, and so measures the broker and not a client library. It also
-// has the Admin that the engine uses with every driver.
+// Package wire is rmqbench's own driver. It speaks the remoting protocol directly, with many requests in
+// flight, so that it measures the broker and not a client library. Its Admin serves the engine with every
+// driver.
 //
-// A producer has one connection to each broker. It sends V2 requests with the binary
-// header, keeps many in flight, and never repeats one. When a send fails, it looks up
-// the route at once.
+// A producer has one connection to each broker. It sends V2 requests with the binary header, does not allocate
+// for them, and never retries: each message gets exactly one result. After a failed send it refreshes the route
+// at once. Results are reported on the connection's reader, so callbacks must not block.
 //
-// A consumer is a full member of its group. It sends heartbeats, takes part in
-// rebalancing, pulls with long polling, commits offsets, and sends failed messages
-// back. It can also consume in order, by broadcasting, in batches, or by popping.
+// A consumer is a full member of its group, and can share one with Java's consumers. It sends heartbeats,
+// rebalances, pulls with long polling, commits offsets and sends failed messages back. It never commits beyond
+// an unfinished message. Ordered, broadcast, pull and POP modes are supported too.
+//
+// Driver and Admin are safe for concurrent use.
 package wire
 
 import (
@@ -98,7 +100,7 @@ func (o *Options) clientWithEncoding(e protocol.Encoding, inFlight int) *remotin
 	})
 }
 
-// invoke sends a request to addr. Any answer but success is an error.
+// invoke sends a request to addr. Any response code but success is an error.
 func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	resp, err := cl.Invoke(ctx, addr, cmd)
 	if err != nil {

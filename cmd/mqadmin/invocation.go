@@ -20,20 +20,20 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// invocation is one use of a command.
+// invocation is the state of one run of a command: its options, output and connections.
 type invocation struct {
 	options
 	ctx             context.Context
 	out             *bufio.Writer
 	errOut          io.Writer
 	jvmProperties   map[string]string // properties of the JVM that Java's tool would run in
-	nameServers     []string          // name servers; see resolveNameServers
-	firstNameServer int               // the one of them that is asked first
+	nameServers     []string          // see resolveNameServers
+	firstNameServer int               // index of the one to try first
 	client          *remoting.Client
 	signer          *protocol.Credentials // nil: requests are not signed
 }
 
-// requestTimeout is how long a node may take to answer. Tests raise it.
+// requestTimeout is the default timeout of a request. Tests raise it.
 var requestTimeout = 5 * time.Second
 
 func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.Writer) (*invocation, error) {
@@ -55,13 +55,13 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 	})}, nil
 }
 
-// loadCredentials reads accessKey and secretKey from conf/tools.yml of RocketMQ's
-// folder, as Java's tool does. Without them requests are not signed.
-func loadCredentials(brokerAddr string) (*protocol.Credentials, error) {
-	if brokerAddr == "" {
+// loadCredentials reads accessKey and secretKey from conf/tools.yml in RocketMQ's home directory, as Java's
+// tool does. It returns nil if there are none.
+func loadCredentials(home string) (*protocol.Credentials, error) {
+	if home == "" {
 		return nil, nil
 	}
-	path := filepath.Join(brokerAddr, "conf", "tools.yml")
+	path := filepath.Join(home, "conf", "tools.yml")
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -82,7 +82,6 @@ func loadCredentials(brokerAddr string) (*protocol.Credentials, error) {
 	return &protocol.Credentials{AccessKey: file.AccessKey, SecretKey: file.SecretKey, Bound: true}, nil
 }
 
-// printf writes to standard output.
 func (c *invocation) printf(format string, args ...any) { fmt.Fprintf(c.out, format, args...) }
 
 // confirm prints a message if err is nil, and returns err.
@@ -108,12 +107,12 @@ func (c *invocation) slowNode(addr string, timeout time.Duration) admin.Client {
 // successOnly is the only response code that administrative requests accept.
 var successOnly = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
-// invoke sends a command to one node. An answer with an unexpected code is a *protocol.ResponseError.
+// invoke sends a request to one node. A response code that is not in expected yields a *protocol.ResponseError.
 func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
-	_ = c.out.Flush() // whoever waits sees what is known so far; an error is still there at the end
+	_ = c.out.Flush() // show the output so far while waiting; a write error is reported at the end
 	resp, err := c.client.Invoke(ctx, addr, cmd)
 	if err != nil {
-		return nil, fmt.Errorf("asking %w", err) // it begins with the address
+		return nil, fmt.Errorf("asking %w", err) // err begins with the address
 	}
 	if _, ok := expected[resp.Status]; !ok {
 		return nil, fmt.Errorf("%s refuses with %w", addr, resp.Err())
@@ -121,8 +120,7 @@ func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Comm
 	return resp, c.signer.Unseal(resp)
 }
 
-// resolveNameServers asks an address server for the name servers if nobody has named them, and
-// fails if there are none.
+// resolveNameServers queries the address server if no name servers were given, and fails if there are none.
 func (c *invocation) resolveNameServers() error {
 	if len(c.nameServers) > 0 {
 		return nil
@@ -159,7 +157,7 @@ func (c *invocation) invokeNameServer(ctx context.Context, request *protocol.Com
 	return nil, failed
 }
 
-// forEach runs f for all items, even if it fails for some.
+// forEach calls f for all items, even if some calls fail, and joins the errors.
 func forEach[T any](all []T, f func(T) error) error {
 	var failed error
 	for _, one := range all {
@@ -168,8 +166,8 @@ func forEach[T any](all []T, f func(T) error) error {
 	return failed
 }
 
-// sendToTargets sends a request to the chosen brokers. It prints done, with %s for the address,
-// for each broker that succeeds.
+// sendToTargets sends a request to the target brokers. For each one that succeeds it prints done, with %s for
+// the address.
 func (c *invocation) sendToTargets(slaves bool, done string, request *protocol.Command) error {
 	return c.forTargets(slaves, func(addr string) error { return c.confirm(c.exec(c.node(addr), request), done, addr) })
 }
@@ -180,7 +178,7 @@ func (c *invocation) exec(node admin.Client, request *protocol.Command) error {
 	return err
 }
 
-// repeatAtInterval runs f, with -i again each so many seconds.
+// repeatAtInterval calls f once, or with -i repeatedly.
 func (c *invocation) repeatAtInterval(f func() error) error {
 	if !c.has("i") {
 		return f()
@@ -188,8 +186,8 @@ func (c *invocation) repeatAtInterval(f func() error) error {
 	return c.runEvery(c.int64("i", 0), f)
 }
 
-// runEvery runs f until the command is interrupted. That a node does not answer is no
-// reason to end: it may be what is waited for.
+// runEvery calls f until the command is interrupted. Errors are printed and do not end the loop, because the
+// user may be waiting for a node to come back.
 func (c *invocation) runEvery(seconds int64, f func() error) error {
 	for c.ctx.Err() == nil {
 		err := f()
