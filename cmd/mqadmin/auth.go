@@ -16,8 +16,8 @@ import (
 // copyFlags are the flags of copyUser and copyAcl. Brokers do not share users and access control lists, so
 // commands that change them also go to slaves, while commands that show them query masters.
 var copyFlags = flags{
-	{"f", "fromBroker", "`HOST:PORT` of the broker that has them", required},
-	{"t", "toBroker", "`HOST:PORT` of the broker that is to have them", required},
+	{"f", "fromBroker", "`HOST:PORT` of the source broker", required},
+	{"t", "toBroker", "`HOST:PORT` of the target broker", required},
 }
 
 var (
@@ -26,10 +26,10 @@ var (
 	subjectFlag  = flag{"s", "subject", "the user, as User:NAME", required}
 	aclFlags     = slices.Concat(brokerOrAllFlags, flags{
 		subjectFlag,
-		{"r", "resources", "what it is about, with commas: Topic:NAME, Group:BEGIN*, Cluster:* or * for everything", required},
-		{"a", "actions", "what is done with it, with commas: Pub, Sub, Create, Update, Delete, Get, List or All", required},
+		{"r", "resources", "resources, separated by commas: Topic:NAME, Group:BEGIN*, Cluster:* or * for everything", required},
+		{"a", "actions", "actions, separated by commas: Pub, Sub, Create, Update, Delete, Get, List or All", required},
 		{"d", "decision", "Allow or Deny", required},
-		{"i", "sourceIp", "only from these addresses or networks, with commas", 0},
+		{"i", "sourceIp", "only from these addresses or networks, separated by commas", 0},
 	})
 )
 
@@ -37,29 +37,29 @@ var userCommands = []command{
 	{name: "createUser", summary: "create a user", flags: slices.Concat(brokerOrAllFlags, flags{
 		usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
 	}), run: createUser},
-	{name: "updateUser", summary: "change a user; what is not given stays", flags: slices.Concat(brokerOrAllFlags, flags{
+	{name: "updateUser", summary: "change a user; omitted settings are kept", flags: slices.Concat(brokerOrAllFlags, flags{
 		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf}, {"s", "userStatus", "enable or disable", anyOf},
 	}), run: updateUser},
 	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
 	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
 	{name: "listUser", summary: "show users, with their passwords", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"f", "filter", "only names with this in them", 0},
+		{"f", "filter", "only names that contain this text", 0},
 	}), run: listUser},
 	{name: "copyUser", summary: "copy users from one broker to another", flags: slices.Concat(copyFlags, flags{
-		{"u", "usernames", "only these, with commas", 0},
+		{"u", "usernames", "only these, separated by commas", 0},
 	}), run: copyUser},
-	{name: "createAcl", summary: "add rules on what a user may do", flags: aclFlags, run: putACLCommand("create", admin.Client.CreateACL)},
-	{name: "updateAcl", summary: "replace the rules of a user on these resources", flags: aclFlags, run: putACLCommand("update", admin.Client.UpdateACL)},
-	{name: "deleteAcl", summary: "delete the rules of a user, or those on some resources", flags: slices.Concat(brokerOrAllFlags, flags{
-		subjectFlag, {"r", "resources", "only the rules on these resources, with commas", 0},
+	{name: "createAcl", summary: "add entries to the access control list of a user", flags: aclFlags, run: putACLCommand("create", admin.Client.CreateACL)},
+	{name: "updateAcl", summary: "replace the entries of a user for these resources", flags: aclFlags, run: putACLCommand("update", admin.Client.UpdateACL)},
+	{name: "deleteAcl", summary: "delete the access control list of a user, or its entries for some resources", flags: slices.Concat(brokerOrAllFlags, flags{
+		subjectFlag, {"r", "resources", "only the rules on these resources, separated by commas", 0},
 	}), run: deleteACL},
-	{name: "getAcl", summary: "show what a user may do", flags: slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
-	{name: "listAcl", summary: "show what users may do", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"s", "subject", "only subjects with this in them", 0},
-		{"r", "resource", "only resources with this in them", 0},
+	{name: "getAcl", summary: "show the access control list of a user", flags: slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
+	{name: "listAcl", summary: "show access control lists", flags: slices.Concat(brokerOrMastersFlags, flags{
+		{"s", "subject", "only subjects that contain this text", 0},
+		{"r", "resource", "only resources that contain this text", 0},
 	}), run: listACL},
 	{name: "copyAcl", summary: "copy access control lists from one broker to another", flags: slices.Concat(copyFlags, flags{
-		{"s", "subjects", "only of these, with commas", 0},
+		{"s", "subjects", "only of these, separated by commas", 0},
 	}), run: copyACL},
 	{name: "updateAclConfig", summary: "create or change an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
 		{"a", "accessKey", "name of the account", required},
@@ -67,15 +67,15 @@ var userCommands = []command{
 		{"w", "whiteRemoteAddress", "addresses from which it needs no signature", 0},
 		{"i", "defaultTopicPerm", "for topics that are not named: DENY, PUB, SUB or PUB|SUB", 0},
 		{"u", "defaultGroupPerm", "the same for groups", 0},
-		{"t", "topicPerms", "what it may do with topics, such as a=DENY,b=SUB", 0},
-		{"g", "groupPerms", "the same with groups", 0},
+		{"t", "topicPerms", "permissions for topics, such as a=DENY,b=SUB", 0},
+		{"g", "groupPerms", "permissions for groups", 0},
 		{"m", "admin", "true: it may do everything", boolValue},
 	}), run: updateACLConfig},
 	{name: "deleteAclConfig", alias: "deleteAccessConfig", summary: "delete an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
 		{"a", "accessKey", "name of the account", required},
 	}), run: deleteACLConfig},
 	{name: "updateGlobalWhiteAddr", summary: "set the addresses from which brokers with aclEnable accept requests without a signature", flags: slices.Concat(brokerOrAllFlags, flags{
-		{"g", "globalWhiteRemoteAddresses", "addresses, with commas, such as 10.10.103.*", required},
+		{"g", "globalWhiteRemoteAddresses", "addresses, separated by commas, such as 10.10.103.*", required},
 		{"p", "aclFileFullPath", "the file of the broker to write them to", 0},
 	}), run: updateGlobalWhiteAddr},
 }
@@ -179,7 +179,7 @@ func copyUser(c *invocation) error {
 		case user.Username == "":
 			return fmt.Errorf("%s has no user %s", from, name)
 		case user.Password == "": // an existing user on the target would keep its old password
-			return fmt.Errorf("%s tells the password of %s to superusers only", from, name)
+			return fmt.Errorf("%s shows the password of %s to superusers only", from, name)
 		}
 		old, err := c.node(to).User(c.ctx, name)
 		if err != nil {
@@ -223,7 +223,7 @@ func deleteACL(c *invocation) error {
 	resources := strings.Split(c.options["r"], ",")
 	for i, r := range resources {
 		if resources[i] = protocol.Trim(r); !resourcePattern.MatchString(resources[i]) {
-			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, with commas", c.options["r"])
+			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, separated by commas", c.options["r"])
 		}
 	}
 	return c.forTargets(true, func(addr string) error {

@@ -27,7 +27,7 @@ func TestUsers(t *testing.T) {
 		{"listUser -b SECOND", 0, `^#UserName .*\nbob {15}hidden {18}null {20}null {18}\n$`},
 		{"copyUser -f FIRST -t SECOND", 0, `^copy user of ann .*\ncopy user of bob .*\n$`},
 		{"updateUser -b SECOND -u bob -s disable", 0, exactly("update user to SECOND success.\n")},
-		{"copyUser -f SECOND -t FIRST -u bob", 1, exactly("mqadmin: SECOND tells the password of bob to superusers only\n")},
+		{"copyUser -f SECOND -t FIRST -u bob", 1, exactly("mqadmin: SECOND shows the password of bob to superusers only\n")},
 		{"deleteUser -b SECOND -u ann", 0, exactly("delete user to SECOND success.\n")},
 		{"listUser -b SECOND", 0, `^#UserName .*\nbob {15}null {20}null {20}disable {15}\n$`},
 

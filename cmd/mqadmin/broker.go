@@ -21,7 +21,7 @@ var optionalTargetFlags = flags{
 
 var (
 	coldGroupFlag = flag{"g", "consumerGroup", "consumer group", required}
-	intervalFlag  = flag{"i", "interval", "repeat every so many seconds, until interrupted", int32Value}
+	intervalFlag  = flag{"i", "interval", "repeat at this interval in seconds, until interrupted", int32Value}
 )
 
 var brokerCommands = []command{
@@ -29,12 +29,12 @@ var brokerCommands = []command{
 		{"a", "updateAllBroker", "with any value: the slaves of the cluster too", 0},
 	}, settingFlags), run: updateBrokerConfig},
 	{name: "getBrokerConfig", summary: "show the settings of brokers", flags: brokerOrClusterFlags, run: getBrokerConfig},
-	{name: "brokerStatus", summary: "show what brokers tell of their state", flags: brokerOrAllFlags, run: brokerStatus},
-	{name: "brokerConsumeStats", summary: "show how far the consumer groups of a broker are, queue by queue", flags: flags{
+	{name: "brokerStatus", summary: "show the runtime information of brokers", flags: brokerOrAllFlags, run: brokerStatus},
+	{name: "brokerConsumeStats", summary: "show the offsets and lag of all consumer groups on a broker, by queue", flags: flags{
 		{"b", "brokerAddr", "`HOST:PORT` of the broker", required},
-		{"t", "timeoutMillis", "how long the broker may take; default: 50000", int32Value},
+		{"t", "timeoutMillis", "timeout in ms; default: 50000", int32Value},
 		{"l", "level", "leave out queues with a smaller backlog; default: 0", int64Value},
-		{"o", "order", "true: only topics in order", boolValue},
+		{"o", "order", "true: only ordered topics", boolValue},
 	}, run: brokerConsumeStats},
 	{name: "sendMsgStatus", summary: "send messages to a broker and show how long each takes", flags: flags{
 		{"b", "brokerName", "name of the broker, and of the topic that the messages go to", required},
@@ -44,32 +44,32 @@ var brokerCommands = []command{
 	{name: "cleanExpiredCQ", summary: "delete consume queues whose messages are all gone", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanExpiredConsumeQueue)},
 	{name: "deleteExpiredCommitLog", summary: "delete expired files of the commit log now", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeDeleteExpiredCommitLog)},
 	{name: "cleanUnusedTopic", summary: "delete the queues of topics that do not exist any more", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanUnusedTopic)},
-	{name: "resetMasterFlushOffset", summary: "tell a slave up to which offset its master has flushed", flags: flags{
+	{name: "resetMasterFlushOffset", summary: "set the offset up to which a slave considers its master flushed", flags: flags{
 		{"b", "brokerAddr", "`HOST:PORT` of the slave", required},
 		{"o", "offset", "offset in the commit log", required | int64Value},
 	}, run: resetMasterFlushOffset},
-	{name: "getBrokerEpoch", summary: "show which masters wrote the commit logs of replicas", flags: flags{
+	{name: "getBrokerEpoch", summary: "show the master epochs in the commit logs of replicas", flags: flags{
 		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
 		{"b", "brokerName", "the brokers of this name", anyOf},
 		intervalFlag,
 	}, run: getBrokerEpoch},
-	{name: "getColdDataFlowCtrInfo", summary: "show how much old data groups read, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
-	{name: "updateColdDataFlowCtrGroupConfig", summary: "limit how much old data a group may read", flags: slices.Concat(brokerOrClusterFlags, flags{
-		coldGroupFlag, {"v", "threshold", "bytes in a while", required | int64Value},
+	{name: "getColdDataFlowCtrInfo", summary: "show the cold data reads of groups, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
+	{name: "updateColdDataFlowCtrGroupConfig", summary: "limit the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{
+		coldGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
 	}), run: limitColdReads},
-	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on how much old data a group may read", flags: slices.Concat(brokerOrClusterFlags, flags{coldGroupFlag}), run: unlimitColdReads},
-	{name: "setCommitLogReadAheadMode", summary: "set how the system reads the files of the commit log", flags: slices.Concat(brokerOrClusterFlags, flags{
-		{"m", "commitLogReadAheadMode", "0: read ahead, 1: read only what is asked for", required},
+	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{coldGroupFlag}), run: unlimitColdReads},
+	{name: "setCommitLogReadAheadMode", summary: "set the read-ahead mode of the commit log", flags: slices.Concat(brokerOrClusterFlags, flags{
+		{"m", "commitLogReadAheadMode", "0: read ahead, 1: random access", required},
 	}), run: setReadAhead},
 	{name: "queryCq", summary: "show entries of a consume queue", flags: flags{
 		{"t", "topic", "topic", required},
-		{"q", "queue", "number of the queue", required | int32Value},
+		{"q", "queue", "queue id", required | int32Value},
 		{"i", "index", "offset of the first entry", required | int64Value},
 		{"c", "count", "how many; default: 10", int32Value},
 		{"b", "broker", "`HOST:PORT` of the broker; default: the first master with the topic", 0},
 		{"g", "consumer", "show whether they pass the filter of this group", 0},
 	}, run: queryConsumeQueue},
-	{name: "checkRocksdbCqWriteProgress", summary: "have brokers compare consume queues in files with those in RocksDB", flags: flags{
+	{name: "checkRocksdbCqWriteProgress", summary: "compare the consume queue files of brokers with their copies in RocksDB", flags: flags{
 		{"c", "cluster", "cluster", required},
 		{"t", "topic", "only this topic", 0},
 		{"cf", "checkFrom", "only messages since this time, in ms since 1970; default: 30 days ago", int64Value},

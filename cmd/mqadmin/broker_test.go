@@ -55,7 +55,7 @@ var brokerScript = []step{
 	{"updateBrokerConfig -c DefaultCluster -k fileReservedTime -v 3", 0, `^update broker config success, MASTER\n$`},
 	{"updateBrokerConfig -c DefaultCluster -a true -k fileReservedTime -v 4", 0, `^update broker config success, (MASTER|SLAVE)\nupdate broker config success, (MASTER|SLAVE)\n$`},
 	{"updateBrokerConfig -b MASTER -k brokerPermission -v 8", 2, `brokerPermission`},
-	{"updateBrokerConfig -b MASTER -k fileReservedTimes -v 5", 1, `^mqadmin: MASTER refuses .*fileReservedTimes: not a setting`},
+	{"updateBrokerConfig -b MASTER -k fileReservedTimes -v 5", 1, `^mqadmin: MASTER responded .*fileReservedTimes: not a setting`},
 	{"updateBrokerConfig -b MASTER -k registerNameServerPeriod -v 5", 1, exactly("mqadmin: MASTER has registerNameServerPeriod=10000, not 5\n")},
 	{"getBrokerConfig -c DefaultCluster", 0, `(?s)^=+Master: MASTER=+\n.*fileReservedTime                                  =  4\n.*\n\n=+My Master: MASTER=+Slave: SLAVE=+\n`},
 	{"updateColdDataFlowCtrGroupConfig -b MASTER -g shop -v 10", 0, `^updateColdDataFlowCtrGroupConfig success, MASTER\n$`},
@@ -78,12 +78,12 @@ var brokerScript = []step{
 	{"getSyncStateSet -a 127.0.0.1:1;CONTROLLER -c DefaultCluster", 0, `^\n#brokerName\tbroker-a\n#MasterBrokerId\t1\n#MasterAddr\tMASTER\n#MasterEpoch\t1\n#SyncStateSetEpoch\t\d+\n` +
 		`#SyncStateSetNums\t2\n\nInSyncReplica:\tReplicaIdentity{brokerName='broker-a', brokerId=1, brokerAddress='MASTER', alive=true}\n\nInSyncReplica:`},
 	{"cleanBrokerMetadata -a CONTROLLER -bn broker-a", 2, `give -c or -l`},
-	{"cleanBrokerMetadata -a CONTROLLER -bn broker-b -c DefaultCluster", 1, `^mqadmin: CONTROLLER refuses with \w+_INVALID_CLEAN_BROKER_METADATA`},
+	{"cleanBrokerMetadata -a CONTROLLER -bn broker-b -c DefaultCluster", 1, `^mqadmin: CONTROLLER responded with \w+_INVALID_CLEAN_BROKER_METADATA`},
 	{"electMaster -a CONTROLLER -b 2 -bn broker-a -c DefaultCluster", 0, `^\n#ClusterName\tDefaultCluster\n#BrokerName\tbroker-a\n#BrokerMasterAddr\tSLAVE\n#MasterEpoch\t2\n` +
 		`#SyncStateSetEpoch\t\d+\n\t#Broker\t1\tMASTER\n\t#Broker\t2\tSLAVE\n$`},
 }
 
-func TestPretty(t *testing.T) {
+func TestIndentJSON(t *testing.T) {
 	t.Parallel()
 	route := protocol.BrokerData{Cluster: "c", BrokerAddrs: map[int64]string{0: "x:1", 1: "y:{2}"}}
 	for _, c := range []struct{ got, want string }{

@@ -19,8 +19,8 @@ var clusterCommands = []command{
 		intervalFlag,
 		{"c", "clusterName", "only this cluster", 0},
 	}, run: clusterList},
-	{name: "clusterRT", summary: "send messages to all brokers and show how long they take, again and again", flags: flags{
-		{"a", "amount", "how many messages a broker gets each time; default: 100", int64Value},
+	{name: "clusterRT", summary: "measure the send latency of all brokers, repeatedly", flags: flags{
+		{"a", "amount", "messages per broker and round; default: 100", int64Value},
 		{"s", "size", "bytes of a message; default: 128", int64Value},
 		{"c", "cluster", "only this cluster", 0},
 		{"p", "print log", "true: lines with the time, for a log", boolValue},

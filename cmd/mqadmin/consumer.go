@@ -33,7 +33,7 @@ func (c *invocation) connectionsOfFlags() (protocol.ConsumerConnection, error) {
 func (c *invocation) consumerConnectionsAt(addr, group string) (protocol.ConsumerConnection, error) {
 	all, err := c.node(addr).ConsumerConnections(c.ctx, group)
 	if err == nil && len(all.ConnectionSet) == 0 {
-		err = fmt.Errorf("%s refuses with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
+		err = fmt.Errorf("%s responded with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
 	}
 	sortClients(all.ConnectionSet)
 	return all, err
@@ -48,7 +48,7 @@ func sortClients(all []protocol.Connection) {
 func consumerConnection(c *invocation) error {
 	all, err := c.connectionsOfFlags()
 	if !c.has("b") && protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
-		return fmt.Errorf("%w; brokers do not know the gRPC clients of a proxy, so ask the proxy with -b", err)
+		return fmt.Errorf("%w; brokers do not know the gRPC clients of a proxy, so query the proxy with -b", err)
 	}
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func consumerStatus(c *invocation) error {
 	}
 	dir := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return fmt.Errorf("making the folder for the state of the members: %w", err)
+		return fmt.Errorf("creating the directory for the members' state: %w", err)
 	}
 	c.printf("%-10s %-40s %-20s %s\n", "#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile")
 	infos := map[string]*protocol.ConsumerRunningInfo{}

@@ -14,23 +14,23 @@ import (
 )
 
 var (
-	anyControllerFlag  = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them; one will do", required}
-	allControllersFlag = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, with a semicolon between them", required}
-	replicaNameFlag    = flag{"bn", "brokerName", "name of the replicas", required}
+	anyControllerFlag  = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, separated by semicolons; one will do", required}
+	allControllersFlag = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, separated by semicolons", required}
+	replicaNameFlag    = flag{"bn", "brokerName", "broker name", required}
 )
 
 var controllerCommands = []command{
-	{name: "getControllerMetaData", summary: "show the controllers and which one leads them", flags: flags{anyControllerFlag}, run: getControllerMetadata},
+	{name: "getControllerMetaData", summary: "show the controllers and their leader", flags: flags{anyControllerFlag}, run: getControllerMetadata},
 	{name: "getControllerConfig", summary: "show the settings of controllers", flags: flags{allControllersFlag}, run: getControllerConfig},
 	{name: "updateControllerConfig", summary: "change a setting of controllers", flags: slices.Concat(flags{allControllersFlag}, settingFlags), run: updateControllerConfig},
 	{name: "electMaster", summary: "make a replica the master", flags: flags{
 		anyControllerFlag, replicaNameFlag,
-		{"b", "brokerId", "number that the controllers gave it; getSyncStateSet shows them", required | int64Value},
+		{"b", "brokerId", "its broker id at the controllers, as getSyncStateSet shows it", required | int64Value},
 		{"c", "clusterName", "cluster of the replicas", required},
 	}, run: electMaster},
-	{name: "cleanBrokerMetadata", summary: "have the controllers forget replicas", flags: flags{
+	{name: "cleanBrokerMetadata", summary: "remove replicas from the controllers' metadata", flags: flags{
 		anyControllerFlag, replicaNameFlag,
-		{"b", "brokerControllerIdsToClean", "their numbers, with a semicolon between them; default: all of the name", 0},
+		{"b", "brokerControllerIdsToClean", "their broker ids, separated by semicolons; default: all replicas", 0},
 		{"c", "clusterName", "cluster of the replicas; may be left out with -l", anyOf},
 		{"l", "cleanLivingBroker", "also those that are alive", noValue | anyOf},
 	}, run: cleanBrokerMetadata},

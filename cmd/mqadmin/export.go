@@ -16,7 +16,7 @@ import (
 
 var (
 	clusterFlag   = flag{"c", "clusterName", "cluster", required}
-	exportDirFlag = flag{"f", "filePath", "folder for the file; default: /tmp/rocketmq/export", 0}
+	exportDirFlag = flag{"f", "filePath", "output directory; default: /tmp/rocketmq/export", 0}
 )
 
 var exportCommands = []command{
@@ -28,7 +28,7 @@ var exportCommands = []command{
 	}), run: exportMetadata},
 	{name: "exportConfigs", summary: "write the size of a cluster and the settings of its brokers into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportConfigs},
 	{name: "exportMetrics", summary: "write the traffic of the brokers of a cluster into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportMetrics},
-	{name: "exportPopRecord", summary: "have brokers write their records of popped messages where older versions look for them", flags: slices.Concat(brokerOrClusterFlags, flags{
+	{name: "exportPopRecord", summary: "roll POP records back to the format of older versions", flags: slices.Concat(brokerOrClusterFlags, flags{
 		{"d", "dryRun", "true: only list the brokers that would do it", boolValue},
 	}), run: exportPopRecord},
 }

@@ -40,7 +40,7 @@ const (
 // commonFlags are the flags that every command takes.
 var commonFlags = flags{
 	{"h", "help", "print this", noValue},
-	{"n", "namesrvAddr", "`HOST:PORT` of the name servers, with a semicolon between them; default: NAMESRV_ADDR of the environment", 0},
+	{"n", "namesrvAddr", "`HOST:PORT` of the name servers, separated by semicolons; default: NAMESRV_ADDR of the environment", 0},
 }
 
 // Flags that select the target brokers; see invocation.targetBrokers.
@@ -85,7 +85,7 @@ func (f flags) parse(args []string) (options, error) {
 		switch {
 		case looksLikeFlag(arg):
 		case strings.HasSuffix(last, ","): // the rest of a list would be ignored silently
-			return g, usagef("%s %s: write it without the blank, or in quotes", last, arg)
+			return g, usagef("%s %s: remove the space, or put the list in quotes", last, arg)
 		default:
 			continue
 		}
@@ -224,9 +224,9 @@ func (c *command) printHelp(out io.Writer) {
 		case fl.kind&required != 0:
 			about += " (required)"
 		case fl.kind&oneOf != 0:
-			about += " (one of those marked so)"
+			about += " (exactly one of these flags)"
 		case fl.kind&anyOf != 0:
-			about += " (at least one of those marked so)"
+			about += " (at least one of these flags)"
 		}
 		fmt.Fprintf(out, "  -%-4s --%-28s %s\n", fl.short+",", fl.long, about)
 	}

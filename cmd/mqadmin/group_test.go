@@ -87,7 +87,7 @@ var offlineSteps = []step{
 	{`updateSubGroup -c DefaultCluster -g shop -r 5 -o true -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"max":60000}}`, 0,
 		`retryMaxTimes=5, groupRetryPolicy=GroupRetryPolicy{type=EXPONENTIAL, exponentialRetryPolicy=ExponentialRetryPolicy{initial=5000, max=60000, multiplier=2}, customizedRetryPolicy=null},`},
 	{`updateSubGroup -b BROKER -g list -p {"customizedRetryPolicy":{"next":[1000,5000]}}`, 0, `customizedRetryPolicy=CustomizedRetryPolicy{next=\[1000, 5000\]}},`},
-	{"updateSubGroup -b BROKER -g list --attributes +a=b", 1, `refuses with .*unsupported key: a`},
+	{"updateSubGroup -b BROKER -g list --attributes +a=b", 1, `responded with .*unsupported key: a`},
 	{"updateSubGroup -g list", 2, `give -b or -c`},
 	{"getConsumerConfig -g shop", 0, `(?s)^=+DefaultCluster:broker-a=+\ngroupName                               =  shop\nconsumeEnable                           =  true\n` +
 		`.*\nconsumeMessageOrderly                   =  true\n.*\nsubscriptionDataSet                     =  \nattributes                              =  {}\n$`},
@@ -165,7 +165,7 @@ var leftSteps = []step{
 	{"consumerProgress", 0, `^#Group .*\ncopy .*\ntail .*\n$`},
 }
 
-// consumerStatus without -i writes files, into the folder that it is called in.
+// consumerStatus without -i writes files, into the working directory.
 func TestStatusFiles(t *testing.T) {
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
 	if err != nil {
@@ -224,7 +224,7 @@ func TestResetForCPP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := answering(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
+	names := fakeNode(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{BrokerName: "a", BrokerAddrs: map[int64]string{0: broker.String()}}},
 	}})
 	out, code := execute(t, "resetOffsetByTime -g shop -t Orders -s 0 --cplus -n "+names)

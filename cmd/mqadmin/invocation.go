@@ -112,10 +112,10 @@ func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Comm
 	_ = c.out.Flush() // show the output so far while waiting; a write error is reported at the end
 	resp, err := c.client.Invoke(ctx, addr, cmd)
 	if err != nil {
-		return nil, fmt.Errorf("asking %w", err) // err begins with the address
+		return nil, fmt.Errorf("request to %w", err) // err begins with the address
 	}
 	if _, ok := expected[resp.Status]; !ok {
-		return nil, fmt.Errorf("%s refuses with %w", addr, resp.Err())
+		return nil, fmt.Errorf("%s responded with %w", addr, resp.Err())
 	}
 	return resp, c.signer.Unseal(resp)
 }
@@ -129,10 +129,10 @@ func (c *invocation) resolveNameServers() error {
 	defer done()
 	var err error
 	if c.nameServers, err = remoting.ToolNameServers(ctx, c.jvmProperties); err != nil {
-		return fmt.Errorf("asking rocketmq.namesrv.domain for the name servers: %w", err)
+		return fmt.Errorf("fetching the name servers from rocketmq.namesrv.domain: %w", err)
 	}
 	if len(c.nameServers) == 0 {
-		return usagef("say where the name servers are: -n HOST:PORT, or NAMESRV_ADDR in the environment")
+		return usagef("no name server given: use -n HOST:PORT, or set NAMESRV_ADDR")
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func TestCommandLine(t *testing.T) {
 		{"sendMsgStatus -b x -s 99999999999999", 2, `want 1 to \d+ bytes`},
 		{"haStatus -b x -i 9999999999", 2, `-i 9999999999: want a whole number of 32 bits`},
 		{"updateSubGroup -b x -g y -q 4294967297", 2, `-q 4294967297: want a whole number of 32 bits`},
-		{"topicRoute -n 127.0.0.1:1 -t x", 1, `^mqadmin: asking 127\.0\.0\.1:1: `},
+		{"topicRoute -n 127.0.0.1:1 -t x", 1, `^mqadmin: request to 127\.0\.0\.1:1: `},
 	} {
 		if out, code := execute(t, s.line); code != s.code || !regexp.MustCompile(s.want).MatchString(out) {
 			t.Errorf("%q ends with %d, want %d and %s, got\n%s", s.line, code, s.code, s.want, out)
@@ -134,7 +134,7 @@ func TestJavaOptions(t *testing.T) {
 		{"-Dtls.enable=true", 0, `key +=  value\n`},
 		{"-Dtls.enable=true -Dtls.config.file=/none", 2, `^mqadmin: JAVA_OPT: tls\.config\.file: .*/none`},
 		{"-Dcom.rocketmq.remoting.frameMaxLength=32m", 2, `^mqadmin: -Dcom\.rocketmq\.remoting\.frameMaxLength=32m in JAVA_OPT.*: want [^\n]*\n$`},
-		{"", 1, `^mqadmin: asking ` + addr.String()},
+		{"", 1, `^mqadmin: request to ` + addr.String()},
 	} {
 		t.Setenv("JAVA_OPT", "-Xmx1g -Drocketmq.namesrv.addr="+addr.String()+" "+tc.options)
 		if out, code := execute(t, "getNamesrvConfig"); code != tc.code || !regexp.MustCompile(tc.want).MatchString(out) {
@@ -156,10 +156,10 @@ func TestAddressServer(t *testing.T) {
 		code    int
 		want    string
 	}{
-		{"", 2, `^mqadmin: say where the name servers are: `},
-		{domain, 1, `^mqadmin: asking 127\.0\.0\.1:1: .*\nasking 127\.0\.0\.1:2: `},
-		{domain + " -Drocketmq.namesrv.domain.subgroup=mine", 1, `^mqadmin: asking 127\.0\.0\.1:3: `},
-		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1, `^mqadmin: asking rocketmq\.namesrv\.domain for the name servers: http://.*/rocketmq/none lists nobody\n$`},
+		{"", 2, `^mqadmin: no name server given: `},
+		{domain, 1, `^mqadmin: request to 127\.0\.0\.1:1: .*\nrequest to 127\.0\.0\.1:2: `},
+		{domain + " -Drocketmq.namesrv.domain.subgroup=mine", 1, `^mqadmin: request to 127\.0\.0\.1:3: `},
+		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1, `^mqadmin: fetching the name servers from rocketmq\.namesrv\.domain: http://.*/rocketmq/none lists nobody\n$`},
 	} {
 		t.Setenv("JAVA_OPT", tc.options)
 		if out, code := execute(t, "topicRoute -t x"); code != tc.code || !regexp.MustCompile(tc.want).MatchString(out) {
@@ -169,8 +169,8 @@ func TestAddressServer(t *testing.T) {
 }
 
 // A command prints while it waits for a node, and when it is told to end it does not make something
-// of the answers that it lacks.
-func TestEndedWhileItWaits(t *testing.T) {
+// of the responses that it lacks.
+func TestTerminatedWhileWaiting(t *testing.T) {
 	t.Parallel()
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
@@ -209,12 +209,12 @@ func fields(pairs ...string) (f protocol.Fields) {
 	return f
 }
 
-// answering starts a server that has an answer for each of these requests, and returns its address.
-func answering(t *testing.T, answers map[protocol.RequestCode]any) string {
+// fakeNode starts a server that has a response for each of these requests, and returns its address.
+func fakeNode(t *testing.T, responses map[protocol.RequestCode]any) string {
 	t.Helper()
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
-	for code, result := range answers {
+	for code, result := range responses {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
 			if header, ok := result.(protocol.Header); ok {
@@ -232,11 +232,11 @@ func answering(t *testing.T, answers map[protocol.RequestCode]any) string {
 	return addr.String()
 }
 
-// One broker that does not answer keeps no command from the others. The exit code says that it is missing.
+// An unreachable broker does not keep a command from the others, but the exit code reports it.
 func TestOneBrokerDown(t *testing.T) {
 	t.Parallel()
 	queue := protocol.MessageQueue{Topic: "Orders", BrokerName: "up"}
-	up := answering(t, map[protocol.RequestCode]any{
+	up := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetTopicStatsInfo:         &protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{queue: {MaxOffset: 5}}},
 		protocol.CodeGetConsumeStats:           &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{queue: {BrokerOffset: 5, ConsumerOffset: 2}}},
 		protocol.CodeInvokeBrokerToResetOffset: &protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{queue: 1}},
@@ -254,19 +254,19 @@ func TestOneBrokerDown(t *testing.T) {
 		writes := map[string]int32{"down": 1000, "up": 1}[name] // so that messages are for the one that is down
 		route.QueueDatas = append(route.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: writes, Perm: 6})
 	}
-	names := answering(t, map[protocol.RequestCode]any{
+	names := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetRouteInfoByTopic:           &route,
 		protocol.CodeGetBrokerClusterInfo:          &protocol.ClusterInfo{BrokerAddrTable: brokers, ClusterAddrTable: map[string][]string{"C": {"down", "up"}}},
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{protocol.PrefixRetry + "shop", "Orders"}},
 	})
-	const missing = `mqadmin: asking 127\.0\.0\.1:1: `
+	const missing = `mqadmin: request to 127\.0\.0\.1:1: `
 	transcript(t, names, []string{"BROKER", up}, []step{
 		{"topicStatus -t Orders", 1, `\nup {30}  0 {5}0 {21}5 .*\n\nTopic Put TPS: 0\.0\n` + missing},
 		{"consumerProgress -g shop", 1, `\nConsume Diff Total: 3\n(?s:.*)` + missing},
 		{"consumerProgress", 1, `\nshop .* 3\n` + missing},
 		{"statsAll -t Orders", 1, `\nOrders +shop +3 .*\n` + missing},
 		{"resetOffsetByTime -g shop -t Orders -s 0", 1, `\nup {38}  0 {39}  1 {39}\n` + missing},
-		{"consumeMessage -t Orders", 1, `^` + missing + `.*\nBROKER refuses`}, // it is asked, and that is enough here
+		{"consumeMessage -t Orders", 1, `^` + missing + `.*\nBROKER responded`}, // the request reaches it, which is enough here
 		{"sendMessage -t Orders -p x", 0, `\nup {30}  0     SEND_OK .*\n$`},
 		{"sendMessage -t Orders -p x -b down", 1, `^` + missing + `.*\n$`},
 		{"updateTopic -c C -t Orders", 1, `^create topic to BROKER success\.\n` + missing},
@@ -274,14 +274,14 @@ func TestOneBrokerDown(t *testing.T) {
 	})
 }
 
-// A name server that does not answer is asked once, and not before each question.
+// An unreachable name server is tried once, not before each request.
 func TestOneNameServerDown(t *testing.T) {
 	t.Parallel()
-	var request atomic.Int32
+	var requests atomic.Int32
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
 	s.HandleDefault(func(r *remoting.Request) {
-		request.Add(1)
+		requests.Add(1)
 		r.Ignore()
 		r.Conn.Close()
 	})
@@ -289,17 +289,17 @@ func TestOneNameServerDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	up := answering(t, map[protocol.RequestCode]any{
+	up := fakeNode(t, map[protocol.RequestCode]any{
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{"Orders", "Returns"}},
 		protocol.CodeGetRouteInfoByTopic:           &protocol.TopicRouteData{},
 	})
 	out, code := execute(t, "topicList -c -n "+down.String()+";"+up)
-	if code != 0 || !regexp.MustCompile(`\n {22}Orders +\n {22}Returns +\n$`).MatchString(out) || request.Load() != 1 {
-		t.Errorf("it asks %d times, ends with %d and prints\n%s", request.Load(), code, out)
+	if code != 0 || !regexp.MustCompile(`\n {22}Orders +\n {22}Returns +\n$`).MatchString(out) || requests.Load() != 1 {
+		t.Errorf("it tries %d times, ends with %d and prints\n%s", requests.Load(), code, out)
 	}
 }
 
-// With -i a command goes on when a node does not answer, and says so.
+// With -i a command reports an unreachable node and continues.
 func TestRepeat(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
@@ -307,7 +307,7 @@ func TestRepeat(t *testing.T) {
 	var out bytes.Buffer
 	stderr := untilWritten{word: "\n", done: stop}
 	code := run(ctx, strings.Fields("haStatus -b 127.0.0.1:1 -i 1"), &out, &stderr)
-	if code != 0 || !strings.HasPrefix(stderr.String(), "mqadmin: asking 127.0.0.1:1: ") {
+	if code != 0 || !strings.HasPrefix(stderr.String(), "mqadmin: request to 127.0.0.1:1: ") {
 		t.Errorf("ends with %d\n%s%s", code, &out, &stderr)
 	}
 }
@@ -352,7 +352,7 @@ func TestFlags(t *testing.T) {
 		{"-t x", nil, "give one of -b and -c"},
 		{"-t x -b y -c z", nil, "give one of -b and -c"},
 		{"-b y", nil, "-t is missing"},
-		{"-t x -b y, z", nil, "y, z: write it without the blank"},
+		{"-t x -b y, z", nil, "y, z: remove the space"},
 		{"-b y -t", nil, "-t needs a value"},
 		{"-t -b y", nil, "-t needs a value"},
 		{"-t x -b=", nil, "-b needs a value"},

@@ -15,10 +15,10 @@ import (
 )
 
 var (
-	msgIDFlag         = flag{"i", "msgId", "id of the message, the broker's or the producer's", required}
+	msgIDFlag         = flag{"i", "msgId", "offset message id or unique key of the message", required}
 	directGroupFlag   = flag{"g", "consumerGroup", "with -d: consumer group whose member is to consume the message now", 0}
 	directClientFlag  = flag{"d", "clientId", "with -g: client id of that member", 0}
-	searchClusterFlag = flag{"c", "cluster", "only the brokers of this cluster; for a light queue (%LMQ%…) the topic whose messages it has", 0}
+	searchClusterFlag = flag{"c", "cluster", "only the brokers of this cluster; for a light queue (%LMQ%…) its parent topic", 0}
 	bodyFormatFlag    = flag{"f", "bodyFormat", "print the body too, as text in this character set", 0}
 	beginMillisFlag   = flag{"b", "beginTimestamp", "only messages stored since, in ms since 1970", int64Value}
 	endMillisFlag     = flag{"e", "endTimestamp", "only messages stored until, in ms since 1970", int64Value}
@@ -29,10 +29,10 @@ var (
 )
 
 var messageCommands = []command{
-	{name: "queryMsgById", summary: "show messages by their ids, hand them to a consumer, or send them again", flags: flags{
+	{name: "queryMsgById", summary: "show messages by their ids, have a consumer consume them, or send them again", flags: flags{
 		topicFlag, msgIDFlag, directGroupFlag, directClientFlag,
 		{"s", "sendMessage", "true: send the message again", boolValue},
-		{"u", "unitName", "for scripts: it changes nothing", 0},
+		{"u", "unitName", "ignored; accepted for compatibility", 0},
 		bodyFormatFlag, searchClusterFlag,
 	}, run: queryMsgByID},
 	{name: "queryMsgByKey", summary: "list the messages with a key", flags: flags{
@@ -40,20 +40,20 @@ var messageCommands = []command{
 		{"m", "maxNum", "how many messages to get from a broker at most; default: 64", int32Value},
 		searchClusterFlag,
 	}, run: queryMsgByKey},
-	{name: "queryMsgByUniqueKey", summary: "show a message by its producer's id, or hand it to a consumer", flags: flags{
+	{name: "queryMsgByUniqueKey", summary: "show a message by its unique key, or have a consumer consume it", flags: flags{
 		msgIDFlag, directGroupFlag, directClientFlag, topicFlag,
-		{"a", "showAll", "all messages with this id: it was sent more than once", noValue},
+		{"a", "showAll", "show all messages with this key, if it was sent more than once", noValue},
 		searchClusterFlag,
 	}, run: queryMsgByUniqueKey},
 	{name: "queryMsgByOffset", summary: "show the message at an offset of a queue", flags: flags{
 		topicFlag,
 		{"b", "brokerName", "name of the broker", required},
-		{"i", "queueId", "number of the queue", required | int64Value},
+		{"i", "queueId", "queue id", required | int64Value},
 		{"o", "offset", "offset in the queue", required | int64Value},
 		bodyFormatFlag,
 	}, run: queryMsgByOffset},
-	{name: "queryMsgTraceById", summary: "show when a message was sent and consumed, as far as clients left traces", flags: flags{
-		{"i", "msgId", "the producer's id of the message", required},
+	{name: "queryMsgTraceById", summary: "show when a message was sent and consumed, according to its trace", flags: flags{
+		{"i", "msgId", "unique key of the message", required},
 		{"t", "traceTopic", "topic of the traces; default: " + protocol.TopicTrace, 0},
 		beginMillisFlag, endMillisFlag,
 		{"c", "maxNum", "how many traces to get from a broker at most; default: 64", int32Value},
@@ -61,18 +61,18 @@ var messageCommands = []command{
 	{name: "printMsg", summary: "print the messages of a topic", flags: flags{
 		topicFlag, charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
 		{"d", "printBody", "false: without the text of the bodies", boolValue},
-		{"l", "lmqParentTopic", "for a light queue (%LMQ%…): the topic whose messages it has", 0},
+		{"l", "lmqParentTopic", "for a light queue (%LMQ%…): its parent topic", 0},
 	}, run: printMsg},
 	{name: "printMsgByQueue", summary: "print or count the messages of one queue", flags: flags{
 		topicFlag,
 		{"a", "brokerName", "name of the broker", required},
-		{"i", "queueId", "number of the queue", required | int64Value},
+		{"i", "queueId", "queue id", required | int64Value},
 		charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
 		{"p", "printMsg", "true: print the messages", boolValue},
 		{"d", "printBody", "true: with the text of the bodies", boolValue},
 		{"f", "calculate", "true: count the messages of each tag", boolValue},
 	}, run: printMsgByQueue},
-	{name: "dumpCompactionLog", summary: "print what a file of a compacted topic holds", flags: flags{
+	{name: "dumpCompactionLog", summary: "print the messages in a file of a compacted topic", flags: flags{
 		{"f", "file", "the file, in compaction/compactionLog/TOPIC/QUEUE of a broker's store", required},
 	}, run: dumpCompactionLog},
 	{name: "checkMsgSendRT", summary: "send messages to a topic and show how long each takes", flags: flags{
@@ -83,11 +83,11 @@ var messageCommands = []command{
 	{name: "sendMessage", summary: "send a message", flags: flags{
 		topicFlag,
 		{"p", "body", "the message", required},
-		{"k", "key", "its keys, with blanks between them", 0},
+		{"k", "key", "its keys, separated by spaces", 0},
 		{"c", "tags", "its tag", 0},
 		{"b", "broker", "name of the broker to send it to", 0},
-		{"i", "qid", "with -b: number of the queue", int64Value},
-		{"m", "msgTraceEnable", "true: leave a trace of it, which queryMsgTraceById shows", boolValue},
+		{"i", "qid", "with -b: queue id", int64Value},
+		{"m", "msgTraceEnable", "true: also send a trace, which queryMsgTraceById shows", boolValue},
 	}, run: sendMessage},
 	{name: "consumeMessage", summary: "print messages, without moving the offsets of a group", flags: flags{
 		topicFlag,
@@ -155,7 +155,7 @@ func (c *invocation) viewMessage(id string) ([]message, error) {
 	}
 	found, err := decodeMessages(resp.Body)
 	if err == nil && len(found) == 0 {
-		err = fmt.Errorf("%s answers without the message %s", host, id)
+		err = fmt.Errorf("%s returned no message for %s", host, id)
 	}
 	return found, err
 }

@@ -39,7 +39,7 @@ func TestMessages(t *testing.T) {
 	if row == nil {
 		t.Fatalf("sendMessage ends with %d\n%s", code, sent)
 	}
-	places := []string{"UNIQUE", row[1], "BROKER", addr, "FOLDER", dir}
+	places := []string{"UNIQUE", row[1], "BROKER", addr, "DIR", dir}
 	t.Cleanup(func() { _ = os.Remove("/tmp/rocketmq/msgbodys/" + row[1]) })
 	transcript(t, cluster.NameServer(), places, []step{{"sendMessage -t " + protocol.TopicTrace + " -k UNIQUE -p " + consumedTrace, 0, `SEND_OK`}})
 	await(t, "queryMsgTraceById -i "+row[1]+" -n "+cluster.NameServer(), "Sub ") // the index has all that is sent
@@ -67,7 +67,7 @@ const lineOfHello = `MSGID: UNIQUE MessageExt \[brokerName=broker-a, queueId=0, 
 
 var messageSteps = []step{
 	{"sendMessage -t broker-a -p x -i 0", 2, `-i needs -b`},
-	{"sendMessage -t broker-a -p x -b broker-b", 1, `no such queue`},
+	{"sendMessage -t broker-a -p x -b broker-b", 1, `no matching \w+ queue`},
 	{"sendMessage -t broker-a -p=", 2, `-p needs a value`},
 	{"queryMsgByKey -t broker-a -k key-1", 0, `^#Message ID {39} #QID {34}#Offset\nUNIQUE {19}   0 {40}0\n$`},
 	{"queryMsgByKey -t broker-a -k key-2", 1, `^mqadmin: no broker finds`},
@@ -78,7 +78,7 @@ var messageSteps = []step{
 	{"queryMsgById -t broker-a -i 7F00000100000001000000000000000A", 1, `127\.0\.0\.1:1`},
 	{"queryMsgByOffset -t broker-a -b broker-a -i 0 -o 0", 0, `^OffsetID: .*\n`},
 	{"queryMsgByOffset -t broker-a -b broker-a -i 0 -o 1", 1, `no message at offset 1 of ` + queueOfHello + `: `},
-	{"queryMsgByOffset -t broker-a -b broker-a -i 9 -o 0", 1, `no such queue`},
+	{"queryMsgByOffset -t broker-a -b broker-a -i 9 -o 0", 1, `no matching \w+ queue`},
 	{"queryMsgTraceById -i UNIQUE", 0, `^#Type      #ProducerGroup       #ClientHost          #SendTime            #CostTimes #Status   \n` +
 		`Pub        TOOLS_PRODUCER       127\.0\.0\.1            [-0-9]{10} [:0-9]{8}  \d+ms +success   \n\n` +
 		`#Type      #ConsumerGroup       #ClientHost          #ConsumerTime        #CostTimes #Status   \n` +
@@ -106,11 +106,11 @@ var laterSteps = []step{
 	{"checkMsgSendRT -t broker-a -a 1", 0, `\nAvg RT: 0\.00\n$`},
 
 	{"updateTopic -b BROKER -t shelf -r 3", 0, `success`},
-	{"exportMetadata -c DefaultCluster -f FOLDER", 0, `^export FOLDER/metadata\.json success\n$`},
-	{"exportMetadata -b BROKER -f FOLDER -t", 0, `^export FOLDER/topic\.json success$`},
-	{"exportMetadata -b BROKER -f FOLDER", 2, `-b needs -t or -g`},
-	{"exportConfigs -c DefaultCluster -f FOLDER", 0, `^export FOLDER/configs\.json success$`},
-	{"exportMetrics -c DefaultCluster -f FOLDER", 0, `^export FOLDER/metrics\.json success$`},
+	{"exportMetadata -c DefaultCluster -f DIR", 0, `^export DIR/metadata\.json success\n$`},
+	{"exportMetadata -b BROKER -f DIR -t", 0, `^export DIR/topic\.json success$`},
+	{"exportMetadata -b BROKER -f DIR", 2, `-b needs -t or -g`},
+	{"exportConfigs -c DefaultCluster -f DIR", 0, `^export DIR/configs\.json success$`},
+	{"exportMetrics -c DefaultCluster -f DIR", 0, `^export DIR/metrics\.json success$`},
 	{"exportPopRecord", 2, `give -b or -c`},
 	{"exportPopRecord -c DefaultCluster -d true", 0, `^Export broker records, brokerName=broker-a, brokerAddr=BROKER, dryRun=true\n$`},
 	{"exportPopRecord -b BROKER", 0, `^Export broker records, brokerName=broker-a, brokerAddr=BROKER, dryRun=false\n$`},
@@ -199,7 +199,7 @@ func TestNoProgress(t *testing.T) {
 	}
 	defer c.client.Close()
 	err = c.pullRange(queue{addr: addr.String()}, toolsGroup, "*", 1, 5, func(*pullResult) {})
-	if err == nil || !strings.Contains(err.Error(), "does not go on after offset 1") {
+	if err == nil || !strings.Contains(err.Error(), "makes no progress after offset 1") {
 		t.Error(err)
 	}
 }

@@ -12,25 +12,25 @@ import (
 )
 
 var (
-	kvNamespaceFlag = flag{"s", "namespace", "name of the table", required}
+	kvNamespaceFlag = flag{"s", "namespace", "namespace of the entry", required}
 	kvKeyFlag       = flag{"k", "key", "name of the entry", required}
 	brokerNameFlag  = flag{"b", "brokerName", "name of the broker", required}
 	containerFlag   = flag{"c", "brokerContainerAddr", "`HOST:PORT` of the container", required}
 )
 
 var namesrvCommands = []command{
-	{name: "updateKvConfig", summary: "write an entry of the name servers' tables", flags: flags{
+	{name: "updateKvConfig", summary: "set a key-value entry at the name servers", flags: flags{
 		kvNamespaceFlag, kvKeyFlag, {"v", "value", "its new value", required | allowEmpty},
 	}, run: updateKV},
-	{name: "deleteKvConfig", summary: "delete an entry of the name servers' tables", flags: flags{kvNamespaceFlag, kvKeyFlag}, run: deleteKV},
-	{name: "wipeWritePerm", summary: "have the name servers tell clients not to write to a broker", flags: flags{brokerNameFlag}, run: writePermCommand("wipe", admin.Client.WipeWritePerm)},
-	{name: "addWritePerm", summary: "have the name servers tell clients to write to a broker again", flags: flags{brokerNameFlag}, run: writePermCommand("add", admin.Client.AddWritePerm)},
+	{name: "deleteKvConfig", summary: "delete a key-value entry at the name servers", flags: flags{kvNamespaceFlag, kvKeyFlag}, run: deleteKV},
+	{name: "wipeWritePerm", summary: "make a broker read-only in the routes", flags: flags{brokerNameFlag}, run: writePermCommand("wipe", admin.Client.WipeWritePerm)},
+	{name: "addWritePerm", summary: "make a broker writable in the routes again", flags: flags{brokerNameFlag}, run: writePermCommand("add", admin.Client.AddWritePerm)},
 	{name: "getNamesrvConfig", summary: "show the settings of the name servers", run: getNamesrvConfig},
 	{name: "updateNamesrvConfig", summary: "change a setting of the name servers", flags: settingFlags, run: updateNamesrvConfig},
-	{name: "addBroker", summary: "start a broker in a container of brokers", flags: flags{
-		containerFlag, {"b", "brokerConfigPath", "the broker's configuration file, as the container finds it", required},
+	{name: "addBroker", summary: "start a broker in a broker container", flags: flags{
+		containerFlag, {"b", "brokerConfigPath", "path of the broker's configuration file on the container's host", required},
 	}, run: addBroker},
-	{name: "removeBroker", summary: "stop a broker in a container of brokers", flags: flags{
+	{name: "removeBroker", summary: "stop a broker in a broker container", flags: flags{
 		containerFlag, {"b", "brokerIdentity", "which one: CLUSTER:BROKER:ID", required},
 	}, run: removeBroker},
 }

@@ -12,7 +12,7 @@ import (
 
 var (
 	resetGroupFlag = flag{"g", "group", "consumer group", required}
-	resetForceFlag = flag{"f", "force", "false: offsets may only go back; default: true. Brokers of 5.x that set offsets themselves ignore it", boolValue}
+	resetForceFlag = flag{"f", "force", "false: offsets may only decrease; default: true. Brokers of 5.x that set offsets themselves ignore it", boolValue}
 )
 
 var offsetCommands = []command{
@@ -20,7 +20,7 @@ var offsetCommands = []command{
 		{"s", "srcGroup", "the group whose offsets are copied", required},
 		{"d", "destGroup", "the group that gets them", required},
 		topicFlag,
-		{"o", "offline", "for scripts: it changes nothing", 0},
+		{"o", "offline", "ignored; accepted for compatibility", 0},
 	}, run: cloneGroupOffset},
 	{name: "resetOffsetByTime", summary: "reset the offsets of a group to a time, also while it is online", flags: flags{
 		resetGroupFlag, topicFlag,

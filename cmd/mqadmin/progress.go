@@ -12,10 +12,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-var lmqClusterFlag = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or the topic whose messages it has", 0}
+var lmqClusterFlag = flag{"c", "cluster", "for a light queue (%LMQ%…) as the topic: its cluster, or its parent topic", 0}
 
 // errBroadcast means that brokers have no offsets for a group because it is broadcasting.
-var errBroadcast = errors.New("every member of the group gets all messages, and keeps its offsets itself")
+var errBroadcast = errors.New("the group is broadcasting, so its members keep their own offsets")
 
 // consumeStats returns the offsets of a group in one topic, or in all topics if topic is "". If some brokers
 // fail, it returns the partial result with the error. If there are no offsets, the error says why.

@@ -100,7 +100,7 @@ func (c *invocation) pullRange(q queue, group, tags string, from, to int64, show
 			return err
 		}
 		if p.next <= at { // for example from a slave whose master has just died
-			return fmt.Errorf("%s does not go on after offset %d of %s", q.addr, at, q)
+			return fmt.Errorf("%s makes no progress after offset %d of %s", q.addr, at, q)
 		}
 		at = p.next
 	}

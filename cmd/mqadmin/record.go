@@ -141,7 +141,7 @@ func dumpCompactionLog(c *invocation) error {
 		m := message{broker: "null"}
 		n, err := protocol.DecodeMessage(text, &m.Message)
 		if err != nil {
-			return nil //nolint:nilerr // what ends the messages of a file is no message
+			return nil //nolint:nilerr // the padding after the last record is not a record
 		}
 		m.Body = nil
 		c.printf("%s\n", &m)
@@ -156,7 +156,7 @@ func charsetDecoder(name string) (func(body []byte) string, error) {
 	}
 	encoding, err := ianaindex.IANA.Encoding(name)
 	if err != nil || encoding == nil {
-		return nil, usagef("character set %s is not known here", name)
+		return nil, usagef("unknown character set %s", name)
 	}
 	return func(body []byte) string {
 		text, err := encoding.NewDecoder().Bytes(body)
@@ -214,11 +214,11 @@ func saveBody(m *message, suffix string) (path string, err error) {
 		name = m.offsetMsgID() + suffix
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("keeping the body: %w", err)
+		return "", fmt.Errorf("saving the body: %w", err)
 	}
 	path = filepath.Join(dir, name)
 	if err := os.WriteFile(path, m.Body, 0o644); err != nil {
-		return "", fmt.Errorf("keeping the body: %w", err)
+		return "", fmt.Errorf("saving the body: %w", err)
 	}
 	return path, nil
 }

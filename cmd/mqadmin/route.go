@@ -60,8 +60,8 @@ func (c *invocation) queues(w queueFilter) ([]queue, error) {
 		}
 	}
 	if len(all) == 0 {
-		does := map[int32]string{protocol.PermRead: "gives", protocol.PermWrite: "takes"}
-		return nil, fmt.Errorf("topic %s has no such queue that %s messages", w.topic, does[w.perm])
+		access := map[int32]string{protocol.PermRead: "readable", protocol.PermWrite: "writable"}
+		return nil, fmt.Errorf("topic %s has no matching %s queue", w.topic, access[w.perm])
 	}
 	slices.SortFunc(all, func(a, b queue) int { return a.Compare(b.MessageQueue) })
 	return all, nil
@@ -199,7 +199,7 @@ func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
 	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
-			"`consumerConnection -b` asks a proxy or broker directly): %w", group, err)
+			"`consumerConnection -b` queries a proxy or broker directly): %w", group, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)

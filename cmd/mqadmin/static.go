@@ -17,10 +17,10 @@ import (
 // staticFlags are those of commands that change a static topic.
 var staticFlags = flags{
 	topicFlag,
-	{"b", "brokers", "names of brokers, with commas between them", oneOf},
-	{"c", "clusters", "all brokers of these clusters, with commas between them", oneOf},
-	{"mf", "mapFile", "carry out the plan in this file, which the command has written before", 0},
-	{"fr", "forceReplace", "true: brokers give up what they know of the topic, even if it is newer", boolValue},
+	{"b", "brokers", "names of brokers, separated by commas", oneOf},
+	{"c", "clusters", "all brokers of these clusters, separated by commas", oneOf},
+	{"mf", "mapFile", "apply the plan in this file, which an earlier run has written", 0},
+	{"fr", "forceReplace", "true: replace the mapping on the brokers, even if theirs is newer", boolValue},
 }
 
 func updateStaticTopic(c *invocation) error {
@@ -60,7 +60,7 @@ func (c *invocation) changeStatic(plan planner) error {
 		}
 	}
 	if err := c.applyPlan(&info, p); err != nil {
-		return fmt.Errorf("%w; when that is mended, -mf %s -fr true carries out the whole plan again", err, file)
+		return fmt.Errorf("%w; after fixing that, apply the whole plan again with -mf %s -fr true", err, file)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (c *invocation) planStatic(info *protocol.ClusterInfo, plan planner) (p *st
 func (c *invocation) savePlan(which, suffix string, epoch int64, text []byte) (path string, err error) {
 	path = filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d.%s", c.options["t"], epoch, suffix))
 	if err := os.WriteFile(path, text, 0o644); err != nil {
-		return "", fmt.Errorf("keeping the %s mapping: %w", which, err)
+		return "", fmt.Errorf("saving the %s mapping: %w", which, err)
 	}
 	c.printf("The %s mapping data is written to file %s\n", which, path)
 	return path, nil

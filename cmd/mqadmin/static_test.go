@@ -24,9 +24,9 @@ type shop struct {
 	sent   map[int32][]string
 }
 
-// ask asks the leader of a queue. It looks for it again until one serves the queue, as clients
+// invokeLeader sends a request to the leader of a queue. It repeats the lookup until one serves the queue, as clients
 // do after a queue has moved.
-func (s *shop) ask(queue int32, cmd *protocol.Command) *protocol.Command {
+func (s *shop) invokeLeader(queue int32, cmd *protocol.Command) *protocol.Command {
 	s.t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		route, err := admin.At(s.client, s.names).Route(s.t.Context(), "Static")
@@ -57,7 +57,7 @@ func (s *shop) send(count int, last int64) {
 		var h protocol.SendMessageResponseHeader
 		for range count {
 			body := fmt.Sprintf("%d of %d", len(s.sent[queue]), queue)
-			resp := s.ask(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
+			resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 				ProducerGroup: "P", Topic: "Static", DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, BornTimestamp: time.Now().UnixMilli(),
 			}})
 			if resp.Status != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
@@ -78,13 +78,13 @@ func (s *shop) consume(group string, knows int) {
 	for queue := range int32(2) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
 		offset := int64(0)
-		if resp := s.ask(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
+		if resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
 			f := protocol.FieldReader{Fields: resp.Fields}
 			offset = f.Int64("offset")
 		}
 		want, got := s.sent[queue][knows:], []string{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(want) && time.Now().Before(deadline); {
-			resp := s.ask(queue, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+			resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 				ConsumerGroup: group, Topic: "Static", QueueID: queue, QueueOffset: offset, MaxMsgNums: 2,
 				SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: 1000, Subscription: "*",
 			}})
@@ -104,7 +104,7 @@ func (s *shop) consume(group string, knows int) {
 		if !slices.Equal(got, want) {
 			s.t.Errorf("group %s got %v of queue %d, want %v", group, got, queue, want)
 		}
-		s.ask(queue, &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fields(append(about, "commitOffset", fmt.Sprint(offset))...)})
+		s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fields(append(about, "commitOffset", fmt.Sprint(offset))...)})
 	}
 }
 

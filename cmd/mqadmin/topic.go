@@ -16,12 +16,12 @@ import (
 var topicFlag = flag{"t", "topic", "name of the topic", required}
 
 var topicCommands = []command{
-	{name: "updateTopic", summary: "create a topic, or change it: what is not given becomes the default", flags: slices.Concat(brokerOrMastersFlags, flags{
+	{name: "updateTopic", summary: "create a topic, or change it; omitted settings get their defaults", flags: slices.Concat(brokerOrMastersFlags, flags{
 		topicFlag,
 		{"a", "attributes", "changes such as +message.type=FIFO,-reserve.time", 0},
 		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", int32Value},
 		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", int32Value},
-		{"p", "perm", "what clients may do: 2 write, 4 read, 6 both; default: 6", int64Value},
+		{"p", "perm", "permission: 2 write, 4 read, 6 both; default: 6", int64Value},
 		{"o", "order", "true: record at the name servers that its messages are ordered", boolValue},
 		{"u", "unit", "true: it belongs to a unit", boolValue},
 		{"s", "hasUnitSub", "true: units subscribe to it", boolValue},
@@ -32,14 +32,14 @@ var topicCommands = []command{
 	{name: "deleteTopic", summary: "delete a topic of a cluster with its messages", flags: flags{
 		topicFlag, {"c", "clusterName", "the cluster", required},
 	}, run: deleteTopic},
-	{name: "updateTopicPerm", summary: "change what clients may do with a topic", flags: slices.Concat(brokerOrClusterFlags, flags{
+	{name: "updateTopicPerm", summary: "change the permission of a topic", flags: slices.Concat(brokerOrClusterFlags, flags{
 		topicFlag, {"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
 	}), run: updateTopicPerm},
 	{name: "topicRoute", summary: "show which brokers have a topic", flags: flags{
 		topicFlag, {"l", "list", "as a table", noValue},
 	}, run: topicRoute},
 	{name: "topicStatus", summary: "show the minimum and maximum offsets of the queues of a topic", flags: flags{
-		topicFlag, {"c", "cluster", "ask the brokers of this cluster, or of this topic, whatever the route says", 0},
+		topicFlag, {"c", "cluster", "query the brokers in the route of this cluster or topic instead", 0},
 	}, run: topicStatus},
 	{name: "topicClusterList", summary: "show which clusters have a topic", flags: flags{topicFlag}, run: topicClusterList},
 	{name: "topicList", summary: "list all topics", flags: flags{
@@ -50,12 +50,12 @@ var topicCommands = []command{
 		{"v", "orderConf", "queues of each broker: broker-a:8;broker-b:8", 0},
 		{"m", "method", "put, get or delete", required},
 	}, run: updateOrderConf},
-	{name: "allocateMQ", summary: "show which queues the members of a group would have", flags: flags{
-		topicFlag, {"i", "ipList", "the members, with commas between them", required},
+	{name: "allocateMQ", summary: "show how the queues would be allocated to the members of a group", flags: flags{
+		topicFlag, {"i", "ipList", "the members, separated by commas", required},
 	}, run: allocateQueues},
-	{name: "updateStaticTopic", summary: "create a static topic, whose number of queues stays when brokers are added; or give it more queues",
-		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "how many queues it is to have, on all brokers together", required | int32Value}}), run: updateStaticTopic},
-	{name: "remappingStaticTopic", summary: "move queues of a static topic, so that these brokers have all, and about as many each",
+	{name: "updateStaticTopic", summary: "create a static topic, whose queue count is independent of the brokers, or add queues to it",
+		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "total number of queues on all brokers", required | int32Value}}), run: updateStaticTopic},
+	{name: "remappingStaticTopic", summary: "move the queues of a static topic to these brokers, distributed evenly",
 		flags: staticFlags, run: remappingStaticTopic},
 }
 
@@ -277,7 +277,7 @@ func parseAttributes(changes string) (map[string]string, error) {
 func (c *invocation) permFlag() (int32, error) {
 	perm := c.int64("p", 6)
 	if perm < 0 || perm >= int64(protocol.PermPriority) { // brokers would accept it
-		return 0, usagef("permission %d is none: want 2 (write), 4 (read) or 6 (both)", perm)
+		return 0, usagef("invalid permission %d: want 2 (write), 4 (read) or 6 (both)", perm)
 	}
 	return int32(perm), nil
 }

@@ -36,7 +36,7 @@ func TestTopics(t *testing.T) {
 // A topic may be in several clusters.
 func TestClustersOfTopic(t *testing.T) {
 	t.Parallel()
-	names := answering(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
+	names := fakeNode(t, map[protocol.RequestCode]any{protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{
 		BrokerDatas: []protocol.BrokerData{{Cluster: "west", BrokerName: "a"}, {Cluster: "east", BrokerName: "b"}, {Cluster: "west", BrokerName: "c"}},
 	}})
 	transcript(t, names, nil, []step{{"topicClusterList -t Orders", 0, exactly("east\nwest\n")}})
@@ -52,7 +52,7 @@ var topicScript = []step{
 		"TopicConfig [topicName=Orders, readQueueNums=8, writeQueueNums=1, perm=R--, topicFilterType=SINGLE_TAG, topicSysFlag=0, order=true, attributes={}]\n")},
 	{"updateTopic -b FIRST -t Orders -p 8", 2, "permission 8"},
 	{"updateTopic -b FIRST -t Orders -a queue.type=BatchCQ", 2, "queue.type=BatchCQ changes no attribute"},
-	{"updateTopic -b FIRST -t Orders -a +queue.type=BatchCQ", 1, "refuses with SYSTEM_ERROR"},
+	{"updateTopic -b FIRST -t Orders -a +queue.type=BatchCQ", 1, "responded with SYSTEM_ERROR"},
 	{"updateTopic -c Elsewhere -t Orders", 1, "no cluster Elsewhere"},
 
 	{"updateOrderConf -t Orders -m get", 0, exactly("get orderConf success. topic=[Orders], orderConf=[broker-a:2;broker-b:1] \n")},
@@ -63,7 +63,7 @@ var topicScript = []step{
 	{"topicRoute -t Orders", 0, `(?s)^{\n\t"brokerDatas":\[\n\t\t{\n\t\t\t"brokerAddrs":{0:"FIRST"\n\t\t\t},\n\t\t\t"brokerName":"broker-a",\n.*` +
 		`\n\t"filterServerTable":{},\n\t"orderTopicConf":"broker-a:2",\n\t"queueDatas":\[\n.*\n}\n$`},
 	{"updateOrderConf -t Orders -m delete", 0, exactly("delete orderConf success. topic=[Orders]\n")},
-	{"updateOrderConf -t Orders -m get", 1, "refuses with QUERY_NOT_FOUND"},
+	{"updateOrderConf -t Orders -m get", 1, "responded with QUERY_NOT_FOUND"},
 
 	{"updateTopicPerm -b SECOND -t Orders -p 4", 0, exactly("new perm equals to the old one!\n")},
 	{"updateTopicPerm -b SECOND -t Orders -p 2", 0, exactly("update topic perm from 4 to 2 in SECOND success.\n" +
@@ -85,13 +85,13 @@ var topicScript = []step{
 	{"updateTopicList -b FIRST -f FILE", 0, exactly("submit batch of topic config to FIRST success, please check the result later.\n")},
 	{"updateTopicList -b FIRST -f FILE.gone", 1, "reading the list: "},
 	{"topicStatus -t Listed", 0, `^#Broker Name {22}#QID  #Min Offset {11}#Max Offset {13}#Last Updated\nbroker-a {26}0 {5}0 {21}0 {23}\n\nTopic Put TPS: 0\.0\n$`},
-	{"topicStatus -t broker-a -c DefaultCluster", 1, "refuses with TOPIC_NOT_EXIST"}, // which broker-b says
+	{"topicStatus -t broker-a -c DefaultCluster", 1, "responded with TOPIC_NOT_EXIST"}, // which broker-b says
 	{"topicClusterList -t Listed", 0, exactly("DefaultCluster\n")},
 	{"topicList", 0, `(?m)^Listed\nOFFSET_MOVED_EVENT\nOrders$`},
 	{"topicList -c", 0, `(?m)^#Cluster Name {9}#Topic {44}#Consumer Group {33}\n(?s:.*)^DefaultCluster {8}Listed {124}$`},
 	{"allocateMQ -t Listed -i a,b", 0, exactly(`{"result":{"a":[{"brokerName":"broker-a","queueId":0,"topic":"Listed"}],"b":[]}}` + "\n")},
 	{"deleteTopic -c DefaultCluster -t Orders", 0, exactly("delete topic [Orders] from cluster [DefaultCluster] success.\ndelete topic [Orders] from NameServer success.\n")},
-	{"topicRoute -t Orders", 1, "refuses with TOPIC_NOT_EXIST"},
+	{"topicRoute -t Orders", 1, "responded with TOPIC_NOT_EXIST"},
 
 	{"updateKvConfig -s shop -k door -v open", 0, exactly("create or update kv config to namespace success.\n")},
 	{"deleteKvConfig -s shop -k door", 0, exactly("delete kv config from namespace success.\n")},
@@ -100,8 +100,8 @@ var topicScript = []step{
 	{"addWritePerm -b broker-b", 0, `^add write perm of broker\[broker-b\] in name server\[NAMES\] OK, [1-9]\d*\n$`},
 	{"updateNamesrvConfig -k orderMessageEnable -v false", 0, exactly("update name server config success![NAMES]\norderMessageEnable : false\n")},
 	{"getNamesrvConfig", 0, `^={12}NAMES={12}\n(?s:.*)\norderMessageEnable {32}=  false\n`},
-	{"wipeWritePerm -b broker-b -n NAMES;127.0.0.1:1", 1, `OK, \d+\nwipe write perm of broker\[broker-b\] in name server\[127.0.0.1:1\] Failed\nmqadmin: asking 127.0.0.1:1`},
-	{"addBroker -c FIRST -b broker.conf", 1, "refuses with REQUEST_CODE_NOT_SUPPORTED"},
-	{"removeBroker -c FIRST -b DefaultCluster:broker-a:0", 1, "refuses with REQUEST_CODE_NOT_SUPPORTED"},
+	{"wipeWritePerm -b broker-b -n NAMES;127.0.0.1:1", 1, `OK, \d+\nwipe write perm of broker\[broker-b\] in name server\[127.0.0.1:1\] Failed\nmqadmin: request to 127.0.0.1:1`},
+	{"addBroker -c FIRST -b broker.conf", 1, "responded with REQUEST_CODE_NOT_SUPPORTED"},
+	{"removeBroker -c FIRST -b DefaultCluster:broker-a:0", 1, "responded with REQUEST_CODE_NOT_SUPPORTED"},
 	{"removeBroker -c FIRST -b broker-a", 2, "want CLUSTER:BROKER:ID"},
 }

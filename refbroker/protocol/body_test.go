@@ -187,7 +187,7 @@ func TestTopicText(t *testing.T) {
 	}
 }
 
-func TestRegistrationRefuses(t *testing.T) {
+func TestBadRegistrationsAreRejected(t *testing.T) {
 	t.Parallel()
 	deflate := func(b []byte) []byte {
 		var out bytes.Buffer

@@ -59,7 +59,7 @@ func TestDecodeJSONHeader(t *testing.T) {
 	}
 }
 
-func TestDecodeCommandRefuses(t *testing.T) {
+func TestBadFramesAreRejected(t *testing.T) {
 	t.Parallel()
 	long := `{"extFields":{` + strings.Repeat(`"k":"v",`, maxFields+1) + `"z":""}}`
 	binaryHeader := func(edit func(h []byte) []byte) []byte {
@@ -199,7 +199,7 @@ func TestFieldsArePresentOrNot(t *testing.T) {
 	}
 }
 
-func TestAppendCommandRefusesLargeFrames(t *testing.T) {
+func TestAppendCommandRejectsLargeFrames(t *testing.T) {
 	t.Parallel()
 	dst := []byte("kept")
 	got, err := AppendCommand(dst, &Command{Body: make([]byte, MaxFrame)}, MaxFrame)

@@ -24,7 +24,7 @@ type golden struct {
 	File     string
 	From, To string
 	Kind     string      // request, oneway or response
-	Request  RequestCode // code of the request, or of the one answered
+	Request  RequestCode // code of the request, or of the one that this responds to
 	Code     ResponseCode
 	Encoding string
 
@@ -255,15 +255,15 @@ func TestGoldenMessages(t *testing.T) {
 }
 
 func holdsMessages(g *golden) bool {
-	answers := []RequestCode{CodePullMessage, CodeLitePullMessage, CodeQueryMessage, CodeViewMessageByID, CodePopMessage}
+	responses := []RequestCode{CodePullMessage, CodeLitePullMessage, CodeQueryMessage, CodeViewMessageByID, CodePopMessage}
 	requests := []RequestCode{CodeCheckTransactionState, CodeConsumeMessageDirectly}
 	if g.Kind == "response" {
-		return slices.Contains(answers, g.Request)
+		return slices.Contains(responses, g.Request)
 	}
 	return slices.Contains(requests, g.Request) && g.From == "java broker"
 }
 
-// bodyTypes are the bodies by code: of requests, and of answers as the negative code.
+// bodyTypes are the bodies by code: of requests, and of responses as the negative code.
 var bodyTypes = map[RequestCode]any{
 	CodeUpdateAndCreateTopicList: TopicConfigList{}, CodeHeartBeat: HeartbeatData{},
 	CodeLockBatchMQ: LockBatchBody{}, CodeUnlockBatchMQ: LockBatchBody{}, CodeCheckClientConfig: CheckClientBody{},
@@ -391,10 +391,10 @@ var ignoreDerived = cmp.FilterPath(func(p cmp.Path) bool {
 		return false
 	}
 	want, got := i.Values()
-	return slices.Contains(derived, i.Key().String()) || !want.IsValid() || !got.IsValid() && saysNothing(want)
+	return slices.Contains(derived, i.Key().String()) || !want.IsValid() || !got.IsValid() && isEmptyValue(want)
 }, cmp.Ignore())
 
-func saysNothing(v reflect.Value) bool {
+func isEmptyValue(v reflect.Value) bool {
 	switch v := v.Interface().(type) {
 	case nil:
 		return true

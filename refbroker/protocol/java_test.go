@@ -57,7 +57,7 @@ type oracle struct {
 	lines []string
 }
 
-// add has Java read content as kind; the name it returns asks for the answer.
+// add has Java read content as kind; it returns the key of the result.
 func (o *oracle) add(kind string, content []byte) string {
 	o.t.Helper()
 	name := filepath.Join(o.dir, fmt.Sprint(len(o.lines)))
@@ -68,8 +68,8 @@ func (o *oracle) add(kind string, content []byte) string {
 	return name
 }
 
-// ask starts Java and returns what it read, by name.
-func (o *oracle) ask() map[string]any {
+// run starts Java and returns what it read, by name.
+func (o *oracle) run() map[string]any {
 	o.t.Helper()
 	list := filepath.Join(o.dir, "list")
 	if err := os.WriteFile(list, []byte(strings.Join(o.lines, "\n")), 0o644); err != nil {
@@ -82,7 +82,7 @@ func (o *oracle) ask() map[string]any {
 	if err != nil {
 		o.t.Fatalf("the oracle: %v\n%s", err, out)
 	}
-	answers := map[string]any{}
+	responses := map[string]any{}
 	for line := range strings.Lines(string(out)) {
 		parts := strings.SplitN(strings.TrimSpace(line), "\t", 4)
 		if len(parts) != 4 || parts[0] != "READ" {
@@ -92,15 +92,15 @@ func (o *oracle) ask() map[string]any {
 		if err := json.Unmarshal([]byte(parts[3]), &v); err != nil {
 			text, err := fastjson.ToStandard([]byte(parts[3]))
 			if err != nil || json.Unmarshal(text, &v) != nil {
-				o.t.Errorf("answer of the oracle: %v in %s", err, parts[3])
+				o.t.Errorf("output of the oracle: %v in %s", err, parts[3])
 			}
 		}
-		answers[parts[2]] = v
+		responses[parts[2]] = v
 	}
-	if len(answers) != len(o.lines) {
-		o.t.Fatalf("%d answers to %d questions\n%s", len(answers), len(o.lines), out)
+	if len(responses) != len(o.lines) {
+		o.t.Fatalf("%d results for %d inputs\n%s", len(responses), len(o.lines), out)
 	}
-	return answers
+	return responses
 }
 
 // kind returns what a file was to be read as.
@@ -139,19 +139,19 @@ func TestJavaReadsWhatWeWrite(t *testing.T) {
 		}
 		addBodies(o, &g, c, pairs)
 	}
-	answers := o.ask()
+	responses := o.run()
 	for name, want := range frames {
-		if diff := cmp.Diff(want, answers[name]); diff != "" {
+		if diff := cmp.Diff(want, responses[name]); diff != "" {
 			t.Errorf("a frame: %s", diff)
 		}
 	}
 	for original, ours := range pairs {
 		unordered := cmpopts.SortSlices(func(a, b any) bool { return fmt.Sprint(a) < fmt.Sprint(b) })
-		if text, bad := answers[original].(string); bad {
+		if text, bad := responses[original].(string); bad {
 			t.Errorf("the original of a %s: %s", o.kind(original), text)
 		}
 		compressed := cmp.FilterPath(func(cmp.Path) bool { return o.kind(ours) == "compressed" }, notCompressed)
-		if diff := cmp.Diff(answers[original], answers[ours], unordered, compressed); diff != "" {
+		if diff := cmp.Diff(responses[original], responses[ours], unordered, compressed); diff != "" {
 			t.Errorf("a body or message: %s", diff)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"rmqbench/refbroker/protocol/fastjson"
 )
 
-func TestUnmarshalRequestRefusesExpansion(t *testing.T) {
+func TestUnmarshalRequestRejectsExpansion(t *testing.T) {
 	many := func(element string, n int) string { return "[" + strings.Repeat(element+",", n) + element + "]" }
 	for name, body := range map[string]string{
 		"empty objects":      `{"consumerDataSet":` + many("{}", 10_000) + `}`,
@@ -137,7 +137,7 @@ func TestHeartbeatsOfClients(t *testing.T) {
 	}
 }
 
-// TestCasts reads values as fastjson does. What it refuses is refused here too.
+// TestCasts reads values as fastjson does. What it rejects is rejected here too.
 func TestCasts(t *testing.T) {
 	t.Parallel()
 	type inner struct {

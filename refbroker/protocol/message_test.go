@@ -41,7 +41,7 @@ func TestMessageRoundTrip(t *testing.T) {
 		{"both IPv6", func(m *Message) { m.BornHost, m.StoreHost = v6, v6 }, 1, 0x31},
 		{"bits without IPv6", func(m *Message) { m.SysFlag |= sysFlagHosts }, 1, 1},
 		{"long topic", func(m *Message) { m.Topic = long }, 2, 1},
-		{"V2 asked for", func(m *Message) { m.Version = 2 }, 2, 1},
+		{"V2 requested", func(m *Message) { m.Version = 2 }, 2, 1},
 		{"nothing in it", func(m *Message) { m.Topic, m.Body, m.Properties = "", nil, "" }, 1, 1},
 		{"longest V1 topic", func(m *Message) { m.Topic = long[:127] }, 1, 1},
 		{"longest properties", func(m *Message) { m.Properties = strings.Repeat("p", MaxPropertiesLen) }, 1, 1},
@@ -103,7 +103,7 @@ func TestPatchMessage(t *testing.T) {
 	}
 }
 
-func TestDecodeMessageRefuses(t *testing.T) {
+func TestBadRecordsAreRejected(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(b []byte) []byte{
 		"empty":                   func([]byte) []byte { return nil },
@@ -214,7 +214,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-func TestBatchRefuses(t *testing.T) {
+func TestBadBatchesAreRejected(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(b []byte) []byte{
 		"cut":                 func(b []byte) []byte { return b[:len(b)-1] },

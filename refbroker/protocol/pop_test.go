@@ -35,7 +35,7 @@ func TestPopInfo(t *testing.T) {
 	}
 }
 
-// TestPopResponseInfo makes the PopInfo of each message that an answer holds.
+// TestPopResponseInfo makes the PopInfo of each message in a response.
 func TestPopResponseInfo(t *testing.T) {
 	t.Parallel()
 	var h PopMessageResponseHeader

@@ -88,12 +88,12 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestRefusals tells strangers from users without a permission, and both from the rest.
-func TestRefusals(t *testing.T) {
+// TestAccessErrors tells strangers from users without a permission, and both from the rest.
+func TestAccessErrors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		refused protocol.Command
-		want    error
+		response protocol.Command
+		want     error
 	}{
 		{protocol.Command{Status: 16, Remark: "username cannot be null."}, driver.ErrUnauthenticated},
 		{protocol.Command{Status: 16, Remark: "User:bench is not found."}, driver.ErrUnauthenticated},
@@ -106,7 +106,7 @@ func TestRefusals(t *testing.T) {
 		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {
 		for _, target := range []error{driver.ErrUnauthenticated, driver.ErrForbidden} {
-			if err := responseError(&tt.refused); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
+			if err := responseError(&tt.response); errors.Is(err, target) != errors.Is(tt.want, target) || !protocol.IsResponseError(err) {
 				t.Errorf("%v is %q: %v", err, target, errors.Is(err, target))
 			}
 		}

@@ -161,7 +161,7 @@ func (a *Admin) node(addr string) admin.Client {
 func (a *Admin) Ping(ctx context.Context) error {
 	masters, err := a.nameServers.masters(ctx)
 	if err != nil {
-		return fmt.Errorf("the cluster does not answer: %w", err)
+		return fmt.Errorf("the cluster does not respond: %w", err)
 	}
 	var failed error
 	for name, addr := range masters {
@@ -174,7 +174,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 		}
 	}
 	if failed != nil {
-		return fmt.Errorf("the cluster does not answer: %w", failed)
+		return fmt.Errorf("the cluster does not respond: %w", failed)
 	}
 	return nil
 }
@@ -378,6 +378,6 @@ func (a *Admin) unregisterClockClient(ctx context.Context, addr, id string) {
 	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
 		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
 	if err != nil {
-		a.nameServers.log.Debug("leaving a broker whose clock was read", "broker", addr, "error", err)
+		a.nameServers.log.Debug("unregistering the clock probe failed", "broker", addr, "error", err)
 	}
 }

@@ -68,7 +68,7 @@ func (a *Admin) committedOffset(ctx context.Context, q routedQueue, group string
 func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place, online bool) (map[driver.Queue]int64, error) {
 	out, err := a.rewind(ctx, group, topic, to, online)
 	if err != nil {
-		err = fmt.Errorf("setting group %s back in topic %s: %w", group, topic, err)
+		err = fmt.Errorf("rewinding group %s in topic %s: %w", group, topic, err)
 	}
 	return out, err
 }
@@ -140,7 +140,7 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 			return err
 		}
 		if config["useServerSideResetOffset"] != "true" {
-			return fmt.Errorf("broker %s leaves the reset to the clients, which take a time only: "+
+			return fmt.Errorf("broker %s delegates offset resets to clients, which accept only a time: "+
 				"set useServerSideResetOffset=true on it, or rewind by time or while no member runs", q.BrokerName)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// TestMasterAway: if a broker has no master at the moment, the number of its messages
+// TestRouteWithoutMaster: if a broker has no master at the moment, the number of its messages
 // is not known, which is not the same as 0.
-func TestMasterAway(t *testing.T) {
+func TestRouteWithoutMaster(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -78,9 +78,9 @@ func TestOneOfSeveralClusters(t *testing.T) {
 	}
 }
 
-// TestRewindNeedsTheServersSide: a broker that leaves resets to its clients is
-// not asked for an offset.
-func TestRewindNeedsTheServersSide(t *testing.T) {
+// TestOnlineRewindNeedsServerSideReset: a broker that leaves resets to its clients is
+// not sent a reset to an offset.
+func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 2)
@@ -100,7 +100,7 @@ func TestRewindNeedsTheServersSide(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 	if n := f.count(protocol.CodeInvokeBrokerToResetOffset); n != 0 {
-		t.Errorf("%d resets were asked for", n)
+		t.Errorf("%d resets were requested", n)
 	}
 	fill(f, 10, "")
 	got, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, false)
@@ -112,7 +112,7 @@ func TestRewindNeedsTheServersSide(t *testing.T) {
 	}
 }
 
-// TestClocks: each master is asked for its own time.
+// TestClocks: each master's clock is read separately.
 func TestClocks(t *testing.T) {
 	t.Parallel()
 	two := []*fakeCluster{newFakeCluster(t), newFakeCluster(t)}
@@ -228,6 +228,6 @@ func TestAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := a.Ping(ctx); err == nil {
-		t.Error("a dead cluster answers")
+		t.Error("Ping of a stopped cluster succeeds")
 	}
 }

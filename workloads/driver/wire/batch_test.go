@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// TestSendBatch: a batch leaves as one, and its answer is the first one's place.
+// TestSendBatch: a batch is one request, and its result is the position of its first message.
 func TestSendBatch(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)

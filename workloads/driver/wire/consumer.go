@@ -159,7 +159,7 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 	defer r.Ignore()
 	var body protocol.ResetOffsetBody
 	if err := protocol.Unmarshal(r.Body, &body); err != nil {
-		c.nameServers.log.Warn("a broker resets offsets", "remote", r.Conn.Remote(), "error", err)
+		c.nameServers.log.Warn("malformed offset reset from a broker", "remote", r.Conn.Remote(), "error", err)
 		return
 	}
 	var h protocol.ResetOffsetRequestHeader
@@ -207,7 +207,7 @@ func (c *consumer) maintain() {
 			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
 			continue
 		case <-c.needHeartbeat:
-			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // the puller asks again
+			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the puller triggers another one
 			continue
 		case <-lock.C:
 		case <-relock.C:
@@ -270,7 +270,7 @@ func (c *consumer) Close(ctx context.Context) error {
 	select {
 	case <-finished:
 	case <-ctx.Done():
-		err = fmt.Errorf("consumer %s: handlers still at work: %w", c.cfg.Instance, ctx.Err())
+		err = fmt.Errorf("consumer %s: handlers still running: %w", c.cfg.Instance, ctx.Err())
 	}
 	c.maintainer.Wait() // returns promptly, because c.stop cancels its step
 	c.releases.Wait()
@@ -291,7 +291,7 @@ func (c *consumer) leave(ctx context.Context) error {
 	c.unlock(ctx, owned)
 	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}
 	for _, err := range c.sendToBrokers(ctx, protocol.NewRequest(protocol.CodeUnregisterClient, header)) {
-		c.nameServers.log.Debug("leaving a group", "group", c.cfg.Group, "error", err)
+		c.nameServers.log.Debug("leaving a group failed", "group", c.cfg.Group, "error", err)
 	}
 	return failed
 }

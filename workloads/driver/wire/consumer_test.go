@@ -117,7 +117,7 @@ func TestMembersShareTheQueues(t *testing.T) {
 	one := join(t, d, b, "one", "*")
 	two := join(t, d, b, "two", "*")
 	waitFor(t, "both own two queues", func() bool {
-		return owns(one) == 2 && owns(two) == 2
+		return ownedQueues(one) == 2 && ownedQueues(two) == 2
 	})
 	fill(f, 400, "")
 	waitFor(t, "all received", func() bool { return b.total() == 400 })
@@ -125,7 +125,7 @@ func TestMembersShareTheQueues(t *testing.T) {
 		t.Errorf("one got %d, two got %d", b.member("one"), b.member("two"))
 	}
 	closeWithin(t, two) // the broker tells the other at once
-	waitFor(t, "the survivor owns all", func() bool { return owns(one) == 4 })
+	waitFor(t, "the survivor owns all", func() bool { return ownedQueues(one) == 4 })
 	fill(f, 400, "")
 	waitFor(t, "all received", func() bool { return b.total() == 800 })
 	closeWithin(t, one)
@@ -147,21 +147,21 @@ func TestMembersStartTogether(t *testing.T) {
 		return c
 	}
 	one := start("one")
-	waitFor(t, "it has asked for the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
-	if n := owns(one); n > 0 && time.Since(one.(*consumer).started) < assemblyTimeout {
+	waitFor(t, "it has requested the members again", func() bool { return f.count(protocol.CodeGetConsumerListByGroup) > 1 })
+	if n := ownedQueues(one); n > 0 && time.Since(one.(*consumer).started) < assemblyTimeout {
 		t.Errorf("alone it owns %d queues", n)
 	}
 	two := start("two")
 	await(t, one.Ready())
 	await(t, two.Ready())
-	waitFor(t, "both own two queues", func() bool { return owns(one) == 2 && owns(two) == 2 })
+	waitFor(t, "both own two queues", func() bool { return ownedQueues(one) == 2 && ownedQueues(two) == 2 })
 	closeWithin(t, two)
 	closeWithin(t, one)
 }
 
-// TestQueueIsLetGoAtOnce: messages that arrive after the queue went to another member
+// TestLostQueueStopsImmediately: messages that arrive after the queue went to another member
 // are not handled, even if the goroutine that gives the queue away runs late.
-func TestQueueIsLetGoAtOnce(t *testing.T) {
+func TestLostQueueStopsImmediately(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
@@ -176,8 +176,8 @@ func TestQueueIsLetGoAtOnce(t *testing.T) {
 	closeWithin(t, c)
 }
 
-// owns counts the queues of the topic itself.
-func owns(c driver.Consumer) (n int) {
+// ownedQueues counts the queues of the topic itself.
+func ownedQueues(c driver.Consumer) (n int) {
 	for _, p := range c.(*consumer).pullers() {
 		if p.q.Topic == "orders" {
 			n++
@@ -206,7 +206,7 @@ func TestTagsAreCheckedAgain(t *testing.T) {
 	}
 }
 
-func TestFailedMessagesComeAgain(t *testing.T) {
+func TestFailedMessagesAreRetried(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 2)
@@ -325,10 +325,10 @@ func TestFailover(t *testing.T) {
 	closeWithin(t, c)
 }
 
-// TestNewMasterHasLess: the log of the new master ends before messages that the old one
+// TestNewMasterHasShorterLog: the log of the new master ends before messages that the old one
 // delivered. A message that waits for a worker meanwhile is handled, though the master
 // sets the member to an offset after it.
-func TestNewMasterHasLess(t *testing.T) {
+func TestNewMasterHasShorterLog(t *testing.T) {
 	t.Parallel()
 	f, s, release := newFakeCluster(t), &transcript{}, make(chan struct{})
 	f.addTopic("orders", 1)
@@ -382,7 +382,7 @@ func TestSilentBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancel()
-	_ = c.Close(ctx) // the silent one has no answer for it
+	_ = c.Close(ctx) // the silent broker does not respond
 }
 
 // TestMembersOfAllBrokers: a restarted broker knows only members that have sent a
@@ -398,7 +398,7 @@ func TestMembersOfAllBrokers(t *testing.T) {
 	defer c.client.Close()
 	var got []string
 	var err error
-	waitFor(t, "both are known", func() bool { // a busy broker may answer later than it is waited for
+	waitFor(t, "both are known", func() bool { // a busy broker may respond after the timeout
 		got, err = c.members(t.Context(), []string{restarted.addr, hangs.addr, nobody.addr, other.addr})
 		return len(got) > 1
 	})
@@ -410,8 +410,8 @@ func TestMembersOfAllBrokers(t *testing.T) {
 	}
 }
 
-// TestHangingNameServer: when one name server hangs, there is time to ask the others,
-// and it is not asked again.
+// TestHangingNameServer: when one name server hangs, there is time to try the others,
+// and it is no longer tried first.
 func TestHangingNameServer(t *testing.T) {
 	t.Parallel()
 	hangs, alive := newFakeCluster(t), newFakeCluster(t)
@@ -432,7 +432,7 @@ func TestHangingNameServer(t *testing.T) {
 	}
 	waitFor(t, "the first request has arrived", func() bool { return hangs.count(protocol.CodeGetRouteInfoByTopic) > 0 })
 	if n := hangs.count(protocol.CodeGetRouteInfoByTopic); n != 1 {
-		t.Errorf("the one that hangs was asked %d times", n)
+		t.Errorf("the hanging name server got %d requests", n)
 	}
 }
 
@@ -458,7 +458,7 @@ func TestAllocate(t *testing.T) {
 			}
 		}
 	}
-	if got := allocateAveragely(queues, []string{"a"}, "stranger"); got != nil {
-		t.Errorf("a stranger gets %v", got)
+	if got := allocateAveragely(queues, []string{"a"}, "outsider"); got != nil {
+		t.Errorf("a client outside the group gets %v", got)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// TestGather: gathered messages are sent with Release and stored unchanged. Other
+// TestEnqueue: gathered messages are sent with Release and stored unchanged. Other
 // messages can be sent alone meanwhile, and a message can be reused.
-func TestGather(t *testing.T) {
+func TestEnqueue(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	topic := f.addTopic("orders", 2)
@@ -43,8 +43,8 @@ func TestGather(t *testing.T) {
 	}
 }
 
-// TestGatherWithoutBroker: messages that cannot be sent are reported as unsent, each once.
-func TestGatherWithoutBroker(t *testing.T) {
+// TestEnqueueWithoutBroker: messages that cannot be sent are reported as unsent, each once.
+func TestEnqueueWithoutBroker(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -69,9 +69,9 @@ func TestGatherWithoutBroker(t *testing.T) {
 	}
 }
 
-// TestMessageChangesHands: a message that another producer sent before, and a copy of
+// TestMessageReusedByAnotherProducer: a message that another producer sent before, and a copy of
 // one in flight, both come back through the producer that sends them now.
-func TestMessageChangesHands(t *testing.T) {
+func TestMessageReusedByAnotherProducer(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -98,9 +98,9 @@ func TestMessageChangesHands(t *testing.T) {
 	}
 }
 
-// TestFlight: close always notices the end of the last send, even if both happen at the
+// TestInFlight: close always notices the end of the last send, even if both happen at the
 // same time. A send that begins later learns that the producer is closed.
-func TestFlight(t *testing.T) {
+func TestInFlight(t *testing.T) {
 	t.Parallel()
 	for range 2000 {
 		f := inFlight{idle: make(chan struct{})}
@@ -137,14 +137,14 @@ func TestCloseWithSendsInFlight(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
-	f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 }) // no answer
+	f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 }) // no response
 	p, done := newProducer(t, open(t, f), time.Hour)
 	for range 2 {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if err := p.Close(ctx); err == nil || !strings.Contains(err.Error(), "2 sends without an answer") {
+	if err := p.Close(ctx); err == nil || !strings.Contains(err.Error(), "2 sends without a response") {
 		t.Errorf("closed with %v", err)
 	}
 	for range 2 {

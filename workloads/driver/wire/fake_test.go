@@ -15,7 +15,7 @@ import (
 )
 
 // fakeCluster is a name server and one broker in one, on a real socket: just
-// enough of RocketMQ for a client, with a test able to decide any answer.
+// enough of RocketMQ for a client, with a test able to override any response.
 type fakeCluster struct {
 	t      testing.TB
 	addr   string
@@ -28,7 +28,7 @@ type fakeCluster struct {
 	offsets  map[string]int64                     // group|topic|queue
 	waiting  []*remoting.Request                  // pulls
 	seen     map[protocol.RequestCode]int         // requests by code
-	answer   func(r *remoting.Request) bool       // true: dealt with
+	respond  func(r *remoting.Request) bool       // true: dealt with
 	producer map[string]bool
 	locks    map[string]string // queue → client
 }
@@ -45,7 +45,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 	return startFakeCluster(t, remoting.ServerOptions{}, func(*remoting.Server) {})
 }
 
-// newFastCluster answers every send at once, without storing it and without
+// newFastCluster acknowledges every send at once, without storing it and without
 // an allocation.
 func newFastCluster(t testing.TB) *fakeCluster {
 	t.Helper()
@@ -93,7 +93,7 @@ func (f *fakeCluster) addTopic(name string, queues int) *fakeTopic {
 func (f *fakeCluster) override(h func(r *remoting.Request) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.answer = h
+	f.respond = h
 }
 
 func (f *fakeCluster) count(code protocol.RequestCode) int {
@@ -111,7 +111,7 @@ func (f *fakeCluster) offset(group, topic string, queue int) int64 {
 func (f *fakeCluster) serve(r *remoting.Request) {
 	f.mu.Lock()
 	f.seen[r.Code]++
-	response := f.answer
+	response := f.respond
 	f.mu.Unlock()
 	if response != nil && response(r) {
 		return
@@ -167,7 +167,7 @@ func (f *fakeCluster) route(r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: d.Marshal(false)})
 }
 
-// replyRoute answers with one queue at each of the masters, given by broker name.
+// replyRoute responds with one queue at each of the masters, given by broker name.
 func replyRoute(r *remoting.Request, masters map[string]string) {
 	var d protocol.TopicRouteData
 	for name, addr := range masters {

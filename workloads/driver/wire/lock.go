@@ -120,6 +120,6 @@ func (c *consumer) unlock(ctx context.Context, pullers []*puller) {
 		_, err := invoke(ctx, c.client, addr, &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: c.lockBody(byAddr[addr])})
 		return err
 	}) {
-		c.nameServers.log.Debug("unlocking queues", "group", c.cfg.Group, "error", err)
+		c.nameServers.log.Debug("unlocking queues failed", "group", c.cfg.Group, "error", err)
 	}
 }

@@ -37,14 +37,14 @@ func TestPopFailover(t *testing.T) {
 	await(t, c.Ready())
 	masters.Store(&map[string]string{"broker-a": successor.addr})
 	signal(c.needRebalance)
-	waitFor(t, "the next master is asked", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
+	waitFor(t, "the new master gets a pop", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
 	if took := time.Since(begun); took >= pullTimeout {
-		t.Errorf("the next master was asked after %s, when the first pop had ended", took)
+		t.Errorf("the new master got a pop after %s, when the first pop had ended", took)
 	}
 	masters.Store(&map[string]string{})
 	signal(c.needRebalance)
 	requested := old.count(protocol.CodeGetRouteInfoByTopic)
-	waitFor(t, "the route is asked for again and again", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
+	waitFor(t, "the route is polled", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 }
 
 // TestPoppedMessagesExpire: a message that waited too long for a worker belongs to

@@ -131,7 +131,7 @@ func (p *producer) routeLoop() {
 		case <-look.C:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; the next one follows
 		case <-p.needRoute:
-			p.runStep(p.refreshRoute) //nolint:errcheck // logged; sends ask again
+			p.runStep(p.refreshRoute) //nolint:errcheck // logged; failed sends trigger another lookup
 			if p.cfg.Transaction || p.cfg.Request {
 				signal(p.needHeartbeat)
 			}
@@ -225,7 +225,7 @@ func (p *producer) Close(ctx context.Context) error {
 	select {
 	case <-p.inFlight.idle:
 	case <-ctx.Done():
-		err = fmt.Errorf("producer %s: %d sends without an answer: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
+		err = fmt.Errorf("producer %s: %d sends without a response: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
 	}
 	close(p.closed)
 	p.client.Close()

@@ -21,7 +21,7 @@ const (
 )
 
 // errNotMoved is the error for a response that would make the puller repeat the same request forever.
-var errNotMoved = errors.New("the broker says that the offset has moved to where it is")
+var errNotMoved = errors.New("PULL_OFFSET_MOVED names the offset that was requested")
 
 // puller reads one queue (Java: ProcessQueue and its PullRequest). It tracks unfinished messages in a window,
 // and never commits beyond the first of them. With prefetch, the next pull is outstanding while messages are

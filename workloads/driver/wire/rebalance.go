@@ -300,7 +300,7 @@ func (c *consumer) restart(p *puller, offset int64) {
 	if offset > p.processedOffset() {
 		level = slog.LevelInfo // messages are skipped
 	}
-	c.nameServers.log.Log(context.Background(), level, "a queue goes on from another offset",
+	c.nameServers.log.Log(context.Background(), level, "queue restarts at another offset",
 		"topic", p.q.Topic, "queue", p.q.QueueID, "offset", offset)
 	next := newPuller(c, routedQueue{p.q, *p.addr.Load()})
 	next.predecessor, next.next, next.position, next.located = p, offset, offset, true

@@ -124,7 +124,7 @@ func (q *pendingRequests) expire(now time.Time) {
 // abandon ends the remaining requests when the connections are closed.
 func (q *pendingRequests) abandon() {
 	for _, r := range q.removeIf(func(*pendingRequest) bool { return true }) {
-		r.res.Outcome, r.res.Remark = driver.Broken, "closed before the reply came"
+		r.res.Outcome, r.res.Remark = driver.Broken, "closed before the reply arrived"
 		r.c.finish(r.res)
 	}
 }

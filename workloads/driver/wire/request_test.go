@@ -10,7 +10,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// requestCluster hands every send to take, which decides when it is answered.
+// requestCluster hands every send to take, which decides when to respond.
 func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fakeCluster {
 	t.Helper()
 	f := newFakeCluster(t)
@@ -42,7 +42,7 @@ func pushReply(t *testing.T, conn *remoting.Conn, id string) {
 		Fields: protocol.Fields{field("properties", "CORRELATION_ID\x01"+id+"\x02MSG_TYPE\x01reply\x02")}, Body: []byte("yes"),
 	})
 	if err == nil && resp.Status != protocol.RespSuccess { // the producer may be gone: the reply was all that it waited for
-		t.Errorf("a reply was answered with %v", resp)
+		t.Errorf("a pushed reply got the response %v", resp)
 	}
 }
 
@@ -57,12 +57,12 @@ func TestRequests(t *testing.T) {
 		take func(t *testing.T, r *remoting.Request, id string)
 		want driver.Result
 	}{
-		{"answered, then replied", func(t *testing.T, r *remoting.Request, id string) {
+		{"response before reply", func(t *testing.T, r *remoting.Request, id string) {
 			conn := r.Conn
 			stored(r)
 			pushReply(t, conn, id)
 		}, driver.Result{Outcome: driver.Acked, Broker: "broker-a", Offset: 3}},
-		{"replied, then answered", func(t *testing.T, r *remoting.Request, id string) {
+		{"reply before response", func(t *testing.T, r *remoting.Request, id string) {
 			pushReply(t, r.Conn, id)
 			stored(r)
 		}, driver.Result{Outcome: driver.Acked, Broker: "broker-a", Offset: 3}},
@@ -73,7 +73,7 @@ func TestRequests(t *testing.T) {
 			stored(r)
 			pushReply(t, conn, "other")
 		}, driver.Result{Outcome: driver.NoReply, Broker: "broker-a", Offset: 3, Remark: "the message was stored; nobody replied in time"}},
-		{"refused", func(_ *testing.T, r *remoting.Request, _ string) { r.Error(2, "busy") },
+		{"rejected", func(_ *testing.T, r *remoting.Request, _ string) { r.Error(2, "busy") },
 			driver.Result{Outcome: driver.Busy, Code: 2, Broker: "broker-a", Offset: -1, Remark: "busy"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -116,11 +116,11 @@ func newRequester(t *testing.T, f *fakeCluster, timeout time.Duration) (driver.P
 // TestCloseEndsRequests: one that still waits for its reply comes back as broken.
 func TestCloseEndsRequests(t *testing.T) {
 	t.Parallel()
-	answered := make(chan struct{})
-	f := requestCluster(t, func(r *remoting.Request, _ string) { stored(r); close(answered) })
+	acked := make(chan struct{})
+	f := requestCluster(t, func(r *remoting.Request, _ string) { stored(r); close(acked) })
 	p, done := newRequester(t, f, time.Hour)
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
-	await(t, answered)
+	await(t, acked)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := p.Close(ctx); err == nil {

@@ -243,7 +243,7 @@ func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]pr
 	case len(found) == 0:
 		return nil, nil
 	case cluster == "" && len(found) > 1:
-		return nil, fmt.Errorf("the name server knows several clusters, %s: say which one is meant", names)
+		return nil, fmt.Errorf("the name server knows several clusters, %s: choose one", names)
 	case cluster == "":
 		cluster = names
 	case found[cluster] == nil:

@@ -61,7 +61,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	f.setLock("orders|0", "other")
 	fill(f, 10, "")
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
-	waitFor(t, "the lock was asked for again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
+	waitFor(t, "the lock was requested again", func() bool { return f.count(protocol.CodeLockBatchMQ) > 2 })
 	select {
 	case <-c.Ready():
 		t.Error("ready without the lock")
@@ -82,7 +82,7 @@ func TestOrderlyWaitsForTheLock(t *testing.T) {
 	}
 }
 
-// TestLocksOfAllBrokers: no broker waits for the answer of another one.
+// TestLocksOfAllBrokers: lock requests go to all brokers concurrently.
 func TestLocksOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := open(t, newFakeCluster(t)).newConsumer(driver.ConsumerConfig{Group: "cg", Topic: "orders", Mode: driver.Orderly})
@@ -135,10 +135,10 @@ func TestLostLock(t *testing.T) {
 	}
 }
 
-// TestQueueComesBack: a member gets a queue back while a handler is still working on
+// TestQueueReassignedDuringRelease: a member gets a queue back while a handler is still working on
 // one of its messages. The queue waits for that handler, and the message is not handled
 // twice.
-func TestQueueComesBack(t *testing.T) {
+func TestQueueReassignedDuringRelease(t *testing.T) {
 	t.Parallel()
 	f, s, other := newFakeCluster(t), &transcript{}, &transcript{}
 	f.addTopic("orders", 2)
@@ -159,7 +159,7 @@ func TestQueueComesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the queue is being given away", func() bool { return owns(one) == 1 })
+	waitFor(t, "the queue is being given away", func() bool { return ownedQueues(one) == 1 })
 	closeWithin(t, two)
 	waitFor(t, "the group is alone again", func() bool {
 		f.mu.Lock()

@@ -60,7 +60,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 	}
 	_, logOffset, err := protocol.ParseOffsetMsgID(response.MsgID)
 	if err != nil {
-		c.finish(unresolvedResult(res, fmt.Errorf("the broker's answer to a half message: %w", err)))
+		c.finish(unresolvedResult(res, fmt.Errorf("response to a half message: %w", err)))
 		return
 	}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{

@@ -14,14 +14,14 @@ import (
 // ended is what an END_TRANSACTION said.
 type ended struct {
 	flag, queueOffset, logOffset int64
-	asked, id                    string
+	fromCheck, id                string
 }
 
 func endOf(r *remoting.Request) ended {
 	return ended{number(r, "commitOrRollback"), number(r, "tranStateTableOffset"), number(r, "commitLogOffset"), get(r, "fromTransactionCheck"), get(r, "transactionId")}
 }
 
-// halfCluster answers half messages with the outcome code, and ends with endCode.
+// halfCluster responds to half messages with code, and to END_TRANSACTION with endCode.
 func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluster, chan ended) {
 	t.Helper()
 	f, ends := newFakeCluster(t), make(chan ended, 10)
@@ -61,8 +61,8 @@ func TestTransactionOutcomes(t *testing.T) {
 		{"rollback", 0, 0, driver.TxRollback, driver.Acked, 12},
 		{"unknown", 0, 0, driver.TxUnknown, driver.Acked, 0},
 		{"not on disk", 10, 0, driver.TxCommit, driver.FlushDiskTimeout, 12},
-		{"refused", 13, 0, driver.TxCommit, driver.Rejected, 0},
-		{"the end is refused", 0, 1, driver.TxCommit, driver.Broken, 8},
+		{"rejected", 13, 0, driver.TxCommit, driver.Rejected, 0},
+		{"END_TRANSACTION is rejected", 0, 1, driver.TxCommit, driver.Broken, 8},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -76,20 +76,20 @@ func TestTransactionOutcomes(t *testing.T) {
 				if len(ends) != 0 {
 					t.Errorf("the broker was told %+v", <-ends)
 				}
-			} else if e := await(t, ends); e.flag != c.flag || e.queueOffset != 7 || e.logOffset != 700 || e.asked != "false" || len(e.id) != protocol.UniqKeyLen {
+			} else if e := await(t, ends); e.flag != c.flag || e.queueOffset != 7 || e.logOffset != 700 || e.fromCheck != "false" || len(e.id) != protocol.UniqKeyLen {
 				t.Errorf("the broker was told %+v", e)
 			}
 		})
 	}
 }
 
-// TestTransactionCheck: the producer answers the broker's question with what the
-// message says. It does not answer for another group, or if the message has no answer.
+// TestTransactionCheck: the producer resolves a transaction check as the
+// message says. It ignores checks for another group, and messages without a result.
 func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
 	f, ends := halfCluster(t, 0, 0)
 	conns := make(chan *remoting.Conn, 1)
-	response := f.answer
+	response := f.respond
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeHeartBeat {
 			conns <- r.Conn
@@ -112,15 +112,15 @@ func TestTransactionCheck(t *testing.T) {
 	}
 	got := []ended{await(t, ends), await(t, ends)}
 	if want := []ended{{12, 5, 500, "true", "T"}, {8, 5, 500, "true", "T"}}; !slices.Equal(got, want) {
-		t.Errorf("answers %+v, want %+v", got, want)
+		t.Errorf("results %+v, want %+v", got, want)
 	}
 	if len(ends) != 0 {
-		t.Errorf("one answer more: %+v", <-ends)
+		t.Errorf("one result too many: %+v", <-ends)
 	}
 }
 
-// TestReappear: after a failure the producer sends heartbeats until one succeeds.
-func TestReappear(t *testing.T) {
+// TestHeartbeatAfterBrokerRestart: after a failure the producer sends heartbeats until one succeeds.
+func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -195,6 +195,6 @@ func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	own.requestRoute()
 	waitFor(t, "the producer knows the new master", func() bool { return own.queues.Load().masters[0].addr == next.addr })
 	if conn, err := own.client.Conn(frozen.addr); err != nil || conn.InFlight() == 0 {
-		t.Errorf("%v, it waited for the answer to the heartbeat first", err)
+		t.Errorf("%v, it waited for the response to the heartbeat first", err)
 	}
 }

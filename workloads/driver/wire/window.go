@@ -206,7 +206,7 @@ func (p *puller) awaitCommit(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the commit before is not answered: %w", ctx.Err())
+		return fmt.Errorf("the previous commit is still outstanding: %w", ctx.Err())
 	}
 }
 

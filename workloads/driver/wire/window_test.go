@@ -13,9 +13,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// TestCommitsDoNotOvertake: brokers handle what one client sends side by side,
-// so a member that leaves has its last commit wait for the answer to the one before.
-func TestCommitsDoNotOvertake(t *testing.T) {
+// TestCommitsAreNotReordered: brokers handle what one client sends side by side,
+// so a member that leaves has its last commit wait for the response to the previous one.
+func TestCommitsAreNotReordered(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
@@ -29,7 +29,7 @@ func TestCommitsDoNotOvertake(t *testing.T) {
 		if commits.Add(1) == 1 {
 			close(first)
 		}
-		return true // no answer
+		return true // no response
 	})
 	b := &inbox{got: map[string]int{}}
 	begun := time.Now()
@@ -40,9 +40,9 @@ func TestCommitsDoNotOvertake(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	err := c.Close(ctx)
-	alone := err != nil && strings.Contains(err.Error(), "commit before is not answered") && commits.Load() == 1
+	alone := err != nil && strings.Contains(err.Error(), "previous commit is still outstanding") && commits.Load() == 1
 	if !alone && time.Since(begun) < requestTimeout { // later the first one has been given up, and the next may leave
-		t.Errorf("closed with %v after %d commits, want none after the one that is not answered", err, commits.Load())
+		t.Errorf("closed with %v after %d commits, want none after the outstanding one", err, commits.Load())
 	}
 }
 

@@ -104,10 +104,10 @@ func (o *Options) clientWithEncoding(e protocol.Encoding, inFlight int) *remotin
 func invoke(ctx context.Context, cl *remoting.Client, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	resp, err := cl.Invoke(ctx, addr, cmd)
 	if err != nil {
-		return nil, fmt.Errorf("asking %s: %w", addr, err)
+		return nil, fmt.Errorf("request to %s: %w", addr, err)
 	}
 	if err := responseError(resp); err != nil {
-		return nil, fmt.Errorf("%s answered: %w", addr, err)
+		return nil, fmt.Errorf("%s responded with %w", addr, err)
 	}
 	return resp, nil
 }

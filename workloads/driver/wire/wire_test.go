@@ -128,15 +128,15 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 func TestOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name   string
-		answer func(r *remoting.Request) bool
-		want   driver.Result
+		name    string
+		respond func(r *remoting.Request) bool
+		want    driver.Result
 	}{
-		{"flush disk timeout", code(10), driver.Result{Outcome: driver.FlushDiskTimeout, Code: 10, Offset: 5}},
-		{"slave not available", code(11), driver.Result{Outcome: driver.SlaveNotAvailable, Code: 11, Offset: 5}},
-		{"flush slave timeout", code(12), driver.Result{Outcome: driver.FlushSlaveTimeout, Code: 12, Offset: 5}},
-		{"busy", code(2), driver.Result{Outcome: driver.Busy, Code: 2, Remark: "why", Offset: -1}},
-		{"rejected", code(14), driver.Result{Outcome: driver.Rejected, Code: 14, Remark: "why", Offset: -1}},
+		{"flush disk timeout", respondWith(10), driver.Result{Outcome: driver.FlushDiskTimeout, Code: 10, Offset: 5}},
+		{"slave not available", respondWith(11), driver.Result{Outcome: driver.SlaveNotAvailable, Code: 11, Offset: 5}},
+		{"flush slave timeout", respondWith(12), driver.Result{Outcome: driver.FlushSlaveTimeout, Code: 12, Offset: 5}},
+		{"busy", respondWith(2), driver.Result{Outcome: driver.Busy, Code: 2, Remark: "why", Offset: -1}},
+		{"rejected", respondWith(14), driver.Result{Outcome: driver.Rejected, Code: 14, Remark: "why", Offset: -1}},
 		{"timeout", func(*remoting.Request) bool { return true }, driver.Result{Outcome: driver.Timeout, Offset: -1}},
 		{"broken", func(r *remoting.Request) bool { r.Conn.Close(); return true }, driver.Result{Outcome: driver.Broken, Offset: -1}},
 	} {
@@ -149,7 +149,7 @@ func TestOutcomes(t *testing.T) {
 				wait = time.Second // the response never comes
 			}
 			p, done := newProducer(t, open(t, f), wait)
-			f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 && c.answer(r) })
+			f.override(func(r *remoting.Request) bool { return r.Code == protocol.CodeSendMessageV2 && c.respond(r) })
 			p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
 			got := await(t, done).r
 			c.want.Broker = "broker-a"
@@ -170,7 +170,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-func code(n protocol.ResponseCode) func(*remoting.Request) bool {
+func respondWith(n protocol.ResponseCode) func(*remoting.Request) bool {
 	return func(r *remoting.Request) bool {
 		resp := &protocol.Command{Status: n, Remark: "why"}
 		if n >= 10 && n <= 12 {
@@ -181,7 +181,7 @@ func code(n protocol.ResponseCode) func(*remoting.Request) bool {
 	}
 }
 
-// TestFailureLooksUpTheRoute: after a failure the producer asks for the route
+// TestFailureLooksUpTheRoute: after a failure the producer looks up the route
 // at once, and a broker that came back elsewhere is used.
 func TestFailureLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
@@ -215,21 +215,21 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 	}
 }
 
-// TestRefusalLooksUpTheRoute: whatever a broker refuses with, another may be master now.
-func TestRefusalLooksUpTheRoute(t *testing.T) {
+// TestRejectionLooksUpTheRoute: after any rejection, another broker may be master.
+func TestRejectionLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[protocol.ResponseCode]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
 		p := &producer{needRoute: make(chan struct{}, 1)}
 		c := &sendCall{p: p, m: &driver.Message{}, to: writeQueue{master: &master{}}}
 		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponseHeader{}, nil)
-		if asks := len(p.needRoute); asks != want {
-			t.Errorf("after code %d the producer asks %d times for a route", code, asks)
+		if lookups := len(p.needRoute); lookups != want {
+			t.Errorf("after code %d the producer triggers %d route lookups", code, lookups)
 		}
 	}
 }
 
 // TestReturningBrokerIsUsed: while one of two brokers has no master the producer
-// keeps asking for the route, though no send fails, and uses the broker once it is back.
+// keeps polling the route, though no send fails, and uses the broker once it is back.
 func TestReturningBrokerIsUsed(t *testing.T) {
 	t.Parallel()
 	f, g := newFakeCluster(t), newFakeCluster(t)
@@ -249,7 +249,7 @@ func TestReturningBrokerIsUsed(t *testing.T) {
 	masters.Store(&map[string]string{"broker-a": f.addr})
 	p.(*producer).requestRoute() // as a send does that failed
 	requested := f.count(protocol.CodeGetRouteInfoByTopic)
-	waitFor(t, "the route is asked for again and again", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
+	waitFor(t, "the route is polled", func() bool { return f.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 	masters.Store(&both)
 	waitFor(t, "the broker is used again", func() bool {
 		p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1})
@@ -366,7 +366,7 @@ func batched(m *driver.Message) {
 }
 
 // TestSendAllocations holds the whole way of a send, encoder, connection and
-// answer, to less than the project's limit of two allocations a message. The
+// response, to less than the project's limit of two allocations a message. The
 // server's side of the same process is counted with it.
 func TestSendAllocations(t *testing.T) {
 	for name, change := range map[string]func(*driver.Message){"plain": plain, "loaded": loaded, "batched": batched} {
