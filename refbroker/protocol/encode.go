@@ -141,20 +141,12 @@ type FieldEncoder struct {
 
 // String writes a field. A key that is empty or too long for the binary
 // encoding (32767 bytes) is left out.
-func (e *FieldEncoder) String(key, value string) {
-	if !e.key(key) {
-		return
-	}
-	if e.encoding == Binary {
-		e.buf = binary.BigEndian.AppendUint32(e.buf, uint32(len(value)))
-		e.buf = append(e.buf, value...)
-		return
-	}
-	e.buf = fastjson.AppendString(e.buf, value)
-}
+func (e *FieldEncoder) String(key, value string) { appendText(e, key, value) }
 
 // Bytes is String for text in a byte slice.
-func (e *FieldEncoder) Bytes(key string, value []byte) {
+func (e *FieldEncoder) Bytes(key string, value []byte) { appendText(e, key, value) }
+
+func appendText[T string | []byte](e *FieldEncoder, key string, value T) {
 	if !e.key(key) {
 		return
 	}
@@ -189,13 +181,7 @@ func (e *FieldEncoder) binaryInt(value int64) {
 }
 
 // Bool writes true or false.
-func (e *FieldEncoder) Bool(key string, value bool) {
-	if value {
-		e.String(key, "true")
-	} else {
-		e.String(key, "false")
-	}
-}
+func (e *FieldEncoder) Bool(key string, value bool) { e.String(key, strconv.FormatBool(value)) }
 
 // key writes the key and the separators before a value.
 func (e *FieldEncoder) key(key string) bool {

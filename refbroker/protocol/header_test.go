@@ -322,3 +322,23 @@ func TestSendTemplate(t *testing.T) {
 		}
 	})
 }
+
+// TestAbsentFields: an absent field differs from an empty or zero one only where the header says so.
+func TestAbsentFields(t *testing.T) {
+	t.Parallel()
+	required := Fields{{"topic", "T"}, {"group", "g"}, {"timestamp", "0"}, {"isForce", "false"}}
+	var reset ResetOffsetRequestHeader
+	if err := reset.Decode(required); err != nil || reset.QueueID.Or(-1) != -1 || !slices.Equal(HeaderFields(&reset), required) {
+		t.Errorf("without a queue: %+v, %v", reset, err)
+	}
+	withQueue := append(slices.Clone(required), Field{"queueId", "0"})
+	if err := reset.Decode(withQueue); err != nil || reset.QueueID.Or(-1) != 0 || !slices.Equal(HeaderFields(&reset), withQueue) {
+		t.Errorf("with queue 0: %+v, %v", reset, err)
+	}
+	var route GetRouteInfoRequestHeader
+	for want, fields := range map[string]Fields{"null": nil, "": {{"topic", ""}}} {
+		if err := route.Decode(fields); err != nil || route.Topic != want {
+			t.Errorf("%v: topic %q, %v; want %q", fields, route.Topic, err, want)
+		}
+	}
+}

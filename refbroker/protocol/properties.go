@@ -65,15 +65,12 @@ const (
 	PropMaxOffset           = "MAX_OFFSET"
 	PropConsumeStartTime    = "CONSUME_START_TIME"
 	PropShardingKey         = "__SHARDINGKEY"
-	PropShardingKeyClientGo = "SHARDING_KEY" // client-go's own name for it
 	PropBornTimestamp       = "BORN_TIMESTAMP"
 	PropTraceContext        = "TRACE_CONTEXT"
 	PropBornHost            = "__BORNHOST"
 	PropInstanceID          = "INSTANCE_ID"
 	PropDupInfo             = "DUP_INFO"
 	PropCRC32               = "__CRC32#"
-	PropTransientTopicFlag  = "__RMQ.TRANSIENT.TOPIC_SYS_FLAG"
-	PropTransientGroupFlag  = "__RMQ.TRANSIENT.GROUP_SYS_FLAG"
 	FieldUniqueKeyQuery     = "_UNIQUE_KEY_QUERY" // field of QUERY_MESSAGE, not a property
 	ReplyMessageType        = "reply"             // value of PropMessageType
 )

@@ -123,10 +123,7 @@ func (w *routeWatchers) observe(topic string, r *route) {
 	}
 	w.masters[topic] = now
 	for _, c := range w.channels[topic] {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		signal(c)
 	}
 }
 
