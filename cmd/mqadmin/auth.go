@@ -38,7 +38,8 @@ var userCommands = []command{
 		usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
 	}), run: createUser},
 	{name: "updateUser", summary: "change a user; omitted settings are kept", flags: slices.Concat(brokerOrAllFlags, flags{
-		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf}, {"s", "userStatus", "enable or disable", anyOf},
+		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf},
+		{"s", "userStatus", "enable or disable", anyOf},
 	}), run: updateUser},
 	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
 	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
@@ -218,7 +219,8 @@ var resourcePattern = regexp.MustCompile(`^(?i:\*|(cluster|namespace|topic|group
 func deleteACL(c *invocation) error {
 	const done = "delete acl to %s success.\n"
 	if !c.has("r") {
-		return c.sendToTargets(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL, &protocol.DeleteACLRequestHeader{Subject: c.options["s"]}))
+		return c.sendToTargets(true, done, protocol.NewRequest(protocol.CodeAuthDeleteACL,
+			&protocol.DeleteACLRequestHeader{Subject: c.options["s"]}))
 	}
 	resources := strings.Split(c.options["r"], ",")
 	for i, r := range resources {
@@ -267,7 +269,8 @@ func (c *invocation) printACLs(lists []protocol.ACLInfo) {
 		}
 		for _, p := range list.Policies {
 			for _, e := range p.Entries {
-				c.printf(aclFormat, list.Subject, cmp.Or(p.PolicyType, "null"), e.Resource, formatList(e.Actions), formatList(e.SourceIPs), cmp.Or(e.Decision, "null"))
+				c.printf(aclFormat, list.Subject, cmp.Or(p.PolicyType, "null"), e.Resource, formatList(e.Actions),
+					formatList(e.SourceIPs), cmp.Or(e.Decision, "null"))
 			}
 		}
 	}
@@ -328,7 +331,8 @@ func updateACLConfig(c *invocation) error {
 	})
 	err := c.sendToTargets(true, "create or update plain access config to %s success.\n", request)
 	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
-		c.options["a"], c.valueOr("w", "null"), c.bool("m", false), c.valueOr("i", "null"), c.valueOr("u", "null"), formatList(c.commaList("t")), formatList(c.commaList("g")))
+		c.options["a"], c.valueOr("w", "null"), c.bool("m", false), c.valueOr("i", "null"), c.valueOr("u", "null"),
+		formatList(c.commaList("t")), formatList(c.commaList("g")))
 }
 
 func deleteACLConfig(c *invocation) error {
@@ -338,6 +342,7 @@ func deleteACLConfig(c *invocation) error {
 }
 
 func updateGlobalWhiteAddr(c *invocation) error {
-	return c.sendToTargets(true, "update global white remote addresses to %s success.\n", protocol.NewRequest(protocol.CodeUpdateGlobalWhiteAddrsConfig,
-		&protocol.UpdateGlobalWhiteAddrsConfigRequestHeader{GlobalWhiteAddrs: c.options["g"], ACLFileFullPath: c.options["p"]}))
+	return c.sendToTargets(true, "update global white remote addresses to %s success.\n",
+		protocol.NewRequest(protocol.CodeUpdateGlobalWhiteAddrsConfig,
+			&protocol.UpdateGlobalWhiteAddrsConfigRequestHeader{GlobalWhiteAddrs: c.options["g"], ACLFileFullPath: c.options["p"]}))
 }

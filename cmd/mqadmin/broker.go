@@ -136,7 +136,8 @@ func cleanCommand(code protocol.RequestCode) func(*invocation) error {
 }
 
 func resetMasterFlushOffset(c *invocation) error {
-	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset, &protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.int64("o", 0)})
+	request := protocol.NewRequest(protocol.CodeResetMasterFlushOffset,
+		&protocol.ResetMasterFlushOffsetHeader{MasterFlushOffset: c.int64("o", 0)})
 	return c.confirm(c.exec(c.node(c.options["b"]), request), "reset master flush offset to %s success\n", c.options["o"])
 }
 
@@ -239,7 +240,8 @@ func (c *invocation) printConsumeStats(group string, queues map[protocol.Message
 			continue
 		}
 		c.printf("%-64.64s  %-64s  %-32.32s  %-4d  %-20d  %-20d  %-20d  %s\n",
-			q.Topic, group, q.BrokerName, q.QueueID, o.BrokerOffset, o.ConsumerOffset, diff, time.UnixMilli(o.LastTimestamp).Format(time.DateTime))
+			q.Topic, group, q.BrokerName, q.QueueID, o.BrokerOffset, o.ConsumerOffset, diff,
+			time.UnixMilli(o.LastTimestamp).Format(time.DateTime))
 	}
 }
 
@@ -301,7 +303,8 @@ func setReadAhead(c *invocation) error {
 		return usagef("-m %s: want 0 or 1", mode)
 	}
 	return c.showPerBroker(" ", func(addr string) error {
-		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode, &protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
+		resp, err := c.node(addr).Do(c.ctx, protocol.NewRequest(protocol.CodeSetCommitLogReadMode,
+			&protocol.SetCommitLogReadModeRequestHeader{Mode: mode}))
 		if err == nil {
 			c.printf("commitLog set readAhead mode rstStr%s\n", cmp.Or(resp.Remark, "null"))
 		}
@@ -332,7 +335,8 @@ func queryConsumeQueue(c *invocation) error {
 	c.printf("Queue data: \nmax: %d, min: %d\n"+separatorLine, queue.MaxQueueIndex, queue.MinQueueIndex)
 	for i, d := range queue.QueueData {
 		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+separatorLine,
-			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"), cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
+			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"),
+			cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
 	}
 	return nil
 }
@@ -344,7 +348,8 @@ func checkRocksDB(c *invocation) error {
 	}
 	since := c.int64("cf", time.Now().AddDate(0, 0, -30).UnixMilli())
 	return forEach(all, func(r replica) error {
-		result, err := c.node(r.addr).CheckRocksDB(c.ctx, &protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.options["t"], CheckStoreTime: since})
+		result, err := c.node(r.addr).CheckRocksDB(c.ctx,
+			&protocol.CheckRocksDBCQWriteProgressRequestHeader{Topic: c.options["t"], CheckStoreTime: since})
 		const failed = 3
 		switch {
 		case err != nil:

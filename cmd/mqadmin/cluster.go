@@ -60,9 +60,11 @@ func clusterList(c *invocation) error {
 			return err
 		}
 		if c.has("m") {
-			c.printf("%-16s  %-32s %14s %14s %14s %14s\n", "#Cluster Name", "#Broker Name", "#InTotalYest", "#OutTotalYest", "#InTotalToday", "#OutTotalToday")
+			c.printf("%-16s  %-32s %14s %14s %14s %14s\n", "#Cluster Name", "#Broker Name", "#InTotalYest", "#OutTotalYest",
+				"#InTotalToday", "#OutTotalToday")
 		} else {
-			c.printf("%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s\n", "#Cluster Name", "#Broker Name", "#BID",
+			c.printf("%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s\n", "#Cluster Name",
+				"#Broker Name", "#BID",
 				"#Addr", "#Version", "#InTPS(LOAD)", "#OutTPS(LOAD)", "#Timer(Progress)", "#PCWait(ms)", "#Hour", "#SPACE", "#ACTIVATED")
 		}
 		return forEach(names, func(cluster string) error {
@@ -82,7 +84,8 @@ func printBroker(c *invocation, cluster string, r replica, info runtimeInfo) {
 		hours = time.Since(time.UnixMilli(int64(info.float("earliestMessageTimeStamp")))).Hours()
 	}
 	waits := func(pool, missing string) string {
-		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," + info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills", missing) + "ms"
+		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," + info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills",
+			missing) + "ms"
 	}
 	c.printf("%-22s  %-22s  %-4d  %-22s %-16s  %16s  %30s  %-22s  %11s  %-12s  %-8s  %10t\n",
 		cluster, r.name, r.id, r.addr, info.valueOr("brokerVersionDesc", "null"),
@@ -162,13 +165,15 @@ func (c *invocation) printHAStatus(addr string) error {
 	}
 	c.printf("\n#MasterAddr\t%s\n#MasterCommitLogMaxOffset\t%d\n#SlaveNum\t%d\n#InSyncSlaveNum\t%d\n",
 		addr, info.MasterCommitLogMaxOffset, len(info.HAConnectionInfo), info.InSyncSlaveNums)
-	c.printf("%-32s  %-16s %16s %16s %16s %16s\n", "#SlaveAddr", "#SlaveAckOffset", "#Diff", "#TransferSpeed(KB/s)", "#Status", "#TransferFromWhere")
+	c.printf("%-32s  %-16s %16s %16s %16s %16s\n", "#SlaveAddr", "#SlaveAckOffset", "#Diff", "#TransferSpeed(KB/s)",
+		"#Status", "#TransferFromWhere")
 	for _, s := range info.HAConnectionInfo {
 		status := "Fall Behind"
 		if s.InSync {
 			status = "OK"
 		}
-		c.printf("%-32s  %-16d %16d %16.2f %16s %16d\n", s.Addr, s.SlaveAckOffset, s.Diff, float64(s.TransferredByteInSecond)/1024, status, s.TransferFromWhere)
+		c.printf("%-32s  %-16d %16d %16.2f %16s %16d\n", s.Addr, s.SlaveAckOffset, s.Diff,
+			float64(s.TransferredByteInSecond)/1024, status, s.TransferFromWhere)
 	}
 	return nil
 }
@@ -224,7 +229,8 @@ func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 		name, master, cmp.Or(r.MasterAddress, "null"), r.MasterEpoch, r.SyncStateSetEpoch, len(r.InSyncReplicas))
 	show := func(title string, all []protocol.ReplicaIdentity) {
 		for _, one := range all {
-			c.printf("\n%s:\tReplicaIdentity{brokerName='%s', brokerId=%d, brokerAddress='%s', alive=%t}\n", title, one.BrokerName, one.BrokerID, one.BrokerAddress, one.Alive)
+			c.printf("\n%s:\tReplicaIdentity{brokerName='%s', brokerId=%d, brokerAddress='%s', alive=%t}\n", title,
+				one.BrokerName, one.BrokerID, one.BrokerAddress, one.Alive)
 		}
 	}
 	show("InSyncReplica", r.InSyncReplicas)

@@ -33,7 +33,8 @@ func (c *invocation) connectionsOfFlags() (protocol.ConsumerConnection, error) {
 func (c *invocation) consumerConnectionsAt(addr, group string) (protocol.ConsumerConnection, error) {
 	all, err := c.node(addr).ConsumerConnections(c.ctx, group)
 	if err == nil && len(all.ConnectionSet) == 0 {
-		err = fmt.Errorf("%s responded with %w", addr, &protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
+		err = fmt.Errorf("%s responded with %w", addr,
+			&protocol.ResponseError{Code: protocol.RespConsumerNotOnline, Remark: "the group has no connection"})
 	}
 	sortClients(all.ConnectionSet)
 	return all, err
@@ -90,7 +91,8 @@ func listProducers(c *invocation) error {
 		if len(table.Data[group]) == 0 {
 			c.printf("producer group (%s) instances are empty\n", group)
 		}
-		for _, p := range slices.SortedFunc(slices.Values(table.Data[group]), func(a, b protocol.ProducerInfo) int { return cmp.Compare(a.ClientID, b.ClientID) }) {
+		for _, p := range slices.SortedFunc(slices.Values(table.Data[group]),
+			func(a, b protocol.ProducerInfo) int { return cmp.Compare(a.ClientID, b.ClientID) }) {
 			c.printf("producer group (%s) instance : clientId=%s,remoteIP=%s, language=%s, version=%d, lastUpdateTimestamp=%d\n",
 				group, p.ClientID, p.RemoteIP, p.Language, p.Version, p.LastUpdateTimestamp)
 		}

@@ -89,13 +89,15 @@ func getControllerConfig(c *invocation) error {
 
 func updateControllerConfig(c *invocation) error {
 	err := forEach(c.controllers(), func(addr string) error { return c.updateSetting(addr, admin.Controller) })
-	return c.confirm(err, "update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "), c.options["k"], c.options["v"])
+	return c.confirm(err, "update controller config success![%s]\n%s : %s\n", strings.Join(c.controllers(), ", "),
+		c.options["k"], c.options["v"])
 }
 
 func electMaster(c *invocation) error {
 	cluster, name := c.options["c"], c.options["bn"]
 	master, body, err := c.leader().ElectMaster(c.ctx, &protocol.ElectMasterRequestHeader{
-		ClusterName: cluster, BrokerName: name, BrokerID: c.int64("b", protocol.AnyBroker), Designate: true, InvokeTime: time.Now().UnixMilli(),
+		ClusterName: cluster, BrokerName: name, BrokerID: c.int64("b", protocol.AnyBroker), Designate: true,
+		InvokeTime: time.Now().UnixMilli(),
 	})
 	if err != nil {
 		return err
@@ -113,7 +115,8 @@ func electMaster(c *invocation) error {
 func cleanBrokerMetadata(c *invocation) error {
 	name := c.options["bn"]
 	err := c.leader().CleanBrokerData(c.ctx, &protocol.CleanControllerBrokerDataRequestHeader{
-		ClusterName: c.options["c"], BrokerName: name, BrokerIDs: c.options["b"], CleanLiving: c.has("l"), InvokeTime: time.Now().UnixMilli(),
+		ClusterName: c.options["c"], BrokerName: name, BrokerIDs: c.options["b"], CleanLiving: c.has("l"),
+		InvokeTime: time.Now().UnixMilli(),
 	})
 	return c.confirm(err, "clear broker %s metadata from controller success! \n", name)
 }

@@ -75,7 +75,8 @@ func exportMetadata(c *invocation) error {
 			groups[name] = g
 		}
 	}
-	content, file := map[string]any{"exportTime": time.Now().UnixMilli(), "topicConfigTable": topics, "subscriptionGroupTable": groups}, "metadata.json"
+	content, file := map[string]any{"exportTime": time.Now().UnixMilli(), "topicConfigTable": topics,
+		"subscriptionGroupTable": groups}, "metadata.json"
 	switch {
 	case c.has("t"):
 		file = "topic.json"
@@ -95,13 +96,15 @@ func (c *invocation) exportBroker(addr string) error {
 		if err != nil {
 			return err
 		}
-		return c.writeExport("topic.json", map[string]any{"dataVersion": topics.DataVersion, "topicConfigTable": topics.TopicConfigTable}, "")
+		return c.writeExport("topic.json", map[string]any{"dataVersion": topics.DataVersion,
+			"topicConfigTable": topics.TopicConfigTable}, "")
 	case c.has("g"):
 		groups, err := c.userGroups(addr)
 		if err != nil {
 			return err
 		}
-		return c.writeExport("subscriptionGroup.json", map[string]any{"dataVersion": groups.DataVersion, "subscriptionGroupTable": groups.SubscriptionGroupTable}, "")
+		return c.writeExport("subscriptionGroup.json",
+			map[string]any{"dataVersion": groups.DataVersion, "subscriptionGroupTable": groups.SubscriptionGroupTable}, "")
 	}
 	return usagef("-b needs -t or -g, for one table")
 }
@@ -124,7 +127,8 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 
 // systemGroups are groups that RocketMQ's own programs use.
 var systemGroups = []string{
-	"DEFAULT_CONSUMER", "DEFAULT_PRODUCER", toolsGroup, "SCHEDULE_CONSUMER", "FILTERSRV_CONSUMER", "__MONITOR_CONSUMER", "CLIENT_INNER_PRODUCER",
+	"DEFAULT_CONSUMER", "DEFAULT_PRODUCER", toolsGroup, "SCHEDULE_CONSUMER", "FILTERSRV_CONSUMER", "__MONITOR_CONSUMER",
+	"CLIENT_INNER_PRODUCER",
 	"SELF_TEST_P_GROUP", "SELF_TEST_C_GROUP", "CID_ONS-HTTP-PROXY", "CID_ONSAPI_PERMISSION", "CID_ONSAPI_OWNER", "CID_ONSAPI_PULL",
 }
 
@@ -161,7 +165,8 @@ func exportConfigs(c *invocation) error {
 		if err != nil {
 			return err
 		}
-		configs[r.name] = pickKeys(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime", "filterServerNums",
+		configs[r.name] = pickKeys(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime",
+			"filterServerNums",
 			"flushDiskType", "maxMessageSize", "messageDelayLevel", "msgTraceTopicName", "slaveReadEnable", "traceOn", "traceTopicEnable",
 			"useTLS", "autoCreateTopicEnable", "autoCreateSubscriptionGroup")
 	}
@@ -254,7 +259,8 @@ func (c *invocation) brokerMetrics(addr string) (map[string]any, *throughput, er
 		"runtimeEnv": env,
 		"runtimeQuota": map[string]any{
 			"diskRatio": pickKeys(info, "commitLogDiskRatio", "consumeQueueDiskRatio"), "tps": traffic.tps, "oneDayNum": traffic.oneDay,
-			"messageAverageSize": info["putMessageAverageSize"], "topicSize": len(topics.TopicConfigTable), "groupSize": len(groups.SubscriptionGroupTable),
+			"messageAverageSize": info["putMessageAverageSize"], "topicSize": len(topics.TopicConfigTable),
+			"groupSize": len(groups.SubscriptionGroupTable),
 		},
 		"runtimeVersion": map[string]any{"rocketmqVersion": protocol.VersionDesc, "clientInfo": c.clientVersions(groups)},
 	}, traffic, nil

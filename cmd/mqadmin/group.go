@@ -158,7 +158,8 @@ func updateSubGroupList(c *invocation) error {
 		what = "subscription group"
 	}
 	return c.sendToTargets(false, "submit batch of "+what+" config to %s success, please check the result later.\n",
-		protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil).WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
+		protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList,
+			nil).WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
 }
 
 func setConsumeMode(c *invocation) error {
@@ -168,8 +169,10 @@ func setConsumeMode(c *invocation) error {
 	if mode.Mode != "PULL" && mode.Mode != "POP" {
 		return usagef("-m %s: want PULL or POP", mode.Mode)
 	}
-	err := c.sendToTargets(false, "set consume mode to %s success.\n", protocol.NewRequest(protocol.CodeSetMessageRequestMode, nil).WithJSON(&mode))
-	return c.confirm(err, "topic[%s] group[%s] consume mode[%s] popShareQueueNum[%d]\n", mode.Topic, mode.ConsumerGroup, mode.Mode, mode.PopShareQueueNum)
+	err := c.sendToTargets(false, "set consume mode to %s success.\n",
+		protocol.NewRequest(protocol.CodeSetMessageRequestMode, nil).WithJSON(&mode))
+	return c.confirm(err, "topic[%s] group[%s] consume mode[%s] popShareQueueNum[%d]\n", mode.Topic, mode.ConsumerGroup,
+		mode.Mode, mode.PopShareQueueNum)
 }
 
 func deleteSubGroup(c *invocation) error {

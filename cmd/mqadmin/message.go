@@ -131,7 +131,8 @@ func (c *invocation) messageByID(id string) (*message, error) {
 	found, err := c.viewMessage(id)
 	if err != nil {
 		var none error
-		found, none = c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: id, limit: 32, end: math.MaxInt64, unique: true})
+		found, none = c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: id, limit: 32,
+			end: math.MaxInt64, unique: true})
 		if errors.Is(err, protocol.ErrBadMsgID) {
 			err = none
 		}
@@ -181,7 +182,8 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 		indexTopic = c.routeTopic(s.topic)
 	}
 	request := protocol.NewRequest(protocol.CodeQueryMessage, &protocol.QueryMessageRequestHeader{
-		Topic: indexTopic, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end, UniqueKeyQuery: strconv.FormatBool(s.unique),
+		Topic: indexTopic, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end,
+		UniqueKeyQuery: strconv.FormatBool(s.unique),
 	})
 	var all []message
 	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
@@ -216,7 +218,8 @@ func (s *keyQuery) matches(m *message, light bool) bool {
 
 func queryMsgByKey(c *invocation) error {
 	all, err := c.queryByKey(&keyQuery{
-		topic: c.options["t"], cluster: c.options["c"], key: c.options["k"], limit: c.int32("m", 64), begin: c.int64("b", 0), end: c.int64("e", math.MaxInt64),
+		topic: c.options["t"], cluster: c.options["c"], key: c.options["k"], limit: c.int32("m", 64), begin: c.int64("b", 0),
+		end: c.int64("e", math.MaxInt64),
 	})
 	if len(all) == 0 {
 		return err
@@ -229,7 +232,8 @@ func queryMsgByKey(c *invocation) error {
 }
 
 func queryMsgByUniqueKey(c *invocation) error {
-	all, err := c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: c.options["i"], limit: 32, end: math.MaxInt64, unique: true})
+	all, err := c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: c.options["i"], limit: 32,
+		end: math.MaxInt64, unique: true})
 	if len(all) == 0 {
 		return err
 	}

@@ -102,7 +102,8 @@ func consumerProgress(c *invocation) error {
 			last = time.UnixMilli(o.LastTimestamp).Format(time.DateTime)
 		}
 		c.printf("%-64.64s  %-32.32s  %-4d  %-20d  %-20d  %s%-20d %-20d %s\n", q.Topic, q.BrokerName, q.QueueID,
-			o.BrokerOffset, o.ConsumerOffset, owner(cmp.Or(owners[q], "N/A")), o.BrokerOffset-o.ConsumerOffset, o.PullOffset-o.ConsumerOffset, last)
+			o.BrokerOffset, o.ConsumerOffset, owner(cmp.Or(owners[q], "N/A")), o.BrokerOffset-o.ConsumerOffset,
+			o.PullOffset-o.ConsumerOffset, last)
 	}
 	diff, inflight := totalLag(all)
 	c.printf("\nConsume TPS: %.2f\nConsume Diff Total: %d\nConsume Inflight Total: %d\n", all.ConsumeTPS, diff, inflight)
@@ -216,7 +217,8 @@ func statsAll(c *invocation) error {
 	c.printf("%-64s  %-64s %12s %11s %11s %14s %14s\n",
 		"#Topic", "#Consumer Group", "#Accumulation", "#InTPS", "#OutTPS", "#InMsg24Hour", "#OutMsg24Hour")
 	return forEach(topics, func(topic string) error {
-		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.valueOr("t", topic) != topic {
+		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.valueOr("t",
+			topic) != topic {
 			return nil
 		}
 		return c.printTopicTraffic(topic)
@@ -312,7 +314,8 @@ func (c *invocation) monitorGroup(group string) error {
 	for _, m := range members.ConnectionSet {
 		if info := infos[m.ClientID]; info != nil {
 			for line := range strings.Lines(formatStalledQueues(m.ClientID, info)) {
-				c.logMonitor(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, ClientId: %s, %s", group, m.ClientID, strings.TrimSpace(line))
+				c.logMonitor(" [NOTIFY] reportConsumerRunningInfo: ConsumerGroup: %s, ClientId: %s, %s", group, m.ClientID,
+					strings.TrimSpace(line))
 			}
 		}
 	}

@@ -67,11 +67,13 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 
 // sendExisting sends a message unchanged, including its UNIQ_KEY.
 func (c *invocation) sendExisting(to queue, group string, m *message) (*sendResult, error) {
-	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums, QueueID: to.QueueID,
-		SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
-		Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,
-	}}, sendStatuses)
+	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body,
+		Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate,
+			DefaultTopicQueueNums: autoCreateQueueNums, QueueID: to.QueueID,
+			SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
+			Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,
+		}}, sendStatuses)
 	if err != nil {
 		return nil, err
 	}

@@ -221,7 +221,8 @@ func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]
 		first, last := h.At(0), h.At(math.MaxInt64)
 		begin, end := offsets[queueOf(topic, first)], offsets[queueOf(topic, last)]
 		offsets[protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker, QueueID: int32(id)}] = protocol.TopicOffset{
-			MinOffset: statictopic.Logical(first, begin.MinOffset), MaxOffset: statictopic.Logical(last, end.MaxOffset), LastUpdateTimestamp: end.LastUpdateTimestamp,
+			MinOffset: statictopic.Logical(first, begin.MinOffset), MaxOffset: statictopic.Logical(last, end.MaxOffset),
+			LastUpdateTimestamp: end.LastUpdateTimestamp,
 		}
 	}
 	return err
@@ -241,7 +242,8 @@ func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.Offset
 		queues, err := c.histories(topic)
 		logical := map[protocol.MessageQueue]protocol.OffsetWrapper{}
 		for id, h := range queues {
-			logical[protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker, QueueID: int32(id)}] = logicalProgress(topic, h, offsets)
+			logical[protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker,
+				QueueID: int32(id)}] = logicalProgress(topic, h, offsets)
 		}
 		if len(logical) > 0 {
 			maps.DeleteFunc(offsets, func(q protocol.MessageQueue, _ protocol.OffsetWrapper) bool { return q.Topic == topic })

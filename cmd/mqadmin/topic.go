@@ -54,7 +54,8 @@ var topicCommands = []command{
 		topicFlag, {"i", "ipList", "the members, separated by commas", required},
 	}, run: allocateQueues},
 	{name: "updateStaticTopic", summary: "create a static topic, whose queue count is independent of the brokers, or add queues to it",
-		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "total number of queues on all brokers", required | int32Value}}), run: updateStaticTopic},
+		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "total number of queues on all brokers",
+			required | int32Value}}), run: updateStaticTopic},
 	{name: "remappingStaticTopic", summary: "move the queues of a static topic to these brokers, distributed evenly",
 		flags: staticFlags, run: remappingStaticTopic},
 }
@@ -342,7 +343,8 @@ func deleteTopic(c *invocation) error {
 		return fmt.Errorf("cluster %s has no topic %s; `mqadmin topicList` shows the topics", c.options["c"], topic)
 	}
 	err := c.removeTopic(topic)
-	return c.confirm(err, "delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic, c.options["c"], topic)
+	return c.confirm(err, "delete topic [%s] from cluster [%s] success.\ndelete topic [%s] from NameServer success.\n", topic,
+		c.options["c"], topic)
 }
 
 // lacksTopic reports whether it is certain that neither the name servers nor the masters have a topic in the
@@ -355,7 +357,8 @@ func (c *invocation) lacksTopic(topic string) bool {
 	}
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
-		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.options["c"])
+		return err != nil && !protocol.IsResponseError(err,
+			protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.options["c"])
 	}
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.nameServers, mayRoute)
 }
@@ -462,7 +465,8 @@ func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequ
 	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool { return one == "" || strings.HasPrefix(one, name+":") })
 	all = append(all, queues)
 	slices.Sort(all)
-	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")), "set broker orderConf. isOrder=true, orderConf=[%s]\n", queues)
+	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")),
+		"set broker orderConf. isOrder=true, orderConf=[%s]\n", queues)
 }
 
 // putClusterOrderConf records the same queue count for all brokers of a cluster.

@@ -65,7 +65,8 @@ func parseTraceEvents(m *message, id string) []traceEvent {
 func queryMsgTrace(c *invocation) error {
 	id := c.options["i"]
 	found, err := c.queryByKey(&keyQuery{
-		topic: c.valueOr("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.int64("b", 0), end: c.int64("e", math.MaxInt64),
+		topic: c.valueOr("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.int64("b", 0),
+		end: c.int64("e", math.MaxInt64),
 	})
 	groups := map[string][]traceEvent{}
 	for i := range found {
@@ -103,7 +104,8 @@ func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	}
 	const normal = "0" // Java's MessageType.Normal_Msg
 	line := strings.Join([]string{
-		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.options["c"], c.options["k"], s.to.addr,
+		"Pub", strconv.FormatInt(begin.UnixMilli(), 10), s.Region, producerGroup, s.to.Topic, s.id, c.options["c"],
+		c.options["k"], s.to.addr,
 		strconv.Itoa(len(c.options["p"])), strconv.FormatInt(time.Since(begin).Milliseconds(), 10), normal, s.MsgID, "true",
 	}, traceFieldSeparator) + traceEnd
 	queues, err := c.writableQueues(queueFilter{topic: protocol.TopicTrace})

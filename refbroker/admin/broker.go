@@ -14,7 +14,8 @@ func (c Client) RuntimeInfo(ctx context.Context) (map[string]string, error) {
 
 // Stats returns one statistic, such as TOPIC_PUT_NUMS of a topic. One without samples yields RespSystemError.
 func (c Client) Stats(ctx context.Context, name, key string) (protocol.BrokerStatsData, error) {
-	return query[protocol.BrokerStatsData](ctx, c, protocol.CodeViewBrokerStatsData, &protocol.ViewBrokerStatsDataRequestHeader{StatsName: name, StatsKey: key})
+	return query[protocol.BrokerStatsData](ctx, c, protocol.CodeViewBrokerStatsData,
+		&protocol.ViewBrokerStatsDataRequestHeader{StatsName: name, StatsKey: key})
 }
 
 // HAStatus returns the state of replication at a master or slave.
@@ -34,7 +35,8 @@ func (c Client) Producers(ctx context.Context) (protocol.ProducerTable, error) {
 
 // ProducerConnections returns the connected producers of one group.
 func (c Client) ProducerConnections(ctx context.Context, group string) (protocol.ProducerConnection, error) {
-	return query[protocol.ProducerConnection](ctx, c, protocol.CodeGetProducerConnectionList, &protocol.GetProducerConnectionListRequestHeader{ProducerGroup: group})
+	return query[protocol.ProducerConnection](ctx, c, protocol.CodeGetProducerConnectionList,
+		&protocol.GetProducerConnectionListRequestHeader{ProducerGroup: group})
 }
 
 // CreateTopic creates or replaces the configuration of a topic on one broker.
@@ -54,7 +56,8 @@ func (c Client) TopicConfig(ctx context.Context, topic string) (protocol.TopicCo
 
 // TopicMapping is like TopicConfig, and adds the queue mapping of a static topic.
 func (c Client) TopicMapping(ctx context.Context, topic string) (protocol.TopicConfigAndMapping, error) {
-	return query[protocol.TopicConfigAndMapping](ctx, c, protocol.CodeGetTopicConfig, &protocol.GetTopicConfigRequestHeader{Topic: topic, Logical: true})
+	return query[protocol.TopicConfigAndMapping](ctx, c, protocol.CodeGetTopicConfig,
+		&protocol.GetTopicConfigRequestHeader{Topic: topic, Logical: true})
 }
 
 // TopicConfigs returns the configuration of all topics of a broker.

@@ -16,7 +16,8 @@ func (c Client) ControllerMetadata(ctx context.Context) (protocol.GetMetaDataRes
 
 // ReplicaInfo returns the master and the SyncStateSet of a broker name.
 func (c Client) ReplicaInfo(ctx context.Context, broker string) (master protocol.GetReplicaInfoResponseHeader, set protocol.SyncStateSet, err error) {
-	resp, err := c.queryHeader(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: broker}, &master)
+	resp, err := c.queryHeader(ctx, protocol.CodeControllerGetReplicaInfo,
+		&protocol.GetReplicaInfoRequestHeader{BrokerName: broker}, &master)
 	if err == nil && len(resp.Body) > 0 {
 		set, err = decodeBody[protocol.SyncStateSet](resp, nil)
 	}
@@ -26,7 +27,8 @@ func (c Client) ReplicaInfo(ctx context.Context, broker string) (master protocol
 // SyncStateSets returns the replicas of the given broker names, with their addresses and liveness. Unknown names are
 // left out.
 func (c Client) SyncStateSets(ctx context.Context, brokers ...string) (map[string]protocol.ReplicasInfo, error) {
-	info, err := decodeBody[protocol.BrokerReplicasInfo](c.Do(ctx, protocol.NewRequest(protocol.CodeControllerGetSyncStateData, nil).WithJSON(brokers)))
+	info, err := decodeBody[protocol.BrokerReplicasInfo](c.Do(ctx,
+		protocol.NewRequest(protocol.CodeControllerGetSyncStateData, nil).WithJSON(brokers)))
 	return info.ReplicasInfoTable, err
 }
 

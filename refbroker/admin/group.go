@@ -13,13 +13,15 @@ func (c Client) CreateGroup(ctx context.Context, config *protocol.SubscriptionGr
 
 // DeleteGroup deletes a consumer group on one broker, and optionally its offsets. An unknown group is not an error.
 func (c Client) DeleteGroup(ctx context.Context, group string, offsets bool) error {
-	return c.exec(ctx, protocol.CodeDeleteSubscriptionGroup, &protocol.DeleteSubscriptionGroupRequestHeader{GroupName: group, CleanOffset: offsets}, nil)
+	return c.exec(ctx, protocol.CodeDeleteSubscriptionGroup,
+		&protocol.DeleteSubscriptionGroupRequestHeader{GroupName: group, CleanOffset: offsets}, nil)
 }
 
 // GroupConfig returns the configuration of a consumer group. With autoCreateSubscriptionGroup it creates an unknown
 // group; GroupConfigs does not.
 func (c Client) GroupConfig(ctx context.Context, group string) (protocol.SubscriptionGroupConfig, error) {
-	return query[protocol.SubscriptionGroupConfig](ctx, c, protocol.CodeGetSubscriptionGroupConfig, &protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
+	return query[protocol.SubscriptionGroupConfig](ctx, c, protocol.CodeGetSubscriptionGroupConfig,
+		&protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
 }
 
 // GroupConfigs returns the configuration of all consumer groups of a broker.
@@ -35,20 +37,23 @@ func (c Client) GroupsOfTopic(ctx context.Context, topic string) ([]string, erro
 
 // TopicsOfGroup returns the topics in which a group has offsets.
 func (c Client) TopicsOfGroup(ctx context.Context, group string) ([]string, error) {
-	list, err := query[protocol.TopicList](ctx, c, protocol.CodeQueryTopicsByConsumer, &protocol.QueryTopicsByConsumerRequestHeader{Group: group})
+	list, err := query[protocol.TopicList](ctx, c, protocol.CodeQueryTopicsByConsumer,
+		&protocol.QueryTopicsByConsumerRequestHeader{Group: group})
 	return list.TopicList, err
 }
 
 // ConsumerIDs returns the client ids of a group's members.
 func (c Client) ConsumerIDs(ctx context.Context, group string) ([]string, error) {
-	list, err := query[protocol.ConsumerList](ctx, c, protocol.CodeGetConsumerListByGroup, &protocol.GetConsumerListByGroupRequestHeader{ConsumerGroup: group})
+	list, err := query[protocol.ConsumerList](ctx, c, protocol.CodeGetConsumerListByGroup,
+		&protocol.GetConsumerListByGroupRequestHeader{ConsumerGroup: group})
 	return list.ConsumerIDList, err
 }
 
 // ConsumerConnections returns the members and subscriptions of a group. An offline group yields
 // RespConsumerNotOnline.
 func (c Client) ConsumerConnections(ctx context.Context, group string) (protocol.ConsumerConnection, error) {
-	return query[protocol.ConsumerConnection](ctx, c, protocol.CodeGetConsumerConnectionList, &protocol.GetConsumerConnectionListRequestHeader{ConsumerGroup: group})
+	return query[protocol.ConsumerConnection](ctx, c, protocol.CodeGetConsumerConnectionList,
+		&protocol.GetConsumerConnectionListRequestHeader{ConsumerGroup: group})
 }
 
 // ConsumerRunningInfo makes a broker request the state of one member from that member.
@@ -63,12 +68,14 @@ func (c Client) ConsumeDirectly(ctx context.Context, h *protocol.ConsumeMessageD
 
 // ConsumeStats returns the offsets of a group in one topic, or in all of its topics if topic is empty.
 func (c Client) ConsumeStats(ctx context.Context, group, topic string) (protocol.ConsumeStats, error) {
-	return query[protocol.ConsumeStats](ctx, c, protocol.CodeGetConsumeStats, &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topic})
+	return query[protocol.ConsumeStats](ctx, c, protocol.CodeGetConsumeStats,
+		&protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topic})
 }
 
 // BrokerConsumeStats returns the offsets of all groups of a broker.
 func (c Client) BrokerConsumeStats(ctx context.Context, orderedOnly bool) (protocol.ConsumeStatsList, error) {
-	return query[protocol.ConsumeStatsList](ctx, c, protocol.CodeGetBrokerConsumeStats, &protocol.GetConsumeStatsInBrokerHeader{IsOrder: orderedOnly})
+	return query[protocol.ConsumeStatsList](ctx, c, protocol.CodeGetBrokerConsumeStats,
+		&protocol.GetConsumeStatsInBrokerHeader{IsOrder: orderedOnly})
 }
 
 // ConsumerOffsets returns a broker's table of committed offsets, by "topic@group".

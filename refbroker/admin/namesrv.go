@@ -24,20 +24,23 @@ func (c Client) Topics(ctx context.Context) ([]string, error) {
 
 // DeleteRoute removes a topic from a name server, for one cluster or, if cluster is empty, for all.
 func (c Client) DeleteRoute(ctx context.Context, topic, cluster string) error {
-	return c.exec(ctx, protocol.CodeDeleteTopicInNamesrv, &protocol.DeleteTopicFromNamesrvRequestHeader{Topic: topic, ClusterName: cluster}, nil)
+	return c.exec(ctx, protocol.CodeDeleteTopicInNamesrv,
+		&protocol.DeleteTopicFromNamesrvRequestHeader{Topic: topic, ClusterName: cluster}, nil)
 }
 
 // WipeWritePerm makes a broker's queues read-only in the routes, and returns the number of topics affected.
 func (c Client) WipeWritePerm(ctx context.Context, broker string) (int32, error) {
 	var result protocol.WipeWritePermOfBrokerResponseHeader
-	_, err := c.queryHeader(ctx, protocol.CodeWipeWritePermOfBroker, &protocol.WipeWritePermOfBrokerRequestHeader{BrokerName: broker}, &result)
+	_, err := c.queryHeader(ctx, protocol.CodeWipeWritePermOfBroker,
+		&protocol.WipeWritePermOfBrokerRequestHeader{BrokerName: broker}, &result)
 	return result.WipeTopicCount, err
 }
 
 // AddWritePerm undoes WipeWritePerm, and returns the number of topics affected.
 func (c Client) AddWritePerm(ctx context.Context, broker string) (int32, error) {
 	var result protocol.AddWritePermOfBrokerResponseHeader
-	_, err := c.queryHeader(ctx, protocol.CodeAddWritePermOfBroker, &protocol.AddWritePermOfBrokerRequestHeader{BrokerName: broker}, &result)
+	_, err := c.queryHeader(ctx, protocol.CodeAddWritePermOfBroker,
+		&protocol.AddWritePermOfBrokerRequestHeader{BrokerName: broker}, &result)
 	return result.AddTopicCount, err
 }
 

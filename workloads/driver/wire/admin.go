@@ -99,7 +99,8 @@ func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("topic %s was created, but the name server does not show it on every master: %w", topic, errors.Join(ctx.Err(), err))
+			return fmt.Errorf("topic %s was created, but the name server does not show it on every master: %w", topic,
+				errors.Join(ctx.Err(), err))
 		}
 	}
 }
@@ -212,7 +213,8 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 func (r *route) checkReadable(topic string) error {
 	for _, w := range r.writable {
 		if !slices.ContainsFunc(r.readable, func(q routedQueue) bool { return q.BrokerName == w.BrokerName }) {
-			return fmt.Errorf("broker %s does not allow topic %s to be read: check brokerPermission and the topic's perm", w.BrokerName, topic)
+			return fmt.Errorf("broker %s does not allow topic %s to be read: check brokerPermission and the topic's perm",
+				w.BrokerName, topic)
 		}
 	}
 	return nil

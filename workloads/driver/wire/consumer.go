@@ -102,11 +102,13 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		cfg.Invisible = invisibleTime
 	}
 	c := &consumer{
-		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg), tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil,
+		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),
+		tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil,
 		topics: []string{cfg.Topic}, subVersion: time.Now().UnixMilli(), started: time.Now(),
 		ready: make(chan struct{}), stop: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
 		work: make(chan workItem, max(1, cfg.Threads)), routes: map[string]*route{}, seenBrokers: brokerLastSeen{},
-		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{}, poppers: map[string]*popper{}, localOffsets: map[protocol.MessageQueue]int64{},
+		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{},
+		poppers: map[string]*popper{}, localOffsets: map[protocol.MessageQueue]int64{},
 	}
 	encoding := protocol.Binary
 	if cfg.Mode == driver.Pop {

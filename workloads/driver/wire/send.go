@@ -111,7 +111,8 @@ const defaultProperties = protocol.PropWait + "\x01true\x02"
 // fill builds the request of a call, which is valid until the next fill.
 func (f *requestBuffer) fill(c *sendCall) error {
 	m := c.m
-	f.header = protocol.TemplateSend{SendTemplate: c.to.single, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(), Properties: defaultProperties}
+	f.header = protocol.TemplateSend{SendTemplate: c.to.single, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(),
+		Properties: defaultProperties}
 	f.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &f.header, Body: m.Body}
 	if len(m.Batch) > 0 {
 		return f.fillBatch(c)
@@ -156,7 +157,8 @@ func (f *requestBuffer) fillBatch(c *sendCall) error {
 		item := &c.m.Batch[i]
 		f.props = appendUser(appendProperties(f.props[:0], item.Key, item.Tag), item.Properties)
 		if len(f.props) > protocol.MaxPropertiesLen {
-			return fmt.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.props), protocol.MaxPropertiesLen)
+			return fmt.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.props),
+				protocol.MaxPropertiesLen)
 		}
 		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, unsafe.String(unsafe.SliceData(f.props), len(f.props)))
 	}

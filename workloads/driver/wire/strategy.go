@@ -33,7 +33,8 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 	w := consumeStrategy{deliver: (*puller).deliverConcurrently, onFailure: (*puller).sendBack, prefetch: true}
 	switch cfg.Mode {
 	case driver.Orderly:
-		w = consumeStrategy{deliver: (*puller).deliverInOrder, onFailure: retryLocally, prefetch: true, sequential: true, locks: !cfg.Broadcast}
+		w = consumeStrategy{deliver: (*puller).deliverInOrder, onFailure: retryLocally, prefetch: true, sequential: true,
+			locks: !cfg.Broadcast}
 	case driver.Pull:
 		w.deliver, w.prefetch = (*puller).deliverAndCommit, false
 	}

@@ -114,7 +114,8 @@ func (p *producer) onCheckTransaction(r *remoting.Request) {
 		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 		err = r.Conn.Oneway(protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
 			Topic: m.Topic, ProducerGroup: group, TranStateTableOffset: h.TranStateTableOffset, CommitLogOffset: h.CommitLogOffset,
-			CommitOrRollback: actions[action].flag, FromTransactionCheck: true, MsgID: id, TransactionID: h.TransactionID, BrokerName: h.BrokerName,
+			CommitOrRollback: actions[action].flag, FromTransactionCheck: true, MsgID: id, TransactionID: h.TransactionID,
+			BrokerName: h.BrokerName,
 		}))
 	}
 	p.nameServers.reportError(driver.OpEndTransaction, err)
