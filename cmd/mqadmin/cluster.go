@@ -63,8 +63,8 @@ func clusterList(c *invocation) error {
 			c.printf("%-16s  %-32s %14s %14s %14s %14s\n", "#Cluster Name", "#Broker Name", "#InTotalYest", "#OutTotalYest",
 				"#InTotalToday", "#OutTotalToday")
 		} else {
-			c.printf("%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s\n", "#Cluster Name",
-				"#Broker Name", "#BID",
+			c.printf("%-22s  %-22s  %-4s  %-22s %-16s  %16s  %30s  %-22s  %-11s  %-12s  %-8s  %-10s\n",
+				"#Cluster Name", "#Broker Name", "#BID",
 				"#Addr", "#Version", "#InTPS(LOAD)", "#OutTPS(LOAD)", "#Timer(Progress)", "#PCWait(ms)", "#Hour", "#SPACE", "#ACTIVATED")
 		}
 		return forEach(names, func(cluster string) error {
@@ -84,8 +84,8 @@ func printBroker(c *invocation, cluster string, r replica, info runtimeInfo) {
 		hours = time.Since(time.UnixMilli(int64(info.float("earliestMessageTimeStamp")))).Hours()
 	}
 	waits := func(pool, missing string) string {
-		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," + info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills",
-			missing) + "ms"
+		return info.valueOr(pool+"ThreadPoolQueueSize", missing) + "," +
+			info.valueOr(pool+"ThreadPoolQueueHeadWaitTimeMills", missing) + "ms"
 	}
 	c.printf("%-22s  %-22s  %-4d  %-22s %-16s  %16s  %30s  %-22s  %11s  %-12s  %-8s  %10t\n",
 		cluster, r.name, r.id, r.addr, info.valueOr("brokerVersionDesc", "null"),

@@ -91,8 +91,8 @@ func listProducers(c *invocation) error {
 		if len(table.Data[group]) == 0 {
 			c.printf("producer group (%s) instances are empty\n", group)
 		}
-		for _, p := range slices.SortedFunc(slices.Values(table.Data[group]),
-			func(a, b protocol.ProducerInfo) int { return cmp.Compare(a.ClientID, b.ClientID) }) {
+		slices.SortFunc(table.Data[group], func(a, b protocol.ProducerInfo) int { return cmp.Compare(a.ClientID, b.ClientID) })
+		for _, p := range table.Data[group] {
 			c.printf("producer group (%s) instance : clientId=%s,remoteIP=%s, language=%s, version=%d, lastUpdateTimestamp=%d\n",
 				group, p.ClientID, p.RemoteIP, p.Language, p.Version, p.LastUpdateTimestamp)
 		}

@@ -75,8 +75,8 @@ func exportMetadata(c *invocation) error {
 			groups[name] = g
 		}
 	}
-	content, file := map[string]any{"exportTime": time.Now().UnixMilli(), "topicConfigTable": topics,
-		"subscriptionGroupTable": groups}, "metadata.json"
+	file := "metadata.json"
+	content := map[string]any{"exportTime": time.Now().UnixMilli(), "topicConfigTable": topics, "subscriptionGroupTable": groups}
 	switch {
 	case c.has("t"):
 		file = "topic.json"
@@ -96,8 +96,8 @@ func (c *invocation) exportBroker(addr string) error {
 		if err != nil {
 			return err
 		}
-		return c.writeExport("topic.json", map[string]any{"dataVersion": topics.DataVersion,
-			"topicConfigTable": topics.TopicConfigTable}, "")
+		return c.writeExport("topic.json",
+			map[string]any{"dataVersion": topics.DataVersion, "topicConfigTable": topics.TopicConfigTable}, "")
 	case c.has("g"):
 		groups, err := c.userGroups(addr)
 		if err != nil {
@@ -128,8 +128,8 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 // systemGroups are groups that RocketMQ's own programs use.
 var systemGroups = []string{
 	"DEFAULT_CONSUMER", "DEFAULT_PRODUCER", toolsGroup, "SCHEDULE_CONSUMER", "FILTERSRV_CONSUMER", "__MONITOR_CONSUMER",
-	"CLIENT_INNER_PRODUCER",
-	"SELF_TEST_P_GROUP", "SELF_TEST_C_GROUP", "CID_ONS-HTTP-PROXY", "CID_ONSAPI_PERMISSION", "CID_ONSAPI_OWNER", "CID_ONSAPI_PULL",
+	"CLIENT_INNER_PRODUCER", "SELF_TEST_P_GROUP", "SELF_TEST_C_GROUP", "CID_ONS-HTTP-PROXY",
+	"CID_ONSAPI_PERMISSION", "CID_ONSAPI_OWNER", "CID_ONSAPI_PULL",
 }
 
 func (c *invocation) userGroups(addr string) (*protocol.SubscriptionGroupTable, error) {
@@ -166,9 +166,8 @@ func exportConfigs(c *invocation) error {
 			return err
 		}
 		configs[r.name] = pickKeys(config, "brokerClusterName", "brokerId", "brokerName", "brokerRole", "fileReservedTime",
-			"filterServerNums",
-			"flushDiskType", "maxMessageSize", "messageDelayLevel", "msgTraceTopicName", "slaveReadEnable", "traceOn", "traceTopicEnable",
-			"useTLS", "autoCreateTopicEnable", "autoCreateSubscriptionGroup")
+			"filterServerNums", "flushDiskType", "maxMessageSize", "messageDelayLevel", "msgTraceTopicName", "slaveReadEnable",
+			"traceOn", "traceTopicEnable", "useTLS", "autoCreateTopicEnable", "autoCreateSubscriptionGroup")
 	}
 	return c.writeExport("configs.json", map[string]any{"brokerConfigs": configs, "clusterScale": map[string]int{
 		"namesrvSize": len(c.nameServers), "masterBrokerSize": len(configs), "slaveBrokerSize": len(all) - len(configs),

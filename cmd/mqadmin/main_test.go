@@ -159,7 +159,7 @@ func TestAddressServer(t *testing.T) {
 		{"", 2, `^mqadmin: no name server given: `},
 		{domain, 1, `^mqadmin: request to 127\.0\.0\.1:1: .*\nrequest to 127\.0\.0\.1:2: `},
 		{domain + " -Drocketmq.namesrv.domain.subgroup=mine", 1, `^mqadmin: request to 127\.0\.0\.1:3: `},
-		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1, `^mqadmin: fetching the name servers from rocketmq\.namesrv\.domain: http://.*/rocketmq/none lists nobody\n$`},
+		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1, `^mqadmin: fetching the name servers from rocketmq\.namesrv\.domain: http://.*/rocketmq/none lists no name servers\n$`},
 	} {
 		t.Setenv("JAVA_OPT", tc.options)
 		if out, code := execute(t, "topicRoute -t x"); code != tc.code || !regexp.MustCompile(tc.want).MatchString(out) {

@@ -270,7 +270,7 @@ func TestDecodeHeader(t *testing.T) {
 	t.Parallel()
 	fields := Fields{{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset", "9223372036854775807"}, {"other", "x"}}
 	want := BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
-		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, ElectionPriority: math.MaxInt32}
+		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, TimeoutMillis: 10000, ElectionPriority: math.MaxInt32}
 	var h BrokerHeartbeatRequestHeader
 	if err := DecodeHeader(fields, &h); err != nil || h != want {
 		t.Errorf("%+v, %v", h, err)

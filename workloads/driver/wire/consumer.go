@@ -179,7 +179,8 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 	}
 }
 
-func signal(c chan struct{}) {
+// signal makes a non-blocking send on a channel with a buffer of one.
+func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
