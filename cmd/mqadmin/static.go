@@ -56,7 +56,7 @@ func (c *invocation) changeStatic(plan planner) error {
 	}
 	for _, members := range info.ClusterAddrTable {
 		if slices.ContainsFunc(members, func(name string) bool { return p.Brokers[name] != nil }) {
-			p.Include(members...)
+			p.AddBrokers(members...)
 		}
 	}
 	if err := c.applyPlan(&info, p); err != nil {
@@ -184,7 +184,7 @@ func (c *invocation) applyPlan(info *protocol.ClusterInfo, p *statictopic.Plan) 
 	if err := putMappings(slices.Concat(p.In, p.Out)); err != nil {
 		return err
 	}
-	err := p.Place(func(part *statictopic.Part) (int64, error) {
+	err := p.AssignOffsets(func(part *statictopic.Part) (int64, error) {
 		return clampOffset(c.node(masters[part.BrokerName]).MaxOffset(c.ctx,
 			&protocol.TopicQueueRequestHeader{Topic: p.Topic, QueueID: part.QueueID, Logical: protocol.Some(false)}))
 	})

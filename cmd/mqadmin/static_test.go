@@ -151,7 +151,7 @@ func TestStaticTopic(t *testing.T) {
 		{"updateSubGroup -c DefaultCluster -g heir", 0, "success"},
 		{"cloneGroupOffset -s follows -d heir -t Static", 0, `^clone group offset success`},
 		{"consumerProgress -g heir -t Static", 0, `(?m)^Static {60}__syslo__global__ {17}0 {5}10003 {17}10003 {17}0 `},
-		{"updateStaticTopic -b broker-a -qn 2 -t Static", 1, "has 2 queues, and can only get more"},
+		{"updateStaticTopic -b broker-a -qn 2 -t Static", 1, "has 2 queues, and their number can only grow"},
 		{"updateStaticTopic -b nobody -qn 3 -t Static", 1, "no master of nobody"},
 		{"updateStaticTopic -b broker-a -qn 3 -t SELF_TEST_TOPIC", 1, "is not static"},
 		{"remappingStaticTopic -b broker-a -t Missing", 1, "there is no static topic Missing"},

@@ -1,21 +1,20 @@
 package filter
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
-	"math/bits"
+
+	"github.com/twmb/murmur3"
 )
 
-// Bloom is the form of the bloom filters in consume queue extensions, as
-// Java's class BloomFilter makes them: each consumer that filters by an
-// expression has a few bits, which are set for a message that it wants.
+// Bloom has the dimensions of the bloom filters in consume queue extensions (Java: BloomFilter). Each consumer
+// group with an SQL filter owns a few bits, which are set for the messages that match it.
 type Bloom struct {
-	Bits      int // in a filter, a multiple of 8
-	Positions int // that a key has in it
+	Bits      int // size of a filter, a multiple of 8
+	Positions int // bits per key
 }
 
-// NewBloom returns the form for a rate of errors, in percent, at a number of keys.
+// NewBloom returns the dimensions for a false positive rate, in percent, at a number of keys.
 func NewBloom(errorPercent, keys int) (Bloom, error) {
 	switch {
 	case errorPercent < 1 || errorPercent >= 100:
@@ -31,9 +30,9 @@ func NewBloom(errorPercent, keys int) (Bloom, error) {
 	}, nil
 }
 
-// Of returns the positions of a key.
+// Of returns the bit positions of a key.
 func (b Bloom) Of(key string) []int32 {
-	hash := murmur3([]byte(key))
+	hash := murmur3.StringSum64(key) // the first half of MurmurHash3_x64_128, as Guava's asLong
 	positions := make([]int32, b.Positions)
 	for i := range positions {
 		at := int32(hash) + int32(i+1)*int32(hash>>32)
@@ -45,7 +44,7 @@ func (b Bloom) Of(key string) []int32 {
 	return positions
 }
 
-// Valid reports whether positions are those of a key in a filter of this form.
+// Valid reports whether size and positions fit these dimensions.
 func (b Bloom) Valid(size int, positions []int32) bool {
 	if size != b.Bits || len(positions) != b.Positions {
 		return false
@@ -73,38 +72,4 @@ func (b Bloom) Has(bitMap []byte, positions []int32) bool {
 		}
 	}
 	return true
-}
-
-const (
-	murmurC1 = 0x87c37b91114253d5
-	murmurC2 = 0x4cf5ad432745937f
-)
-
-// murmur3 returns the first half of MurmurHash3_x64_128 with seed 0, which is
-// Guava's murmur3_128().hashBytes(b).asLong().
-func murmur3(b []byte) uint64 {
-	var h1, h2 uint64
-	n := uint64(len(b))
-	for ; len(b) >= 16; b = b[16:] {
-		h1 ^= mixK1(binary.LittleEndian.Uint64(b))
-		h1 = (bits.RotateLeft64(h1, 27)+h2)*5 + 0x52dce729
-		h2 ^= mixK2(binary.LittleEndian.Uint64(b[8:]))
-		h2 = (bits.RotateLeft64(h2, 31)+h1)*5 + 0x38495ab5
-	}
-	var tail [16]byte
-	copy(tail[:], b)
-	h1 ^= mixK1(binary.LittleEndian.Uint64(tail[:])) ^ n
-	h2 ^= mixK2(binary.LittleEndian.Uint64(tail[8:])) ^ n
-	h1 += h2
-	h2 += h1
-	return avalanche(h1) + avalanche(h2)
-}
-
-func mixK1(k uint64) uint64 { return bits.RotateLeft64(k*murmurC1, 31) * murmurC2 }
-func mixK2(k uint64) uint64 { return bits.RotateLeft64(k*murmurC2, 33) * murmurC1 }
-
-func avalanche(h uint64) uint64 {
-	h = (h ^ h>>33) * 0xff51afd7ed558ccd
-	h = (h ^ h>>33) * 0xc4ceb9fe1a85ec53
-	return h ^ h>>33
 }

@@ -17,8 +17,8 @@ func bloomKeys() []string {
 	return keys
 }
 
-// bloomLines are Bloom's answers to the lines that FilterOracle.java is asked.
-func bloomLines(t *testing.T) (asked, answers []string) {
+// bloomLines returns the queries for FilterOracle.java, and this package's results for them.
+func bloomLines(t *testing.T) (inputs, outputs []string) {
 	for _, form := range [][2]int{{20, 32}, {10, 128}, {1, 1}, {50, 7}, {25, 64}, {99, 5}, {5, 1000}} {
 		b, err := NewBloom(form[0], form[1])
 		if err != nil {
@@ -27,7 +27,7 @@ func bloomLines(t *testing.T) (asked, answers []string) {
 		ask, say := fmt.Sprint("bloom ", form[0], " ", form[1]), fmt.Sprint(b.Bits, " ", b.Positions)
 		for _, key := range bloomKeys() {
 			if key == "" {
-				continue // is no word
+				continue // the oracle's line format cannot express it
 			}
 			positions, bits := b.Of(key), make([]byte, b.Bits/8)
 			b.Set(bits, positions)
@@ -37,7 +37,7 @@ func bloomLines(t *testing.T) (asked, answers []string) {
 			ask += " " + encoded(key)
 			say += " " + strings.ReplaceAll(strings.Trim(fmt.Sprint(positions), "[]"), " ", ",") + "/" + hex.EncodeToString(bits)
 		}
-		asked, answers = append(asked, ask), append(answers, say)
+		inputs, outputs = append(inputs, ask), append(outputs, say)
 	}
 	for percent := 1; percent < 100; percent++ {
 		for _, n := range []int{1, 2, 3, 8, 31, 32, 100, 4096} {
@@ -45,21 +45,21 @@ func bloomLines(t *testing.T) (asked, answers []string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			asked = append(asked, fmt.Sprint("bloom ", percent, " ", n))
-			answers = append(answers, fmt.Sprint(b.Bits, " ", b.Positions))
+			inputs = append(inputs, fmt.Sprint("bloom ", percent, " ", n))
+			outputs = append(outputs, fmt.Sprint(b.Bits, " ", b.Positions))
 		}
 	}
-	return asked, answers
+	return inputs, outputs
 }
 
 const bloomGolden = "testdata/bloom.txt"
 
-// TestBloom holds sizes, positions and bits to those of Java's BloomFilter.
+// TestBloom compares sizes, positions and bits with those of Java's BloomFilter.
 func TestBloom(t *testing.T) {
 	t.Parallel()
-	asked, got := bloomLines(t)
+	inputs, got := bloomLines(t)
 	if *update {
-		text := strings.Join(oracle(t, asked), "\n") + "\n"
+		text := strings.Join(oracle(t, inputs), "\n") + "\n"
 		if err := os.WriteFile(bloomGolden, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -68,22 +68,22 @@ func TestBloom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sameLines(t, asked, got, strings.Split(strings.TrimSpace(string(golden)), "\n"))
+	sameLines(t, inputs, got, strings.Split(strings.TrimSpace(string(golden)), "\n"))
 }
 
-func bloomQuestions(t *testing.T) questions {
-	asked, got := bloomLines(t)
-	return questions{"bloom", asked, len(asked), func(t *testing.T, answers []string) { sameLines(t, asked, got, answers) }}
+func bloomQueries(t *testing.T) queries {
+	inputs, got := bloomLines(t)
+	return queries{"bloom", inputs, len(inputs), func(t *testing.T, outputs []string) { sameLines(t, inputs, got, outputs) }}
 }
 
-func sameLines(t *testing.T, asked, got, want []string) {
+func sameLines(t *testing.T, inputs, got, want []string) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Fatalf("%d lines, want %d", len(got), len(want))
 	}
 	for i := range want {
 		if got[i] != want[i] {
-			t.Errorf("%s\n got %s\nwant %s", asked[i], got[i], want[i])
+			t.Errorf("%s\n got %s\nwant %s", inputs[i], got[i], want[i])
 		}
 	}
 }

@@ -1,21 +1,21 @@
 package filter
 
-// The checks below are made while parsing, in Java's order, because the first
-// one that fails is the error that the client sees. Without effect in a dry run.
+// The checks in this file run during parsing, in Java's order, because the client sees the first one that
+// fails. They are skipped in a dry run.
 
-// boolean makes a part of the expression boolean: a property is cast.
-func (p *parser) boolean(o operand) (operand, *Error) {
+// requireBoolean returns an error unless o is boolean or a property, for which it emits a cast.
+func (p *parser) requireBoolean(o operand) (operand, *Error) {
 	switch {
 	case p.dry || o.isBoolean():
 		return o, nil
-	case o.sort == sortProperty:
+	case o.class == classProperty:
 		p.emit(opCast, 0)
-		return p.result(o), nil
+		return p.booleanResult(o), nil
 	}
 	return o, &Error{parseException + "Expression will not result in a boolean value: " + p.render(o)}
 }
 
-// checkEqual refuses NULL, and TRUE or FALSE with another constant at its right.
+// checkEqual rejects NULL, and TRUE or FALSE compared with a constant of another type.
 func (p *parser) checkEqual(left, right operand) *Error {
 	if p.dry {
 		return nil
@@ -25,26 +25,26 @@ func (p *parser) checkEqual(left, right operand) *Error {
 			return &Error{runtimeError + "'" + p.render(o) + "' cannot be compared."}
 		}
 	}
-	if left.sort == sortLiteral && right.sort == sortConstant {
+	if left.class == classLiteral && right.class == classConstant {
 		return &Error{runtimeError + "'" + p.render(left) + "' cannot be compared with '" + p.render(right) + "'"}
 	}
 	return nil
 }
 
-// checkOrdered refuses what has no order: everything but properties and numbers.
+// checkOrdered rejects operands without an order: everything except properties and numbers.
 func (p *parser) checkOrdered(operands ...operand) *Error {
 	if p.dry {
 		return nil
 	}
 	for _, o := range operands {
-		if o.isBoolean() || o.sort == sortConstant && o.value.kind == text {
+		if o.isBoolean() || o.class == classConstant && o.value.kind == text {
 			return &Error{runtimeError + "Value '" + p.render(o) + "' cannot be compared."}
 		}
 	}
 	return nil
 }
 
-// checkBetween refuses, but not for NOT BETWEEN, constants that are no range.
+// checkBetween rejects constants that do not form a range. Java does not check that for NOT BETWEEN.
 func (p *parser) checkBetween(left, low, high operand, not bool) *Error {
 	if p.dry {
 		return nil
@@ -66,8 +66,8 @@ func checkRange(low, high value) *Error {
 	case !ok:
 		return &Error{notComparable(high, low)}
 	case c < 0:
-		return &Error{runtimeError + "Illegal values of between, left value(" + low.plain() +
-			") must less than or equal to right value(" + high.plain() + ")"}
+		return &Error{runtimeError + "Illegal values of between, left value(" + low.javaString() +
+			") must less than or equal to right value(" + high.javaString() + ")"}
 	}
 	return nil
 }
@@ -84,9 +84,9 @@ func notComparable(l, r value) string {
 	return runtimeError + numberFormat + notConverted(s, other)
 }
 
-// checkProperty refuses IN for anything but a property.
+// checkProperty rejects IN for anything but a property.
 func (p *parser) checkProperty(left operand) *Error {
-	if p.dry || left.sort == sortProperty {
+	if p.dry || left.class == classProperty {
 		return nil
 	}
 	return &Error{runtimeError + "Expected a property for In expression, got: " + p.render(left)}

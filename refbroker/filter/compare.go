@@ -16,7 +16,7 @@ const (
 	integer // 32 bits
 	long
 	double // n: its bits
-	failed // an error of the evaluation
+	failed // evaluation has failed
 )
 
 type value struct {
@@ -44,8 +44,8 @@ func (v value) float() float64 {
 
 func (v value) isBool(b bool) bool { return v.kind == boolType && (v.n != 0) == b }
 
-// and is AND. It sees an error at its right although Java, with false at the
-// left, does not look there: the machine jumps over the right side then.
+// and is AND in three-valued logic. With false on the left, the machine jumps over the right side, so that an
+// error there is ignored, as in Java.
 func and(l, r value) value {
 	switch {
 	case l.kind == failed || r.kind == failed:
@@ -101,7 +101,7 @@ func equal(l, r value) value {
 	return checked(c == 0, ok)
 }
 
-// checked is a result, or an error.
+// checked returns result, or an error value unless ok.
 func checked(result, ok bool) value {
 	if !ok {
 		return value{kind: failed}
@@ -109,8 +109,8 @@ func checked(result, ok bool) value {
 	return boolean(result)
 }
 
-// ordered is ">" and its kin. Two strings are compared as numbers. The right
-// side does not count, not even its error, if the left one is missing.
+// ordered implements >, >=, < and <=. Two strings are compared as numbers. If the left side is missing, the
+// right side is ignored, even if it is an error.
 func ordered(op opcode, l, r value) value {
 	for _, v := range [...]value{l, r} {
 		if v.kind == null || v.kind == failed {
@@ -155,9 +155,8 @@ func notBetween(v, low, high value) value {
 	return or(l, ordered(opGreater, v, high))
 }
 
-// compare is Java's __compare: a string becomes what it is compared with, and
-// the narrower number becomes the wider one. What cannot be compared at all
-// counts as less. It is not ok if the string is not of that type.
+// compare is Java's __compare: a string is converted to the type of the other side, and numbers are widened.
+// Values of unrelated types compare as less. ok is false if the conversion fails.
 func compare(l, r value) (c int, ok bool) {
 	switch {
 	case l.kind == text && r.kind == text:
@@ -201,7 +200,7 @@ func orderedBits(f float64) int64 {
 	return int64(math.Float64bits(f))
 }
 
-// convert reads a string as a type.
+// convert parses a string as a value of kind k.
 func convert(s string, k kind) (value, bool) {
 	switch k {
 	case boolType:

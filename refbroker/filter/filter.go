@@ -1,40 +1,24 @@
-// Package filter is RocketMQ's SQL92 message filter: expressions over the
-// properties of a message, compiled once and evaluated on the properties as a
-// record holds them, without allocation; and the bloom filter that consume
-// queue extensions carry.
+// Package filter implements RocketMQ's SQL92 message filter, and the bloom filter in consume queue extensions.
+// An expression is compiled once to a stack machine, which evaluates it on the encoded properties of a message
+// without allocating.
 //
-// Language and results are those of Java's module filter
-// (SelectorParser.jj, expression/*.java, util/BloomFilter.java), its corners
-// included, among them:
+// The language, results and error texts are those of Java's filter module (SelectorParser.jj,
+// expression/*.java, util/BloomFilter.java), including its quirks:
 //
 //   - A selector ends where no operator follows: "a = 1 b ?" is "a = 1".
 //   - Integers have no leading zeros, so "a = 007" is "a = 0" and a remainder.
 //   - A line comment needs its end of line; without one, "--" is two minus signs.
-//   - NOT binds tighter than comparison: "NOT a > 5" is refused.
-//   - Values of properties are strings and take the type of what they are
-//     compared with, by Java's own parsers.
-//   - Logic is three-valued; a missing property is unknown, and what cannot be
-//     converted is an error, which is no match.
+//   - NOT binds tighter than comparison: "NOT a > 5" is rejected.
+//   - Property values are strings. Java's parsers convert them to the type that they are compared with.
+//   - Logic is three-valued. A missing property is unknown, and a failed conversion is an error, which does not
+//     match.
 //
-// # Map
+// # Differences from Java
 //
-//	filter.go  Filter: compiling and matching
-//	lex.go     tokens
-//	parse.go   grammar; it writes code as it goes
-//	check.go   what an expression may not say, by the types of its parts
-//	refuse.go  the texts of errors
-//	render.go  expressions as Java prints them in such texts
-//	code.go    the code and the machine that runs it
-//	compare.go comparison; number.go: Java's numbers
-//	bloom.go   the bloom filter
-//
-// # Where it differs
-//
-// Java's parser and evaluator recurse, and depend on the size of the thread's
-// stack. Here nesting has a limit near that of a Java broker (about 1,200
-// parentheses or 6,000 signs and NOTs), with Java's error; evaluation has none,
-// so that a chain of more than about 8,000 operators, which Java would compile
-// and then never match, works. Error texts end after maxMessage bytes.
+// Java's parser and evaluator recurse, and depend on the size of the thread's stack. Here nesting is limited to
+// about what a Java broker manages (1,200 parentheses, or 6,000 signs and NOTs), with Java's error. Evaluation
+// has no limit, so a chain of more than about 8,000 operators works, which Java would compile and then never
+// match. Error texts are truncated to 16 KiB.
 package filter
 
 import (
@@ -43,14 +27,14 @@ import (
 	"unicode/utf8"
 )
 
-// Filter is a compiled expression. It may be used by many goroutines.
+// Filter is a compiled expression. It is safe for concurrent use.
 type Filter struct {
 	program
 	machines sync.Pool
 }
 
-// Error says why an expression was refused, in the words that Java's broker
-// sends to the client: name and message of a Java exception.
+// Error says why an expression was rejected. Message is what Java's broker sends to the client: the class and
+// message of an exception.
 type Error struct{ Message string }
 
 // Error returns the message.
@@ -77,13 +61,13 @@ func Compile(expression string) (*Filter, error) {
 	return f, nil
 }
 
-// Match reports whether the expression is true for a message with these
-// properties, in the form of a record: name \x01 value \x02 name …
+// Match reports whether the expression is true for a message with these properties, encoded as in a record:
+// name \x01 value \x02 name …
 func (f *Filter) Match(properties string) bool {
 	return f.evaluate(properties) == isTrue
 }
 
-// Properties returns the names of the properties that the expression asks for.
+// Properties returns the names of the properties that the expression reads.
 func (f *Filter) Properties() []string { return f.properties }
 
 // outcome is a value of three-valued logic, or an error.
@@ -99,7 +83,7 @@ const (
 func (f *Filter) evaluate(properties string) outcome {
 	m := f.machines.Get().(*machine)
 	v := m.run(properties)
-	m.forget()
+	m.reset()
 	f.machines.Put(m)
 	switch {
 	case v.kind == failed:

@@ -12,21 +12,21 @@ import (
 
 var update = flag.Bool("update", false, "have Java write its answers into testdata again")
 
-// table is a file of expressions with Java's answers. Its lines are
+// table is a file of expressions with Java's results. Its lines are
 //
 //	# comment
 //	props "…"            one more property string, quoted as in Go
-//	expr "…" TFNE        what an expression is for each of them
-//	expr "…" error "…"   why an expression was refused
+//	expr "…" TFNE        the result for each of them
+//	expr "…" error "…"   why the expression was rejected
 //
-// Answers may be missing; -update fills them in.
+// Results may be missing; -update fills them in.
 type table struct {
 	path        string
-	lines       []string // as read, those of expressions without answers
+	lines       []string // as read; those of expressions without their results
 	rows        []int    // of the expressions, in lines
 	properties  []string
 	expressions []string
-	answers     []answer
+	answers     []evalResult
 }
 
 func readTable(t *testing.T, path string) *table {
@@ -51,7 +51,7 @@ func readTable(t *testing.T, path string) *table {
 			} else {
 				table.rows = append(table.rows, len(table.lines))
 				table.expressions = append(table.expressions, s)
-				table.answers = append(table.answers, parseAnswer(t, strings.TrimSpace(rest[len(quoted):])))
+				table.answers = append(table.answers, parseResult(t, strings.TrimSpace(rest[len(quoted):])))
 			}
 		}
 		table.lines = append(table.lines, line)
@@ -59,42 +59,42 @@ func readTable(t *testing.T, path string) *table {
 	return table
 }
 
-func parseAnswer(t *testing.T, s string) answer {
+func parseResult(t *testing.T, s string) evalResult {
 	t.Helper()
-	message, refused := strings.CutPrefix(s, "error ")
-	if !refused {
-		return answer{results: s}
+	message, leftErr := strings.CutPrefix(s, "error ")
+	if !leftErr {
+		return evalResult{results: s}
 	}
 	message, err := strconv.Unquote(message)
 	if err != nil {
 		t.Fatalf("%s: %v", s, err)
 	}
-	return answer{err: message}
+	return evalResult{err: message}
 }
 
-func (a answer) String() string {
+func (a evalResult) String() string {
 	if a.err != "" {
 		return "error " + strconv.Quote(a.err)
 	}
 	return a.results
 }
 
-// write puts other answers into the file.
-func (tab *table) write(t *testing.T, answers []answer) {
+// write replaces the results in the file.
+func (tab *table) write(t *testing.T, outputs []evalResult) {
 	t.Helper()
 	lines := append([]string(nil), tab.lines...)
 	for i, row := range tab.rows {
-		lines[row] += " " + answers[i].String()
+		lines[row] += " " + outputs[i].String()
 	}
 	if err := os.WriteFile(tab.path, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (tab *table) compare(t *testing.T, who string, answers []answer) {
+func (tab *table) compare(t *testing.T, who string, outputs []evalResult) {
 	t.Helper()
 	for i, want := range tab.answers {
-		if got := answers[i]; got != want {
+		if got := outputs[i]; got != want {
 			t.Errorf("%q\n%s %s\nwant %s", tab.expressions[i], who, got, want)
 		}
 	}
@@ -102,26 +102,25 @@ func (tab *table) compare(t *testing.T, who string, answers []answer) {
 
 var tables = []string{"testdata/expressions.txt", "testdata/generated.txt"}
 
-// questions asks Java whether it would still answer so.
-func (tab *table) questions() questions {
-	return about(tab.path, tab.properties, tab.expressions, func(t *testing.T, answers []answer) { tab.compare(t, "Java says", answers) })
+// queries returns the queries that check the table against Java.
+func (tab *table) queries() queries {
+	return expressionQueries(tab.path, tab.properties, tab.expressions, func(t *testing.T, outputs []evalResult) { tab.compare(t, "Java says", outputs) })
 }
 
-// TestExpressions holds the answers to every expression of the tables, on
-// every property string, to Java's.
+// TestExpressions compares the result of every expression in the tables, on every property string, with Java's.
 func TestExpressions(t *testing.T) {
 	t.Parallel()
 	for _, path := range tables {
 		tab := readTable(t, path)
 		if *update {
-			ask(t, about("update", tab.properties, tab.expressions, tab.write))
+			runQueries(t, expressionQueries("update", tab.properties, tab.expressions, tab.write))
 			tab = readTable(t, path)
 		}
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()
-			var ours []answer
+			var ours []evalResult
 			for _, e := range tab.expressions {
-				ours = append(ours, ourAnswer(tab.properties, e))
+				ours = append(ours, ourResult(tab.properties, e))
 			}
 			tab.compare(t, "got", ours)
 			t.Logf("%d expressions on %d property strings", len(tab.expressions), len(tab.properties))
@@ -129,31 +128,31 @@ func TestExpressions(t *testing.T) {
 	}
 }
 
-// huge are expressions that are too long for a table, with the answers of both
-// for "b\x01x" where Java's depends on the size of its stack.
+// huge are expressions that are too long for a table, with both implementations' results for "b\x01x". Java's
+// depends on its stack size.
 var huge = []struct {
 	name       string
 	expression string
-	ours, java answer
+	ours, java evalResult
 }{
-	{"500 parentheses", nested("(", "b = 'x'", ")", 500), answer{results: "T"}, answer{results: "T"}},
-	{"100000 parentheses", nested("(", "b = 'x'", ")", 100_000), answer{err: stackOverflow}, answer{err: stackOverflow}},
-	{"1000 NOTs", nested("NOT ", "b IS NULL", "", 999), answer{results: "F"}, answer{results: "F"}},
-	{"100000 NOTs", nested("NOT ", "(b IS NULL)", "", 100_000), answer{err: stackOverflow}, answer{err: stackOverflow}},
-	{"1000 signs", nested("-", "5 = 5", "", 1000), answer{results: "T"}, answer{results: "T"}},
-	{"20000 signs", nested("-", "5 = 5", "", 20_000), answer{err: stackOverflow}, answer{err: stackOverflow}},
-	{"300 plus signs", nested("+", "5 = 5", "", 300), answer{results: "T"}, answer{results: "T"}},
-	{"100 plus signs in parentheses", nested("+(", "5", ")", 100) + " = 5", answer{results: "T"}, answer{results: "T"}},
-	{"1000 ANDs", "b='x'" + strings.Repeat(" AND b='x'", 1000), answer{results: "T"}, answer{results: "T"}},
-	{"100000 ORs", "b='y'" + strings.Repeat(" OR b='y'", 100_000) + " OR b='x'", answer{results: "T"}, answer{results: "E"}},
-	{"100000 IS NULL", "b" + strings.Repeat(" IS NULL", 100_000), answer{results: "F"}, answer{results: "E"}},
-	{"IN of 10000", "b IN ('a'" + strings.Repeat(",'a'", 10_000) + ",'x')", answer{results: "T"}, answer{results: "T"}},
-	{"name of 100000 letters", strings.Repeat("n", 100_000) + " IS NULL", answer{results: "T"}, answer{results: "T"}},
-	{"string of 100000 letters", "b = '" + strings.Repeat("x", 100_000) + "'", answer{results: "F"}, answer{results: "F"}},
-	{"number of 1000 digits", "5 < 1" + strings.Repeat("0", 1000) + ".5", answer{err: tooGreat}, answer{err: tooGreat}},
-	{"fraction of 100000 digits", "b IS NULL OR 5 > 4." + strings.Repeat("9", 100_000), answer{results: "F"}, answer{results: "F"}},
-	{"comment of 20000 bytes", "b = /*" + strings.Repeat("*", 20_000) + "*/ 'x'", answer{results: "T"}, answer{results: "T"}},
-	{"2000 minus signs after it", "b = 'x'" + strings.Repeat("-", 2000), answer{results: "T"}, answer{results: "T"}},
+	{"500 parentheses", nested("(", "b = 'x'", ")", 500), evalResult{results: "T"}, evalResult{results: "T"}},
+	{"100000 parentheses", nested("(", "b = 'x'", ")", 100_000), evalResult{err: stackOverflow}, evalResult{err: stackOverflow}},
+	{"1000 NOTs", nested("NOT ", "b IS NULL", "", 999), evalResult{results: "F"}, evalResult{results: "F"}},
+	{"100000 NOTs", nested("NOT ", "(b IS NULL)", "", 100_000), evalResult{err: stackOverflow}, evalResult{err: stackOverflow}},
+	{"1000 signs", nested("-", "5 = 5", "", 1000), evalResult{results: "T"}, evalResult{results: "T"}},
+	{"20000 signs", nested("-", "5 = 5", "", 20_000), evalResult{err: stackOverflow}, evalResult{err: stackOverflow}},
+	{"300 plus signs", nested("+", "5 = 5", "", 300), evalResult{results: "T"}, evalResult{results: "T"}},
+	{"100 plus signs in parentheses", nested("+(", "5", ")", 100) + " = 5", evalResult{results: "T"}, evalResult{results: "T"}},
+	{"1000 ANDs", "b='x'" + strings.Repeat(" AND b='x'", 1000), evalResult{results: "T"}, evalResult{results: "T"}},
+	{"100000 ORs", "b='y'" + strings.Repeat(" OR b='y'", 100_000) + " OR b='x'", evalResult{results: "T"}, evalResult{results: "E"}},
+	{"100000 IS NULL", "b" + strings.Repeat(" IS NULL", 100_000), evalResult{results: "F"}, evalResult{results: "E"}},
+	{"IN of 10000", "b IN ('a'" + strings.Repeat(",'a'", 10_000) + ",'x')", evalResult{results: "T"}, evalResult{results: "T"}},
+	{"name of 100000 letters", strings.Repeat("n", 100_000) + " IS NULL", evalResult{results: "T"}, evalResult{results: "T"}},
+	{"string of 100000 letters", "b = '" + strings.Repeat("x", 100_000) + "'", evalResult{results: "F"}, evalResult{results: "F"}},
+	{"number of 1000 digits", "5 < 1" + strings.Repeat("0", 1000) + ".5", evalResult{err: tooGreat}, evalResult{err: tooGreat}},
+	{"fraction of 100000 digits", "b IS NULL OR 5 > 4." + strings.Repeat("9", 100_000), evalResult{results: "F"}, evalResult{results: "F"}},
+	{"comment of 20000 bytes", "b = /*" + strings.Repeat("*", 20_000) + "*/ 'x'", evalResult{results: "T"}, evalResult{results: "T"}},
+	{"2000 minus signs after it", "b = 'x'" + strings.Repeat("-", 2000), evalResult{results: "T"}, evalResult{results: "T"}},
 }
 
 var tooGreat = runtimeError + "1" + strings.Repeat("0", 1000) + ".5 is greater than 1.7976931348623157E308"
@@ -166,7 +165,7 @@ func nested(open, inner, end string, n int) string {
 func TestHuge(t *testing.T) {
 	t.Parallel()
 	for _, tc := range huge {
-		if got := ourAnswer(hugeProperties, tc.expression); got != tc.ours {
+		if got := ourResult(hugeProperties, tc.expression); got != tc.ours {
 			t.Errorf("%s: got %s, want %s", tc.name, got, tc.ours)
 		}
 	}
@@ -174,13 +173,13 @@ func TestHuge(t *testing.T) {
 
 var hugeProperties = []string{"b\x01x"}
 
-func hugeQuestions() questions {
+func hugeQueries() queries {
 	var expressions []string
 	for _, tc := range huge {
 		expressions = append(expressions, tc.expression)
 	}
-	return about("huge", hugeProperties, expressions, func(t *testing.T, answers []answer) {
-		for i, got := range answers {
+	return expressionQueries("huge", hugeProperties, expressions, func(t *testing.T, outputs []evalResult) {
+		for i, got := range outputs {
 			if got != huge[i].java {
 				t.Errorf("%s: Java says %s, want %s", huge[i].name, got, huge[i].java)
 			}
@@ -188,8 +187,8 @@ func hugeQuestions() questions {
 	})
 }
 
-// TestHostile compiles what is made to take long: a megabyte takes seconds at most
-// even on a busy machine, and minutes where the time grows with its square.
+// TestHostile compiles adversarial input. A megabyte takes seconds at most even on a busy machine, but would
+// take minutes in quadratic time.
 func TestHostile(t *testing.T) {
 	t.Parallel()
 	const size = 1 << 20
@@ -211,8 +210,8 @@ func TestHostile(t *testing.T) {
 	}
 }
 
-// TestErrorTextsEnd refuses an expression of a kilobyte whose text in Java's form would have more
-// than 2^60 bytes.
+// TestErrorTextsEnd compiles an invalid expression of a kilobyte whose error text in Java's form would exceed
+// 2^60 bytes.
 func TestErrorTextsEnd(t *testing.T) {
 	t.Parallel()
 	_, err := Compile(strings.Repeat("-(", 60) + "a" + strings.Repeat(" BETWEEN 1 AND 2)", 60))
@@ -256,7 +255,7 @@ func TestProperties(t *testing.T) {
 func TestManyProperties(t *testing.T) {
 	t.Parallel()
 	var terms, pairs []string
-	for i := range 3 * fewProperties {
+	for i := range 3 * maxLinearProperties {
 		terms = append(terms, fmt.Sprintf("n%d = %d", i, i))
 		pairs = append(pairs, fmt.Sprintf("n%d\x01%d\x02", i, i))
 	}

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// TestJava compares everything with the answers of Java as it is here.
+// TestJava compares everything with the results of the installed Java.
 func TestJava(t *testing.T) {
 	t.Parallel()
-	all := []questions{hugeQuestions(), bloomQuestions(t), randomQuestions()}
+	all := []queries{hugeQueries(), bloomQueries(t), randomQueries()}
 	for _, path := range tables {
-		all = append(all, readTable(t, path).questions())
+		all = append(all, readTable(t, path).queries())
 	}
-	ask(t, all...)
+	runQueries(t, all...)
 }

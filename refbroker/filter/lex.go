@@ -2,8 +2,7 @@ package filter
 
 import "strings"
 
-// kind of a token, by the numbers of Java's grammar, which order the tokens in
-// its error texts.
+// tokenKind has the numbers of Java's grammar, which determine the order of tokens in error texts.
 type tokenKind uint8
 
 const (
@@ -47,22 +46,21 @@ var tokenNames = [...]string{
 	tokComma: `","`, tokClose: `")"`, tokPlus: `"+"`, tokMinus: `"-"`,
 }
 
-// token is a piece of the text.
 type token struct {
 	kind       tokenKind
 	start, end int // bytes
 }
 
-// lexer cuts the text into tokens, always the longest one possible.
+// lexer splits the text into tokens by longest match.
 type lexer struct {
 	text     string
 	at       int
-	lastLine bool // no end of line from here on
+	lastLine bool // no line break follows, so there are no more line comments
 }
 
 // next returns the next token.
 func (l *lexer) next() (token, *Error) {
-	if err := l.skip(); err != nil {
+	if err := l.skipSpace(); err != nil {
 		return token{}, err
 	}
 	t := token{start: l.at, end: l.at}
@@ -71,9 +69,9 @@ func (l *lexer) next() (token, *Error) {
 	}
 	switch c := l.text[l.at]; {
 	case isLetter(c):
-		l.name(&t)
+		l.scanName(&t)
 	case isDigit(c) || c == '.' && isDigit(l.peek(1)):
-		l.number(&t)
+		l.scanNumber(&t)
 	case c == '\'':
 		end := stringEnd(l.text, l.at)
 		if end < 0 {
@@ -81,7 +79,7 @@ func (l *lexer) next() (token, *Error) {
 		}
 		t.kind, t.end = tokString, end
 	default:
-		l.symbol(&t)
+		l.scanSymbol(&t)
 		if t.end == t.start {
 			return token{}, l.illegal(t.start)
 		}
@@ -90,7 +88,7 @@ func (l *lexer) next() (token, *Error) {
 	return t, nil
 }
 
-// peek returns the byte n places further, 0 past the end.
+// peek returns the byte n positions ahead, or 0 past the end.
 func (l *lexer) peek(n int) byte {
 	if l.at+n < len(l.text) {
 		return l.text[l.at+n]
@@ -104,14 +102,14 @@ func isLetter(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c == '$'
 }
 
-// skip goes past white space and comments.
-func (l *lexer) skip() *Error {
+// skipSpace skips white space and comments.
+func (l *lexer) skipSpace() *Error {
 	for l.at < len(l.text) {
 		switch l.text[l.at] {
 		case ' ', '\t', '\n', '\r', '\f':
 			l.at++
 		case '-':
-			if !l.lineComment() {
+			if !l.skipLineComment() {
 				return nil
 			}
 		case '/':
@@ -130,8 +128,8 @@ func (l *lexer) skip() *Error {
 	return nil
 }
 
-// lineComment goes past a comment to the end of the line, if one is there.
-func (l *lexer) lineComment() bool {
+// skipLineComment skips a comment up to and including the line break, and reports whether there was one.
+func (l *lexer) skipLineComment() bool {
 	if l.lastLine || l.peek(1) != '-' {
 		return false
 	}
@@ -147,9 +145,8 @@ func (l *lexer) lineComment() bool {
 	return true
 }
 
-// stringEnd returns the end of the string literal at a place, -1 if it has none.
-// As the longest match counts, a quote that could be the first of two is only
-// the end if nothing closes the rest.
+// stringEnd returns the end of the string literal that starts at an offset, or -1 if it is not closed. By
+// longest match, the first of two quotes ends the literal only if no later quote does.
 func stringEnd(text string, at int) int {
 	end := -1
 	for i := at + 1; i < len(text); i++ {
@@ -165,7 +162,7 @@ func stringEnd(text string, at int) int {
 	return end
 }
 
-// keywords by their length, to be compared without case.
+// keywords are indexed by length. They are case-insensitive.
 var keywords = [...][]tokenKind{
 	2:  {tokOr, tokIn, tokIs},
 	3:  {tokNot, tokAnd},
@@ -176,7 +173,7 @@ var keywords = [...][]tokenKind{
 	10: {tokStartsWith},
 }
 
-func (l *lexer) name(t *token) {
+func (l *lexer) scanName(t *token) {
 	for t.end < len(l.text) && (isLetter(l.text[t.end]) || isDigit(l.text[t.end])) {
 		t.end++
 	}
@@ -192,15 +189,15 @@ func (l *lexer) name(t *token) {
 	}
 }
 
-// number takes the longer one of an integer and a float.
-func (l *lexer) number(t *token) {
+// scanNumber scans an integer or a float, whichever is longer.
+func (l *lexer) scanNumber(t *token) {
 	digits := skipDigits(l.text, t.start)
 	t.kind, t.end = tokFloat, digits
 	if digits < len(l.text) && l.text[digits] == '.' {
-		t.end = skipExponent(l.text, skipDigits(l.text, digits+1))
+		t.end = skipExponent(l.text, skipDigits(l.text, digits+1), 'e')
 		return
 	}
-	if t.end = skipExponent(l.text, digits); t.end > digits {
+	if t.end = skipExponent(l.text, digits, 'e'); t.end > digits {
 		return
 	}
 	t.kind = tokInteger
@@ -218,9 +215,9 @@ func skipDigits(text string, at int) int {
 	return at
 }
 
-// skipExponent returns the end of the exponent at a place, or the place.
-func skipExponent(text string, at int) int {
-	if at == len(text) || text[at]|0x20 != 'e' {
+// skipExponent returns the end of the exponent at an offset, or the offset if there is none.
+func skipExponent(text string, at int, letter byte) int {
+	if at == len(text) || text[at]|0x20 != letter {
 		return at
 	}
 	digits := at + 1
@@ -233,12 +230,12 @@ func skipExponent(text string, at int) int {
 	return at
 }
 
-// symbols of two bytes come before those that they begin with.
+// symbols lists two-byte symbols before their prefixes.
 var symbols = []tokenKind{
 	tokNotEqual, tokAtLeast, tokAtMost, tokEqual, tokGreater, tokLess, tokOpen, tokComma, tokClose, tokPlus, tokMinus,
 }
 
-func (l *lexer) symbol(t *token) {
+func (l *lexer) scanSymbol(t *token) {
 	for _, k := range symbols {
 		if s := strings.Trim(tokenNames[k], `"`); strings.HasPrefix(l.text[t.start:], s) {
 			t.kind, t.end = k, t.start+len(s)

@@ -21,8 +21,8 @@ func parseInteger(image string) (value, *Error) {
 	return v, nil
 }
 
-// parseFloat reads a floating point literal. Zero is refused: it is less than
-// the smallest number above zero.
+// parseFloat parses a floating point literal. As in Java, zero is rejected, because it is less than
+// Double.MIN_VALUE.
 func parseFloat(image string) (value, *Error) {
 	f, _ := javaDouble(image)
 	switch {
@@ -34,7 +34,7 @@ func parseFloat(image string) (value, *Error) {
 	return number(f), nil
 }
 
-// notNumber is what Java says of a string that is no number.
+// notNumber returns the message of Java's NumberFormatException.
 func notNumber(s string) string { return `For input string: "` + s + `"` }
 
 // javaInteger is Java's Integer.parseInt and Long.parseLong: a sign and decimal
@@ -65,9 +65,8 @@ func javaInteger(s string, bits int) (int64, bool) {
 	return int64(n), true
 }
 
-// digitOf is Java's Character.digit(char, 10), -1 if there is none. Digits
-// beyond the first 65,536 characters are not seen, for Java looks at halves of
-// them.
+// digitOf is Java's Character.digit(char, 10): -1 if r is not a digit. Digits outside the Basic Multilingual
+// Plane do not count, because Java sees their surrogates.
 func digitOf(r rune) int {
 	if '0' <= r && r <= '9' {
 		return int(r - '0')
@@ -75,7 +74,7 @@ func digitOf(r rune) int {
 	if r < 0x80 {
 		return -1
 	}
-	for _, set := range unicode.Nd.R16 { // each of tens of digits
+	for _, set := range unicode.Nd.R16 { // each range consists of blocks of ten digits
 		if uint32(set.Lo) <= uint32(r) && uint32(r) <= uint32(set.Hi) {
 			return (int(r) - int(set.Lo)) % 10
 		}
@@ -101,7 +100,7 @@ func javaDouble(s string) (float64, bool) {
 		}
 		s = s[:len(s)-len(unsigned)+end]
 	}
-	f, _ := strconv.ParseFloat(s, 64) // what does not fit is infinite, as in Java
+	f, _ := strconv.ParseFloat(s, 64) // overflow yields infinity, as in Java
 	return f, true
 }
 
@@ -111,7 +110,7 @@ func floatEnd(s string) int {
 	if len(s) > 1 && s[0] == '0' && s[1]|0x20 == 'x' {
 		end = hexEnd(s)
 	} else if end = mantissaEnd(s, 0, isDigit); end > 0 {
-		end = skipExponent(s, end)
+		end = skipExponent(s, end, 'e')
 	}
 	if end < 0 || end < len(s)-1 || end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end])) {
 		return -1
@@ -122,17 +121,10 @@ func floatEnd(s string) int {
 // hexEnd returns the end of a hexadecimal number, whose exponent must be there.
 func hexEnd(s string) int {
 	end := mantissaEnd(s, 2, isHex)
-	if end < 0 || end == len(s) || s[end]|0x20 != 'p' {
+	if end < 0 || skipExponent(s, end, 'p') == end {
 		return -1
 	}
-	digits := end + 1
-	if digits < len(s) && (s[digits] == '+' || s[digits] == '-') {
-		digits++
-	}
-	if end = skipDigits(s, digits); end == digits {
-		return -1
-	}
-	return end
+	return skipExponent(s, end, 'p')
 }
 
 func isHex(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
@@ -140,17 +132,11 @@ func isHex(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
 // mantissaEnd returns the end of digits with at most one point, -1 without digits.
 func mantissaEnd(s string, at int, digit func(byte) bool) int {
 	digits, point := 0, false
-	for ; at < len(s); at++ {
-		switch {
-		case digit(s[at]):
-			digits++
-		case s[at] == '.' && !point:
+	for ; at < len(s) && (digit(s[at]) || s[at] == '.' && !point); at++ {
+		if s[at] == '.' {
 			point = true
-		default:
-			if digits == 0 {
-				return -1
-			}
-			return at
+		} else {
+			digits++
 		}
 	}
 	if digits == 0 {

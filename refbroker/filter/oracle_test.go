@@ -12,7 +12,7 @@ import (
 	"rmqbench/profiles/profilestest"
 )
 
-// oracle has testdata/oracle/FilterOracle.java answer lines.
+// oracle runs testdata/oracle/FilterOracle.java on lines.
 func oracle(t *testing.T, lines []string) []string {
 	t.Helper()
 	peer := profilestest.JavaPeer(t)
@@ -30,17 +30,17 @@ func oracle(t *testing.T, lines []string) []string {
 
 func encoded(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// questions are lines for the oracle, and what is to be done with its answers.
-type questions struct {
+// queries are input lines for the oracle, and the check of its output.
+type queries struct {
 	name  string
 	lines []string
-	count int // of answers
-	check func(t *testing.T, answers []string)
+	count int // of output lines
+	check func(t *testing.T, outputs []string)
 }
 
-// about asks about expressions, each on every property string.
-func about(name string, properties, expressions []string, check func(*testing.T, []answer)) questions {
-	q := questions{name: name, lines: []string{"reset"}, count: len(expressions)}
+// expressionQueries evaluates each expression on every property string.
+func expressionQueries(name string, properties, expressions []string, check func(*testing.T, []evalResult)) queries {
+	q := queries{name: name, lines: []string{"reset"}, count: len(expressions)}
 	for _, p := range properties {
 		q.lines = append(q.lines, "props "+encoded(p))
 	}
@@ -48,61 +48,61 @@ func about(name string, properties, expressions []string, check func(*testing.T,
 		q.lines = append(q.lines, "expr "+encoded(e))
 	}
 	q.check = func(t *testing.T, lines []string) {
-		var answers []answer
+		var outputs []evalResult
 		for _, line := range lines {
-			answers = append(answers, javaAnswer(t, line))
+			outputs = append(outputs, javaResult(t, line))
 		}
-		check(t, answers)
+		check(t, outputs)
 	}
 	return q
 }
 
-func javaAnswer(t *testing.T, line string) answer {
+func javaResult(t *testing.T, line string) evalResult {
 	t.Helper()
 	what, rest, _ := strings.Cut(line, " ")
 	if what == "ok" {
-		return answer{results: rest}
+		return evalResult{results: rest}
 	}
 	message, err := base64.StdEncoding.DecodeString(rest)
 	if err != nil || what != "error" {
 		t.Fatalf("oracle says %q", line)
 	}
-	return answer{err: string(message)}
+	return evalResult{err: string(message)}
 }
 
-// ask has one process answer all questions.
-func ask(t *testing.T, all ...questions) {
+// runQueries runs all queries in one Java process.
+func runQueries(t *testing.T, all ...queries) {
 	t.Helper()
 	var lines []string
 	total := 0
 	for _, q := range all {
 		lines, total = append(lines, q.lines...), total+q.count
 	}
-	answers := oracle(t, lines)
-	if len(answers) != total {
-		t.Fatalf("%d answers to %d questions", len(answers), total)
+	outputs := oracle(t, lines)
+	if len(outputs) != total {
+		t.Fatalf("%d answers to %d questions", len(outputs), total)
 	}
 	for _, q := range all {
-		t.Run(q.name, func(t *testing.T) { q.check(t, answers[:q.count]) })
-		answers = answers[q.count:]
+		t.Run(q.name, func(t *testing.T) { q.check(t, outputs[:q.count]) })
+		outputs = outputs[q.count:]
 	}
 }
 
-// answer is what became of an expression.
-type answer struct {
+// evalResult is the outcome of an expression.
+type evalResult struct {
 	results string // a letter for each property string, see FilterOracle.java
-	err     string // in place of results: why it was refused
+	err     string // instead of results: why it was rejected
 }
 
-// ourAnswer is the answer of this package.
-func ourAnswer(properties []string, expression string) answer {
+// ourResult is the result of this package.
+func ourResult(properties []string, expression string) evalResult {
 	f, err := Compile(expression)
 	if err != nil {
-		return answer{err: err.Error()}
+		return evalResult{err: err.Error()}
 	}
 	var results []byte
 	for _, p := range properties {
 		results = append(results, "FTNE"[f.evaluate(p)])
 	}
-	return answer{results: string(results)}
+	return evalResult{results: string(results)}
 }

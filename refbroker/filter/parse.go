@@ -2,11 +2,11 @@ package filter
 
 import "strings"
 
-// parser reads an expression by recursive descent and writes its code.
+// parser parses an expression by recursive descent, and emits its code.
 //
-// The grammar, from the loosest to the tightest:
+// The grammar, from the lowest precedence to the highest:
 //
-//	selector   = or                               the rest is not looked at
+//	selector   = or                               the rest is ignored
 //	or         = and { OR and }
 //	and        = equality { AND equality }
 //	equality   = comparison { "=" comparison | "<>" comparison | IS [NOT] NULL }
@@ -20,13 +20,13 @@ type parser struct {
 	lexer
 	program
 
-	ahead    [2]token // read and not used yet
-	n        int      // of them
-	expected tokenSet // what could have stood in place of the next token
-	dry      bool     // grammar only: no code, no checks
-	proven   int      // the grammar holds for the text before it
-	depth    int      // nesting, see enter
-	names    map[string]int
+	ahead       [2]token // lookahead
+	n           int      // tokens in ahead
+	expected    tokenSet // alternatives that were tried for the next token, for error texts
+	dry         bool     // checks only the grammar: no code, no type checks
+	checkedUpTo int      // offset up to which a dry run has checked the grammar
+	depth       int      // nesting, see enter
+	names       map[string]int
 }
 
 // selector parses the whole expression.
@@ -35,12 +35,12 @@ func (p *parser) selector() *Error {
 	if err != nil {
 		return err
 	}
-	_, err = p.boolean(o)
+	_, err = p.requireBoolean(o)
 	return err
 }
 
-// see returns the token n places further.
-func (p *parser) see(n int) (token, *Error) {
+// peekToken returns the token n positions ahead.
+func (p *parser) peekToken(n int) (token, *Error) {
 	for p.n <= n {
 		t, err := p.lexer.next()
 		if err != nil {
@@ -52,8 +52,8 @@ func (p *parser) see(n int) (token, *Error) {
 	return p.ahead[n], nil
 }
 
-// take uses the next token up.
-func (p *parser) take() token {
+// consume returns the next token, which must have been peeked.
+func (p *parser) consume() token {
 	t := p.ahead[0]
 	p.ahead[0] = p.ahead[1]
 	p.n--
@@ -61,20 +61,19 @@ func (p *parser) take() token {
 	return t
 }
 
-// expect uses the next token up, which must be of a kind.
+// expect consumes the next token, which must be of kind k.
 func (p *parser) expect(k tokenKind) (token, *Error) {
-	t, err := p.see(0)
+	t, err := p.peekToken(0)
 	if err != nil {
 		return t, err
 	}
 	if t.kind != k {
 		return t, p.unexpected(t, setOf(k))
 	}
-	return p.take(), nil
+	return p.consume(), nil
 }
 
-// Nesting is counted as Java's stack frames are: a parenthesis costs as much as
-// five signs or NOTs.
+// Nesting is counted like Java's stack frames: a parenthesis costs as much as five signs or NOTs.
 const (
 	maxDepth   = 6000
 	parenDepth = 5
@@ -87,70 +86,57 @@ func (p *parser) enter(cost int) *Error {
 	return nil
 }
 
-func (p *parser) or() (operand, *Error) {
-	left, err := p.and()
+func (p *parser) or() (operand, *Error)  { return p.chain(tokOr, opOrJump, opOr, p.and) }
+func (p *parser) and() (operand, *Error) { return p.chain(tokAnd, opAndJump, opAnd, p.equality) }
+
+// chain parses operands that are joined by AND or by OR.
+func (p *parser) chain(operator tokenKind, jump, op opcode, side func() (operand, *Error)) (operand, *Error) {
+	left, err := side()
 	for err == nil {
 		var t token
-		if t, err = p.see(0); err != nil {
+		if t, err = p.peekToken(0); err != nil {
 			break
 		}
-		if t.kind != tokOr {
-			p.expected |= setOf(tokOr)
+		if t.kind != operator {
+			p.expected |= setOf(operator)
 			return left, nil
 		}
-		p.take()
-		left, err = p.logic(left, opOrJump, opOr, p.and)
+		p.consume()
+		left, err = p.logic(left, jump, op, side)
 	}
 	return operand{}, err
 }
 
-func (p *parser) and() (operand, *Error) {
-	left, err := p.equality()
-	for err == nil {
-		var t token
-		if t, err = p.see(0); err != nil {
-			break
-		}
-		if t.kind != tokAnd {
-			p.expected |= setOf(tokAnd)
-			return left, nil
-		}
-		p.take()
-		left, err = p.logic(left, opAndJump, opAnd, p.equality)
-	}
-	return operand{}, err
-}
-
-// logic parses the right side of AND or OR. Java looks whether the left one is
-// boolean after it has parsed the right one.
+// logic parses the right side of AND or OR. Java checks that the left side is boolean only after it has parsed
+// the right one.
 func (p *parser) logic(left operand, jump, op opcode, side func() (operand, *Error)) (operand, *Error) {
-	left, refused := p.boolean(left)
+	left, leftErr := p.requireBoolean(left)
 	at := p.emit(jump, 0)
 	right, err := side()
 	if err != nil {
 		return operand{}, err
 	}
-	if refused != nil {
-		return operand{}, refused
+	if leftErr != nil {
+		return operand{}, leftErr
 	}
-	if _, err := p.boolean(right); err != nil {
+	if _, err := p.requireBoolean(right); err != nil {
 		return operand{}, err
 	}
 	p.emit(op, 0)
-	p.land(at)
-	return p.result(left), nil
+	p.patchJump(at)
+	return p.booleanResult(left), nil
 }
 
 func (p *parser) equality() (operand, *Error) {
 	left, err := p.comparison()
 	for err == nil {
 		var t token
-		if t, err = p.see(0); err != nil {
+		if t, err = p.peekToken(0); err != nil {
 			break
 		}
 		switch t.kind {
 		case tokEqual, tokNotEqual:
-			p.take()
+			p.consume()
 			left, err = p.equal(left, t.kind == tokNotEqual)
 		case tokIs:
 			left, err = p.isNull(left)
@@ -171,37 +157,37 @@ func (p *parser) equal(left operand, not bool) (operand, *Error) {
 		return operand{}, err
 	}
 	p.emit(opEqual, 0)
-	return p.negated(left, not), nil
+	return p.negateIf(left, not), nil
 }
 
-// negated is the boolean result of an operation on left, with NOT if not.
-func (p *parser) negated(left operand, not bool) operand {
+// negateIf returns the result of the operation that starts at left, negated if not is set.
+func (p *parser) negateIf(left operand, not bool) operand {
 	if not {
 		p.emit(opNot, 0)
 	}
-	return p.result(left)
+	return p.booleanResult(left)
 }
 
 func (p *parser) isNull(left operand) (operand, *Error) {
-	second, err := p.see(1)
+	second, err := p.peekToken(1)
 	if err != nil {
 		return operand{}, err
 	}
-	p.take()
+	p.consume()
 	if second.kind != tokNull {
 		if second.kind != tokNot {
 			return operand{}, p.unexpected(second, setOf(tokNot, tokNull))
 		}
-		p.take()
+		p.consume()
 	}
 	if _, err := p.expect(tokNull); err != nil {
 		return operand{}, err
 	}
 	p.emit(opIsNull, 0)
-	return p.negated(left, second.kind == tokNot), nil
+	return p.negateIf(left, second.kind == tokNot), nil
 }
 
-// comparisonTokens begin an operation that comparison knows.
+// comparisonTokens are the tokens that begin a comparison operator.
 var comparisonTokens = setOf(tokNot, tokBetween, tokIn, tokContains, tokStartsWith, tokEndsWith,
 	tokGreater, tokAtLeast, tokLess, tokAtMost)
 
@@ -209,7 +195,7 @@ func (p *parser) comparison() (operand, *Error) {
 	left, err := p.unary()
 	for err == nil {
 		var t token
-		if t, err = p.see(0); err != nil {
+		if t, err = p.peekToken(0); err != nil {
 			break
 		}
 		if comparisonTokens&setOf(t.kind) == 0 {
@@ -219,21 +205,21 @@ func (p *parser) comparison() (operand, *Error) {
 		not := t.kind == tokNot
 		if not {
 			var second token
-			if second, err = p.see(1); err != nil {
+			if second, err = p.peekToken(1); err != nil {
 				break
 			}
 			if setOf(second.kind)&setOf(tokBetween, tokIn, tokContains, tokStartsWith, tokEndsWith) == 0 {
 				return operand{}, p.unexpected(t, comparisonTokens&^setOf(tokNot))
 			}
-			p.take()
+			p.consume()
 		}
-		left, err = p.compared(left, p.take().kind, not)
+		left, err = p.comparisonTail(left, p.consume().kind, not)
 	}
 	return operand{}, err
 }
 
-// compared parses what follows an operator.
-func (p *parser) compared(left operand, op tokenKind, not bool) (operand, *Error) {
+// comparisonTail parses what follows a comparison operator.
+func (p *parser) comparisonTail(left operand, op tokenKind, not bool) (operand, *Error) {
 	switch op {
 	case tokBetween:
 		return p.between(left, not)
@@ -245,7 +231,7 @@ func (p *parser) compared(left operand, op tokenKind, not bool) (operand, *Error
 			return operand{}, err
 		}
 		p.emit(opContains+opcode(op-tokContains)*2+asOp(not), p.textConstant(s))
-		return p.result(left), nil
+		return p.booleanResult(left), nil
 	}
 	right, err := p.unary()
 	if err != nil {
@@ -255,7 +241,7 @@ func (p *parser) compared(left operand, op tokenKind, not bool) (operand, *Error
 		return operand{}, err
 	}
 	p.emit(opGreater+opcode(op-tokGreater), 0)
-	return p.result(left), nil
+	return p.booleanResult(left), nil
 }
 
 func asOp(not bool) opcode {
@@ -281,7 +267,7 @@ func (p *parser) between(left operand, not bool) (operand, *Error) {
 		return operand{}, err
 	}
 	p.emit(opBetween+asOp(not), 0)
-	return p.result(left), nil
+	return p.booleanResult(left), nil
 }
 
 func (p *parser) in(left operand, not bool) (operand, *Error) {
@@ -297,7 +283,7 @@ func (p *parser) in(left operand, not bool) (operand, *Error) {
 		if !p.dry {
 			list = append(list, s)
 		}
-		t, err := p.see(0)
+		t, err := p.peekToken(0)
 		if err != nil {
 			return operand{}, err
 		}
@@ -305,7 +291,7 @@ func (p *parser) in(left operand, not bool) (operand, *Error) {
 			p.expected |= setOf(tokComma)
 			break
 		}
-		p.take()
+		p.consume()
 	}
 	if _, err := p.expect(tokClose); err != nil {
 		return operand{}, err
@@ -313,12 +299,12 @@ func (p *parser) in(left operand, not bool) (operand, *Error) {
 	if err := p.checkProperty(left); err != nil {
 		return operand{}, err
 	}
-	p.emit(opIn+asOp(not), p.list(list))
-	return p.result(left), nil
+	p.emit(opIn+asOp(not), p.addList(list))
+	return p.booleanResult(left), nil
 }
 
 func (p *parser) unary() (operand, *Error) {
-	t, err := p.see(0)
+	t, err := p.peekToken(0)
 	if err != nil {
 		return operand{}, err
 	}
@@ -326,7 +312,7 @@ func (p *parser) unary() (operand, *Error) {
 	case tokPlus:
 		return p.plus(t)
 	case tokMinus, tokNot:
-		p.take()
+		p.consume()
 	default:
 		return p.primary(t)
 	}
@@ -340,24 +326,24 @@ func (p *parser) unary() (operand, *Error) {
 	}
 	if t.kind == tokMinus {
 		p.emit(opNegate, 0)
-		return operand{start: o.start, end: len(p.code), sort: sortNumber}, nil
+		return operand{start: o.start, end: len(p.code), class: classNumber}, nil
 	}
-	if o, err = p.boolean(o); err != nil {
+	if o, err = p.requireBoolean(o); err != nil {
 		return operand{}, err
 	}
 	p.emit(opNot, 0)
-	return p.result(o), nil
+	return p.booleanResult(o), nil
 }
 
-// plus parses the operand of a sign that means nothing. Java tries the grammar
-// of the operand first, and refuses the sign if that fails.
+// plus parses a unary plus. Java first checks the grammar of the operand by lookahead, and reports the error at
+// the sign if that fails.
 func (p *parser) plus(t token) (operand, *Error) {
-	if !p.dry && t.start >= p.proven {
+	if !p.dry && t.start >= p.checkedUpTo {
 		if err := p.tryPlus(t); err != nil {
 			return operand{}, err
 		}
 	}
-	p.take()
+	p.consume()
 	if err := p.enter(1); err != nil {
 		return operand{}, err
 	}
@@ -366,7 +352,7 @@ func (p *parser) plus(t token) (operand, *Error) {
 	return o, err
 }
 
-// tryPlus reads the operand of a plus sign without effect.
+// tryPlus parses the operand of a plus sign in a dry run.
 func (p *parser) tryPlus(t token) *Error {
 	saved := *p
 	p.dry = true
@@ -378,7 +364,7 @@ func (p *parser) tryPlus(t token) *Error {
 	*p = saved
 	switch {
 	case err == nil:
-		p.proven = end
+		p.checkedUpTo = end
 		return nil
 	case strings.HasPrefix(err.Message, syntaxError):
 		return p.unexpected(t, unaryTokens)
@@ -394,26 +380,26 @@ func (p *parser) primary(t token) (operand, *Error) {
 	case tokOpen:
 		return p.parenthesis()
 	case tokName:
-		p.take()
-		return p.property(p.lexer.text[t.start:t.end]), nil
+		p.consume()
+		return p.emitProperty(p.lexer.text[t.start:t.end]), nil
 	case tokString:
 		s, err := p.stringLiteral()
-		return p.constant(value{kind: text, s: s}), err
+		return p.emitConstant(value{kind: text, s: s}), err
 	case tokInteger, tokFloat:
-		p.take()
+		p.consume()
 		return p.number(t)
 	case tokTrue, tokFalse:
-		p.take()
-		return p.constant(boolean(t.kind == tokTrue)), nil
+		p.consume()
+		return p.emitConstant(boolean(t.kind == tokTrue)), nil
 	case tokNull:
-		p.take()
-		return p.constant(value{}), nil
+		p.consume()
+		return p.emitConstant(value{}), nil
 	}
 	return operand{}, p.unexpected(t, unaryTokens|setOf(tokPlus))
 }
 
 func (p *parser) parenthesis() (operand, *Error) {
-	p.take()
+	p.consume()
 	if err := p.enter(parenDepth); err != nil {
 		return operand{}, err
 	}
@@ -438,7 +424,7 @@ func (p *parser) number(t token) (operand, *Error) {
 	if err != nil {
 		return operand{}, err
 	}
-	return p.constant(v), nil
+	return p.emitConstant(v), nil
 }
 
 func (p *parser) stringLiteral() (string, *Error) {

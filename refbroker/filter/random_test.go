@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	randomCount = flag.Int("filter.n", 3000, "random expressions that are compared with Java's answers")
+	randomCount = flag.Int("filter.n", 3000, "random expressions that are compared with Java's results")
 	randomSeed  = flag.Uint64("filter.seed", 1, "seed of the random expressions")
 )
 
@@ -58,7 +58,7 @@ func (w *writer) and(depth int) {
 	}
 }
 
-// predicate says something that compiles.
+// predicate returns an expression that compiles.
 func (w *writer) predicate() {
 	name, not := w.name(), w.one("", "", "NOT ")
 	number := func() string {
@@ -209,10 +209,10 @@ var values = []string{
 	"1e3", "0x1p3", "0x.8p1", "0x1", "1_000", "inf", "-0.0", "0.0", "2147483648", "-2147483648", "9223372036854775808", "٥", "५", "5", "𝟓", "5.", ".5", ".", "1e", "-", "+", "1e999", "4.9e-324", "1e-999", "a\nb", "99999999999999999999999",
 }
 
-// randomQuestions compares results and error texts with Java's.
-func randomQuestions() questions { return randomExpressions(*randomCount, *randomSeed) }
+// randomQueries compares results and error texts with Java's.
+func randomQueries() queries { return randomExpressions(*randomCount, *randomSeed) }
 
-func randomExpressions(n int, seed uint64) questions {
+func randomExpressions(n int, seed uint64) queries {
 	w := &writer{Rand: rand.New(rand.NewPCG(seed, 1))}
 	properties := []string{""}
 	for range 40 {
@@ -222,12 +222,12 @@ func randomExpressions(n int, seed uint64) questions {
 	for range n {
 		expressions = append(expressions, w.expression())
 	}
-	return about("random", properties, expressions, func(t *testing.T, answers []answer) {
+	return expressionQueries("random", properties, expressions, func(t *testing.T, outputs []evalResult) {
 		t.Logf("seed %d", seed)
 		counts, wrong := map[string]int{}, 0
-		for i, want := range answers {
+		for i, want := range outputs {
 			want.count(counts)
-			if got := ourAnswer(properties, expressions[i]); got != want {
+			if got := ourResult(properties, expressions[i]); got != want {
 				if wrong++; wrong <= 20 {
 					t.Errorf("%q\n got %q\nwant %q", expressions[i], got, want)
 				}
@@ -237,7 +237,7 @@ func randomExpressions(n int, seed uint64) questions {
 	})
 }
 
-func (a answer) count(counts map[string]int) {
+func (a evalResult) count(counts map[string]int) {
 	if a.err != "" {
 		counts["refused"]++
 		return

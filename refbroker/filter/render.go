@@ -8,11 +8,10 @@ import (
 	"unicode/utf16"
 )
 
-// maxRendered is how many instructions are printed at most; Java's recursion
-// ends a little later.
+// maxRendered bounds the instructions that are rendered. Java's stack overflows a little later.
 const maxRendered = 4096
 
-// symbols of operations with two operands, and of prefix operations.
+// opSymbols has the symbols of binary and prefix operators.
 var opSymbols = [...]string{
 	opNegate: "-", opNot: "NOT", opEqual: "==", opGreater: ">", opAtLeast: ">=", opLess: "<", opAtMost: "<=",
 	opContains: "CONTAINS", opNotContains: "NOT CONTAINS", opStartsWith: "STARTSWITH",
@@ -20,8 +19,8 @@ var opSymbols = [...]string{
 	opAnd: "&&", opOr: "||",
 }
 
-// render prints an operand as Java does, as far as a message shows it: each BETWEEN repeats
-// what it is about, so that a short expression can have a text without end.
+// render formats an operand as Java does, truncated to maxMessage. Each BETWEEN repeats its left side, so the
+// full text can grow exponentially.
 func (p *parser) render(o operand) string {
 	code := p.code[o.start:o.end]
 	if len(code) > maxRendered {
@@ -32,7 +31,7 @@ func (p *parser) render(o operand) string {
 		if in.op == opAndJump || in.op == opOrJump || in.op == opCast {
 			continue
 		}
-		n := 1 - growth(in.op) // operands
+		n := 1 - stackEffect(in.op) // operands
 		base := len(stack) - n
 		s := p.renderOne(in, stack[base:])
 		stack = append(stack[:base], s[:min(len(s), maxMessage)])
@@ -63,21 +62,21 @@ func (p *parser) renderOne(in instruction, s []string) string {
 	return "(" + opSymbols[in.op] + " " + s[0] + ")"
 }
 
-// String returns a constant as it would stand in an expression.
+// String formats a constant as a literal.
 func (v value) String() string {
 	switch v.kind {
 	case null:
 		return "NULL"
 	case boolType:
-		return strings.ToUpper(v.plain())
+		return strings.ToUpper(v.javaString())
 	case text:
 		return "'" + strings.ReplaceAll(v.s, "'", "''") + "'"
 	}
-	return v.plain()
+	return v.javaString()
 }
 
-// plain returns what Java's toString returns.
-func (v value) plain() string {
+// javaString returns what Java's toString returns.
+func (v value) javaString() string {
 	switch v.kind {
 	case boolType:
 		return strconv.FormatBool(v.n != 0)
@@ -89,8 +88,8 @@ func (v value) plain() string {
 	return strconv.FormatInt(v.n, 10)
 }
 
-// doubleString is Java's Double.toString, as of version 19, for finite numbers:
-// the shortest digits that mean the number, at least one after the point.
+// doubleString is Java's Double.toString, as of version 19, for finite numbers: the shortest digits that
+// identify the number, with at least one after the point.
 func doubleString(f float64) string {
 	if a := math.Abs(f); a >= 1e-3 && a < 1e7 {
 		s := strconv.FormatFloat(f, 'f', -1, 64)
@@ -110,12 +109,12 @@ func doubleString(f float64) string {
 	return mantissa + "E" + sign + strings.TrimLeft(exponent, "+-0")
 }
 
-// fewElements of an IN stay in their order; more are in a Java HashSet.
-const fewElements = 5
+// minHashedElements is the length from which Java keeps an IN list in a HashSet, which changes its order.
+const minHashedElements = 5
 
 // hashOrder returns the elements in the order that a Java HashSet has them.
 func hashOrder(list []string) []string {
-	if len(list) < fewElements {
+	if len(list) < minHashedElements {
 		return list
 	}
 	size := 1

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestSoakExpressions compares many more random expressions with Java's answers.
+// TestSoakExpressions compares many more random expressions with Java's results.
 func TestSoakExpressions(t *testing.T) {
 	for range 5 {
-		ask(t, randomExpressions(200_000, rand.Uint64()))
+		runQueries(t, randomExpressions(200_000, rand.Uint64()))
 	}
 }

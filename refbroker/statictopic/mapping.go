@@ -8,32 +8,32 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Mapping is what one broker knows about a static topic: the histories of the queues that it
-// leads, and those of queues that it has led before.
+// Mapping is what one broker knows about a static topic: the histories of the queues that it leads, or has led
+// before.
 type Mapping = protocol.TopicQueueMappingDetail
 
-// Led returns the history of a queue that the broker of m leads, or nil if another one does.
-func Led(m *Mapping, queue int32) History {
+// LedHistory returns the history of a queue that the broker of m leads, or nil if another one does.
+func LedHistory(m *Mapping, queue int32) History {
 	if h := History(m.HostedQueues[queue]); len(h) > 0 && h.Leader() == m.BrokerName {
 		return h
 	}
 	return nil
 }
 
-// Info returns what name servers are told: which queues the broker leads.
+// Info returns what the broker registers with name servers: which queues it leads.
 func Info(m *Mapping) protocol.TopicQueueMappingInfo {
 	info := m.TopicQueueMappingInfo
 	info.CurrIDMap = map[int32]int32{}
 	for id := range m.HostedQueues {
-		if h := Led(m, id); h != nil {
+		if h := LedHistory(m, id); h != nil {
 			info.CurrIDMap[id] = h[len(h)-1].QueueID
 		}
 	}
 	return info
 }
 
-// Leaders returns which brokers lead the queues of a static topic, as name servers know it. It
-// is empty if the topic is not static. While a queue moves, the newer leader counts.
+// Leaders returns the leader of each queue according to a route. It is empty if the topic is not static. While
+// a queue moves, the leader with the newer epoch wins.
 func Leaders(route *protocol.TopicRouteData) map[int32]string {
 	leaders, epochs := map[int32]string{}, map[int32]int64{}
 	for name, info := range route.TopicQueueMappingByBroker {
@@ -46,8 +46,7 @@ func Leaders(route *protocol.TopicRouteData) map[int32]string {
 	return leaders
 }
 
-// LogicalBroker stands for the leaders of logical queues where clients and tools name a queue
-// with its broker.
+// LogicalBroker is the broker name that clients and tools use for logical queues.
 const LogicalBroker = "__syslo__global__"
 
 // Queues returns the logical queues of a static topic, sorted, as clients name them. It returns
@@ -63,14 +62,14 @@ func Queues(topic string, route *protocol.TopicRouteData) []protocol.MessageQueu
 	return queues
 }
 
-// mostQueues is how many queues a static topic may have. Each client makes a list of them all.
-const mostQueues = 1 << 16
+// maxQueues bounds the queues of a static topic, because each client lists them all.
+const maxQueues = 1 << 16
 
-// Update checks that next may replace old, which is nil for a new topic, and adds the queues
-// to next that only old has. An older epoch or changed parts are an error, unless force is set.
+// Update checks that next may replace old, which is nil for a new topic, and copies into next the queues that
+// only old has. An older epoch or changed parts are an error, unless force is set.
 func Update(old, next *Mapping, force bool) error {
-	if next.TotalQueues > mostQueues {
-		return fmt.Errorf("static topic %s would have %d queues, want %d at most", next.Topic, next.TotalQueues, mostQueues)
+	if next.TotalQueues > maxQueues {
+		return fmt.Errorf("static topic %s would have %d queues, want %d at most", next.Topic, next.TotalQueues, maxQueues)
 	}
 	for id, parts := range next.HostedQueues {
 		if err := History(parts).Check(); err != nil {
@@ -88,15 +87,15 @@ func Update(old, next *Mapping, force bool) error {
 	case !force && next.Scope != old.Scope:
 		return fmt.Errorf("static topic %s is of scope %s, the request of scope %s", next.Topic, old.Scope, next.Scope)
 	}
-	for id, was := range old.HostedQueues {
-		is, has := next.HostedQueues[id]
+	for id, before := range old.HostedQueues {
+		after, has := next.HostedQueues[id]
 		if !force && (has || next.Epoch == old.Epoch) {
-			if err := History(is).continues(was, next.Epoch == old.Epoch); err != nil {
+			if err := History(after).checkContinues(before, next.Epoch == old.Epoch); err != nil {
 				return fmt.Errorf("queue %d of static topic %s: %w", id, next.Topic, err)
 			}
 		}
 		if !has {
-			next.HostedQueues[id] = was
+			next.HostedQueues[id] = before
 		}
 	}
 	return nil

@@ -9,10 +9,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Scope is the only scope of static topics that Java's tools make.
+// Scope is the only scope that Java's tools create.
 const Scope = "__global__"
 
-// Brokers has the settings of a static topic on each broker, by the names of the brokers.
+// Brokers has the configuration of a static topic on each broker, by broker name.
 type Brokers map[string]*protocol.TopicConfigAndMapping
 
 // Kinds of a Plan.
@@ -32,8 +32,8 @@ type Plan struct {
 	Out     []string `json:"brokerToMapOut"` // brokers that queues leave
 }
 
-// Queues returns the histories of a topic's queues, by their numbers. It returns an error if
-// the brokers contradict each other, or if the topic is not static.
+// Queues returns the histories of a topic's queues, by queue ID. It returns an error if the brokers contradict
+// each other, or if the topic is not static.
 func (b Brokers) Queues(topic string) ([]History, error) {
 	found := map[int32]History{}
 	var first *Mapping
@@ -52,7 +52,7 @@ func (b Brokers) Queues(topic string) ([]History, error) {
 				name, topic, m.Epoch, m.TotalQueues, first.BrokerName, first.Epoch, first.TotalQueues)
 		}
 		for id := range m.HostedQueues {
-			h := Led(m, id)
+			h := LedHistory(m, id)
 			if h != nil && found[id] != nil {
 				return nil, fmt.Errorf("both %s and another broker lead queue %d of topic %s", name, id, topic)
 			}
@@ -64,49 +64,50 @@ func (b Brokers) Queues(topic string) ([]History, error) {
 	if first == nil {
 		return nil, nil
 	}
-	return b.complete(found, first.TotalQueues)
+	return b.checkComplete(found, first.TotalQueues)
 }
 
-// complete checks that all queues are there, and that their parts are.
-func (b Brokers) complete(found map[int32]History, total int32) ([]History, error) {
+// checkComplete checks that every queue has a leader and that all its parts exist, and returns the queues by
+// ID.
+func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History, error) {
 	if len(found) != int(total) {
 		return nil, fmt.Errorf("%d queues have a leader, want %d", len(found), total)
 	}
 	queues, used := make([]History, total), map[protocol.MessageQueue]bool{}
 	for id, h := range found {
 		if id < 0 || id >= total {
-			return nil, fmt.Errorf("there is a queue %d among %d", id, total)
+			return nil, fmt.Errorf("queue ID %d is out of range for %d queues", id, total)
 		}
 		queues[id] = h
 		if err := h.Check(); err != nil {
 			return nil, fmt.Errorf("queue %d: %w", id, err)
 		}
 		if h.At(0) == nil {
-			return nil, fmt.Errorf("it is not decided where queue %d begins", id)
+			return nil, fmt.Errorf("queue %d has no logical start offset yet", id)
 		}
 		for i := range h {
-			place := protocol.MessageQueue{BrokerName: h[i].BrokerName, QueueID: h[i].QueueID}
-			home := b[place.BrokerName]
-			if home == nil || place.QueueID >= home.WriteQueueNums || home.ReadQueueNums < home.WriteQueueNums || h[i].StartOffset != 0 || used[place] {
-				return nil, fmt.Errorf("queue %d has a part that cannot be: %+v", id, h[i])
+			physical := protocol.MessageQueue{BrokerName: h[i].BrokerName, QueueID: h[i].QueueID}
+			home := b[physical.BrokerName]
+			if home == nil || physical.QueueID >= home.WriteQueueNums || home.ReadQueueNums < home.WriteQueueNums || h[i].StartOffset != 0 || used[physical] {
+				return nil, fmt.Errorf("queue %d has an invalid part: %+v", id, h[i])
 			}
-			used[place] = true
+			used[physical] = true
 		}
 	}
 	return queues, nil
 }
 
-// Grow plans to give a topic more queues, or to create it. The new queues go to the targets and
-// the brokers that have the topic, so that all lead about as many. now is in ms since 1970.
+// Grow plans the creation of a topic, or more queues for it. It balances the new queues over the targets and
+// the brokers that have the topic. now is in ms since 1970.
 func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*Plan, error) {
 	queues, err := b.Queues(topic)
 	switch {
 	case err != nil:
 		return nil, err
 	case total <= int32(len(queues)):
-		return nil, fmt.Errorf("topic %s has %d queues, and can only get more", topic, len(queues))
-	case total > mostQueues:
-		return nil, fmt.Errorf("a static topic can have %d queues at most", mostQueues)
+		return nil, fmt.Errorf("topic %s has %d queues, and their number can only grow", topic, len(queues))
+	case total > maxQueues:
+		return nil, fmt.Errorf("a static topic can have %d queues at most", maxQueues)
 	}
 	led := map[string]int{}
 	for _, name := range slices.Concat(targets, slices.Collect(maps.Keys(b))) {
@@ -120,14 +121,14 @@ func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*
 			return cmp.Or(cmp.Compare(led[x], led[y]), cmp.Compare(x, y))
 		})
 		led[name]++
-		part := b.newPart(topic, name) // it makes the map
+		part := b.newPart(topic, name) // first, because it creates HostedQueues
 		b[name].MappingDetail.HostedQueues[id] = []Part{part}
 	}
 	return b.finish(&Plan{Topic: topic, Type: Create}, total, now)
 }
 
-// Move plans to have the targets lead all queues, and about as many each. It moves as few
-// queues as possible. now is in ms since 1970.
+// Move plans a remapping that balances all queues over the targets, and moves as few as possible. now is in ms
+// since 1970.
 func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) {
 	queues, err := b.Queues(topic)
 	switch {
@@ -136,43 +137,42 @@ func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) 
 	case len(queues) == 0:
 		return nil, fmt.Errorf("there is no static topic %s", topic)
 	}
-	room := shares(queues, targets)
-	var homeless []int32
+	quota := quotas(queues, targets)
+	var toMove []int32
 	for id, h := range queues {
-		if room[h.Leader()] > 0 {
-			room[h.Leader()]--
+		if quota[h.Leader()] > 0 {
+			quota[h.Leader()]--
 		} else {
-			homeless = append(homeless, int32(id))
+			toMove = append(toMove, int32(id))
 		}
 	}
 	p := &Plan{Topic: topic, Type: Remap}
-	for _, name := range slices.Sorted(maps.Keys(room)) {
-		for range room[name] {
-			b.move(p, queues[homeless[0]], homeless[0], name)
-			homeless = homeless[1:]
+	for _, name := range slices.Sorted(maps.Keys(quota)) {
+		for range quota[name] {
+			b.moveQueue(p, queues[toMove[0]], toMove[0], name)
+			toMove = toMove[1:]
 		}
 	}
 	return b.finish(p, int32(len(queues)), now)
 }
 
-// shares returns how many queues each target is to lead. If the numbers do not divide evenly,
-// those that lead most now get one more.
-func shares(queues []History, targets []string) map[string]int {
+// quotas returns how many queues each target is to lead. The remainder goes to those that lead the most now.
+func quotas(queues []History, targets []string) map[string]int {
 	led := map[string]int{}
 	for _, h := range queues {
 		led[h.Leader()]++
 	}
 	targets = slices.Compact(slices.Sorted(slices.Values(targets)))
 	slices.SortStableFunc(targets, func(x, y string) int { return cmp.Compare(led[y], led[x]) })
-	room := map[string]int{}
+	quota := map[string]int{}
 	for i := range queues {
-		room[targets[i%len(targets)]]++
+		quota[targets[i%len(targets)]]++
 	}
-	return room
+	return quota
 }
 
-// move adds a part on another broker to a queue.
-func (b Brokers) move(p *Plan, h History, id int32, to string) {
+// moveQueue appends a part on another broker to the history of a queue.
+func (b Brokers) moveQueue(p *Plan, h History, id int32, to string) {
 	from := h.Leader()
 	part := b.newPart(p.Topic, to)
 	part.Gen, part.LogicOffset = h[len(h)-1].Gen+1, -1
@@ -189,15 +189,15 @@ func (b Brokers) move(p *Plan, h History, id int32, to string) {
 
 // newPart gives a broker one more physical queue.
 func (b Brokers) newPart(topic, name string) Part {
-	b.join(topic, name)
+	b.addBroker(topic, name)
 	c := b[name]
 	c.ReadQueueNums++
 	c.WriteQueueNums++
 	return Part{QueueID: c.WriteQueueNums - 1, BrokerName: name, EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}
 }
 
-// join adds a broker without queues, if it is not there yet.
-func (b Brokers) join(topic, name string) {
+// addBroker adds a broker without queues, unless it is present.
+func (b Brokers) addBroker(topic, name string) {
 	if b[name] == nil {
 		c := protocol.NewTopicConfig(topic)
 		c.ReadQueueNums, c.WriteQueueNums = 0, 0
@@ -210,7 +210,7 @@ func (b Brokers) join(topic, name string) {
 	}
 }
 
-// epochStep is how much the epoch grows at least with each change.
+// epochStep is the minimum increase of the epoch with each change.
 const epochStep = 1000
 
 // finish gives all brokers a new epoch and the number of queues, and checks the result.
@@ -223,34 +223,34 @@ func (b Brokers) finish(p *Plan, total int32, now int64) (*Plan, error) {
 		c.MappingDetail.Epoch, c.MappingDetail.TotalQueues = p.Epoch, total
 	}
 	if _, err := b.Queues(p.Topic); err != nil {
-		return nil, fmt.Errorf("the plan is wrong: %w", err)
+		return nil, fmt.Errorf("the plan is inconsistent: %w", err)
 	}
 	return p, nil
 }
 
-// Include adds brokers without queues to the plan. All brokers of a cluster have to know its
+// AddBrokers adds brokers without queues to the plan. All brokers of a cluster have to know its
 // static topics.
-func (p *Plan) Include(names ...string) {
+func (p *Plan) AddBrokers(names ...string) {
 	total := int32(0)
 	for _, c := range p.Brokers {
 		total = max(total, c.MappingDetail.TotalQueues)
 	}
 	for _, name := range names {
 		if p.Brokers[name] == nil {
-			p.Brokers.join(p.Topic, name)
+			p.Brokers.addBroker(p.Topic, name)
 			m := p.Brokers[name].MappingDetail
 			m.Epoch, m.TotalQueues = p.Epoch, total
 		}
 	}
 }
 
-// Place decides where the new parts of the moved queues begin. end returns the end of a part
-// that takes no more messages, in its own offsets.
-func (p *Plan) Place(end func(*Part) (int64, error)) error {
+// AssignOffsets sets the first logical offset of each new part. end returns the physical end offset of a part
+// that accepts no more messages.
+func (p *Plan) AssignOffsets(end func(*Part) (int64, error)) error {
 	for _, name := range p.In {
 		m := p.Brokers[name].MappingDetail
 		for id := range m.HostedQueues {
-			h := Led(m, id)
+			h := LedHistory(m, id)
 			if len(h) < 2 || h[len(h)-1].LogicOffset >= 0 {
 				continue
 			}
@@ -259,15 +259,15 @@ func (p *Plan) Place(end func(*Part) (int64, error)) error {
 			if err != nil {
 				return err
 			}
-			h[len(h)-1].LogicOffset = begin(Logical(old, at))
+			h[len(h)-1].LogicOffset = nextPartOffset(Logical(old, at))
 		}
 	}
 	return nil
 }
 
-// block is what the first offsets of parts are multiples of.
-const block = 10_000
+// blockSize is the alignment of the first logical offset of a part.
+const blockSize = 10_000
 
-// begin returns where a part begins if the one before it ends at an offset: at a multiple of
-// block, more than half a block later.
-func begin(end int64) int64 { return (end + block + block/2) / block * block }
+// nextPartOffset returns where a part starts if the previous one ends at end: at a multiple of blockSize, more
+// than half a block later.
+func nextPartOffset(end int64) int64 { return (end + blockSize + blockSize/2) / blockSize * blockSize }

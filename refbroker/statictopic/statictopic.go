@@ -1,19 +1,18 @@
-// Package statictopic has the arithmetic of static topics (RocketMQ's RIP-21).
+// Package statictopic implements the offset arithmetic and remapping plans of static topics (RocketMQ's RIP-21;
+// Java: TopicQueueMappingUtils). It does no I/O and no locking.
 //
-// The queues of a static topic are logical. Their number stays the same when brokers are
-// added, and each of them can move to another broker. The broker that a queue is on leads it:
-// producers and consumers talk only to that one, in logical offsets. When a queue moves, its
-// messages stay where they are. So it has a history of parts, and each part is a physical
-// queue of some broker:
+// The queues of a static topic are logical. Their number stays the same when brokers are added, and each can
+// move to another broker. Producers and consumers talk only to the current leader of a queue, in logical
+// offsets. When a queue moves, its messages stay where they are. It therefore has a history of parts, each of
+// which is a physical queue on some broker:
 //
 //	logical offsets    0 … 41         10000 … 10006    20000 …
 //	part               broker-a, 3    broker-b, 0      broker-a, 5
 //	physical offsets   0 … 41         0 … 6            0 …
 //
-// A part begins at a round offset, far enough behind the end of the part before it that a
-// message that came late does not overlap. While a queue moves, its new part already takes
-// messages, although its first offset is not decided yet. Until then, consumers do not get
-// these messages.
+// A part starts at a round offset, far enough after the end of the previous one that late messages cannot
+// overlap it. While a queue moves, its new part already accepts messages although its first logical offset is
+// not assigned yet. Until it is, consumers do not get those messages.
 package statictopic
 
 import (
@@ -23,12 +22,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Part is a stretch of a logical queue: a physical queue of one broker. Its LogicOffset is -1
-// while it is not decided where the part begins.
+// Part is a range of a logical queue that one physical queue holds. Its LogicOffset is -1 until it is assigned.
 type Part = protocol.LogicQueueMappingItem
 
-// Logical returns the offset in the logical queue of an offset in part p, or -1 while it is
-// not decided where p begins.
+// Logical converts a physical offset in p to a logical one. It returns -1 until p.LogicOffset is assigned.
 func Logical(p *Part, physical int64) int64 {
 	if p.LogicOffset < 0 {
 		return -1
@@ -36,8 +33,8 @@ func Logical(p *Part, physical int64) int64 {
 	return p.LogicOffset + max(physical-p.StartOffset, 0)
 }
 
-// Physical returns the offset in part p of an offset in the logical queue. An offset before the
-// part, which was in one that is forgotten, counts as the part's first.
+// Physical converts a logical offset to a physical one in p. An offset before p, from a part that was removed,
+// maps to the start of p.
 func Physical(p *Part, logical int64) int64 { return max(logical-p.LogicOffset, 0) + p.StartOffset }
 
 // History lists the parts of a logical queue, the oldest first.
@@ -51,9 +48,8 @@ func (h History) Leader() string {
 	return h[len(h)-1].BrokerName
 }
 
-// At returns the part that holds a logical offset. An offset before the first part counts to
-// that one, as does one between two parts to the earlier one. At returns nil if it is not
-// decided for any part where it begins.
+// At returns the part that holds a logical offset. An offset before the first part belongs to that part, and
+// one in a gap to the part before the gap. At returns nil if no part has its LogicOffset yet.
 func (h History) At(offset int64) *Part {
 	var found *Part
 	for i := range h {
@@ -64,8 +60,7 @@ func (h History) At(offset int64) *Part {
 	return found
 }
 
-// Next returns the part after p, or nil if there is none, or if it is not decided where that
-// one begins.
+// Next returns the part after p, or nil if there is none or its LogicOffset is not assigned yet.
 func (h History) Next(p *Part) *Part {
 	for i := range h {
 		if h[i].Gen > p.Gen && h[i].LogicOffset >= 0 {
@@ -75,40 +70,39 @@ func (h History) Next(p *Part) *Part {
 	return nil
 }
 
-// Pull is the answer to a pull from a part: the response code, and offsets that are either
-// those of the part or logical.
+// Pull is the response to a pull from a part: the response code, and offsets that are either all physical or
+// all logical.
 type Pull struct {
 	Code           protocol.ResponseCode
 	Next, Min, Max int64
 }
 
-// Answer returns what to answer to a consumer that has pulled from an offset of part p. asked
-// and a are in the part's offsets, the result is in logical ones. A consumer that has all
-// messages of a part is told to go on with the next one. So a has to come from a broker that
-// lacks no messages of the part.
-func (h History) Answer(p *Part, asked int64, a Pull) Pull {
+// PullResponse converts the response a, to a pull from the physical offset requested of part p, to logical
+// offsets. A consumer that has read all of a part is sent on to the next one, so a must come from a broker that
+// has all messages of the part.
+func (h History) PullResponse(p *Part, requested int64, a Pull) Pull {
 	next := h.Next(p)
 	switch {
 	case a.Code == protocol.RespSuccess:
-	case asked < a.Min && p == h.At(0):
+	case requested < a.Min && p == h.At(0):
 		a.Code, a.Next = protocol.RespPullOffsetMoved, a.Min
-	case asked < a.Min:
+	case requested < a.Min:
 		a.Code, a.Next = protocol.RespPullRetryImmediately, a.Min
-	case asked >= a.Max && next != nil:
+	case requested >= a.Max && next != nil:
 		p, a = next, Pull{Code: protocol.RespPullRetryImmediately, Next: next.StartOffset, Min: next.StartOffset, Max: next.StartOffset}
-	case asked >= a.Max && p.Gen < h[len(h)-1].Gen:
+	case requested >= a.Max && p.Gen < h[len(h)-1].Gen:
 		a.Code = protocol.RespPullNotFound // the next part cannot be read yet
 	}
 	return h.Translate(p, a)
 }
 
-// Translate returns an answer of part p in logical offsets, and changes nothing else.
+// Translate converts the offsets in a response of part p to logical ones, and changes nothing else.
 func (h History) Translate(p *Part, a Pull) Pull {
 	end := max(Logical(p, a.Max), h[len(h)-1].LogicOffset)
 	return Pull{Code: a.Code, Next: Logical(p, a.Next), Min: Logical(p, a.Min), Max: end}
 }
 
-// Check returns what is impossible about a history, or nil.
+// Check returns an error if the history is inconsistent.
 func (h History) Check() error {
 	for i := range h {
 		p := &h[i]
@@ -119,7 +113,7 @@ func (h History) Check() error {
 			return fmt.Errorf("part %d ends at %d, before its start at %d", i, p.EndOffset, p.StartOffset)
 		case i == 0:
 		case h[i-1].LogicOffset < 0:
-			return fmt.Errorf("it is not decided where part %d begins, although another one follows", i-1)
+			return fmt.Errorf("part %d has no logical start offset, although another part follows", i-1)
 		case p.Gen <= h[i-1].Gen:
 			return fmt.Errorf("part %d is of generation %d, which is not after %d", i, p.Gen, h[i-1].Gen)
 		case p.LogicOffset >= 0 && p.LogicOffset <= Logical(&h[i-1], h[i-1].EndOffset):
@@ -130,12 +124,11 @@ func (h History) Check() error {
 }
 
 // errRewritten means that a change would give messages other offsets.
-var errRewritten = errors.New("the parts that a queue has cannot be changed")
+var errRewritten = errors.New("the existing parts of a queue cannot be changed")
 
-// continues checks that h may replace an older history. Parts may be added, and the oldest
-// ones may be gone, but those in both have to be the same. In the same epoch the last part
-// may not change either.
-func (h History) continues(old History, sameEpoch bool) error {
+// checkContinues checks that h may replace an older history. Parts may be appended and the oldest ones removed,
+// but those in both must be equal. Within one epoch the leader must not change either.
+func (h History) checkContinues(old History, sameEpoch bool) error {
 	switch {
 	case len(old) == 0:
 		return nil
@@ -147,14 +140,14 @@ func (h History) continues(old History, sameEpoch bool) error {
 		byGen[h[i].Gen] = &h[i]
 	}
 	for i := range old {
-		was := &old[i]
-		is := byGen[was.Gen]
-		if is == nil {
+		before := &old[i]
+		after := byGen[before.Gen]
+		if after == nil {
 			continue
 		}
-		if is.BrokerName != was.BrokerName || is.QueueID != was.QueueID || is.StartOffset != was.StartOffset ||
-			was.LogicOffset >= 0 && is.LogicOffset != was.LogicOffset {
-			return fmt.Errorf("%w: %+v became %+v", errRewritten, *was, *is)
+		if after.BrokerName != before.BrokerName || after.QueueID != before.QueueID || after.StartOffset != before.StartOffset ||
+			before.LogicOffset >= 0 && after.LogicOffset != before.LogicOffset {
+			return fmt.Errorf("%w: %+v became %+v", errRewritten, *before, *after)
 		}
 	}
 	if last := old[len(old)-1].Gen; sameEpoch && h[len(h)-1].Gen != last {

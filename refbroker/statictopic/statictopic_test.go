@@ -11,7 +11,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// moved is a queue that has moved twice. It is not decided yet where its last part begins.
+// moved is a queue that has moved twice. Its last part has no logical offset yet.
 var moved = History{
 	{Gen: 0, QueueID: 3, BrokerName: "a", LogicOffset: 0, EndOffset: -1},
 	{Gen: 1, QueueID: 0, BrokerName: "b", LogicOffset: 10_000, EndOffset: -1},
@@ -68,7 +68,7 @@ func TestAnswer(t *testing.T) {
 		{"expired messages of a later part", whole, 1, 2, Pull{gone, 5, 5, 9}, Pull{again, 10_005, 10_005, 20_000}},
 		{"messages that a filter does not want", whole, 1, 2, Pull{again, 6, 0, 9}, Pull{again, 10_006, 10_000, 20_000}},
 	} {
-		if got := c.h.Answer(&c.h[c.part], c.asked, c.a); got != c.want {
+		if got := c.h.PullResponse(&c.h[c.part], c.asked, c.a); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
@@ -167,7 +167,7 @@ func place(p *Part) protocol.MessageQueue {
 	return protocol.MessageQueue{BrokerName: p.BrokerName, QueueID: p.QueueID}
 }
 
-// change carries a plan out, with some messages while it is not decided where parts begin.
+// change carries a plan out, with some messages before the new parts have logical offsets.
 func (w *world) change(t *rapid.T, p *Plan, err error) {
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +180,7 @@ func (w *world) change(t *rapid.T, p *Plan, err error) {
 	for id := range w.sent {
 		w.pull(t, id)
 	}
-	if err := p.Place(func(p *Part) (int64, error) { return int64(len(w.stored[place(p)])), nil }); err != nil {
+	if err := p.AssignOffsets(func(p *Part) (int64, error) { return int64(len(w.stored[place(p)])), nil }); err != nil {
 		t.Fatal(err)
 	}
 	w.look(t)
@@ -195,20 +195,20 @@ func (w *world) send(*rapid.T) {
 	}
 }
 
-// pull has the consumer of a queue pull once, and answers as a broker does. It returns
+// pull has the consumer of a queue pull once, and responds as a broker does. It returns
 // whether the consumer should pull again.
 func (w *world) pull(t *rapid.T, id int) bool {
 	h := w.queues[id]
 	p := h.At(w.at[id])
-	all, asked := w.stored[place(p)], Physical(p, w.at[id])
+	all, requested := w.stored[place(p)], Physical(p, w.at[id])
 	end := int64(len(all))
 	a := Pull{Code: protocol.RespPullNotFound, Next: end, Max: end}
-	if asked < end {
-		most := min(end, asked+3)
-		w.got[id] = append(w.got[id], all[asked:most]...)
+	if requested < end {
+		most := min(end, requested+3)
+		w.got[id] = append(w.got[id], all[requested:most]...)
 		a.Code, a.Next = protocol.RespSuccess, most
 	}
-	a = h.Answer(p, asked, a)
+	a = h.PullResponse(p, requested, a)
 	if a.Next < w.at[id] || a.Next > a.Max {
 		t.Fatalf("a consumer at %d is sent to %d of %d", w.at[id], a.Next, a.Max)
 	}
@@ -278,17 +278,17 @@ func TestMove(t *testing.T) {
 		if leaders != " "+c.want || fmt.Sprint(p.In) != c.in || fmt.Sprint(p.Out) != c.out {
 			t.Errorf("to %v: leaders%s, in %v, out %v", c.targets, leaders, p.In, p.Out)
 		}
-		if err := p.Place(func(*Part) (int64, error) { return 0, nil }); err != nil {
+		if err := p.AssignOffsets(func(*Part) (int64, error) { return 0, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestBegin is Java's table: half a block is too near.
-func TestBegin(t *testing.T) {
+// TestNextPartOffset has the values of Java's test: a gap of half a block is too small.
+func TestNextPartOffset(t *testing.T) {
 	t.Parallel()
 	for end, want := range map[int64]int64{0: 10_000, 4_999: 10_000, 5_000: 20_000, 10_000: 20_000, 14_999: 20_000, 15_000: 30_000} {
-		if got := begin(end); got != want {
+		if got := nextPartOffset(end); got != want {
 			t.Errorf("after %d: %d, want %d", end, got, want)
 		}
 	}

@@ -44,7 +44,7 @@ func startPair(t *testing.T) (s *pair, a, b *peer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Include("broker-b")
+	p.AddBrokers("broker-b")
 	s.tell("broker-a", "broker-b")
 	return s, s.peers["broker-a"], s.peers["broker-b"]
 }
@@ -72,7 +72,7 @@ func (s *pair) move() *statictopic.Plan {
 // place decides where the new parts begin.
 func (s *pair) place(p *statictopic.Plan) {
 	s.t.Helper()
-	err := p.Place(func(part *statictopic.Part) (int64, error) {
+	err := p.AssignOffsets(func(part *statictopic.Part) (int64, error) {
 		return s.peers[part.BrokerName].figure(protocol.CodeGetMaxOffset, "queueId", number(part.QueueID), "lo", "false"), nil
 	})
 	if err != nil {
@@ -152,7 +152,7 @@ func TestStaticTopic(t *testing.T) {
 	s.checkLate(a, b, half)
 	b.b.pull.CleanMappings()
 	m := &b.b.tables.Topics.Get("T").Mapping.Mapping
-	if len(statictopic.Led(m, 0)) != 1 || len(statictopic.Led(m, 1)) != 2 {
+	if len(statictopic.LedHistory(m, 0)) != 1 || len(statictopic.LedHistory(m, 1)) != 2 {
 		t.Errorf("after cleaning %+v, want one part of queue 0, whose first part has no messages, and both of queue 1", m.HostedQueues)
 	}
 	if got := b.figure(protocol.CodeQueryConsumerOffset, "queueId", "0", "consumerGroup", "idle"); got != 10_000 {

@@ -20,7 +20,7 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
-	c.logical, c.history = h.QueueID, statictopic.Led(&m.Mapping, h.QueueID)
+	c.logical, c.history = h.QueueID, statictopic.LedHistory(&m.Mapping, h.QueueID)
 	if c.part = c.history.At(h.QueueOffset); c.part == nil {
 		return meta.NotLeader(m, h.QueueID)
 	}
@@ -92,7 +92,7 @@ func (c *pullCall) retryLater() bool {
 func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.ResponseCode {
 	a := statictopic.Pull{Code: code, Next: c.out.NextBeginOffset, Min: c.out.MinOffset, Max: c.out.MaxOffset}
 	if whole {
-		a = c.history.Answer(c.part, c.h.QueueOffset, a)
+		a = c.history.PullResponse(c.part, c.h.QueueOffset, a)
 	} else {
 		a = c.history.Translate(c.part, a)
 	}
@@ -112,7 +112,7 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
 		return nil, true
 	}
-	if h = statictopic.Led(&t.Mapping.Mapping, queue); h.At(0) == nil {
+	if h = statictopic.LedHistory(&t.Mapping.Mapping, queue); h.At(0) == nil {
 		r.Error(meta.NotLeader(t.Mapping, queue))
 		return nil, false
 	}

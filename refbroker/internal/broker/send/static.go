@@ -16,10 +16,10 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
 	}
 	c.logical = c.h.QueueID
-	history := statictopic.Led(&c.mapping.Mapping, c.logical)
+	history := statictopic.LedHistory(&c.mapping.Mapping, c.logical)
 	if c.logical < 0 {
 		for id := range c.mapping.HostedQueues {
-			if history = statictopic.Led(&c.mapping.Mapping, id); history != nil {
+			if history = statictopic.LedHistory(&c.mapping.Mapping, id); history != nil {
 				c.logical = id
 				break
 			}

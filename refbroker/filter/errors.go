@@ -3,12 +3,11 @@ package filter
 import (
 	"fmt"
 	"math/bits"
-	"strconv"
 	"strings"
 	"unicode/utf16"
 )
 
-// What Java's error texts begin with.
+// Prefixes of Java's error texts.
 const (
 	parseException = "org.apache.rocketmq.filter.parser.ParseException: "
 	syntaxError    = parseException + "Encountered "
@@ -20,7 +19,7 @@ const (
 		"(java.lang.Boolean and java.lang.String are in module java.base of loader 'bootstrap')"
 )
 
-// notConverted is what Java says of a string that is not of a type.
+// notConverted returns Java's message for a string that cannot be parsed as kind k.
 func notConverted(s string, k kind) string {
 	if k != double {
 		return notNumber(s)
@@ -42,8 +41,8 @@ func setOf(kinds ...tokenKind) tokenSet {
 	return s
 }
 
-// unexpected is the error for a token that stands where others, and those
-// that were looked for before, are expected.
+// unexpected returns the error for token t. It lists others, and the alternatives that were tried before, as
+// expected.
 func (p *parser) unexpected(t token, others tokenSet) *Error {
 	var b strings.Builder
 	b.WriteString(syntaxError + `"`)
@@ -80,8 +79,8 @@ func (s tokenSet) String() string {
 	return b.String()
 }
 
-// position returns line and column of a character as JavaCC counts them:
-// tabs go to multiples of eight, and nothing comes before the first character.
+// position returns the line and column of a character as JavaCC counts them: tabs advance to multiples of
+// eight, and a position before the text is 0, 0.
 func position(units []uint16, at int) (line, column int) {
 	line = 1
 	if at < 0 {
@@ -102,21 +101,21 @@ func position(units []uint16, at int) (line, column int) {
 	return line, column
 }
 
-// illegal is the error for a character that begins no token, or for a point or
-// slash that nothing of a token follows.
+// illegal returns the error for a character that starts no token, or for a point or slash without a valid
+// continuation.
 func (l *lexer) illegal(start int) *Error {
 	last := start
 	if c := l.text[start]; (c == '.' || c == '/') && start+1 < len(l.text) {
 		last++
 	}
-	return l.lexical(start, last)
+	return l.lexicalErrorAt(start, last)
 }
 
-// unfinished is the error for a string or comment without end.
-func (l *lexer) unfinished(start, end int) *Error { return l.lexical(start, end-1) }
+// unfinished returns the error for an unterminated string or comment.
+func (l *lexer) unfinished(start, end int) *Error { return l.lexicalErrorAt(start, end-1) }
 
-// lexical is the error of a token that starts at a byte and failed at another.
-func (l *lexer) lexical(start, last int) *Error {
+// lexicalErrorAt returns the error for a token that starts at one byte offset and fails at another.
+func (l *lexer) lexicalErrorAt(start, last int) *Error {
 	units := utf16.Encode([]rune(l.text))
 	first := len(utf16.Encode([]rune(l.text[:start])))
 	at := first + last - start
@@ -128,7 +127,7 @@ func (l *lexer) lexical(start, last int) *Error {
 	if at < len(units)-1 {
 		after := escape(read[:len(read)-1])
 		c := units[at]
-		return lexicalAt(line, column, fmt.Sprintf(`"%s" (%d), `, escape([]uint16{c}), c), after)
+		return formatLexicalError(line, column, fmt.Sprintf(`"%s" (%d), `, escape([]uint16{c}), c), after)
 	}
 	if c := units[at]; c == '\n' || c == '\r' {
 		line, column = line+1, 0
@@ -139,15 +138,15 @@ func (l *lexer) lexical(start, last int) *Error {
 	if len(read) > 1 {
 		after = escape(read)
 	}
-	return lexicalAt(line, column, "<EOF> ", after)
+	return formatLexicalError(line, column, "<EOF> ", after)
 }
 
-func lexicalAt(line, column int, encountered, after string) *Error {
+func formatLexicalError(line, column int, encountered, after string) *Error {
 	return &Error{fmt.Sprintf("%sLexical error at line %d, column %d.  Encountered: %safter : \"%s\"",
 		lexicalError, line, column, encountered, after)}
 }
 
-// escapes are the characters that follow a backslash for others.
+// escapes maps characters to the letter of their escape sequence.
 var escapes = [0x80]byte{
 	'\b': 'b', '\t': 't', '\n': 'n', '\f': 'f', '\r': 'r', '"': '"', '\'': '\'', '\\': '\\',
 }
@@ -161,18 +160,11 @@ func escape(units []uint16) string {
 		case c < 0x80 && escapes[c] != 0:
 			b.WriteByte('\\')
 			b.WriteByte(escapes[c])
+		case c >= 0x20 && c <= 0x7e:
+			b.WriteByte(byte(c))
 		default:
-			escapeOther(&b, c)
+			fmt.Fprintf(&b, `\u%04x`, c)
 		}
 	}
 	return b.String()
-}
-
-func escapeOther(b *strings.Builder, c uint16) {
-	if c >= 0x20 && c <= 0x7e {
-		b.WriteByte(byte(c))
-		return
-	}
-	hex := strconv.FormatUint(uint64(c), 16)
-	b.WriteString(`\u` + "0000"[len(hex):] + hex)
 }

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// opcode is an instruction of the machine, which has a stack of values. Every
-// operation takes its operands from the stack and puts its result there.
+// opcode is an instruction of the stack machine. Each pops its operands and pushes its result.
 type opcode uint8
 
 const (
@@ -14,10 +13,10 @@ const (
 	opConstant               // arg: constant
 	opNegate
 	opNot
-	opCast // a property as a boolean
+	opCast // casts a property to boolean
 	opEqual
 	opIsNull
-	opGreater // and the next three as the tokens
+	opGreater // this and the next three are in the order of their tokens
 	opAtLeast
 	opLess
 	opAtMost
@@ -31,9 +30,9 @@ const (
 	opNotStartsWith
 	opEndsWith
 	opNotEndsWith
-	opAndJump // arg: where to go with false, which stays
+	opAndJump // arg: jump target if the top is false, which is not popped
 	opAnd
-	opOrJump // arg: where to go with true, which stays
+	opOrJump // arg: jump target if the top is true, which is not popped
 	opOr
 )
 
@@ -42,39 +41,38 @@ type instruction struct {
 	arg int32
 }
 
-// program is the code of an expression. Its instructions are in the order of
-// evaluation, the operands of each before it.
+// program is a compiled expression, in postfix order.
 type program struct {
-	code       []instruction
-	constants  []value
-	properties []string
-	lists      []inList
-	places     map[string]int // of properties, if there are many
-	depth      int            // of the stack
+	code          []instruction
+	constants     []value
+	properties    []string
+	lists         []inList
+	propertyIndex map[string]int // index into properties, if there are many
+	depth         int            // maximum depth of the stack
 }
 
-// operand is a part of an expression while it is parsed.
+// operand is a subexpression during parsing.
 type operand struct {
-	start, end int // of its code
-	sort       sort
+	start, end int // range of its instructions
+	class      exprClass
 	value      value // of a constant
 }
 
-// sort is what Java's class of an expression allows to do with it.
-type sort uint8
+// exprClass stands for Java's class of an expression, which decides what it can be used for.
+type exprClass uint8
 
 const (
-	sortProperty sort = iota
-	sortConstant      // not of boolean or null
-	sortLiteral       // TRUE, FALSE and NULL: constants and boolean
-	sortBoolean
-	sortNumber // a sign and its operand
+	classProperty exprClass = iota
+	classConstant           // a string or number
+	classLiteral            // TRUE, FALSE and NULL, which are both constant and boolean
+	classBoolean
+	classNumber // a sign and its operand
 )
 
-func (o operand) isConstant() bool { return o.sort == sortConstant || o.sort == sortLiteral }
-func (o operand) isBoolean() bool  { return o.sort == sortBoolean || o.sort == sortLiteral }
+func (o operand) isConstant() bool { return o.class == classConstant || o.class == classLiteral }
+func (o operand) isBoolean() bool  { return o.class == classBoolean || o.class == classLiteral }
 
-// emit appends an instruction and returns its place.
+// emit appends an instruction and returns its index.
 func (p *parser) emit(op opcode, arg int) int {
 	if !p.dry {
 		p.code = append(p.code, instruction{op, int32(arg)})
@@ -82,19 +80,19 @@ func (p *parser) emit(op opcode, arg int) int {
 	return len(p.code) - 1
 }
 
-// land makes a jump go to the next instruction.
-func (p *parser) land(at int) {
+// patchJump makes the jump at an index go to the next instruction.
+func (p *parser) patchJump(at int) {
 	if !p.dry {
 		p.code[at].arg = int32(len(p.code))
 	}
 }
 
-// result is the boolean result of the code since left.
-func (p *parser) result(left operand) operand {
-	return operand{start: left.start, end: len(p.code), sort: sortBoolean}
+// booleanResult returns the boolean operand that spans the code from left to the end.
+func (p *parser) booleanResult(left operand) operand {
+	return operand{start: left.start, end: len(p.code), class: classBoolean}
 }
 
-func (p *parser) property(name string) operand {
+func (p *parser) emitProperty(name string) operand {
 	if p.dry {
 		return operand{}
 	}
@@ -109,24 +107,24 @@ func (p *parser) property(name string) operand {
 		p.properties = append(p.properties, name)
 	}
 	start := p.emit(opProperty, at)
-	return operand{start: start, end: start + 1, sort: sortProperty}
+	return operand{start: start, end: start + 1, class: classProperty}
 }
 
-func (p *parser) constant(v value) operand {
+func (p *parser) emitConstant(v value) operand {
 	if p.dry {
 		return operand{}
 	}
 	v.s = strings.Clone(v.s)
 	p.constants = append(p.constants, v)
 	start := p.emit(opConstant, len(p.constants)-1)
-	o := operand{start: start, end: start + 1, sort: sortConstant, value: v}
+	o := operand{start: start, end: start + 1, class: classConstant, value: v}
 	if v.kind == boolType || v.kind == null {
-		o.sort = sortLiteral
+		o.class = classLiteral
 	}
 	return o
 }
 
-// textConstant is the place of a string that is the argument of an instruction.
+// textConstant adds a string that is the argument of an instruction, and returns its index.
 func (p *parser) textConstant(s string) int {
 	if !p.dry {
 		p.constants = append(p.constants, value{kind: text, s: strings.Clone(s)})
@@ -134,21 +132,21 @@ func (p *parser) textConstant(s string) int {
 	return len(p.constants) - 1
 }
 
-// inList are the elements of an IN.
+// inList has the elements of an IN.
 type inList struct {
 	strings []string
-	set     map[string]struct{} // of many
+	set     map[string]struct{} // nil for a short list
 }
 
-// manyElements are looked up in a map.
-const manyElements = 16
+// minSetSize is the length from which an IN list is looked up in a map.
+const minSetSize = 16
 
-func (p *parser) list(elements []string) int {
+func (p *parser) addList(elements []string) int {
 	if p.dry {
 		return 0
 	}
 	l := inList{strings: elements}
-	if len(elements) >= manyElements {
+	if len(elements) >= minSetSize {
 		l.set = make(map[string]struct{}, len(elements))
 	}
 	for i, s := range elements {
@@ -169,26 +167,26 @@ func (l *inList) contains(s string) bool {
 	return ok
 }
 
-// fewProperties are looked for one after the other, more in a map.
-const fewProperties = 8
+// maxLinearProperties is the number of properties up to which they are searched linearly.
+const maxLinearProperties = 8
 
 // finish prepares a parsed program for running.
 func (p *program) finish() {
-	if len(p.properties) > fewProperties {
-		p.places = make(map[string]int, len(p.properties))
+	if len(p.properties) > maxLinearProperties {
+		p.propertyIndex = make(map[string]int, len(p.properties))
 		for i, name := range p.properties {
-			p.places[name] = i
+			p.propertyIndex[name] = i
 		}
 	}
 	depth := 0
 	for _, in := range p.code {
-		depth += growth(in.op)
+		depth += stackEffect(in.op)
 		p.depth = max(p.depth, depth)
 	}
 }
 
-// growth is what an instruction adds to the stack.
-func growth(op opcode) int {
+// stackEffect returns the change in stack depth that an instruction causes.
+func stackEffect(op opcode) int {
 	switch op {
 	case opProperty, opConstant:
 		return 1
@@ -204,15 +202,15 @@ func growth(op opcode) int {
 type machine struct {
 	*program
 	values []value // of the properties, null if missing
-	stack  []value // as deep as it can get
+	stack  []value // allocated for the maximum depth
 }
 
 func newMachine(p *program) *machine {
 	return &machine{program: p, values: make([]value, len(p.properties)), stack: make([]value, p.depth)}
 }
 
-// forget drops what refers to the record, which may go away.
-func (m *machine) forget() {
+// reset drops the references to the record, whose memory may be reused.
+func (m *machine) reset() {
 	clear(m.values)
 	clear(m.stack)
 }
@@ -223,9 +221,9 @@ const (
 	pairEnd = '\x02'
 )
 
-// read finds the values of the properties. As in Java, pairs without name or
-// value do not count, and the last of several counts.
-func (m *machine) read(properties string) {
+// loadProperties finds the values of the properties. As in Java, pairs without a name or value are ignored, and
+// the last duplicate wins.
+func (m *machine) loadProperties(properties string) {
 	for properties != "" {
 		pair := properties
 		if end := strings.IndexByte(properties, pairEnd); end >= 0 {
@@ -237,17 +235,17 @@ func (m *machine) read(properties string) {
 		if n <= 0 || n == len(pair)-1 {
 			continue
 		}
-		if at := m.place(pair[:n]); at >= 0 {
+		if at := m.indexOf(pair[:n]); at >= 0 {
 			m.values[at] = value{kind: text, s: pair[n+1:]}
 		}
 	}
 }
 
-func (m *machine) place(name string) int {
-	if m.places == nil {
+func (m *machine) indexOf(name string) int {
+	if m.propertyIndex == nil {
 		return slices.Index(m.properties, name)
 	}
-	if at, ok := m.places[name]; ok {
+	if at, ok := m.propertyIndex[name]; ok {
 		return at
 	}
 	return -1
@@ -255,7 +253,7 @@ func (m *machine) place(name string) int {
 
 // run returns the value of the program.
 func (m *machine) run(properties string) value {
-	m.read(properties)
+	m.loadProperties(properties)
 	top := -1 // of the stack
 	for at := 0; at < len(m.code); at++ {
 		in := m.code[at]
@@ -276,15 +274,15 @@ func (m *machine) run(properties string) value {
 				at = int(in.arg) - 1
 			}
 		default:
-			top += growth(in.op)
-			s[top] = m.operate(in, s[top:])
+			top += stackEffect(in.op)
+			s[top] = m.apply(in, s[top:])
 		}
 	}
 	return m.stack[0]
 }
 
-// operate returns the result of an instruction on the operands at the start of s.
-func (m *machine) operate(in instruction, s []value) value {
+// apply returns the result of an instruction on the operands at the start of s.
+func (m *machine) apply(in instruction, s []value) value {
 	switch in.op {
 	case opNegate:
 		return negate(s[0])
@@ -301,13 +299,13 @@ func (m *machine) operate(in instruction, s []value) value {
 	case opOr:
 		return or(s[0], s[1])
 	}
-	return m.single(in, s[0])
+	return m.applyUnary(in, s[0])
 }
 
-// single returns the result of an instruction that has one operand.
-func (m *machine) single(in instruction, v value) value {
+// applyUnary returns the result of an instruction with one operand.
+func (m *machine) applyUnary(in instruction, v value) value {
 	if in.op >= opContains && in.op <= opNotEndsWith {
-		return search(in.op, v, m.constants[in.arg].s)
+		return matchText(in.op, v, m.constants[in.arg].s)
 	}
 	switch {
 	case v.kind == failed:
@@ -324,19 +322,19 @@ func (m *machine) single(in instruction, v value) value {
 	return boolean(m.lists[in.arg].contains(v.s) != (in.op == opNotIn))
 }
 
-// search is CONTAINS and its kin. An empty pattern is neither found nor missed,
-// wherever it is looked for.
-func search(op opcode, v value, pattern string) value {
+// matchText implements CONTAINS, STARTSWITH, ENDSWITH and their negations. With an empty pattern all six are
+// false.
+func matchText(op opcode, v value, pattern string) value {
 	switch {
 	case pattern == "":
 		return boolean(false)
 	case v.kind == failed:
 		return v
 	}
-	return boolean(v.kind == text && found(op, v.s, pattern))
+	return boolean(v.kind == text && textMatches(op, v.s, pattern))
 }
 
-func found(op opcode, s, pattern string) bool {
+func textMatches(op opcode, s, pattern string) bool {
 	switch op {
 	case opContains:
 		return strings.Contains(s, pattern)
