@@ -118,8 +118,7 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 	}
 	system, err := c.node(addr).SystemTopics(c.ctx)
 	maps.DeleteFunc(all.TopicConfigTable, func(name string, t protocol.TopicConfig) bool {
-		ofGroup := strings.HasPrefix(name, protocol.PrefixRetry) || strings.HasPrefix(name, protocol.PrefixDLQ)
-		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || ofGroup && !c.has("s") ||
+		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || isRetryOrDLQ(name) && !c.has("s") ||
 			t.Perm < 0 || t.Perm >= protocol.PermPriority
 	})
 	return &all, err

@@ -157,9 +157,9 @@ func updateSubGroupList(c *invocation) error {
 	if c.has("c") {
 		what = "subscription group"
 	}
+	request := protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil)
 	return c.sendToTargets(false, "submit batch of "+what+" config to %s success, please check the result later.\n",
-		protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList,
-			nil).WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
+		request.WithJSON(&protocol.SubscriptionGroupList{GroupConfigList: list}))
 }
 
 func setConsumeMode(c *invocation) error {

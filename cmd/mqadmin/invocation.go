@@ -50,10 +50,12 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 		return nil, usagef("JAVA_OPT: %v", err)
 	}
 	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
-	return &invocation{options: g, ctx: ctx, out: out, errOut: errOut, jvmProperties: java, nameServers: names, signer: who,
-		client: remoting.NewClient(remoting.ClientOptions{
-			Log: slog.New(slog.DiscardHandler), Timeout: requestTimeout, TLS: encrypted, Credentials: who,
-		})}, nil
+	client := remoting.NewClient(remoting.ClientOptions{
+		Log: slog.New(slog.DiscardHandler), Timeout: requestTimeout, TLS: encrypted, Credentials: who,
+	})
+	return &invocation{
+		options: g, ctx: ctx, out: out, errOut: errOut, jvmProperties: java, nameServers: names, signer: who, client: client,
+	}, nil
 }
 
 // loadCredentials reads accessKey and secretKey from conf/tools.yml in RocketMQ's home directory, as Java's

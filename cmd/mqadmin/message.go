@@ -131,8 +131,7 @@ func (c *invocation) messageByID(id string) (*message, error) {
 	found, err := c.viewMessage(id)
 	if err != nil {
 		var none error
-		found, none = c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: id, limit: 32,
-			end: math.MaxInt64, unique: true})
+		found, none = c.queryByUniqueKey(id)
 		if errors.Is(err, protocol.ErrBadMsgID) {
 			err = none
 		}
@@ -208,6 +207,11 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	return all, err
 }
 
+// queryByUniqueKey returns the messages of the topic -t that have a UNIQ_KEY.
+func (c *invocation) queryByUniqueKey(key string) ([]message, error) {
+	return c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: key, limit: 32, end: math.MaxInt64, unique: true})
+}
+
 // matches reports whether a message really has the key. Brokers also return hash collisions.
 func (s *keyQuery) matches(m *message, light bool) bool {
 	if s.unique {
@@ -232,8 +236,7 @@ func queryMsgByKey(c *invocation) error {
 }
 
 func queryMsgByUniqueKey(c *invocation) error {
-	all, err := c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: c.options["i"], limit: 32,
-		end: math.MaxInt64, unique: true})
+	all, err := c.queryByUniqueKey(c.options["i"])
 	if len(all) == 0 {
 		return err
 	}

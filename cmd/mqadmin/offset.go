@@ -85,8 +85,9 @@ func (c *invocation) setOffset(addr, group, topic string, queue int32, offset in
 		return errors.Join(err, fmt.Errorf("members of group %s may be online, and %s lets them reset offsets, which they can only do "+
 			"for whole topics: stop them first, or leave -b and -q out", group, addr))
 	}
-	return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: group, Topic: topic, QueueID: queue,
-		CommitOffset: offset})
+	return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
+		ConsumerGroup: group, Topic: topic, QueueID: queue, CommitOffset: offset,
+	})
 }
 
 // commit sets the offset of a group that is offline.
@@ -178,8 +179,9 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 			to := o.ConsumerOffset
 			if force || there <= to {
 				to = there
-				err = c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: group, Topic: topic,
-					QueueID: q.QueueID, CommitOffset: to})
+				err = c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
+					ConsumerGroup: group, Topic: topic, QueueID: q.QueueID, CommitOffset: to,
+				})
 			}
 			return c.confirm(err, "%-20.32s  %-20d  %-20d  %-20d  %-20d  %-20d\n", q.BrokerName, q.QueueID, o.BrokerOffset,
 				o.ConsumerOffset, there, to)

@@ -217,8 +217,7 @@ func statsAll(c *invocation) error {
 	c.printf("%-64s  %-64s %12s %11s %11s %14s %14s\n",
 		"#Topic", "#Consumer Group", "#Accumulation", "#InTPS", "#OutTPS", "#InMsg24Hour", "#OutMsg24Hour")
 	return forEach(topics, func(topic string) error {
-		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) || c.valueOr("t",
-			topic) != topic {
+		if isRetryOrDLQ(topic) || c.valueOr("t", topic) != topic {
 			return nil
 		}
 		return c.printTopicTraffic(topic)

@@ -67,13 +67,14 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 
 // sendExisting sends a message unchanged, including its UNIQ_KEY.
 func (c *invocation) sendExisting(to queue, group string, m *message) (*sendResult, error) {
-	resp, err := c.invoke(c.ctx, to.addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: m.Body,
-		Header: &protocol.SendMessageRequestHeader{
-			ProducerGroup: group, Topic: to.Topic, DefaultTopic: protocol.TopicAutoCreate,
-			DefaultTopicQueueNums: autoCreateQueueNums, QueueID: to.QueueID,
-			SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask), BornTimestamp: time.Now().UnixMilli(),
-			Flag: m.Flag, Properties: m.Properties, BrokerName: to.BrokerName,
-		}}, sendStatuses)
+	request := protocol.NewRequest(protocol.CodeSendMessageV2, &protocol.SendMessageRequestHeader{
+		ProducerGroup: group, Topic: to.Topic, QueueID: to.QueueID, BrokerName: to.BrokerName,
+		DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums,
+		SysFlag:       m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
+		BornTimestamp: time.Now().UnixMilli(), Flag: m.Flag, Properties: m.Properties,
+	})
+	request.Body = m.Body
+	resp, err := c.invoke(c.ctx, to.addr, request, sendStatuses)
 	if err != nil {
 		return nil, err
 	}

@@ -220,12 +220,16 @@ func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]
 	for id, h := range queues {
 		first, last := h.At(0), h.At(math.MaxInt64)
 		begin, end := offsets[queueOf(topic, first)], offsets[queueOf(topic, last)]
-		offsets[protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker, QueueID: int32(id)}] = protocol.TopicOffset{
+		offsets[logicalQueue(topic, id)] = protocol.TopicOffset{
 			MinOffset: statictopic.Logical(first, begin.MinOffset), MaxOffset: statictopic.Logical(last, end.MaxOffset),
 			LastUpdateTimestamp: end.LastUpdateTimestamp,
 		}
 	}
 	return err
+}
+
+func logicalQueue(topic string, id int) protocol.MessageQueue {
+	return protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker, QueueID: int32(id)}
 }
 
 func queueOf(topic string, p *statictopic.Part) protocol.MessageQueue {
@@ -242,8 +246,7 @@ func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.Offset
 		queues, err := c.histories(topic)
 		logical := map[protocol.MessageQueue]protocol.OffsetWrapper{}
 		for id, h := range queues {
-			logical[protocol.MessageQueue{Topic: topic, BrokerName: statictopic.LogicalBroker,
-				QueueID: int32(id)}] = logicalProgress(topic, h, offsets)
+			logical[logicalQueue(topic, id)] = logicalProgress(topic, h, offsets)
 		}
 		if len(logical) > 0 {
 			maps.DeleteFunc(offsets, func(q protocol.MessageQueue, _ protocol.OffsetWrapper) bool { return q.Topic == topic })

@@ -54,8 +54,9 @@ var topicCommands = []command{
 		topicFlag, {"i", "ipList", "the members, separated by commas", required},
 	}, run: allocateQueues},
 	{name: "updateStaticTopic", summary: "create a static topic, whose queue count is independent of the brokers, or add queues to it",
-		flags: slices.Concat(staticFlags, flags{{"qn", "totalQueueNum", "total number of queues on all brokers",
-			required | int32Value}}), run: updateStaticTopic},
+		flags: slices.Concat(staticFlags, flags{
+			{"qn", "totalQueueNum", "total number of queues on all brokers", required | int32Value},
+		}), run: updateStaticTopic},
 	{name: "remappingStaticTopic", summary: "move the queues of a static topic to these brokers, distributed evenly",
 		flags: staticFlags, run: remappingStaticTopic},
 }
@@ -173,6 +174,10 @@ func (c *invocation) consumersOf(topic string) ([]string, error) {
 	return groups, err
 }
 
+func isRetryOrDLQ(topic string) bool {
+	return strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ)
+}
+
 func topicList(c *invocation) error {
 	topics, err := c.topics()
 	if err != nil {
@@ -186,7 +191,7 @@ func topicList(c *invocation) error {
 	}
 	c.printf("%-20s  %-48s  %-48s\n", "#Cluster Name", "#Topic", "#Consumer Group")
 	return forEach(topics, func(topic string) error {
-		if strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) {
+		if isRetryOrDLQ(topic) {
 			return nil
 		}
 		cluster, groups, err := c.clusterAndGroups(topic)
@@ -357,8 +362,8 @@ func (c *invocation) lacksTopic(topic string) bool {
 	}
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
-		return err != nil && !protocol.IsResponseError(err,
-			protocol.RespTopicNotExist) || slices.Contains(clustersWith(&route), c.options["c"])
+		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) ||
+			slices.Contains(clustersWith(&route), c.options["c"])
 	}
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.nameServers, mayRoute)
 }

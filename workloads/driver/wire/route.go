@@ -19,8 +19,6 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const masterID = 0
-
 // routedQueue is one queue with the master that holds it.
 type routedQueue struct {
 	protocol.MessageQueue
@@ -40,7 +38,7 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 	r := &route{}
 	masters := map[string]string{}
 	for _, b := range data.BrokerDatas {
-		masters[b.BrokerName] = b.BrokerAddrs[masterID]
+		masters[b.BrokerName] = b.BrokerAddrs[protocol.MasterID]
 		for _, addr := range b.BrokerAddrs {
 			r.brokers = append(r.brokers, addr)
 		}
@@ -261,7 +259,7 @@ func (n *nameServers) masters(ctx context.Context) (map[string]string, error) {
 	}
 	out := map[string]string{}
 	for name, b := range brokers {
-		if addr := b.BrokerAddrs[masterID]; addr != "" {
+		if addr := b.BrokerAddrs[protocol.MasterID]; addr != "" {
 			out[name] = addr
 		}
 	}
